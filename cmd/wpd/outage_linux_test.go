@@ -95,8 +95,7 @@ func TestOutage(t *testing.T) {
 		}
 	}
 	together("all is well", (*outage).warm)
-	together("the stores are out", (*outage).suffer)
-	together("the stores are back", (*outage).resume)
+	together("the stores are out, and come back", (*outage).endure)
 	for _, o := range all {
 		t.Log(o.report())
 	}

@@ -142,6 +142,16 @@ func (o *outage) acked(more int) error {
 	return nil
 }
 
+// endure has the store out and back, and ends the loads without waiting for other
+// outages: a flood into a store that works fills the machine within minutes.
+func (o *outage) endure() error {
+	defer o.stop()
+	if err := o.suffer(); err != nil {
+		return err
+	}
+	return o.resume()
+}
+
 // suffer has the store out, and looks at what callers get.
 func (o *outage) suffer() error {
 	for range o.flood {
@@ -207,7 +217,12 @@ func (o *outage) silence() error {
 func (o *outage) strike() (end func() error, err error) {
 	back := func() error { return nil }
 	if o.away {
-		if back, err = o.server.TakeAway(o.bucket); err != nil {
+		ctx, cancel := context.WithTimeout(o.ctx, outageWait)
+		defer cancel()
+		if err := o.proxy.Between(ctx, func() (err error) {
+			back, err = o.server.TakeAway(o.bucket)
+			return err
+		}); err != nil {
 			return nil, err
 		}
 	}

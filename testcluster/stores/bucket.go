@@ -92,6 +92,9 @@ func (s *Server) makeBucket(ctx context.Context, name string) error {
 
 // TakeAway deletes a bucket with all that is in it, and returns what brings both
 // back, as an undelete does. Only S3's server can do that. url is what URL gave.
+//
+// No create may be under way in that bucket (see tamper.Proxy.Between): the server would
+// make it again for that one, empty.
 func (s *Server) TakeAway(url string) (back func() error, err error) {
 	name, _, _ := strings.Cut(strings.TrimPrefix(url, string(S3)+"://"), "?")
 	if s.kind != S3 || name == url {

@@ -119,6 +119,16 @@ func (p *Proxy) Idle(ctx context.Context, key string) error {
 	})
 }
 
+// Between calls do while the server works on none of the proxy's requests: those under
+// way are waited for, and new ones are cut meanwhile. Errors: do's, or the context's cause.
+func (p *Proxy) Between(ctx context.Context, do func() error) error {
+	defer p.Add(Fault{Do: Cut}).Remove()
+	if err := p.Idle(ctx, ""); err != nil {
+		return err
+	}
+	return do()
+}
+
 // Close drops what is held and what is under way, and returns when nothing of
 // the proxy is left. It may be called again.
 func (p *Proxy) Close() error {
