@@ -10,12 +10,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func Checksum(parts ...[]byte) uint32 {
 	var sum uint32
 	for _, p := range parts {
-		sum = crc32.Update(sum, castagnoli, p)
+		sum = checksumAdd(sum, p)
 	}
 	return sum
 }
-
-func checksumAdd(sum uint32, p []byte) uint32 { return crc32.Update(sum, castagnoli, p) }
 
 // checksumUint64 is the checksum of n as 8 bytes, little-endian. Of bytes on
 // the stack crc32.Update makes garbage; there are too many batches for that.

@@ -6,6 +6,8 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"time"
+
+	"github.com/wpd-io/wpd/fragment"
 )
 
 // A payload starts with: checksum of all that follows (CRC32C), log, producer,
@@ -60,7 +62,8 @@ func (p *payloads) next(s *stream, due int64) []byte {
 	return b
 }
 
-// parsePayload checks a payload's own checksum.
+// parsePayload checks a payload's own checksum, which hash/crc32 has made: so the two
+// ways to compute it check each other as well.
 func parsePayload(b []byte) (payload, error) {
 	if len(b) < payloadHeaderBytes {
 		return payload{}, fmt.Errorf("entry of %d bytes is no payload of a bench", len(b))
@@ -70,7 +73,7 @@ func parsePayload(b []byte) (payload, error) {
 		producer: binary.LittleEndian.Uint32(b[8:]), prev: binary.LittleEndian.Uint32(b[12:]),
 		seq: binary.LittleEndian.Uint64(b[16:]), due: int64(binary.LittleEndian.Uint64(b[24:])),
 	}
-	if sum := crc32.Checksum(b[4:], castagnoli); sum != p.crc {
+	if sum := fragment.Checksum(b[4:]); sum != p.crc {
 		return p, fmt.Errorf("payload's checksum is %08x, its bytes have %08x", p.crc, sum)
 	}
 	return p, nil
