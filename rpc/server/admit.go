@@ -52,7 +52,7 @@ type conns struct {
 
 // add counts a connection; nil: there are too many, or the server closes.
 func (l *conns) add(nc net.Conn, s *Server) *conn {
-	c := &conn{Conn: nc, s: s}
+	c := &conn{Conn: nc, s: s, due: time.Now().Add(s.cfg.Limits.HandshakeTimeout)}
 	silent, err := l.admit(c)
 	switch {
 	case errors.Is(err, errRefused):
@@ -167,21 +167,32 @@ func (c *conn) isPeer() bool {
 	return c.kind == kindPeer
 }
 
-// begin reads what the connection says first, and lets it in, or not.
+// begin lets the connection in, or not, and reads its preface, which gRPC checks.
 func (c *conn) begin() error {
-	c.first.Do(func() {
-		if c.refused = c.hear(); c.refused != nil {
-			c.refuse()
+	if err := c.hear(); err != nil {
+		if c.trial || errors.Is(err, errRefused) {
+			c.s.refused(c)
 		}
-	})
-	return c.refused
+		return err
+	}
+	if err := c.SetReadDeadline(c.due); err != nil {
+		return err
+	}
+	rest := make([]byte, max(0, prefaceBytes-len(c.early)))
+	n, err := io.ReadFull(c.Conn, rest)
+	c.s.metrics.received.Add(float64(n))
+	c.early = append(c.early, rest...)
+	return err
 }
 
+// hear reads what the connection says first, and counts it for whom it is of.
 func (c *conn) hear() error {
+	due := c.due
 	if c.trial {
-		if err := c.SetReadDeadline(time.Now().Add(min(trialTimeout, c.s.cfg.Limits.HandshakeTimeout))); err != nil {
-			return err
-		}
+		due = time.Now().Add(min(trialTimeout, time.Until(due)))
+	}
+	if err := c.SetReadDeadline(due); err != nil {
+		return err
 	}
 	said := make([]byte, len(rpc.PeerPreamble))
 	n, err := c.Conn.Read(said)
@@ -204,18 +215,7 @@ func (c *conn) hear() error {
 		return errRefused
 	}
 	c.early = said[:n]
-	if c.trial {
-		return c.SetReadDeadline(time.Now().Add(c.s.cfg.Limits.HandshakeTimeout))
-	}
 	return nil
-}
-
-// refuse closes a connection that is one too many.
-func (c *conn) refuse() {
-	if c.trial || errors.Is(c.refused, errRefused) {
-		c.s.refused(c)
-	}
-	_ = c.Close() // nobody is interested
 }
 
 func (s *Server) refused(c net.Conn) {

@@ -29,12 +29,11 @@ type conn struct {
 	close sync.Once
 	err   error // of Close
 
-	in      inbound     // gRPC has no buffer of its own
-	first   sync.Once   // what it says first is read
-	heard   atomic.Bool // something of it is
-	early   []byte      // of that, what is HTTP/2 already; its reader's
-	refused error       // it must not go on; set by first
-	kind    connKind    // guarded by conns.mu
+	in    inbound     // gRPC has no buffer of its own
+	due   time.Time   // when it must speak HTTP/2
+	heard atomic.Bool // something of it was read
+	early []byte      // what begin has read of HTTP/2; its reader's
+	kind  connKind    // guarded by conns.mu
 
 	mu      sync.Mutex
 	spoken  bool // HTTP/2
@@ -74,9 +73,6 @@ func (c *conn) RemoteAddr() net.Addr { return peerAddr{c.Conn.RemoteAddr(), c} }
 // Read implements net.Conn. gRPC reads frame by frame, so what a frame has brought
 // on the connection holds up the next, and no lock is held meanwhile.
 func (c *conn) Read(b []byte) (int, error) {
-	if err := c.begin(); err != nil {
-		return 0, err
-	}
 	c.s.pass(hold{most: time.Duration(c.owed.Swap(0))})
 	c.s.pass(c.held)
 	c.held = hold{}
@@ -141,6 +137,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 		c.mu.Lock()
 		c.spoken = true
 		c.mu.Unlock()
+	} else if !c.speaks() && t.After(c.due) {
+		t = c.due // the wait for its preface counts
 	}
 	return c.Conn.SetDeadline(t)
 }

@@ -76,6 +76,28 @@ func TestSilentSockets(t *testing.T) {
 	x.lift()
 }
 
+// TestHalfPreface: gRPC, which would send its settings at once, does not get a connection
+// before all of its preface is there, in however many pieces that comes.
+func TestHalfPreface(t *testing.T) {
+	x := besiege(t, server.Limits{HandshakeTimeout: 2 * time.Second})
+	answer := func(preface string) []byte {
+		c, err := x.dial(t.Context())
+		require.NoError(t, err)
+		for i := range len(preface) {
+			_, err = io.WriteString(c, preface[i:i+1])
+			require.NoError(t, err)
+		}
+		require.NoError(t, c.SetReadDeadline(time.Now().Add(time.Minute)))
+		first, err := io.ReadAll(io.LimitReader(c, 1))
+		require.NoError(t, err)
+		require.NoError(t, c.Close())
+		return first
+	}
+	require.Empty(t, answer(http2.ClientPreface[:len(http2.ClientPreface)-1]))
+	require.NotEmpty(t, answer(http2.ClientPreface))
+	x.lift()
+}
+
 // TestConnectionLimit: what is too much is closed at once, and there is room
 // again when others leave.
 func TestConnectionLimit(t *testing.T) {

@@ -7,9 +7,8 @@ import (
 	"github.com/wpd-io/wpd/rpc"
 )
 
-// listener hands out connections that are counted. Those that came when there
-// were enough of clients have said before that they are of a node: what is not
-// let in costs gRPC nothing.
+// listener hands out connections that are counted, are let in, and have sent as much as a
+// preface. Others cost gRPC nothing: it would make buffers for each, and send it settings.
 type listener struct {
 	net.Listener
 	s    *Server
@@ -41,22 +40,19 @@ func (l *listener) accept() {
 			}
 		}
 		_ = rpc.Unpaced(c) // or it is slower, and no more
-		switch x := l.s.conns.add(c, l.s); {
-		case x == nil:
+		if x := l.s.conns.add(c, l.s); x != nil {
+			l.running.Go(func() { l.hand(x) })
+		} else {
 			_ = c.Close() // nobody is interested
-		case x.trial:
-			l.running.Go(func() {
-				if x.begin() == nil {
-					l.hand(x)
-				}
-			})
-		default:
-			l.hand(x)
 		}
 	}
 }
 
 func (l *listener) hand(c *conn) {
+	if c.begin() != nil {
+		_ = c.Close() // which counts it
+		return
+	}
 	select {
 	case l.in <- c:
 	case <-l.over:
