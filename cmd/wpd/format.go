@@ -53,6 +53,8 @@ func (x *entryWriter) write(e wpd.Entry) error {
 	switch x.format {
 	case "json":
 		return x.json.Encode(makeEntryJSON(e))
+	case "yaml":
+		return printYAML(x.w, makeEntryJSON(e))
 	case "length":
 		var n [4]byte
 		binary.BigEndian.PutUint32(n[:], uint32(len(e.Data)))

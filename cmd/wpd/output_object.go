@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
@@ -84,6 +86,10 @@ func yamlNode(d *json.Decoder) (*yaml.Node, error) {
 			n.Kind, n.Value = yaml.ScalarNode, number.String()
 			return n, nil
 		}
+		if text, ok := token.(string); ok && needsQuotes(text) {
+			n.Kind, n.Style, n.Value = yaml.ScalarNode, yaml.DoubleQuotedStyle, text
+			return n, nil
+		}
 		return n, n.Encode(token)
 	}
 	n := &yaml.Node{Kind: yaml.SequenceNode}
@@ -101,4 +107,10 @@ func yamlNode(d *json.Decoder) (*yaml.Node, error) {
 		return nil, fmt.Errorf("end of %v: %w", delim, err)
 	}
 	return n, nil
+}
+
+// needsQuotes says whether package yaml, left to itself, may write a text so that it is not
+// read back: as a block whose lines begin with a tab, say, or as the key that merges.
+func needsQuotes(text string) bool {
+	return text == "<<" || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -49,4 +50,24 @@ func TestYAMLDocumentsFollowEachOther(t *testing.T) {
 		require.NoError(t, d.Decode(&got))
 		require.Equal(t, map[string]int{"first_lsn": 1, "count": i}, got)
 	}
+}
+
+// Entries come back from YAML as they were appended, whatever YAML makes of such text.
+func TestReadAsYAML(t *testing.T) {
+	t.Parallel()
+	texts := []string{"plain", "", "\n", "\nfirst", "\ta\nb", " a\n b\n\n", "a\r\nb", "a\n---\nb", "\u2028a\n", "\ufeff", "<<", "no", "~", "0x1"}
+	var input bytes.Buffer
+	for _, text := range texts {
+		require.NoError(t, printJSON(&input, makeDataJSON([]byte(text))))
+	}
+	d := newDevServer(t)
+	d.ok("append", "a", inputFile(t, input.String()), "--create", "--format", "json")
+	documents := yaml.NewDecoder(bytes.NewBufferString(d.ok("read", "a", "-o", "yaml")))
+	for i, text := range texts {
+		var e map[string]any
+		require.NoError(t, documents.Decode(&e))
+		require.Equal(t, i+1, e["lsn"])
+		require.Equal(t, text, e["data"])
+	}
+	require.ErrorIs(t, documents.Decode(new(any)), io.EOF)
 }

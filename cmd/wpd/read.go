@@ -26,8 +26,10 @@ const readFormatsLong = `Formats:
           with --follow, and on a terminal, one is
   length  each entry preceded by its length, 4 bytes, big-endian
   json    one object a line: lsn, time, headers, and data (data_b64 if it is no
-          UTF-8); wpd append --format json takes it back. -o json means the same
+          UTF-8); wpd append --format json takes it back
   raw     the entries, one right after another
+
+-o json is --format json; -o yaml has the same keys, one document for each entry.
 
 Entries that are lost are told of on stderr; reading goes on behind them, and
 the exit code is 7.`
@@ -127,12 +129,10 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 	switch {
 	case !slices.Contains(readFormats, c.format):
 		return s, fmt.Errorf("--format is %q; want %s", c.format, oneOf(readFormats))
-	case outputFormat(cmd) == "yaml":
-		return s, errors.New("entries are not written as YAML; want --format json")
-	case wantsJSON(cmd) && f.Changed("format") && c.format != "json":
-		return s, fmt.Errorf("-o json means --format json, but --format is %s", c.format)
-	case wantsJSON(cmd):
-		s.format = "json"
+	case wantsObjects(cmd) && f.Changed("format") && c.format != outputFormat(cmd):
+		return s, fmt.Errorf("-o %s and --format %s ask for different things; give one of them", outputFormat(cmd), c.format)
+	case wantsObjects(cmd):
+		s.format = outputFormat(cmd)
 	}
 	var err error
 	if s.from, err = parsePlace(c.from, now); err != nil {

@@ -79,7 +79,7 @@ func TestReadPositions(t *testing.T) {
 			"--from 2026-01-02T00:00:00Z --until 2026-01-01T00:00:00Z": exitUsage,
 			"--format xml":         exitUsage,
 			"--format whole":       exitUsage,
-			"-o yaml":              exitUsage,
+			"-o yaml --format raw": exitUsage,
 			"-o json --format raw": exitUsage,
 			"extra":                exitUsage,
 		} {
