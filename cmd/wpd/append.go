@@ -44,7 +44,8 @@ Formats:
 
 What was appended is told on stderr at the end. With -o json each acknowledged
 batch is told on stdout at once, as {"first_lsn":…,"count":…}; first_lsn is 0 if the
-log no longer knows where it stored a batch that had to be sent again.
+log no longer knows where it stored a batch that had to be sent again. Exit code 5
+means that nothing was stored; where time runs out after a part was, it is 6.
 
 With --producer the log remembers how far the producer got. If the command dies,
 the same command with --resume goes on there: it passes over what is stored, after
@@ -80,7 +81,7 @@ func newAppendCommand() *cobra.Command {
 	f.BoolVar(&c.resume, "resume", false, "pass over what the producer has stored of this input already")
 	f.BoolVar(&c.exclusive, "exclusive", false, "take over the log: whoever wrote before is fenced")
 	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
-	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait for company while others are in flight (default: an eighth of the time to an acknowledgement, 1ms to 10ms)")
+	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait for company while others are in flight (default: a part of the time to an acknowledgement, 1ms to 100ms)")
 	f.DurationVar(&c.patience, "patience", time.Minute, "give up when nothing was acknowledged for so long (0: never)")
 	addConnectFlags(cmd)
 	completeValues(cmd, "format", appendFormats...)

@@ -73,7 +73,7 @@ func (a *appending) run(ctx context.Context, f *feeder) error {
 	close(over)
 	watching.Wait()
 	a.abandoned = waiting.Err() != nil
-	err = a.outcome(ctx, waiting, err)
+	err = partly(a.outcome(ctx, waiting, err), a.tally.snapshot().stored)
 	return errors.Join(a.tell(err), err)
 }
 
@@ -241,6 +241,19 @@ func (a *appending) outcome(ctx, waiting context.Context, err error) error {
 		return fmt.Errorf("%w: %w", wpd.ErrUnavailable, ended(ctx))
 	}
 	return err
+}
+
+// errPartly is an append that ended in the middle of its input.
+var errPartly = errors.New("a part of the input is stored")
+
+// partly keeps an error from saying that nothing was done where entries were stored: a
+// script that tries again on that would store them twice.
+func partly(err error, stored uint64) error {
+	if code, _ := classify(err); code != exitUnavailable || stored == 0 {
+		return err
+	}
+	return advise(&exitError{exitUnknown, fmt.Errorf("%w, then: %w", errPartly, err)},
+		"go on behind it; --producer and --resume find the place by themselves")
 }
 
 // ended is why nothing more is waited for.

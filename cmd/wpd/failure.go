@@ -29,7 +29,7 @@ const (
 	exitNotFound    = 3
 	exitConflict    = 4 // exists, tail mismatch, fenced, sequence, in use, belongs elsewhere
 	exitUnavailable = 5 // nothing was done
-	exitUnknown     = 6 // it may have been done
+	exitUnknown     = 6 // it may have been done, or was in part
 	exitDataLoss    = 7 // or a store on which it can't be avoided
 	exitLimit       = 8
 	exitInterrupted = 130
@@ -168,6 +168,9 @@ var headlines = map[int]string{
 func headline(code int, err error) string {
 	if typed[*unsafeError](err) || typed[*node.UnsafeBucketError](err) {
 		return "unsafe bucket" // nothing is lost yet
+	}
+	if errors.Is(err, errPartly) {
+		return "done in part"
 	}
 	return headlines[code]
 }
