@@ -116,14 +116,22 @@ func TestRestarts(t *testing.T) {
 		}()
 		following := follow(t, c, "a")
 
-		restarts := 0
+		restarts, acked, since := 0, 0, time.Now()
 		for running := true; running; enough.Store(restarts >= restartsMin) {
+			life := time.Duration(rnd.IntN(1500)) * time.Millisecond
+			if n := l.Entries(testcluster.Acknowledged); n > acked {
+				acked, since = n, time.Now()
+			} else if time.Since(since) > 8*time.Second {
+				// A client tries to connect every 2 s, and a Writer to send every second. They
+				// can miss short lives for all the 30 s after which Close gives up.
+				life = 4 * time.Second
+			}
 			select {
 			case err := <-over:
 				require.NoError(t, err)
 				running = false
 				continue
-			case <-time.After(time.Duration(rnd.IntN(1500)) * time.Millisecond):
+			case <-time.After(life):
 			}
 			if restarts++; rnd.IntN(2) == 0 {
 				stop(t, p)
