@@ -35,7 +35,7 @@ const (
 	kindTrial // nobody yet
 )
 
-// errRefused is what gRPC gets of a connection that is not let in.
+// errRefused says that there is no room for a connection.
 var errRefused = errors.New("the connection is not let in")
 
 // conns are the connections of a server. Clients and nodes have room of their
