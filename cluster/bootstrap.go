@@ -219,7 +219,9 @@ func (m *Member) openTransport() {
 	if p, ok := m.config.Peers.(Introducer); ok {
 		p.Introduce(m.me.cluster, m.me.Identity)
 	}
-	m.transport = newGroupTransport(m, m.streams)
+	in := newInbox(m, newGroupTransport(m, m.streams))
+	m.transport = in
+	m.spawn(in.run)
 }
 
 func (m *Member) raftConfig() *raft.Config {

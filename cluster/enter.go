@@ -70,7 +70,7 @@ func (m *Member) wake() error {
 	if len(servers) != 1 || string(servers[0].ID) != m.me.Identity {
 		return nil
 	}
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(m.me.Identity), Addr: []byte(m.streams.address.String())}
+	header := m.rpcHeader()
 	return m.transport.TimeoutNow(servers[0].ID, m.streams.address.server(),
 		&raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{RPCHeader: header})
 }
