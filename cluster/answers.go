@@ -25,6 +25,7 @@ type answered struct {
 	// The latest request that it has said yes to: in which term it was sent,
 	// and its number; 0 if to none.
 	term, sent uint64
+	replicated time.Time // see answers.replicated
 }
 
 // begin numbers a request that is about to be sent.
@@ -96,4 +97,29 @@ func (a *answers) majority(servers []raft.Server, self raft.ServerID, term, sinc
 		}
 	}
 	return agree > voters/2, a.newer.wait()
+}
+
+// replicated notes that a member has said yes to a request that was no heartbeat. Raft
+// sends those six times per Config.Heartbeat or more, also when it has no entries.
+func (a *answers) replicated(from raft.ServerID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if x, ok := a.of[from]; ok {
+		x.replicated = time.Now()
+		a.of[from] = x
+		a.newer.fire()
+	}
+}
+
+// furthest returns the one with the longest raft log of those servers that have replicated
+// since a time; nil if none has. newer is closed when that may have changed.
+func (a *answers) furthest(servers []raft.Server, since time.Time) (best *raft.Server, newer <-chan struct{}) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i, s := range servers {
+		if x := a.of[s.ID]; x.replicated.After(since) && (best == nil || x.last > a.of[best.ID].last) {
+			best = &servers[i]
+		}
+	}
+	return best, a.newer.wait()
 }

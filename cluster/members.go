@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"time"
 
@@ -94,53 +92,6 @@ const wellHeartbeats = 2
 func (m *Member) well(id raft.ServerID) bool {
 	c, ok := m.contact(id)
 	return ok && time.Since(c.at) < wellHeartbeats*m.config.Heartbeat
-}
-
-// TransferLeader makes another voter the leader, any if identity is empty, and
-// returns once it is no longer this member. Only the leader can do it:
-// *NotLeaderError. Other errors are *MemberError if there is no such voter,
-// ErrBusy, ErrClosed, ErrFailed, and what raft says; then this member may lead
-// on.
-func (m *Member) TransferLeader(ctx context.Context, identity string) error {
-	if err := m.usable(ctx); err != nil {
-		return err
-	}
-	if !m.leads() {
-		return &NotLeaderError{Leader: m.Leader()}
-	}
-	if identity == m.me.Identity {
-		return nil
-	}
-	target, voters := raft.Server{}, 0
-	for _, s := range m.servers() {
-		if s.Suffrage == raft.Voter {
-			voters++
-			if string(s.ID) == identity {
-				target = s
-			}
-		}
-	}
-	switch {
-	case identity != "" && target.ID == "":
-		return &MemberError{Identity: identity, Reason: "is not a voter, so it can't lead"}
-	case voters < 2:
-		return &MemberError{Identity: m.me.Identity, Reason: "is the only voter: no other one can lead"}
-	}
-	err := m.run(ctx, func() error {
-		if identity == "" {
-			return m.raft.LeadershipTransfer().Error()
-		}
-		return m.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
-	})
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, raft.ErrNotLeader):
-		return &NotLeaderError{Leader: m.Leader()}
-	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return ErrBusy
-	}
-	return fmt.Errorf("transfer leadership: %w", err)
 }
 
 // Snapshot writes the metadata to w, confirmed to be as recent as the call. It

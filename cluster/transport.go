@@ -59,9 +59,12 @@ type watchedTransport struct {
 // ten times per Config.Heartbeat.
 func (t *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := t.answers.begin()
-	err := t.raftTransport.AppendEntries(id, target, args, resp)
-	if err == nil {
-		t.answers.note(id, args.Term, sent, resp)
+	if err := t.raftTransport.AppendEntries(id, target, args, resp); err != nil {
+		return err
 	}
-	return err
+	t.answers.note(id, args.Term, sent, resp)
+	if resp.Success && args.PrevLogEntry > 0 {
+		t.answers.replicated(id)
+	}
+	return nil
 }

@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
 // looksPerStall is how often the watchdog looks within Config.StallMax.
@@ -39,7 +37,7 @@ func (m *Member) watchdog() {
 			muted = false
 			m.streams.mute(false)
 			m.logger.Warn("this member works again, and speaks to the others")
-		case muted || !m.leads() || !m.hasDeputy() || !disk && !work:
+		case muted || !m.leads() || len(m.deputies()) == 0 || !disk && !work:
 		case !disk && m.handOver():
 		default:
 			muted = true
@@ -51,21 +49,11 @@ func (m *Member) watchdog() {
 	}
 }
 
-// hasDeputy tells whether there is another voter.
-func (m *Member) hasDeputy() bool {
-	for _, s := range m.servers() {
-		if s.Suffrage == raft.Voter && string(s.ID) != m.me.Identity {
-			return true
-		}
-	}
-	return false
-}
-
 // handOver lets raft transfer leadership, and waits no longer for it than an
 // election may take: raft, too, may hang by now.
 func (m *Member) handOver() bool {
 	done := make(chan error, 1)
-	if !m.spawn(func() { done <- m.raft.LeadershipTransfer().Error() }) {
+	if !m.spawn(func() { done <- m.transfer(m.deputies()) }) {
 		return false
 	}
 	var err error

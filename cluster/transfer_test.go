@@ -1,0 +1,47 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// Hand-overs to a member whose disk hangs come to nothing, and leave nothing behind.
+func TestHandOverToHungMember(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w, disks := newTown(t), slowDisks{}
+		old, hung, third := w.trio(disks.install)
+		m := old.m()
+		disks[hung.name].next.Store(int64(4 * time.Second))
+		proposeAt(t, old, "hangs")
+		for range 2 {
+			require.Error(t, m.TransferLeader(t.Context(), hung.m().Identity()))
+			time.Sleep(time.Millisecond)
+		}
+		require.Positive(t, hung.m().logBusy.lasts())
+		heartbeat(t, third.m(), m, m.raft.CurrentTerm()+1)
+		time.Sleep(time.Minute)
+		require.NoError(t, w.leader(old, hung, third).m().TransferLeader(t.Context(), m.Identity()))
+		proposeAt(t, old, "goes-on")
+	})
+}
+
+// A member that is gone has as long a raft log as any, where nothing is proposed.
+func TestHandOverPassesTheDead(t *testing.T) {
+	for dead := range 2 {
+		bubble.Test(t, func(t *testing.T) {
+			w := newTown(t)
+			old, second, third := w.trio()
+			others := []*townNode{second, third}
+			identity := others[dead].m().Identity()
+			others[dead].close()
+			time.Sleep(time.Second)
+			require.ErrorIs(t, old.m().TransferLeader(t.Context(), identity), errNoHeir)
+			require.NoError(t, old.m().TransferLeader(t.Context(), ""))
+			require.Same(t, others[1-dead], w.leader(old, second, third))
+		})
+	}
+}
