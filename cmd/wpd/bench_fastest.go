@@ -29,8 +29,8 @@ func (r rawRates) fastest() int {
 
 // findFastest finds how many raw requests at once the store serves fastest, and
 // has the raw limit measured with so many from then on. It tries 1, 2, 4 and so on
-// as long as more are faster, each several times: one measurement by chance would
-// make the limit too low.
+// until two in a row are no faster, each several times: one measurement by chance
+// would make the limit too low.
 func (b *bench) findFastest(ctx context.Context, r *benchResult, measure func(ctx context.Context) (*rawPart, error)) error {
 	if !b.cfg.rawFastest {
 		return nil
@@ -38,7 +38,7 @@ func (b *bench) findFastest(ctx context.Context, r *benchResult, measure func(ct
 	b.p.say("looking for the store's best")
 	found := rawRates{}
 	for range fastestPasses {
-		for n := 1; n <= min(2*found.fastest(), fastestMost); n *= 2 {
+		for n := 1; n <= min(4*found.fastest(), fastestMost); n *= 2 {
 			b.cfg.rawAtOnce = n
 			p, err := measure(ctx)
 			if err != nil {

@@ -18,8 +18,9 @@ func TestFindFastest(t *testing.T) {
 		tried int // the most at once
 	}{
 		{"the more the faster", func(n int) float64 { return float64(n) }, 32, 32},
-		{"four", func(n int) float64 { return map[int]float64{1: 100, 2: 190, 4: 200, 8: 150}[n] }, 4, 8},
-		{"one", func(int) float64 { return 100 }, 1, 2},
+		{"four", func(n int) float64 { return map[int]float64{1: 100, 2: 190, 4: 200, 8: 150}[n] }, 4, 16},
+		{"behind a dip", func(n int) float64 { return map[int]float64{1: 100, 2: 190, 4: 185, 8: 230}[n] }, 8, 32},
+		{"one", func(int) float64 { return 100 }, 1, 4},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b := &bench{cfg: &benchConfig{rawFastest: true}, p: &progress{}}
