@@ -51,7 +51,9 @@ same cases use a server that runs already; its memory is that of its whole life.
 
 With --bucket, the cases are those of an object store, some with a node in the
 same process, some with a server of their own. All that they make there is below
-scratch/ in the bucket, and removed; credentials come from where wpd serve takes them.`,
+scratch/ in the bucket, and removed; credentials come from where wpd serve takes them.
+One case has the store answer late: through a proxy if it is s3:// with an endpoint
+of http://, and else by a delay before each create.`,
 		Example: `  wpd bench all
   wpd bench all --daemon
   wpd bench all --bucket 's3://wpd?endpoint=http://127.0.0.1:9000&region=us-east-1&use_path_style=true'

@@ -54,16 +54,25 @@ func onBucket(bucket, dir string) casePlace {
 			_, err := rawlimit.Sweep(ctx, objects, "", 8)
 			return errors.Join(err, objects.Close(), os.RemoveAll(temp))
 		}
-		data := filepath.Join(temp, "node")
-		if !c.served {
-			return []string{"--bucket", place, "--data-dir", data}, remove, nil
-		}
-		addr, stop, err := startServer(ctx, place, data)
+		flags, stop, err := nodeOn(ctx, place, filepath.Join(temp, "node"), c)
 		if err != nil {
 			return nil, nil, errors.Join(err, remove())
 		}
-		return []string{"--addr", addr}, func() error { return errors.Join(stop(), remove()) }, nil
+		return flags, func() error { return errors.Join(stop(), remove()) }, nil
 	}
+}
+
+// nodeOn starts what a case needs between itself and a bucket, and returns its flags.
+func nodeOn(ctx context.Context, bucket, data string, c benchCase) (flags []string, stop func() error, err error) {
+	switch {
+	case c.served:
+		addr, stop, err := startServer(ctx, bucket, data)
+		return []string{"--addr", addr}, stop, err
+	case c.late != lateness{}:
+		flags, stop, err := lateBucket(bucket, c.late)
+		return append(flags, "--data-dir", data), stop, err
+	}
+	return []string{"--bucket", bucket, "--data-dir", data}, func() error { return nil }, nil
 }
 
 // below is the URL of a part of a bucket. One that is none stays as it is: whoever

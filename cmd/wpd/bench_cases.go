@@ -17,6 +17,8 @@ type benchCase struct {
 	found verdict
 	// served: on a bucket that was named, it is a case of a client and a server.
 	served bool
+	// late is how late such a bucket answers to an embedded node; zero: as it does.
+	late lateness
 }
 
 // verdict says what was found, and whether it meets the goal.

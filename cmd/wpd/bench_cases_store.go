@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // allocGoal is how many bytes may be allocated for a fragment, beyond those of its
@@ -20,14 +21,16 @@ func storeCases(scale float64) []benchCase {
 			goal: goal, found: found, served: where == "served",
 		}
 	}
+	distant := of(caseAppend64, "40 ± 20 ms late", "≥ 0.9 of in flight × size ÷ latency, up to raw", inFlightRatio(0.9, storeWindow),
+		"--window", fmt.Sprint(storeWindow), "--in-flight", "96MiB")
+	distant.late = lateness{creates: 40 * time.Millisecond, jitter: 20 * time.Millisecond}
 	return []benchCase{
 		of(caseAppend64, "embedded", "≥ 0.9 of raw; ≤ 1 MiB allocated for a fragment", rawRatioAndAlloc(0.9, allocGoal)),
 		of(caseAppend64, "served", "≥ 0.75 of raw", rawRatio(0.75)),
 		of(caseAppend1, "embedded", "≥ 0.75 of raw", rawRatio(0.75)),
 		of(caseAppend1, "served", "≥ 0.5 of raw", rawRatio(0.5)),
 		{name: caseSync, args: s.args(caseSync), goal: "p50 ≤ 1.3 × a raw create", found: oneByOne(1.3)},
-		of(caseAppend64, "40 ± 20 ms late", "≥ 0.9 of in flight × size ÷ latency, up to raw", inFlightRatio(0.9, storeWindow),
-			"--delay", "40ms", "--jitter", "20ms", "--window", fmt.Sprint(storeWindow), "--in-flight", "96MiB"),
+		distant,
 		{name: "read 64 KiB from the start", args: []string{"read", "--size", "64KiB", "--bytes", s.mib(512), "--raw-fastest"},
 			goal: "≥ 0.8 of raw", found: rawRatio(0.8)},
 	}
