@@ -40,7 +40,7 @@ func (w *Writer) pumpLocked() {
 		prev := w.last
 		w.last, w.sent = f.legacy, time.Now()
 		w.flying++
-		w.wg.Go(func() { w.send(f, prev) })
+		w.dispatch(sending{f, prev})
 	}
 }
 

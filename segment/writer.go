@@ -19,7 +19,8 @@ type Writer struct {
 	opts    Options
 	room    *semaphore.Weighted // bytes that are not durable yet
 	segment openSegment
-	merging sync.Mutex // held while cuts are merged
+	merging sync.Mutex   // held while cuts are merged
+	senders chan sending // unbuffered; idle senders wait at it
 
 	ctx    context.Context // of creates and cuts; ends when Close gives up
 	cancel context.CancelFunc
@@ -61,8 +62,9 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 	opts.Metrics.opened()
 	w := &Writer{
 		chain: c, store: store, opts: opts,
-		room: opts.Room,
-		open: newFilling(1),
+		room:    opts.Room,
+		open:    newFilling(1),
+		senders: make(chan sending),
 	}
 	w.unsettled = map[uint64]*filling{1: w.open}
 	w.segment.init(1, time.Now())
