@@ -122,7 +122,7 @@ func TestRestarts(t *testing.T) {
 			if n := l.Entries(testcluster.Acknowledged); n > acked {
 				acked, since = n, time.Now()
 			} else if time.Since(since) > 8*time.Second {
-				// A client tries to connect every 2 s, and a Writer to send every second. They
+				// A client tries to connect every 0.5 s, and a Writer to send every second. They
 				// can miss short lives for all the 30 s after which Close gives up.
 				life = 4 * time.Second
 			}

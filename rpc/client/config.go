@@ -17,9 +17,11 @@ import (
 const (
 	// connectBackoffMin and connectBackoffMax bound the pause before a
 	// connection is tried again: a node that comes back is noticed soon, one
-	// that is gone for long costs little.
+	// that is gone for long costs little. The longest, with a fifth more of jitter,
+	// is shorter than the 775 ms that callTries last at least: or a call could give
+	// up on a node that is there, without having dialled it.
 	connectBackoffMin = 50 * time.Millisecond
-	connectBackoffMax = 2 * time.Second
+	connectBackoffMax = 500 * time.Millisecond
 	// connectTimeout bounds one try: a peer that takes the connection and says
 	// nothing is none.
 	connectTimeout = 5 * time.Second
