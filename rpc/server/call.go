@@ -40,6 +40,8 @@ type call struct {
 	answered atomic.Bool // something was sent
 
 	refused error // it must not begin
+
+	halfway atomic.Bool // it has begun a batch of which parts are missing
 }
 
 // The states of call.begun: a handler gets the call, or it ends before.

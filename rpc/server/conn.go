@@ -42,6 +42,7 @@ type conn struct {
 	resets  int  // since; what counts of them
 	vain    int  // of these, of calls without an answer
 	since   time.Time
+	doubted time.Time // until when; see doubt
 
 	owed atomic.Int64 // for how long it is not read on, ns
 

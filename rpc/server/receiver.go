@@ -26,16 +26,17 @@ type receiver struct {
 
 // incoming is a batch that is being received.
 type incoming struct {
-	id     batchID
-	ifTail fragment.LSN
-	limits fragment.Limits
-	bytes  int             // of the whole
-	ready  int             // see api.AppendRequest
-	have   int             // <= bytes
-	data   []byte          // nil: it is refused, and its parts are passed over
-	intake fragment.Intake // of data, as it comes
-	due    time.Time       // when it must be here
-	budget *semaphore.Weighted
+	id      batchID
+	ifTail  fragment.LSN
+	limits  fragment.Limits
+	bytes   int             // of the whole
+	ready   int             // see api.AppendRequest
+	have    int             // <= bytes
+	data    []byte          // nil: it is refused, and its parts are passed over
+	intake  fragment.Intake // of data, as it comes
+	due     time.Time       // when it must be here
+	budget  *semaphore.Weighted
+	doubted bool // it has a place in Server.doubted
 }
 
 func newReceiver(a *appending) *receiver {
@@ -59,7 +60,11 @@ func (r *receiver) drop() {
 	if b := r.batch; b != nil && b.data != nil {
 		r.release(b)
 	}
+	if b := r.batch; b != nil && b.doubted {
+		r.a.s.doubted.Release(1)
+	}
 	r.batch = nil
+	r.a.call.halfway.Store(false)
 }
 
 // run receives until the client has ended its side (io.EOF), or an error.
@@ -120,6 +125,7 @@ func (r *receiver) part(h rpc.AppendHead) error {
 		return nil
 	}
 	if b.data != nil {
+		r.a.call.halfway.Store(false)
 		r.complete(b)
 	}
 	r.drop()
@@ -138,6 +144,7 @@ func (r *receiver) begin(h rpc.AppendHead) error {
 	b := &incoming{id: batchID{request: h.Request, log: h.Log}, ifTail: h.IfTail, bytes: h.BatchBytes, ready: h.ReadyBytes}
 	r.last, r.batch = h.Request, b
 	a := r.a
+	a.call.halfway.Store(h.DataBytes < h.BatchBytes)
 	select {
 	case a.room <- struct{}{}:
 	case <-a.ctx.Done():
@@ -197,6 +204,11 @@ func (r *receiver) reserve(b *incoming, whole bool) error {
 	s := r.a.s
 	if b.budget = s.receiveParts; whole {
 		b.budget = s.receiveWhole
+	} else if c := r.a.call.conn; c != nil && c.isDoubted() {
+		if b.doubted = s.doubted.TryAcquire(1); !b.doubted {
+			c.owe(s.cutOffs.Reserve().Delay())
+			return errCutOff
+		}
 	}
 	if err := b.budget.Acquire(r.a.ctx, int64(b.bytes)); err != nil {
 		return err

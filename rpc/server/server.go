@@ -38,6 +38,7 @@ type Server struct {
 
 	receiveWhole *semaphore.Weighted // bytes of batches that come in one piece
 	receiveParts *semaphore.Weighted // bytes of the others
+	doubted      *semaphore.Weighted // how many of those are of doubted connections
 	passing      *semaphore.Weighted // held by who passes over a batch that is far too large
 	slow         *semaphore.Weighted // bytes kept for readers that do not read
 	wide         wideReaders
@@ -78,6 +79,7 @@ func New(c Config) (*Server, error) {
 		peers:        room{calls: pool{most: l.PeerCalls}, waiting: pool{most: l.PeerCalls}, backlog: newBacklog(l.ReceiveBytes)},
 		receiveWhole: semaphore.NewWeighted(l.ReceiveBytes / 4),
 		receiveParts: semaphore.NewWeighted(l.ReceiveBytes - l.ReceiveBytes/4),
+		doubted:      semaphore.NewWeighted(doubtedBatches),
 		passing:      semaphore.NewWeighted(1),
 		crowds:       newCrowd(l.CrowdRate),
 		garbles:      newCrowd(max(1, l.CrowdRate/garbledCost)),

@@ -50,6 +50,7 @@ var errCutOff = &api.BusyError{What: "the server has too much that is not comple
 func (s *Server) cutOff(late []*call) {
 	for _, c := range late {
 		c.cancel(errCutOff)
+		c.conn.doubt()
 		c.conn.owe(s.cutOffs.Reserve().Delay())
 		if skipped, ok := s.logRefused.now(); ok {
 			s.cfg.Logger.Info("ended a call: "+errCutOff.What, "method", c.m.label, "peer", c.from(),
