@@ -109,7 +109,7 @@ func TestStatOfServerThatEnds(t *testing.T) {
 // What a server tells of its bucket is what can be read from the bucket.
 func TestInspectAndVerifyOfServer(t *testing.T) {
 	w := benchWorld(t, false)
-	w.ok("append", "orders", "--create", inputFile(t, "one\ntwo\n"))
+	w.ok("append", "orders", "--create", "--if-tail", "1", inputFile(t, "one\ntwo\n")) // one batch, so one fragment
 	key := firstFragment(t, w.bucket)
 	for _, args := range [][]string{{"inspect", key, "--entries"}, {"inspect", key, "--batches", "-o", "json"}, {"inspect", "cluster.json"}} {
 		code, offline, stderr := runWpd(append(args, "--bucket", w.bucket)...)
