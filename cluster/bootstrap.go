@@ -195,7 +195,11 @@ func (m *Member) newRaft(conf *raft.Config, watched *watchedStores) error {
 	done := make(chan error, 1)
 	started := m.spawn(func() {
 		done <- guard(func() (err error) {
-			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, m.stores.snaps, m.answers.watch(m.transport))
+			snaps := supersedingStore{m.stores.snaps, watched, &m.covered}
+			if err := snaps.resume(); err != nil {
+				return err
+			}
+			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, snaps, m.answers.watch(m.transport))
 			return err
 		})
 	})
@@ -242,6 +246,9 @@ func (m *Member) raftConfig() *raft.Config {
 	// A start applies again what came since the last snapshot. One costs a second
 	// at most, and is made only of thousands of commands.
 	conf.SnapshotInterval = snapshotInterval
+	if n := m.config.SnapshotEntries; n > 0 {
+		conf.SnapshotThreshold, conf.TrailingLogs = n, n
+	}
 	conf.NoLegacyTelemetry = true
 	conf.Logger = newRaftLogger(m.logger)
 	return conf

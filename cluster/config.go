@@ -104,6 +104,9 @@ type Config struct {
 	// NoSync is for tests that end members, but never the machine: the raft log
 	// is written without a sync, which may take them most of their time.
 	NoSync bool
+	// SnapshotEntries, in tests, is after how many entries of the raft log there is a
+	// snapshot, and how many are kept then. 0: after 8,192, and 10,240 are kept.
+	SnapshotEntries uint64
 	// Write, in tests, does each write of raft's log and of its stable store, by
 	// calling write: late, with an error, or not at all, as a disk may. nil: all
 	// are done.

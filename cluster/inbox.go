@@ -50,14 +50,29 @@ func (in *inbox) run() {
 		case call := <-in.heard:
 			in.deliver(call)
 		case call := <-in.raftTransport.Consumer():
-			if _, ok := call.Command.(*raft.RequestPreVoteRequest); ok {
-				in.freeVote()
-			}
-			in.deliver(call)
+			in.take(call)
 		case <-in.m.closing:
 			return
 		}
 	}
+}
+
+// take passes on a request that is no heartbeat.
+func (in *inbox) take(call raft.RPC) {
+	switch r := call.Command.(type) {
+	case *raft.RequestPreVoteRequest:
+		in.freeVote()
+	case *raft.AppendEntriesRequest:
+		covered, _ := in.m.covered.look()
+		skipCovered(r, covered)
+	case *raft.InstallSnapshotRequest:
+		if in.hasApplied(r) {
+			in.passOver(call, r)
+			return
+		}
+		in.m.metrics.installs.Inc()
+	}
+	in.deliver(call)
 }
 
 // freeVote makes a candidate forget its leader. One that was handed leadership takes note

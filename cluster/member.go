@@ -35,6 +35,7 @@ type Member struct {
 	transport raftTransport
 	raft      *raft.Raft
 	ready     chan struct{} // closed once raft is set
+	covered   watermark     // the index of the newest snapshot
 
 	logBusy, workBusy stall // of raft's store, and of the state
 	space             space

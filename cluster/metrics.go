@@ -16,6 +16,7 @@ type metrics struct {
 	proposals      *prometheus.CounterVec
 	proposeSeconds prometheus.Histogram
 	snapshotBytes  prometheus.Gauge
+	installs       prometheus.Counter
 	failed         prometheus.Gauge
 	refused        prometheus.Counter
 	abdications    prometheus.Counter
@@ -44,6 +45,10 @@ func newMetrics() *metrics {
 			Name:    "wpd_cluster_propose_seconds",
 			Help:    "Time from a proposal until it was applied. A rise means slow disks or a slow network between voters, or no leader.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
+		}),
+		installs: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "wpd_cluster_snapshots_received_total",
+			Help: "Metadata snapshots that a leader sent to this node. A rise means that it was new, or further behind than the raft log reaches.",
 		}),
 		snapshotBytes: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_snapshot_bytes",
@@ -101,7 +106,7 @@ func (m *metrics) register(r prometheus.Registerer, state *machine) error {
 		})
 	}
 	for _, c := range append(m.lease.collectors(),
-		m.commits, m.proposals, m.proposeSeconds, m.snapshotBytes, m.failed,
+		m.commits, m.proposals, m.proposeSeconds, m.snapshotBytes, m.installs, m.failed,
 		m.refused, m.abdications, m.free, m.short, m.leads, m.members, m.membersWell, m.tolerance,
 		gauge("wpd_cluster_applied_index", "Raft index of the last command applied here. A rise that follows appends means that metadata is on the write path.",
 			func(s *fsm.State) float64 { return float64(s.AppliedIndex()) }),

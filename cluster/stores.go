@@ -146,6 +146,11 @@ func (s *stores) verify() error {
 		if err := s.verifySnapshot(snaps[0].ID); err != nil {
 			return fmt.Errorf("read snapshot %s: %w", snaps[0].ID, err)
 		}
+		if stale, err := superseded(s.logs, snapshot, snaps[0].Term); err != nil {
+			return fmt.Errorf("read raft log entry %d: %w", snapshot, err)
+		} else if stale {
+			first = snapshot + 1 // the rest is deleted before raft starts
+		}
 	}
 	if last != 0 && first > snapshot+1 {
 		return fmt.Errorf("the raft log begins at %d, the newest readable snapshot ends at %d: a snapshot is lost", first, snapshot)

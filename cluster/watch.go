@@ -63,6 +63,7 @@ func (w *watchedStores) StoreLogs(ls []*raft.Log) error {
 
 // DeleteRange implements raft.LogStore.
 func (w *watchedStores) DeleteRange(from, to uint64) error {
+	from = max(from, 1) // an empty log begins at 0, and raft's store in memory would end at 0 - 1 then
 	return w.write("cut the raft log", func() error { return w.LogStore.DeleteRange(from, to) })
 }
 

@@ -55,6 +55,8 @@ type Config struct {
 	// NoSync is for tests that end nodes, but never the machine: the metadata
 	// are written without a sync.
 	NoSync bool
+	// SnapshotEntries is for tests: see that of [cluster.Config].
+	SnapshotEntries uint64
 	// Write, in tests, does each write of the metadata to the disk, by calling
 	// write: late, with an error, or not at all, as a disk may.
 	Write func(write func() error) error

@@ -1,0 +1,77 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+)
+
+// superseded says whether a raft log has entries up to a snapshot's last one that do not
+// lead to it (Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm",
+// figure 13). Raft keeps them when it installs the snapshot, though some may never have
+// been committed, and would send them to others. See docs/decisions/012.
+func superseded(logs raft.LogStore, index, term uint64) (bool, error) {
+	first, err := logs.FirstIndex()
+	if err != nil || first == 0 || first > index {
+		return false, err
+	}
+	var entry raft.Log
+	if err = logs.GetLog(index, &entry); errors.Is(err, raft.ErrLogNotFound) {
+		return true, nil
+	}
+	return err == nil && entry.Term != term, err
+}
+
+// supersedingStore keeps snapshots, and deletes from the raft log what each supersedes.
+type supersedingStore struct {
+	raft.SnapshotStore
+	logs    raft.LogStore
+	covered *watermark // the index of the newest snapshot
+}
+
+// resume does at a start what a crash may have left undone.
+func (s supersedingStore) resume() error {
+	all, err := s.List()
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	return s.supersede(all[0].Index, all[0].Term)
+}
+
+// supersede takes note of a snapshot that is durable. Entries behind it stay: raft
+// remembers that it has them, and replaces those that the leader does not have.
+func (s supersedingStore) supersede(index, term uint64) error {
+	stale, err := superseded(s.logs, index, term)
+	if stale {
+		err = s.logs.DeleteRange(1, index)
+	}
+	if err != nil {
+		return fmt.Errorf("fit the raft log to the snapshot at %d: %w", index, err)
+	}
+	s.covered.raise(index)
+	return nil
+}
+
+// Create implements raft.SnapshotStore.
+func (s supersedingStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, committed uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := s.SnapshotStore.Create(version, index, term, c, committed, t)
+	if err != nil {
+		return nil, err
+	}
+	return supersedingSink{sink, s, index, term}, nil
+}
+
+type supersedingSink struct {
+	raft.SnapshotSink
+	store       supersedingStore
+	index, term uint64
+}
+
+// Close implements raft.SnapshotSink. It may be called again.
+func (s supersedingSink) Close() error {
+	if err := s.SnapshotSink.Close(); err != nil {
+		return err
+	}
+	return s.store.supersede(s.index, s.term)
+}
