@@ -14,10 +14,11 @@ type Figure struct {
 
 // The figures. Times are in whole minutes.
 var (
-	Seeds     = Figure{Name: "simulation: seeds", Min: 300, Test: simulation}
-	Minutes   = Figure{Name: "simulation: minutes of cluster time", Min: 50 * 60, Test: simulation}
-	SimFaults = Figure{Name: "simulation: faults that took effect", Min: 6000, Test: simulation}
-	SimAcked  = Figure{Name: "simulation: acknowledged entries", Min: 300_000, Test: simulation}
+	Seeds       = Figure{Name: "simulation: seeds", Min: 300, Test: simulation}
+	Minutes     = Figure{Name: "simulation: minutes of cluster time", Min: 50 * 60, Test: simulation}
+	SimFaults   = Figure{Name: "simulation: faults that took effect", Min: 6000, Test: simulation}
+	SimInstalls = Figure{Name: "simulation: snapshots sent to nodes that were behind", Min: 300, Test: simulation}
+	SimAcked    = Figure{Name: "simulation: acknowledged entries", Min: 300_000, Test: simulation}
 
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
@@ -50,7 +51,7 @@ const (
 // All returns the figures of docs/testing.md, in its order.
 func All() []Figure {
 	return []Figure{
-		Seeds, Minutes, SimFaults, SimAcked,
+		Seeds, Minutes, SimFaults, SimInstalls, SimAcked,
 		Histories, Illegal, Undecided, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
 		Kills, Pauses, Outages, Deaths, Acked,

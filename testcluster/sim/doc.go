@@ -6,7 +6,8 @@
 // killed, paused, stopped, removed, lose their disks, or what they had not synced; the
 // network is cut in every shape, or late, lossy and out of order; the store refuses,
 // throttles, hangs, loses its answers, and stores what was long given up; disks fill
-// up, and clocks jump. Meanwhile clients write, read, trim, fence each other, make
+// up, clocks jump, and leadership is handed to who is slow.
+// Meanwhile clients write, read, trim, fence each other, make
 // logs and delete them. Then everything is mended, the cluster has to go on, and all
 // that it has promised is held against what it has: see package testcluster.
 //

@@ -129,6 +129,34 @@ func (d dice) slowDisk() fault {
 	})
 }
 
+// handOver makes a node the leader, whose disk takes its time just then: for some, longer
+// than a hand-over may take.
+func (d dice) handOver() fault {
+	late := d.under(10 * time.Second)
+	return d.life("hand-over", func(x *ending) {
+		up := x.node.Node()
+		if up == nil {
+			return
+		}
+		x.work.Go(func() {
+			ctx, cancel := context.WithTimeout(x.w.Context(), faultSpan)
+			defer cancel()
+			if c, err := up.Cluster(ctx); err != nil || c.GetLeaderNodeId() == x.node.Name {
+				return
+			}
+			x.node.Disk.Next(func(write func() error) error {
+				if ctx.Err() == nil { // it is under way
+					x.hits.Add(1)
+					time.Sleep(late)
+				}
+				return write()
+			})
+			leader, err := up.TransferLeader(ctx, x.node.Name)
+			x.w.logf("after the hand-over to %s, %q leads: %v", x.node.Name, leader, err)
+		})
+	})
+}
+
 // fullDisk leaves a node little room, and lets it know.
 func (d dice) fullDisk() fault {
 	i := d.IntN(d.nodes)

@@ -94,7 +94,7 @@ func (d dice) pick() []int {
 func (d dice) fault() fault {
 	kinds := []func(dice) fault{
 		dice.kill, dice.kill, dice.powerCut, dice.powerCut, dice.stop, dice.pause, dice.pause,
-		dice.badDisk, dice.slowDisk, dice.fullDisk, dice.clockStep,
+		dice.badDisk, dice.slowDisk, dice.handOver, dice.fullDisk, dice.clockStep,
 		dice.partition, dice.partition, dice.partition, dice.oneWay, dice.triangle, dice.noStore, dice.noClients, dice.badLinks,
 		dice.store, dice.store, dice.store, dice.store, dice.denial, dice.noBucket, dice.lateCreates,
 	}

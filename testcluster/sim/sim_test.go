@@ -38,14 +38,15 @@ func simulate(t *testing.T, seed uint64) (r Result, err error) {
 
 // sum is what all seeds came to.
 type sum struct {
-	mu     sync.Mutex // guards what follows
-	seeds  int
-	time   time.Duration
-	acked  int
-	merges int
-	faults map[string]int
-	vain   map[string]int
-	failed []uint64 // seeds
+	mu       sync.Mutex // guards what follows
+	seeds    int
+	time     time.Duration
+	acked    int
+	merges   int
+	installs int
+	faults   map[string]int
+	vain     map[string]int
+	failed   []uint64 // seeds
 }
 
 func (s *sum) add(r Result) {
@@ -55,6 +56,7 @@ func (s *sum) add(r Result) {
 	s.time += r.Time
 	s.acked += r.Acked
 	s.merges += r.Merges
+	s.installs += r.Installs
 	for kind, n := range r.Faults {
 		s.faults[kind] += n
 	}
@@ -110,6 +112,7 @@ func TestSimulation(t *testing.T) {
 	figures.Record(t, figures.Seeds, all.seeds)
 	figures.Record(t, figures.Minutes, int(all.time.Minutes()))
 	figures.Record(t, figures.SimFaults, faults)
+	figures.Record(t, figures.SimInstalls, all.installs)
 	figures.Record(t, figures.SimAcked, all.acked)
 }
 

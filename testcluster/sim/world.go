@@ -20,13 +20,14 @@ import (
 
 // Result is what a run came to.
 type Result struct {
-	Nodes  int
-	Time   time.Duration  // of the cluster
-	Faults map[string]int // that took effect, by kind
-	Vain   map[string]int // those that met nothing, by kind
-	Acked  int            // entries
-	Merges int            // of cuts
-	Events string         // what went wrong, in order
+	Nodes    int
+	Time     time.Duration  // of the cluster
+	Faults   map[string]int // that took effect, by kind
+	Vain     map[string]int // those that met nothing, by kind
+	Acked    int            // entries
+	Merges   int            // of cuts
+	Installs int            // of snapshots, at nodes that were behind
+	Events   string         // what went wrong, in order
 }
 
 // FaultCount is how many faults took effect, whichever.
@@ -68,7 +69,7 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	result.Nodes, result.Faults, result.Vain = nodes, make(map[string]int), make(map[string]int)
 	defer func() {
 		result.Time, result.Acked, result.Events = time.Since(w.start), w.ledger.Entries(testcluster.Acknowledged), w.told()
-		result.Merges = w.merges()
+		result.Merges, result.Installs = w.count("wpd_segment_merges_total"), w.count("wpd_cluster_snapshots_received_total")
 	}()
 	for i := range nodes {
 		w.keepers = append(w.keepers, newKeeper(w, i))
@@ -106,10 +107,12 @@ const backoff = 2 * time.Second
 const slowness = 8
 
 // configure makes nodes that are in no hurry, and their chains of small fragments, with
-// so many cuts that some are merged before the next fault ends the chain.
+// so many cuts that some are merged before the next fault ends the chain. With every other
+// seed the raft log is so short that who was away needs a snapshot.
 func (w *world) configure(_ int, c *node.Config) {
 	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 4}
 	c.Cluster.Heartbeat, c.Cluster.LeaseTTL = slowness*cluster.HeartbeatDefault, slowness*node.LeaseTTLDefault
+	c.SnapshotEntries = w.seed % 2 * 4
 	metrics := prometheus.NewRegistry()
 	c.Registerer = metrics
 	w.mu.Lock()
@@ -117,8 +120,8 @@ func (w *world) configure(_ int, c *node.Config) {
 	w.metrics = append(w.metrics, metrics)
 }
 
-// merges is how many times a node has put one cut in the place of several.
-func (w *world) merges() (n int) {
+// count sums a counter over all lives of all nodes.
+func (w *world) count(name string) (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, metrics := range w.metrics {
@@ -127,7 +130,7 @@ func (w *world) merges() (n int) {
 			w.Errorf("gather metrics: %v", err)
 		}
 		for _, f := range all {
-			if f.GetName() == "wpd_segment_merges_total" {
+			if f.GetName() == name {
 				n += int(f.GetMetric()[0].GetCounter().GetValue())
 			}
 		}
