@@ -1,5 +1,5 @@
 // Package rawlimit measures what an object store can do by itself: the driver
-// that wpd uses, creating new objects and nothing else. It is what wpd's own
+// that wpd uses, creating new objects, or reading them whole. It is what wpd's own
 // speed is held against, by benches within a program and by a server for its
 // clients. What it makes, it makes under a prefix, and removes when asked to.
 package rawlimit
@@ -109,6 +109,27 @@ func (l *Limit) create(ctx context.Context, bytes int) error {
 		return fmt.Errorf("raw limit: %w", err)
 	}
 	return nil
+}
+
+// Read reads all objects that were made and not removed, each whole, concurrency at
+// once, and drops their bytes. It must not run while Run does. Errors are those of
+// Bucket.ReadRange.
+func (l *Limit) Read(ctx context.Context, concurrency int) (Result, error) {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(concurrency)
+	var bytes atomic.Int64
+	start := time.Now()
+	for n := l.gone.Load() + 1; n <= l.made.Load(); n++ {
+		g.Go(func() error {
+			data, _, err := l.bucket.ReadRange(ctx, l.key(n), 0, ObjectBytesMax)
+			bytes.Add(int64(len(data)))
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return Result{}, fmt.Errorf("raw limit: %w", err)
+	}
+	return Result{Took: time.Since(start), Bytes: bytes.Load()}, nil
 }
 
 func (l *Limit) key(n int64) string { return fmt.Sprintf("%s%08d", l.prefix, n) }

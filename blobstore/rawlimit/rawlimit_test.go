@@ -3,6 +3,7 @@ package rawlimit_test
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"testing"
 	"time"
 
@@ -48,6 +49,25 @@ func TestRun(t *testing.T) {
 	require.Equal(t, []string{"x/1/00000035", "x/other"}, mem.Keys(""), "no key is used again")
 	require.NoError(t, l.Remove(t.Context(), 4))
 	require.Equal(t, []string{"x/other"}, mem.Keys(""))
+}
+
+// Read reads all of what is there, and notices what is not.
+func TestRead(t *testing.T) {
+	mem := blobtest.NewMem()
+	bucket := blobstore.New(mem, blobstore.Options{})
+	l := rawlimit.New(bucket, "x/", 7)
+	for range 2 {
+		require.NoError(t, l.Remove(t.Context(), 2))
+		_, err := l.Run(t.Context(), rawlimit.Run{ObjectBytes: rawlimit.ObjectBytesMax, Concurrency: 2, Objects: 3})
+		require.NoError(t, err)
+		r, err := l.Read(t.Context(), 2)
+		require.NoError(t, err)
+		require.EqualValues(t, 3*rawlimit.ObjectBytesMax, r.Bytes)
+		require.Positive(t, r.Took)
+	}
+	require.NoError(t, bucket.Delete(t.Context(), "x/00000006"))
+	_, err := l.Read(t.Context(), 2)
+	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
 // A sweep removes what has the prefix, and nothing else; also where it was cut

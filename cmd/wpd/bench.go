@@ -104,8 +104,8 @@ func newBenchReadCommand() *cobra.Command {
 		Short: "Fill a log, then read it from the start with a cold cache",
 		Long: `Fill logs with --bytes, then read them from the start, once a round, each time by a
 node that was opened anew: its cache is cold, that of the operating system is
-not. The raw limit is the driver reading the same objects whole, with the next
-ones requested ahead; times are those of one call for a batch.
+not. The raw limit is the driver reading as many bytes in objects of 8 MiB,
+several at once; times are those of one call for a batch.
 
 A server, with --addr, keeps its cache, so give it more bytes than that holds; it
 measures no raw reads.`,

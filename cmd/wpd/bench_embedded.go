@@ -5,15 +5,12 @@ import (
 	"context"
 	"errors"
 	"runtime/metrics"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/node/process"
 )
@@ -91,40 +88,10 @@ func (e *embedded) rawCreates(ctx context.Context, bytes int64, smallFor time.Du
 	return e.raw.measure(ctx, e.cfg.window(), bytes, smallFor)
 }
 
-// rawReads reads the objects of all chains whole: if not so many at once as is
-// fastest, then as many as a reader of wpd fetches ahead by default.
-func (e *embedded) rawReads(ctx context.Context, smallFor time.Duration) (*rawPart, error) {
-	var keys []string
-	for key, err := range e.bucket.List(ctx, "chains/", "") {
-		if err != nil {
-			return nil, err
-		}
-		if !strings.HasSuffix(key, "/0") {
-			keys = append(keys, key)
-		}
-	}
-	p := &rawPart{}
-	sizes := make([]int64, len(keys))
-	start, cpu := time.Now(), process.CPU()
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(cmp.Or(e.cfg.rawAtOnce, readAhead))
-	for i, key := range keys {
-		g.Go(func() error {
-			data, _, err := e.bucket.ReadRange(gctx, key, 0, fragment.ObjectBytesMax)
-			sizes[i] = int64(len(data))
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	p.took, p.cpu = time.Since(start), process.CPU()-cpu
-	for _, n := range sizes {
-		p.bytes += n
-	}
-	small, err := e.raw.measureSmall(ctx, smallFor)
-	p.small = small
-	return p, err
+// rawReads has, if not so many requests at once as is fastest, then as many as a
+// reader of wpd fetches ahead by default.
+func (e *embedded) rawReads(ctx context.Context, bytes int64, smallFor time.Duration) (*rawPart, error) {
+	return e.raw.measureReads(ctx, cmp.Or(e.cfg.rawAtOnce, readAhead), bytes, smallFor)
 }
 
 // readAhead is how many full fragments the default prefetch of a reader holds.

@@ -24,8 +24,9 @@ type benchPlace interface {
 	// rawCreates measures what the store can do: large objects of about so
 	// many bytes, then small ones for a while.
 	rawCreates(ctx context.Context, bytes int64, smallFor time.Duration) (*rawPart, error)
-	// rawReads reads what chains have written, then makes small objects.
-	rawReads(ctx context.Context, smallFor time.Duration) (*rawPart, error)
+	// rawReads reads large objects of about so many bytes, the same in each call,
+	// then makes small ones for a while.
+	rawReads(ctx context.Context, bytes int64, smallFor time.Duration) (*rawPart, error)
 	// discard removes logs of this run, where they would stay.
 	discard(ctx context.Context, logs []*wpd.Log) error
 	// close removes what the raw limit left, also after an interrupt.

@@ -19,6 +19,9 @@ import (
 type rawLimit struct {
 	limit *rawlimit.Limit
 	small int // bytes of a small object
+
+	stock   *rawlimit.Limit // large objects, to be read
+	stocked bool
 }
 
 const (
@@ -44,23 +47,46 @@ type rawPart struct {
 }
 
 func newRawLimit(bucket *blobstore.Bucket, prefix string, small int, seed uint64) *rawLimit {
-	return &rawLimit{limit: rawlimit.New(bucket, prefix, seed), small: small}
+	return &rawLimit{limit: rawlimit.New(bucket, prefix, seed), small: small, stock: rawlimit.New(bucket, prefix+"read-", seed)}
 }
 
 // measure creates large objects of about so many bytes, window at once, then small
 // ones for a while.
 func (r *rawLimit) measure(ctx context.Context, window int, bytes int64, smallFor time.Duration) (*rawPart, error) {
-	const size = rawlimit.ObjectBytesMax
 	cpu := process.CPU()
-	large, err := r.limit.Run(ctx, rawlimit.Run{
-		ObjectBytes: size, Concurrency: window, Objects: int(max(2*int64(window), (bytes+size-1)/size)),
-	})
+	large, err := r.limit.Run(ctx, largeRun(window, 2*window, bytes))
 	if err != nil {
 		return nil, err
 	}
 	p := &rawPart{bytes: large.Bytes, took: large.Took, cpu: process.CPU() - cpu}
 	p.small, err = r.measureSmall(ctx, smallFor)
 	return p, err
+}
+
+// measureReads reads large objects, atOnce at a time, then creates small ones for a while.
+// The first call makes the large ones, of about so many bytes in all.
+func (r *rawLimit) measureReads(ctx context.Context, atOnce int, bytes int64, smallFor time.Duration) (*rawPart, error) {
+	if !r.stocked {
+		if _, err := r.stock.Run(ctx, largeRun(readAhead, 1, bytes)); err != nil {
+			return nil, err
+		}
+		r.stocked = true
+	}
+	cpu := process.CPU()
+	large, err := r.stock.Read(ctx, atOnce)
+	if err != nil {
+		return nil, err
+	}
+	p := &rawPart{bytes: large.Bytes, took: large.Took, cpu: process.CPU() - cpu}
+	p.small, err = r.measureSmall(ctx, smallFor)
+	return p, err
+}
+
+// largeRun creates objects as large as a full fragment: about so many bytes, and
+// at least so many objects.
+func largeRun(atOnce, least int, bytes int64) rawlimit.Run {
+	const size = rawlimit.ObjectBytesMax
+	return rawlimit.Run{ObjectBytes: size, Concurrency: atOnce, Objects: max(least, int((bytes+size-1)/size))}
 }
 
 // measureSmall creates small objects one at a time for a while.
@@ -77,7 +103,9 @@ func (r *rawLimit) measureSmall(ctx context.Context, d time.Duration) (*hdrhisto
 }
 
 // remove removes all objects made.
-func (r *rawLimit) remove(ctx context.Context) error { return r.limit.Remove(ctx, 8) }
+func (r *rawLimit) remove(ctx context.Context) error {
+	return errors.Join(r.limit.Remove(ctx, 8), r.stock.Remove(ctx, 8))
+}
 
 // slowStore is a store that answers late.
 type slowStore struct {

@@ -21,9 +21,6 @@ func (b *bench) read(ctx context.Context) (*benchResult, error) {
 		}
 	}
 	r := newBenchResult(b.cfg)
-	if err := b.findFastest(ctx, r, func(ctx context.Context) (*rawPart, error) { return b.at.rawReads(ctx, 0) }); err != nil {
-		return nil, err
-	}
 	var failed error
 	for i := -1; i < b.cfg.rounds; i++ { // -1 is the warm-up
 		b.p.say("round %d of %d: wpd", max(i, 0)+1, b.cfg.rounds)
@@ -38,8 +35,13 @@ func (b *bench) read(ctx context.Context) (*benchResult, error) {
 			}
 			return nil, err
 		}
+		if i < 0 { // now it is known how much there is
+			if err := b.findFastest(ctx, r, func(ctx context.Context) (*rawPart, error) { return b.at.rawReads(ctx, p.bytes, 0) }); err != nil {
+				return nil, err
+			}
+		}
 		b.p.say("round %d of %d: the store itself", max(i, 0)+1, b.cfg.rounds)
-		raw, err := b.at.rawReads(ctx, b.smallFor(p.took))
+		raw, err := b.at.rawReads(ctx, p.bytes, b.smallFor(p.took))
 		if err != nil {
 			return nil, err
 		}

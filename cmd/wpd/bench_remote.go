@@ -129,7 +129,7 @@ func (r *remote) rawCreates(ctx context.Context, bytes int64, smallFor time.Dura
 }
 
 // rawReads measures small creates only: a server has no raw reads.
-func (r *remote) rawReads(ctx context.Context, smallFor time.Duration) (*rawPart, error) {
+func (r *remote) rawReads(ctx context.Context, _ int64, smallFor time.Duration) (*rawPart, error) {
 	p, err := r.rawSmall(ctx, &rawPart{}, smallFor)
 	if err == nil && p.missing == "" {
 		p.missing = "a server measures creates, not reads"

@@ -99,7 +99,7 @@ func TestRemoteRawRefused(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, f.refuse.Error(), p.missing)
 		require.Zero(t, p.bytes+p.small.TotalCount())
-		p, err = r.rawReads(t.Context(), time.Second)
+		p, err = r.rawReads(t.Context(), 1, time.Second)
 		require.NoError(t, err)
 		require.Equal(t, f.refuse.Error(), p.missing)
 	}
