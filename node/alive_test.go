@@ -8,7 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -18,7 +17,7 @@ import (
 // it answers only when all is prepared; nothing was done then.
 func TestRecoveryAlive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		mem := blobtest.NewMem()
+		mem := newStore(t)
 		c := testcluster.New(t, 1, testcluster.WithStore(mem))
 		log, err := c.Client().Create(t.Context(), "a", wpd.LogConfig{})
 		require.NoError(t, err)

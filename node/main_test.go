@@ -13,7 +13,7 @@ import (
 
 var (
 	seedFlag   = flag.Uint64("seed", 0, "the seed of all that is drawn; 0: a new one each time")
-	exhaustive = flag.Bool("exhaustive", false, "TestStores runs all tests, not a choice of them")
+	exhaustive = flag.Bool("exhaustive", false, "TestStores runs the random tests in full")
 )
 
 // seed returns the seed of a test, and tells it.

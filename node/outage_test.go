@@ -21,7 +21,7 @@ type blackout struct {
 	testing.TB
 	w      *testcluster.World
 	p      *testcluster.Proc
-	mem    *blobtest.Mem
+	mem    underStore
 	ledger *testcluster.Ledger
 	load   context.CancelFunc
 	ended  chan error
@@ -31,7 +31,7 @@ type blackout struct {
 const blackoutSome = 300
 
 func newBlackout(t testing.TB) *blackout {
-	b := &blackout{TB: t, mem: blobtest.NewMem(), ledger: testcluster.NewLedger(seed(t), nil), ended: make(chan error, 1)}
+	b := &blackout{TB: t, mem: newStore(t), ledger: testcluster.NewLedger(seed(t), nil), ended: make(chan error, 1)}
 	b.w = worldOn(t, b.mem)
 	b.w.Options = blobstore.Options{RequestTimeout: 15 * time.Second, BackoffMin: 25 * time.Millisecond, BackoffMax: 2 * time.Second}
 	b.p = start(t, b.w)

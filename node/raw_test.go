@@ -40,9 +40,6 @@ var backends = []string{"embedded", "remote"}
 func inScenes(t *testing.T, f func(s *scene)) {
 	t.Helper()
 	for _, backend := range backends {
-		if backend == "remote" && outside != nil && testing.Short() {
-			continue // the way to a node is nothing to the store below it
-		}
 		t.Run(backend, func(t *testing.T) { inSceneOf(t, backend, f) })
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster"
@@ -114,12 +113,12 @@ const scrubTwice = 25 * time.Second
 type scrubbed struct {
 	testing.TB
 	w       *testcluster.World
-	mem     *blobtest.Mem
+	mem     underStore
 	p       *testcluster.Proc
 	writer  *wpd.Writer
 	said    *lines
 	metrics *prometheus.Registry
-	foreign *blobtest.Mem // another cluster, which has done the same
+	foreign underStore // another cluster, which has done the same
 }
 
 func inScrubbed(t *testing.T, f func(s *scrubbed)) {
@@ -142,7 +141,7 @@ func inScrubbed(t *testing.T, f func(s *scrubbed)) {
 
 func newScrubbed(t *testing.T) *scrubbed {
 	s := &scrubbed{TB: t, said: &lines{}, metrics: prometheus.NewRegistry()}
-	s.mem = blobtest.NewMem()
+	s.mem = newStore(t)
 	s.w = worldOn(t, s.mem)
 	s.w.Config.Logger = slog.New(slog.NewTextHandler(s.said, nil))
 	s.w.Config.Log = wal.Config{
@@ -186,7 +185,7 @@ func (s *scrubbed) last(e fragment.Epoch, before int) string {
 
 // indexes are the keys of the indexes of a chain that are about so many objects
 // at least.
-func indexes(mem *blobtest.Mem, e fragment.Epoch, least uint64) (keys []string) {
+func indexes(mem underStore, e fragment.Epoch, least uint64) (keys []string) {
 	for _, key := range mem.Keys(fragment.IndexPrefix(e)) {
 		var from, to uint64
 		_, err := fmt.Sscanf(strings.TrimPrefix(key, fragment.IndexPrefix(e)), "%x-%x-", &from, &to)
@@ -214,7 +213,7 @@ func (s *scrubbed) like(key string) string {
 }
 
 // changed are the keys of the objects that are not as they were.
-func (s *scrubbed) changed(was *blobtest.Mem) (keys []string) {
+func (s *scrubbed) changed(was underStore) (keys []string) {
 	for _, key := range was.Keys("") {
 		before, _ := was.Object(key)
 		if now, ok := s.mem.Object(key); !ok || string(now) != string(before) {
@@ -247,7 +246,7 @@ func (s *scrubbed) metric() (objects []string) {
 }
 
 // judge checks that what was changed, and nothing else, is named everywhere.
-func (s *scrubbed) judge(what string, well *blobtest.Mem) {
+func (s *scrubbed) judge(what string, well underStore) {
 	s.Helper()
 	spoilt := s.changed(well)
 	require.NotEmpty(s, spoilt, "%s: nothing was spoilt", what)

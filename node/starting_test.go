@@ -68,7 +68,7 @@ func TestAliveWhileStarting(t *testing.T) {
 		require.NoError(t, err)
 		return r.StatusCode, string(b)
 	}
-	faults := blobtest.NewFaults(blobtest.NewMem())
+	faults := blobtest.NewFaults(newStore(t))
 	w := worldOn(t, faults)
 	w.Config.HTTPListen = free.Addr().String()
 	rule := faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "chains/", Hang: true})

@@ -1,12 +1,11 @@
 package node_test
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -32,36 +31,11 @@ var outside *stores.Outside
 type onStore struct{ *testing.M }
 
 func (m onStore) Run() int {
-	url := os.Getenv(bucketEnv)
-	if url == "" {
-		return m.M.Run()
+	if os.Getenv(bucketEnv) != "" {
+		outside = stores.NewOutside(64)
+		defer outside.Close()
 	}
-	outside = stores.NewOutside(64)
-	defer outside.Close()
-	code := m.M.Run()
-	if code == 0 {
-		if err := used(url); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 1
-		}
-	}
-	return code
-}
-
-// used returns an error if the tests have left nothing in the bucket: they were on
-// another store, then, and prove nothing.
-func used(url string) error {
-	b, err := blobstore.Open(context.Background(), url, blobstore.Options{})
-	if err != nil {
-		return err
-	}
-	defer b.Close() //nolint:errcheck // it was only read
-	for key, err := range b.List(context.Background(), "", "") {
-		if err != nil || strings.Contains(key, "/"+fragment.ChainsPrefix()) {
-			return err
-		}
-	}
-	return fmt.Errorf("no node has written to %s", b.URL())
+	return m.M.Run()
 }
 
 // killWithin is how long after its start a node is killed, at most: on a store
@@ -86,46 +60,76 @@ func killBucket(dir string) string {
 	return url + sep + "prefix=" + strings.TrimPrefix(filepath.ToSlash(dir), "/") + "/"
 }
 
-// onStores are the tests that CI has time for; -exhaustive runs the others, too,
-// which take thousands of requests.
-var onStores = []string{
-	"Logs", "Writers", "Largest", "Readers", "Errors",
-	"Follow", "Trim", "RecreatedLog", "CloseUnderReaders", "Exclusive", "NamedProducersMax", "ForgedProducer",
-	"BackPressure", "Cuts", "AnotherCluster", "TwoOpensOfOneDirectory", "TwoNodesOnOneBucket", "RestoredDataDirectory",
-	"TailBehindFragmentInFlight", "RetryOfWhatIsNotDurable", "RefusedWhileFirstAttemptLands",
-	"RenumberedWhileOldIsOnItsWay", "RefusedBeforeFencing",
-	"EveryCreate", "Kill", "CreateAfterSeal", "SealLosesItsReply", "SealedBySomebodyElse", "ForeignObject",
-	"LostFragment", "LateFragmentIsNotLost", "LostNote", "TimeBeforeLoss", "UnavailableIsNotLoss",
-	"RestoreLogs", "RecoveryRefuses", "VerifyAndMeasure", "ReadObject",
-	"ProducerOfAnOlderChain", "Restarts", "RecoveryCutOff", "LostIndexAndFragments",
-}
-
-// TestStores runs the tests of this package once more, in a process of its own
-// for each kind of store: a choice of them, embedded. With -exhaustive it runs all,
-// in full; -kills is handed on, since what they leave takes long to read back there.
+// TestStores runs the tests of this package once more on each kind of store, the random
+// ones with fewer cases. With -exhaustive it runs them in full; -kills is handed on,
+// since what they leave takes long to read back there.
 func TestStores(t *testing.T) {
 	if os.Getenv(bucketEnv) != "" {
 		t.Skip(bucketEnv + " is set: all tests are on that store already")
 	}
-	t.Run("file", func(t *testing.T) { runOn(t, "file://"+t.TempDir()) })
-	stores.Each(t, func(t *testing.T, s *stores.Server) { runOn(t, s.URL(t)) })
+	t.Run("file", func(t *testing.T) { runAllOn(t, func(t testing.TB) string { return "file://" + t.TempDir() }) })
+	if !stores.Required() && !*exhaustive {
+		t.Log("not on the three servers, where it takes about as long as go test allows a package: make test-stores")
+		return
+	}
+	stores.Each(t, func(t *testing.T, s *stores.Server) { runAllOn(t, s.URL) })
 }
 
-// runOn runs the tests on a bucket, which must have been used then.
-func runOn(t *testing.T, url string) {
+// onStoreMin is how many tests must have used the store. The others are about several
+// nodes, or about what no store has a part in.
+const onStoreMin = 63
+
+// onlyInMemory are not run again: they make tens of thousands of requests, and so have
+// a store in memory whatever the environment names.
+var onlyInMemory = []string{"TestCutsWithoutPause", "TestScrubRaisesNoFalseAlarm"}
+
+// runAllOn gives each test a process and a bucket: fake-gcs-server goes through all
+// objects of a bucket for every request.
+func runAllOn(t *testing.T, newBucket func(testing.TB) string) {
+	names, err := exec.CommandContext(t.Context(), os.Args[0], "-test.list=^Test").Output()
+	require.NoError(t, err)
+	var with, without []string
+	for name := range strings.FieldsSeq(string(names)) {
+		if slices.Contains(onlyInMemory, name) {
+			continue
+		}
+		url := newBucket(t)
+		runOn(t, url, name)
+		if used(t, url) {
+			with = append(with, name)
+		} else {
+			without = append(without, name)
+		}
+	}
+	t.Logf("%d tests used the store; these did not: %v", len(with), without)
+	require.GreaterOrEqual(t, len(with), onStoreMin)
+}
+
+// runOn runs one test on a bucket.
+func runOn(t *testing.T, url, name string) {
 	t.Helper()
-	args := []string{
-		"-test.run=^Test(" + strings.Join(onStores, "|") + ")$", "-test.short", "-test.v", "-test.timeout=10m",
-		"-cuts=20", "-kills=3", "-every=60",
-	}
+	args := []string{"-test.short", "-test.timeout=10m", "-cuts=20", "-kills=3", "-every=60"}
 	if *exhaustive {
-		args = []string{"-test.skip=^(TestStores|TestOutage.*)$", "-test.v", "-test.timeout=1h", fmt.Sprintf("-kills=%d", *killsFlag)}
+		args = []string{"-test.timeout=1h", fmt.Sprintf("-kills=%d", *killsFlag)}
 	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
-	cmd.Env = append(os.Environ(), bucketEnv+"="+url)
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	passed := bytes.Count(out, []byte("\n--- PASS: "))
-	require.GreaterOrEqual(t, passed, len(onStores), "%s", out)
-	t.Logf("%d tests passed", passed)
+	cmd := exec.CommandContext(t.Context(), os.Args[0], append(args, "-test.run=^"+name+"$")...)
+	// Left alone, the race detector ends each process with a second of sleep.
+	cmd.Env = append(os.Environ(), bucketEnv+"="+url, "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%s: %v\n%s", name, err, out)
+	}
+}
+
+// used says whether a node has written to a bucket.
+func used(t *testing.T, url string) bool {
+	b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	require.NoError(t, err)
+	defer b.Close() //nolint:errcheck // it was only read
+	for key, err := range b.List(t.Context(), "", "") {
+		require.NoError(t, err)
+		if strings.Contains(key, "/"+fragment.ChainsPrefix()) {
+			return true
+		}
+	}
+	return false
 }

@@ -115,9 +115,12 @@ func find(k Kind) (p program, path string, err error) {
 	return p, p.path(root), nil
 }
 
+// Required says whether the environment asks for the servers, as make test-stores and CI do.
+func Required() bool { return os.Getenv(wantEnv) == "required" }
+
 // fatal says whether a test is to fail, not to be skipped, for an error of find.
 func fatal(err error) bool {
-	return err != nil && (os.Getenv(wantEnv) == "required" || errors.Is(err, errSetting))
+	return err != nil && (Required() || errors.Is(err, errSetting))
 }
 
 // dir is where a program is installed, path what is run of it.
