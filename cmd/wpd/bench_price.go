@@ -18,8 +18,8 @@ type requestPrices struct {
 }
 
 // listPrices are those of public price lists, first region of each provider, by
-// scheme of a bucket's URL. They change: docs/stores.md has the same ones, and
-// --prices others.
+// scheme of a bucket's URL. They change: docs/operations.md has the same ones,
+// and --prices others.
 var listPrices = map[string]requestPrices{
 	"s3":     {"Amazon S3 Standard, 2025", 0.005, 0.0004, 0.005, 0},
 	"azblob": {"Azure Blob, Hot, LRS, 2025", 0.0055, 0.00044, 0.0055, 0},

@@ -40,9 +40,9 @@ func TestPrices(t *testing.T) {
 	}
 }
 
-// The prices are those of docs/stores.md.
+// The prices are those of docs/operations.md.
 func TestPricesDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/stores.md")
+	page, err := os.ReadFile("../../docs/operations.md")
 	require.NoError(t, err)
 	for scheme, row := range map[string]string{"s3": "S3 Standard", "azblob": "Azure Blob, Hot, LRS", "gs": "GCS Standard, one region"} {
 		p := listPrices[scheme]
