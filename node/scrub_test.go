@@ -47,8 +47,9 @@ func TestScrub(t *testing.T) {
 				for _, key := range group(s) {
 					spoil(s, key)
 				}
-				s.judge(name, well)
-				for _, key := range well.Keys("") {
+				spoilt := s.changed(well)
+				s.judge(name, well, spoilt)
+				for _, key := range spoilt {
 					body, _ := well.Object(key)
 					s.mem.Put(key, body)
 				}
@@ -245,10 +246,9 @@ func (s *scrubbed) metric() (objects []string) {
 	return objects
 }
 
-// judge checks that what was changed, and nothing else, is named everywhere.
-func (s *scrubbed) judge(what string, well underStore) {
+// judge checks that what was spoilt, and nothing else, is named everywhere.
+func (s *scrubbed) judge(what string, well underStore, spoilt []string) {
 	s.Helper()
-	spoilt := s.changed(well)
 	require.NotEmpty(s, spoilt, "%s: nothing was spoilt", what)
 	hit := make(map[wpd.LSN]bool) // what was in it
 	for _, key := range spoilt {

@@ -67,7 +67,10 @@ func TestStores(t *testing.T) {
 	if os.Getenv(bucketEnv) != "" {
 		t.Skip(bucketEnv + " is set: all tests are on that store already")
 	}
-	t.Run("file", func(t *testing.T) { runAllOn(t, func(t testing.TB) string { return "file://" + t.TempDir() }) })
+	t.Run("file", func(t *testing.T) {
+		t.Parallel()
+		runAllOn(t, func(t testing.TB) string { return "file://" + t.TempDir() })
+	})
 	if !stores.Required() && !*exhaustive {
 		t.Log("not on the three servers, where it takes about as long as go test allows a package: make test-stores")
 		return
