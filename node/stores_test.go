@@ -72,7 +72,7 @@ func TestStores(t *testing.T) {
 		runAllOn(t, func(t testing.TB) string { return "file://" + t.TempDir() })
 	})
 	if !stores.Required() && !*exhaustive {
-		t.Log("not on the three servers, where it takes about as long as go test allows a package: make test-stores")
+		t.Log("not on the three servers, which takes minutes: make test-stores does that")
 		return
 	}
 	stores.Each(t, func(t *testing.T, s *stores.Server) { runAllOn(t, s.URL) })
