@@ -164,13 +164,21 @@ func liveAndCrash(t *testing.T, w *testcluster.World, p *testcluster.Proc, load 
 	crash(t, w, p)
 }
 
+// readFaultsMax is how often the reads of one key may fail in one life: one less than a
+// read's attempts. A node whose read fails in all of them is right not to open.
+const readFaultsMax = 3
+
 // hook gives every call a latency, some reads an error, and the k-th create
 // its trouble.
 func (c *createRun) hook(p *testcluster.Proc) func(context.Context, blobtest.Op) error {
+	failed := make(map[string]int) // by key; c.mu guards it
 	return func(ctx context.Context, op blobtest.Op) error {
 		c.mu.Lock()
 		latency := time.Duration(c.rnd.IntN(20)) * time.Millisecond
-		fail := op.Kind != blobtest.Create && c.rnd.IntN(40) == 0
+		fail := op.Kind != blobtest.Create && c.rnd.IntN(40) == 0 && failed[op.Key] < readFaultsMax
+		if fail {
+			failed[op.Key]++
+		}
 		if op.Kind == blobtest.Create {
 			c.n++
 			if c.n == c.k {
