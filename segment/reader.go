@@ -301,7 +301,7 @@ func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, n uint
 		return x.slices, nil
 	}
 	a := fragment.NewArrival()
-	b, err := readArriving(ctx, r.store, key, 0, fragment.ObjectBytesMax, a)
+	b, err := readArriving(ctx, r.store, key, 0, fragment.ObjectBytesMax, a.See)
 	if err != nil {
 		return nil, err
 	}
@@ -324,12 +324,12 @@ func (r *Reader) part(ctx context.Context, key string, e fragment.Epoch, k Stay,
 	for range 2 {
 		var err error
 		a := &fragment.Arrival{}
-		if b, err = readArriving(ctx, r.store, key, int64(row.Offset), int64(row.Length), a); err != nil {
+		if b, err = readSlice(ctx, r.store, key, row, a); err != nil {
 			return Slice{}, err
 		}
 		batches, err := a.ReadRow(k.Log, k.Attachment, e, row, b)
 		if err == nil {
-			r.cache.putSlice(e, row.N, k.Log, batches, len(b))
+			r.cache.putSlice(e, row.N, k.Log, batches, cap(b))
 			return Slice{Batches: batches}, nil
 		}
 		if _, newer := errors.AsType[*fragment.VersionError](err); newer {

@@ -29,13 +29,33 @@ type arriving interface {
 	ReadArriving(ctx context.Context, key string, offset, length int64, seen func(data []byte)) (data []byte, size int64, err error)
 }
 
-// readArriving is ReadRange of batches, which are summed up as they come where the
-// store shows them.
-func readArriving(ctx context.Context, s Store, key string, offset, length int64, a *fragment.Arrival) (data []byte, err error) {
+// readArriving is ReadRange, and shows what comes where the store does.
+func readArriving(ctx context.Context, s Store, key string, offset, length int64, seen func(data []byte)) (data []byte, err error) {
 	if shows, ok := s.(arriving); ok {
-		data, _, err = shows.ReadArriving(ctx, key, offset, length, a.See)
+		data, _, err = shows.ReadArriving(ctx, key, offset, length, seen)
 	} else {
 		data, _, err = s.ReadRange(ctx, key, offset, length)
 	}
 	return data, err
+}
+
+// widenBytesMin is the length of a slice, in bytes, beside which a glance more does not count.
+const widenBytesMin = 16 * glance
+
+// readSlice reads the bytes that a row stands for, as far as the object has them. A long
+// slice that comes first is often the only one, which a row does not tell. So it is asked
+// for with the head before it and a glance behind it: then that is the whole object, at
+// which stores are faster than at a range.
+func readSlice(ctx context.Context, s Store, key string, row fragment.Row, a *fragment.Arrival) ([]byte, error) {
+	var before, behind int
+	if row.Offset == fragment.HeadLen && row.Length >= widenBytesMin {
+		before, behind = fragment.HeadLen, glance
+	}
+	slice := func(data []byte) []byte {
+		data = data[min(before, len(data)):]
+		return data[:min(int64(row.Length), int64(len(data)))]
+	}
+	offset, length := int64(row.Offset)-int64(before), int64(row.Length)+int64(before+behind)
+	data, err := readArriving(ctx, s, key, offset, length, func(data []byte) { a.See(slice(data)) })
+	return slice(data), err
 }
