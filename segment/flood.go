@@ -55,6 +55,9 @@ type flood struct {
 
 	told  time.Time // when somebody said how much is to come
 	ready int       // bytes of that which have not come
+
+	rest bool      // the fragment before the open one was full
+	free time.Time // since when the window has let the open one go; zero: not yet
 }
 
 // expect takes in that n bytes are ready to come. Of several appenders, the last
@@ -118,6 +121,20 @@ func (f *flood) sure(now time.Time, open *filling, full int, latency time.Durati
 	return max(0, min(left, floodPause/4))
 }
 
+// patience is for how long the open fragment, which the window lets go, may still fill
+// beside creates in flight: so long, but the rest of a flood only until nothing comes any
+// more. That costs a create for each full one, at most. Before the window opened, whoever
+// appends may have been waiting for that.
+func (f *flood) patience(now time.Time, most time.Duration) time.Duration {
+	if !f.rest {
+		return most
+	}
+	if f.free.IsZero() {
+		f.free = now
+	}
+	return min(most, floodSurePause-min(now.Sub(f.last), now.Sub(f.free)))
+}
+
 // closed takes in that the open fragment has ended, full or not.
 func (f *flood) closed(full bool) {
 	switch {
@@ -129,5 +146,5 @@ func (f *flood) closed(full bool) {
 		f.wrong = min(max(floodDoubtMin, 2*f.wrong), floodDoubtMax)
 		f.doubt = f.wrong
 	}
-	f.hoped = false
+	f.hoped, f.rest, f.free = false, full, time.Time{}
 }

@@ -64,7 +64,7 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 		return wait <= 0, wait
 	}
 	now := time.Now()
-	wait := max(patienceMin, w.latency/2) - now.Sub(f.since)
+	wait := w.flood.patience(now, max(patienceMin, w.latency/2)-now.Sub(f.since))
 	if w.flying == 0 || wait <= 0 {
 		wait = w.flood.wait(now, f, w.opts.FragmentBytes, w.latency)
 	}
