@@ -18,7 +18,8 @@ type Options struct {
 	RequestTimeout time.Duration
 
 	// MaxAttempts is how often a read, a delete or a step of a listing is
-	// tried. Zero means 4. Creates are tried until their context ends.
+	// tried; but see [Patient]. Zero means 4. Creates are tried until their
+	// context ends.
 	MaxAttempts int
 
 	// BackoffMin is the longest wait before the first retry; it doubles with

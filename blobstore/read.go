@@ -88,7 +88,7 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[strin
 			if next != last {
 				last, a.made = next, 1
 			}
-			if final(err) || a.made >= b.opts.MaxAttempts {
+			if final(err) || a.spent(ctx, err) {
 				yield("", fmt.Errorf("list %s: %d attempts after key %q: %w", prefix, a.made, last, givenUp(err)))
 				return
 			}

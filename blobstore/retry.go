@@ -139,7 +139,7 @@ func (b *Bucket) bounded(ctx context.Context, op op, key string, do func(ctx con
 			return fmt.Errorf("%s %s: %w; last error: %w", op, key, context.Cause(ctx), last)
 		case notSent(err), final(err):
 			return fmt.Errorf("%s %s: %w", op, key, err)
-		case a.made >= b.opts.MaxAttempts:
+		case a.spent(ctx, err):
 			return fmt.Errorf("%s %s: %d attempts: %w", op, key, a.made, givenUp(err))
 		}
 		if cause := a.wait(ctx, err); cause != nil {

@@ -52,7 +52,8 @@ type Node struct {
 // Metrics and health are served from the beginning: a node that waits for others
 // is alive.
 // It returns when appends and reads can begin; after a crash, what the last
-// boot left behind is sealed first. ctx bounds the opening only.
+// boot left behind is sealed first. A store that throttles is waited for, about a
+// minute for each read. ctx bounds the opening only.
 //
 // Errors say what is wrong with an address (*InsecureError, or the system's),
 // with the bucket (package blobstore; *BucketError, *UnsafeBucketError), with the data directory or its belonging
@@ -74,7 +75,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.serveHTTP()
-	if err := n.openLogs(ctx); err != nil {
+	if err := n.openLogs(blobstore.Patient(ctx)); err != nil {
 		return nil, err
 	}
 	if err := n.registerMetrics(); err != nil {

@@ -137,3 +137,26 @@ func TestOutageBucketMadeAgain(t *testing.T) {
 		stop(t, b.p)
 	})
 }
+
+// TestStartWhileThrottled: a node is killed, and starts while the store refuses every
+// request of a kind and key five times before it serves one.
+func TestStartWhileThrottled(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newBlackout(t)
+		b.stop()
+		crash(t, b.w, b.p)
+
+		p, asked := b.w.Proc(), make(map[[2]any]int)
+		refusals := p.Faults.Add(blobtest.Fault{
+			Before: &blobstore.ThrottledError{Err: errors.New("slow down")},
+			Match: func(op blobtest.Op) bool {
+				asked[[2]any{op.Kind, op.Key}]++
+				return asked[[2]any{op.Kind, op.Key}]%6 != 0
+			},
+		})
+		require.NoError(t, p.Open(t.Context()))
+		require.Greater(t, refusals.Hits(), 50)
+		refusals.Remove()
+		check(t, b.w, p, b.ledger, b.ledger.Logs(), testcluster.Expect{AcknowledgedMin: blackoutSome})
+	})
+}
