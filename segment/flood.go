@@ -123,10 +123,10 @@ func (f *flood) sure(now time.Time, open *filling, full int, latency time.Durati
 
 // patience is for how long the open fragment, which the window lets go, may still fill
 // beside creates in flight: so long, but the rest of a flood only until nothing comes any
-// more. That costs a create for each full one, at most. Before the window opened, whoever
-// appends may have been waiting for that.
+// more, or is said to. That costs a create for each full one, at most. Before the window
+// opened, whoever appends may have been waiting for that.
 func (f *flood) patience(now time.Time, most time.Duration) time.Duration {
-	if !f.rest {
+	if !f.rest || f.ready > 0 {
 		return most
 	}
 	if f.free.IsZero() {

@@ -71,3 +71,17 @@ func TestRestBehindAShutWindow(t *testing.T) {
 		require.Len(t, fragmentsOf(s), 1+window+1)
 	})
 }
+
+// Who says that more is ready has not ended, but is held up.
+func TestRestWithMoreToCome(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, w, a := onSlowStore(t)
+		burst(a, 8)
+		a.ready = 8 * restBatchBytes
+		a.add(1, restBatchBytes)
+		time.Sleep(2 * floodSurePause)
+		require.NoError(t, burst(a, 7).wait())
+		require.NoError(t, w.Close(t.Context()))
+		require.Len(t, fragmentsOf(s), 1+2)
+	})
+}
