@@ -122,9 +122,10 @@ func (f *flood) sure(now time.Time, open *filling, full int, latency time.Durati
 }
 
 // patience is for how long the open fragment, which the window lets go, may still fill
-// beside creates in flight: so long, but the rest of a flood only until nothing comes any
-// more, or is said to. That costs a create for each full one, at most. Before the window
-// opened, whoever appends may have been waiting for that.
+// beside creates in flight: most, or less if it is the rest of a flood that has ended. One
+// has when no more is announced and nothing has come for a while; that counts from when the
+// window opened, for which whoever appends may have waited. It costs a create for each full
+// one, at worst.
 func (f *flood) patience(now time.Time, most time.Duration) time.Duration {
 	if !f.rest || f.ready > 0 {
 		return most

@@ -48,9 +48,9 @@ func (w *Writer) pumpLocked() {
 // says after which time that must be decided again, 0 for never by itself.
 //
 // An idle store gets it at once. While creates are in flight, it fills: until
-// it is full, or has waited for half of the usual create. So a lone appender
-// waits for nothing, and a flood makes full fragments; also where the store is
-// faster than the flood, see there.
+// it is full, has waited for half of the usual create, or its flood has ended. So
+// a lone appender waits for nothing, and a flood makes full fragments; also where
+// the store is faster than the flood, see there.
 func (w *Writer) dueLocked() (bool, time.Duration) {
 	f := w.open
 	switch {

@@ -329,7 +329,7 @@ func (r *Reader) part(ctx context.Context, key string, e fragment.Epoch, k Stay,
 		}
 		batches, err := a.ReadRow(k.Log, k.Attachment, e, row, b)
 		if err == nil {
-			r.cache.putSlice(e, row.N, k.Log, batches, cap(b))
+			r.cache.putSlice(e, row.N, k.Log, batches, cap(b)) // what was read behind it stays too
 			return Slice{Batches: batches}, nil
 		}
 		if _, newer := errors.AsType[*fragment.VersionError](err); newer {
