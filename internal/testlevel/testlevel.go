@@ -1,0 +1,30 @@
+// Package testlevel separates the quick tests of "go test ./..." from the full run.
+//
+// The quick tests must pass on a busy machine. A test that depends on real time, or
+// that takes long, calls [FullOnly] or scales itself with [Pick]. The script .ci/full
+// sets WPD_TEST_FULL=1, which turns everything on.
+package testlevel
+
+import (
+	"os"
+	"testing"
+)
+
+// Full reports whether this is the full run.
+func Full() bool { return os.Getenv("WPD_TEST_FULL") == "1" }
+
+// FullOnly skips the test outside the full run. The reason says why it is not a quick test.
+func FullOnly(t testing.TB, reason string) {
+	t.Helper()
+	if !Full() {
+		t.Skipf("%s: runs with WPD_TEST_FULL=1", reason)
+	}
+}
+
+// Pick returns full in the full run and quick otherwise, for example a number of seeds.
+func Pick[T any](quick, full T) T {
+	if Full() {
+		return full
+	}
+	return quick
+}
