@@ -1,0 +1,45 @@
+# shellcheck shell=bash
+# Functions that the scripts in this directory share. Source it; do not run it.
+
+wpd_cache=${XDG_CACHE_HOME:-$HOME/.cache}/wpd
+
+step_title=
+step_start=0
+step_times=()
+
+# step TITLE ends the current step, prints how long it took, and starts the next.
+step() {
+  end_step
+  step_title=$*
+  step_start=$SECONDS
+  printf '\n== %s\n' "$step_title"
+}
+
+end_step() {
+  [ -n "$step_title" ] || return 0
+  printf -- '-- %ds\n' $((SECONDS - step_start))
+  step_times+=("$(printf '%5ds  %s' $((SECONDS - step_start)) "$step_title")")
+  step_title=
+}
+
+# summary ends the current step and prints the time of each step.
+summary() {
+  end_step
+  printf '\n== time per step\n'
+  printf '%s\n' "${step_times[@]}"
+  printf '%5ds  in all\n' "$SECONDS"
+}
+
+# tool PACKAGE@VERSION puts a Go program on PATH, and installs it first if the cache
+# lacks it. The Go version is part of the key, because a program that parses Go
+# understands only the Go that built it.
+tool() {
+  local package=${1%@*} version=${1##*@}
+  local name=${package##*/} dir
+  dir=$wpd_cache/tools/$name@$version-$(go env GOVERSION)
+  if [ ! -x "$dir/$name" ]; then
+    echo "installing $1"
+    GOBIN=$dir go install "$1"
+  fi
+  export PATH="$dir:$PATH"
+}
