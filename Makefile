@@ -2,8 +2,13 @@
 build:
 	CGO_ENABLED=0 go build -trimpath -buildvcs=auto -o bin/wpd ./cmd/wpd
 
+# The quick tests. WPD_TEST_FULL=1 adds those that are slow or depend on real time.
 test:
 	go test ./...
+
+# Every check and every test at full size, or only some: make test-full STEPS='fuzz models'.
+test-full:
+	.ci/full $(STEPS)
 
 # The tests that need real object stores, which it installs first: versitygw,
 # azurite and fake-gcs-server, below a cache directory. It needs npm and node.
@@ -25,7 +30,7 @@ DURATION ?= 8h
 soak:
 	go run ./testcluster/soak -for $(DURATION) -seed "$(SEED)"
 
-# All that a change must pass; installs what it needs.
+# The gate that every change must pass. It installs what it needs.
 ci:
 	.ci/run
 
@@ -36,4 +41,4 @@ generate:
 clean:
 	rm -rf bin
 
-.PHONY: build test test-stores proof seeded-bugs soak ci generate clean
+.PHONY: build test test-full test-stores proof seeded-bugs soak ci generate clean

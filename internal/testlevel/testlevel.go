@@ -10,14 +10,18 @@ import (
 	"testing"
 )
 
-// Full reports whether this is the full run.
-func Full() bool { return os.Getenv("WPD_TEST_FULL") == "1" }
+// Setting is the environment entry that selects the full run.
+const Setting = "WPD_TEST_FULL=1"
+
+// Full reports whether this is the full run. A run that records figures (package
+// testcluster/figures) is always full, so that it skips none of its tests.
+func Full() bool { return os.Getenv("WPD_TEST_FULL") == "1" || os.Getenv("WPD_FIGURES") != "" }
 
 // FullOnly skips the test outside the full run. The reason says why it is not a quick test.
 func FullOnly(t testing.TB, reason string) {
 	t.Helper()
 	if !Full() {
-		t.Skipf("%s: runs with WPD_TEST_FULL=1", reason)
+		t.Skipf("%s: runs with %s", reason, Setting)
 	}
 }
 

@@ -18,6 +18,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 func main() {
@@ -96,6 +98,7 @@ func (x target) keep(ctx context.Context, fuzzFor time.Duration) error {
 func run(ctx context.Context, dir, name string, args ...string) (string, error) {
 	c := exec.CommandContext(ctx, name, args...)
 	c.Dir = dir
+	c.Env = append(os.Environ(), testlevel.Setting)
 	var stderr strings.Builder
 	c.Stderr = &stderr
 	out, err := c.Output()

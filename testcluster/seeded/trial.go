@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"strings"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // trialMax bounds the run of a test. One that hits it has found nothing: its own
@@ -38,6 +40,7 @@ func try(ctx context.Context, tree, check string) (trial, error) {
 		"-run=" + anchored(test), pkg}, flags...)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Dir = tree
+	cmd.Env = append(os.Environ(), testlevel.Setting)
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.StdoutPipe()

@@ -18,6 +18,7 @@
 // does, and needs go, and, for azurite, npm and node. Where a server is not
 // installed, Start skips the test and says so. With WPD_TEST_STORES=required in the
 // environment it fails the test; with WPD_TEST_STORES=off no server is started.
+// An installed server is used only with WPD_TEST_STORES=required, WPD_TEST_FULL=1 or WPD_TEST_S3.
 // WPD_TEST_S3=minio makes MinIO the server of S3: the one that PATH has. The drivers'
 // suite and the doctor's tests, which try a request once, fail there at times.
 //

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 const (
@@ -84,9 +86,19 @@ func programOf(k Kind) (program, error) {
 	return p, nil
 }
 
-// find returns what is run for a kind, and its path, or an error that says why it is
-// not to be run: what is missing and how to get it.
-func find(k Kind) (p program, path string, err error) {
+// find returns the program for a kind and its path. An error says why it must not run,
+// or what is missing and how to get it. The quick tests use no installed server unless
+// the environment asks for one, so that they are the same on every machine.
+func find(k Kind) (program, string, error) {
+	p, path, err := locate(k)
+	if err == nil && !testlevel.Full() && !Required() && os.Getenv(s3Env) == "" {
+		err = fmt.Errorf("%s is an external server: runs with %s or %s=required", p.name, testlevel.Setting, wantEnv)
+	}
+	return p, path, err
+}
+
+// locate is find without regard to the test level.
+func locate(k Kind) (p program, path string, err error) {
 	if p, err = programOf(k); err != nil {
 		return p, "", err
 	}

@@ -100,7 +100,7 @@ func StartAll(t testing.TB) map[Kind]*Server {
 		all[k].Setenv(t)
 	}
 	if len(all) == 0 {
-		t.Skip("no object store is installed: go run ./testcluster/stores/install")
+		t.Skip("no object store is available: make test-stores installs them and runs this test")
 	}
 	return all
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"os"
+	"regexp"
 	"runtime"
 	"testing"
 
@@ -86,6 +88,26 @@ func start(t *testing.T, kind stores.Kind) *verdict {
 	}()
 	<-done
 	return v
+}
+
+// TestLevel: the quick tests use an installed server only if the environment asks for it.
+func TestLevel(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("WPD_TEST_STORES_DIR", dir)
+	for _, name := range []string{"WPD_TEST_FULL", "WPD_FIGURES", "WPD_TEST_STORES", "WPD_TEST_S3"} {
+		t.Setenv(name, "")
+	}
+	path := regexp.MustCompile(`stat (.*): no such file`).FindStringSubmatch(start(t, stores.S3).skipped)
+	require.NotNil(t, path)
+	require.NoError(t, os.MkdirAll(path[1], 0o755))
+
+	require.False(t, stores.Installed(stores.S3))
+	require.Contains(t, start(t, stores.S3).skipped, "runs with WPD_TEST_FULL=1")
+	for name, value := range map[string]string{"WPD_TEST_FULL": "1", "WPD_FIGURES": "file", "WPD_TEST_STORES": "required"} {
+		t.Setenv(name, value)
+		require.True(t, stores.Installed(stores.S3), name)
+		t.Setenv(name, "")
+	}
 }
 
 // TestMissing: what is not installed is said to be missing, with the way to get

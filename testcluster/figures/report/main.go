@@ -13,7 +13,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"time"
 
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
@@ -49,5 +48,5 @@ func run(args []string, document string) error {
 	if err := sums.Err(); err != nil || document == "" {
 		return err
 	}
-	return figures.Put(document, fmt.Sprintf("Run on %s:\n\n%s", time.Now().UTC().Format(time.DateOnly), sums.Table()))
+	return figures.Put(document, sums.Table())
 }
