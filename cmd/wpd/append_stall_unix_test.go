@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // pause stops the server; it says nothing until goOn.
@@ -27,6 +29,7 @@ func (d *devServer) goOn() { require.NoError(d.t, d.cmd.Process.Signal(syscall.S
 // A server that says nothing any more is given up after --patience, and what
 // is open is said to be.
 func TestAppendGivesUp(t *testing.T) {
+	testlevel.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := newDevServer(t)
 	p := d.world.start("append", "a", "--create", "-o", "json", "--patience", "5s", "--producer", "p")
@@ -47,6 +50,7 @@ func TestAppendGivesUp(t *testing.T) {
 
 // --timeout ends whatever goes on; what is known then decides the exit code.
 func TestTimeout(t *testing.T) {
+	testlevel.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := newDevServer(t)
 	start := time.Now()
@@ -74,6 +78,7 @@ func TestTimeout(t *testing.T) {
 // An interrupt ends the command although the server says nothing; what is open
 // then is said to be.
 func TestAppendInterruptedWhileServerIsSilent(t *testing.T) {
+	testlevel.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := newDevServer(t)
 	p := d.world.start("append", "a", "--create", "-o", "json")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -133,6 +134,7 @@ func TestBenchFollowers(t *testing.T) {
 // The store requests that the followers cause are counted: those of an append
 // in the same time are, too.
 func TestBenchFollowersRequests(t *testing.T) {
+	testlevel.FullOnly(t, "samples in real time")
 	w := benchWorld(t, true)
 	p := w.start("bench", "followers", "--followers", "2", "--duration", "2s", "-o", "json")
 	require.Eventually(t, func() bool { return strings.Contains(w.ok("status", "-o", "json"), `"read_streams":2`) }, 20*time.Second, 10*time.Millisecond)

@@ -10,11 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
 
 // TestFailover kills the writer, twice, under load: once it leads as well.
 func TestFailover(t *testing.T) {
+	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[failoverResult](t, "failover --rounds 2 --rate 200")
 	require.True(t, r.Verified)

@@ -7,9 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 func TestBenchMetadata(t *testing.T) {
+	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[metadataResult](t, "metadata --logs 30 --rounds 2")
 	require.True(t, r.Verified, r.VerifyProblem)

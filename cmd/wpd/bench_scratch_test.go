@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // scratchLeft are the objects that a server has made to measure its bucket.
@@ -20,6 +22,7 @@ func scratchLeft(t *testing.T, w *world) []string {
 // What a server makes to measure its bucket stays from one round to the next,
 // and is gone after the bench, in whichever way that ends.
 func TestBenchLeavesNoScratch(t *testing.T) {
+	testlevel.FullOnly(t, "samples in real time")
 	w := benchWorld(t, true)
 	const round = 2*2 + smallMin // objects at least
 	run := []string{"bench", "append", "--entries", "100000", "--rounds", "1000", "--window", "2", "--warmup", "0"}

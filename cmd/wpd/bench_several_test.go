@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -46,6 +47,7 @@ func benchSeveral[R any](t *testing.T, line string) (r R) {
 
 // TestBenchDrain drains each node once, under load.
 func TestBenchDrain(t *testing.T) {
+	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[drainResult](t, "drain --logs 20 --rate 400 --rounds 2 --calm 200ms")
 	require.True(t, r.Verified)
@@ -59,6 +61,7 @@ func TestBenchDrain(t *testing.T) {
 
 // TestBenchReaders follows a log at a node that was started anew.
 func TestBenchReaders(t *testing.T) {
+	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[readersResult](t, "readers --readers 110 --rate 100 --duration 500ms")
 	require.True(t, r.Verified)
@@ -74,6 +77,7 @@ func TestBenchReaders(t *testing.T) {
 
 // TestBenchTakeover kills the writer of some logs.
 func TestBenchTakeover(t *testing.T) {
+	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[takeoverResult](t, "takeover --logs 20 --fragments 30 --delay 5ms --rounds 1")
 	require.True(t, r.Verified)
@@ -87,6 +91,7 @@ func TestBenchTakeover(t *testing.T) {
 
 // TestBenchScale appends to three nodes, and to one.
 func TestBenchScale(t *testing.T) {
+	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
 	r := benchSeveral[scaleResult](t, "scale --bytes 2MiB --rounds 2 --warmup 10ms --window 2")
 	require.True(t, r.Verified)

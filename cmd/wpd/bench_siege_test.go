@@ -12,11 +12,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc/siege"
 )
 
 // All attacks take place, somebody is served all the time, and nothing is left.
 func TestBenchSiege(t *testing.T) {
+	testlevel.FullOnly(t, "samples in real time")
 	w := benchWorld(t, true)
 	line := w.ok("bench", "siege", "--duration", "200ms", "--rounds", "1", "--rate", "50", "-o", "json")
 	var r siegeResult

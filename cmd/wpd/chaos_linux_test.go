@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
@@ -40,6 +41,7 @@ type chaos struct {
 // TestChaos kills, stops and cuts off whatever takes part, as a seed has it,
 // and holds what is left against all that was promised.
 func TestChaos(t *testing.T) {
+	testlevel.FullOnly(t, "faults on real processes, in real time")
 	t.Logf("seed %d", *seedFlag)
 	want := map[string]int{
 		"kill":                      figures.Scale(3, 20),

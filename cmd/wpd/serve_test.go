@@ -28,6 +28,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -481,6 +482,7 @@ func TestServeMemory(t *testing.T) {
 // TestServeIdleMemory: an idle server takes little. It is the program itself
 // that is measured, without the tests in it.
 func TestServeIdleMemory(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory")
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Logf("this system does not tell: %v", err)
 		return

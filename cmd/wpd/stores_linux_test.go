@@ -4,12 +4,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
 // TestWeatherStores kills nodes of clusters whose buckets are on real object
 // stores.
 func TestWeatherStores(t *testing.T) {
+	testlevel.FullOnly(t, "faults on real processes, in real time")
 	binary := wpdBinary(t)
 	stores.Each(t, func(t *testing.T, server *stores.Server) {
 		s := newSky(t, 3, func(s *sky) { s.bucket, s.binary, s.enough = server.URL(t), binary, 3000 })

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // clockEnv makes the test binary run with a wall clock that is ahead of the
@@ -23,6 +25,7 @@ const clockEnv = "WPD_TEST_CLOCK"
 // TestWeatherClock moves the wall clock of one node by a day, both ways. Nothing
 // but package time can tell: the monotonic clock and all timers go on.
 func TestWeatherClock(t *testing.T) {
+	testlevel.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
 	if jumps[runtime.GOARCH] == nil {
 		t.Skipf("time.Now can be replaced on amd64 and arm64 only: the jump to another one is not known for %s", runtime.GOARCH)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -13,6 +14,7 @@ import (
 // scenario after the other, each with an audit of its own. TestChaos has more of
 // them, at any time.
 func TestWeather(t *testing.T) {
+	testlevel.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
 	s := newSky(t, 3, nil)
 	s.weather(t, "kill writer and leader", map[string]int{"kill": 5}, func(w *storm) {

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // heldMost is how many creates a proxy holds back. A load that waits for their
@@ -27,6 +29,7 @@ const createTakes = 20 * time.Millisecond
 // TestWeatherStore holds creates of a writer back in a proxy in front of the
 // store, and lets them land after the take-over, the last one first.
 func TestWeatherStore(t *testing.T) {
+	testlevel.FullOnly(t, "faults on real processes, in real time")
 	store := newS3(t)
 	for _, kv := range append(store.env(), "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required") { // it has none
 		key, value, _ := strings.Cut(kv, "=")

@@ -14,12 +14,15 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // TestWeatherVersions restarts a cluster under load, node by node, from the
 // binary of the last commit whose code is another one to the present binary. Then
 // it has the cluster meet a command of a version to come.
 func TestWeatherVersions(t *testing.T) {
+	testlevel.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
 	old, missing := previousBinary(t)
 	present := wpdBinary(t)
