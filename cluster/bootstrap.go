@@ -71,8 +71,8 @@ func (m *Member) openNetwork() (err error) {
 	if err != nil {
 		return errors.Join(fmt.Errorf("listen for raft: %w", err), l.Close())
 	}
-	m.doorman = newDoorman(m)
-	m.streams = newStreams(m.config, l, streamAddr{m.me.Identity, at}, m.doorman, m.metrics)
+	m.verifier = newPeerVerifier(m)
+	m.streams = newStreams(m.config, l, streamAddr{m.me.Identity, at}, m.verifier, m.metrics)
 	m.gossiped = func(identity string) string {
 		n, _ := m.gossip.node(identity)
 		return n.grpc

@@ -139,7 +139,7 @@ type Autopilot struct {
 	Stable time.Duration
 	// RemoveDeadAfter is after how long without a sign of life a member is
 	// removed for ever, as long as a majority stays. 0: 72 h; less than 0:
-	// never. It counts within one leader's reign.
+	// never. It counts within one leader's term.
 	RemoveDeadAfter time.Duration
 	// Interval is how often the leader looks after the members. 0: 2 s.
 	Interval time.Duration
@@ -147,7 +147,7 @@ type Autopilot struct {
 
 const (
 	nameDefault  = "n1"
-	nameBytesMax = 200 // leaves room for the random part of the identity
+	nameBytesMax = 200 // leaves space for the random part of the identity
 
 	expectMax = 5
 

@@ -38,7 +38,7 @@ func confirmError(err error) error {
 // confirmOnce is a round of confirms.
 func (m *Member) confirmOnce(ctx context.Context) (index uint64, err error) {
 	err = m.atLeader(ctx, func() error {
-		_, err := m.reign.do(ctx)
+		_, err := m.leaderChecks.do(ctx)
 		return err
 	}, func(ctx context.Context, addr string) error {
 		index, err = m.config.Peers.Confirm(ctx, addr)
@@ -67,10 +67,10 @@ func (m *Member) confirmHere(ctx context.Context) (term uint64, err error) {
 	if err := m.usable(ctx); err != nil {
 		return 0, err
 	}
-	return m.reign.do(ctx)
+	return m.leaderChecks.do(ctx)
 }
 
-// confirm is a round of reign.
+// confirm is a round of leaderChecks.
 func (m *Member) confirm(ctx context.Context) (term uint64, err error) {
 	for {
 		// Before a barrier of its own term has passed, a leader does not know

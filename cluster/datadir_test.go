@@ -151,7 +151,7 @@ func TestRaftLogDamaged(t *testing.T) {
 			v[7] ^= 1
 			require.NoError(t, raw.Set(keyVoteTerm, v))
 		},
-		"command cut short": func(t *testing.T, s *stores, last uint64) {
+		"command truncated": func(t *testing.T, s *stores, last uint64) {
 			require.NoError(t, s.logs.StoreLog(&raft.Log{Index: last + 1, Term: 9, Type: raft.LogCommand, Data: []byte{1}}))
 		},
 	} {
@@ -276,7 +276,7 @@ func TestBoltFileDamaged(t *testing.T) {
 	const page = 4096
 	failed := 0
 	for at := 0; at < len(whole); at += page {
-		for _, how := range []string{"zeroed", "garbled", "cut"} {
+		for _, how := range []string{"zeroed", "garbled", "truncated"} {
 			damaged := bytes.Clone(whole)
 			switch how {
 			case "zeroed":
@@ -285,7 +285,7 @@ func TestBoltFileDamaged(t *testing.T) {
 				for i := range damaged[at:min(at+page, len(damaged))] {
 					damaged[at+i] ^= byte(i*7 + 1)
 				}
-			case "cut":
+			case "truncated":
 				damaged = damaged[:at]
 			}
 			if bytes.Equal(damaged, whole) {

@@ -58,7 +58,7 @@ func (m *Member) openGroup() error {
 		}
 	}
 	m.spawn(m.stay)
-	m.spawn(m.reigning)
+	m.spawn(m.leaderLoop)
 	m.spawn(m.watchdog)
 	return m.wake()
 }

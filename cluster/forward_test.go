@@ -212,8 +212,8 @@ func TestForwardPassed(t *testing.T) {
 		g := newCrew(t, 3)
 		lead := g.leader()
 		x := g.others(lead)[0]
-		cut := raft.ReloadableConfig{SnapshotInterval: time.Hour, SnapshotThreshold: 1 << 20, HeartbeatTimeout: time.Second, ElectionTimeout: time.Second}
-		require.NoError(t, lead.raft.ReloadConfig(cut))
+		truncating := raft.ReloadableConfig{SnapshotInterval: time.Hour, SnapshotThreshold: 1 << 20, HeartbeatTimeout: time.Second, ElectionTimeout: time.Second}
+		require.NoError(t, lead.raft.ReloadConfig(truncating))
 		g.net.setKind(lead.identity, x.identity, "raft", etherFault{delay: 200 * time.Millisecond}) // what is lost would depose the leader
 		g.net.setKind(x.identity, lead.identity, "raft", etherFault{lost: true})
 		g.net.setKind(lead.identity, x.identity, "raft", etherFault{lost: true})

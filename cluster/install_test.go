@@ -44,7 +44,7 @@ func (w *town) byInstall(change ...func(*Config)) (leader, behind *townNode) {
 	return leader, behind
 }
 
-// deposed returns a member that is cut off with so many commands that were never
+// deposed returns a member that is partitioned with so many commands that were never
 // committed, and the leader of the two others, who have nothing but a snapshot.
 func (w *town) deposed(commands int) (old, leader *townNode) {
 	old, second, third := w.trio()

@@ -74,7 +74,7 @@ func (m *Member) judgeJoin(ctx context.Context, term uint64, r JoinRequest) (Joi
 	if removed {
 		return Joined{Refusal: RefusalRemoved}, nil
 	}
-	shown, err := showsBoot(ctx, m.config.Bucket, m.me.Cluster, r.Identity, shownBoot{r.Boot, r.Nonce})
+	shown, err := bucketHasBoot(ctx, m.config.Bucket, m.me.Cluster, r.Identity, bootID{r.Boot, r.Nonce})
 	if err != nil {
 		m.logger.Warn("a node that asks to join could not be looked up in the bucket", "identity", r.Identity, "err", err)
 		return Joined{}, ErrBusy
@@ -113,13 +113,13 @@ func (m *Member) namesakes(r JoinRequest, registered string) (out []string) {
 }
 
 // alive tells whether a member may still hold a lease, or was heard of since one
-// would have lapsed: one that is not, is gone. What was seen in an earlier reign
+// would have lapsed: one that is not, is gone. What was seen in an earlier term
 // counts for nothing. A *NotLeaderError says that the term is over.
 func (m *Member) alive(term uint64, identity string) (alive bool, err error) {
 	if identity == m.me.Identity {
 		return true, nil
 	}
-	t := m.table
+	t := m.leaseTable
 	err = t.inTerm(term, func() error {
 		now := t.clock.now().mono
 		alive = t.aliveLocked(identity, now) || now-t.since < t.ttl

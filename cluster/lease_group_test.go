@@ -261,8 +261,8 @@ func (n *ether) setKind(from, to, kind string, f etherFault) {
 	n.faults[etherWay{from, to, kind}] = f
 }
 
-// isolate cuts a member off from all others, or ends that.
-func (n *ether) isolate(identity string, cut bool) {
+// isolate partitions a member from all others, or ends that.
+func (n *ether) isolate(identity string, on bool) {
 	n.mu.Lock()
 	ids := make([]string, 0, len(n.members))
 	for id := range n.members {
@@ -271,8 +271,8 @@ func (n *ether) isolate(identity string, cut bool) {
 	n.mu.Unlock()
 	for _, id := range ids {
 		if id != identity {
-			n.set(identity, id, etherFault{lost: cut})
-			n.set(id, identity, etherFault{lost: cut})
+			n.set(identity, id, etherFault{lost: on})
+			n.set(id, identity, etherFault{lost: on})
 		}
 	}
 }

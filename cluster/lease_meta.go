@@ -6,7 +6,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// What room wal asks in its own words, so that it need not know this room.
+// What package wal asks in its own words, so that it need not import this package.
 
 // LeaseHeld is Lease(e).Held().
 func (m *Member) LeaseHeld(e fragment.Epoch) bool { return m.Lease(e).Held() }

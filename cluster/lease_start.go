@@ -3,10 +3,10 @@ package cluster
 // initLeases makes what a member needs to work with others, or alone.
 func (m *Member) initLeases() {
 	m.confirms = rounds{m: m, run: m.confirmOnce}
-	m.reign = rounds{m: m, run: m.confirm}
+	m.leaderChecks = rounds{m: m, run: m.confirm}
 	m.keeper = newKeeper(&m.config, m.metrics.lease)
 	m.renewing = newRenewing(m)
-	m.table = newTable(m.keeper.clock, m.config.TTL)
+	m.leaseTable = newLeaseTable(m.keeper.clock, m.config.TTL)
 	if !m.config.networked() {
 		m.keeper.alone = func() bool { return m.usableNow() == nil && m.leads() }
 		return
@@ -23,6 +23,6 @@ func (m *Member) startLeases() {
 		return
 	}
 	m.spawn(m.renewing.run)
-	m.spawn(m.lapsing)
-	m.spawn(m.nudging)
+	m.spawn(m.leaseExpiryLoop)
+	m.spawn(m.propagateCommits)
 }

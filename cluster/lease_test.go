@@ -12,7 +12,7 @@ import (
 )
 
 // A lease is held from the grant on, and as long as renewals are answered; a
-// node that is cut off loses it a TTL after the last one, by its own clocks,
+// node that is partitioned loses it a TTL after the last one, by its own clocks,
 // before its chain is given to another node.
 func TestLease(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -131,10 +131,10 @@ func TestLeaseBlackHole(t *testing.T) {
 	})
 }
 
-// One-way cuts: what the leader gets but can't answer renews nothing, and what
-// it does not get neither. The cut of one node does not touch another.
+// One-way partitions: what the leader gets but can't answer renews nothing, and what
+// it does not get neither. The partition of one node does not touch another.
 func TestLeaseOneWay(t *testing.T) {
-	for name, cut := range map[string]func(g *crew, x, lead string){
+	for name, partition := range map[string]func(g *crew, x, lead string){
 		"to the leader":   func(g *crew, x, lead string) { g.net.setKind(x, lead, "peer", etherFault{lost: true}) },
 		"from the leader": func(g *crew, x, lead string) { g.net.setKind(lead, x, "peer", etherFault{lost: true}) },
 		"too slow": func(g *crew, x, lead string) {
@@ -148,7 +148,7 @@ func TestLeaseOneWay(t *testing.T) {
 				x, y := g.others(lead)[0], g.others(lead)[1]
 				e, f := x.grant(), y.grant()
 				time.Sleep(time.Second)
-				cut(g, x.identity, lead.identity)
+				partition(g, x.identity, lead.identity)
 				time.Sleep(4 * time.Second)
 				require.False(t, x.Lease(e).Held())
 				if name == "to the leader" {
@@ -163,7 +163,7 @@ func TestLeaseOneWay(t *testing.T) {
 	}
 }
 
-// The leader renews with itself. Cut off, it loses its lease like any other
+// The leader renews with itself. Partitioned, it loses its lease like any other
 // node, and another leader has its chain sealed.
 func TestLeaseOfLeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -220,7 +220,7 @@ func TestLeaseClockJumps(t *testing.T) {
 				require.InDelta(t, jump, skew, float64(10*time.Millisecond))
 				require.Equal(t, fsm.ChainOpen, lead.chain(e).State, "the leader looks at nobody's clock")
 
-				// Cut off, it lapses within a TTL all the same, also if the clock
+				// Partitioned, it lapses within a TTL all the same, also if the clock
 				// jumps back (to what is right, or further away) meanwhile.
 				g.net.isolate(x.identity, true)
 				time.Sleep(time.Second)

@@ -12,7 +12,7 @@ import (
 )
 
 // Leases over raft's own connections, with members that have no vote: all nodes
-// hold theirs, the leader's death and a cut-off node's silence each end in a
+// hold theirs, the leader's death and a partitioned node's silence each end in a
 // seal that a live node was asked for, and nobody else loses anything.
 func TestLeaseInTown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

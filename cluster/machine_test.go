@@ -97,16 +97,16 @@ func TestStoreFails(t *testing.T) {
 	require.ErrorIs(t, err, ErrFailed)
 }
 
-// The state survives in snapshots, with the log cut behind them; a damaged
+// The state survives in snapshots, with the log truncated behind them; a damaged
 // newest snapshot is an error, not a step back to the older one.
 func TestSnapshots(t *testing.T) {
 	dir, b := t.TempDir(), newBucket()
 	m := open(t, dir, b)
-	cut := raft.ReloadableConfig{
+	truncating := raft.ReloadableConfig{
 		TrailingLogs: 0, SnapshotInterval: raft.DefaultConfig().SnapshotInterval, SnapshotThreshold: 1 << 20,
 		HeartbeatTimeout: heartbeatTimeout, ElectionTimeout: electionTimeout,
 	}
-	require.NoError(t, m.raft.ReloadConfig(cut))
+	require.NoError(t, m.raft.ReloadConfig(truncating))
 	propose(t, m, "a")
 	require.NoError(t, m.raft.Snapshot().Error())
 	propose(t, m, "b")

@@ -31,7 +31,7 @@ type Member struct {
 	founders  []founder // the first voters, if this boot is to make raft's first configuration
 	gossip    *gossip   // nil in a group of one that needs no network, as are the next two
 	streams   *streams
-	doorman   *doorman
+	verifier  *peerVerifier
 	transport raftTransport
 	raft      *raft.Raft
 	ready     chan struct{} // closed once raft is set
@@ -40,24 +40,24 @@ type Member struct {
 	logBusy, workBusy stall // of raft's store, and of the state
 	space             space
 	joining           chan struct{}             // holds one while a node is being taken into the group
-	reigned           atomic.Pointer[time.Time] // since when it leads; nil while it does not
+	ledSince          atomic.Pointer[time.Time] // since when it leads; nil while it does not
 	roster            roster
 	life              context.Context // ends when closing is closed
 	endLife           context.CancelFunc
 
 	// How it works with the others; made by initLeases.
-	leadership leadership
-	answers    answers
-	confirms   rounds // of Confirm
-	reign      rounds // confirmations that this member leads
-	keeper     *keeper
-	renewing   *renewing
-	table      *table
-	gossiped   func(identity string) (grpc string) // where gossip says that a member serves; may be nil
+	leadership   leadership
+	answers      answers
+	confirms     rounds // of Confirm
+	leaderChecks rounds // confirmations that this member leads
+	keeper       *keeper
+	renewing     *renewing
+	leaseTable   *leaseTable
+	gossiped     func(identity string) (grpc string) // where gossip says that a member serves; may be nil
 
 	// barrierTerm is a term in which a barrier of ours has passed.
 	barrierTerm atomic.Uint64
-	committed   chan struct{} // holds one when something was committed here: see nudging
+	committed   chan struct{} // holds one when something was committed here: see propagateCommits
 	// slots bounds the proposals and confirmations under way.
 	slots chan struct{}
 

@@ -182,7 +182,7 @@ func TestFailover(t *testing.T) {
 	})
 }
 
-// A leader that is cut off leads no more; when it is back it follows, and what
+// A leader that is partitioned leads no more; when it is back it follows, and what
 // it could not commit is gone.
 func TestIsolatedLeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -205,24 +205,24 @@ func TestIsolatedLeader(t *testing.T) {
 	})
 }
 
-// A voter that was cut off for long asks before it stands for election, so that
+// A voter that was partitioned for long asks before it stands for election, so that
 // its return disturbs nobody.
 func TestPreVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newTown(t)
 		nodes := w.form(3)
 		leader := w.leader(nodes...)
-		cut := nodes[0]
-		if cut == leader {
-			cut = nodes[1]
+		isolated := nodes[0]
+		if isolated == leader {
+			isolated = nodes[1]
 		}
 		term := leader.m().raft.CurrentTerm()
-		cut.isolate(true)
+		isolated.isolate(true)
 		time.Sleep(time.Minute)
-		require.Empty(t, cut.m().Leader())
-		require.Equal(t, term, cut.m().raft.CurrentTerm())
-		cut.isolate(false)
-		w.eventually(func() bool { return cut.m().Leader() == leader.m().Identity() })
+		require.Empty(t, isolated.m().Leader())
+		require.Equal(t, term, isolated.m().raft.CurrentTerm())
+		isolated.isolate(false)
+		w.eventually(func() bool { return isolated.m().Leader() == leader.m().Identity() })
 		require.Equal(t, term, leader.m().raft.CurrentTerm())
 	})
 }
@@ -344,7 +344,7 @@ func TestLeaseTTL(t *testing.T) {
 	})
 }
 
-// A node that is removed while it is cut off, or down, or had no vote, learns
+// A node that is removed while it is partitioned, or down, or had no vote, learns
 // of it when it can.
 func TestRemovedUnaware(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -443,7 +443,7 @@ func TestRemoveDead(t *testing.T) {
 		refusedStart[*RemovedError](t, n4)
 		refusedStart[*RemovedError](t, others[0])
 		// The last but one stays, dead or not: alone, the leader could not tell
-		// that it is not the one who is cut off.
+		// that it is not the one who is partitioned.
 		others[1].close()
 		time.Sleep(30 * time.Minute)
 		require.Len(t, roles(leader.m()), 2)
@@ -514,17 +514,17 @@ func TestNameTaken(t *testing.T) {
 	})
 }
 
-// reigns returns the names of those who say, in any way, that they lead.
-func reigns(nodes ...*townNode) (names string) {
+// leaderNames returns the names of those who say, in any way, that they lead.
+func leaderNames(nodes ...*townNode) (names string) {
 	for _, n := range nodes {
-		if m := n.m(); testutil.ToFloat64(m.metrics.leads) != 0 || m.reigned.Load() != nil {
+		if m := n.m(); testutil.ToFloat64(m.metrics.leads) != 0 || m.ledSince.Load() != nil {
 			names += n.name
 		}
 	}
 	return names
 }
 
-// What a leader heard in an earlier reign is no sign of death in the next one,
+// What a leader heard in an earlier term is no sign of death in the next one,
 // whatever it notices first of that: whoever was not heard of yet has a TTL.
 func TestAliveInLaterReign(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
@@ -562,14 +562,14 @@ func TestTransferLeader(t *testing.T) {
 		require.NoError(t, leader.m().TransferLeader(t.Context(), leader.m().Identity()), "it is already")
 		for _, n := range nodes {
 			leader = w.leader(nodes...)
-			since := leader.m().reignSince()
+			since := leader.m().leaderSince()
 			require.NoError(t, leader.m().TransferLeader(t.Context(), n.m().Identity()))
 			require.Same(t, n, w.leader(nodes...))
-			if n != leader { // else its reign goes on
+			if n != leader { // else its term goes on
 				since = time.Now()
 			}
-			w.eventually(func() bool { return reigns(nodes...) == n.name })
-			require.WithinDuration(t, since, n.m().reignSince(), time.Second)
+			w.eventually(func() bool { return leaderNames(nodes...) == n.name })
+			require.WithinDuration(t, since, n.m().leaderSince(), time.Second)
 			time.Sleep(time.Minute)
 		}
 		require.NoError(t, w.leader(nodes...).m().TransferLeader(t.Context(), ""))

@@ -12,29 +12,29 @@ import (
 )
 
 // memNet is a network in memory, for bubbles. Hosts are IP addresses; each can
-// be cut from each other, which breaks what there is between them.
+// be partitioned from each other, which breaks what there is between them.
 type memNet struct {
-	mu        sync.Mutex
-	listeners map[string]*memListener
-	packets   map[string]*memPackets
-	conns     map[*memConn]struct{}
-	cuts      map[[2]string]bool // by host; both ways
-	ports     int
+	mu         sync.Mutex
+	listeners  map[string]*memListener
+	packets    map[string]*memPackets
+	conns      map[*memConn]struct{}
+	partitions map[[2]string]bool // by host; both ways
+	ports      int
 }
 
 func newMemNet() *memNet {
 	return &memNet{
 		listeners: map[string]*memListener{}, packets: map[string]*memPackets{},
-		conns: map[*memConn]struct{}{}, cuts: map[[2]string]bool{}, ports: 40000,
+		conns: map[*memConn]struct{}{}, partitions: map[[2]string]bool{}, ports: 40000,
 	}
 }
 
-// cut cuts two hosts from each other, or joins them again.
-func (n *memNet) cut(a, b string, off bool) {
+// partition separates two hosts from each other, or joins them again.
+func (n *memNet) partition(a, b string, off bool) {
 	n.mu.Lock()
 	var broken []*memConn
 	for _, k := range [][2]string{{a, b}, {b, a}} {
-		n.cuts[k] = off
+		n.partitions[k] = off
 		for c := range n.conns {
 			if off && c.route == k {
 				broken = append(broken, c)
@@ -47,10 +47,10 @@ func (n *memNet) cut(a, b string, off bool) {
 	}
 }
 
-func (n *memNet) isCut(a, b string) bool {
+func (n *memNet) partitioned(a, b string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.cuts[[2]string{a, b}]
+	return n.partitions[[2]string{a, b}]
 }
 
 // host returns the network as a host sees it.
@@ -100,7 +100,7 @@ func (h memHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	h.net.mu.Lock()
 	l := h.net.listeners[addr]
-	if h.net.cuts[[2]string{h.ip, to}] {
+	if h.net.partitions[[2]string{h.ip, to}] {
 		l = nil
 	}
 	h.net.mu.Unlock()
@@ -204,7 +204,7 @@ func (p *memPackets) WriteTo(b []byte, to net.Addr) (int, error) {
 	host, _, _ := net.SplitHostPort(to.String())
 	n.mu.Lock()
 	there := n.packets[to.String()]
-	if n.cuts[[2]string{p.host.ip, host}] {
+	if n.partitions[[2]string{p.host.ip, host}] {
 		there = nil
 	}
 	n.mu.Unlock()

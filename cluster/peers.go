@@ -7,7 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Peers is how this member asks others; a node joins it with the room that
+// Peers is how this member asks others; a node joins it with the package that
 // speaks to the network. Addresses are those that nodes advertise for gRPC.
 // Every method ends when its ctx does. An error that Is ErrNotLeader, ErrBusy,
 // ErrClosed, ErrRefused or ErrUncertain was given by the other member; one that
@@ -53,7 +53,7 @@ type Report struct {
 
 	// What follows is filled in by the member.
 
-	Draining  bool          // it shall get no logs, or has no room for them
+	Draining  bool          // it shall get no logs, or has no disk space for them
 	ClockSkew time.Duration // how far its wall clock is ahead of the leader's, if it takes no logs for that; else 0
 }
 

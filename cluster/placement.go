@@ -66,7 +66,7 @@ func (m *Member) ServePlace(ctx context.Context, log fragment.LogID) (string, er
 // tryPlace returns a choice, or for how long to wait for the renewals of others:
 // then heard is closed at the next one.
 func (m *Member) tryPlace(term uint64, log fragment.LogID) (identity string, heard <-chan struct{}, patience time.Duration, err error) {
-	t := m.table
+	t := m.leaseTable
 	err = t.inTerm(term, func() (err error) {
 		m.View(func(s *fsm.State) {
 			if patience = t.patienceLocked(s); patience == 0 {
@@ -83,7 +83,7 @@ func (m *Member) tryPlace(term uint64, log fragment.LogID) (identity string, hea
 
 // patienceLocked returns for how long a new leader waits until all nodes have
 // renewed: it would give everything to the first one.
-func (t *table) patienceLocked(s *fsm.State) time.Duration {
+func (t *leaseTable) patienceLocked(s *fsm.State) time.Duration {
 	left := t.since + t.ttl/3 - t.clock.now().mono
 	if left <= 0 {
 		return 0
@@ -96,7 +96,7 @@ func (t *table) patienceLocked(s *fsm.State) time.Duration {
 	return 0
 }
 
-func (t *table) placeLocked(s *fsm.State, id fragment.LogID) (string, error) {
+func (t *leaseTable) placeLocked(s *fsm.State, id fragment.LogID) (string, error) {
 	l, ok := s.Log(id)
 	if !ok {
 		return "", &RefusedError{Reason: fmt.Sprintf("there is no log %d", id)}
@@ -133,7 +133,7 @@ type nodeLoad struct {
 
 // loadsLocked returns the nodes that are alive, and why others, or they, take
 // no logs.
-func (t *table) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeLoad, faults []string) {
+func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeLoad, faults []string) {
 	for n := range s.Nodes() {
 		if n.Removed {
 			continue

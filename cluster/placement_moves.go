@@ -35,14 +35,14 @@ const (
 // no other one for a minute. Called once a second, most is the limit of moves
 // per second.
 func (m *Member) Moves(ctx context.Context, most int) (moves []Move, err error) {
-	err = m.asLeader(ctx, func(t *table) error {
+	err = m.asLeader(ctx, func(t *leaseTable) error {
 		m.View(func(s *fsm.State) { moves = t.movesLocked(s, most) })
 		return nil
 	})
 	return moves, err
 }
 
-func (t *table) movesLocked(s *fsm.State, most int) []Move {
+func (t *leaseTable) movesLocked(s *fsm.State, most int) []Move {
 	now := t.clock.now().mono
 	nodes, _ := t.loadsLocked(s, now)
 	if t.patienceLocked(s) > 0 || !t.places.due(nodes, now) {
@@ -86,7 +86,7 @@ type logLoad struct {
 
 // logsLocked returns the logs of the nodes, by id, and counts them anew: a log
 // that is about to move counts where it goes.
-func (t *table) logsLocked(s *fsm.State, nodes []nodeLoad, now time.Duration) []logLoad {
+func (t *leaseTable) logsLocked(s *fsm.State, nodes []nodeLoad, now time.Duration) []logLoad {
 	index := make(map[string]int, len(nodes))
 	for i := range nodes {
 		index[nodes[i].identity] = i

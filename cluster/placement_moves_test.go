@@ -166,7 +166,7 @@ func TestMoves(t *testing.T) {
 		for _, y := range g.nodes {
 			e := y.grant()
 			chains[y.identity] = e
-			y.SetReport(func() Report { // what room wal would tell
+			y.SetReport(func() Report { // what package wal would tell
 				var r Report
 				y.View(func(s *fsm.State) {
 					for range s.LogsOn(e) {

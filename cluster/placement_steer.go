@@ -11,7 +11,7 @@ import (
 // uses it in between does not bring it back. It needs this member to lead, else
 // its error is an ErrNotLeader.
 func (m *Member) Steer(ctx context.Context, log fragment.LogID, identity string) error {
-	return m.asLeader(ctx, func(t *table) error {
+	return m.asLeader(ctx, func(t *leaseTable) error {
 		t.places.choose(log, identity, t.clock.now().mono)
 		return nil
 	})

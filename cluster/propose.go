@@ -85,7 +85,7 @@ func (m *Member) commit(ctx context.Context, command []byte) (uint64, fsm.Result
 		if err := future.Error(); err != nil {
 			return m.raftError(err)
 		}
-		m.nudge()
+		m.noteCommit()
 		r := future.Response().(response)
 		outcomes <- outcome{future.Index(), r.result}
 		return r.judge()

@@ -39,7 +39,7 @@ type RecoveryConfig struct {
 //
 // Nothing is changed before Begin. After it, no node of an earlier incarnation
 // opens a chain any more, and none starts; Finish, or another Recovery, must
-// follow. It may be cut off anywhere. Not safe for concurrent use.
+// follow. It may be interrupted anywhere. Not safe for concurrent use.
 type Recovery struct {
 	config  RecoveryConfig
 	dir     *dataDir
@@ -215,7 +215,7 @@ func (e *SnapshotError) Error() string {
 	return fmt.Sprintf("the saved metadata are of cluster %s, but %s belongs to cluster %s", e.Cluster, e.BucketURL, e.Bucket)
 }
 
-// RecoveryCutError means that a recovery was cut off in this data directory.
+// RecoveryCutError means that a recovery was interrupted in this data directory.
 type RecoveryCutError struct {
 	Dir         string
 	Incarnation uint64

@@ -198,7 +198,7 @@ func (r *Recovery) goal(f Found) uint64 {
 }
 
 // bury makes all nodes removed ones that the metadata don't know: what is left of
-// them is turned away at the door.
+// them is refused when it connects.
 func (a *adoption) bury(nodes map[string]uint64) error {
 	for _, identity := range slices.Sorted(maps.Keys(nodes)) {
 		if _, known := a.Node(identity); known || fsm.CheckNodeName("identity", identity) != nil {

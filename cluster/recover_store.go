@@ -24,7 +24,7 @@ type recoveryMark struct {
 	Done        bool   `json:"done"`
 }
 
-// checkRecovered refuses a directory in which a recovery was cut off.
+// checkRecovered refuses a directory in which a recovery was interrupted.
 func checkRecovered(s raft.StableStore, dir string) error {
 	var mark recoveryMark
 	found, err := getJSON(s, keyRecovery, &mark)

@@ -72,7 +72,7 @@ func recoverIn(t *testing.T, c RecoveryConfig) (*RecoveryReport, error) {
 	return done, err
 }
 
-// TestRecoveryOnFrailDisk cuts a recovery off at each of its writes to the data
+// TestRecoveryOnFrailDisk interrupts a recovery at each of its writes to the data
 // directory. No member opens on what is left, and the next recovery goes through,
 // with the same metadata.
 func TestRecoveryOnFrailDisk(t *testing.T) {
@@ -95,8 +95,8 @@ func TestRecoveryOnFrailDisk(t *testing.T) {
 		}
 		require.ErrorIs(t, err, errDisk)
 		if n > 1 { // the first write is the mark
-			cut := refuse[*RecoveryCutError](t, Config{Dir: dir, Bucket: b})
-			require.Greater(t, cut.Incarnation, incarnation)
+			interrupted := refuse[*RecoveryCutError](t, Config{Dir: dir, Bucket: b})
+			require.Greater(t, interrupted.Incarnation, incarnation)
 		}
 		r, err := recoverIn(t, RecoveryConfig{Dir: dir, Bucket: b})
 		require.NoError(t, err)

@@ -41,7 +41,7 @@ func (m *Member) Remove(ctx context.Context, identity string) error {
 func (m *Member) awaitMayRemove(ctx context.Context, identity string) error {
 	for {
 		err := m.mayRemove(ctx, identity)
-		if _, few := errors.AsType[*QuorumError](err); !few || time.Since(m.reignSince()) > wellHeartbeats*m.config.Heartbeat {
+		if _, few := errors.AsType[*QuorumError](err); !few || time.Since(m.leaderSince()) > wellHeartbeats*m.config.Heartbeat {
 			return err
 		}
 		select {

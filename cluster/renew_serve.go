@@ -21,7 +21,7 @@ func (m *Member) ServeRenew(ctx context.Context, r Renewal) (Renewed, error) {
 }
 
 func (m *Member) serveRenew(ctx context.Context, r Renewal) (answer Renewed, err error) {
-	err = m.asLeader(ctx, func(t *table) (err error) {
+	err = m.asLeader(ctx, func(t *leaseTable) (err error) {
 		// What is read here is at least as new as the confirmation. It may be
 		// newer, and a seal that is under way but not applied is in the table.
 		m.View(func(s *fsm.State) {
@@ -54,14 +54,14 @@ func refusal(s *fsm.State, r Renewal) error {
 }
 
 // answerLocked renews what may be renewed of a node's, and notes what it told.
-func (t *table) answerLocked(s *fsm.State, r Renewal) Renewed {
+func (t *leaseTable) answerLocked(s *fsm.State, r Renewal) Renewed {
 	now := t.clock.now()
 	n := t.nodes[r.Identity]
 	if n == nil || n.boot != r.Boot {
-		n = &standing{boot: r.Boot}
+		n = &nodeStatus{boot: r.Boot}
 		t.nodes[r.Identity] = n
 	}
-	n.hear(r, now)
+	n.recordRenewal(r, now)
 	durable := make(map[fragment.Epoch]uint64, len(r.Report.Chains))
 	for _, c := range r.Report.Chains {
 		durable[c.Epoch] = c.Durable
@@ -71,7 +71,7 @@ func (t *table) answerLocked(s *fsm.State, r Renewal) Renewed {
 		if c.Node != r.Identity || c.Boot != r.Boot {
 			continue
 		}
-		w := t.watchLocked(c, now.mono)
+		w := t.chainLocked(c, now.mono)
 		w.durable = max(w.durable, durable[c.Epoch])
 		if c.State == fsm.ChainOpen && !w.ending {
 			answer.Epochs = append(answer.Epochs, c.Epoch)

@@ -8,7 +8,7 @@ import (
 
 // roster is the nodes that the metadata knows, for those that must not wait for
 // the state: while that stands still, raft has to hand leadership over, and
-// needs addresses and the doorman for it. It trails the state by a moment.
+// needs addresses and the peerVerifier for it. It trails the state by a moment.
 type roster struct {
 	nodes atomic.Pointer[map[string]*fsm.Node] // by identity; neither is changed
 }

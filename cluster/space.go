@@ -13,7 +13,7 @@ const (
 	// minFreeDefault is Config.MinFree: several times what the metadata of a
 	// hundred thousand logs and the snapshots of them take.
 	minFreeDefault = 256 << 20
-	// spaceInterval is how often it is looked how much room is left.
+	// spaceInterval is how often it is looked how much space is left.
 	spaceInterval = time.Second
 	// spaceSlack is the part of MinFree that there must be beyond it until a
 	// node takes writes again, so that it does not go back and forth.
@@ -22,7 +22,7 @@ const (
 
 // SpaceError: the disk of the data directory is nearly full. A full one would
 // stop the node: so it takes no writes, and leads no more than it must, until
-// there is room again.
+// space is free again.
 type SpaceError struct {
 	Dir       string
 	Free, Min uint64 // bytes
@@ -32,7 +32,7 @@ func (e *SpaceError) Error() string {
 	return fmt.Sprintf("the disk of the data directory %s is nearly full: %d bytes are free, fewer than %d: make room there", e.Dir, e.Free, e.Min)
 }
 
-// space is how much room there is on the disk of the data directory.
+// space is how much space there is on the disk of the data directory.
 type space struct {
 	short atomic.Pointer[SpaceError] // nil: enough
 	blind bool                       // it could not be found out; belongs to whoever looks
@@ -47,7 +47,7 @@ func (m *Member) Space() error {
 	return nil
 }
 
-// openSpace looks how much room there is, and goes on to do so.
+// openSpace looks how much space there is, and goes on to do so.
 func (m *Member) openSpace() {
 	if m.config.FreeSpace == nil {
 		return
@@ -56,7 +56,7 @@ func (m *Member) openSpace() {
 	m.spawn(m.watchSpace)
 }
 
-// watchSpace looks how much room there is until the member is closing. While
+// watchSpace looks how much space there is until the member is closing. While
 // there is little, it sees to it that another one leads.
 func (m *Member) watchSpace() {
 	tick := time.NewTicker(spaceInterval)
@@ -76,7 +76,7 @@ func (m *Member) watchSpace() {
 	}
 }
 
-// lookAtSpace takes in how much room there is.
+// lookAtSpace takes in how much space there is.
 func (m *Member) lookAtSpace() {
 	s := &m.space
 	free, err := m.config.FreeSpace(m.config.Dir)
@@ -104,7 +104,7 @@ func (m *Member) lookAtSpace() {
 	}
 }
 
-// yield lets another voter lead that is well and has room, if there is one.
+// yield lets another voter lead that is well and has space, if there is one.
 func (m *Member) yield() {
 	ctx, cancel := context.WithTimeout(m.life, 2*m.config.Heartbeat)
 	defer cancel()

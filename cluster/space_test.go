@@ -13,16 +13,16 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// disk is what a node is told of the room on its disk.
+// disk is what a node is told of the space on its disk.
 type disk struct {
 	free  atomic.Uint64
 	blind atomic.Bool
 	looks atomic.Int64
 }
 
-var errBlind = errors.New("the disk does not say how much room it has")
+var errBlind = errors.New("the disk does not say how much space it has")
 
-// newDisk has room for a node that wants 1,000 bytes.
+// newDisk has space for a node that wants 1,000 bytes.
 func newDisk() *disk {
 	d := &disk{}
 	d.free.Store(10000)
@@ -62,7 +62,7 @@ func townOnDisks(t *testing.T) (*town, []*townNode, map[*townNode]*disk) {
 }
 
 // A leader whose disk is nearly full hands leadership over and gets no logs, until
-// there is room; the group never has nobody to lead it.
+// there is space; the group never has nobody to lead it.
 func TestSpaceLeader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, nodes, disks := townOnDisks(t)
@@ -93,7 +93,7 @@ func TestSpaceLeader(t *testing.T) {
 			proposeAt(t, old, "by-"+next.name+time.Now().Format("150405")) // it is a member all the same
 
 			disks[old].set(w, 1100)
-			require.Error(t, old.m().Space(), "a little room would soon be gone")
+			require.Error(t, old.m().Space(), "a little space would soon be gone")
 			disks[old].set(w, 1125)
 			require.NoError(t, old.m().Space())
 			require.NoError(t, old.m().MayAttach())
@@ -103,7 +103,7 @@ func TestSpaceLeader(t *testing.T) {
 	})
 }
 
-// If no other node has room either, the leader leads on.
+// If no other node has space either, the leader leads on.
 func TestSpaceNowhere(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w, nodes, disks := townOnDisks(t)
@@ -124,7 +124,7 @@ func TestSpaceNowhere(t *testing.T) {
 	})
 }
 
-// A disk that does not say how much room there is changes nothing.
+// A disk that does not say how much space there is changes nothing.
 func TestSpaceUnknown(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newTown(t)
@@ -147,7 +147,7 @@ func TestSpaceUnknown(t *testing.T) {
 	})
 }
 
-// The operating system knows how much room there is, where we know how to ask.
+// The operating system knows how much space there is, where we know how to ask.
 func TestFreeSpace(t *testing.T) {
 	free, err := freeSpace(t.TempDir())
 	if errors.Is(err, errors.ErrUnsupported) {

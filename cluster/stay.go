@@ -12,7 +12,7 @@ const aloneMax = 5
 // stay looks after this node's own membership until the member is closing: it
 // fails the member once the node was removed, keeps those who were removed from
 // talking to raft, and asks what has become of it when it hears of no leader.
-// One that was removed while it was cut off hears nothing ever after.
+// One that was removed while it was partitioned hears nothing ever after.
 func (m *Member) stay() {
 	tick := time.NewTicker(m.config.Heartbeat)
 	defer tick.Stop()

@@ -16,7 +16,7 @@ import (
 )
 
 // snapshotsKept is how many snapshots stay on disk. Raft falls back to an
-// older one by itself, but cuts its log by the newest: we refuse to start
+// older one by itself, but truncates its log by the newest: we refuse to start
 // then, and the older one is there for whoever repairs it.
 const snapshotsKept = 2
 

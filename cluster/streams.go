@@ -26,7 +26,7 @@ type streams struct {
 	network  Network
 	listener net.Listener
 	address  streamAddr
-	door     *doorman
+	verifier *peerVerifier
 	logger   *slog.Logger
 	metrics  *metrics
 	limit    logLimit
@@ -81,9 +81,9 @@ func (s *stream) Close() error {
 	return s.err
 }
 
-func newStreams(c Config, l net.Listener, a streamAddr, d *doorman, m *metrics) *streams {
+func newStreams(c Config, l net.Listener, a streamAddr, d *peerVerifier, m *metrics) *streams {
 	s := &streams{
-		network: c.Network, listener: l, address: a, door: d, logger: c.Logger, metrics: m,
+		network: c.Network, listener: l, address: a, verifier: d, logger: c.Logger, metrics: m,
 		accepted: make(chan net.Conn), open: make(map[*stream]struct{}),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -114,7 +114,7 @@ func (s *streams) Close() error {
 	s.mu.Unlock()
 	s.cancel()
 	err := s.listener.Close()
-	s.cut(func(*stream) bool { return true })
+	s.disconnect(func(*stream) bool { return true })
 	s.running.Wait()
 	if errors.Is(err, net.ErrClosed) {
 		err = nil
@@ -128,17 +128,17 @@ func (s *streams) mute(on bool) {
 	s.muted = on
 	s.mu.Unlock()
 	if on {
-		s.cut(func(*stream) bool { return true })
+		s.disconnect(func(*stream) bool { return true })
 	}
 }
 
 // drop ends the connections with a member.
 func (s *streams) drop(identity string) {
-	s.cut(func(c *stream) bool { return c.peer == identity })
+	s.disconnect(func(c *stream) bool { return c.peer == identity })
 }
 
-// cut breaks connections; who uses them closes them then.
-func (s *streams) cut(which func(*stream) bool) {
+// disconnect breaks connections; who uses them closes them then.
+func (s *streams) disconnect(which func(*stream) bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.open {

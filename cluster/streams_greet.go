@@ -50,7 +50,7 @@ func (s *streams) welcome(c *stream) error {
 	if err != nil {
 		return err
 	}
-	ours := s.door.hello()
+	ours := s.verifier.hello()
 	if theirs.cluster != ours.cluster {
 		// Not answered: an answer would tell a stranger what to say next time.
 		return fmt.Errorf("node %q is of cluster %s", theirs.from, theirs.cluster)
@@ -60,7 +60,7 @@ func (s *streams) welcome(c *stream) error {
 		ours.verdict = verdictElsewhere
 	} else {
 		ctx, cancel := context.WithTimeout(s.ctx, helloTimeout)
-		ours.verdict = s.door.judge(ctx, theirs)
+		ours.verdict = s.verifier.verify(ctx, theirs)
 		cancel()
 	}
 	if _, err := c.Write(ours.encode()); err != nil {
@@ -114,7 +114,7 @@ func (s *streams) greet(ctx context.Context, c *stream, to string) error {
 	if err := c.SetDeadline(deadline); err != nil {
 		return err
 	}
-	ours := s.door.hello()
+	ours := s.verifier.hello()
 	ours.to = to
 	if _, err := c.Write(ours.encode()); err != nil {
 		return err
@@ -131,11 +131,11 @@ func (s *streams) greet(ctx context.Context, c *stream, to string) error {
 	case theirs.from != to:
 		return fmt.Errorf("%w: node %q", errImpostor, theirs.from)
 	}
-	if v := s.door.judge(ctx, theirs); v != verdictWelcome {
+	if v := s.verifier.verify(ctx, theirs); v != verdictWelcome {
 		return fmt.Errorf("%w: node %q, boot %d: %s", errImpostor, theirs.from, theirs.boot, v)
 	}
 	if theirs.verdict == verdictRemoved {
-		s.door.turnedAway()
+		s.verifier.removed()
 		return fmt.Errorf("refused by node %q: %s", to, theirs.verdict)
 	}
 	s.known(c, to)

@@ -171,7 +171,7 @@ func TestRaftPort(t *testing.T) {
 	}
 	garbage := make([]byte, 4096)
 	_, _ = rand.Read(garbage)
-	good := target.doorman.hello()
+	good := target.verifier.hello()
 	good.to, good.from = target.Identity(), nodes[2].m().Identity()
 	wrong := good
 	wrong.cluster = fragment.ClusterID{9}
@@ -258,7 +258,7 @@ func TestDialImpostor(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, l.Close()) }()
 		victim := nodes[1].m().Identity()
-		good := nodes[1].m().doorman.hello()
+		good := nodes[1].m().verifier.hello()
 		good.to = m.Identity()
 		dial := func(answer hello) error {
 			t.Helper()
@@ -310,7 +310,7 @@ func TestDialImpostor(t *testing.T) {
 }
 
 // A bucket that can't be asked admits nobody new, and shuts nobody out.
-func TestDoormanWithoutBucket(t *testing.T) {
+func TestPeerVerifierWithoutBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newTown(t)
 		b := &nodeBucket{fakeBucket: w.bucket}
@@ -322,13 +322,13 @@ func TestDoormanWithoutBucket(t *testing.T) {
 		w.startAll(nodes...)
 		m := nodes[0].m()
 		b.fail(func(int, bool) error { return errStore })
-		known := nodes[1].m().doorman.hello()
-		require.Equal(t, verdictWelcome, m.doorman.judge(t.Context(), known))
+		known := nodes[1].m().verifier.hello()
+		require.Equal(t, verdictWelcome, m.verifier.verify(t.Context(), known))
 		next := known
 		next.boot++
-		require.Equal(t, verdictBusy, m.doorman.judge(t.Context(), next))
+		require.Equal(t, verdictBusy, m.verifier.verify(t.Context(), next))
 		b.fail(nil)
-		require.Equal(t, verdictStranger, m.doorman.judge(t.Context(), next))
+		require.Equal(t, verdictStranger, m.verifier.verify(t.Context(), next))
 		asked := b.requests()
 		for range 3 {
 			nodes[1].close()
@@ -336,7 +336,7 @@ func TestDoormanWithoutBucket(t *testing.T) {
 			w.leader(nodes...)
 		}
 		require.Less(t, b.requests()-asked, 10, "a boot is looked up once")
-		require.Equal(t, verdictStranger, m.doorman.judge(t.Context(), known), "an earlier boot")
+		require.Equal(t, verdictStranger, m.verifier.verify(t.Context(), known), "an earlier boot")
 		m.View(func(s *fsm.State) {
 			n, _ := s.Node(known.from)
 			require.Equal(t, uint64(4), n.Boot)

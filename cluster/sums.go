@@ -16,8 +16,8 @@ import (
 //
 // There is one in each snapshot, since raft has no checksum for its description, which
 // names the members. And there is one for all of raft's files while the node is down, if
-// it was stopped in good order: bbolt takes a damaged head for a write that was cut
-// off, and goes on with the one before, and neither the number of records of a page
+// it was stopped in good order: bbolt takes a damaged head for a write that was
+// interrupted, and goes on with the one before, and neither the number of records of a page
 // nor its list of free pages has a checksum. So something that was promised could be
 // gone without a trace: a vote, or the end of the raft log. That file is removed before
 // anything else is changed; after a crash, the checksums within the files are all there is.

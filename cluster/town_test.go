@@ -143,13 +143,13 @@ func (n *townNode) close() {
 	}
 }
 
-// isolate cuts a node off from all others, or joins it again.
+// isolate partitions a node from all others, or joins it again.
 func (n *townNode) isolate(off bool) {
 	n.w.mu.Lock()
 	defer n.w.mu.Unlock()
 	for _, o := range n.w.nodes {
 		if o != n {
-			n.w.net.cut(n.ip, o.ip, off)
+			n.w.net.partition(n.ip, o.ip, off)
 		}
 	}
 }
@@ -240,7 +240,7 @@ func (p *townPeers) at(addr string) (*Member, error) {
 		if o.config.Info.GRPC != addr {
 			continue
 		}
-		if o.member == nil || p.n.w.net.isCut(p.n.ip, o.ip) {
+		if o.member == nil || p.n.w.net.partitioned(p.n.ip, o.ip) {
 			return nil, fmt.Errorf("%w: %w", ErrUnreachable, errUnplugged)
 		}
 		return o.member, nil

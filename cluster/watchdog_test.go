@@ -183,7 +183,7 @@ func TestWatchdogFullDisk(t *testing.T) {
 		next := w.leader(others...)
 		require.Less(t, time.Since(begin), 8*time.Second)
 		proposeAt(t, next, "goes-on")
-		// It fails again and again, until the disk has room.
+		// It fails again and again, until the disk has space.
 		old.close()
 		require.Error(t, old.start(t.Context()))
 		f := fails[old]

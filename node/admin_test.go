@@ -123,7 +123,7 @@ func TestReadObject(t *testing.T) {
 
 // TestVerifyAndMeasure: a server verifies its bucket and measures it, also at
 // the same time as it works, but only one of these at a time; and what a
-// measurement that was cut short has left is no damage.
+// measurement that was interrupted has left is no damage.
 func TestVerifyAndMeasure(t *testing.T) {
 	w, mem := serving(t)
 	w.Config.AllowBench = true
@@ -161,7 +161,7 @@ func TestVerifyAndMeasure(t *testing.T) {
 	require.NoError(t, m.Close())
 	require.Empty(t, mem.Keys("scratch/"), "what was made is removed")
 
-	// While one runs, the other is refused; cut off, it leaves nothing.
+	// While one runs, the other is refused; interrupted, it leaves nothing.
 	rule := p.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true, Prefix: "scratch/", Skip: 7})
 	ctx, cancel := context.WithCancel(t.Context())
 	measured := make(chan error, 1)

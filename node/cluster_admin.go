@@ -232,7 +232,7 @@ func notNow(what string, err error) error {
 	return fmt.Errorf("%w: %s: %w", api.ErrUnavailable, what, err)
 }
 
-// refusal puts an error of room cluster into words that cross the wire.
+// refusal puts an error of package cluster into words that cross the wire.
 func refusal(what string, err error) error {
 	switch {
 	case err == nil:

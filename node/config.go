@@ -47,7 +47,7 @@ type Config struct {
 
 	// MinFree is how many bytes must be free on the disk of DataDir: with fewer,
 	// the node takes no appends and no logs, and leads no more than it must,
-	// until there is room. Default 256 MiB, negative: any number will do.
+	// until there is space. Default 256 MiB, negative: any number will do.
 	MinFree int64
 	// FreeSpace tells, in tests, how many bytes are free where a directory is.
 	// nil: the operating system does.
@@ -87,7 +87,7 @@ type Config struct {
 	// everything. Without it, Open returns an *InsecureError.
 	Insecure bool
 	// AllowBench lets clients measure the bucket, which costs requests and
-	// room, under a scratch prefix.
+	// space, under a scratch prefix.
 	AllowBench bool
 	// Cluster makes the node one of several.
 	Cluster Cluster

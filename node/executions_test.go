@@ -16,7 +16,7 @@ import (
 )
 
 // The executions that were found on paper, end to end on a node. The ones of a
-// chain alone are in room segment as well.
+// chain alone are in package segment as well.
 
 // TestTailBehindFragmentInFlight: later fragments are there while an earlier
 // one is on its way. Nothing of them is acknowledged, seen by a tail or read;

@@ -26,7 +26,7 @@ const (
 	httpReadTimeout    = 10 * time.Second // of a request, its header included
 	httpWriteTimeout   = 2 * time.Minute  // a profile may take that long
 	httpIdleTimeout    = time.Minute
-	httpCloseTimeout   = time.Second // what is still answered then is cut off
+	httpCloseTimeout   = time.Second // what is still answered then is aborted
 	httpScrapesMax     = 4
 	levelBytesMax      = 64 // of the body of PUT /loglevel
 )

@@ -82,7 +82,7 @@ func TestHTTPBounds(t *testing.T) {
 	require.NoError(t, err)
 	go func() {
 		_, _ = io.WriteString(long, "GET /healthz HTTP/1.1\r\nHost: x\r\nX: ")
-		for range 1000 { // until it is cut off
+		for range 1000 { // until it is disconnected
 			if _, err := long.Write(make([]byte, 1<<10)); err != nil {
 				return
 			}

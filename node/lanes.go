@@ -26,9 +26,9 @@ const (
 // its own, so that a thousand logs that change hands do so side by side, though
 // their batches come on one stream, and that others go past them.
 type lanes struct {
-	room  *semaphore.Weighted // laneBytesMax
-	count atomic.Int64        // of logs; 0 spares the others the lock
-	wg    sync.WaitGroup
+	budget *semaphore.Weighted // laneBytesMax
+	count  atomic.Int64        // of logs; 0 spares the others the lock
+	wg     sync.WaitGroup
 
 	mu  sync.Mutex
 	all map[fragment.LogID]*lane // guarded by mu
@@ -39,7 +39,7 @@ type lanes struct {
 type lane struct{ queue []func() }
 
 func (l *lanes) init() {
-	l.room, l.all = semaphore.NewWeighted(laneBytesMax), make(map[fragment.LogID]*lane)
+	l.budget, l.all = semaphore.NewWeighted(laneBytesMax), make(map[fragment.LogID]*lane)
 }
 
 // hold says whether something of a log waits: then what follows must, too.
@@ -53,14 +53,14 @@ func (l *lanes) hold(log fragment.LogID) bool {
 }
 
 // put has something done with a batch, after all else of its log. It waits for
-// room as long as ctx lasts.
+// the byte budget as long as ctx lasts.
 func (l *lanes) put(ctx context.Context, log fragment.LogID, bytes int, do func()) error {
 	cost := int64(min(max(bytes, laneCost), laneBytesMax))
-	if err := l.room.Acquire(ctx, cost); err != nil {
+	if err := l.budget.Acquire(ctx, cost); err != nil {
 		return fmt.Errorf("%w: no room, %d MiB wait for logs that change hands: %w", api.ErrUnavailable, laneBytesMax>>20, err)
 	}
 	task := func() {
-		defer l.room.Release(cost)
+		defer l.budget.Release(cost)
 		do()
 	}
 	l.mu.Lock()

@@ -48,7 +48,7 @@ type measuring struct {
 
 // MeasureRaw begins to measure what the bucket can do without the node, by
 // creating objects under a scratch prefix. They stay there until End, or until
-// the node closes: room that is used again is faster than the fresh room that a
+// the node closes: space that is used again is faster than the fresh space that a
 // log takes. Errors: api.ErrForbidden, *api.BusyError, api.ErrClosed.
 func (n *Node) MeasureRaw(ctx context.Context) (server.Measuring, error) {
 	if !n.cfg.AllowBench {
@@ -112,7 +112,7 @@ func (m *measuring) Measure(ctx context.Context, r *adminv1.MeasureRawRequest) (
 	if err := checkMeasure(r); err != nil {
 		return nil, err
 	}
-	ctx, done, err := m.n.beginErrand(ctx, "somebody measures the bucket")
+	ctx, done, err := m.n.beginJob(ctx, "somebody measures the bucket")
 	if err != nil {
 		return nil, err
 	}

@@ -43,7 +43,7 @@ func busy(t *testing.T, p *testcluster.Proc, name string, logs int) {
 }
 
 // TestMetrics: what a working node exports is what Prometheus' own linter
-// likes, is named after its room, says what a rise means, and does not grow
+// likes, is named after its package, says what a rise means, and does not grow
 // with logs, producers or clients.
 func TestMetrics(t *testing.T) {
 	w, _ := serving(t)

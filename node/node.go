@@ -33,7 +33,7 @@ type Node struct {
 	server  *server.Server // nil without a listener
 	early   error          // why it could not be served before the node was open
 	ready   chan struct{}  // closed once calls can come for what is above
-	errand  errand
+	job     exclusiveJob
 	check   storeCheck
 
 	measurements measurements
@@ -159,7 +159,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)
 		defer cancel()
-		n.closeErrand(ctx)
+		n.waitForJob(ctx)
 		n.endMeasuring(ctx)
 		return nil
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// peers asks other nodes: for room cluster, which knows their addresses, and for
-// room wal, which knows who they are.
+// peers asks other nodes: for package cluster, which knows their addresses, and for
+// package wal, which knows who they are.
 type peers struct {
 	client *peer.Client
 	addr   func(identity string) string // where a node serves; empty: not known
@@ -66,7 +66,7 @@ func (p *peers) Join(ctx context.Context, addr string, r cluster.JoinRequest) (c
 }
 
 // toCluster puts what another node said, or that it said nothing, into the words
-// of room cluster.
+// of package cluster.
 func toCluster(err error) error {
 	if err == nil {
 		return nil

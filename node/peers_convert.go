@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
 
-// The conversions between what room cluster says to other members and messages:
+// The conversions between what package cluster says to other members and messages:
 // xTo makes the message, xFrom reads it.
 
 func renewalTo(r cluster.Renewal) *peerv1.RenewRequest {

@@ -59,7 +59,7 @@ func (h *handlers) Join(ctx context.Context, q *peerv1.JoinRequest) (*peerv1.Joi
 	return &peerv1.JoinResponse{Refusal: peerv1.Refusal(a.Refusal), Holder: a.Holder}, fromCluster(err)
 }
 
-// fromCluster puts an error of room cluster into the words of wpd.peer.v1.
+// fromCluster puts an error of package cluster into the words of wpd.peer.v1.
 func fromCluster(err error) error {
 	if err == nil {
 		return nil

@@ -135,7 +135,7 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 // Run makes the next incarnation, after Look: from its first step on there is no
 // way back to an earlier one. It seals all chains that are not sealed, takes in
 // what the bucket holds, and leaves a data directory that a node starts on, as
-// the only member. It may be cut off anywhere, and another Recovery on the same
+// the only member. It may be interrupted anywhere, and another Recovery on the same
 // data directory, or on another, be run then.
 func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.alone(ctx); err != nil {

@@ -206,23 +206,23 @@ func metadataOf(t *testing.T, b []byte) *fsm.State {
 	return s
 }
 
-// cutAt is a store whose user dies at its n-th create: right before it, or right
+// dieAt is a store whose user dies at its n-th create: right before it, or right
 // after, without hearing of it. Nothing gets through to it afterwards.
-type cutAt struct {
+type dieAt struct {
 	blobstore.Raw
 	left  int
 	after bool
 	die   context.CancelFunc
 }
 
-func (c *cutAt) dead() error {
+func (c *dieAt) dead() error {
 	if c.left <= 0 {
 		return testcluster.ErrCut
 	}
 	return nil
 }
 
-func (c *cutAt) Create(ctx context.Context, key string, parts [][]byte) error {
+func (c *dieAt) Create(ctx context.Context, key string, parts [][]byte) error {
 	if c.left--; c.left > 0 {
 		return c.Raw.Create(ctx, key, parts)
 	}
@@ -235,21 +235,21 @@ func (c *cutAt) Create(ctx context.Context, key string, parts [][]byte) error {
 	return testcluster.ErrCut
 }
 
-func (c *cutAt) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
+func (c *dieAt) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
 	if err := c.dead(); err != nil {
 		return nil, 0, err
 	}
 	return c.Raw.ReadRange(ctx, key, offset, length)
 }
 
-func (c *cutAt) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+func (c *dieAt) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	if err := c.dead(); err != nil {
 		return func(yield func(string, error) bool) { yield("", err) }
 	}
 	return c.Raw.List(ctx, prefix, after)
 }
 
-// TestRecoveryCutOff cuts a recovery off at each of its creates in the bucket.
+// TestRecoveryCutOff interrupts a recovery at each of its creates in the bucket.
 // Whatever it had done, the node does not start on the directory again by
 // itself, another recovery comes to the same end, and all is there.
 func TestRecoveryCutOff(t *testing.T) {
@@ -265,7 +265,7 @@ func TestRecoveryCutOff(t *testing.T) {
 	put(t, openWriter(t, create(t, p, "c")), many("c")...)
 	crash(t, w, p)
 	base := mem.Clone()
-	cuts := 0
+	interruptions := 0
 	for _, from := range []struct {
 		name     string
 		metadata []byte
@@ -279,7 +279,7 @@ func TestRecoveryCutOff(t *testing.T) {
 					require.NoError(t, os.CopyFS(x.Dir, os.DirFS(w.Dir)))
 				}
 				ctx, die := context.WithCancel(t.Context())
-				store := &cutAt{Raw: mem, left: n, after: after, die: die}
+				store := &dieAt{Raw: mem, left: n, after: after, die: die}
 				c := node.RecoverConfig{Store: blobstore.New(store, blobstore.Options{}), DataDir: x.Dir}
 				if from.metadata != nil {
 					c.Snapshot = bytes.NewReader(from.metadata)
@@ -296,11 +296,11 @@ func TestRecoveryCutOff(t *testing.T) {
 					require.Greater(t, n, 4, "a boot, an incarnation, and a seal and an index at least")
 					break
 				}
-				cuts++
+				interruptions++
 				require.Error(t, err, "%s, create %d, after it: %t", from.name, n, after)
 				_, err = x.Start(t.Context())
-				var cut *cluster.RecoveryCutError
-				require.ErrorAs(t, err, &cut, "%s, create %d", from.name, n)
+				var interrupted *cluster.RecoveryCutError
+				require.ErrorAs(t, err, &interrupted, "%s, create %d", from.name, n)
 				report := recovered(t, x, from.metadata)
 				require.Empty(t, report.Conflicts)
 				p := start(t, x)
@@ -313,7 +313,7 @@ func TestRecoveryCutOff(t *testing.T) {
 			}
 		}
 	}
-	require.Greater(t, cuts, 20)
+	require.Greater(t, interruptions, 20)
 }
 
 // TestRecoveryRefuses: what can't be, is told, and changes nothing.

@@ -21,9 +21,9 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-var cutsFlag = flag.Int("cuts", 200, "how many connections TestCuts cuts, in each of its two runs")
+var cutsFlag = flag.Int("cuts", 200, "how many connections TestCuts breaks, in each of its two runs")
 
-// TestCuts cuts every connection of a client at a random byte, on its way to
+// TestCuts breaks every connection of a client at a random byte, on its way to
 // the node or back, while it appends, follows, trims and takes over; and the
 // next one, and so on. Everything goes on by itself, and in the end the ledger
 // decides: what was acknowledged is there once, in order, and nothing else.

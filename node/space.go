@@ -6,7 +6,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// spaceRetry is when a batch that a node has no room for is sent again.
+// spaceRetry is when a batch that a node has no space for is sent again.
 const spaceRetry = time.Second
 
 // admit refuses batches while the disk of the data directory is nearly full.

@@ -8,10 +8,10 @@ import (
 	autopilot "github.com/hashicorp/raft-autopilot"
 )
 
-// reigning does what a leader does for the group, as long as this member leads,
-// until it is closing. What it does needs the group's majority, so that one
-// that only believes to lead does no harm.
-func (m *Member) reigning() {
+// leaderLoop runs autopilot and reconciles raft's configuration whenever this member
+// leads. It runs until the member closes or fails. Every change needs a majority, so a
+// deposed leader that still runs it does no harm.
+func (m *Member) leaderLoop() {
 	tick := time.NewTicker(m.config.Autopilot.Interval)
 	defer tick.Stop()
 	ap := autopilot.New(m.raft, &pilot{m},
@@ -21,21 +21,21 @@ func (m *Member) reigning() {
 		autopilot.WithReconcileInterval(m.config.Autopilot.Interval))
 	ctx, cancel := context.WithCancel(m.life)
 	defer cancel()
-	reign := uint64(0) // the term in which it leads; 0: it does not
+	ledTerm := uint64(0) // the term in which it leads; 0: it does not
 	for {
 		changed := m.leadership.wait()
 		term := uint64(0)
 		if m.leads() {
 			term = m.raft.CurrentTerm()
 		}
-		if term != reign { // another term is another reign, also if nothing was seen between
-			if reign != 0 {
+		if term != ledTerm { // a new term restarts autopilot, even if no loss of leadership was seen
+			if ledTerm != 0 {
 				<-ap.Stop()
-				m.reigned.Store(nil)
+				m.ledSince.Store(nil)
 			}
-			if reign = term; reign != 0 {
+			if ledTerm = term; ledTerm != 0 {
 				now := time.Now()
-				m.reigned.Store(&now)
+				m.ledSince.Store(&now)
 				ap.Start(ctx)
 			}
 		}
@@ -50,15 +50,15 @@ func (m *Member) reigning() {
 			<-ap.Stop()
 			return
 		}
-		if reign != 0 {
-			m.tidy()
+		if ledTerm != 0 {
+			m.reconcileServers()
 		}
 	}
 }
 
-// tidy makes raft's configuration agree with the metadata: what an earlier
-// leader did not get to, and addresses that have changed.
-func (m *Member) tidy() {
+// reconcileServers makes raft's configuration agree with the metadata. It finishes the
+// removals of an earlier leader and updates changed addresses.
+func (m *Member) reconcileServers() {
 	servers := m.servers()
 	m.answers.keep(servers)
 	for _, s := range servers {
@@ -78,10 +78,10 @@ func (m *Member) tidy() {
 	}
 }
 
-// reignSince returns when this member began to lead; now if it has not noticed
-// yet.
-func (m *Member) reignSince() time.Time {
-	if t := m.reigned.Load(); t != nil {
+// leaderSince returns when this member became leader, or the current time if leaderLoop
+// has not noticed yet.
+func (m *Member) leaderSince() time.Time {
+	if t := m.ledSince.Load(); t != nil {
 		return *t
 	}
 	return time.Now()
@@ -90,7 +90,7 @@ func (m *Member) reignSince() time.Time {
 // silence returns for how long nothing was heard of a member, or since this one
 // leads.
 func (m *Member) silence(id raft.ServerID) time.Duration {
-	since := m.reignSince()
+	since := m.leaderSince()
 	if c, ok := m.contact(id); ok && c.at.After(since) {
 		since = c.at
 	}

@@ -20,7 +20,7 @@ type Standing struct {
 // renewed since it leads. It needs this member to lead, else its error is an
 // ErrNotLeader.
 func (m *Member) Standings(ctx context.Context) (all []Standing, err error) {
-	err = m.asLeader(ctx, func(t *table) error {
+	err = m.asLeader(ctx, func(t *leaseTable) error {
 		now := t.clock.now().mono
 		for identity, n := range t.nodes {
 			all = append(all, Standing{

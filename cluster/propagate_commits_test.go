@@ -10,10 +10,10 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// TestNudge: a follower hears at once of what it has proposed, and of what others
+// TestPropagateCommits: a follower hears at once of what it has proposed, and of what others
 // have, though nothing follows. Time is that of the bubble, where nothing but
 // waiting takes any.
-func TestNudge(t *testing.T) {
+func TestPropagateCommits(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		g := newCrew(t, 3)
 		lead := g.leader()
@@ -24,7 +24,7 @@ func TestNudge(t *testing.T) {
 			_, err := by.Propose(t.Context(), fsm.NewCreateLog(createLog("of-"+by.identity)))
 			require.NoError(t, err)
 			<-changed
-			require.Less(t, time.Since(begin), 10*nudgeAfter)
+			require.Less(t, time.Since(begin), 10*propagateAfter)
 		}
 
 		// Confirmations do not wait for it, and see it pass.
@@ -39,12 +39,12 @@ func TestNudge(t *testing.T) {
 		}
 		last := lead.raft.LastIndex()
 		time.Sleep(time.Minute)
-		require.Equal(t, last, lead.raft.LastIndex(), "nobody is nudged for nothing")
+		require.Equal(t, last, lead.raft.LastIndex(), "no barrier without a commit")
 
 		// Who is to seal the chain of a node that is gone hears of it as soon.
 		e := x.grant()
 		x.crash()
 		g.await(time.Minute, func() bool { return lead.chain(e).State == fsm.ChainSealing })
-		g.await(10*nudgeAfter, func() bool { return y.chain(e).State == fsm.ChainSealing })
+		g.await(10*propagateAfter, func() bool { return y.chain(e).State == fsm.ChainSealing })
 	})
 }

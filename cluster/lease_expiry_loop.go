@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	looksPerTTL = 12  // how late a lapse is noticed at most: a quarter of a second
-	ordersMax   = 256 // commands that one look puts into raft at once
+	expiryChecksPerTTL = 12  // by default an expiry is noticed within a quarter of a second
+	sealOrdersMax      = 256 // commands that one check proposes at a time
 )
 
-// lapsing looks after the leases as long as this member leads, until it is
-// closing.
-func (m *Member) lapsing() {
-	tick := time.NewTicker(m.config.TTL / looksPerTTL)
+// leaseExpiryLoop checks for expired leases whenever this member leads. It runs until the
+// member closes or fails.
+func (m *Member) leaseExpiryLoop() {
+	tick := time.NewTicker(m.config.TTL / expiryChecksPerTTL)
 	defer tick.Stop()
 	for {
 		changed := m.leadership.wait()
@@ -31,43 +31,43 @@ func (m *Member) lapsing() {
 			return
 		}
 		if m.leads() {
-			m.look()
+			m.expireLeases()
 		}
 	}
 }
 
-// look has the chains sealed whose leases have lapsed, and finds others to seal
-// where the first did not.
-func (m *Member) look() {
+// expireLeases proposes to seal the chains whose leases have expired, and replaces sealers
+// that are overdue.
+func (m *Member) expireLeases() {
 	ctx, cancel := context.WithTimeout(context.Background(), m.config.TTL)
 	defer cancel()
-	t := m.table
+	t := m.leaseTable
 	t.mu.Lock()
 	term := t.term
 	t.mu.Unlock()
 	if term != m.raft.CurrentTerm() {
 		var err error
 		if term, err = m.confirmHere(ctx); err != nil {
-			return // the next look tries again
+			return // the next check tries again
 		}
 	}
-	var orders []order
+	var orders []sealOrder
 	err := t.inTerm(term, func() error {
-		m.View(func(s *fsm.State) { orders = t.ordersLocked(s, m.me.Identity) })
+		m.View(func(s *fsm.State) { orders = t.dueSealsLocked(s, m.me.Identity) })
 		return nil
 	})
 	if err != nil {
-		return // that term is over; the next look is one of another
+		return // the term is over; the next check runs in the new one
 	}
-	for len(orders) > 0 && m.carryOut(term, orders[:min(len(orders), ordersMax)]) {
-		orders = orders[min(len(orders), ordersMax):]
+	for len(orders) > 0 && m.proposeSeals(term, orders[:min(len(orders), sealOrdersMax)]) {
+		orders = orders[min(len(orders), sealOrdersMax):]
 	}
 }
 
-// carryOut proposes what was decided in a term. It never goes to another leader,
-// who may have answered renewals meanwhile: what that one does not decide itself
-// is not decided. It returns false if this member leads no more, or can't.
-func (m *Member) carryOut(term uint64, orders []order) bool {
+// proposeSeals proposes the seals that were decided in a term. It never forwards them: a
+// new leader may have answered renewals meanwhile and must decide for itself. It returns
+// false if this member no longer leads or cannot tell.
+func (m *Member) proposeSeals(term uint64, orders []sealOrder) bool {
 	begin := time.Now()
 	futures := make([]raft.ApplyFuture, len(orders))
 	for i, o := range orders {
@@ -95,21 +95,21 @@ func (m *Member) carryOut(term uint64, orders []order) bool {
 			leads = leads && !errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrUncertain)
 		}
 		m.metrics.proposed(begin, err)
-		m.report(orders[i], err)
+		m.reportSeal(orders[i], err)
 	}
 	if committed {
-		m.nudge() // for those who were asked to seal
+		m.noteCommit() // so that the sealers learn of it soon
 	}
 	return leads
 }
 
-// report tells what became of an order. One that failed is given again at the
-// next look, if it is still due.
-func (m *Member) report(o order, err error) {
+// reportSeal logs and counts the outcome of a proposal. The next check repeats a failed
+// proposal if it is still due.
+func (m *Member) reportSeal(o sealOrder, err error) {
 	switch {
 	case err != nil:
 		m.logger.Warn("could not have a chain sealed, trying again", "chain", o.epoch, "node", o.node, "sealer", o.sealer, "err", err)
-	case o.lapsed:
+	case o.expired:
 		m.metrics.lease.takeovers.Inc()
 		m.logger.Warn("the lease of a node has lapsed, its chain is being sealed", "chain", o.epoch, "node", o.node,
 			"silent", o.silent, "durable", o.hint, "sealer", o.sealer)

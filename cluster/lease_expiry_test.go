@@ -19,12 +19,12 @@ import (
 type lapseWorld struct {
 	t     *testing.T
 	s     *fsm.State
-	table *table
+	table *leaseTable
 	index uint64
 }
 
 func newLapseWorld(t *testing.T, nodes ...string) *lapseWorld {
-	w := &lapseWorld{t: t, s: fsm.New(), table: newTable(newClock(nil), 3*time.Second)}
+	w := &lapseWorld{t: t, s: fsm.New(), table: newLeaseTable(newClock(nil), 3*time.Second)}
 	w.apply(fsm.NewInitCluster(fragment.ClusterID{1}, fsm.FeatureLevel))
 	for _, n := range nodes {
 		w.boot(n, 1)
@@ -62,9 +62,9 @@ func (w *lapseWorld) renew(nodes ...string) {
 // orders returns what the leader n1 decides, and carries it out.
 func (w *lapseWorld) orders() []string {
 	var out []string
-	for _, o := range w.table.ordersLocked(w.s, "n1") {
+	for _, o := range w.table.dueSealsLocked(w.s, "n1") {
 		what := "asked"
-		if o.lapsed {
+		if o.expired {
 			what = "lapsed"
 		}
 		out = append(out, fmt.Sprintf("%d of %s %s: %s seals from %d", uint64(o.epoch), o.node, what, o.sealer, o.hint))
@@ -130,7 +130,7 @@ func TestLapseEnding(t *testing.T) {
 		w.pass(3*time.Second-time.Nanosecond, "n1")
 		time.Sleep(time.Nanosecond)
 		for range 2 {
-			require.Len(t, w.table.ordersLocked(w.s, "n1"), 1)
+			require.Len(t, w.table.dueSealsLocked(w.s, "n1"), 1)
 			require.Empty(t, renew(), "decided")
 		}
 		f := w.grant("n2")

@@ -1,0 +1,114 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+// Limits on concurrent bucket lookups and on cached boots. Both are far above
+// what a cluster needs when all members restart at once.
+const (
+	bootLookupsMax   = 4
+	verifiedBootsMax = 256
+)
+
+// peerVerifier checks a connecting peer's boot against the metadata, then the bucket. The
+// local metadata may lack a boot because it lags or because the peer has just started. The
+// bucket is proof, because only a node with write access can have created the boot object.
+type peerVerifier struct {
+	m       *Member
+	lookups chan struct{} // bounds concurrent bucket lookups
+
+	mu       sync.Mutex
+	verified map[string]bootID // by identity; guarded by mu
+}
+
+// bootID identifies one start of a node.
+type bootID struct {
+	boot  uint64
+	nonce fragment.Nonce
+}
+
+func newPeerVerifier(m *Member) *peerVerifier {
+	return &peerVerifier{m: m, lookups: make(chan struct{}, bootLookupsMax), verified: make(map[string]bootID)}
+}
+
+// hello returns the hello that introduces this member.
+func (v *peerVerifier) hello() hello {
+	return hello{cluster: v.m.me.cluster, boot: v.m.boot.Number, nonce: v.m.boot.nonce, from: v.m.me.Identity}
+}
+
+// removed is called when a verified peer says that this member was removed.
+func (v *peerVerifier) removed() { v.m.removed() }
+
+// verify checks that a hello from this cluster names the boot of a member, or of a node
+// that may become one.
+func (v *peerVerifier) verify(ctx context.Context, h hello) verdict {
+	n := v.m.roster.node(h.from)
+	known := bootID{h.boot, h.nonce}
+	switch {
+	case n != nil && n.Removed:
+		return verdictRemoved
+	case n != nil && n.Boot > h.boot:
+		return verdictStranger
+	case n != nil && n.Boot == h.boot:
+		if n.Nonce != h.nonce {
+			return verdictStranger
+		}
+		return verdictWelcome
+	case v.remembers(h.from, known):
+		return verdictWelcome
+	}
+	select {
+	case v.lookups <- struct{}{}:
+		defer func() { <-v.lookups }()
+	case <-ctx.Done():
+		return verdictBusy
+	}
+	ok, err := bucketHasBoot(ctx, v.m.config.Bucket, v.m.me.Cluster, h.from, known)
+	switch {
+	case err != nil:
+		v.m.logger.Warn("a boot could not be looked up in the bucket", "identity", h.from, "err", err)
+		return verdictBusy
+	case !ok:
+		return verdictStranger
+	}
+	v.remember(h.from, known)
+	return verdictWelcome
+}
+
+func (v *peerVerifier) remembers(identity string, b bootID) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	there, ok := v.verified[identity]
+	return ok && there == b
+}
+
+func (v *peerVerifier) remember(identity string, b bootID) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.verified) == verifiedBootsMax {
+		clear(v.verified)
+	}
+	v.verified[identity] = b
+}
+
+// bucketHasBoot reports whether the bucket holds the object of a boot.
+func bucketHasBoot(ctx context.Context, o Objects, cluster, identity string, b bootID) (bool, error) {
+	if fsm.CheckNodeName("identity", identity) != nil || b.boot == 0 {
+		return false, nil
+	}
+	var there bootObject
+	found, err := readJSON(ctx, o, fragment.BootKey(identity, b.boot), &there)
+	if _, strange := errors.AsType[*BucketError](err); strange {
+		return false, nil // not one of ours, so it proves nothing
+	}
+	if err != nil || !found {
+		return false, err
+	}
+	return there.Cluster == cluster && there.Identity == identity && there.Boot == b.boot && there.Nonce == b.nonce.String(), nil
+}

@@ -1,0 +1,99 @@
+package node
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Append implements api.Service. It appends locally if this node writes the log, and
+// forwards the batch to the writer otherwise. A batch that must wait, for example for a
+// hand-over, delays only later batches of the same log.
+func (s *service) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+	if !s.lanes.hold(r.Log) {
+		if tried, err := s.appendNow(ctx, r, done); tried {
+			return err
+		}
+	}
+	return s.lanes.put(ctx, r.Log, r.Batch.Len(), func() {
+		if err := s.appendWaiting(ctx, r, done); err != nil {
+			done(api.Ack{}, err)
+		}
+	})
+}
+
+// appendNow appends or forwards a batch if that needs no wait other than for buffer space.
+// Otherwise it does nothing and returns false.
+func (s *service) appendNow(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
+	logs := s.n.opened()
+	if logs == nil {
+		return false, nil
+	}
+	addr, ok := s.knownWriter(ctx, r.Log)
+	if !ok || !s.routes.tryEnter(r.Log, addr) {
+		return false, nil
+	}
+	if addr == "" {
+		return logs.AppendNow(ctx, r, done)
+	}
+	at := s.remotes.connected(addr)
+	if at == nil {
+		s.routes.leave(r.Log)
+		return false, nil
+	}
+	return s.sendTo(ctx, at, r, done) == nil, nil
+}
+
+// appendWaiting appends or forwards a batch, and waits for the log's writer if necessary.
+// Batches of the log that are in flight to one node are answered before the next goes to
+// another, so that none overtakes another.
+func (s *service) appendWaiting(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+	logs, err := s.n.here(ctx)
+	if err != nil {
+		return err
+	}
+	for n := 0; ; n++ {
+		addr, err := s.writerOf(ctx, r.Log)
+		if err != nil {
+			return err
+		}
+		if err := s.routes.enter(ctx, r.Log, addr); err != nil {
+			return err
+		}
+		if addr == "" {
+			err = logs.Append(ctx, r, done)
+		} else {
+			err = s.forward(ctx, addr, r, done)
+		}
+		if err == nil {
+			return nil
+		}
+		if err := s.moving(ctx, n, err); err != nil {
+			return err
+		}
+	}
+}
+
+// forward connects to the node at addr and sends it a batch. The caller has entered the
+// log's route.
+func (s *service) forward(ctx context.Context, addr string, r api.AppendRequest, done func(api.Ack, error)) error {
+	at, err := s.remotes.at(ctx, addr)
+	if err != nil {
+		s.routes.leave(r.Log)
+		return err
+	}
+	return s.sendTo(ctx, at, r, done)
+}
+
+// sendTo sends a batch to another node. The caller has entered the log's route; sendTo
+// leaves it when the batch is answered or refused.
+func (s *service) sendTo(ctx context.Context, at api.Service, r api.AppendRequest, done func(api.Ack, error)) error {
+	err := at.Append(ctx, r, func(a api.Ack, err error) {
+		s.routes.leave(r.Log)
+		done(a, err)
+	})
+	if err != nil {
+		s.routes.leave(r.Log)
+	}
+	return err
+}

@@ -1,0 +1,37 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// Verify reads the whole bucket, and returns its report as "wpd verify -o json"
+// prints it. progress is called now and then. Errors: *api.BusyError, and
+// api.ErrUnavailable if the store does not answer.
+func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64)) ([]byte, error) {
+	ctx, done, err := n.beginJob(ctx, "somebody verifies the bucket")
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	start := time.Now()
+	r, err := offline.Verify(ctx, n.store, offline.VerifyOptions{Options: offline.Options{
+		Progress: func(p offline.Progress) { progress(p.Objects, p.Bytes) },
+	}})
+	if err != nil {
+		return nil, unavailable(ctx, err)
+	}
+	return r.JSON(time.Since(start))
+}
+
+// unavailable returns the error for a job that did not finish.
+func unavailable(ctx context.Context, err error) error {
+	if cause := context.Cause(ctx); cause != nil {
+		return fmt.Errorf("%w: %w", cause, err)
+	}
+	return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+}
