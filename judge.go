@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -56,7 +57,7 @@ func (w *Writer) judge(ctx context.Context) {
 		pause = w.pauseLocked()
 	}
 	w.mu.Unlock()
-	sleep(ctx, pause)
+	_ = retry.Sleep(ctx, pause) // run notices the end of ctx
 }
 
 // isOver reports whether nobody is left to ask what became of a batch.
@@ -104,7 +105,7 @@ func (w *Writer) reopen(ctx context.Context) {
 		pause = w.notReopenedLocked(err)
 	}
 	w.mu.Unlock()
-	sleep(ctx, pause)
+	_ = retry.Sleep(ctx, pause) // run notices the end of ctx
 }
 
 func (w *Writer) notReopenedLocked(err error) (pause time.Duration) {

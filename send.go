@@ -4,20 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// The pause before a round of retries: doubled each time, up to a limit that
-// keeps a returning service from being noticed late, each a random half to
-// all of it.
-const (
-	retryPause    = 2 * time.Millisecond
-	retryPauseMax = time.Second
-)
+// backoff gives the pause before a round of retries. Its limit keeps the writer
+// from noticing late that the service is back.
+var backoff = retry.Backoff{Min: 2 * time.Millisecond, Max: time.Second}
 
 // step is what run does next.
 type step int
@@ -164,19 +160,7 @@ func (w *Writer) settleLocked(b *batch, ack api.Ack, err error) {
 }
 
 func (w *Writer) pauseLocked() time.Duration {
-	pause := min(retryPause<<min(w.pipeline.retries, 20), retryPauseMax)
+	pause := backoff.Jittered(w.pipeline.retries)
 	w.pipeline.retries++
-	return pause/2 + rand.N(pause/2)
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	return pause
 }

@@ -250,7 +250,7 @@ func (w *Writer) admit(ctx context.Context, bytes int) error {
 		return w.err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		busy := &BusyError{What: "no room: too much of what was appended before is not acknowledged yet", RetryAfter: retryPauseMax}
+		busy := &BusyError{What: "no room: too much of what was appended before is not acknowledged yet", RetryAfter: backoff.Max}
 		return fmt.Errorf("append: %w: %w", busy, err)
 	}
 	return err

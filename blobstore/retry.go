@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 const (
@@ -101,25 +103,12 @@ func blame(ctx context.Context, err error) error {
 // in the last one's error, within reason. It returns the context's cause if that
 // ends first.
 func (a *attempts) wait(ctx context.Context, last error) error {
-	limit := a.b.opts.BackoffMin
-	for range a.made - 1 {
-		if limit *= 2; limit >= a.b.opts.BackoffMax {
-			limit = a.b.opts.BackoffMax
-			break
-		}
-	}
-	half := limit / 2
-	pause := half + time.Duration(a.b.opts.Jitter()*float64(limit-half))
+	backoff := retry.Backoff{Min: a.b.opts.BackoffMin, Max: a.b.opts.BackoffMax}
+	pause := retry.Jitter(backoff.Delay(a.made-1), a.b.opts.Jitter())
 	if e, ok := errors.AsType[*ThrottledError](last); ok {
 		pause += min(e.After, retryAfterMax)
 	}
-	t := time.NewTimer(pause)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
-	return context.Cause(ctx) // nil: it has not ended
+	return retry.Sleep(ctx, pause)
 }
 
 // bounded repeats an operation that changes nothing when it is repeated, until

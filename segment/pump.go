@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // patienceMin bounds from below how long a small fragment waits while others
@@ -111,10 +112,8 @@ func (w *Writer) put(key string, f *filling) error {
 			return err
 		}
 		w.opts.Logger.Warn("read back what stands in a fragment's place", "object", key, "err", err)
-		select {
-		case <-w.ctx.Done():
+		if retry.Sleep(w.ctx, retryStore) != nil {
 			return err
-		case <-time.After(retryStore):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // ClientHost is the name that Cluster.Client has in a cluster's network, for
@@ -221,7 +222,7 @@ func (c *Cluster) Await(what string, cond func() bool) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
 	for n := 0; !cond(); n++ {
-		if pause(ctx, awaitPause(n)); ctx.Err() != nil {
+		if retry.Sleep(ctx, awaitPause(n)) != nil {
 			c.t.Fatalf("testcluster: waited in vain for %s", what)
 		}
 	}
@@ -249,7 +250,7 @@ func (c *Cluster) AwaitReady() {
 			if err == nil {
 				break
 			}
-			if pause(ctx, awaitPause(k)); ctx.Err() != nil {
+			if retry.Sleep(ctx, awaitPause(k)) != nil {
 				c.t.Fatalf("testcluster: %s did not become ready: %v", n.Name, err)
 			}
 		}

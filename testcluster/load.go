@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // Load is a workload: per log some producers without a name and some with
@@ -145,7 +146,7 @@ func OpenLog(ctx context.Context, client *wpd.Client, name string) (*wpd.Log, er
 		if !again || ctx.Err() != nil {
 			return nil, fmt.Errorf("open log %s: %w", name, err)
 		}
-		pause(ctx, time.Millisecond)
+		_ = retry.Sleep(ctx, time.Millisecond)
 	}
 }
 
@@ -155,16 +156,7 @@ func openWriter(ctx context.Context, log *wpd.Log, opts ...wpd.WriterOption) (*w
 		if err == nil || !errors.Is(err, wpd.ErrUnavailable) || ctx.Err() != nil {
 			return w, err
 		}
-		pause(ctx, time.Millisecond)
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
+		_ = retry.Sleep(ctx, time.Millisecond)
 	}
 }
 
@@ -249,7 +241,7 @@ func (p *producing) run(ctx context.Context, rounds int) int {
 	var left []sent
 	for ; (rounds < 1 || done < rounds) && !failed && !ill(); done++ {
 		if p.Pause > 0 {
-			pause(ctx, p.Pause)
+			_ = retry.Sleep(ctx, p.Pause)
 		}
 		switch how := p.rnd.IntN(8); {
 		case how == 0 && !p.Flood: // one, and wait for it
@@ -305,13 +297,13 @@ func (c Load) compete(ctx context.Context, client *wpd.Client, rnd *rand.Rand, n
 	p := &producing{Load: c, name: name, producer: fmt.Sprintf("conditional-%d", c.Life), rnd: rnd, seq: 1}
 	for round := 0; ctx.Err() == nil && (c.Rounds == 0 || round < c.Rounds); round++ {
 		if c.Pause > 0 {
-			pause(ctx, c.Pause)
+			_ = retry.Sleep(ctx, c.Pause)
 		}
 		now := c.Ledger.Now()
 		tail, err := log.Tail(ctx, wpd.Linearizable())
 		if err != nil {
 			if errors.Is(err, wpd.ErrUnavailable) && ctx.Err() == nil {
-				pause(ctx, time.Millisecond)
+				_ = retry.Sleep(ctx, time.Millisecond)
 				continue
 			}
 			return fmt.Errorf("tail of %s: %w", name, err)
@@ -350,7 +342,7 @@ func (c Load) trim(ctx context.Context, client *wpd.Client, rnd *rand.Rand, name
 		if err != nil && !errors.Is(err, wpd.ErrUnavailable) && !errors.Is(err, wpd.ErrUncertain) {
 			return fmt.Errorf("trim %s: %w", name, err)
 		}
-		pause(ctx, c.Pause+time.Duration(1+rnd.IntN(50))*time.Millisecond)
+		_ = retry.Sleep(ctx, c.Pause+time.Duration(1+rnd.IntN(50))*time.Millisecond)
 	}
 	return nil
 }
@@ -411,7 +403,7 @@ func (c Load) follow(ctx context.Context, client *wpd.Client, name string) error
 		if !errors.Is(err, wpd.ErrUnavailable) {
 			return fmt.Errorf("follower of %s at %d: %w", name, next, err)
 		}
-		pause(ctx, time.Millisecond)
+		_ = retry.Sleep(ctx, time.Millisecond)
 	}
 	return nil
 }

@@ -6,9 +6,9 @@ import (
 	"iter"
 	"os"
 	"syscall"
-	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // StoreHost is the name that the object store has in a cluster's network, for
@@ -29,12 +29,8 @@ func (h *Host) carry(ctx context.Context, other string, back bool) error {
 	l.count(func(n *Counts) { n.Requests++ })
 	rule, _ := l.state()
 	if d := s.onTheWay(rule); d > 0 {
-		t := time.NewTimer(d)
-		defer t.Stop()
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := retry.Sleep(ctx, d); err != nil {
+			return err
 		}
 	}
 	return h.pass(ctx, l)

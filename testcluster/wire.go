@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -149,7 +150,7 @@ func (c *Cluster) Remove(i int) {
 				}
 			}
 		}
-		if pause(ctx, awaitPause(k)); ctx.Err() != nil {
+		if retry.Sleep(ctx, awaitPause(k)) != nil {
 			c.t.Fatalf("testcluster: remove %s: %v", gone.Name, err)
 		}
 	}

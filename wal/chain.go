@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -47,33 +48,14 @@ type berth struct {
 	err   error // why there is none; the berth is gone then
 }
 
-// The pause before something is tried again that must succeed in the end; it
-// doubles with each try.
-const (
-	retryPause    = 50 * time.Millisecond
-	retryPauseMax = 2 * time.Second
-)
+// retryPause is the first pause of every backoff in this package.
+const retryPause = 50 * time.Millisecond
 
-// backoff is the pause before the n-th try, counted from 0; at most so long.
-func backoff(n int, most time.Duration) time.Duration { return min(retryPause<<min(n, 10), most) }
-
-// pause waits; false: ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+// backoff paces the retries of a step that must succeed in the end.
+var backoff = retry.Backoff{Min: retryPause, Max: 2 * time.Second}
 
 // pause waits before the n-th try of something; false: the service is closing.
-func (s *Service) pause(n int) bool { return pause(s.ctx, backoff(n, retryPauseMax)) }
+func (s *Service) pause(n int) bool { return retry.Sleep(s.ctx, backoff.Delay(n)) == nil }
 
 // berth returns the chain to which a log that has one of its own is to be
 // attached, or, for 0, any other, and waits for it. Errors: *api.LimitError.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 const (
@@ -20,6 +22,8 @@ const (
 	// again.
 	followPauseMax = 5 * time.Second
 )
+
+var followBackoff = retry.Backoff{Min: retryPause, Max: followPauseMax}
 
 // listen takes in the feed of the chain's writer. One that broke is asked for
 // again after a pause, which doubles with each try, if somebody waits then;
@@ -177,7 +181,7 @@ func (f *follow) grace() bool {
 }
 
 // pause waits before the n-th try; false: the chain is over.
-func (f *follow) pause(n int) bool { return pause(f.ctx, backoff(n, followPauseMax)) }
+func (f *follow) pause(n int) bool { return retry.Sleep(f.ctx, followBackoff.Delay(n)) == nil }
 
 // walked is walk, or a share in one that began after the call.
 func (f *follow) walked(ctx context.Context) error {

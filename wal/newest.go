@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -30,7 +31,7 @@ func (s *Service) newest(ctx context.Context, l *log) error {
 func (s *Service) linear(ctx context.Context, l *log) (fragment.LSN, error) {
 	for began := time.Now(); ; {
 		tail, err := s.newestBy(ctx, l, true)
-		if !is(errSilent)(err) || time.Since(began) >= attachPatience || !pause(ctx, silentPause) {
+		if !is(errSilent)(err) || time.Since(began) >= attachPatience || retry.Sleep(ctx, silentPause) != nil {
 			return tail, err
 		}
 	}

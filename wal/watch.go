@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -26,7 +27,7 @@ func (s *Service) onChange(tick <-chan time.Time, least time.Duration, share int
 		changed := s.cfg.Meta.Changed()
 		begin := time.Now()
 		look()
-		if !pause(s.ctx, max(least, time.Duration(share)*time.Since(begin))) {
+		if retry.Sleep(s.ctx, max(least, time.Duration(share)*time.Since(begin))) != nil {
 			return
 		}
 		select {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // Kind is a kind of call of a [blobstore.Raw].
@@ -257,12 +258,8 @@ func (r *Rule) before(ctx context.Context) error {
 		return nil
 	}
 	if r.fault.Delay > 0 {
-		t := time.NewTimer(r.fault.Delay)
-		defer t.Stop()
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-t.C:
+		if err := retry.Sleep(ctx, r.fault.Delay); err != nil {
+			return err
 		}
 	}
 	if r.fault.Hang || r.fault.Late {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 const (
@@ -26,14 +28,10 @@ func tries(ctx context.Context, attempt func() error) error {
 		if err == nil || errors.Is(err, fs.ErrExist) || n == triesMax {
 			return err
 		}
-		t := time.NewTimer(pause)
-		select {
-		case <-ctx.Done():
-			t.Stop()
+		if retry.Sleep(ctx, pause) != nil {
 			return err
-		case <-t.C:
-			pause *= 3
 		}
+		pause *= 3
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -38,7 +39,7 @@ const (
 
 // run makes calls until ctx ends.
 func (c *caller) run(ctx context.Context) {
-	for sleep(ctx, time.Duration(c.rnd.Int64N(int64(callPause)))); ctx.Err() == nil; sleep(ctx, time.Duration(c.rnd.Int64N(int64(callPause)))) {
+	for retry.Sleep(ctx, time.Duration(c.rnd.Int64N(int64(callPause)))) == nil {
 		c.call(ctx)
 	}
 }

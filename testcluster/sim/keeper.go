@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -79,7 +80,7 @@ func (k *keeper) start(ctx context.Context) {
 		k.w.Errorf("%s did not start: %v", k.node.Name, err)
 		k.hold() // it never will
 	}
-	sleep(ctx, restartPause)
+	_ = retry.Sleep(ctx, restartPause)
 }
 
 // damning says whether an error of a start shows that something was done wrong
@@ -130,12 +131,3 @@ func (k *keeper) hold() { k.set(&k.down, true) }
 
 // release has the node run again.
 func (k *keeper) release() { k.set(&k.down, false) }
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
-}

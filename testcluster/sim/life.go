@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -215,7 +216,7 @@ func (k *keeper) remove() bool {
 	k.set(&k.removed, true)
 	ctx, cancel := context.WithTimeout(k.w.Context(), faultSpan)
 	defer cancel()
-	for ; identity != "" && ctx.Err() == nil; sleep(ctx, restartPause) {
+	for ; identity != "" && ctx.Err() == nil; _ = retry.Sleep(ctx, restartPause) {
 		for _, other := range k.w.keepers {
 			up := other.node.Node()
 			if up == nil || other == k {

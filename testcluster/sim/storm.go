@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // storm has everything go wrong, each at its time, and be over at its time.
@@ -18,7 +20,7 @@ func (w *world) storm(events []event) {
 	}
 	slices.SortStableFunc(all, func(a, b moment) int { return cmp.Compare(a.at, b.at) })
 	for _, m := range all {
-		sleep(w.Context(), m.at-time.Since(w.start))
+		_ = retry.Sleep(w.Context(), m.at-time.Since(w.start))
 		m.do()
 	}
 }

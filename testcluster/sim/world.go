@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
@@ -192,7 +193,7 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 
 // recover waits until all nodes run, and every log takes entries again.
 func (w *world) recover(ctx context.Context) {
-	for began := time.Now(); len(w.Up()) < len(w.keepers) && !w.Failed(); sleep(ctx, time.Second) {
+	for began := time.Now(); len(w.Up()) < len(w.keepers) && !w.Failed(); _ = retry.Sleep(ctx, time.Second) {
 		if time.Since(began) > recovery {
 			w.Errorf("%v after all faults have ended, only nodes %v run", recovery, w.Up())
 		}

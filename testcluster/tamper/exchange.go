@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // exchange is one request and its answer.
@@ -35,7 +37,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer x.leave()
 	if delay > 0 {
 		p.counted(Latency)
-		sleep(x.ctx, delay)
+		_ = retry.Sleep(x.ctx, delay)
 	}
 	if x.rule == nil {
 		x.pass(Fault{Do: Pass})

@@ -5,6 +5,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // Line is how the way to the server is. The zero value is without bounds.
@@ -88,7 +90,7 @@ func (b *paced) Read(buf []byte) (int, error) {
 	n, err := b.Reader.Read(buf[:min(len(buf), pieceBytes)])
 	if n > 0 {
 		b.p.counted(Throttle)
-		sleep(b.ctx, b.pace.take(n))
+		_ = retry.Sleep(b.ctx, b.pace.take(n))
 	}
 	return n, err
 }
@@ -99,14 +101,4 @@ func (p *Proxy) through(ctx context.Context, s *pace, body io.Reader) io.Reader 
 		return body
 	}
 	return &paced{body, p, s, ctx}
-}
-
-// sleep waits, at most until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
