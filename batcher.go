@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// entryRoomMin is what an entry takes of a writer's room at least: what
+	// entryCostMin is what an entry takes of a writer's budget at least: what
 	// the bookkeeping of a tiny one costs.
-	entryRoomMin = 64
+	entryCostMin = 64
 	// entryOverheadMax is the most that an encoded entry has beyond the bytes
 	// of its headers and data: two varints.
 	entryOverheadMax = 10
@@ -29,7 +29,7 @@ type batcher struct {
 // the entry's index there.
 func (c *batcher) add(headers []Header, data []byte, size int) (*batch, int) {
 	if b := c.open; b != nil && b.builder.Len()+size+entryOverheadMax > fragment.BatchBytesTarget {
-		c.cut()
+		c.closeBatch()
 	}
 	b := c.open
 	if b == nil {
@@ -40,9 +40,9 @@ func (c *batcher) add(headers []Header, data []byte, size int) (*batch, int) {
 	}
 	i := b.count
 	b.count++
-	b.room += roomOf(size)
+	b.cost += costOf(size)
 	if c.open = b; b.count == fragment.BatchEntriesMax {
-		c.cut()
+		c.closeBatch()
 	}
 	return b, i
 }
@@ -51,8 +51,8 @@ func (c *batcher) newBatch() *batch {
 	return &batch{builder: fragment.BatchBuilder{Limits: c.limits}, done: make(chan struct{})}
 }
 
-// cut closes the open batch, if there is one.
-func (c *batcher) cut() {
+// closeBatch closes the open batch, if there is one.
+func (c *batcher) closeBatch() {
 	if b := c.open; b != nil {
 		c.queue = append(c.queue, b)
 		c.open, c.due = nil, false
@@ -61,7 +61,7 @@ func (c *batcher) cut() {
 
 // push puts a batch of its own behind all that was added.
 func (c *batcher) push(b *batch) {
-	c.cut()
+	c.closeBatch()
 	c.queue = append(c.queue, b)
 }
 
@@ -69,7 +69,7 @@ func (c *batcher) push(b *batch) {
 // open one if it is due or nothing else is on its way.
 func (c *batcher) take(idle bool) *batch {
 	if len(c.queue) == 0 && (c.due || idle) {
-		c.cut()
+		c.closeBatch()
 	}
 	if len(c.queue) == 0 {
 		return nil
@@ -98,7 +98,7 @@ func (c *batcher) whole(entries []Entry) (*batch, error) {
 		if err := b.builder.Add(e.Headers, e.Data); err != nil {
 			return nil, limitError(err)
 		}
-		b.room += roomOf(entryBytes(e.Headers, e.Data))
+		b.cost += costOf(entryBytes(e.Headers, e.Data))
 	}
 	b.count = len(entries)
 	return b, nil
@@ -121,4 +121,4 @@ func varintLen(n int) int {
 	return size
 }
 
-func roomOf(entryBytes int) int { return max(entryBytes, entryRoomMin) }
+func costOf(entryBytes int) int { return max(entryBytes, entryCostMin) }

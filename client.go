@@ -15,7 +15,7 @@ import (
 type Client struct {
 	service api.Service
 	closers []func() error
-	room    room         // of all writers together
+	budget  byteBudget   // of all writers together
 	handed  atomic.Int64 // of that, what batches take that the service has, or had
 
 	mu      sync.Mutex
@@ -29,7 +29,7 @@ type Client struct {
 // NewClient makes a client of a service. Close calls the closers, the last
 // one first. Programs get theirs from Dial, or from package node.
 func NewClient(s api.Service, closers ...func() error) *Client {
-	return &Client{service: s, closers: closers, room: room{limit: clientBytes}, writers: map[*Writer]struct{}{}}
+	return &Client{service: s, closers: closers, budget: byteBudget{limit: clientBytes}, writers: map[*Writer]struct{}{}}
 }
 
 // Create makes an empty log and returns its handle. Errors: ErrExists,

@@ -37,7 +37,7 @@ type batch struct {
 	builder fragment.BatchBuilder // the entries, until the batch is sent first
 	ifTail  LSN
 	count   int  // entries
-	room    int  // bytes it takes of the writer's room
+	cost    int  // bytes it takes of the writer's budget
 	async   bool // it has entries of AppendAsync, whose errors Flush reports
 
 	// Once it is numbered. A number is given once per producer epoch.

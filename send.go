@@ -21,7 +21,7 @@ type step int
 const (
 	stepWait step = iota
 	stepSend
-	stepJudge
+	stepRetry
 	stepReopen
 	stepEnd
 )
@@ -37,8 +37,8 @@ func (w *Writer) run(ctx context.Context) {
 		switch b, next := w.nextStep(); next {
 		case stepSend:
 			w.send(ctx, b)
-		case stepJudge:
-			w.judge(ctx)
+		case stepRetry:
+			w.decideRetries(ctx)
 		case stepReopen:
 			w.reopen(ctx)
 		case stepEnd:
@@ -69,7 +69,7 @@ func (w *Writer) nextStep() (*batch, step) {
 	case p.trouble && p.outstanding > 0:
 		return nil, stepWait
 	case p.trouble:
-		return nil, stepJudge
+		return nil, stepRetry
 	case p.reopen && (len(p.flight) > 0 || !c.empty()):
 		return nil, stepReopen
 	}
@@ -108,9 +108,9 @@ func (w *Writer) hand(b *batch) (readyBytes int) {
 	c := w.client
 	if !b.handed {
 		b.handed = true
-		c.handed.Add(int64(b.room))
+		c.handed.Add(int64(b.cost))
 	}
-	return max(0, c.room.taken()-int(c.handed.Load())) + b.room
+	return max(0, c.budget.taken()-int(c.handed.Load())) + b.cost
 }
 
 // answered takes the answer to an attempt; taken says whether the service had
@@ -153,9 +153,9 @@ func (w *Writer) settleLocked(b *batch, ack api.Ack, err error) {
 		w.failure = b.err
 	}
 	if b.handed {
-		w.client.handed.Add(-int64(b.room))
+		w.client.handed.Add(-int64(b.cost))
 	}
-	w.release(b.room)
+	w.release(b.cost)
 	close(b.done)
 }
 

@@ -43,7 +43,7 @@ type Writer struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	room    room          // its own; the client has one for all its writers
+	budget  byteBudget    // its own; the client has one for all its writers
 	stopped chan struct{} // closed when err is set
 
 	mu       sync.Mutex // guards what follows, and the batches in it
@@ -78,7 +78,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		client: l.client, service: service, log: l.id,
 		stored: opened.Last, exclusive: o.exclusive, linger: o.linger, limits: limits,
 		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}),
-		room:    room{limit: o.inFlight},
+		budget:  byteBudget{limit: o.inFlight},
 		stopped: make(chan struct{}),
 		batcher: batcher{limits: limits},
 		pipeline: pipeline{
@@ -138,13 +138,13 @@ func (w *Writer) AppendBatch(ctx context.Context, entries []Entry, opts ...Appen
 		return Ack{}, err
 	}
 	b.ifTail = o.ifTail
-	if err := w.admit(ctx, b.room); err != nil {
+	if err := w.admit(ctx, b.cost); err != nil {
 		return Ack{}, err
 	}
 	w.mu.Lock()
 	if err := w.err; err != nil {
 		w.mu.Unlock()
-		w.release(b.room)
+		w.release(b.cost)
 		return Ack{}, err
 	}
 	w.batcher.push(b)
@@ -178,12 +178,12 @@ func (w *Writer) collect(ctx context.Context, headers []Header, data []byte, asy
 	size := entryBytes(headers, data)
 	err := w.checkEntry(headers, data, size)
 	if err == nil {
-		err = w.admit(ctx, roomOf(size))
+		err = w.admit(ctx, costOf(size))
 	}
 	w.mu.Lock()
 	if err == nil && w.err != nil {
 		err = w.err
-		w.release(roomOf(size))
+		w.release(costOf(size))
 	}
 	if err != nil {
 		if async && w.failure == nil {
@@ -219,7 +219,7 @@ func (w *Writer) lingerLocked() time.Duration {
 	if w.linger != lingerAdaptive {
 		return w.linger
 	}
-	share := lingerShareMin + (lingerShareMax-lingerShareMin)*min(1, float64(w.client.room.taken())/crowdBytes)
+	share := lingerShareMin + (lingerShareMax-lingerShareMin)*min(1, float64(w.client.budget.taken())/crowdBytes)
 	return min(max(lingerMin, time.Duration(share*float64(w.latency))), lingerMax)
 }
 
@@ -237,12 +237,12 @@ func (w *Writer) checkEntry(headers []Header, data []byte, size int) error {
 
 // admit waits for room, the writer's and the client's, and takes it.
 func (w *Writer) admit(ctx context.Context, bytes int) error {
-	err := w.room.acquire(ctx, w.stopped, bytes)
+	err := w.budget.acquire(ctx, w.stopped, bytes)
 	if err == nil {
-		if err = w.client.room.acquire(ctx, w.stopped, bytes); err == nil {
+		if err = w.client.budget.acquire(ctx, w.stopped, bytes); err == nil {
 			return nil
 		}
-		w.room.free(bytes)
+		w.budget.free(bytes)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -257,8 +257,8 @@ func (w *Writer) admit(ctx context.Context, bytes int) error {
 }
 
 func (w *Writer) release(bytes int) {
-	w.client.room.free(bytes)
-	w.room.free(bytes)
+	w.client.budget.free(bytes)
+	w.budget.free(bytes)
 }
 
 // Flush waits until everything that was appended before is settled. It
@@ -267,7 +267,7 @@ func (w *Writer) release(bytes int) {
 // ErrUncertain and ctx.Err(), after which Flush may be called again.
 func (w *Writer) Flush(ctx context.Context) error {
 	w.mu.Lock()
-	w.batcher.cut()
+	w.batcher.closeBatch()
 	var waiting []*batch
 	for _, batches := range [][]*batch{w.pipeline.flight, w.batcher.queue} {
 		for _, b := range batches {
@@ -310,7 +310,7 @@ func (w *Writer) Close() error {
 	w.closeOnce.Do(func() {
 		w.mu.Lock()
 		w.stopLocked(ErrClosed)
-		w.batcher.cut()
+		w.batcher.closeBatch()
 		w.mu.Unlock()
 		w.signal()
 		patience := time.AfterFunc(closeWait, w.cancel)

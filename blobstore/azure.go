@@ -18,7 +18,7 @@ type azureStore struct {
 	client *container.Client
 }
 
-// Create is one Put Blob, whatever the size: gocloud would cut the body into
+// Create is one Put Blob, whatever the size: gocloud would split the body into
 // blocks of a buffer.
 func (s *azureStore) Create(ctx context.Context, key string, parts [][]byte) error {
 	ctx, sending := withBodies(ctx)

@@ -136,7 +136,7 @@ func (b *Bucket) createTwice(ctx context.Context, wait time.Duration, key string
 	sending.Go(func() {
 		start := time.Now()
 		err := b.raw.Create(ctx, key, parts)
-		s.release(judge(err, false))
+		s.release(verdictOf(err, false))
 		b.metrics.done(opCreate, err, time.Since(start))
 		results <- result{"second", err}
 	})

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// limitCut is what remains of a limit that proved too high.
-	limitCut = 0.7
+	// limitDecrease is what remains of a limit that proved too high.
+	limitDecrease = 0.7
 	// limitForget is how long a limit lasts that nobody needs.
 	limitForget = time.Minute
 )
@@ -26,28 +26,28 @@ type limiter struct {
 	waits   prometheus.Counter
 	seconds prometheus.Counter
 
-	inFlight atomic.Int64
-	on       atomic.Bool   // there is a limit; changed under mu
-	cuts     atomic.Uint64 // counts the cuts; changed under mu
+	inFlight  atomic.Int64
+	on        atomic.Bool   // there is a limit; changed under mu
+	decreases atomic.Uint64 // counts the decreases; changed under mu
 
-	mu      sync.Mutex
-	limit   float64 // requests in flight; at least 1
-	was     float64 // in flight when the limit began
-	cutAt   time.Time
-	waiting []*waiter // in the order in which they came
-	noise   noise
+	mu          sync.Mutex
+	limit       float64 // requests in flight; at least 1
+	was         float64 // in flight when the limit began
+	decreasedAt time.Time
+	waiting     []*waiter // in the order in which they came
+	noise       noise
 }
 
 // slot is one request in flight. It must be released once.
 type slot struct {
-	l     *limiter
-	cuts  uint64 // when it began
-	alone bool   // nothing else was in flight then
+	l         *limiter
+	decreases uint64 // when it began
+	alone     bool   // nothing else was in flight then
 }
 
 // slot is that of a request which has just been counted as in flight, so many
 // with it.
-func (l *limiter) slot(inFlight int64) slot { return slot{l, l.cuts.Load(), inFlight == 1} }
+func (l *limiter) slot(inFlight int64) slot { return slot{l, l.decreases.Load(), inFlight == 1} }
 
 // acquire waits, in line, until a request may be sent. It fails with the
 // context's cause if that ends first.
@@ -104,30 +104,30 @@ func (s slot) release(v verdict) {
 		l.noise.answered(alone)
 		l.growLocked(float64(left + 1))
 	case verdictThrottled, verdictLate:
-		// What was sent before the last cut says nothing of the limit since.
-		if s.cuts == l.cuts.Load() && (v == verdictLate || !l.noise.throttled(alone)) {
-			l.cutLocked(float64(left + 1))
+		// What was sent before the last decrease says nothing of the limit since.
+		if s.decreases == l.decreases.Load() && (v == verdictLate || !l.noise.throttled(alone)) {
+			l.decreaseLocked(float64(left + 1))
 		}
 	}
 	l.nextLocked()
 }
 
-func (l *limiter) cutLocked(inFlight float64) {
+func (l *limiter) decreaseLocked(inFlight float64) {
 	if l.on.Load() {
 		inFlight = min(inFlight, l.limit)
 	} else {
 		l.was = inFlight
 		l.on.Store(true)
 	}
-	l.limit = max(inFlight*limitCut, 1)
-	l.cutAt = time.Now()
-	l.cuts.Add(1)
+	l.limit = max(inFlight*limitDecrease, 1)
+	l.decreasedAt = time.Now()
+	l.decreases.Add(1)
 	l.gauge.Set(l.limit)
 }
 
 // growLocked adds one request per round of them. One that is not used says
 // nothing about more. There is no limit any more once nobody waits, and as many
-// are let through as when it began, or the last cut was long ago. That is looked at
+// are let through as when it began, or the last decrease was long ago. That is looked at
 // when a request ends: without any the limit, and its gauge, stay as they were.
 func (l *limiter) growLocked(inFlight float64) {
 	if !l.on.Load() {
@@ -136,7 +136,7 @@ func (l *limiter) growLocked(inFlight float64) {
 	if inFlight >= l.limit/2 {
 		l.limit += 1 / l.limit
 	}
-	if len(l.waiting) == 0 && (l.limit >= l.was || time.Since(l.cutAt) >= limitForget) {
+	if len(l.waiting) == 0 && (l.limit >= l.was || time.Since(l.decreasedAt) >= limitForget) {
 		l.on.Store(false)
 		l.gauge.Set(0)
 		return

@@ -17,7 +17,7 @@ type waiter struct {
 func (l *limiter) enter(wait bool) (inFlight int64, w *waiter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.on.Load() || len(l.waiting) == 0 && l.roomLocked() {
+	if !l.on.Load() || len(l.waiting) == 0 && l.belowLimitLocked() {
 		return l.inFlight.Add(1), nil
 	}
 	w = &waiter{ready: make(chan struct{})}
@@ -40,12 +40,12 @@ func (l *limiter) leave(w *waiter) {
 	l.nextLocked()
 }
 
-func (l *limiter) roomLocked() bool { return l.inFlight.Load() < int64(l.limit) }
+func (l *limiter) belowLimitLocked() bool { return l.inFlight.Load() < int64(l.limit) }
 
-// nextLocked gives those in line their turn, as far as there is room.
+// nextLocked gives those in line their turn, as far as the limit allows.
 func (l *limiter) nextLocked() {
 	n := 0
-	for n < len(l.waiting) && (!l.on.Load() || l.roomLocked()) {
+	for n < len(l.waiting) && (!l.on.Load() || l.belowLimitLocked()) {
 		w := l.waiting[n]
 		w.inFlight = l.inFlight.Add(1)
 		close(w.ready)

@@ -15,7 +15,7 @@ const (
 // busy with others, or at random. To send fewer at once does not help against
 // that, and would end with one at a time. It is seen in the requests that were
 // alone in flight, as there can't be fewer; and as many throttled ones as follow
-// from it cut no limit. There is none as long as no request is throttled alone.
+// from it decrease no limit. There is none as long as no request is throttled alone.
 // Not for concurrent use.
 type noise struct {
 	alone float64 // the share that was throttled of those alone; at most noiseMax

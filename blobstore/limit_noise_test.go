@@ -32,7 +32,7 @@ func (w weighed) taken() int64 { return w.sent - w.throttled }
 // not sent much more than that.
 func TestLimitUnderNoise(t *testing.T) {
 	// Without a limit 16 writers get 190 creates done in a second, and 50 580: most
-	// of the time they pause. With one that each throttled request cuts it is 125.
+	// of the time they pause. With one that each throttled request decreases it is 125.
 	for workers, least := range map[int]int64{16: 145, 50: 300} {
 		t.Run(fmt.Sprint(workers), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) { limitUnderNoise(t, workers, least) })

@@ -5,12 +5,12 @@ import "testing"
 // BenchmarkLimiter is what holding requests back costs those that need not be: two
 // atomic additions; and with a limit that is never reached.
 func BenchmarkLimiter(b *testing.B) {
-	for name, cut := range map[string]bool{"off": false, "on": true} {
+	for name, limited := range map[string]bool{"off": false, "on": true} {
 		b.Run(name, func(b *testing.B) {
 			l := newMetrics(nil).limiter("writes")
-			if cut {
+			if limited {
 				l.mu.Lock()
-				l.cutLocked(1 << 20)
+				l.decreaseLocked(1 << 20)
 				l.mu.Unlock()
 			}
 			b.ReportAllocs()

@@ -161,7 +161,7 @@ func (p *probe) listed(ctx context.Context, key string) error {
 	return &ProbeError{"an object is listed as soon as it was created", "not listed"}
 }
 
-// remove removes the objects, also if the probe failed or was cut short, and
+// remove removes the objects, also if the probe failed or was interrupted, and
 // says whether it could.
 func (p *probe) remove(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeCleanup)

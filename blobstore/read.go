@@ -12,7 +12,7 @@ import (
 
 // ReadRange returns the bytes [offset, offset+length) of an object, as far as
 // it has them, and the size of the whole object. An offset past the end gives no
-// data and no error; a length past the end is cut, so that math.MaxInt64 reads
+// data and no error; a length past the end is truncated, so that math.MaxInt64 reads
 // to the end. data belongs to the caller. Memory is taken for what the object
 // has, not for what was asked.
 //
@@ -143,7 +143,7 @@ func (b *Bucket) listOnce(ctx context.Context, a *attempts, prefix, after string
 		working += time.Since(since)
 	}
 	if err == nil && !stopped && ctx.Err() != nil {
-		// Cut short without a word: an incomplete listing must not look whole.
+		// Truncated without a word: an incomplete listing must not look whole.
 		err = context.Cause(ctx)
 	}
 	b.metrics.done(opList, err, working)

@@ -52,7 +52,7 @@ func (a *attempts) try(ctx context.Context, do func(ctx context.Context) error) 
 		a.timeouts = min(a.timeouts+1, timeoutsMax-1)
 		err = blame(tctx, err)
 	}
-	s.release(judge(err, late))
+	s.release(verdictOf(err, late))
 	return err
 }
 
@@ -65,9 +65,9 @@ func (a *attempts) readBack(err error) {
 	}
 }
 
-// judge says what the end of a request means for those in flight. late: its
+// verdictOf says what the end of a request means for those in flight. late: its
 // deadline had passed.
-func judge(err error, late bool) verdict {
+func verdictOf(err error, late bool) verdict {
 	switch {
 	case late:
 		return verdictLate

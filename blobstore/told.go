@@ -38,7 +38,7 @@ type storeClock struct {
 	least, most time.Duration
 }
 
-// dateSlack is how late the date of an answer may be: it is cut to a second, and
+// dateSlack is how late the date of an answer may be: it is truncated to a second, and
 // some servers make a new one only once a second.
 const dateSlack = 2 * time.Second
 

@@ -18,7 +18,7 @@ type BatchBuilder struct {
 	Limits Limits
 
 	head   []byte   // of an entry, while it is added
-	chunks [][]byte // the header's room, then the entries; scratch
+	chunks [][]byte // the space for the header, then the entries; scratch
 	size   int      // bytes in chunks
 	sum    uint32   // checksum of the entries so far
 	count  int
@@ -97,7 +97,7 @@ func (b *BatchBuilder) append(p []byte) {
 	}
 }
 
-// grow makes room. A batch that becomes a large one moves to a chunk that it may
+// grow makes space. A batch that becomes a large one moves to a chunk that it may
 // keep: that copies a quarter of it, once, where join would copy all.
 func (b *BatchBuilder) grow() {
 	next := getScratch(b.size)

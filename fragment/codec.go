@@ -48,7 +48,7 @@ func ParseCodec(s string) (Codec, error) {
 // The zstd coders are stateless here: EncodeAll and DecodeAll start no
 // goroutines; as many of them run at once as there are processors, and others
 // wait. They are made on first use, since they are large. The decoder gives up
-// where its output outgrows the room that it is given.
+// where its output outgrows the buffer that it is given.
 var (
 	zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
 		e, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(runtime.GOMAXPROCS(0)))

@@ -56,8 +56,8 @@ func (c *cursor) items(min int) int {
 	return n
 }
 
-// room makes a slice for n items; nil for none.
-func room[T any](n int) []T {
+// sliceFor makes a slice for n items; nil for none.
+func sliceFor[T any](n int) []T {
 	if n == 0 {
 		return nil
 	}

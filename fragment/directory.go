@@ -138,7 +138,7 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeSlices(c)
 	case sectionPrevEnds:
 		n := c.items(endMin)
-		d.PrevEnds = room[End](n)
+		d.PrevEnds = sliceFor[End](n)
 		for range n {
 			d.PrevEnds = append(d.PrevEnds, End{LogID(c.uvarint()), Attachment(c.uvarint()), LSN(c.uvarint())})
 		}
@@ -189,7 +189,7 @@ func (d *Directory) appendSlices(dst []byte) []byte {
 
 func (d *Directory) decodeSlices(c *cursor) {
 	n := c.items(sliceMin)
-	d.Slices = room[Slice](n)
+	d.Slices = sliceFor[Slice](n)
 	for range n {
 		s := Slice{
 			Log: LogID(c.uvarint()), Attachment: Attachment(c.uvarint()),
@@ -201,7 +201,7 @@ func (d *Directory) decodeSlices(c *cursor) {
 		s.Sum = c.uint32()
 		prev := Point{LSN: s.First}
 		points := c.count(pointMin)
-		s.Points = room[Point](points)
+		s.Points = sliceFor[Point](points)
 		for range points {
 			p := Point{LSN: prev.LSN + LSN(c.uvarint()), Offset: prev.Offset + uint32(c.bounded(ObjectBytesMax))}
 			if p.LSN <= prev.LSN || p.LSN >= s.End() || p.Offset <= prev.Offset || p.Offset >= s.Length {
@@ -247,7 +247,7 @@ func (d *Directory) appendAttached(dst []byte) []byte {
 
 func (d *Directory) decodeAttached(c *cursor) {
 	n := c.items(attachedLogsMin)
-	d.Attached = room[Attached](n)
+	d.Attached = sliceFor[Attached](n)
 	for range n {
 		d.Attached = append(d.Attached, Attached{
 			Log: LogID(c.uvarint()), Attachment: Attachment(c.uvarint()), Name: c.string(nameBytesMax),

@@ -24,7 +24,7 @@ type Entries struct {
 	raw    []byte // what is left
 	total  int
 	left   int
-	coming bool // more of raw may come: what is cut off is no error yet
+	coming bool // more of raw may come: a truncated entry is no error yet
 	err    error
 }
 
@@ -43,16 +43,16 @@ func (b Batch) Entries() (Entries, error) {
 
 // Next returns the next entry; false at the end, or at damage: see Err.
 func (e *Entries) Next() (Entry, bool) {
-	data, block, n, ok := e.cut()
+	data, block, n, ok := e.take()
 	if n == 0 {
 		return Entry{Data: data}, ok
 	}
 	return Entry{Headers: decodeHeaders(block, n), Data: data}, true
 }
 
-// cut takes the next entry off: its data, and its block of n headers, which
+// take consumes the next entry: its data, and its block of n headers, which
 // it checks.
-func (e *Entries) cut() (data, block []byte, n int, ok bool) {
+func (e *Entries) take() (data, block []byte, n int, ok bool) {
 	if e.left == 0 || e.err != nil {
 		if e.err == nil && len(e.raw) != 0 {
 			e.fail("%d bytes follow the last entry", len(e.raw))
@@ -99,7 +99,7 @@ func cutUvarint(b []byte) (uint64, []byte, bool) {
 		return uint64(b[0]), b[1:], true
 	}
 	n, k := binary.Uvarint(b)
-	if k <= 0 || k > 1 && b[k-1] == 0 { // cut off, too long, or not the shortest form
+	if k <= 0 || k > 1 && b[k-1] == 0 { // truncated, too long, or not the shortest form
 		return 0, nil, false
 	}
 	return n, b[k:], true

@@ -112,14 +112,14 @@ func (c *cursor) index() *Index {
 		c.fail("index of objects [%d, %d)", x.From, x.To)
 	}
 	logs := c.count(indexLogMin)
-	x.Logs = room[IndexLog](logs)
+	x.Logs = sliceFor[IndexLog](logs)
 	for range logs {
 		l := IndexLog{Log: LogID(c.uvarint()), Attachment: Attachment(c.uvarint())}
 		if n := len(x.Logs); n > 0 && compareIndexLog(x.Logs[n-1], l) >= 0 {
 			c.fail("logs of an index are out of order")
 		}
 		n := c.count(rowMin)
-		l.Rows = room[Row](n)
+		l.Rows = sliceFor[Row](n)
 		prev := Row{N: x.From}
 		for range n {
 			r := c.row(prev)

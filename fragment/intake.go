@@ -31,7 +31,7 @@ func (i *Intake) See(b []byte) {
 	entries := Entries{raw: b[min(i.at, len(b)):], left: batch.Count() - i.count, coming: true}
 	for {
 		before := len(entries.raw)
-		data, headers, _, ok := entries.cut()
+		data, headers, _, ok := entries.take()
 		if !ok {
 			return // the next one has yet to come, or is damaged: Open tells
 		}
@@ -103,7 +103,7 @@ func (i *Intake) checkEntries(b Batch, most int) error {
 		entries.raw, entries.left = b.b[i.at:], entries.left-i.count
 	}
 	for {
-		data, headers, _, ok := entries.cut()
+		data, headers, _, ok := entries.take()
 		if !ok {
 			return entries.Err()
 		}

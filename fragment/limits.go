@@ -42,7 +42,7 @@ func (l Limits) entryBytesMax() int {
 }
 
 // BatchBytesMax is the limit of a batch, as encoded and as decompressed: the
-// larger of 4 MiB and one largest entry with some room.
+// larger of 4 MiB and one largest entry with some margin.
 func (l Limits) BatchBytesMax() int {
 	return max(4<<20, l.entryBytesMax()+batchBytesSlack)
 }

@@ -75,7 +75,7 @@ func fresh(n int) []byte {
 }
 
 // put keeps a chunk. Where that is too much, it gives up others, of the size that
-// takes most: so what was needed once makes room for what is needed now.
+// takes most: so what was needed once makes space for what is needed now.
 func (p *scratchPool) put(i int, b []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

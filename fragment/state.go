@@ -185,7 +185,7 @@ func (p ProducerState) append(dst []byte) []byte {
 
 func (c *cursor) states() []LogState {
 	n := c.count(logStateMin)
-	states := room[LogState](n)
+	states := sliceFor[LogState](n)
 	for range n {
 		s := LogState{
 			Log:        LogID(c.uvarint()),
@@ -195,7 +195,7 @@ func (c *cursor) states() []LogState {
 			Dropped:    ProducerID(c.uvarint()),
 		}
 		producers := c.count(producerMin)
-		s.Producers = room[ProducerState](producers)
+		s.Producers = sliceFor[ProducerState](producers)
 		for range producers {
 			p := c.producer()
 			if k := len(s.Producers); k > 0 && p.ID <= s.Producers[k-1].ID {
@@ -231,7 +231,7 @@ func (c *cursor) producer() ProducerState {
 		c.fail("%d remembered batches of a producer, at most %d", n, InFlightMax)
 		return p
 	}
-	p.Batches = room[StoredBatch](n)
+	p.Batches = sliceFor[StoredBatch](n)
 	var prev StoredBatch
 	for range n {
 		b := StoredBatch{

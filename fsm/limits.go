@@ -12,7 +12,7 @@ const (
 	RefKeyBytesMax     = 1024 // what the large object stores take
 	WindowMax          = 1024 // a sealer looks at twice as many objects
 	EntryBytesMaxLimit = fragment.EntryBytesMax
-	CommandBytesMax    = 256 << 10 // room for an AdoptLog with thousands of extents
+	CommandBytesMax    = 256 << 10 // enough for an AdoptLog with thousands of extents
 	AttachmentMax      = 1<<32 - 1 // the highest: the upper half of a producer id holds it
 
 	highestMax    = 1<<63 - 1 // of epochs and log ids; out of reach

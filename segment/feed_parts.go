@@ -50,7 +50,7 @@ func (p *splitter) next() {
 	p.part, p.bytes = &fragment.Index{From: p.all.From, To: p.all.To}, 0
 }
 
-// take makes room for an item of n bytes. False: nobody wants more.
+// take makes space for an item of n bytes. False: nobody wants more.
 func (p *splitter) take(n int) bool {
 	if p.bytes+n > partBytes {
 		if !p.yield(p.part) {

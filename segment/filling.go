@@ -21,7 +21,7 @@ type filling struct {
 	n        uint64
 	since    time.Time // when the first thing came in
 	lone     bool      // nothing else was on its way then, to the store or to us
-	kept     bool      // for what is said to come, see flood
+	kept     bool      // for what is said to come, see lingerPolicy
 	builder  fragment.Builder
 	attached []fragment.Attached
 	logs     map[fragment.LogID]*touched
@@ -31,14 +31,15 @@ type filling struct {
 	latest   int // bytes of the batch that came last
 
 	directory *fragment.Directory // set by prepare, in order of n
-	legacy    *legacy
+	carryOver *carryOver
 
 	created bool // it is durable; guarded by Writer.mu
 	frozen  fragment.Frozen
 }
 
-// legacy is what a fragment leaves to the next; nothing of its bytes.
-type legacy struct {
+// carryOver is the state that a fragment passes to the next one. It does not
+// refer to the fragment's bytes.
+type carryOver struct {
 	ready chan struct{} // closed once the rest is set
 	ends  []fragment.End
 	notes []fragment.LogState // what came with no batch, which the next repeats
@@ -52,7 +53,7 @@ type touched struct {
 }
 
 func newFilling(n uint64) *filling {
-	return &filling{n: n, logs: make(map[fragment.LogID]*touched), legacy: &legacy{ready: make(chan struct{})}}
+	return &filling{n: n, logs: make(map[fragment.LogID]*touched), carryOver: &carryOver{ready: make(chan struct{})}}
 }
 
 func (f *filling) empty() bool { return len(f.logs) == 0 }
@@ -104,7 +105,7 @@ func (f *filling) add(log fragment.LogID, b fragment.Batch) {
 // note adds a state that comes with no batch: that of a log when it is
 // attached, or a producer that was opened.
 func (f *filling) note(s fragment.LogState) {
-	f.legacy.notes = append(f.legacy.notes, s.Clone())
+	f.carryOver.notes = append(f.carryOver.notes, s.Clone())
 	t := f.log(s.Log, s.Attachment)
 	t.state.End = max(t.state.End, s.End)
 	t.state.Time = max(t.state.Time, s.Time)
@@ -148,8 +149,8 @@ func (f *filling) states() []fragment.LogState {
 
 // prepare makes the parts of the directory that follow from what came before.
 // It waits for the fragment before, so that sums and ends go on in order.
-func (f *filling) prepare(prev *legacy) {
-	l := f.legacy
+func (f *filling) prepare(prev *carryOver) {
+	l := f.carryOver
 	if prev != nil {
 		<-prev.ready
 		l.sum = prev.sum

@@ -3,7 +3,7 @@ package segment
 // sending is a fragment whose create may start, and what its predecessor leaves to it.
 type sending struct {
 	f    *filling
-	prev *legacy
+	prev *carryOver
 }
 
 // dispatch has a fragment sent, without waiting: by a goroutine that has sent one before,

@@ -31,17 +31,17 @@ type Writer struct {
 	mu        sync.Mutex
 	open      *filling            // takes batches
 	closed    []*filling          // full, wait for a place in the window
-	last      *legacy             // of the latest that was sent, for its successor
+	last      *carryOver          // of the latest that was sent, for its successor
 	unsettled map[uint64]*filling // all above acked, the open one included
 	flying    int                 // creates in flight
 	durable   uint64              // objects 0..durable are durable
 	acked     uint64              // fragments 1..acked are settled; <= durable
 	acking    bool                // a goroutine settles acks
 	flush     uint64              // fragments up to this one are due at once
-	timer     *time.Timer         // wakes the pump
+	timer     *time.Timer         // calls flushLocked when the open fragment is due
 	latency   time.Duration       // of creates, smoothed
 	sent      time.Time           // when the last create began
-	flood     flood               // how fast batches come
+	linger    lingerPolicy        // how long the open fragment waits for more
 	idle      *sync.Cond          // acked or flying moved, or err was set
 	err       error               // why the chain is over
 	sealedAt  uint64              // number of its committed seal; 0: not known
@@ -144,17 +144,17 @@ func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter 
 	}
 	at := time.Now()
 	if ready > 0 {
-		w.flood.expect(at, ready)
+		w.linger.expect(at, ready)
 	}
 	if w.open.other(log, b.Attachment()) || !w.open.empty() && w.open.size()+b.Len() > w.opts.FragmentBytes {
 		w.closeLocked(true)
 	}
 	f := w.touchLocked()
-	w.flood.came(at, b.Len())
+	w.linger.came(at, b.Len())
 	f.add(log, b)
 	f.reserved += int64(b.Len())
 	f.waiters = append(f.waiters, waiter)
-	w.pumpLocked()
+	w.flushLocked()
 	return f.n, nil
 }
 
@@ -197,7 +197,7 @@ func (w *Writer) After(n uint64, waiter Waiter) (settled bool, err error) {
 	}
 	f := w.unsettled[n] // also if the chain is over: n may be in flight and land before its end
 	f.waiters = append(f.waiters, waiter)
-	w.pumpLocked()
+	w.flushLocked()
 	return false, nil
 }
 
@@ -205,15 +205,15 @@ func (w *Writer) After(n uint64, waiter Waiter) (settled bool, err error) {
 func (w *Writer) touchLocked() *filling {
 	if w.open.since.IsZero() {
 		w.open.since = time.Now()
-		w.open.lone = w.flying == 0 && !w.flood.on(w.open.since)
+		w.open.lone = w.flying == 0 && !w.linger.on(w.open.since)
 	}
 	return w.open
 }
 
-// closeLocked ends the open fragment, in which there may be no room left, and
+// closeLocked ends the open fragment, in which there may be no space left, and
 // begins the next.
 func (w *Writer) closeLocked(full bool) {
-	w.flood.closed(full)
+	w.linger.closed(full)
 	w.closed = append(w.closed, w.open)
 	w.open = newFilling(w.open.n + 1)
 	w.unsettled[w.open.n] = w.open

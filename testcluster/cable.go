@@ -42,7 +42,7 @@ type inflow struct {
 	chunks []chunk
 	bytes  int // of the chunks
 	// unacked were read, but the acknowledgement does not get through: they
-	// take room at the sender.
+	// take buffer space at the sender.
 	unacked int
 	last    time.Time // when what was sent last is there
 	fin     error     // what a read gets behind the chunks; nil: it goes on

@@ -105,7 +105,7 @@ func (s *Switch) Around(host string) Counts {
 func (c *Cluster) Partition(groups ...[]string) {
 	c.t.Helper()
 	c.note("partition %v", groups)
-	acrossGroups(groups, func(from, to string) { c.cutting(Stalled, from, to) })
+	acrossGroups(groups, func(from, to string) { c.noteDisconnect(Stalled, from, to) })
 	c.Net.Partition(Stalled, groups...)
 }
 
@@ -113,20 +113,20 @@ func (c *Cluster) Partition(groups ...[]string) {
 func (c *Cluster) Cut(how Cutting, from, to string) {
 	c.t.Helper()
 	c.note("cut %s -> %s: %v", from, to, how)
-	c.cutting(how, from, to)
+	c.noteDisconnect(how, from, to)
 	c.Net.Cut(how, from, to)
 }
 
-// cutting remembers what a link has counted before it is cut.
-func (c *Cluster) cutting(how Cutting, from, to string) {
+// noteDisconnect remembers what a link has counted before it is cut.
+func (c *Cluster) noteDisconnect(how Cutting, from, to string) {
 	if how == Whole {
 		return
 	}
 	before := c.Net.Counts(from, to)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.cuts = append(c.cuts, route{from, to})
-	c.uncut = c.uncut.plus(before, 1)
+	c.disconnected = append(c.disconnected, route{from, to})
+	c.countsBefore = c.countsBefore.plus(before, 1)
 }
 
 // Heal ends all cuts, and makes all links normal. Pauses, and the faults of
@@ -134,14 +134,14 @@ func (c *Cluster) cutting(how Cutting, from, to string) {
 func (c *Cluster) Heal() {
 	c.note("heal")
 	c.mu.Lock()
-	cuts, hits := c.cuts, Counts{}.plus(c.uncut, -1)
-	c.cuts, c.uncut = nil, Counts{}
+	routes, hits := c.disconnected, Counts{}.plus(c.countsBefore, -1)
+	c.disconnected, c.countsBefore = nil, Counts{}
 	c.mu.Unlock()
-	for _, r := range cuts {
+	for _, r := range routes {
 		hits = hits.plus(c.Net.Counts(r.from, r.to), 1)
 	}
-	if len(cuts) > 0 {
-		c.proved("cut", fmt.Sprintf("cut of %v", cuts), hits)
+	if len(routes) > 0 {
+		c.proved("cut", fmt.Sprintf("cut of %v", routes), hits)
 	}
 	c.Net.Heal()
 }

@@ -42,16 +42,16 @@ type Cluster struct {
 	journal *journal
 	rnd     *rand.Rand
 
-	mu      sync.Mutex // guards what follows
-	nodes   []*Node
-	client  *wpd.Client
-	clients []*wpd.Client
-	faults  map[string]int // that took effect
-	idle    []string       // that had none
-	landed  int            // late creates that the last Audit has told
-	cuts    []route        // since the last Heal
-	uncut   Counts         // what they had counted before
-	paused  map[int]Counts // what their hosts had counted before
+	mu           sync.Mutex // guards what follows
+	nodes        []*Node
+	client       *wpd.Client
+	clients      []*wpd.Client
+	faults       map[string]int // that took effect
+	idle         []string       // that had none
+	landed       int            // late creates that the last Audit has told
+	disconnected []route        // since the last Heal
+	countsBefore Counts         // what they had counted before
+	paused       map[int]Counts // what their hosts had counted before
 }
 
 // New makes a cluster of n nodes, 1 to 5, and returns once it can be written to.

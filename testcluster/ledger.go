@@ -320,7 +320,7 @@ func (l *Ledger) Reasons(o Outcome) (all []string) {
 }
 
 // Replay takes in the lines of another ledger, up to the end of r, or to a
-// line that was cut off by the death of its writer.
+// line that was truncated by the death of its writer.
 func (l *Ledger) Replay(ctx context.Context, r io.Reader) error {
 	b := bufio.NewReaderSize(r, 64<<10)
 	base := l.Now() // the events of the other count from here

@@ -59,7 +59,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		case len(l.backlog) > 0 && !s.paused[l.host.name]:
 			e := l.backlog[0]
 			l.backlog = l.backlog[1:]
-			s.change.Broadcast() // to those who wait for room
+			s.change.Broadcast() // to those who wait for space
 			return e, nil
 		}
 		s.change.Wait()

@@ -174,7 +174,7 @@ func (p *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 		}
 		x, next, ok := p.takeLocked()
 		if ok {
-			return copy(b, x.data), x.from, nil // what is too long is cut off, as by UDP
+			return copy(b, x.data), x.from, nil // what is too long is truncated, as by UDP
 		}
 		p.waitLocked(next)
 	}

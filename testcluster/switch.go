@@ -145,11 +145,11 @@ func (s *Switch) Set(from, to string, rule Link) {
 func (s *Switch) Cut(how Cutting, from, to string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cutLocked(how, from, to)
+	s.disconnectLocked(how, from, to)
 	s.change.Broadcast()
 }
 
-func (s *Switch) cutLocked(how Cutting, from, to string) {
+func (s *Switch) disconnectLocked(how Cutting, from, to string) {
 	l := s.linkLocked(from, to)
 	rule, _ := l.state()
 	rule.Cut = how
@@ -161,7 +161,7 @@ func (s *Switch) cutLocked(how Cutting, from, to string) {
 func (s *Switch) Partition(how Cutting, groups ...[]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	acrossGroups(groups, func(from, to string) { s.cutLocked(how, from, to) })
+	acrossGroups(groups, func(from, to string) { s.disconnectLocked(how, from, to) })
 	s.change.Broadcast()
 }
 

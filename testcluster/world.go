@@ -40,11 +40,11 @@ type Proc struct {
 	// after the node is gone.
 	Faults *blobtest.Faults
 
-	world *World
-	cut   context.Context // ends when the node is cut off
-	stop  context.CancelFunc
-	once  sync.Once
-	mu    sync.Mutex // guards what follows, and Node, while Open may meet Kill
+	world        *World
+	disconnected context.Context // ends when the node is disconnected from its store
+	stop         context.CancelFunc
+	once         sync.Once
+	mu           sync.Mutex // guards what follows, and Node, while Open may meet Kill
 
 	service *client.Service // dialled to the node; nil without a Network
 	client  *wpd.Client     // of it
@@ -54,7 +54,7 @@ type Proc struct {
 // opened.
 func (w *World) Proc() *Proc {
 	p := &Proc{world: w, Faults: blobtest.NewFaults(keepOpen{w.Raw})}
-	p.cut, p.stop = context.WithCancel(context.Background())
+	p.disconnected, p.stop = context.WithCancel(context.Background())
 	return p
 }
 
@@ -68,7 +68,7 @@ func (w *World) Start(ctx context.Context) (*Proc, error) {
 func (p *Proc) Open(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(p.cut, func() { cancel(ErrCut) })()
+	defer context.AfterFunc(p.disconnected, func() { cancel(ErrCut) })()
 	options := p.world.Options
 	if options.RequestTimeout == 0 {
 		options.RequestTimeout = time.Second
@@ -77,7 +77,7 @@ func (p *Proc) Open(ctx context.Context) error {
 		options.BackoffMin, options.BackoffMax = time.Millisecond, 20*time.Millisecond
 	}
 	c := p.world.Config
-	c.Store = blobstore.New(&line{raw: p.Faults, dead: p.cut}, options)
+	c.Store = blobstore.New(&line{raw: p.Faults, dead: p.disconnected}, options)
 	c.DataDir = p.world.Dir
 	if net := p.world.Network; net != nil {
 		c.Listener = net.Listen()
@@ -92,10 +92,10 @@ func (p *Proc) Open(ctx context.Context) error {
 	p.mu.Lock()
 	p.Node = n
 	p.mu.Unlock()
-	if err = p.dial(ctx); err != nil || p.cut.Err() != nil {
+	if err = p.dial(ctx); err != nil || p.disconnected.Err() != nil {
 		p.Crash()
 	}
-	if p.cut.Err() != nil {
+	if p.disconnected.Err() != nil {
 		return ErrCut
 	}
 	return err
@@ -145,7 +145,7 @@ func (p *Proc) Service() api.Service {
 func (p *Proc) Cut() { p.stop() }
 
 // WhenCut returns a context that ends when the node is cut off.
-func (p *Proc) WhenCut() context.Context { return p.cut }
+func (p *Proc) WhenCut() context.Context { return p.disconnected }
 
 // Kill cuts the node off and stops its logs, without a chance to flush or
 // seal: whoever still uses it finds it closed. Crash must follow.

@@ -85,7 +85,7 @@ func (s *Service) awaitBurial(ctx context.Context, c *chain) error {
 		return nil // meanwhile
 	}
 	select {
-	case <-c.buried:
+	case <-c.settled:
 		return nil
 	case <-s.ctx.Done():
 		return api.ErrClosed
@@ -100,7 +100,7 @@ func (s *Service) attach(ctx context.Context, l *log, st stand) error {
 	if err := s.mayAttach(); err != nil {
 		return err
 	}
-	c, err := s.berth(ctx, berthFor(st.log))
+	c, err := s.chainFor(ctx, slotFor(st.log))
 	if changed(err) {
 		return nil
 	}

@@ -17,11 +17,11 @@ import (
 
 // chain is one that this process writes.
 type chain struct {
-	epoch  fragment.Epoch
-	log    fragment.LogID // the only one that is attached to it; 0: any
-	writer *segment.Writer
-	over   chan struct{} // closed, under Service.mu, once it takes nothing more
-	buried chan struct{} // closed once its seal is committed and what waited is answered
+	epoch   fragment.Epoch
+	log     fragment.LogID // the only one that is attached to it; 0: any
+	writer  *segment.Writer
+	over    chan struct{} // closed, under Service.mu, once it takes nothing more
+	settled chan struct{} // closed once its seal is committed and what waited is answered
 
 	logs    atomic.Int64  // attached
 	taken   atomic.Uint64 // bytes of batches, since it was opened
@@ -39,13 +39,14 @@ func (c *chain) alive() bool {
 	}
 }
 
-// berth is a place for one chain after another: one for all logs, and one for
-// each log that has a chain of its own.
-type berth struct {
+// chainSlot holds the chain that logs are attached to, or lets callers wait until
+// it is open. There is one slot for the shared chain, and one for each dedicated
+// log. When a chain ends, a new slot replaces its slot.
+type chainSlot struct {
 	log   fragment.LogID // 0: any
 	ready chan struct{}  // closed once one of these is set, under Service.mu
 	chain *chain
-	err   error // why there is none; the berth is gone then
+	err   error // why there is none; the slot is gone then
 }
 
 // retryPause is the first pause of every backoff in this package.
@@ -57,11 +58,11 @@ var backoff = retry.Backoff{Min: retryPause, Max: 2 * time.Second}
 // pause waits before the n-th try of something; false: the service is closing.
 func (s *Service) pause(n int) bool { return retry.Sleep(s.ctx, backoff.Delay(n)) == nil }
 
-// berth returns the chain to which a log that has one of its own is to be
-// attached, or, for 0, any other, and waits for it. Errors: *api.LimitError.
-func (s *Service) berth(ctx context.Context, id fragment.LogID) (*chain, error) {
+// chainFor waits for and returns the chain of the dedicated log id, or the shared
+// chain if id is 0. Errors: *api.LimitError.
+func (s *Service) chainFor(ctx context.Context, id fragment.LogID) (*chain, error) {
 	for {
-		b, err := s.berthOf(id)
+		b, err := s.slotOf(id)
 		if err != nil {
 			return nil, err
 		}
@@ -83,7 +84,7 @@ func (s *Service) berth(ctx context.Context, id fragment.LogID) (*chain, error) 
 	}
 }
 
-func (s *Service) berthOf(id fragment.LogID) (*berth, error) {
+func (s *Service) slotOf(id fragment.LogID) (*chainSlot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -91,26 +92,26 @@ func (s *Service) berthOf(id fragment.LogID) (*berth, error) {
 		return nil, api.ErrClosed
 	case s.failed != nil:
 		return nil, fmt.Errorf("%w: %w", api.ErrUnavailable, s.failed)
-	case s.berths[id] != nil:
-		return s.berths[id], nil
+	case s.slots[id] != nil:
+		return s.slots[id], nil
 	}
-	if own := len(s.berths); own > s.cfg.ChainsMax { // one of them is for all logs
+	if own := len(s.slots); own > s.cfg.ChainsMax { // one of them is for all logs
 		return nil, &api.LimitError{What: "logs with a chain of their own at one node", Limit: uint64(s.cfg.ChainsMax), Value: uint64(own)}
 	}
-	return s.newBerthLocked(id), nil
+	return s.newSlotLocked(id), nil
 }
 
-// newBerthLocked makes a berth and gets a chain for it.
-func (s *Service) newBerthLocked(id fragment.LogID) *berth {
-	b := &berth{log: id, ready: make(chan struct{})}
-	s.berths[id] = b
+// newSlotLocked makes a slot and gets a chain for it.
+func (s *Service) newSlotLocked(id fragment.LogID) *chainSlot {
+	b := &chainSlot{log: id, ready: make(chan struct{})}
+	s.slots[id] = b
 	s.wg.Go(func() { s.fill(b) })
 	return b
 }
 
-// fill opens the chain of a berth: the one for all logs until there is one, any
+// fill opens the chain of a slot: the one for all logs until there is one, any
 // other as far as it goes at once.
-func (s *Service) fill(b *berth) {
+func (s *Service) fill(b *chainSlot) {
 	for n := 0; ; n++ {
 		err := s.open(s.ctx, b)
 		switch {
@@ -122,8 +123,8 @@ func (s *Service) fill(b *berth) {
 		case b.log != 0:
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if s.berths[b.log] == b {
-				delete(s.berths, b.log)
+			if s.slots[b.log] == b {
+				delete(s.slots, b.log)
 			}
 			b.err = err
 			close(b.ready)
@@ -147,14 +148,14 @@ func hopeless(err error) bool {
 }
 
 // open gets a chain epoch and begins the chain.
-func (s *Service) open(ctx context.Context, b *berth) error {
+func (s *Service) open(ctx context.Context, b *chainSlot) error {
 	s.granting.Add(1) // until the chain is known here: see orphans
 	defer s.granting.Add(-1)
 	epoch, err := s.cfg.Meta.Grant(ctx, s.cfg.Window, b.log)
 	if err != nil {
 		return fmt.Errorf("get a chain epoch: %w", err)
 	}
-	c := &chain{epoch: epoch, log: b.log, over: make(chan struct{}), buried: make(chan struct{})}
+	c := &chain{epoch: epoch, log: b.log, over: make(chan struct{}), settled: make(chan struct{})}
 	if c.writer, err = segment.Create(ctx, s.cfg.Store, s.identity(epoch), s.segmentOptions(c)); err != nil {
 		return fmt.Errorf("open chain %d: %w", uint64(epoch), err)
 	}

@@ -108,7 +108,7 @@ func (s *Service) letGo(ctx context.Context, c *chain) error {
 	s.mu.RUnlock()
 	if retired {
 		select {
-		case <-c.buried:
+		case <-c.settled:
 		case <-ctx.Done():
 		}
 	}

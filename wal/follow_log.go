@@ -144,14 +144,15 @@ func (f *follow) reset() {
 	}
 }
 
-// read says that a stream follows a log; unread must come behind it.
-func (s *Service) read(l *log) {
+// addReader counts a stream that follows the log. The stream calls removeReader
+// when it stops.
+func (s *Service) addReader(l *log) {
 	s.follows.mu.Lock()
 	defer s.follows.mu.Unlock()
 	s.follows.reading[l]++
 }
 
-func (s *Service) unread(l *log) {
+func (s *Service) removeReader(l *log) {
 	s.follows.mu.Lock()
 	defer s.follows.mu.Unlock()
 	if s.follows.reading[l]--; s.follows.reading[l] == 0 {

@@ -9,12 +9,12 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
-// Meta is the replicated metadata as this room needs it. Safe for concurrent
+// Meta is the replicated metadata as this package needs it. Safe for concurrent
 // use.
 type Meta interface {
 	// Propose applies a command, or returns the refusal of package fsm; then
 	// View shows what came of it, or a later state. An error whose method
-	// Uncertain says so (ErrUncertain of room cluster) means that nobody knows
+	// Uncertain says so (ErrUncertain of package cluster) means that nobody knows
 	// whether it was applied, and that it may still be; any other one, the
 	// context's included, that nothing was done.
 	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)

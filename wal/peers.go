@@ -6,7 +6,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Peers is how this room asks other nodes for what they write. nil in a Config:
+// Peers is how this package asks other nodes for what they write. nil in a Config:
 // this node is alone.
 type Peers interface {
 	// Follow opens the feed of a chain at the node that writes it, named by its

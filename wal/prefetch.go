@@ -66,7 +66,7 @@ type shared struct {
 }
 
 // aloneShare leaves a fifth free while one reader is there, and a ninth with two. With
-// more of a share, two would not come to the same where there is room for eight slices.
+// more of a share, two would not come to the same where the budget holds eight slices.
 const aloneShare = 4
 
 // take takes n bytes for a reader that has some.

@@ -38,9 +38,9 @@ type Service struct {
 
 	mu      sync.RWMutex
 	logs    map[fragment.LogID]*log
-	berths  map[fragment.LogID]*berth // of logs with a chain of their own; 0: of all others
-	chains  map[fragment.Epoch]*chain // those this process wrote, until their seal is committed
-	sealing map[fragment.Epoch]bool   // chains that this node is sealing
+	slots   map[fragment.LogID]*chainSlot // of logs with a chain of their own; 0: of all others
+	chains  map[fragment.Epoch]*chain     // those this process wrote, until their seal is committed
+	sealing map[fragment.Epoch]bool       // chains that this node is sealing
 	awaited map[fragment.Epoch]chan struct{}
 	failed  error // why this node writes nothing any more
 	closed  bool
@@ -63,7 +63,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		segments: segment.NewMetrics(cfg.Registerer),
 		metrics:  newMetrics(),
 		logs:     make(map[fragment.LogID]*log),
-		berths:   make(map[fragment.LogID]*berth),
+		slots:    make(map[fragment.LogID]*chainSlot),
 		chains:   make(map[fragment.Epoch]*chain),
 		sealing:  make(map[fragment.Epoch]bool),
 		awaited:  make(map[fragment.Epoch]chan struct{}),
@@ -112,8 +112,8 @@ func (s *Service) begin(ctx context.Context) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	b := &berth{ready: make(chan struct{})}
-	s.berths[0] = b
+	b := &chainSlot{ready: make(chan struct{})}
+	s.slots[0] = b
 	return s.open(ctx, b)
 }
 
@@ -150,7 +150,7 @@ func (s *Service) failLocked(err error) {
 // stopLocked lets nothing more into any chain, and returns those that took
 // batches.
 func (s *Service) stopLocked() (stopped []*chain) {
-	clear(s.berths)
+	clear(s.slots)
 	for _, c := range s.chains {
 		if c.alive() {
 			close(c.over)

@@ -56,8 +56,8 @@ func (s *Service) elsewhere(st stand) error {
 	return e
 }
 
-// berthFor says in which berth a log belongs.
-func berthFor(m *fsm.Log) fragment.LogID {
+// slotFor returns the key of the log's chainSlot: its id if it is dedicated, else 0.
+func slotFor(m *fsm.Log) fragment.LogID {
 	if m.Config.Dedicated {
 		return m.ID
 	}

@@ -53,9 +53,9 @@ func (s *Service) Read(ctx context.Context, r api.ReadRequest) (api.Stream, erro
 	if r.Follow {
 		st.close = sync.OnceFunc(func() {
 			st.ahead.close()
-			s.unread(l)
+			s.removeReader(l)
 		})
-		s.read(l)
+		s.addReader(l)
 	}
 	return st, nil
 }

@@ -79,10 +79,10 @@ func (s *Service) nextHome(ctx context.Context, l *log) (c, next *chain, err err
 	if err != nil {
 		return nil, nil, err
 	}
-	if c = l.home(); c == nil || !c.alive() || c.log == berthFor(m) {
+	if c = l.home(); c == nil || !c.alive() || c.log == slotFor(m) {
 		return c, nil, nil
 	}
-	if next, err = s.berth(ctx, berthFor(m)); changed(err) {
+	if next, err = s.chainFor(ctx, slotFor(m)); changed(err) {
 		return c, nil, nil
 	}
 	return c, next, err

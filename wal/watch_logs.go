@@ -48,7 +48,7 @@ func (s *Service) lookAtLog(l *log) {
 	}
 	switch c := l.home(); {
 	case c == nil || !c.alive():
-	case c.log != berthFor(m):
+	case c.log != slotFor(m):
 		s.rehouse(l)
 	case c.log != 0 && c.idle.since(l.latest()) >= s.cfg.ChainIdle:
 		s.rest(l, c)

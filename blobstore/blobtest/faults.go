@@ -64,7 +64,7 @@ type Fault struct {
 	Before error
 	// After applies the call, then fails it with this error: a lost reply.
 	After error
-	// Short cuts so many bytes off the end of what a Read returns.
+	// Short removes so many bytes from the end of what a Read returns.
 	Short int
 	// Flip flips one bit of what a Read returns, in the byte at this index
 	// from 1 (negative: from the end); 0: none.

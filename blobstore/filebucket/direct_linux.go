@@ -52,7 +52,7 @@ func large(parts [][]byte) bool {
 
 // writeDirect writes as much of the parts as can go past the page cache, and returns
 // what is left: less than directUnit, or more where the file system wants none of it.
-// The parts are the caller's own to cut.
+// The parts are the caller's own to reslice.
 func writeDirect(fd int, parts [][]byte) (left [][]byte, err error) {
 	s := stages.Get().(*stage)
 	if s == nil {
@@ -110,7 +110,7 @@ func gather(p []byte, parts [][]byte) int {
 	return n
 }
 
-// skip returns the parts without their first n bytes. It may cut one of them in place.
+// skip returns the parts without their first n bytes. It may reslice one of them in place.
 func skip(parts [][]byte, n int) [][]byte {
 	for i, p := range parts {
 		if n < len(p) {

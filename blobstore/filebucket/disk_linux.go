@@ -94,7 +94,7 @@ type diskTemp struct{ fd int }
 const iovMax = 1024
 
 func (t *diskTemp) Write(parts [][]byte) (err error) {
-	left := slices.Clone(parts) // to be cut
+	left := slices.Clone(parts) // to be resliced
 	if large(parts) {
 		if left, err = writeDirect(t.fd, left); err != nil {
 			return err
@@ -104,7 +104,7 @@ func (t *diskTemp) Write(parts [][]byte) (err error) {
 }
 
 // writeParts hands the parts to the kernel as they lie, without joining them. They are
-// the caller's own to cut.
+// the caller's own to reslice.
 func writeParts(fd int, parts [][]byte) error {
 	for parts = skip(parts, 0); len(parts) > 0; {
 		n, err := unix.Writev(fd, parts[:min(len(parts), iovMax)])

@@ -32,7 +32,7 @@ func (d *blobDriver) ListPaged(ctx context.Context, opts *driver.ListOptions) (*
 			return nil, err
 		}
 		o := &driver.ListObject{Key: key}
-		if dir, ok := cutAfter(key, opts.Prefix, opts.Delimiter); ok {
+		if dir, ok := truncateAfter(key, opts.Prefix, opts.Delimiter); ok {
 			if dir <= last { // listed already: its keys follow each other
 				continue
 			}
@@ -56,9 +56,9 @@ func (d *blobDriver) ListPaged(ctx context.Context, opts *driver.ListOptions) (*
 	return page, nil
 }
 
-// cutAfter cuts a key behind the first delimiter after the prefix, if there is
+// truncateAfter truncates a key behind the first delimiter after the prefix, if there is
 // one: then it lies in a "directory".
-func cutAfter(key, prefix, delimiter string) (dir string, ok bool) {
+func truncateAfter(key, prefix, delimiter string) (dir string, ok bool) {
 	if delimiter == "" {
 		return "", false
 	}

@@ -59,7 +59,7 @@ func isReserved(name string) bool {
 	return name == lostFound || strings.HasPrefix(name, reserved)
 }
 
-// split cuts a key into its directory ("" for the top) and its name.
+// split splits a key into its directory ("" for the top) and its name.
 func split(key string) (dir, name string) {
 	i := strings.LastIndexByte(key, '/')
 	if i < 0 {

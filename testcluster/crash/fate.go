@@ -32,15 +32,15 @@ func Some(rnd *rand.Rand) Fate {
 
 // torn is the beginning of a write, or its end.
 func torn(op Op, rnd *rand.Rand) Op {
-	cut := rnd.IntN(len(op.Data))
+	torn := rnd.IntN(len(op.Data))
 	if len(op.Data) > sector {
-		cut -= cut % sector
+		torn -= torn % sector
 	}
 	if rnd.IntN(2) == 0 {
-		op.Data = op.Data[:cut]
+		op.Data = op.Data[:torn]
 		return op
 	}
-	op.Offset += int64(cut)
-	op.Data = op.Data[cut:]
+	op.Offset += int64(torn)
+	op.Data = op.Data[torn:]
 	return op
 }

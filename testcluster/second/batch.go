@@ -77,7 +77,7 @@ func extensions(b []byte) {
 // that needs it first; so it is there from the start.
 var zstdDecoder, errZstd = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
 
-// decompress returns the entries of a batch, and makes no more room than they say
+// decompress returns the entries of a batch, and allocates no more than they say
 // that they need.
 func decompress(codec byte, size uint32, b []byte) []byte {
 	must(size <= rawMax, "entries of %d bytes", size)

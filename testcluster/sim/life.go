@@ -105,7 +105,7 @@ func (d dice) pause() fault {
 	}
 }
 
-// badDisk fails a write of the metadata: there is no room, or no disk. The node
+// badDisk fails a write of the metadata: there is no space, or no disk. The node
 // can't go on then, and must say so.
 func (d dice) badDisk() fault {
 	err := []error{syscall.ENOSPC, syscall.EIO}[d.IntN(2)]
@@ -158,7 +158,7 @@ func (d dice) handOver() fault {
 	})
 }
 
-// fullDisk leaves a node little room, and lets it know.
+// fullDisk leaves a node little disk space, and lets it know.
 func (d dice) fullDisk() fault {
 	i := d.IntN(d.nodes)
 	return fault{

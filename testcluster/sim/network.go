@@ -39,7 +39,7 @@ func (d dice) split() (a, b []string) {
 	return a, b
 }
 
-func (d dice) cut() testcluster.Link {
+func (d dice) disconnection() testcluster.Link {
 	return testcluster.Link{Cut: []testcluster.Cutting{testcluster.Stalled, testcluster.Stalled, testcluster.Broken}[d.IntN(3)]}
 }
 
@@ -72,7 +72,7 @@ func links(kind, what string, rule testcluster.Link, ways []way) fault {
 // partition parts the nodes in two.
 func (d dice) partition() fault {
 	a, b := d.split()
-	rule := d.cut()
+	rule := d.disconnection()
 	return links("partition", fmt.Sprintf("%v | %v, %v", a, b, rule.Cut), rule, between(a, b))
 }
 
@@ -85,7 +85,7 @@ func (d dice) oneWay() fault {
 			ways = append(ways, way{x, y})
 		}
 	}
-	rule := d.cut()
+	rule := d.disconnection()
 	return links("one-way", fmt.Sprintf("%v -> %v, %v", a, b, rule.Cut), rule, ways)
 }
 
@@ -93,14 +93,14 @@ func (d dice) oneWay() fault {
 func (d dice) triangle() fault {
 	two := d.Perm(d.nodes)[:2]
 	a, b := name(two[0]), name(two[1])
-	rule := d.cut()
+	rule := d.disconnection()
 	return links("triangle", fmt.Sprintf("%s | %s, %v", a, b, rule.Cut), rule, between([]string{a}, []string{b}))
 }
 
 // noStore has a node not reach the store, or not hear its answers.
 func (d dice) noStore() fault {
 	i := name(d.IntN(d.nodes))
-	ways, rule := between([]string{i}, []string{testcluster.StoreHost}), d.cut()
+	ways, rule := between([]string{i}, []string{testcluster.StoreHost}), d.disconnection()
 	if d.IntN(3) == 0 {
 		ways = ways[1:] // of the answers
 	}
@@ -110,7 +110,7 @@ func (d dice) noStore() fault {
 // noClients has the clients not reach some nodes.
 func (d dice) noClients() fault {
 	some, _ := d.split()
-	rule := d.cut()
+	rule := d.disconnection()
 	return links("cut-from-clients", fmt.Sprintf("%v, %v", some, rule.Cut), rule, between(some, []string{testcluster.ClientHost}))
 }
 

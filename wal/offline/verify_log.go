@@ -60,7 +60,7 @@ func (c *logCheck) next(b fragment.Batch) (wrong []string) {
 		wrong = append(wrong, fmt.Sprintf("has sequence %d of producer %#x, %d comes next", first, id, p.last+1))
 	}
 	if p == nil {
-		c.makeRoom()
+		c.evictProducers()
 		p = &producerCheck{}
 		c.producers[id] = p
 	}
@@ -91,9 +91,9 @@ func (c *logCheck) enter(a fragment.Attachment) {
 	c.attachment = a
 }
 
-// makeRoom forgets the producers that were seen longest ago, if there are too
+// evictProducers forgets the producers that were seen longest ago, if there are too
 // many.
-func (c *logCheck) makeRoom() {
+func (c *logCheck) evictProducers() {
 	if len(c.producers) < producersMax {
 		return
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-// Room is given in the order of the calls, a large call is not passed by small
+// Bytes are granted in the order of the calls, a large call is not passed by small
 // ones, and who leaves makes way.
-func TestRoom(t *testing.T) {
+func TestByteBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r := room{limit: 10}
+		r := byteBudget{limit: 10}
 		stopped := make(chan struct{})
 		got := make(chan int, 10)
 		ask := func(ctx context.Context, bytes int) {

@@ -24,9 +24,9 @@ func fragmentsOf(s *store) (sizes []int) {
 }
 
 // Appenders of some kinds, against a store that takes 3 ms for anything. Those
-// that are not faster than it by far are flushed as if there were no floods;
+// that are not faster than it by far are flushed as if there were no bursts;
 // of those that are, fragments are full.
-func TestFlood(t *testing.T) {
+func TestLingerBurst(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		bytes int           // of a batch
@@ -91,9 +91,9 @@ func TestFlood(t *testing.T) {
 	}
 }
 
-// Whoever appends as fast as a flood, but waits for answers long before a
+// Whoever appends as fast as a burst, but waits for answers long before a
 // fragment is full, is kept waiting only now and then: less and less.
-func TestFloodThatStops(t *testing.T) {
+func TestLingerBurstThatStops(t *testing.T) {
 	took := map[bool]time.Duration{}
 	for _, hopeful := range []bool{false, true} {
 		bubble.Test(t, func(t *testing.T) {
@@ -101,7 +101,7 @@ func TestFloodThatStops(t *testing.T) {
 			s.Add(blobtest.Fault{Kind: blobtest.Create, Delay: 3 * time.Millisecond})
 			w := create(t, s, Options{Room: semaphore.NewWeighted(1 << 30)})
 			if !hopeful {
-				w.flood.doubt, w.flood.last = 1<<30, time.Now()
+				w.linger.backoffFragments, w.linger.last = 1<<30, time.Now()
 			}
 			a := newAppender(t, w)
 			start, gone := time.Now(), uint64(0)
@@ -121,7 +121,7 @@ func TestFloodThatStops(t *testing.T) {
 			}
 			took[hopeful] = time.Since(start)
 			if hopeful {
-				require.Positive(t, w.flood.wrong, "it was never wrong")
+				require.Positive(t, w.linger.lastBackoff, "it was never wrong")
 			}
 			require.NoError(t, w.Close(t.Context()))
 		})
@@ -133,7 +133,7 @@ func TestFloodThatStops(t *testing.T) {
 
 // Many that begin at once make one fragment: the first of them, alone on an idle
 // store, is kept for the others if they are said to be ready.
-func TestFloodBegins(t *testing.T) {
+func TestLingerBurstBegins(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newStore()
 		s.Add(blobtest.Fault{Kind: blobtest.Create, Delay: 3 * time.Millisecond})
@@ -153,7 +153,7 @@ func TestFloodBegins(t *testing.T) {
 			for _, x := range acks {
 				require.NoError(t, x.wait())
 			}
-			time.Sleep(2 * floodForget)
+			time.Sleep(2 * lingerForget)
 		}
 		require.Len(t, fragmentsOf(s), rounds)
 		require.NoError(t, w.Close(t.Context()))

@@ -39,17 +39,17 @@ func burst(a *appender, batches int) (last *ack) {
 
 // The end of a burst does not wait for half a create behind its full fragment. What
 // trickles in after it does, and so makes one fragment.
-func TestRestOfAFlood(t *testing.T) {
+func TestLingerRestOfABurst(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, w, a := onSlowStore(t)
 		start := time.Now()
 		last := burst(a, 10)
 		for range 3 {
-			time.Sleep(2 * floodSurePause)
+			time.Sleep(2 * lingerAnnouncedPause)
 			a.add(1, 50)
 		}
 		require.NoError(t, last.wait())
-		require.Equal(t, floodSurePause+slowCreate, time.Since(start))
+		require.Equal(t, lingerAnnouncedPause+slowCreate, time.Since(start))
 		require.NoError(t, w.Close(t.Context()))
 		require.Len(t, fragmentsOf(s), 1+3)
 	})
@@ -62,10 +62,10 @@ func TestRestBehindAShutWindow(t *testing.T) {
 		s, w, a := onSlowStore(t)
 		window := int(testChain.Window)
 		first := burst(a, 8)
-		time.Sleep(slowCreate - 2*floodSurePause)
+		time.Sleep(slowCreate - 2*lingerAnnouncedPause)
 		burst(a, 8*(window-1)+2)
 		require.NoError(t, first.wait())
-		time.Sleep(floodSurePause - time.Millisecond)
+		time.Sleep(lingerAnnouncedPause - time.Millisecond)
 		require.NoError(t, burst(a, 6).wait())
 		require.NoError(t, w.Close(t.Context()))
 		require.Len(t, fragmentsOf(s), 1+window+1)
@@ -79,7 +79,7 @@ func TestRestWithMoreToCome(t *testing.T) {
 		burst(a, 8)
 		a.ready = 8 * restBatchBytes
 		a.add(1, restBatchBytes)
-		time.Sleep(2 * floodSurePause)
+		time.Sleep(2 * lingerAnnouncedPause)
 		require.NoError(t, burst(a, 7).wait())
 		require.NoError(t, w.Close(t.Context()))
 		require.Len(t, fragmentsOf(s), 1+2)

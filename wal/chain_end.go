@@ -26,7 +26,7 @@ func (s *Service) over(c *chain, err error) {
 	}
 	s.cfg.Logger.Warn("chain is being sealed by somebody else", "chain", c.epoch)
 	s.leaveLocked(c)
-	s.wg.Go(func() { s.bury(c) })
+	s.wg.Go(func() { s.sealAndSettle(c) })
 }
 
 // retire ends a chain that nobody needs any more.
@@ -45,27 +45,27 @@ func (s *Service) retire(c *chain) {
 				s.cfg.Logger.Warn("cut a chain at its end; its seal takes longer", "chain", c.epoch, "err", err)
 			}
 		}
-		s.bury(c)
+		s.sealAndSettle(c)
 	})
 }
 
-// leaveLocked takes a chain out of its berth. The next one for all logs is
+// leaveLocked takes a chain out of its slot. The next one for all logs is
 // opened at once, one for a single log when it is needed.
 func (s *Service) leaveLocked(c *chain) {
 	close(c.over)
-	if b := s.berths[c.log]; b != nil && b.chain == c {
-		delete(s.berths, c.log)
+	if b := s.slots[c.log]; b != nil && b.chain == c {
+		delete(s.slots, c.log)
 		if c.log == 0 {
-			s.newBerthLocked(0)
+			s.newSlotLocked(0)
 		}
 	}
 }
 
-// bury sees to the seal of a chain of ours that takes nothing any more, and
-// when it is committed, answers what waited by it: what it counts is
-// acknowledged, the rest is moved. Where nobody has begun to seal it, this node
-// does; whom the metadata name for it, is left alone with it.
-func (s *Service) bury(c *chain) {
+// sealAndSettle ends a chain of this node that takes no more batches. It seals the
+// chain, unless the metadata show that sealing has begun already. Once the seal is
+// committed, it answers the waiting appends: those before the seal are
+// acknowledged, and the others are told that the log has moved.
+func (s *Service) sealAndSettle(c *chain) {
 	c.writer.Stop()
 	m, ok := s.chainMeta(c.epoch)
 	if ok && m.State == fsm.ChainOpen {
@@ -79,7 +79,7 @@ func (s *Service) bury(c *chain) {
 	s.awaitEnd(c)
 }
 
-// awaitEnd is bury once somebody seals the chain.
+// awaitEnd is the rest of sealAndSettle, once somebody seals the chain.
 func (s *Service) awaitEnd(c *chain) {
 	if err := s.awaitSeal(s.ctx, c.epoch); err != nil {
 		return // closing
@@ -93,7 +93,7 @@ func (s *Service) awaitEnd(c *chain) {
 	logs := slices.Collect(maps.Values(s.logs))
 	s.mu.Unlock()
 	logs = slices.DeleteFunc(logs, func(l *log) bool { return !l.vacated(c) })
-	close(c.buried)
+	close(c.settled)
 	for _, l := range logs { // followers go on with what the seal counted
 		l.wake()
 	}

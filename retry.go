@@ -11,9 +11,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// judge looks at a round of attempts that are all answered, not all of them
-// with an acknowledgement, and decides what each batch left becomes.
-func (w *Writer) judge(ctx context.Context) {
+// decideRetries decides which batches are sent again. It runs when every attempt
+// of a round is answered and at least one has failed. Each unsettled batch is
+// settled, held until the producer is reopened, or sent again after a pause.
+func (w *Writer) decideRetries(ctx context.Context) {
 	w.mu.Lock()
 	p := &w.pipeline
 	p.trouble, p.next = false, 0
@@ -26,7 +27,7 @@ func (w *Writer) judge(ctx context.Context) {
 		k := kindOf(b.answer)
 		switch {
 		case b.answer == nil, k == again, (k == gap || k == unknown) && broken:
-			// What is behind a batch that will come again is judged then: a
+			// What is behind a batch that will come again is decided then: a
 			// chain may have ended between the two.
 		case b.stored && !isOver(b.answer), k == forgotten:
 			w.settleLocked(b, api.Ack{}, ErrStored)
@@ -180,7 +181,7 @@ func (w *Writer) endLocked(err error, ask bool) {
 	}
 	p.compact()
 	p.reopen = p.reopen && !ask
-	c.cut()
+	c.closeBatch()
 	for b := c.take(true); b != nil; b = c.take(true) {
 		w.settleLocked(b, api.Ack{}, err)
 	}

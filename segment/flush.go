@@ -15,10 +15,11 @@ import (
 // are in flight, so that a fast store is not asked for many tiny creates.
 const patienceMin = 2 * time.Millisecond
 
-// pumpLocked starts whatever creates may start: full fragments first, then
-// the open one if it is due; each only if all before the window are durable,
-// and while the lease is held.
-func (w *Writer) pumpLocked() {
+// flushLocked is the flush loop. It starts the create of every fragment that may
+// be sent now: first the closed ones, then the open one if it is due. A fragment
+// is sent only if all fragments before its window are durable and the lease is
+// held. It does not wait for the creates.
+func (w *Writer) flushLocked() {
 	for w.err == nil {
 		next := w.open
 		if len(w.closed) > 0 {
@@ -30,7 +31,7 @@ func (w *Writer) pumpLocked() {
 			return
 		}
 		if next.n > w.durable+w.chain.Window || !w.opts.Lease() {
-			return // finished pumps again, or Wake does
+			return // finished calls this again, or Wake does
 		}
 		if len(w.closed) == 0 {
 			w.closeLocked(w.open.full(w.opts.FragmentBytes))
@@ -39,7 +40,7 @@ func (w *Writer) pumpLocked() {
 		w.closed[0] = nil // or its bytes would stay with the array
 		w.closed = w.closed[1:]
 		prev := w.last
-		w.last, w.sent = f.legacy, time.Now()
+		w.last, w.sent = f.carryOver, time.Now()
 		w.flying++
 		w.dispatch(sending{f, prev})
 	}
@@ -49,9 +50,9 @@ func (w *Writer) pumpLocked() {
 // says after which time that must be decided again, 0 for never by itself.
 //
 // An idle store gets it at once. While creates are in flight, it fills: until
-// it is full, has waited for half of the usual create, or its flood has ended. So
-// a lone appender waits for nothing, and a flood makes full fragments; also where
-// the store is faster than the flood, see there.
+// it is full, has waited for half of the usual create, or its burst has ended. So
+// a lone appender waits for nothing, and a burst makes full fragments; also where
+// the store is faster than the burst: see lingerPolicy.
 func (w *Writer) dueLocked() (bool, time.Duration) {
 	f := w.open
 	switch {
@@ -65,9 +66,9 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 		return wait <= 0, wait
 	}
 	now := time.Now()
-	wait := w.flood.patience(now, max(patienceMin, w.latency/2)-now.Sub(f.since))
+	wait := w.linger.patience(now, max(patienceMin, w.latency/2)-now.Sub(f.since))
 	if w.flying == 0 || wait <= 0 {
-		wait = w.flood.wait(now, f, w.opts.FragmentBytes, w.latency)
+		wait = w.linger.wait(now, f, w.opts.FragmentBytes, w.latency)
 	}
 	return wait <= 0, wait
 }
@@ -76,12 +77,12 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 func (w *Writer) Wake() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.pumpLocked()
+	w.flushLocked()
 }
 
 // send freezes a fragment and creates its object. The bytes are made once,
 // before the first attempt.
-func (w *Writer) send(f *filling, prev *legacy) {
+func (w *Writer) send(f *filling, prev *carryOver) {
 	f.prepare(prev)
 	key := fragment.ChainKey(w.chain.Epoch, f.n)
 	w.mu.Lock()
@@ -163,7 +164,7 @@ func (w *Writer) finished(f *filling, took time.Duration, err error) {
 			w.durable++
 		}
 	}
-	w.pumpLocked()
+	w.flushLocked()
 	w.idle.Broadcast()
 	w.mu.Unlock()
 	w.settle()
@@ -268,7 +269,7 @@ func (w *Writer) Flush(ctx context.Context) error {
 		want--
 	}
 	w.flush = max(w.flush, want)
-	w.pumpLocked()
+	w.flushLocked()
 	for w.acked < want {
 		if err := ctx.Err(); err != nil {
 			return err

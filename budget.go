@@ -1,0 +1,92 @@
+package wpd
+
+import (
+	"context"
+	"sync"
+)
+
+// byteBudget limits the bytes in flight. It grants them in the order of the
+// calls. Safe for concurrent use.
+type byteBudget struct {
+	limit int
+
+	mu      sync.Mutex // guards what follows
+	used    int
+	waiting []*waiter
+}
+
+// waiter is a call that waits for bytes.
+type waiter struct {
+	bytes   int
+	granted bool          // guarded by byteBudget.mu
+	ready   chan struct{} // closed when granted
+}
+
+// acquire takes bytes, waiting for them until ctx ends or stopped is closed:
+// then it returns ctx.Err() or ErrClosed, and has taken nothing.
+func (b *byteBudget) acquire(ctx context.Context, stopped <-chan struct{}, bytes int) error {
+	b.mu.Lock()
+	if len(b.waiting) == 0 && b.fits(bytes) {
+		b.used += bytes
+		b.mu.Unlock()
+		return nil
+	}
+	w := &waiter{bytes: bytes, ready: make(chan struct{})}
+	b.waiting = append(b.waiting, w)
+	b.mu.Unlock()
+	select {
+	case <-w.ready:
+		return nil
+	case <-ctx.Done():
+		b.leave(w)
+		return ctx.Err()
+	case <-stopped:
+		b.leave(w)
+		return ErrClosed
+	}
+}
+
+// free gives bytes back.
+func (b *byteBudget) free(bytes int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.used -= bytes
+	b.grantLocked()
+}
+
+// taken is how many bytes are taken.
+func (b *byteBudget) taken() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.used
+}
+
+// fits: what is over the limit by itself fits when nothing else is there.
+func (b *byteBudget) fits(bytes int) bool { return b.used == 0 || b.used+bytes <= b.limit }
+
+func (b *byteBudget) grantLocked() {
+	for len(b.waiting) > 0 && b.fits(b.waiting[0].bytes) {
+		w := b.waiting[0]
+		b.used += w.bytes
+		w.granted = true
+		close(w.ready)
+		b.waiting[0] = nil
+		b.waiting = b.waiting[1:]
+	}
+}
+
+// leave ends a wait, giving back what it was granted meanwhile.
+func (b *byteBudget) leave(w *waiter) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if w.granted {
+		b.used -= w.bytes
+	}
+	for i, other := range b.waiting {
+		if other == w {
+			b.waiting = append(b.waiting[:i:i], b.waiting[i+1:]...)
+			break
+		}
+	}
+	b.grantLocked() // the next one may fit where this one did not
+}
