@@ -2,6 +2,7 @@ package wpd_test
 
 import (
 	"os/exec"
+	"path"
 	"strings"
 	"testing"
 
@@ -136,9 +137,9 @@ var bans = map[string]map[string]string{
 // others and of ours all that is linked counts, for the standard library only
 // what the room itself imports.
 func TestLayout(t *testing.T) {
+	allImports, allDeps := listAll(t, "Imports"), listAll(t, "Deps")
 	for room, banned := range bans {
-		imports := list(t, `{{join .Imports "\n"}}`, "./"+room)
-		deps := list(t, `{{join .Deps "\n"}}`, "./"+room)
+		imports, deps := allImports[path.Join(module, room)], allDeps[path.Join(module, room)]
 		require.Greater(t, len(deps), 10, "go list says nothing of room %s", room)
 		for ban, why := range banned {
 			within := deps
@@ -188,11 +189,13 @@ func TestKnownInOneRoom(t *testing.T) {
 // change; nothing of ours may import it.
 func TestTestsStayOutside(t *testing.T) {
 	bans := []string{module + "/testcluster", module + "/blobstore/blobtest", "github.com/stretchr/testify"}
-	for _, dep := range list(t, `{{join .Deps "\n"}}`, "./cmd/wpd") {
+	imports, deps := listAll(t, "Imports"), listAll(t, "Deps")[module+"/cmd/wpd"]
+	require.Contains(t, deps, module)
+	for _, dep := range deps {
 		if dep != module && !strings.HasPrefix(dep, module+"/") {
 			continue
 		}
-		for _, imported := range list(t, `{{join .Imports "\n"}}`, dep) {
+		for _, imported := range imports[dep] {
 			for _, ban := range bans {
 				if imported == ban || strings.HasPrefix(imported, ban+"/") {
 					t.Errorf("%s must not import %s: cmd/wpd links it, and only tests need that", dep, imported)
@@ -202,9 +205,15 @@ func TestTestsStayOutside(t *testing.T) {
 	}
 }
 
-func list(t *testing.T, format, pkg string) []string {
+// listAll returns a field of go list, such as Imports, for each package of the module.
+func listAll(t *testing.T, field string) map[string][]string {
 	t.Helper()
-	return strings.Fields(strings.Join(lines(t, format, pkg), " "))
+	all := make(map[string][]string)
+	for _, line := range lines(t, `{{.ImportPath}} {{join .`+field+` " "}}`, "./...") {
+		pkg, values, _ := strings.Cut(line, " ")
+		all[pkg] = strings.Fields(values)
+	}
+	return all
 }
 
 func lines(t *testing.T, format, pkg string) []string {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/figures"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
@@ -34,6 +35,7 @@ var schedulesReal = map[stores.Kind]int{stores.S3: 850, stores.GCS: 900, stores.
 // ExistsError, another's is; unknown, anything. It goes on to hold when all that
 // was late has landed, and for a seal that comes last.
 func TestSchedules(t *testing.T) {
+	testlevel.FullOnly(t, "needs short timeouts in real time")
 	t.Run("fake", func(t *testing.T) { runSchedules(t, fakeServer(t), schedulesFake) })
 	for _, kind := range stores.Kinds {
 		t.Run(string(kind), func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -25,7 +26,8 @@ var forwardSeed = flag.Uint64("forward.seed", 0, "run only this schedule of Test
 // A log of a name of its own shows which proposal took effect, and a second try
 // of one that had would be refused. A grant shows a command that ran twice.
 func TestForwardTruth(t *testing.T) {
-	from, to := uint64(1), uint64(201)
+	seeds := testlevel.Pick(20, 200)
+	from, to := uint64(1), uint64(seeds+1)
 	if *forwardSeed != 0 {
 		from, to = *forwardSeed, *forwardSeed+1
 	}
@@ -43,7 +45,7 @@ func TestForwardTruth(t *testing.T) {
 	t.Log(total)
 	if *forwardSeed == 0 {
 		for _, outcome := range []string{"done", "refused", "not done", "uncertain", "leaders", "restarts"} {
-			require.Greater(t, total[outcome], 100, outcome)
+			require.Greater(t, total[outcome], seeds/2, outcome)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -13,12 +14,13 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 var (
 	lapseSeed  = flag.Uint64("lapse.seed", 0, "run only this schedule of TestLapseNeverEarly, which prints it where it fails")
-	lapseSeeds = flag.Uint64("lapse.seeds", lapseSeedsDefault, "how many schedules TestLapseNeverEarly runs")
+	lapseSeeds = flag.Uint64("lapse.seeds", 0, "how many schedules TestLapseNeverEarly runs; 0: the default of the test level")
 )
 
 // Whatever network and clocks do, no chain is given away while its writer's own
@@ -26,7 +28,8 @@ var (
 // held by its writer or being sealed by a node that is alive. Each schedule is
 // one of random faults for a minute, in a bubble of its own.
 func TestLapseNeverEarly(t *testing.T) {
-	from, to := uint64(1), *lapseSeeds+1
+	seeds := cmp.Or(*lapseSeeds, testlevel.Pick[uint64](50, lapseSeedsDefault))
+	from, to := uint64(1), seeds+1
 	if *lapseSeed != 0 {
 		from, to = *lapseSeed, *lapseSeed+1
 	}
@@ -43,9 +46,9 @@ func TestLapseNeverEarly(t *testing.T) {
 	}
 	t.Logf("%d chains, %d lapses, %d restarts, %d leaders", all.grants, all.lapses, all.restarts, all.leaders)
 	if *lapseSeed == 0 { // the faults took effect
-		require.Greater(t, all.lapses, int(*lapseSeeds))
-		require.Greater(t, all.restarts, int(*lapseSeeds)/2)
-		require.Greater(t, all.leaders, int(*lapseSeeds)*3/2)
+		require.Greater(t, all.lapses, int(seeds))
+		require.Greater(t, all.restarts, int(seeds)/2)
+		require.Greater(t, all.leaders, int(seeds)*3/2)
 	}
 }
 

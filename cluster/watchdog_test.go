@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -74,6 +75,7 @@ func TestWatchdogFrozenDisk(t *testing.T) {
 
 // A leader whose state stands still hands leadership over.
 func TestWatchdogFrozenState(t *testing.T) {
+	testlevel.FullOnly(t, "needs short timeouts in real time")
 	w := newRealTown(t)
 	nodes := w.form(3, func(c *Config) { c.Heartbeat, c.StallMax = 500*time.Millisecond, 500*time.Millisecond })
 	var m *Member

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -16,11 +17,12 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-var everyFlag = flag.Int("every", 1, "TestEveryCreate strikes one create in so many")
+var everyFlag = flag.Int("every", 0, "TestEveryCreate strikes one create in so many; 0: 13, or 1 in the full run")
 
 // trouble is what happens to one create of a run.
 type trouble string
@@ -47,6 +49,10 @@ func TestEveryCreate(t *testing.T) {
 	kinds := make(map[string]int)
 	t.Cleanup(func() {
 		t.Logf("struck: %v", kinds)
+		if !testlevel.Full() { // a sample of the creates can miss a kind
+			require.NotEmpty(t, kinds, "no create was struck")
+			return
+		}
 		for _, kind := range []string{"cluster.json", "nodes", "index", "opening", "fragment"} {
 			if kinds[kind] == 0 && !testing.Short() {
 				t.Errorf("no %s was struck", kind)
@@ -56,7 +62,7 @@ func TestEveryCreate(t *testing.T) {
 	for _, how := range troubles {
 		t.Run(string(how), func(t *testing.T) {
 			t.Parallel()
-			step := *everyFlag
+			step := cmp.Or(*everyFlag, testlevel.Pick(13, 1))
 			if testing.Short() {
 				step = max(step, 7)
 			}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -88,6 +89,7 @@ func switchChain(ctx context.Context, client *wpd.Client, name string, dedicated
 // and then, and in the end, all is read back and held against the ledger,
 // which the processes wrote to a pipe as they went.
 func TestKill(t *testing.T) {
+	testlevel.FullOnly(t, "kills real processes at random times")
 	s := seed(t)
 	kills, floor := *killsFlag, 100**killsFlag
 	if testing.Short() {

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -16,12 +17,13 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-var cutsFlag = flag.Int("cuts", 200, "how many connections TestCuts breaks, in each of its two runs")
+var cutsFlag = flag.Int("cuts", 0, "how many connections TestCuts breaks, in each of its two runs; 0: 50, or 200 in the full run")
 
 // TestCuts breaks every connection of a client at a random byte, on its way to
 // the node or back, while it appends, follows, trims and takes over; and the
@@ -37,7 +39,7 @@ func TestCuts(t *testing.T) {
 }
 
 func runCuts(t *testing.T, s uint64, follow bool) {
-	cuts := *cutsFlag
+	cuts := cmp.Or(*cutsFlag, testlevel.Pick(50, 200))
 	if testing.Short() {
 		cuts = min(cuts, 50)
 	}

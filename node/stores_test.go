@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -64,6 +65,7 @@ func killBucket(dir string) string {
 // ones with fewer cases. With -exhaustive it runs them in full; -kills is handed on,
 // since what they leave takes long to read back there.
 func TestStores(t *testing.T) {
+	testlevel.FullOnly(t, "runs every test of the package again")
 	if os.Getenv(bucketEnv) != "" {
 		t.Skip(bucketEnv + " is set: all tests are on that store already")
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -25,7 +26,7 @@ import (
 // race; and reads all of it back. An oracle remembers every intent and outcome.
 func TestRandomWorlds(t *testing.T) {
 	_, seed := newRand(t)
-	worlds := 150
+	worlds := testlevel.Pick(30, 150)
 	if testing.Short() {
 		worlds = 30
 	}

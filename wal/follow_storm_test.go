@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -222,7 +223,7 @@ func (s *storm) wireTrouble() {
 // it was asked for, and any other nothing that is older than it says.
 func TestFollowersInStorm(t *testing.T) {
 	s := seed(t)
-	rounds := 4
+	rounds := testlevel.Pick(1, 4)
 	if testing.Short() {
 		rounds = 1
 	}

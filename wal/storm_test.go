@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -248,7 +249,7 @@ func TestStorm(t *testing.T) {
 			})
 		})
 	}
-	rounds := 10
+	rounds := testlevel.Pick(2, 10)
 	if testing.Short() {
 		rounds = 2
 	}

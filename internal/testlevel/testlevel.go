@@ -26,6 +26,8 @@ func FullOnly(t testing.TB, reason string) {
 }
 
 // Pick returns full in the full run and quick otherwise, for example a number of seeds.
+// Call it inside a test, not for a package variable: go test's result cache notices only
+// the environment that a running test reads.
 func Pick[T any](quick, full T) T {
 	if Full() {
 		return full

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -22,6 +23,7 @@ import (
 // TestFollowersWithTheirConnections: each follower has a connection of its
 // own, over TCP.
 func TestFollowersWithTheirConnections(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory")
 	s := serveTCP(t, server.Config{Logs: &script{read: func(context.Context, api.ReadRequest) (api.Stream, error) {
 		return &source{at: 1, next: func(ctx context.Context) (api.Chunk, error) {
 			<-ctx.Done()

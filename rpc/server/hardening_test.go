@@ -17,6 +17,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc/codes"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	attacks "github.com/wpd-io/wpd/rpc/siege"
@@ -51,6 +52,7 @@ func TestWrongPreface(t *testing.T) {
 // TestSilentSockets: those that say nothing, or stop in the middle of their
 // hello, are closed after the handshake's time; those that have said hello stay.
 func TestSilentSockets(t *testing.T) {
+	testlevel.FullOnly(t, "needs short timeouts in real time")
 	x := besiege(t, server.Limits{HandshakeTimeout: 500 * time.Millisecond})
 	var silent []net.Conn
 	for i := range 200 {
@@ -79,6 +81,7 @@ func TestSilentSockets(t *testing.T) {
 // TestHalfPreface: gRPC, which would send its settings at once, does not get a connection
 // before all of its preface is there, in however many pieces that comes.
 func TestHalfPreface(t *testing.T) {
+	testlevel.FullOnly(t, "needs short timeouts in real time")
 	x := besiege(t, server.Limits{HandshakeTimeout: 2 * time.Second})
 	answer := func(preface string) []byte {
 		c, err := x.dial(t.Context())
@@ -214,6 +217,7 @@ func TestLyingLengths(t *testing.T) {
 // TestHundredMegabytes: an entry of 100 MB, fifty times at once: each is
 // refused as a limit, whatever comes of it.
 func TestHundredMegabytes(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
 	var all sync.WaitGroup
 	piece := make([]byte, rpc.AppendFrameBytes-100)
@@ -236,6 +240,7 @@ func TestHundredMegabytes(t *testing.T) {
 // server takes calls. Some are ended for others, and who sends whole ones is served. It
 // takes more memory than other attacks: the server can't tell at once who won't go on.
 func TestHalfMessages(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
 	reports := make(chan attacks.Report, 1)
 	go func() {
@@ -264,6 +269,7 @@ func TestHalfMessages(t *testing.T) {
 // TestRapidResets: calls that are begun and taken back at once. The connection
 // is closed after a number of them.
 func TestRapidResets(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	for _, c := range []struct {
 		name string
 		call func(r *raw, stream uint32)
@@ -302,6 +308,7 @@ func TestRapidResets(t *testing.T) {
 // whose request never comes, and calls that then do nothing. What is too much
 // is refused at once, and the former end by themselves.
 func TestHalfOpenStreams(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	const connections, each = 80, 250
 	for _, c := range []struct {
 		name    string
@@ -363,6 +370,7 @@ func TestHalfOpenStreams(t *testing.T) {
 // TestFarDeadlines: calls that are refused, and had ten thousand years: gRPC
 // would keep a timer for each that is refused too early.
 func TestFarDeadlines(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{WaitingCalls: 1, CrowdRate: 1 << 20, StallTimeout: time.Hour})
 	r := x.raw(false)
 	stream := uint32(1)
@@ -386,6 +394,7 @@ func TestFarDeadlines(t *testing.T) {
 // TestDeafReaders: a hundred of them, on connections that are not read at
 // all, though their windows are wide open.
 func TestDeafReaders(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{SlowBytes: 8 << 20})
 	const connections, each = 4, 25
 	for range connections {
@@ -405,6 +414,7 @@ func TestDeafReaders(t *testing.T) {
 
 // TestStreamsOfOneConnection: more than 256 at a time are refused by HTTP/2.
 func TestStreamsOfOneConnection(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
 	r := x.raw(false)
 	for i := range uint32(1000) {
@@ -421,6 +431,7 @@ func TestStreamsOfOneConnection(t *testing.T) {
 // TestFloods: frames that ask for an answer, from a client that reads them and
 // from one that does not.
 func TestFloods(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	for _, c := range []struct {
 		name  string
 		frame func(r *raw, i uint32)

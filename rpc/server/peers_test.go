@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -55,6 +56,7 @@ func renew(t testing.TB, c *peer.Client) error {
 // in all the same, and their renewals get through, on connections that are there
 // and on new ones.
 func TestRenewalsUnderSiege(t *testing.T) {
+	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{Connections: 100})
 	kept := x.follower()
 	require.NoError(t, renew(t, kept))
@@ -330,6 +332,7 @@ func (*agedLogs) TailAge(context.Context, fragment.LogID, api.Level) (fragment.L
 // TestSilentNode: a connection that was let in as one of a node has no more time
 // than others until it speaks HTTP/2.
 func TestSilentNode(t *testing.T) {
+	testlevel.FullOnly(t, "needs short timeouts in real time")
 	l := bufconn.Listen(1 << 10)
 	s := serveOn(t, server.Config{
 		Logs: &script{}, Limits: server.Limits{Connections: 1, HandshakeTimeout: 100 * time.Millisecond},

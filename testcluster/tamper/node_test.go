@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/stores"
@@ -62,6 +63,7 @@ const hitsMin = 2
 // is cut off from it twice with creates still under way, and lives again while
 // these land. All that was acknowledged is there, once, in order.
 func TestNode(t *testing.T) {
+	testlevel.FullOnly(t, "needs short timeouts in real time")
 	t.Run("fake", func(t *testing.T) {
 		h := httptest.NewServer(fakes3.New())
 		t.Cleanup(h.Close)
