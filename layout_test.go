@@ -64,6 +64,25 @@ var bans = map[string]map[string]string{
 		"gocloud.dev/":           "gocloud is known in blobstore only",
 		"google.golang.org/grpc": "gRPC is known in rpc only",
 	},
+	"cluster/internal/gossip": {
+		module + "/cluster":         "it works without a Member",
+		module + "/rpc/":            "rpc and cluster do not import each other",
+		"github.com/hashicorp/raft": "gossip only finds nodes",
+	},
+	"cluster/internal/raftstream": {
+		module + "/cluster": "it works without a Member",
+		module + "/rpc/":    "rpc and cluster do not import each other",
+		module + "/fsm":     "its Verifier knows the metadata",
+	},
+	"cluster/internal/raftstore": {
+		module + "/cluster": "it works without a Member",
+		module + "/rpc/":    "rpc and cluster do not import each other",
+		module + "/fsm":     "commands and snapshots are bytes to it",
+	},
+	"cluster/internal/raftlog": {
+		module + "/cluster": "it works without a Member",
+		module + "/rpc/":    "rpc and cluster do not import each other",
+	},
 	"blobstore": {
 		module + "/fragment":        "blobstore does not know what the bytes mean",
 		module + "/segment":         "blobstore is below all that use it",

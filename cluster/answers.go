@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/cluster/internal/notify"
 )
 
 // answers knows what the members have answered to this one as the leader: when
@@ -15,7 +17,7 @@ type answers struct {
 	mu    sync.Mutex
 	sent  uint64                     // counts requests that were sent
 	of    map[raft.ServerID]answered // by who answered
-	newer signal                     // that one has said yes
+	newer notify.Signal              // that one has said yes
 }
 
 // answered is what a member has answered.
@@ -51,7 +53,7 @@ func (a *answers) note(from raft.ServerID, term, sent uint64, resp *raft.AppendE
 	x.at, x.last = time.Now(), resp.LastLog
 	if later := term > x.term || term == x.term && sent > x.sent; later && resp.Success && resp.Term == term {
 		x.term, x.sent = term, sent
-		a.newer.fire()
+		a.newer.Fire()
 	}
 	if a.of == nil {
 		a.of = make(map[raft.ServerID]answered)
@@ -96,7 +98,7 @@ func (a *answers) majority(servers []raft.Server, self raft.ServerID, term, sinc
 			agree++
 		}
 	}
-	return agree > voters/2, a.newer.wait()
+	return agree > voters/2, a.newer.Wait()
 }
 
 // replicated notes that a member has said yes to a request that was no heartbeat. Raft
@@ -107,7 +109,7 @@ func (a *answers) replicated(from raft.ServerID) {
 	if x, ok := a.of[from]; ok {
 		x.replicated = time.Now()
 		a.of[from] = x
-		a.newer.fire()
+		a.newer.Fire()
 	}
 }
 
@@ -121,5 +123,5 @@ func (a *answers) furthest(servers []raft.Server, since time.Time) (best *raft.S
 			best = &servers[i]
 		}
 	}
-	return best, a.newer.wait()
+	return best, a.newer.Wait()
 }

@@ -8,6 +8,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
 )
 
@@ -19,12 +23,6 @@ const (
 	leaderLeaseTimeout = 50 * time.Millisecond
 )
 
-// Where raft keeps its term, and that in which it voted last.
-var (
-	keyTerm     = []byte("CurrentTerm")
-	keyVoteTerm = []byte("LastVoteTerm")
-)
-
 // snapshotInterval is how often raft looks whether so much has come since its last
 // snapshot that there should be another; it waits up to twice as long.
 const snapshotInterval = 10 * time.Second
@@ -32,27 +30,27 @@ const snapshotInterval = 10 * time.Second
 // openDisk takes the data directory and finds out who we are.
 func (m *Member) openDisk() (err error) {
 	if m.config.Dir == "" {
-		m.stores = memoryStores()
+		m.stores = raftstore.InMemory()
 	} else {
 		if m.dir, err = openDataDir(m.config.Dir); err != nil {
 			return err
 		}
-		if m.stores, err = openStores(m.dir, m.config.NoSync, newRaftLogger(m.logger)); err != nil {
+		if m.stores, err = openStores(m.dir, m.config.NoSync, raftlog.New(m.logger)); err != nil {
 			return err
 		}
 	}
 	if m.config.wrap != nil {
 		m.config.wrap(m.stores)
 	}
-	return guard(func() error {
-		if err := checkRecovered(m.stores.stable, m.config.Dir); err != nil {
+	return raftstore.Guard(func() error {
+		if err := checkRecovered(m.stores.Stable, m.config.Dir); err != nil {
 			return err
 		}
-		m.me, err = loadSelf(m.stores.stable, m.config)
+		m.me, err = loadSelf(m.stores.Stable, m.config)
 		if err != nil {
 			return err
 		}
-		m.boot, err = loadBoot(m.stores.stable, m.config.Dir)
+		m.boot, err = loadBoot(m.stores.Stable, m.config.Dir)
 		return err
 	})
 }
@@ -67,26 +65,32 @@ func (m *Member) openNetwork() (err error) {
 	if err != nil {
 		return fmt.Errorf("listen for raft at %s: %w", m.config.Listen, err)
 	}
-	at, err := advertised(m.config.Advertise, l.Addr())
+	at, err := gossip.Advertised(m.config.Advertise, l.Addr())
 	if err != nil {
 		return errors.Join(fmt.Errorf("listen for raft: %w", err), l.Close())
 	}
 	m.verifier = newPeerVerifier(m)
-	m.streams = newStreams(m.config, l, streamAddr{m.me.Identity, at}, m.verifier, m.metrics)
+	m.streams = raftstream.New(raftstream.Config{
+		Listener: l, Dial: m.config.Network.Dial, Addr: raftstream.Addr{Identity: m.me.Identity, HostPort: at},
+		Verifier: m.verifier, Logger: m.config.Logger, OnRefuse: m.metrics.refused.Inc,
+	})
 	m.gossiped = func(identity string) string {
-		n, _ := m.gossip.node(identity)
-		return n.grpc
+		n, _ := m.gossip.Node(identity)
+		return n.GRPC
 	}
-	m.gossip, err = openGossip(m.config)
+	m.gossip, err = gossip.Open(gossip.Config{
+		Network: m.config.Network, Listen: m.config.GossipListen, Advertise: m.config.GossipAdvertise,
+		Join: m.config.Join, Heartbeat: m.config.Heartbeat, Logger: m.config.Logger,
+	})
 	return err
 }
 
 // claim makes sure that the bucket is our cluster's, and wins a boot number in
 // it. Raft has not started yet: a copied directory must not get that far.
 func (m *Member) claim(ctx context.Context) error {
-	fresh, err := m.stores.empty()
+	fresh, err := m.stores.Empty()
 	if err == nil {
-		m.began, err = m.stores.last()
+		m.began, err = m.stores.LastIndex()
 	}
 	if err != nil {
 		return fmt.Errorf("look at raft's store: %w", err)
@@ -104,7 +108,7 @@ func (m *Member) claim(ctx context.Context) error {
 	}
 	if m.me.BucketURL != m.config.BucketURL {
 		m.me.BucketURL = m.config.BucketURL
-		if err := setJSON(m.stores.stable, keySelf, m.me); err != nil {
+		if err := setJSON(m.stores.Stable, keySelf, m.me); err != nil {
 			return err
 		}
 	}
@@ -137,7 +141,7 @@ func (m *Member) claimBoot(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if m.boot, err = m.boot.count(m.stores.stable); err != nil {
+	if m.boot, err = m.boot.count(m.stores.Stable); err != nil {
 		return err
 	}
 	if err := createBoot(ctx, m.config, m.me, m.boot); err != nil {
@@ -147,7 +151,7 @@ func (m *Member) claimBoot(ctx context.Context) (err error) {
 		return err
 	}
 	m.boot.Claimed = true
-	return setJSON(m.stores.stable, keyBoot, m.boot)
+	return setJSON(m.stores.Stable, keyBoot, m.boot)
 }
 
 // startRaft starts raft, bootstrapping it if this node is to and that never
@@ -155,11 +159,8 @@ func (m *Member) claimBoot(ctx context.Context) (err error) {
 func (m *Member) startRaft() error {
 	conf := m.raftConfig()
 	m.openTransport()
-	watched := &watchedStores{
-		LogStore: m.stores.logs, StableStore: m.stores.stable, disk: m.config.Write, busy: &m.logBusy, fail: m.fail, closing: m.closing,
-		turn: make(chan struct{}, 1),
-	}
-	if err := guard(func() error { return m.bootstrap(conf) }); err != nil {
+	watched := raftstore.NewFailStop(m.stores, m.config.Write, m.logBusy.begin, m.fail, m.closing)
+	if err := raftstore.Guard(func() error { return m.bootstrap(conf) }); err != nil {
 		return fmt.Errorf("bootstrap raft: %w", err)
 	}
 	err := m.newRaft(conf, watched)
@@ -181,7 +182,7 @@ func (m *Member) startRaft() error {
 		if m.config.Serve != nil {
 			m.config.Serve(m)
 		}
-		m.streams.start()
+		m.streams.Start()
 	}
 	if n := len(m.servers()); !m.config.networked() && n > 1 {
 		return &GroupError{Dir: m.config.Dir, Members: n}
@@ -191,12 +192,12 @@ func (m *Member) startRaft() error {
 
 // newRaft makes raft, in a goroutine: if its store fails meanwhile, raft hangs
 // until the member is closing.
-func (m *Member) newRaft(conf *raft.Config, watched *watchedStores) error {
+func (m *Member) newRaft(conf *raft.Config, watched *raftstore.FailStop) error {
 	done := make(chan error, 1)
 	started := m.spawn(func() {
-		done <- guard(func() (err error) {
-			snaps := supersedingStore{m.stores.snaps, watched, &m.covered}
-			if err := snaps.resume(); err != nil {
+		done <- raftstore.Guard(func() (err error) {
+			snaps, err := raftstore.Superseding(m.stores.Snapshots, watched, m.covered.raise)
+			if err != nil {
 				return err
 			}
 			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, snaps, m.answers.watch(m.transport))
@@ -250,29 +251,29 @@ func (m *Member) raftConfig() *raft.Config {
 		conf.SnapshotThreshold, conf.TrailingLogs = n, n
 	}
 	conf.NoLegacyTelemetry = true
-	conf.Logger = newRaftLogger(m.logger)
+	conf.Logger = raftlog.New(m.logger)
 	return conf
 }
 
 // bootstrap writes the first configuration, if this node is to and raft has
 // none. All founders write the same.
 func (m *Member) bootstrap(conf *raft.Config) error {
-	empty, err := m.stores.empty()
+	empty, err := m.stores.Empty()
 	if err != nil || !empty || len(m.founders) == 0 {
 		return err
 	}
 	// A bootstrap that crashed half-way has set the term and nothing else;
 	// raft takes that for a member of some group. It never voted.
-	if err := m.stores.stable.SetUint64(keyTerm, 0); err != nil {
+	if err := m.stores.Stable.SetUint64(raftstore.KeyTerm, 0); err != nil {
 		return err
 	}
 	var first raft.Configuration
 	for _, f := range m.founders {
 		s := raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(f.Identity), Address: raft.ServerAddress(f.Identity)}
 		if f.Raft != "" {
-			s.Address = streamAddr{f.Identity, f.Raft}.server()
+			s.Address = raftstream.Addr{Identity: f.Identity, HostPort: f.Raft}.Server()
 		}
 		first.Servers = append(first.Servers, s)
 	}
-	return raft.BootstrapCluster(conf, m.stores.logs, m.stores.stable, m.stores.snaps, m.transport, first)
+	return raft.BootstrapCluster(conf, m.stores.Logs, m.stores.Stable, m.stores.Snapshots, m.transport, first)
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
@@ -122,7 +124,7 @@ type Config struct {
 	Renew time.Duration
 
 	// wrap, in tests, puts faults under raft.
-	wrap func(*stores)
+	wrap func(*raftstore.Stores)
 	// proposable is State.Proposable; in tests, another.
 	proposable func(*fsm.State, *fsmpb.Command) error
 }
@@ -241,8 +243,8 @@ func (c *Config) validateGroup() error {
 		return nil
 	case c.GossipListen == "":
 		return invalid("gossip listen", "is empty: other nodes could not find this one")
-	case len(c.Info.GRPC) > metaAddressMax:
-		return invalid("grpc address", "has %d bytes, the limit is %d", len(c.Info.GRPC), metaAddressMax)
+	case len(c.Info.GRPC) > gossip.AddressMax:
+		return invalid("grpc address", "has %d bytes, the limit is %d", len(c.Info.GRPC), gossip.AddressMax)
 	case c.Peers == nil:
 		return errors.New("config: no peers")
 	}

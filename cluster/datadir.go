@@ -10,6 +10,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 )
 
 // The data directory. Only what is below raft is worth keeping: LOCK and
@@ -18,7 +22,6 @@ const (
 	lockName    = "LOCK"    // locked while open; holds the process id
 	versionName = "VERSION" // the format version of the directory, in decimal
 	raftName    = "raft"
-	boltName    = "raft.db" // in raft
 
 	dirVersion = 1
 )
@@ -91,7 +94,7 @@ func checkOurs(path string) error {
 		case versionName:
 			return checkVersion(path)
 		case raftName:
-			if _, err := os.Stat(filepath.Join(path, raftName, boltName)); err == nil {
+			if _, err := os.Stat(filepath.Join(path, raftName, raftstore.BoltName)); err == nil {
 				return nil
 			}
 		case lockName, versionName + ".tmp", "lost+found":
@@ -170,7 +173,7 @@ func (d *dataDir) stamp() error {
 	if _, err := os.Stat(name); err == nil {
 		return nil
 	}
-	if err := writeSynced(name+".tmp", fmt.Appendf(nil, "%d\n", dirVersion)); err != nil {
+	if err := raftstore.WriteSynced(name+".tmp", fmt.Appendf(nil, "%d\n", dirVersion)); err != nil {
 		return &DataDirError{Dir: d.path, Reason: "can't be written to", Err: err}
 	}
 	if err := os.Rename(name+".tmp", name); err != nil {
@@ -188,19 +191,23 @@ func (d *dataDir) makeRaft() (string, error) {
 	return path, syncDir(d.path)
 }
 
-func (d *dataDir) close() error { return errors.Join(unlockFile(d.lock), d.lock.Close()) }
-
-func writeSynced(name string, b []byte) error {
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+// openStores opens raft's stores in a data directory and checks them for damage.
+func openStores(d *dataDir, noSync bool, logger hclog.Logger) (*raftstore.Stores, error) {
+	dir, err := d.makeRaft()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	_, err = f.Write(b)
-	if err == nil {
-		err = f.Sync()
+	s, err := raftstore.Open(dir, raftstore.Options{NoSync: noSync, Logger: logger, CheckCommand: checkEnvelope, SyncDir: syncDir})
+	if errors.Is(err, raftstore.ErrLocked) {
+		return nil, &LockedError{Dir: d.path}
 	}
-	return errors.Join(err, f.Close())
+	if e, ok := errors.AsType[*raftstore.OpenError](err); ok {
+		return nil, &DataDirError{Dir: d.path, Reason: e.Reason, Err: e.Err}
+	}
+	return s, err
 }
+
+func (d *dataDir) close() error { return errors.Join(unlockFile(d.lock), d.lock.Close()) }
 
 // syncDir makes the names in a directory durable.
 func syncDir(path string) error {

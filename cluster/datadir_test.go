@@ -10,6 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 )
 
 func TestDataDirRefused(t *testing.T) {
@@ -78,27 +81,27 @@ func TestNewerVersions(t *testing.T) {
 }
 
 // withStores runs f on the stores of a closed data directory.
-func withStores(t *testing.T, dir string, f func(*stores)) {
+func withStores(t *testing.T, dir string, f func(*raftstore.Stores)) {
 	t.Helper()
 	d, err := openDataDir(dir)
 	require.NoError(t, err)
-	s, err := openStores(d, false, newRaftLogger(discard()))
+	s, err := openStores(d, false, raftlog.New(discard()))
 	require.NoError(t, err)
 	f(s)
-	require.NoError(t, errors.Join(s.close(), d.close()))
+	require.NoError(t, errors.Join(s.Close(), d.close()))
 }
 
 func stableGet(t *testing.T, dir string, key []byte) (val []byte) {
-	withStores(t, dir, func(s *stores) {
+	withStores(t, dir, func(s *raftstore.Stores) {
 		var err error
-		val, err = s.stable.Get(key)
+		val, err = s.Stable.Get(key)
 		require.NoError(t, err)
 	})
 	return val
 }
 
 func stableSet(t *testing.T, dir string, key, val []byte) {
-	withStores(t, dir, func(s *stores) { require.NoError(t, s.stable.Set(key, val)) })
+	withStores(t, dir, func(s *raftstore.Stores) { require.NoError(t, s.Stable.Set(key, val)) })
 }
 
 // A power loss while the first pages of raft.db are written: whatever is left of them,
@@ -107,7 +110,7 @@ func TestFirstPagesTorn(t *testing.T) {
 	for _, left := range []int{0, 1, 6144, 8192, 12_288} {
 		dir, b := t.TempDir(), newBucket()
 		require.NoError(t, open(t, dir, b).Close())
-		name := filepath.Join(dir, raftName, boltName)
+		name := filepath.Join(dir, raftName, raftstore.BoltName)
 		whole, err := os.ReadFile(name)
 		require.NoError(t, err)
 		require.NoError(t, os.RemoveAll(filepath.Dir(name)))
@@ -122,37 +125,39 @@ func TestFirstPagesTorn(t *testing.T) {
 // A crash between the two writes of raft's own bootstrap.
 func TestBootstrapHalfWay(t *testing.T) {
 	dir, b := t.TempDir(), newBucket()
-	withStores(t, dir, func(s *stores) { require.NoError(t, s.stable.SetUint64(keyTerm, 1)) })
+	withStores(t, dir, func(s *raftstore.Stores) { require.NoError(t, s.Stable.SetUint64(raftstore.KeyTerm, 1)) })
 	propose(t, open(t, dir, b), "a")
 }
 
 // A raft log that lost its beginning, an entry, or an entry's bytes.
 func TestRaftLogDamaged(t *testing.T) {
-	for name, damage := range map[string]func(t *testing.T, s *stores, last uint64){
-		"beginning lost": func(t *testing.T, s *stores, _ uint64) { require.NoError(t, s.logs.DeleteRange(1, 2)) },
-		"entry lost":     func(t *testing.T, s *stores, last uint64) { require.NoError(t, s.logs.DeleteRange(last-1, last-1)) },
-		"bit flipped": func(t *testing.T, s *stores, last uint64) {
+	for name, damage := range map[string]func(t *testing.T, s *raftstore.Stores, last uint64){
+		"beginning lost": func(t *testing.T, s *raftstore.Stores, _ uint64) { require.NoError(t, s.Logs.DeleteRange(1, 2)) },
+		"entry lost": func(t *testing.T, s *raftstore.Stores, last uint64) {
+			require.NoError(t, s.Logs.DeleteRange(last-1, last-1))
+		},
+		"bit flipped": func(t *testing.T, s *raftstore.Stores, last uint64) {
 			var l raft.Log
 			for l.Type != raft.LogCommand || len(l.Data) == 0 {
-				require.NoError(t, s.logs.GetLog(last, &l))
+				require.NoError(t, s.Logs.GetLog(last, &l))
 				last--
 			}
 			l.Data[len(l.Data)-1] ^= 4
-			require.NoError(t, s.logs.StoreLog(&l))
+			require.NoError(t, s.Logs.StoreLog(&l))
 		},
 		// Another type, and a command is passed over; another term, and raft takes
 		// entries for those of another leader.
 		"type changed": change(func(l *raft.Log) { l.Type = raft.LogNoop }),
 		"term changed": change(func(l *raft.Log) { l.Term ^= 1 << 40 }),
-		"vote changed": func(t *testing.T, s *stores, _ uint64) {
-			raw := s.stable.(checkedStore).BoltStore
-			v, err := raw.Get(keyVoteTerm)
+		"vote changed": func(t *testing.T, s *raftstore.Stores, _ uint64) {
+			raw := s.Stable.(raftstore.CheckedStore).BoltStore
+			v, err := raw.Get(raftstore.KeyVoteTerm)
 			require.NoError(t, err)
 			v[7] ^= 1
-			require.NoError(t, raw.Set(keyVoteTerm, v))
+			require.NoError(t, raw.Set(raftstore.KeyVoteTerm, v))
 		},
-		"command truncated": func(t *testing.T, s *stores, last uint64) {
-			require.NoError(t, s.logs.StoreLog(&raft.Log{Index: last + 1, Term: 9, Type: raft.LogCommand, Data: []byte{1}}))
+		"command truncated": func(t *testing.T, s *raftstore.Stores, last uint64) {
+			require.NoError(t, s.Logs.StoreLog(&raft.Log{Index: last + 1, Term: 9, Type: raft.LogCommand, Data: []byte{1}}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -161,8 +166,8 @@ func TestRaftLogDamaged(t *testing.T) {
 			propose(t, m, "a")
 			propose(t, m, "b")
 			require.NoError(t, m.Close())
-			withStores(t, dir, func(s *stores) {
-				last, err := s.logs.LastIndex()
+			withStores(t, dir, func(s *raftstore.Stores) {
+				last, err := s.Logs.LastIndex()
 				require.NoError(t, err)
 				damage(t, s, last)
 			})
@@ -175,39 +180,39 @@ func TestRaftLogDamaged(t *testing.T) {
 // asAfterCrash makes a node that was stopped one that was not: nothing says what it
 // left.
 func asAfterCrash(t *testing.T, dir string) {
-	require.NoError(t, os.Remove(filepath.Join(dir, raftName, sumsName)))
+	require.NoError(t, os.Remove(filepath.Join(dir, raftName, raftstore.SumsName)))
 }
 
 // A write that failed may be readable until the power goes: what was read then says
 // nothing of what the next start has to find.
 func TestNothingNotedAfterFailure(t *testing.T) {
 	dir, b := t.TempDir(), newBucket()
-	for round, trouble := range []func(s *stores) error{
-		func(*stores) error { return nil },
-		func(s *stores) error { return s.logs.StoreLog(&raft.Log{Index: 1 << 40}) },
-		func(s *stores) error { return s.logs.DeleteRange(1, 1) },
-		func(s *stores) error { return s.stable.SetUint64([]byte("x"), 1) },
+	for round, trouble := range []func(s *raftstore.Stores) error{
+		func(*raftstore.Stores) error { return nil },
+		func(s *raftstore.Stores) error { return s.Logs.StoreLog(&raft.Log{Index: 1 << 40}) },
+		func(s *raftstore.Stores) error { return s.Logs.DeleteRange(1, 1) },
+		func(s *raftstore.Stores) error { return s.Stable.SetUint64([]byte("x"), 1) },
 	} {
 		require.NoError(t, open(t, dir, b).Close())
 		d, err := openDataDir(dir)
 		require.NoError(t, err)
-		s, err := openStores(d, false, newRaftLogger(discard()))
+		s, err := openStores(d, false, raftlog.New(discard()))
 		require.NoError(t, err)
 		if round > 0 {
-			require.NoError(t, s.close()) // nothing can be written any more
+			require.NoError(t, s.Close()) // nothing can be written any more
 			require.Error(t, trouble(s))
 		}
-		require.NoError(t, errors.Join(s.closeWhole(), d.close()))
-		_, err = os.Stat(filepath.Join(dir, raftName, sumsName))
+		require.NoError(t, errors.Join(s.CloseClean(), d.close()))
+		_, err = os.Stat(filepath.Join(dir, raftName, raftstore.SumsName))
 		require.Equal(t, round > 0, errors.Is(err, fs.ErrNotExist), "round %d: %v", round, err)
 	}
 	propose(t, open(t, dir, b), "a")
 }
 
 // change changes the last command in the raft log, below its checksum.
-func change(how func(l *raft.Log)) func(t *testing.T, s *stores, last uint64) {
-	return func(t *testing.T, s *stores, last uint64) {
-		raw := s.logs.(checkedStore).BoltStore
+func change(how func(l *raft.Log)) func(t *testing.T, s *raftstore.Stores, last uint64) {
+	return func(t *testing.T, s *raftstore.Stores, last uint64) {
+		raw := s.Logs.(raftstore.CheckedStore).BoltStore
 		var l raft.Log
 		for ; l.Data == nil || l.Type != raft.LogCommand; last-- {
 			l = raft.Log{}
@@ -270,7 +275,7 @@ func TestBoltFileDamaged(t *testing.T) {
 		propose(t, m, string(rune('a'+i)))
 	}
 	require.NoError(t, m.Close())
-	name := filepath.Join(raftName, boltName)
+	name := filepath.Join(raftName, raftstore.BoltName)
 	whole, err := os.ReadFile(filepath.Join(dir, name))
 	require.NoError(t, err)
 	const page = 4096

@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 )
 
@@ -52,8 +54,8 @@ func (m *Member) openGroup() error {
 	if !m.config.networked() {
 		return nil
 	}
-	if m.gossip.list == nil {
-		if err := m.announce(meta{cluster: m.me.cluster}); err != nil {
+	if !m.gossip.Started() {
+		if err := m.announce(gossip.Meta{Cluster: m.me.cluster}); err != nil {
 			return err
 		}
 	}
@@ -71,7 +73,7 @@ func (m *Member) wake() error {
 		return nil
 	}
 	header := m.rpcHeader()
-	return m.transport.TimeoutNow(servers[0].ID, m.streams.address.server(),
+	return m.transport.TimeoutNow(servers[0].ID, m.streams.Self().Server(),
 		&raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{RPCHeader: header})
 }
 
@@ -108,7 +110,7 @@ func (k *knocking) step(ctx context.Context, leader string) error {
 	k.last = time.Now()
 	if time.Since(k.began) >= waitLogEvery && time.Since(k.said) >= waitLogEvery {
 		k.said = time.Now()
-		m.logger.Info("waiting for the cluster", "member", m.isMember(), "leader", leader, "seen", identities(m.gossip.nodes()), "err", err)
+		m.logger.Info("waiting for the cluster", "member", m.isMember(), "leader", leader, "seen", identities(m.gossip.Nodes()), "err", err)
 	}
 	return nil
 }
@@ -146,7 +148,7 @@ var errNobody = errors.New("no member is known")
 // answered.
 func (m *Member) knock(ctx context.Context) (Joined, error) {
 	r := JoinRequest{
-		Identity: m.me.Identity, Name: m.me.Name, Raft: m.streams.address.hostPort,
+		Identity: m.me.Identity, Name: m.me.Name, Raft: m.streams.Self().HostPort,
 		Boot: m.boot.Number, Nonce: m.boot.nonce,
 	}
 	err := errNobody
@@ -170,7 +172,7 @@ func (m *Member) ring() {
 		if string(s.ID) == m.me.Identity || m.Err() != nil {
 			continue
 		}
-		if c, err := m.streams.Dial(m.raftAddress(string(s.ID)), helloTimeout); err == nil {
+		if c, err := m.streams.Dial(m.raftAddress(string(s.ID)), raftstream.HelloTimeout); err == nil {
 			_ = c.Close()
 		}
 	}
@@ -184,9 +186,9 @@ func (m *Member) memberAddresses() (addrs []string) {
 			addrs = append(addrs, addr)
 		}
 	}
-	for _, n := range m.gossip.nodes() {
-		if n.member && n.cluster == m.me.cluster {
-			add(n.identity, n.grpc)
+	for _, n := range m.gossip.Nodes() {
+		if n.Member && n.Cluster == m.me.cluster {
+			add(n.Identity, n.GRPC)
 		}
 	}
 	for _, n := range m.roster.all() {
@@ -201,13 +203,13 @@ func (m *Member) memberAddresses() (addrs []string) {
 // or the metadata, or raft's configuration.
 func (m *Member) raftAddress(identity string) raft.ServerAddress {
 	if identity == m.me.Identity {
-		return m.streams.address.server()
+		return m.streams.Self().Server()
 	}
-	if n, ok := m.gossip.node(identity); ok && n.raft != "" {
-		return streamAddr{identity, n.raft}.server()
+	if n, ok := m.gossip.Node(identity); ok && n.Raft != "" {
+		return raftstream.Addr{Identity: identity, HostPort: n.Raft}.Server()
 	}
 	if n := m.roster.node(identity); n != nil && n.Raft != "" {
-		return streamAddr{identity, n.Raft}.server()
+		return raftstream.Addr{Identity: identity, HostPort: n.Raft}.Server()
 	}
 	select {
 	case <-m.ready: // raft calls this from its own goroutines, and is set within moments

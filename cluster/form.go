@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/fragment"
 )
 
@@ -39,7 +40,7 @@ func (m *Member) form(ctx context.Context) ([]founder, error) {
 	}
 	f := forming{m: m, began: time.Now(), said: time.Now(), checked: make(map[string]bool)}
 	for {
-		changed := m.gossip.changed()
+		changed := m.gossip.Changed()
 		founders, done, err := f.step(ctx)
 		if done || err != nil {
 			return founders, err
@@ -56,7 +57,7 @@ func (m *Member) form(ctx context.Context) ([]founder, error) {
 // createProbe makes this node's probe object, before anybody hears of the node.
 func (m *Member) createProbe(ctx context.Context) (err error) {
 	var nonce fragment.Nonce
-	if m.me, nonce, err = m.me.probe(m.stores.stable); err != nil {
+	if m.me, nonce, err = m.me.probe(m.stores.Stable); err != nil {
 		return err
 	}
 	key := fragment.ProbeKey(m.me.Identity)
@@ -67,16 +68,16 @@ func (m *Member) createProbe(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
-	return m.announce(meta{expect: m.config.Expect, probe: nonce})
+	return m.announce(gossip.Meta{Expect: m.config.Expect, Probe: nonce})
 }
 
 // announce lets other nodes find this one, and looks for them.
-func (m *Member) announce(mine meta) error {
-	mine.grpc, mine.raft = m.config.Info.GRPC, m.streams.address.hostPort
-	if err := m.gossip.start(m.me.Identity, mine); err != nil {
+func (m *Member) announce(mine gossip.Meta) error {
+	mine.GRPC, mine.Raft = m.config.Info.GRPC, m.streams.Self().HostPort
+	if err := m.gossip.Start(m.me.Identity, mine); err != nil {
 		return err
 	}
-	m.spawn(func() { m.gossip.seek(m.gossipAddresses) })
+	m.spawn(func() { m.gossip.Discover(m.gossipAddresses) })
 	return nil
 }
 
@@ -94,7 +95,7 @@ func (m *Member) gossipAddresses() (addrs []string) {
 // step looks at bucket and gossip, and does what can be done.
 func (f *forming) step(ctx context.Context) (founders []founder, done bool, err error) {
 	m := f.m
-	nodes := m.gossip.nodes()
+	nodes := m.gossip.Nodes()
 	// Read after gossip was looked at: who tells of a cluster has created it
 	// before.
 	there, err := readClusterObject(ctx, m.config.Bucket)
@@ -107,8 +108,8 @@ func (f *forming) step(ctx context.Context) (founders []founder, done bool, err 
 		return nil, false, &OtherClusterError{Dir: m.config.Dir, BucketURL: m.config.BucketURL, Mine: m.me.cluster, WasURL: m.me.BucketURL}
 	}
 	for _, n := range nodes {
-		if !n.cluster.IsZero() {
-			return nil, false, f.unshared(fragment.ClusterKey, n.identity)
+		if !n.Cluster.IsZero() {
+			return nil, false, f.unshared(fragment.ClusterKey, n.Identity)
 		}
 	}
 	switch {
@@ -129,7 +130,7 @@ func (f *forming) step(ctx context.Context) (founders []founder, done bool, err 
 }
 
 func (f *forming) self() founder {
-	return founder{Identity: f.m.me.Identity, Raft: f.m.streams.address.hostPort}
+	return founder{Identity: f.m.me.Identity, Raft: f.m.streams.Self().HostPort}
 }
 
 func (f *forming) unshared(key, writer string) error {
@@ -144,7 +145,7 @@ func (f *forming) say(msg string, args ...any) {
 }
 
 // belong finds this node's place in the cluster that the bucket belongs to.
-func (f *forming) belong(there clusterObject, nodes []seen) (founders []founder, done bool, err error) {
+func (f *forming) belong(there clusterObject, nodes []gossip.Node) (founders []founder, done bool, err error) {
 	m := f.m
 	switch {
 	case there.founded(m.me.Identity):
@@ -152,7 +153,7 @@ func (f *forming) belong(there clusterObject, nodes []seen) (founders []founder,
 	case there.id == m.me.cluster && !m.me.Joined:
 		// Made by this node before it had a network.
 		founders, done = []founder{f.self()}, true
-	case slices.ContainsFunc(nodes, func(n seen) bool { return n.member && n.cluster == there.id }):
+	case slices.ContainsFunc(nodes, func(n gossip.Node) bool { return n.Member && n.Cluster == there.id }):
 		done = true
 	case len(m.config.Join) == 0 || time.Since(f.began) > m.config.Patience:
 		return nil, false, &NoGroupError{BucketURL: m.config.BucketURL, Cluster: there.id, Join: m.config.Join}
@@ -160,10 +161,10 @@ func (f *forming) belong(there clusterObject, nodes []seen) (founders []founder,
 		f.say("waiting for a member of the cluster", "cluster", there.id, "join", m.config.Join)
 		return nil, false, nil
 	}
-	if m.me, err = m.me.adopt(m.stores.stable, there.id); err != nil {
+	if m.me, err = m.me.adopt(m.stores.Stable, there.id); err != nil {
 		return nil, false, err
 	}
-	m.gossip.tell(func(t *meta) { t.cluster = there.id })
+	m.gossip.Update(func(t *gossip.Meta) { t.Cluster = there.id })
 	return founders, true, nil
 }
 
@@ -182,18 +183,18 @@ func (f *forming) found(ctx context.Context, founders []founder) error {
 // identity is the lowest, so that it is to make the cluster. Which one does it
 // does not matter, but that it is one saves the others a request. No node of
 // these belongs to a cluster.
-func (f *forming) expect(ctx context.Context, nodes []seen) ([]founder, error) {
+func (f *forming) expect(ctx context.Context, nodes []gossip.Node) ([]founder, error) {
 	m := f.m
-	fresh := []seen{{identity: m.me.Identity, meta: meta{raft: m.streams.address.hostPort}}}
+	fresh := []gossip.Node{{Identity: m.me.Identity, Meta: gossip.Meta{Raft: m.streams.Self().HostPort}}}
 	for _, n := range nodes {
 		if err := f.checkProbe(ctx, n); err != nil {
 			return nil, err
 		}
-		if n.expect == m.config.Expect {
+		if n.Expect == m.config.Expect {
 			fresh = append(fresh, n)
 		}
 	}
-	slices.SortFunc(fresh, func(a, b seen) int { return strings.Compare(a.identity, b.identity) })
+	slices.SortFunc(fresh, func(a, b gossip.Node) int { return strings.Compare(a.Identity, b.Identity) })
 	if ok, err := f.distinct(fresh); !ok {
 		return nil, err
 	}
@@ -203,17 +204,17 @@ func (f *forming) expect(ctx context.Context, nodes []seen) ([]founder, error) {
 	}
 	founders := make([]founder, 0, m.config.Expect)
 	for _, n := range fresh[:m.config.Expect] {
-		founders = append(founders, founder{Identity: n.identity, Raft: n.raft})
+		founders = append(founders, founder{Identity: n.Identity, Raft: n.Raft})
 	}
-	if fresh[0].identity != m.me.Identity {
+	if fresh[0].Identity != m.me.Identity {
 		return nil, nil
 	}
 	return founders, nil
 }
 
-func identities(nodes []seen) (out []string) {
+func identities(nodes []gossip.Node) (out []string) {
 	for _, n := range nodes {
-		out = append(out, n.identity)
+		out = append(out, n.Identity)
 	}
 	return out
 }
@@ -221,19 +222,19 @@ func identities(nodes []seen) (out []string) {
 // distinct tells whether all nodes, in the order of their identities, have names
 // of their own. Of two with one name, the later one errs, after a while: a node
 // that was wiped is seen as two until gossip has noticed.
-func (f *forming) distinct(nodes []seen) (bool, error) {
+func (f *forming) distinct(nodes []gossip.Node) (bool, error) {
 	holders := make(map[string]string)
 	for _, n := range nodes {
-		name := nameOf(n.identity)
+		name := nameOf(n.Identity)
 		holder, taken := holders[name]
 		if !taken {
-			holders[name] = n.identity
+			holders[name] = n.Identity
 			continue
 		}
-		if n.identity == f.m.me.Identity && time.Since(f.began) > f.m.config.Patience {
+		if n.Identity == f.m.me.Identity && time.Since(f.began) > f.m.config.Patience {
 			return false, &NameTakenError{Name: name, Holder: holder, New: true}
 		}
-		f.say("two new nodes have one name", "name", name, "identities", []string{holder, n.identity})
+		f.say("two new nodes have one name", "name", name, "identities", []string{holder, n.Identity})
 		return false, nil
 	}
 	return true, nil
@@ -241,20 +242,20 @@ func (f *forming) distinct(nodes []seen) (bool, error) {
 
 // checkProbe makes sure that a node's probe object can be read here. It was
 // there before gossip told of the node.
-func (f *forming) checkProbe(ctx context.Context, n seen) error {
-	if f.checked[n.identity] {
+func (f *forming) checkProbe(ctx context.Context, n gossip.Node) error {
+	if f.checked[n.Identity] {
 		return nil
 	}
-	key := fragment.ProbeKey(n.identity)
+	key := fragment.ProbeKey(n.Identity)
 	var p probeObject
 	_, err := readJSON(ctx, f.m.config.Bucket, key, &p)
 	_, strange := errors.AsType[*BucketError](err)
 	switch {
 	case err != nil && !strange:
 		return err
-	case strange || p.Nonce != n.probe.String():
-		return f.unshared(key, n.identity)
+	case strange || p.Nonce != n.Probe.String():
+		return f.unshared(key, n.Identity)
 	}
-	f.checked[n.identity] = true
+	f.checked[n.Identity] = true
 	return nil
 }

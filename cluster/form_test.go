@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -216,11 +217,11 @@ func TestFormCrashAtWrite(t *testing.T) {
 			for done := false; !done; at++ {
 				bubble.Test(t, func(t *testing.T) {
 					done = formCrash(t, victim, func(n *townNode) func() bool {
-						s := &crashingStores{LogStore: n.stores.logs, StableStore: n.stores.stable, at: at, late: late}
+						s := &crashingStores{LogStore: n.stores.Logs, StableStore: n.stores.Stable, at: at, late: late}
 						wrap := n.config.wrap
-						n.config.wrap = func(x *stores) {
+						n.config.wrap = func(x *raftstore.Stores) {
 							wrap(x)
-							x.logs, x.stable = s, s
+							x.Logs, x.Stable = s, s
 						}
 						return func() bool {
 							n.config.wrap = wrap

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 var (
@@ -43,7 +44,8 @@ const (
 // who leads, or how busy that one is, it calls again: when the leader changes,
 // or a while later. Its error when ctx ends then says so.
 func (m *Member) retrying(ctx context.Context, f func() error) error {
-	for wait := retryMin; ; wait = min(2*wait, retryMax) {
+	backoff := retry.Backoff{Min: retryMin, Max: retryMax}
+	for n := 0; ; n++ {
 		if err := m.usable(ctx); err != nil {
 			return err
 		}
@@ -52,7 +54,7 @@ func (m *Member) retrying(ctx context.Context, f func() error) error {
 		if !m.mayRetry(err) {
 			return err
 		}
-		timer := time.NewTimer(wait)
+		timer := time.NewTimer(backoff.Delay(n))
 		select {
 		case <-changed:
 		case <-timer.C:

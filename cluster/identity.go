@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 )
 
@@ -163,7 +164,7 @@ func parseNonce(s string) (fragment.Nonce, error) {
 // getJSON reports false if the key is not there.
 func getJSON(s raft.StableStore, key []byte, v any) (bool, error) {
 	b, err := s.Get(key)
-	if isNotFound(err) {
+	if raftstore.IsNotFound(err) {
 		return false, nil
 	}
 	if err != nil {
@@ -175,17 +176,18 @@ func getJSON(s raft.StableStore, key []byte, v any) (bool, error) {
 	return true, nil
 }
 
-// isNotFound tells whether a store says that it has no such key. The stores have
-// no common error for it; raft compares like this.
-func isNotFound(err error) bool { return err != nil && err.Error() == "not found" }
-
 func setJSON(s raft.StableStore, key []byte, v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", key, err)
 	}
-	if err := guard(func() error { return s.Set(key, b) }); err != nil {
+	if err := raftstore.Guard(func() error { return s.Set(key, b) }); err != nil {
 		return fmt.Errorf("write %s: %w", key, err)
 	}
 	return nil
+}
+
+// nameOf returns the name that an identity begins with.
+func nameOf(identity string) string {
+	return identity[:max(0, len(identity)-identitySuffixBytes)]
 }

@@ -243,3 +243,8 @@ func TestCheckRaftIndexOfAnotherBoot(t *testing.T) {
 	requireRolledBack(applied + 1)
 	requireRolledBack(m.Applied())
 }
+
+func TestNameOf(t *testing.T) {
+	require.Equal(t, "n1", nameOf("n1-0123456789abcdef"))
+	require.Empty(t, nameOf("short"))
+}

@@ -100,5 +100,5 @@ func unawaited(command any) raft.RPC {
 
 // rpcHeader names this member in what it says to raft, or for it.
 func (m *Member) rpcHeader() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(m.me.Identity), Addr: []byte(m.streams.address.String())}
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(m.me.Identity), Addr: []byte(m.streams.Self().String())}
 }

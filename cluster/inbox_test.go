@@ -39,7 +39,7 @@ func (w *town) trio(change ...func(*Config)) (leader, second, third *townNode) {
 
 // heartbeat gives a member a heartbeat in another's name, whatever the network does.
 func heartbeat(t *testing.T, from, to *Member, term uint64) (answer raft.AppendEntriesResponse) {
-	require.NoError(t, to.transport.AppendEntries(raft.ServerID(to.Identity()), to.streams.address.server(),
+	require.NoError(t, to.transport.AppendEntries(raft.ServerID(to.Identity()), to.streams.Self().Server(),
 		&raft.AppendEntriesRequest{RPCHeader: from.rpcHeader(), Term: term}, &answer))
 	return answer
 }
@@ -55,7 +55,7 @@ func TestDeposedLeaderWritesNothing(t *testing.T) {
 		require.True(t, heartbeat(t, next.m(), m, term+1).Success)
 		require.Error(t, m.raft.Barrier(0).Error())
 		var entry raft.Log
-		require.NoError(t, old.stores.logs.GetLog(m.raft.LastIndex(), &entry))
+		require.NoError(t, old.stores.Logs.GetLog(m.raft.LastIndex(), &entry))
 		require.Equal(t, term, entry.Term)
 		require.Equal(t, last, entry.Index)
 	})
@@ -85,7 +85,7 @@ func TestElectionAfterHandOverToCandidate(t *testing.T) {
 		m := heir.m()
 		heir.isolate(true)
 		w.eventually(func() bool { return m.raft.State() == raft.Candidate })
-		require.NoError(t, m.transport.TimeoutNow(raft.ServerID(m.Identity()), m.streams.address.server(),
+		require.NoError(t, m.transport.TimeoutNow(raft.ServerID(m.Identity()), m.streams.Self().Server(),
 			&raft.TimeoutNowRequest{RPCHeader: old.m().rpcHeader()}, &raft.TimeoutNowResponse{}))
 		heartbeat(t, old.m(), m, m.raft.CurrentTerm())
 		w.eventually(func() bool { return m.Leader() == old.m().Identity() })

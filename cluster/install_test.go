@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -26,7 +27,7 @@ func compact(t *testing.T, nodes ...*townNode) {
 
 func newestSnapshot(t *testing.T, n *townNode) *raft.SnapshotMeta {
 	t.Helper()
-	all, err := n.m().stores.snaps.List()
+	all, err := n.m().stores.Snapshots.List()
 	require.NoError(t, err)
 	require.NotEmpty(t, all, "%s has no snapshot", n.name)
 	return all[0]
@@ -91,7 +92,7 @@ func TestInstallOverUncommitted(t *testing.T) {
 			require.Equal(t, []string{"a", "b"}, logNames(old.m()))
 			for i := range old.m().raft.LastIndex() {
 				var entry raft.Log
-				if old.stores.logs.GetLog(i+1, &entry) == nil {
+				if old.stores.Logs.GetLog(i+1, &entry) == nil {
 					require.NotContains(t, string(entry.Data), "never-", "entry %d", i+1)
 				}
 			}
@@ -106,9 +107,9 @@ func TestEntriesAgainAfterInstall(t *testing.T) {
 		leader, behind := newTown(t).byInstall()
 		from, to, s := leader.m(), behind.m(), newestSnapshot(t, behind)
 		var first raft.Log
-		require.NoError(t, from.stores.logs.GetLog(s.Index+1, &first))
+		require.NoError(t, from.stores.Logs.GetLog(s.Index+1, &first))
 		var answer raft.AppendEntriesResponse
-		require.NoError(t, from.transport.AppendEntries(raft.ServerID(to.Identity()), to.streams.address.server(), &raft.AppendEntriesRequest{
+		require.NoError(t, from.transport.AppendEntries(raft.ServerID(to.Identity()), to.streams.Self().Server(), &raft.AppendEntriesRequest{
 			RPCHeader: from.rpcHeader(), Term: from.raft.CurrentTerm(), PrevLogEntry: s.Index, PrevLogTerm: s.Term, Entries: []*raft.Log{&first},
 		}, &answer))
 		require.True(t, answer.Success)
@@ -122,10 +123,10 @@ func TestLateSnapshot(t *testing.T) {
 		from, to := leader.m(), behind.m()
 		term := from.raft.CurrentTerm()
 		for _, sent := range []uint64{term, term - 1} {
-			s, data, err := from.stores.snaps.Open(newestSnapshot(t, leader).ID)
+			s, data, err := from.stores.Snapshots.Open(newestSnapshot(t, leader).ID)
 			require.NoError(t, err)
 			var answer raft.InstallSnapshotResponse
-			require.NoError(t, from.transport.InstallSnapshot(raft.ServerID(to.Identity()), to.streams.address.server(), &raft.InstallSnapshotRequest{
+			require.NoError(t, from.transport.InstallSnapshot(raft.ServerID(to.Identity()), to.streams.Self().Server(), &raft.InstallSnapshotRequest{
 				RPCHeader: from.rpcHeader(), SnapshotVersion: s.Version, Term: sent, LastLogIndex: s.Index, LastLogTerm: s.Term,
 				Configuration: raft.EncodeConfiguration(s.Configuration), ConfigurationIndex: s.ConfigurationIndex, Size: s.Size,
 			}, &answer, data))
@@ -150,11 +151,11 @@ func TestStartWithSuperseded(t *testing.T) {
 				propose(t, m, log)
 			}
 			require.NoError(t, m.Close())
-			withStores(t, dir, func(s *stores) { require.NoError(t, s.logs.DeleteRange(covered-1, covered)) })
+			withStores(t, dir, func(s *raftstore.Stores) { require.NoError(t, s.Logs.DeleteRange(covered-1, covered)) })
 
 			m = open(t, dir, b)
 			require.Equal(t, append([]string{"a"}, after...), logNames(m))
-			first, err := m.stores.logs.FirstIndex()
+			first, err := m.stores.Logs.FirstIndex()
 			require.NoError(t, err)
 			require.Equal(t, covered+1, first)
 		})
@@ -166,7 +167,7 @@ func TestOwnSnapshotKeepsLog(t *testing.T) {
 	m := open(t, t.TempDir(), newBucket())
 	propose(t, m, "a")
 	require.NoError(t, m.raft.Snapshot().Error())
-	require.NoError(t, m.stores.logs.GetLog(1, new(raft.Log)))
+	require.NoError(t, m.stores.Logs.GetLog(1, new(raft.Log)))
 }
 
 func TestSkipCovered(t *testing.T) {

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fsm"
 )
 
@@ -51,8 +53,8 @@ func checkJoin(r JoinRequest) error {
 	case err != nil:
 	case r.Name == "" || r.Name != nameOf(r.Identity):
 		err = &fsm.InvalidError{Field: "name", Reason: fmt.Sprintf("%.300q does not belong to identity %s", r.Name, r.Identity)}
-	case r.Raft == "" || len(r.Raft) > metaAddressMax:
-		err = &fsm.InvalidError{Field: "raft address", Reason: fmt.Sprintf("has %d bytes, the range is 1 to %d", len(r.Raft), metaAddressMax)}
+	case r.Raft == "" || len(r.Raft) > gossip.AddressMax:
+		err = &fsm.InvalidError{Field: "raft address", Reason: fmt.Sprintf("has %d bytes, the range is 1 to %d", len(r.Raft), gossip.AddressMax)}
 	default:
 		return nil
 	}
@@ -130,7 +132,7 @@ func (m *Member) alive(term uint64, identity string) (alive bool, err error) {
 
 // place puts a server into raft's configuration, or its new address.
 func (m *Member) place(ctx context.Context, identity, at string) error {
-	id, address := raft.ServerID(identity), streamAddr{identity, at}.server()
+	id, address := raft.ServerID(identity), raftstream.Addr{Identity: identity, HostPort: at}.Server()
 	add := m.raft.AddNonvoter
 	for _, s := range m.servers() {
 		if s.ID != id {

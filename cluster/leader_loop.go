@@ -6,6 +6,9 @@ import (
 
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
+
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 )
 
 // leaderLoop runs autopilot and reconciles raft's configuration whenever this member
@@ -15,7 +18,7 @@ func (m *Member) leaderLoop() {
 	tick := time.NewTicker(m.config.Autopilot.Interval)
 	defer tick.Stop()
 	ap := autopilot.New(m.raft, &pilot{m},
-		autopilot.WithLogger(newRaftLogger(m.logger)),
+		autopilot.WithLogger(raftlog.New(m.logger)),
 		autopilot.WithPromoter(&promoter{voters: m.config.Autopilot.Voters}),
 		autopilot.WithUpdateInterval(m.config.Autopilot.Interval),
 		autopilot.WithReconcileInterval(m.config.Autopilot.Interval))
@@ -68,7 +71,7 @@ func (m *Member) reconcileServers() {
 		case n == nil:
 		case n.Removed:
 			err = m.run(m.life, func() error { return m.dismiss(n.Identity) })
-		case n.Raft != "" && s.Address != streamAddr{n.Identity, n.Raft}.server():
+		case n.Raft != "" && s.Address != raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}.Server():
 			err = m.place(m.life, n.Identity, n.Raft)
 		}
 		if err != nil {

@@ -4,24 +4,26 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/cluster/internal/notify"
 )
 
 // leadership tells when raft's idea of who leads may have changed.
 type leadership struct {
 	mu      sync.Mutex
-	changed signal
+	changed notify.Signal
 }
 
 func (l *leadership) wait() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.changed.wait()
+	return l.changed.Wait()
 }
 
 func (l *leadership) fire() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.changed.fire()
+	l.changed.Fire()
 }
 
 // watchLeadership fires until the member is closing. Raft drops observations

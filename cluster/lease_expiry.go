@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/internal/notify"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
@@ -25,7 +26,7 @@ type leaseTable struct {
 	checked time.Duration // the last expiry check
 	nodes   map[string]*nodeStatus
 	chains  map[fragment.Epoch]*chainStatus
-	heard   signal // fires at each renewal
+	heard   notify.Signal // fires at each renewal
 	places  places
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -35,7 +36,7 @@ type mate struct {
 	*Member
 	g        *crew
 	identity string
-	stores   *stores
+	stores   *raftstore.Stores
 	first    raft.Configuration
 	boot     uint64
 	ahead    atomic.Int64 // how far its wall clock is ahead of the bubble's
@@ -53,7 +54,7 @@ func tappedCrew(t *testing.T, n int, applied func(*mate, *fsm.State)) *crew {
 	g := &crew{t: t, net: newEther(), cluster: fragment.ClusterID{1}, applied: applied}
 	var first raft.Configuration
 	for i := range n {
-		x := &mate{g: g, identity: fmt.Sprintf("n%d-%d", i, i), stores: memoryStores()}
+		x := &mate{g: g, identity: fmt.Sprintf("n%d-%d", i, i), stores: raftstore.InMemory()}
 		first.Servers = append(first.Servers, raft.Server{Suffrage: raft.Voter, ID: raft.ServerID(x.identity), Address: raft.ServerAddress(x.identity)})
 		g.nodes = append(g.nodes, x)
 	}
@@ -97,10 +98,10 @@ func (x *mate) start() {
 	m.transport = &etherLink{InmemTransport: inmem, net: x.g.net, from: x.identity}
 	conf := m.raftConfig()
 	if x.boot == 1 {
-		require.NoError(t, raft.BootstrapCluster(conf, x.stores.logs, x.stores.stable, x.stores.snaps, m.transport, x.first))
+		require.NoError(t, raft.BootstrapCluster(conf, x.stores.Logs, x.stores.Stable, x.stores.Snapshots, m.transport, x.first))
 	}
 	x.g.net.join(x.identity, m, inmem)
-	m.raft, err = raft.NewRaft(conf, &tapped{m.machine, x}, x.stores.logs, x.stores.stable, x.stores.snaps, m.answers.watch(m.transport))
+	m.raft, err = raft.NewRaft(conf, &tapped{m.machine, x}, x.stores.Logs, x.stores.Stable, x.stores.Snapshots, m.answers.watch(m.transport))
 	require.NoError(t, err)
 	close(m.ready)
 	m.startLeases()

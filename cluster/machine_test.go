@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 )
 
@@ -82,9 +83,9 @@ func (s failingLogs) StoreLogs(ls []*raft.Log) error {
 // raft has for it; nothing is written after the failure.
 func TestStoreFails(t *testing.T) {
 	fails := failingLogs{fail: make(chan struct{})}
-	m, err := Open(t.Context(), Config{Dir: t.TempDir(), Bucket: newBucket(), wrap: func(s *stores) {
-		fails.LogStore = s.logs
-		s.logs = fails
+	m, err := Open(t.Context(), Config{Dir: t.TempDir(), Bucket: newBucket(), wrap: func(s *raftstore.Stores) {
+		fails.LogStore = s.Logs
+		s.Logs = fails
 	}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, m.Close()) }()

@@ -11,6 +11,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
@@ -24,13 +27,13 @@ type Member struct {
 
 	// Set by Open, in this order, and closed in the reverse one.
 	dir       *dataDir // nil: in memory
-	stores    *stores
+	stores    *raftstore.Stores
 	me        self
 	boot      boot
-	began     uint64    // the last raft index on disk when this boot began
-	founders  []founder // the first voters, if this boot is to make raft's first configuration
-	gossip    *gossip   // nil in a group of one that needs no network, as are the next two
-	streams   *streams
+	began     uint64         // the last raft index on disk when this boot began
+	founders  []founder      // the first voters, if this boot is to make raft's first configuration
+	gossip    *gossip.Gossip // nil in a group of one that needs no network, as are the next two
+	streams   *raftstream.Layer
 	verifier  *peerVerifier
 	transport raftTransport
 	raft      *raft.Raft
@@ -219,7 +222,7 @@ func (m *Member) close() error {
 	close(m.closing)
 	m.endLife()
 	if m.gossip != nil {
-		errs = append(errs, m.gossip.close())
+		errs = append(errs, m.gossip.Close())
 	}
 	// What is under way ends before raft does: raft never answers what it
 	// finds in its queue when it shuts down.
@@ -229,9 +232,9 @@ func (m *Member) close() error {
 	}
 	m.metrics.unregister(m.config.Registerer)
 	if m.stores != nil && m.Err() == nil {
-		errs = append(errs, m.stores.closeWhole())
+		errs = append(errs, m.stores.CloseClean())
 	} else if m.stores != nil {
-		errs = append(errs, guard(m.stores.close))
+		errs = append(errs, raftstore.Guard(m.stores.Close))
 	}
 	if m.dir != nil {
 		errs = append(errs, m.dir.close())

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 )
 
 // Role is what a member may do in the group.
@@ -52,8 +54,8 @@ func (m *Member) Members() []MemberInfo {
 	for _, s := range m.servers() {
 		identity := string(s.ID)
 		i := MemberInfo{Identity: identity, Name: nameOf(identity), Role: roleOf(s), Leader: identity == leader}
-		if a, ok := parseStreamAddr(s.Address); ok {
-			i.Raft = a.hostPort
+		if a, ok := raftstream.ParseAddr(s.Address); ok {
+			i.Raft = a.HostPort
 		}
 		if c, ok := m.contact(s.ID); ok {
 			i.Contact, i.Index, i.Trails = c.at, c.last, last-min(last, c.last)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
@@ -37,48 +38,48 @@ func newPeerVerifier(m *Member) *peerVerifier {
 	return &peerVerifier{m: m, lookups: make(chan struct{}, bootLookupsMax), verified: make(map[string]bootID)}
 }
 
-// hello returns the hello that introduces this member.
-func (v *peerVerifier) hello() hello {
-	return hello{cluster: v.m.me.cluster, boot: v.m.boot.Number, nonce: v.m.boot.nonce, from: v.m.me.Identity}
+// Hello returns the hello that introduces this member.
+func (v *peerVerifier) Hello() raftstream.Hello {
+	return raftstream.Hello{Cluster: v.m.me.cluster, Boot: v.m.boot.Number, Nonce: v.m.boot.nonce, From: v.m.me.Identity}
 }
 
-// removed is called when a verified peer says that this member was removed.
-func (v *peerVerifier) removed() { v.m.removed() }
+// Removed is called when a verified peer says that this member was removed.
+func (v *peerVerifier) Removed() { v.m.removed() }
 
-// verify checks that a hello from this cluster names the boot of a member, or of a node
+// Verify checks that a hello from this cluster names the boot of a member, or of a node
 // that may become one.
-func (v *peerVerifier) verify(ctx context.Context, h hello) verdict {
-	n := v.m.roster.node(h.from)
-	known := bootID{h.boot, h.nonce}
+func (v *peerVerifier) Verify(ctx context.Context, h raftstream.Hello) raftstream.Verdict {
+	n := v.m.roster.node(h.From)
+	known := bootID{h.Boot, h.Nonce}
 	switch {
 	case n != nil && n.Removed:
-		return verdictRemoved
-	case n != nil && n.Boot > h.boot:
-		return verdictStranger
-	case n != nil && n.Boot == h.boot:
-		if n.Nonce != h.nonce {
-			return verdictStranger
+		return raftstream.VerdictRemoved
+	case n != nil && n.Boot > h.Boot:
+		return raftstream.VerdictStranger
+	case n != nil && n.Boot == h.Boot:
+		if n.Nonce != h.Nonce {
+			return raftstream.VerdictStranger
 		}
-		return verdictWelcome
-	case v.remembers(h.from, known):
-		return verdictWelcome
+		return raftstream.VerdictWelcome
+	case v.remembers(h.From, known):
+		return raftstream.VerdictWelcome
 	}
 	select {
 	case v.lookups <- struct{}{}:
 		defer func() { <-v.lookups }()
 	case <-ctx.Done():
-		return verdictBusy
+		return raftstream.VerdictBusy
 	}
-	ok, err := bucketHasBoot(ctx, v.m.config.Bucket, v.m.me.Cluster, h.from, known)
+	ok, err := bucketHasBoot(ctx, v.m.config.Bucket, v.m.me.Cluster, h.From, known)
 	switch {
 	case err != nil:
-		v.m.logger.Warn("a boot could not be looked up in the bucket", "identity", h.from, "err", err)
-		return verdictBusy
+		v.m.logger.Warn("a boot could not be looked up in the bucket", "identity", h.From, "err", err)
+		return raftstream.VerdictBusy
 	case !ok:
-		return verdictStranger
+		return raftstream.VerdictStranger
 	}
-	v.remember(h.from, known)
-	return verdictWelcome
+	v.remember(h.From, known)
+	return raftstream.VerdictWelcome
 }
 
 func (v *peerVerifier) remembers(identity string, b bootID) bool {

@@ -74,7 +74,7 @@ func (m *Member) tryPlace(term uint64, log fragment.LogID) (identity string, hea
 			}
 		})
 		if patience > 0 {
-			heard = t.heard.wait()
+			heard = t.heard.Wait()
 		}
 		return err
 	})

@@ -8,6 +8,8 @@ import (
 	"io"
 	"io/fs"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
@@ -28,7 +30,7 @@ type RecoveryConfig struct {
 	Snapshot io.Reader
 
 	// wrap, in tests, puts faults under the writes.
-	wrap func(*stores)
+	wrap func(*raftstore.Stores)
 }
 
 // Recovery makes the next incarnation of a cluster's metadata, offline: in the
@@ -43,7 +45,7 @@ type RecoveryConfig struct {
 type Recovery struct {
 	config  RecoveryConfig
 	dir     *dataDir
-	stores  *stores
+	stores  *raftstore.Stores
 	me      self // the new one
 	boot    boot
 	state   *fsm.State // that it begins with
@@ -92,22 +94,22 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 	if r.dir, err = openDataDir(c.Dir); err != nil {
 		return nil, err
 	}
-	if r.stores, err = openStores(r.dir, false, newRaftLogger(checked.Logger)); err != nil {
+	if r.stores, err = openStores(r.dir, false, raftlog.New(checked.Logger)); err != nil {
 		return nil, err
 	}
 	if c.wrap != nil {
 		c.wrap(r.stores)
 	}
-	return r, guard(func() error { return r.load(there) })
+	return r, raftstore.Guard(func() error { return r.load(there) })
 }
 
 // load reads what the data directory holds, and makes up who its node will be.
 func (r *Recovery) load(there fragment.ClusterID) error {
-	was, found, err := readSelf(r.stores.stable, Config{Dir: r.config.Dir, Name: r.config.Name})
+	was, found, err := readSelf(r.stores.Stable, Config{Dir: r.config.Dir, Name: r.config.Name})
 	if err != nil {
 		return err
 	}
-	fresh, err := r.stores.empty()
+	fresh, err := r.stores.Empty()
 	if err != nil {
 		return err
 	}
@@ -191,7 +193,7 @@ func (r *Recovery) Nodes() (all []*fsm.Node) {
 func (r *Recovery) Close() error {
 	var errs []error
 	if r.stores != nil {
-		errs = append(errs, r.stores.closeWhole())
+		errs = append(errs, r.stores.CloseClean())
 	}
 	if r.dir != nil {
 		errs = append(errs, r.dir.close())

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -72,7 +73,7 @@ func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error)
 	if err != nil {
 		return nil, err
 	}
-	if err := guard(func() error { return r.write(a.State, a.index) }); err != nil {
+	if err := raftstore.Guard(func() error { return r.write(a.State, a.index) }); err != nil {
 		return nil, fmt.Errorf("recover: write to data directory %s: %w", r.config.Dir, err)
 	}
 	return a.report, nil

@@ -70,7 +70,7 @@ func (r *Recovery) Begin(ctx context.Context, f Found) error {
 	c := Config{Dir: r.config.Dir, Bucket: r.config.Bucket}
 	r.target = r.goal(f)
 	mark := recoveryMark{Version: recordVersion, Incarnation: r.target}
-	if err := setJSON(r.stores.stable, keyRecovery, mark); err != nil {
+	if err := setJSON(r.stores.Stable, keyRecovery, mark); err != nil {
 		return err
 	}
 	if err := createBoot(ctx, c, r.me, r.boot); err != nil {

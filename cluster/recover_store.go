@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
@@ -38,14 +39,14 @@ func checkRecovered(s raft.StableStore, dir string) error {
 // of the data directory make, and how far both go.
 func (r *Recovery) loadMetadata() error {
 	s := r.stores
-	snaps, err := s.snaps.List()
+	snaps, err := s.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
 	}
 	state := fsm.New()
 	if len(snaps) > 0 {
 		r.index, r.term = snaps[0].Index, snaps[0].Term
-		_, in, err := s.snaps.Open(snaps[0].ID)
+		_, in, err := s.Snapshots.Open(snaps[0].ID)
 		if err != nil {
 			return fmt.Errorf("open snapshot %s: %w", snaps[0].ID, err)
 		}
@@ -84,13 +85,13 @@ func restoreFrom(in io.ReadCloser) (*fsm.State, error) {
 
 // replay applies what the raft log holds behind the snapshot.
 func (r *Recovery) replay(state *fsm.State) error {
-	last, err := r.stores.logs.LastIndex()
+	last, err := r.stores.Logs.LastIndex()
 	if err != nil {
 		return fmt.Errorf("read the last index: %w", err)
 	}
 	for i := r.index + 1; i <= last; i++ {
 		var entry raft.Log
-		if err := r.stores.logs.GetLog(i, &entry); err != nil {
+		if err := r.stores.Logs.GetLog(i, &entry); err != nil {
 			return fmt.Errorf("read raft log entry %d: %w", i, err)
 		}
 		r.index, r.term = i, max(r.term, entry.Term)
@@ -112,46 +113,46 @@ func (r *Recovery) replay(state *fsm.State) error {
 // applied up to an index. Until the mark is done, no node starts on it.
 func (r *Recovery) write(state *fsm.State, index uint64) error {
 	s := r.stores
-	if err := setJSON(s.stable, keySelf, r.me); err != nil {
+	if err := setJSON(s.Stable, keySelf, r.me); err != nil {
 		return err
 	}
 	r.boot.Claimed = true
-	if err := setJSON(s.stable, keyBoot, r.boot); err != nil {
+	if err := setJSON(s.Stable, keyBoot, r.boot); err != nil {
 		return err
 	}
 	// A term that no vote was given in yet, above all that the snapshot must
 	// come after.
-	term, err := s.stable.GetUint64(keyTerm)
-	if err != nil && !isNotFound(err) {
+	term, err := s.Stable.GetUint64(raftstore.KeyTerm)
+	if err != nil && !raftstore.IsNotFound(err) {
 		return fmt.Errorf("read the raft term: %w", err)
 	}
 	term = max(term, r.term) + 1
-	if err := s.stable.SetUint64(keyTerm, term); err != nil {
+	if err := s.Stable.SetUint64(raftstore.KeyTerm, term); err != nil {
 		return fmt.Errorf("write the raft term: %w", err)
 	}
 	if err := r.writeSnapshot(state, index, term); err != nil {
 		return err
 	}
-	first, err := s.logs.FirstIndex()
+	first, err := s.Logs.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("read the first index: %w", err)
 	}
-	last, err := s.logs.LastIndex()
+	last, err := s.Logs.LastIndex()
 	if err != nil {
 		return fmt.Errorf("read the last index: %w", err)
 	}
 	if last > 0 {
-		if err := s.logs.DeleteRange(first, last); err != nil {
+		if err := s.Logs.DeleteRange(first, last); err != nil {
 			return fmt.Errorf("delete the raft log: %w", err)
 		}
 	}
-	return setJSON(s.stable, keyRecovery, recoveryMark{Version: recordVersion, Incarnation: r.target, Done: true})
+	return setJSON(s.Stable, keyRecovery, recoveryMark{Version: recordVersion, Incarnation: r.target, Done: true})
 }
 
 func (r *Recovery) writeSnapshot(state *fsm.State, index, term uint64) error {
 	address, transport := raft.NewInmemTransport(raft.ServerAddress(r.me.Identity))
 	only := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(r.me.Identity), Address: address}}}
-	sink, err := r.stores.snaps.Create(raft.SnapshotVersionMax, index, term, only, index, transport)
+	sink, err := r.stores.Snapshots.Create(raft.SnapshotVersionMax, index, term, only, index, transport)
 	if err != nil {
 		return fmt.Errorf("create a snapshot: %w", err)
 	}

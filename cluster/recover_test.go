@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -47,9 +48,9 @@ func (f *frail) Create(v raft.SnapshotVersion, index, term uint64, c raft.Config
 	return s, err
 }
 
-func (f *frail) wrap(s *stores) {
-	f.StableStore, f.LogStore, f.SnapshotStore = s.stable, s.logs, s.snaps
-	s.stable, s.logs, s.snaps = f, f, f
+func (f *frail) wrap(s *raftstore.Stores) {
+	f.StableStore, f.LogStore, f.SnapshotStore = s.Stable, s.Logs, s.Snapshots
+	s.Stable, s.Logs, s.Snapshots = f, f, f
 }
 
 // recoverIn makes the next incarnation of a cluster without chains.

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -23,7 +24,7 @@ func alone(c *Config) { c.Join = nil }
 func TestAddressWhileClosing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		m := newMember(Config{Listen: "fake", TTL: ttlDefault, Renew: ttlDefault / 2})
-		m.me.Identity, m.gossip = "n1-1", &gossip{}
+		m.me.Identity, m.gossip = "n1-1", &gossip.Gossip{}
 		at := make(chan raft.ServerAddress, 1)
 		go func() { at <- m.raftAddress("n2-2") }()
 		close(m.closing)
@@ -95,7 +96,7 @@ func TestJoinerNeverFounds(t *testing.T) {
 		b := &nodeBucket{fakeBucket: w.bucket}
 		b.hook = func(_ int, late bool) error { // crashes once it took the id over
 			var me self
-			if found, err := getJSON(n2.stores.stable, keySelf, &me); err != nil || !found || !me.Joined {
+			if found, err := getJSON(n2.stores.Stable, keySelf, &me); err != nil || !found || !me.Joined {
 				return nil
 			}
 			return errStore
@@ -104,7 +105,7 @@ func TestJoinerNeverFounds(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		require.ErrorIs(t, n2.start(ctx), errStore)
-		empty, err := n2.stores.empty()
+		empty, err := n2.stores.Empty()
 		require.NoError(t, err)
 		require.True(t, empty)
 
@@ -162,10 +163,10 @@ func TestWrongCluster(t *testing.T) {
 		require.NotEqual(t, n1.m().ClusterID(), other.m().ClusterID())
 
 		// They meet by gossip, and leave each other alone.
-		other.m().gossip.contact("10.0.0.1:7072")
+		other.m().gossip.Contact("10.0.0.1:7072")
 		time.Sleep(time.Minute)
-		require.Empty(t, n1.m().gossip.nodes())
-		require.Empty(t, other.m().gossip.nodes())
+		require.Empty(t, n1.m().gossip.Nodes())
+		require.Empty(t, other.m().gossip.Nodes())
 
 		// A new node on one bucket that knows nodes of the other.
 		n3 := w.node("n3")
@@ -190,9 +191,9 @@ func TestCopiedMember(t *testing.T) {
 		// The same identity and boot as n3's before its next start.
 		copied := w.node("n3")
 		for _, key := range [][]byte{keySelf, keyBoot} {
-			v, err := nodes[2].stores.stable.Get(key)
+			v, err := nodes[2].stores.Stable.Get(key)
 			require.NoError(t, err)
-			require.NoError(t, copied.stores.stable.Set(key, v))
+			require.NoError(t, copied.stores.Stable.Set(key, v))
 		}
 		nodes[2].close()
 		w.startAll(nodes[2])
@@ -347,7 +348,7 @@ func TestServeJoinRefused(t *testing.T) {
 			func(r *JoinRequest) { r.Name = "n8" },
 			func(r *JoinRequest) { r.Name = "" },
 			func(r *JoinRequest) { r.Raft = "" },
-			func(r *JoinRequest) { r.Raft = strings.Repeat("x", metaAddressMax+1) },
+			func(r *JoinRequest) { r.Raft = strings.Repeat("x", gossip.AddressMax+1) },
 		} {
 			r := good
 			change(&r)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -21,7 +22,7 @@ func (m *Member) register(ctx context.Context) error {
 	n.Identity, n.Name, n.Boot, n.Nonce, n.Feature = m.me.Identity, m.me.Name, m.boot.Number, m.boot.nonce, fsm.FeatureLevel
 	n.Removed = false
 	if m.config.networked() {
-		n.Raft, n.Gossip = m.streams.address.hostPort, m.gossip.net.advertise
+		n.Raft, n.Gossip = m.streams.Self().HostPort, m.gossip.Addr()
 	}
 	if err := m.insist(ctx, fsm.NewRegisterBoot(n)); err != nil {
 		if _, ok := errors.AsType[*fsm.RemovedError](err); ok {
@@ -33,7 +34,7 @@ func (m *Member) register(ctx context.Context) error {
 		return fmt.Errorf("register boot %d: %w", m.boot.Number, err)
 	}
 	if m.config.networked() {
-		m.gossip.tell(func(t *meta) { t.member = true })
+		m.gossip.Update(func(t *gossip.Meta) { t.Member = true })
 	}
 	if err := m.checkIncarnation(ctx); err != nil {
 		return err

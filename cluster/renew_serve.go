@@ -81,6 +81,6 @@ func (t *leaseTable) answerLocked(s *fsm.State, r Renewal) Renewed {
 		answer.Nodes = append(answer.Nodes, NodeAge{Identity: identity, Age: now.mono - n.answered})
 	}
 	slices.SortFunc(answer.Nodes, func(a, b NodeAge) int { return cmp.Compare(a.Identity, b.Identity) })
-	t.heard.fire()
+	t.heard.Fire()
 	return answer
 }

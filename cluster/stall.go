@@ -3,6 +3,8 @@ package cluster
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // stall tells for how long something that comes one at a time has been under
@@ -22,4 +24,21 @@ func (s *stall) lasts() time.Duration {
 		return time.Since(*t)
 	}
 	return 0
+}
+
+// watchedMachine notes how long the state takes for commands.
+type watchedMachine struct {
+	*machine
+	busy *stall
+}
+
+var _ raft.BatchingFSM = watchedMachine{}
+
+// Apply implements raft.FSM.
+func (w watchedMachine) Apply(l *raft.Log) any { return w.ApplyBatch([]*raft.Log{l})[0] }
+
+// ApplyBatch implements raft.BatchingFSM.
+func (w watchedMachine) ApplyBatch(logs []*raft.Log) []any {
+	defer w.busy.begin()()
+	return w.machine.ApplyBatch(logs)
 }

@@ -58,7 +58,7 @@ func (m *Member) heedRemovals(dropped map[string]bool) bool {
 			return false
 		default:
 			dropped[identity] = true
-			m.streams.drop(identity)
+			m.streams.Drop(identity)
 		}
 	}
 	return true

@@ -16,6 +16,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/gossip"
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -39,7 +42,7 @@ func loopbackGroup(t *testing.T, change ...func(*Config)) (*town, []*townNode) {
 		if name == "n1" {
 			n.config.Bootstrap = true
 		} else {
-			n.config.Join = []string{nodes[0].m().gossip.net.advertise}
+			n.config.Join = []string{nodes[0].m().gossip.Addr()}
 		}
 		n.config.Autopilot = Autopilot{Stable: 100 * time.Millisecond, Interval: 100 * time.Millisecond}
 		w.startAll(n)
@@ -104,7 +107,7 @@ func (s plainStream) Dial(a raft.ServerAddress, timeout time.Duration) (net.Conn
 	if _, err := c.Write(s.first); err != nil {
 		return nil, err
 	}
-	_, err = io.ReadFull(c, make([]byte, helloBytes))
+	_, err = io.ReadFull(c, make([]byte, raftstream.HelloBytes))
 	return c, err
 }
 
@@ -112,7 +115,7 @@ func plainTransport(t *testing.T, first []byte) *raft.NetworkTransport {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	n := raft.NewNetworkTransportWithLogger(plainStream{l, first}, 0, 2*time.Second, newRaftLogger(discard()))
+	n := raft.NewNetworkTransportWithLogger(plainStream{l, first}, 0, 2*time.Second, raftlog.New(discard()))
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	return n
 }
@@ -130,7 +133,7 @@ func forge(n *raft.NetworkTransport, at, leader string) error {
 func TestForgedMessageTakesPlainRaft(t *testing.T) {
 	trans := plainTransport(t, nil)
 	conf := raft.DefaultConfig()
-	conf.LocalID, conf.Logger = "plain", newRaftLogger(discard())
+	conf.LocalID, conf.Logger = "plain", raftlog.New(discard())
 	s := raft.NewInmemStore()
 	first := raft.Configuration{Servers: []raft.Server{{ID: "plain", Address: trans.LocalAddr()}}}
 	require.NoError(t, raft.BootstrapCluster(conf, s, s, raft.NewInmemSnapshotStore(), trans, first))
@@ -151,7 +154,7 @@ func TestRaftPort(t *testing.T) {
 	if nodes[0] == leader {
 		target = nodes[1].m()
 	}
-	at := target.streams.address.hostPort
+	at := target.streams.Self().HostPort
 	refused := func() float64 { return testutil.ToFloat64(target.metrics.refused) }
 	before, begin := refused(), time.Now()
 
@@ -162,7 +165,7 @@ func TestRaftPort(t *testing.T) {
 		require.NoError(t, err)
 		_, _ = c.Write(b)
 		require.NoError(t, c.SetReadDeadline(time.Now().Add(10*time.Second)))
-		n, err := c.Read(make([]byte, helloBytes))
+		n, err := c.Read(make([]byte, raftstream.HelloBytes))
 		require.Zero(t, n)
 		require.Error(t, err)
 		e, timeout := errors.AsType[net.Error](err)
@@ -171,13 +174,13 @@ func TestRaftPort(t *testing.T) {
 	}
 	garbage := make([]byte, 4096)
 	_, _ = rand.Read(garbage)
-	good := target.verifier.hello()
-	good.to, good.from = target.Identity(), nodes[2].m().Identity()
+	good := target.verifier.Hello()
+	good.To, good.From = target.Identity(), nodes[2].m().Identity()
 	wrong := good
-	wrong.cluster = fragment.ClusterID{9}
-	newer := good.encode()
-	newer[len(helloMagic)]++
-	attacks := [][]byte{garbage, []byte(strings.Repeat("GET / HTTP/1.1\r\n", 100)), make([]byte, helloBytes), wrong.encode(), newer}
+	wrong.Cluster = fragment.ClusterID{9}
+	newer := good.Encode()
+	newer[len(raftstream.HelloMagic)]++
+	attacks := [][]byte{garbage, []byte(strings.Repeat("GET / HTTP/1.1\r\n", 100)), make([]byte, raftstream.HelloBytes), wrong.Encode(), newer}
 	for _, b := range attacks {
 		unanswered(b)
 	}
@@ -185,41 +188,39 @@ func TestRaftPort(t *testing.T) {
 
 	// Answered, because they know the cluster, but no friendlier.
 	stranger, elsewhere, impostor, old := good, good, good, good
-	stranger.from = "nx-0123456789abcdef"
-	elsewhere.to = "ny-0123456789abcdef"
-	impostor.nonce = fragment.Nonce{1}
-	old.boot = 99
-	for h, want := range map[hello]verdict{
-		stranger: verdictStranger, elsewhere: verdictElsewhere, impostor: verdictStranger, old: verdictStranger,
+	stranger.From = "nx-0123456789abcdef"
+	elsewhere.To = "ny-0123456789abcdef"
+	impostor.Nonce = fragment.Nonce{1}
+	old.Boot = 99
+	for h, want := range map[raftstream.Hello]raftstream.Verdict{
+		stranger: raftstream.VerdictStranger, elsewhere: raftstream.VerdictElsewhere, impostor: raftstream.VerdictStranger, old: raftstream.VerdictStranger,
 	} {
 		c, err := net.Dial("tcp", at)
 		require.NoError(t, err)
-		_, err = c.Write(h.encode())
+		_, err = c.Write(h.Encode())
 		require.NoError(t, err)
-		answer, err := readHello(c)
+		answer, err := raftstream.ReadHello(c)
 		require.NoError(t, err)
-		require.Equal(t, want, answer.verdict)
+		require.Equal(t, want, answer.Verdict)
 		_, err = c.Read(make([]byte, 1))
 		require.Error(t, err, "then it is closed")
 		require.NoError(t, c.Close())
 
-		require.Error(t, forge(plainTransport(t, h.encode()), at, leader.m().Identity()))
+		require.Error(t, forge(plainTransport(t, h.Encode()), at, leader.m().Identity()))
 	}
 	require.Error(t, forge(plainTransport(t, nil), at, leader.m().Identity()))
 
 	// A crowd that says nothing keeps nobody out.
 	var crowd []net.Conn
-	for range 4 * helloingMax {
+	for range 4 * raftstream.HandshakesMax {
 		c, err := net.Dial("tcp", at)
 		require.NoError(t, err)
 		crowd = append(crowd, c)
 	}
-	target.streams.drop(leader.m().Identity())
+	target.streams.Drop(leader.m().Identity())
 	proposeAt(t, leader, "goes-on")
 	w.eventually(func() bool { return target.Applied() == leader.m().Applied() })
-	target.streams.mu.Lock()
-	require.LessOrEqual(t, len(target.streams.helloing), helloingMax)
-	target.streams.mu.Unlock()
+	require.LessOrEqual(t, target.streams.Handshakes(), raftstream.HandshakesMax)
 	for _, c := range crowd {
 		require.NoError(t, c.Close())
 	}
@@ -241,7 +242,7 @@ func TestSilentConnection(t *testing.T) {
 		begin := time.Now()
 		_, err = c.Read(make([]byte, 1))
 		require.ErrorIs(t, err, io.EOF)
-		require.Equal(t, helloTimeout, time.Since(begin))
+		require.Equal(t, raftstream.HelloTimeout, time.Since(begin))
 		require.NoError(t, c.Close())
 	})
 }
@@ -258,9 +259,9 @@ func TestDialImpostor(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, l.Close()) }()
 		victim := nodes[1].m().Identity()
-		good := nodes[1].m().verifier.hello()
-		good.to = m.Identity()
-		dial := func(answer hello) error {
+		good := nodes[1].m().verifier.Hello()
+		good.To = m.Identity()
+		dial := func(answer raftstream.Hello) error {
 			t.Helper()
 			done := make(chan struct{})
 			go func() {
@@ -270,12 +271,12 @@ func TestDialImpostor(t *testing.T) {
 					return
 				}
 				defer func() { _ = c.Close() }()
-				if _, err := readHello(c); err == nil {
-					_, _ = c.Write(answer.encode())
+				if _, err := raftstream.ReadHello(c); err == nil {
+					_, _ = c.Write(answer.Encode())
 					_, _ = io.Copy(io.Discard, c)
 				}
 			}()
-			c, err := m.streams.Dial(streamAddr{victim, "10.0.0.9:7071"}.server(), time.Minute)
+			c, err := m.streams.Dial(raftstream.Addr{Identity: victim, HostPort: "10.0.0.9:7071"}.Server(), time.Minute)
 			if err == nil {
 				_ = c.Close()
 			}
@@ -283,25 +284,25 @@ func TestDialImpostor(t *testing.T) {
 			return err
 		}
 		require.NoError(t, dial(good))
-		for _, change := range []func(*hello){
-			func(h *hello) { h.cluster = fragment.ClusterID{9} },
-			func(h *hello) { h.from = "nx-0123456789abcdef" },
-			func(h *hello) { h.nonce = fragment.Nonce{9} },
-			func(h *hello) { h.verdict, h.nonce = verdictRemoved, fragment.Nonce{9} },
-			func(h *hello) { h.verdict, h.from = verdictRemoved, "nx-0123456789abcdef" },
+		for _, change := range []func(*raftstream.Hello){
+			func(h *raftstream.Hello) { h.Cluster = fragment.ClusterID{9} },
+			func(h *raftstream.Hello) { h.From = "nx-0123456789abcdef" },
+			func(h *raftstream.Hello) { h.Nonce = fragment.Nonce{9} },
+			func(h *raftstream.Hello) { h.Verdict, h.Nonce = raftstream.VerdictRemoved, fragment.Nonce{9} },
+			func(h *raftstream.Hello) { h.Verdict, h.From = raftstream.VerdictRemoved, "nx-0123456789abcdef" },
 		} {
 			h := good
 			change(&h)
-			require.ErrorIs(t, dial(h), errImpostor)
+			require.ErrorIs(t, dial(h), raftstream.ErrImpostor)
 		}
 		h := good
-		h.verdict = verdictBusy
-		require.ErrorContains(t, dial(h), verdictBusy.String())
+		h.Verdict = raftstream.VerdictBusy
+		require.ErrorContains(t, dial(h), raftstream.VerdictBusy.String())
 		require.NoError(t, m.Err(), "nobody removed it")
 
 		_, err = m.streams.Dial("began-without-a-network", time.Second)
 		require.ErrorContains(t, err, "no network address")
-		h.verdict = verdictRemoved // by a member that is who it says
+		h.Verdict = raftstream.VerdictRemoved // by a member that is who it says
 		require.Error(t, dial(h))
 		<-m.Failed()
 		_, ok := errors.AsType[*RemovedError](m.Err())
@@ -322,13 +323,13 @@ func TestPeerVerifierWithoutBucket(t *testing.T) {
 		w.startAll(nodes...)
 		m := nodes[0].m()
 		b.fail(func(int, bool) error { return errStore })
-		known := nodes[1].m().verifier.hello()
-		require.Equal(t, verdictWelcome, m.verifier.verify(t.Context(), known))
+		known := nodes[1].m().verifier.Hello()
+		require.Equal(t, raftstream.VerdictWelcome, m.verifier.Verify(t.Context(), known))
 		next := known
-		next.boot++
-		require.Equal(t, verdictBusy, m.verifier.verify(t.Context(), next))
+		next.Boot++
+		require.Equal(t, raftstream.VerdictBusy, m.verifier.Verify(t.Context(), next))
 		b.fail(nil)
-		require.Equal(t, verdictStranger, m.verifier.verify(t.Context(), next))
+		require.Equal(t, raftstream.VerdictStranger, m.verifier.Verify(t.Context(), next))
 		asked := b.requests()
 		for range 3 {
 			nodes[1].close()
@@ -336,9 +337,9 @@ func TestPeerVerifierWithoutBucket(t *testing.T) {
 			w.leader(nodes...)
 		}
 		require.Less(t, b.requests()-asked, 10, "a boot is looked up once")
-		require.Equal(t, verdictStranger, m.verifier.verify(t.Context(), known), "an earlier boot")
+		require.Equal(t, raftstream.VerdictStranger, m.verifier.Verify(t.Context(), known), "an earlier boot")
 		m.View(func(s *fsm.State) {
-			n, _ := s.Node(known.from)
+			n, _ := s.Node(known.From)
 			require.Equal(t, uint64(4), n.Boot)
 		})
 	})
@@ -350,13 +351,13 @@ func TestGossipPort(t *testing.T) {
 	log, begin := newCounter(), time.Now()
 	w, nodes := loopbackGroup(t, func(c *Config) { c.Logger = slog.New(log) })
 	leader := w.leader(nodes...)
-	at := nodes[0].m().gossip.net.advertise
+	at := nodes[0].m().gossip.Addr()
 	udp, err := net.Dial("udp", at)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, udp.Close()) }()
 	garbage := make([]byte, 1400)
 	var crowd []net.Conn
-	for range 2 * gossipStreamsMax {
+	for range 2 * gossip.StreamsMax {
 		_, _ = rand.Read(garbage)
 		_, err := udp.Write(garbage)
 		require.NoError(t, err)
@@ -378,22 +379,6 @@ func TestGossipPort(t *testing.T) {
 	said := log.prefixed("gossip: ")
 	require.Positive(t, said)
 	require.LessOrEqual(t, said, 3*(2+int(time.Since(begin)/time.Second)), "by three nodes")
-}
-
-// Lines of memberlist's come at a level below their own; of those that others
-// can cause one a second passes, whichever way memberlist spells their level.
-func TestGossipLines(t *testing.T) {
-	for word, most := range map[string]int{"[ERR]": 1, "[ERROR]": 1, "[WARN]": 1, "[INFO]": 0, "[DEBUG]": 0} {
-		bubble.Test(t, func(t *testing.T) {
-			log := newCounter()
-			l := newRaftLogger(slog.New(log)).gossipLogger()
-			for range 3 {
-				l.Printf("%s memberlist: it is %d", word, 1)
-			}
-			require.Equal(t, most, log.of("gossip: it is 1"), word)
-			require.Equal(t, most, log.prefixed("gossip: "), word)
-		})
-	}
 }
 
 // freeAddr is an address at which nobody listens just now.

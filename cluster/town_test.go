@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 )
@@ -35,7 +36,7 @@ type townNode struct {
 	w      *town
 	name   string
 	ip     string
-	stores *stores
+	stores *raftstore.Stores
 	config Config
 	member *Member // guarded by town.mu; nil while it is not open
 }
@@ -91,7 +92,7 @@ func (w *town) node(name string, change ...func(*Config)) *townNode {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.count++
-	n := &townNode{w: w, name: name, ip: fmt.Sprintf("10.0.0.%d", w.count), stores: memoryStores()}
+	n := &townNode{w: w, name: name, ip: fmt.Sprintf("10.0.0.%d", w.count), stores: raftstore.InMemory()}
 	key := name
 	if w.nodes[key] != nil {
 		key = fmt.Sprintf("%s#%d", name, w.count)
@@ -103,7 +104,7 @@ func (w *town) node(name string, change ...func(*Config)) *townNode {
 		Network: w.net.host(n.ip), Peers: &townPeers{n: n}, Info: fsm.Node{GRPC: n.ip + ":7070", Zone: "z"},
 		Autopilot: Autopilot{Stable: 2 * time.Second, Interval: time.Second},
 		Serve:     n.serve,
-		wrap:      func(s *stores) { *s = *n.stores },
+		wrap:      func(s *raftstore.Stores) { *s = *n.stores },
 	}
 	for _, f := range change {
 		f(&n.config)
@@ -155,7 +156,7 @@ func (n *townNode) isolate(off bool) {
 }
 
 // wipe empties a node's data directory. It is closed.
-func (n *townNode) wipe() { n.stores = memoryStores() }
+func (n *townNode) wipe() { n.stores = raftstore.InMemory() }
 
 // startAll opens nodes at the same time, and demands that all are members in
 // a minute.

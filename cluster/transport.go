@@ -4,6 +4,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 )
 
 const (
@@ -22,10 +25,10 @@ type raftTransport interface {
 }
 
 // newGroupTransport returns raft's transport to other members.
-func newGroupTransport(m *Member, s *streams) *raft.NetworkTransport {
+func newGroupTransport(m *Member, s *raftstream.Layer) *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: addressBook{m},
-		Logger:                newRaftLogger(m.logger).Named("net"),
+		Logger:                raftlog.New(m.logger).Named("net"),
 		Stream:                s,
 		MaxPool:               poolMax,
 		Timeout:               rpcTimeout,

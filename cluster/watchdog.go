@@ -25,7 +25,7 @@ func (m *Member) watchdog() {
 		case <-tick.C:
 		case <-m.failed:
 			// Nothing that raft says now rests on a store that works.
-			m.streams.mute(true)
+			m.streams.Mute(true)
 			return
 		case <-m.closing:
 			return
@@ -35,13 +35,13 @@ func (m *Member) watchdog() {
 		switch {
 		case muted && !disk && !work:
 			muted = false
-			m.streams.mute(false)
+			m.streams.Mute(false)
 			m.logger.Warn("this member works again, and speaks to the others")
 		case muted || !m.leads() || len(m.deputies()) == 0 || !disk && !work:
 		case !disk && m.handOver():
 		default:
 			muted = true
-			m.streams.mute(true)
+			m.streams.Mute(true)
 			m.metrics.abdications.Inc()
 			m.logger.Error("this leader can't work and gives leadership up by silence",
 				"write", m.logBusy.lasts(), "apply", m.workBusy.lasts(), "limit", m.config.StallMax)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -17,12 +18,12 @@ import (
 // freezers puts a freezer under each node's raft log.
 func freezers(nodes map[*townNode]*freezer) func(*townNode) {
 	return func(n *townNode) {
-		f := &freezer{LogStore: n.stores.logs}
+		f := &freezer{LogStore: n.stores.Logs}
 		nodes[n] = f
 		wrap := n.config.wrap
-		n.config.wrap = func(s *stores) {
+		n.config.wrap = func(s *raftstore.Stores) {
 			wrap(s)
-			s.logs = f
+			s.Logs = f
 		}
 	}
 }
@@ -159,12 +160,12 @@ func TestWatchdogFullDisk(t *testing.T) {
 		var nodes []*townNode
 		for _, name := range []string{"n1", "n2", "n3"} {
 			n := w.node(name, expect(3))
-			f := failingLogs{LogStore: n.stores.logs, fail: make(chan struct{})}
+			f := failingLogs{LogStore: n.stores.Logs, fail: make(chan struct{})}
 			fails[n] = f
 			wrap := n.config.wrap
-			n.config.wrap = func(s *stores) {
+			n.config.wrap = func(s *raftstore.Stores) {
 				wrap(s)
-				s.logs = f
+				s.Logs = f
 			}
 			nodes = append(nodes, n)
 		}
@@ -189,7 +190,7 @@ func TestWatchdogFullDisk(t *testing.T) {
 		old.close()
 		require.Error(t, old.start(t.Context()))
 		f := fails[old]
-		old.config.wrap = func(s *stores) { *s = *old.stores }
+		old.config.wrap = func(s *raftstore.Stores) { *s = *old.stores }
 		require.True(t, errors.Is(f.StoreLogs(nil), errStore))
 		w.startAll(old)
 		require.Contains(t, logNames(old.m()), "goes-on")

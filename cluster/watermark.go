@@ -1,12 +1,16 @@
 package cluster
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/wpd-io/wpd/cluster/internal/notify"
+)
 
 // watermark is an index that only rises, and can be waited for.
 type watermark struct {
 	mu     sync.Mutex
 	index  uint64
-	raised signal
+	raised notify.Signal
 }
 
 func (w *watermark) raise(index uint64) {
@@ -16,12 +20,12 @@ func (w *watermark) raise(index uint64) {
 		return
 	}
 	w.index = index
-	w.raised.fire()
+	w.raised.Fire()
 }
 
 // look returns the index, and what is closed at the next rise.
 func (w *watermark) look() (index uint64, raised <-chan struct{}) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.index, w.raised.wait()
+	return w.index, w.raised.Wait()
 }

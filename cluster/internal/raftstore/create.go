@@ -1,4 +1,4 @@
-package cluster
+package raftstore
 
 import (
 	"errors"
@@ -12,8 +12,8 @@ import (
 
 // makeBolt makes an empty raft.db if there is none, whole or not at all: bbolt writes
 // the first pages in place, and can't open what a power loss has left of them.
-func makeBolt(dir string) error {
-	name := filepath.Join(dir, boltName)
+func makeBolt(dir string, syncDir func(string) error) error {
+	name := filepath.Join(dir, BoltName)
 	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -28,7 +28,7 @@ func makeBolt(dir string) error {
 		err = os.Rename(name+".tmp", name)
 	}
 	if err != nil {
-		return fmt.Errorf("make %s: %w", boltName, err)
+		return fmt.Errorf("make %s: %w", BoltName, err)
 	}
 	return syncDir(dir)
 }

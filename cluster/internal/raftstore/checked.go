@@ -1,4 +1,4 @@
-package cluster
+package raftstore
 
 import (
 	"encoding/binary"
@@ -11,7 +11,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// checkedStore puts a checksum on each entry of the raft log and on each value of
+// CheckedStore puts a checksum on each entry of the raft log and on each value of
 // the stable store. bbolt has none of its own on what it holds, and raft believes what
 // it reads: a bit can make another type of an entry, so that a command is passed over,
 // or another term of a vote.
@@ -22,12 +22,14 @@ import (
 // What another program wrote without a checksum is handed out as it is: a single
 // fault can't make that of an entry with one. A value that is damaged keeps its
 // checksum, which makes it no value of ours or raft's.
-type checkedStore struct {
+type CheckedStore struct {
 	*raftboltdb.BoltStore
 	unsure *atomic.Bool // set if something could not be written
 }
 
 const sumBytes = 4
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errDamaged says that something in raft's store does not fit its checksum.
 var errDamaged = errors.New("damaged: its checksum does not fit")
@@ -50,11 +52,11 @@ func entrySum(l *raft.Log, extensions []byte) uint32 {
 }
 
 // StoreLog implements raft.LogStore.
-func (s checkedStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (s CheckedStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore. Others read the entries meanwhile, so that
 // they must not be changed.
-func (s checkedStore) StoreLogs(ls []*raft.Log) error {
+func (s CheckedStore) StoreLogs(ls []*raft.Log) error {
 	summed := make([]*raft.Log, len(ls))
 	for i, l := range ls {
 		c := *l
@@ -65,12 +67,12 @@ func (s checkedStore) StoreLogs(ls []*raft.Log) error {
 }
 
 // DeleteRange implements raft.LogStore.
-func (s checkedStore) DeleteRange(from, to uint64) error {
+func (s CheckedStore) DeleteRange(from, to uint64) error {
 	return noteFailure(s.unsure, s.BoltStore.DeleteRange(from, to))
 }
 
 // GetLog implements raft.LogStore.
-func (s checkedStore) GetLog(index uint64, l *raft.Log) error {
+func (s CheckedStore) GetLog(index uint64, l *raft.Log) error {
 	*l = raft.Log{} // a field whose name is damaged would stay as it was
 	if err := s.BoltStore.GetLog(index, l); err != nil || len(l.Extensions) == 0 {
 		return err
@@ -90,13 +92,13 @@ func valueSum(key, val []byte) uint32 {
 }
 
 // Set implements raft.StableStore.
-func (s checkedStore) Set(key, val []byte) error {
+func (s CheckedStore) Set(key, val []byte) error {
 	summed := binary.LittleEndian.AppendUint32(val[:len(val):len(val)], valueSum(key, val))
 	return noteFailure(s.unsure, s.BoltStore.Set(key, summed))
 }
 
 // Get implements raft.StableStore.
-func (s checkedStore) Get(key []byte) ([]byte, error) {
+func (s CheckedStore) Get(key []byte) ([]byte, error) {
 	b, err := s.BoltStore.Get(key)
 	if n := len(b) - sumBytes; err == nil && n >= 0 && binary.LittleEndian.Uint32(b[n:]) == valueSum(key, b[:n]) {
 		return b[:n], nil
@@ -105,12 +107,12 @@ func (s checkedStore) Get(key []byte) ([]byte, error) {
 }
 
 // SetUint64 implements raft.StableStore.
-func (s checkedStore) SetUint64(key []byte, val uint64) error {
+func (s CheckedStore) SetUint64(key []byte, val uint64) error {
 	return s.Set(key, binary.BigEndian.AppendUint64(nil, val))
 }
 
 // GetUint64 implements raft.StableStore.
-func (s checkedStore) GetUint64(key []byte) (uint64, error) {
+func (s CheckedStore) GetUint64(key []byte) (uint64, error) {
 	b, err := s.Get(key)
 	if err != nil {
 		return 0, err

@@ -1,4 +1,4 @@
-package cluster
+package raftstore
 
 import (
 	"errors"
@@ -27,7 +27,15 @@ func superseded(logs raft.LogStore, index, term uint64) (bool, error) {
 type supersedingStore struct {
 	raft.SnapshotStore
 	logs    raft.LogStore
-	covered *watermark // the index of the newest snapshot
+	covered func(index uint64)
+}
+
+// Superseding wraps snaps so that each new snapshot deletes from logs the entries
+// that it supersedes. It first does so for the newest existing snapshot. It calls
+// covered with the index of each of these snapshots.
+func Superseding(snaps raft.SnapshotStore, logs raft.LogStore, covered func(index uint64)) (raft.SnapshotStore, error) {
+	s := supersedingStore{snaps, logs, covered}
+	return s, s.resume()
 }
 
 // resume does at a start what a crash may have left undone.
@@ -49,7 +57,7 @@ func (s supersedingStore) supersede(index, term uint64) error {
 	if err != nil {
 		return fmt.Errorf("fit the raft log to the snapshot at %d: %w", index, err)
 	}
-	s.covered.raise(index)
+	s.covered(index)
 	return nil
 }
 

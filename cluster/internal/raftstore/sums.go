@@ -1,4 +1,4 @@
-package cluster
+package raftstore
 
 import (
 	"errors"
@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// sumsName is a file that says what the others in its directory are like: a line for
+// SumsName is a file that says what the others in its directory are like: a line for
 // each, of checksum, length and name.
 //
 // There is one in each snapshot, since raft has no checksum for its description, which
@@ -21,16 +21,16 @@ import (
 // nor its list of free pages has a checksum. So something that was promised could be
 // gone without a trace: a vote, or the end of the raft log. That file is removed before
 // anything else is changed; after a crash, the checksums within the files are all there is.
-const sumsName = "SUM"
+const SumsName = "SUM"
 
 // noteSums writes that file of a directory.
-func noteSums(dir string, noSync bool) error {
+func noteSums(dir string, noSync bool, syncDir func(string) error) error {
 	lines, err := describe(dir)
 	if err != nil {
 		return err
 	}
-	name := filepath.Join(dir, sumsName)
-	write := writeSynced
+	name := filepath.Join(dir, SumsName)
+	write := WriteSynced
 	if noSync {
 		write = func(name string, b []byte) error { return os.WriteFile(name, b, 0o600) }
 	}
@@ -46,7 +46,7 @@ func noteSums(dir string, noSync bool) error {
 // checkSums holds the files of a directory against what theirs says, if there is one.
 // Others may be there, too: a power loss can bring back what was removed.
 func checkSums(dir string) error {
-	name := filepath.Join(dir, sumsName)
+	name := filepath.Join(dir, SumsName)
 	want, err := os.ReadFile(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -67,8 +67,8 @@ func checkSums(dir string) error {
 }
 
 // dropSums removes that file before the others are changed.
-func dropSums(dir string, noSync bool) error {
-	err := os.Remove(filepath.Join(dir, sumsName))
+func dropSums(dir string, noSync bool, syncDir func(string) error) error {
+	err := os.Remove(filepath.Join(dir, SumsName))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -81,7 +81,7 @@ func dropSums(dir string, noSync bool) error {
 // describe returns the lines for a directory, and all below it.
 func describe(dir string) (string, error) {
 	var lines strings.Builder
-	own := filepath.Join(dir, sumsName)
+	own := filepath.Join(dir, SumsName)
 	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || strings.HasPrefix(path, own) {
 			return err
@@ -100,4 +100,17 @@ func describe(dir string) (string, error) {
 		return err
 	})
 	return lines.String(), err
+}
+
+// WriteSynced writes a file and syncs it, but not its directory.
+func WriteSynced(name string, b []byte) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	if err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
 }

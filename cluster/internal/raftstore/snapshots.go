@@ -1,4 +1,4 @@
-package cluster
+package raftstore
 
 import (
 	"errors"
@@ -16,8 +16,9 @@ import (
 // description, which names the members: so each has a file of sums, too.
 type snapshotStore struct {
 	raft.SnapshotStore
-	dir    string       // of all snapshots
-	unsure *atomic.Bool // set if something could not be written
+	dir     string       // of all snapshots
+	unsure  *atomic.Bool // set if something could not be written
+	syncDir func(string) error
 }
 
 // Create implements raft.SnapshotStore.
@@ -27,10 +28,10 @@ func (s snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, 
 		return nil, err
 	}
 	// Both files are there, though empty, and the snapshot has no final name yet.
-	if err := noteFailure(s.unsure, syncDir(filepath.Join(s.dir, sink.ID()+".tmp"))); err != nil {
+	if err := noteFailure(s.unsure, s.syncDir(filepath.Join(s.dir, sink.ID()+".tmp"))); err != nil {
 		return nil, errors.Join(err, sink.Cancel())
 	}
-	return snapshotSink{sink, filepath.Join(s.dir, sink.ID()), s.unsure}, nil
+	return snapshotSink{sink, filepath.Join(s.dir, sink.ID()), s.unsure, s.syncDir}, nil
 }
 
 // Open implements raft.SnapshotStore. It opens none that has changed.
@@ -43,8 +44,9 @@ func (s snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error
 
 type snapshotSink struct {
 	raft.SnapshotSink
-	dir    string // of the snapshot, once it is whole
-	unsure *atomic.Bool
+	dir     string // of the snapshot, once it is whole
+	unsure  *atomic.Bool
+	syncDir func(string) error
 }
 
 // Close implements raft.SnapshotSink. It may be called again.
@@ -52,5 +54,5 @@ func (s snapshotSink) Close() error {
 	if err := noteFailure(s.unsure, s.SnapshotSink.Close()); err != nil {
 		return err
 	}
-	return noteFailure(s.unsure, noteSums(s.dir, false))
+	return noteFailure(s.unsure, noteSums(s.dir, false, s.syncDir))
 }

@@ -1,4 +1,4 @@
-package cluster
+package gossip
 
 import (
 	"context"
@@ -10,17 +10,19 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 const (
-	gossipPacketMax  = 64 << 10 // the largest that UDP has
-	gossipStreamsMax = 64       // connections of others at once; further ones are closed
-	gossipPortTries  = 10       // for a port that is free for TCP and for UDP
+	gossipPacketMax = 64 << 10 // the largest that UDP has
+	StreamsMax      = 64       // connections of others at once; further ones are closed
+	gossipPortTries = 10       // for a port that is free for TCP and for UDP
 )
 
-// gossipNet is memberlist's way to others. It implements
+// transport is memberlist's way to others. It implements
 // memberlist.Transport.
-type gossipNet struct {
+type transport struct {
 	network   Network
 	advertise string
 	listener  net.Listener
@@ -34,19 +36,19 @@ type gossipNet struct {
 	running  sync.WaitGroup
 }
 
-var _ memberlist.Transport = (*gossipNet)(nil)
+var _ memberlist.Transport = (*transport)(nil)
 
-// openGossipNet listens at one port for both, and starts to.
-func openGossipNet(network Network, listen, advertise string) (*gossipNet, error) {
-	g := &gossipNet{
+// openTransport listens at one port for both, and starts to.
+func openTransport(network Network, listen, advertise string) (*transport, error) {
+	g := &transport{
 		network: network, packetCh: make(chan *memberlist.Packet), streamCh: make(chan net.Conn),
-		slots: make(chan struct{}, gossipStreamsMax),
+		slots: make(chan struct{}, StreamsMax),
 	}
 	if err := g.listen(listen); err != nil {
 		return nil, err
 	}
 	var err error
-	if g.advertise, err = advertised(advertise, g.listener.Addr()); err != nil {
+	if g.advertise, err = Advertised(advertise, g.listener.Addr()); err != nil {
 		return nil, errors.Join(err, g.listener.Close(), g.packets.Close())
 	}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -55,7 +57,7 @@ func openGossipNet(network Network, listen, advertise string) (*gossipNet, error
 	return g, nil
 }
 
-func (g *gossipNet) listen(addr string) (err error) {
+func (g *transport) listen(addr string) (err error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return err
@@ -78,8 +80,8 @@ func (g *gossipNet) listen(addr string) (err error) {
 	}
 }
 
-// advertised returns what others are told to dial.
-func advertised(configured string, listener net.Addr) (string, error) {
+// Advertised returns what others are told to dial.
+func Advertised(configured string, listener net.Addr) (string, error) {
 	addr := configured
 	if addr == "" {
 		addr = listener.String()
@@ -91,10 +93,14 @@ func advertised(configured string, listener net.Addr) (string, error) {
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		return "", fmt.Errorf("%s is no address that others could dial: say which one to advertise", addr)
 	}
-	if len(addr) > metaAddressMax {
-		return "", fmt.Errorf("address %.40s… has %d bytes, the limit is %d", addr, len(addr), metaAddressMax)
+	if len(addr) > AddressMax {
+		return "", fmt.Errorf("address %.40s… has %d bytes, the limit is %d", addr, len(addr), AddressMax)
 	}
 	return addr, nil
+}
+
+type resolver interface {
+	LookupHost(ctx context.Context, host string) ([]string, error)
 }
 
 // lookup returns the IP addresses of a host:port.
@@ -109,9 +115,9 @@ func lookup(ctx context.Context, network Network, addr string) (ips []net.IP, po
 	if ip := net.ParseIP(host); ip != nil {
 		return []net.IP{ip}, port, nil
 	}
-	r, ok := network.(Resolver)
+	r, ok := network.(resolver)
 	if !ok {
-		r = osNetwork{}
+		r = net.DefaultResolver
 	}
 	names, err := r.LookupHost(ctx, host)
 	if err != nil {
@@ -129,7 +135,7 @@ func lookup(ctx context.Context, network Network, addr string) (ips []net.IP, po
 }
 
 // FinalAdvertiseAddr implements memberlist.Transport.
-func (g *gossipNet) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+func (g *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	ctx, cancel := context.WithTimeout(g.ctx, lookupTimeout)
 	defer cancel()
 	ips, port, err := lookup(ctx, g.network, g.advertise)
@@ -143,7 +149,7 @@ func (g *gossipNet) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 }
 
 // WriteTo implements memberlist.Transport.
-func (g *gossipNet) WriteTo(b []byte, addr string) (time.Time, error) {
+func (g *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 	ips, port, err := lookup(g.ctx, g.network, addr)
 	if err != nil {
 		return time.Time{}, err
@@ -153,27 +159,27 @@ func (g *gossipNet) WriteTo(b []byte, addr string) (time.Time, error) {
 }
 
 // PacketCh implements memberlist.Transport.
-func (g *gossipNet) PacketCh() <-chan *memberlist.Packet { return g.packetCh }
+func (g *transport) PacketCh() <-chan *memberlist.Packet { return g.packetCh }
 
 // DialTimeout implements memberlist.Transport.
-func (g *gossipNet) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
+func (g *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(g.ctx, timeout)
 	defer cancel()
 	return g.network.Dial(ctx, addr)
 }
 
 // StreamCh implements memberlist.Transport.
-func (g *gossipNet) StreamCh() <-chan net.Conn { return g.streamCh }
+func (g *transport) StreamCh() <-chan net.Conn { return g.streamCh }
 
 // Shutdown implements memberlist.Transport.
-func (g *gossipNet) Shutdown() error {
+func (g *transport) Shutdown() error {
 	g.cancel()
 	err := errors.Join(g.listener.Close(), g.packets.Close())
 	g.running.Wait()
 	return err
 }
 
-func (g *gossipNet) takeStreams() {
+func (g *transport) takeStreams() {
 	for {
 		c, err := g.listener.Accept()
 		if err != nil {
@@ -196,7 +202,7 @@ func (g *gossipNet) takeStreams() {
 	}
 }
 
-func (g *gossipNet) takePackets() {
+func (g *transport) takePackets() {
 	buf := make([]byte, gossipPacketMax)
 	for {
 		n, from, err := g.packets.ReadFrom(buf)
@@ -218,13 +224,8 @@ func (g *gossipNet) takePackets() {
 }
 
 // pause waits a moment after an error of a listener, false if it is closed.
-func (g *gossipNet) pause() bool {
-	select {
-	case <-time.After(10 * time.Millisecond):
-		return true
-	case <-g.ctx.Done():
-		return false
-	}
+func (g *transport) pause() bool {
+	return retry.Sleep(g.ctx, 10*time.Millisecond) == nil
 }
 
 // slotConn gives its slot back when it is closed.

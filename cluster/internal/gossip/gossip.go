@@ -1,0 +1,293 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/wpd-io/wpd/cluster/internal/notify"
+	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/loglimit"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+const (
+	// gossipLabel keeps memberlists of other programs out.
+	gossipLabel = "wpd.gossip.v1"
+	// gossipNodesMax bounds the nodes that are remembered; others are ignored.
+	gossipNodesMax = 1024
+
+	lookupTimeout  = 5 * time.Second
+	gossipTimeout  = 3 * time.Second        // of a stream
+	leaveTimeout   = 500 * time.Millisecond // for others to hear that this node stops
+	seekAlone      = time.Second            // between two tries to reach anybody
+	seekInCompany  = 10 * time.Second       // between two tries to reach those who are missing
+	announceWithin = time.Second
+)
+
+// Network is where gossip listens and dials. If it also has the LookupHost method
+// of net.Resolver, gossip resolves host names with it.
+type Network interface {
+	Listen(addr string) (net.Listener, error)
+	Dial(ctx context.Context, addr string) (net.Conn, error)
+	ListenPacket(addr string) (net.PacketConn, error)
+}
+
+// Config configures a Gossip. Addresses are host:port.
+type Config struct {
+	Network   Network
+	Listen    string        // for both TCP and UDP
+	Advertise string        // what other nodes dial; empty: the listener's address
+	Join      []string      // gossip addresses of other nodes
+	Heartbeat time.Duration // raft's; the gossip and probe intervals scale with it
+	Logger    *slog.Logger
+}
+
+// Gossip finds other nodes, and nothing else: whether one is a member, and
+// whether it is well, is for raft to say.
+type Gossip struct {
+	config   Config
+	identity string
+	at       string // where others reach it, as memberlist has it
+	net      *transport
+	list     *memberlist.Memberlist
+	limit    loglimit.Limiter // for nodes that are ignored
+	telling  sync.Mutex       // one announcement at a time
+
+	mu    sync.Mutex // may be taken while memberlist's lock is held
+	mine  Meta
+	seen  map[string]Node
+	moved notify.Signal // that seen has changed
+}
+
+// Node is another node that is there as far as gossip knows.
+type Node struct {
+	Identity string
+	addr     string // where it listens for gossip
+	Meta
+}
+
+// Open listens, without telling anything yet.
+func Open(c Config) (*Gossip, error) {
+	n, err := openTransport(c.Network, c.Listen, c.Advertise)
+	if err != nil {
+		return nil, fmt.Errorf("listen for gossip at %s: %w", c.Listen, err)
+	}
+	return &Gossip{config: c, net: n, seen: make(map[string]Node)}, nil
+}
+
+// Start tells others of this node.
+func (g *Gossip) Start(identity string, mine Meta) (err error) {
+	g.identity, g.mine = identity, mine
+	conf := memberlist.DefaultLANConfig()
+	conf.Name = identity
+	conf.Transport = g.net
+	conf.Label = gossipLabel
+	conf.TCPTimeout = gossipTimeout
+	// Memberlist's own defaults, if the heartbeat is ours.
+	conf.GossipInterval, conf.ProbeInterval = g.config.Heartbeat/3, g.config.Heartbeat*5/3
+	conf.DeadNodeReclaimTime = time.Nanosecond // an identity that comes back elsewhere is itself
+	conf.Delegate, conf.Events, conf.Alive = metaDelegate{g}, eventDelegate{g}, aliveDelegate{g}
+	conf.Logger = raftlog.Memberlist(g.config.Logger)
+	if g.list, err = memberlist.Create(conf); err != nil {
+		return fmt.Errorf("start gossip: %w", err)
+	}
+	g.at = g.list.LocalNode().Address()
+	return nil
+}
+
+// Started reports whether Start has succeeded.
+func (g *Gossip) Started() bool { return g.list != nil }
+
+// Addr returns the gossip address that this node advertises.
+func (g *Gossip) Addr() string { return g.net.advertise }
+
+// Close tells the others that this node stops.
+func (g *Gossip) Close() error {
+	if g.list == nil {
+		return g.net.Shutdown()
+	}
+	_ = g.list.Leave(leaveTimeout) // else they find out
+	return g.list.Shutdown()
+}
+
+// Update changes what others are told of this node.
+func (g *Gossip) Update(change func(*Meta)) {
+	g.telling.Lock()
+	defer g.telling.Unlock()
+	g.mu.Lock()
+	before := g.mine
+	change(&g.mine)
+	same := g.mine == before
+	g.mu.Unlock()
+	if !same {
+		_ = g.list.UpdateNode(announceWithin) // it goes on after that
+	}
+}
+
+// Nodes returns who else is there, by identity.
+func (g *Gossip) Nodes() []Node {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.SortedFunc(maps.Values(g.seen), func(a, b Node) int { return strings.Compare(a.Identity, b.Identity) })
+}
+
+// Node returns the node with an identity, if gossip knows it.
+func (g *Gossip) Node(identity string) (Node, bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	n, ok := g.seen[identity]
+	return n, ok
+}
+
+// Changed returns a channel that is closed when Nodes has changed.
+func (g *Gossip) Changed() <-chan struct{} {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.moved.Wait()
+}
+
+// Discover looks for others at the addresses configured, and at those that more
+// returns, until Close.
+func (g *Gossip) Discover(more func() []string) {
+	for {
+		for _, addr := range append(slices.Clone(g.config.Join), more()...) {
+			if g.net.ctx.Err() != nil {
+				return
+			}
+			g.Contact(addr)
+		}
+		pause := seekInCompany
+		if len(g.Nodes()) == 0 {
+			pause = seekAlone
+		}
+		if retry.Sleep(g.net.ctx, pause) != nil {
+			return
+		}
+	}
+}
+
+// Contact tries to reach whoever listens at an address, unless that one is
+// known.
+func (g *Gossip) Contact(addr string) {
+	ctx, cancel := context.WithTimeout(g.net.ctx, lookupTimeout)
+	defer cancel()
+	ips, port, err := lookup(ctx, g.config.Network, addr)
+	if err != nil {
+		if _, ok := g.limit.Allow(); ok {
+			g.config.Logger.Warn("a node to join is not found", "addr", addr, "err", err)
+		}
+		return
+	}
+	for _, ip := range ips {
+		at := (&memberlist.Node{Addr: ip, Port: uint16(port)}).Address()
+		if !g.knows(at) {
+			_, _ = g.list.Join([]string{at}) // memberlist logs; it is tried again
+		}
+	}
+}
+
+func (g *Gossip) knows(addr string) bool {
+	if g.at == addr {
+		return true
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, n := range g.seen {
+		if n.addr == addr {
+			return true
+		}
+	}
+	return false
+}
+
+// metaDelegate implements memberlist.Delegate.
+type metaDelegate struct{ g *Gossip }
+
+func (d metaDelegate) NodeMeta(int) []byte {
+	d.g.mu.Lock()
+	defer d.g.mu.Unlock()
+	return d.g.mine.encode()
+}
+func (metaDelegate) NotifyMsg([]byte)                {}
+func (metaDelegate) GetBroadcasts(int, int) [][]byte { return nil }
+func (metaDelegate) LocalState(bool) []byte          { return nil }
+func (metaDelegate) MergeRemoteState([]byte, bool)   {}
+
+// aliveDelegate implements memberlist.AliveDelegate.
+type aliveDelegate struct{ g *Gossip }
+
+var errIgnored = errors.New("it is not for us")
+
+// NotifyAlive refuses nodes of other clusters, and what is not a node of wpd's.
+func (f aliveDelegate) NotifyAlive(n *memberlist.Node) error {
+	if n.Name == f.g.identity {
+		return nil
+	}
+	m, err := decodeMeta(n.Meta)
+	if err == nil {
+		err = fsm.CheckNodeName("identity", n.Name)
+	}
+	if err == nil {
+		err = f.g.admit(n.Name, m)
+	}
+	if err == nil {
+		return nil
+	}
+	if dropped, ok := f.g.limit.Allow(); ok {
+		f.g.config.Logger.Warn("a node is ignored", "identity", n.Name, "addr", n.Address(), "err", err, "unlogged", dropped)
+	}
+	return errIgnored
+}
+
+func (g *Gossip) admit(identity string, m Meta) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if _, known := g.seen[identity]; !known && len(g.seen) == gossipNodesMax {
+		return fmt.Errorf("%d nodes are known already", gossipNodesMax)
+	}
+	if differentClusters(g.mine.Cluster, m.Cluster) {
+		return fmt.Errorf("it is of cluster %s, this node is of %s", m.Cluster, g.mine.Cluster)
+	}
+	return nil
+}
+
+// differentClusters tells whether both clusters are known, and are not the same.
+func differentClusters(a, b fragment.ClusterID) bool { return !a.IsZero() && !b.IsZero() && a != b }
+
+// eventDelegate implements memberlist.EventDelegate.
+type eventDelegate struct{ g *Gossip }
+
+func (e eventDelegate) NotifyJoin(n *memberlist.Node)   { e.put(n) }
+func (e eventDelegate) NotifyUpdate(n *memberlist.Node) { e.put(n) }
+
+func (e eventDelegate) put(n *memberlist.Node) {
+	m, err := decodeMeta(n.Meta)
+	if err != nil || n.Name == e.g.identity {
+		return
+	}
+	e.g.mu.Lock()
+	defer e.g.mu.Unlock()
+	e.g.seen[n.Name] = Node{Identity: n.Name, addr: n.Address(), Meta: m}
+	e.g.moved.Fire()
+}
+
+func (e eventDelegate) NotifyLeave(n *memberlist.Node) {
+	e.g.mu.Lock()
+	defer e.g.mu.Unlock()
+	if _, ok := e.g.seen[n.Name]; ok {
+		delete(e.g.seen, n.Name)
+		e.g.moved.Fire()
+	}
+}

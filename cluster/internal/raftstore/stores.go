@@ -1,0 +1,246 @@
+package raftstore
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
+)
+
+// snapshotsKept is how many snapshots stay on disk. Raft falls back to an
+// older one by itself, but truncates its log by the newest: we refuse to start
+// then, and the older one is there for whoever repairs it.
+const snapshotsKept = 2
+
+// boltLockTimeout bounds the wait for bbolt's own lock, for platforms and
+// file systems where LOCK does not hold.
+const boltLockTimeout = 200 * time.Millisecond
+
+// Stores is what raft keeps: its log, its stable store, its snapshots.
+type Stores struct {
+	dir       string // of raft's files; empty: in memory
+	options   Options
+	Logs      raft.LogStore
+	Stable    raft.StableStore
+	Snapshots raft.SnapshotStore
+	Close     func() error // as a crash would leave them; see CloseClean
+
+	// unsure: something could not be written. What can be read then is not always what
+	// a power loss leaves.
+	unsure *atomic.Bool
+}
+
+// InMemory returns empty stores that keep nothing on disk.
+func InMemory() *Stores {
+	s := raft.NewInmemStore()
+	return &Stores{
+		Logs: s, Stable: s, Snapshots: raft.NewInmemSnapshotStore(), Close: func() error { return nil }, unsure: new(atomic.Bool),
+	}
+}
+
+// Options configures Open.
+type Options struct {
+	NoSync bool // skip the syncs of the log and the stable store
+	Logger hclog.Logger
+	// CheckCommand reports damage in the data of a command entry.
+	CheckCommand func(data []byte) error
+	// SyncDir makes the names in a directory durable. Its errors are passed on.
+	SyncDir func(dir string) error
+}
+
+// ErrLocked means that another process has the stores open.
+var ErrLocked = errors.New("raft's store is locked")
+
+// OpenError means that Open could not use a directory.
+type OpenError struct {
+	Reason string // completes a sentence whose subject is the directory
+	Err    error
+}
+
+func (e *OpenError) Error() string { return fmt.Sprintf("raft's directory %s: %v", e.Reason, e.Err) }
+func (e *OpenError) Unwrap() error { return e.Err }
+
+// Open opens the stores in an existing directory and reads all of them once, so
+// that damage is an error here and not a panic in raft's goroutines. It returns
+// ErrLocked, an *OpenError or an error of Options.SyncDir.
+func Open(dir string, o Options) (*Stores, error) {
+	s := &Stores{dir: dir, options: o, Close: func() error { return nil }, unsure: new(atomic.Bool)}
+	if err := checkSums(dir); err != nil {
+		return nil, &OpenError{Reason: "has damaged raft files", Err: err}
+	}
+	if err := dropSums(dir, o.NoSync, o.SyncDir); err != nil {
+		return nil, &OpenError{Reason: "can't be written to", Err: err}
+	}
+	if err := Guard(s.open); errors.Is(err, bolterrors.ErrTimeout) {
+		return nil, ErrLocked // bbolt did not open, so there is nothing to close
+	} else if err != nil {
+		return nil, &OpenError{Reason: "has damaged or unreadable raft files", Err: errors.Join(err, s.Close())}
+	}
+	if err := Guard(s.verify); err != nil {
+		return nil, &OpenError{Reason: "has damaged raft files", Err: errors.Join(err, s.Close())}
+	}
+	// The store's files are new, or they were there before: either way their
+	// names are durable from here on.
+	if err := o.SyncDir(dir); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (s *Stores) open() error {
+	if err := makeBolt(s.dir, s.options.SyncDir); err != nil {
+		return err
+	}
+	bolt, err := raftboltdb.New(raftboltdb.Options{
+		Path:   filepath.Join(s.dir, BoltName),
+		NoSync: s.options.NoSync,
+		BoltOptions: &bbolt.Options{
+			Timeout:      boltLockTimeout,
+			FreelistType: bbolt.FreelistMapType,
+		},
+	})
+	if err != nil {
+		return fmt.Errorf("open %s: %w", BoltName, err)
+	}
+	checked := CheckedStore{bolt, s.unsure}
+	s.Logs, s.Stable, s.Close = checked, checked, bolt.Close
+	snaps, err := raft.NewFileSnapshotStoreWithLogger(s.dir, snapshotsKept, s.options.Logger)
+	if err != nil {
+		return fmt.Errorf("open snapshots: %w", err)
+	}
+	s.Snapshots = snapshotStore{snaps, filepath.Join(s.dir, "snapshots"), s.unsure, s.options.SyncDir}
+	return nil
+}
+
+// CloseClean closes the stores and notes how they were left. Where that can't be noted,
+// or something has failed, the next start is as after a crash.
+func (s *Stores) CloseClean() error {
+	if err := Guard(s.Close); err != nil || s.dir == "" || s.unsure.Load() {
+		return err
+	}
+	if err := noteSums(s.dir, s.options.NoSync, s.options.SyncDir); err != nil {
+		s.options.Logger.Warn("could not note how raft's files were left", "error", err)
+	}
+	return nil
+}
+
+// verify reads the newest snapshot, every entry of the raft log, and the term and
+// vote: each must be there, in its place and whole; and the log must go on where the
+// snapshot ends. Raft keeps some ten thousand entries, so this takes milliseconds.
+func (s *Stores) verify() error {
+	for _, key := range [][]byte{KeyTerm, KeyVoteTerm} {
+		if _, err := s.Stable.GetUint64(key); err != nil && !IsNotFound(err) {
+			return fmt.Errorf("read the stable store: %w", err)
+		}
+	}
+	first, err := s.Logs.FirstIndex()
+	if err != nil {
+		return fmt.Errorf("read the first index: %w", err)
+	}
+	last, err := s.Logs.LastIndex()
+	if err != nil {
+		return fmt.Errorf("read the last index: %w", err)
+	}
+	snaps, err := s.Snapshots.List()
+	if err != nil {
+		return fmt.Errorf("list snapshots: %w", err)
+	}
+	var snapshot uint64
+	if len(snaps) > 0 {
+		snapshot = snaps[0].Index
+		if err := s.verifySnapshot(snaps[0].ID); err != nil {
+			return fmt.Errorf("read snapshot %s: %w", snaps[0].ID, err)
+		}
+		if stale, err := superseded(s.Logs, snapshot, snaps[0].Term); err != nil {
+			return fmt.Errorf("read raft log entry %d: %w", snapshot, err)
+		} else if stale {
+			first = snapshot + 1 // the rest is deleted before raft starts
+		}
+	}
+	if last != 0 && first > snapshot+1 {
+		return fmt.Errorf("the raft log begins at %d, the newest readable snapshot ends at %d: a snapshot is lost", first, snapshot)
+	}
+	for i := first; i <= last && last != 0; i++ {
+		var entry raft.Log
+		if err := s.Logs.GetLog(i, &entry); err != nil {
+			return fmt.Errorf("read raft log entry %d: %w", i, err)
+		}
+		if entry.Index != i {
+			return fmt.Errorf("raft log entry %d says that it is %d", i, entry.Index)
+		}
+		if entry.Type != raft.LogCommand {
+			continue
+		}
+		if err := s.options.CheckCommand(entry.Data); err != nil {
+			return fmt.Errorf("raft log entry %d: %w", i, err)
+		}
+	}
+	return nil
+}
+
+// verifySnapshot checks the checksums of a snapshot, which is what opening it
+// does. What is in it is for Restore to judge.
+func (s *Stores) verifySnapshot(id string) error {
+	_, r, err := s.Snapshots.Open(id)
+	if err != nil {
+		return err
+	}
+	return r.Close()
+}
+
+// Empty tells whether raft was never bootstrapped here. Bootstrapping sets
+// the term first; a crash right after that leaves a term and nothing else.
+func (s *Stores) Empty() (bool, error) {
+	last, err := s.Logs.LastIndex()
+	if err != nil {
+		return false, err
+	}
+	snaps, err := s.Snapshots.List()
+	return last == 0 && len(snaps) == 0, err
+}
+
+// LastIndex is the last index that raft has here, in its log or in a snapshot.
+func (s *Stores) LastIndex() (uint64, error) {
+	last, err := s.Logs.LastIndex()
+	if err != nil {
+		return 0, err
+	}
+	snaps, err := s.Snapshots.List()
+	if len(snaps) > 0 {
+		last = max(last, snaps[0].Index)
+	}
+	return last, err
+}
+
+// Guard turns a panic of f, and a read beyond the end of a mapped file, into
+// an error: bbolt checks little of what it reads.
+func Guard(f func() error) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("raft's store: %v", p)
+		}
+	}()
+	return f()
+}
+
+// IsNotFound tells whether a store says that it has no such key. The stores have
+// no common error for it; raft compares like this.
+func IsNotFound(err error) bool { return err != nil && err.Error() == "not found" }
+
+// Where raft keeps its term, and that in which it voted last.
+var (
+	KeyTerm     = []byte("CurrentTerm")
+	KeyVoteTerm = []byte("LastVoteTerm")
+)
+
+// BoltName is the file that holds the raft log and the stable store.
+const BoltName = "raft.db"

@@ -1,0 +1,167 @@
+package raftstream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// HelloTimeout bounds the hellos of a connection.
+const HelloTimeout = 5 * time.Second
+
+// ErrImpostor means that Dial reached a node other than the one it meant.
+var ErrImpostor = errors.New("who answered is not who was meant")
+
+// take does the hellos of a connection that was made by another, and hands it
+// to raft.
+func (s *Layer) take(c *stream) {
+	if err := s.welcome(c); err != nil {
+		_ = c.Close()
+		if s.ctx.Err() == nil {
+			s.refused(c.RemoteAddr(), err)
+		}
+		return
+	}
+	select {
+	case s.accepted <- c:
+	case <-s.ctx.Done():
+		_ = c.Close()
+	}
+}
+
+// refused logs, and counts, a connection that did not get to raft.
+func (s *Layer) refused(from net.Addr, err error) {
+	s.onRefuse()
+	if dropped, ok := s.limit.Allow(); ok {
+		s.logger.Warn("a connection to raft's address was refused", "from", from, "err", err, "unlogged", dropped)
+	}
+}
+
+// welcome does the hellos of a connection that was made by another.
+func (s *Layer) welcome(c *stream) error {
+	if err := c.SetDeadline(time.Now().Add(HelloTimeout)); err != nil {
+		return err
+	}
+	theirs, err := ReadHello(c)
+	if err != nil {
+		return err
+	}
+	ours := s.verifier.Hello()
+	if theirs.Cluster != ours.Cluster {
+		// Not answered: an answer would tell a stranger what to say next time.
+		return fmt.Errorf("node %q is of cluster %s", theirs.From, theirs.Cluster)
+	}
+	ours.To = theirs.From
+	if theirs.To != ours.From {
+		ours.Verdict = VerdictElsewhere
+	} else {
+		ctx, cancel := context.WithTimeout(s.ctx, HelloTimeout)
+		ours.Verdict = s.verifier.Verify(ctx, theirs)
+		cancel()
+	}
+	if _, err := c.Write(ours.Encode()); err != nil {
+		return err
+	}
+	if ours.Verdict != VerdictWelcome {
+		return fmt.Errorf("node %q, boot %d: %s", theirs.From, theirs.Boot, ours.Verdict)
+	}
+	s.known(c, theirs.From)
+	return c.SetDeadline(time.Time{})
+}
+
+// ReadHello reads and decodes one Hello.
+func ReadHello(r io.Reader) (Hello, error) {
+	b := make([]byte, HelloBytes)
+	if n, err := io.ReadFull(r, b); err != nil {
+		return Hello{}, fmt.Errorf("it sent %d bytes of a hello: %w", n, err)
+	}
+	return decodeHello(b)
+}
+
+// Dial implements raft.StreamLayer.
+func (s *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	a, ok := ParseAddr(address)
+	if !ok {
+		return nil, fmt.Errorf("dial %s: it has no network address yet", address)
+	}
+	if a.Identity == s.address.Identity {
+		return s.dialSelf()
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, min(timeout, HelloTimeout))
+	defer cancel()
+	c, err := s.dial(ctx, a.HostPort)
+	if err != nil {
+		return nil, fmt.Errorf("dial %s: %w", address, err)
+	}
+	x, err := s.admit(c, false)
+	if err != nil {
+		_ = c.Close()
+		return nil, fmt.Errorf("dial %s: %w", address, err)
+	}
+	if err := s.greet(ctx, x, a.Identity); err != nil {
+		_ = x.Close()
+		return nil, fmt.Errorf("dial %s: %w", address, err)
+	}
+	return x, nil
+}
+
+// greet does the hellos of a connection that we have made.
+func (s *Layer) greet(ctx context.Context, c *stream, to string) error {
+	deadline, _ := ctx.Deadline()
+	if err := c.SetDeadline(deadline); err != nil {
+		return err
+	}
+	ours := s.verifier.Hello()
+	ours.To = to
+	if _, err := c.Write(ours.Encode()); err != nil {
+		return err
+	}
+	theirs, err := ReadHello(c)
+	if err != nil {
+		return err
+	}
+	switch {
+	case theirs.Cluster != ours.Cluster:
+		return fmt.Errorf("%w: node %q of cluster %s", ErrImpostor, theirs.From, theirs.Cluster)
+	case theirs.Verdict != VerdictWelcome && theirs.Verdict != VerdictRemoved:
+		return fmt.Errorf("refused by node %q: %s", theirs.From, theirs.Verdict)
+	case theirs.From != to:
+		return fmt.Errorf("%w: node %q", ErrImpostor, theirs.From)
+	}
+	if v := s.verifier.Verify(ctx, theirs); v != VerdictWelcome {
+		return fmt.Errorf("%w: node %q, boot %d: %s", ErrImpostor, theirs.From, theirs.Boot, v)
+	}
+	if theirs.Verdict == VerdictRemoved {
+		s.verifier.Removed()
+		return fmt.Errorf("refused by node %q: %s", to, theirs.Verdict)
+	}
+	s.known(c, to)
+	return c.SetDeadline(time.Time{})
+}
+
+// dialSelf makes a connection to ourselves, which needs no network.
+func (s *Layer) dialSelf() (net.Conn, error) {
+	here, there := net.Pipe()
+	near, err := s.admit(here, false)
+	if err != nil {
+		return nil, err
+	}
+	far, err := s.admit(there, false)
+	if err != nil {
+		_ = near.Close()
+		return nil, err
+	}
+	select {
+	case s.accepted <- far:
+		return near, nil
+	case <-s.ctx.Done():
+		_ = far.Close()
+		_ = near.Close()
+		return nil, net.ErrClosed
+	}
+}

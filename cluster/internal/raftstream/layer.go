@@ -1,0 +1,262 @@
+package raftstream
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/internal/loglimit"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// HandshakesMax bounds the connections that others have made and whose hellos are
+// not over. One more ends the oldest: ours need no longer than a round trip, and
+// whoever says nothing can't keep them out.
+const HandshakesMax = 64
+
+var errMuted = errors.New("this member can't work and speaks to nobody")
+
+// Verifier supplies this node's Hello and checks those of its peers. The layer
+// calls it from many goroutines at once.
+type Verifier interface {
+	// Hello returns this node's Hello, without To and Verdict.
+	Hello() Hello
+	// Verify decides whether the sender of a Hello from this cluster may connect.
+	Verify(ctx context.Context, h Hello) Verdict
+	// Removed is called when a verified peer says that this node was removed.
+	Removed()
+}
+
+// Config configures a Layer. All fields are required.
+type Config struct {
+	Listener net.Listener // the layer closes it
+	Dial     func(ctx context.Context, hostPort string) (net.Conn, error)
+	Addr     Addr // this node's identity and advertised address
+	Verifier Verifier
+	Logger   *slog.Logger
+	OnRefuse func() // called for each incoming connection whose handshake fails
+}
+
+// Layer is raft's way to others: each connection begins with a hello of both
+// ends, which shows that they belong to one cluster. It implements
+// raft.StreamLayer. Addresses are identity@host:port.
+type Layer struct {
+	dial     func(ctx context.Context, hostPort string) (net.Conn, error)
+	listener net.Listener
+	address  Addr
+	verifier Verifier
+	logger   *slog.Logger
+	onRefuse func()
+	limit    loglimit.Limiter
+
+	ctx      context.Context // ends with Close
+	cancel   context.CancelFunc
+	accepted chan net.Conn
+	running  sync.WaitGroup // accept and what it has started
+
+	mu          sync.Mutex
+	open        map[*stream]struct{} // guarded by mu, as are all below
+	handshaking []*stream            // taken, hellos not over; oldest first
+	muted       bool
+	closed      bool
+}
+
+// Addr is an address of raft: where, and who is meant.
+type Addr struct{ Identity, HostPort string }
+
+func (a Addr) Network() string { return "wpd" }
+func (a Addr) String() string  { return a.Identity + "@" + a.HostPort }
+
+// Server returns the address as raft stores it.
+func (a Addr) Server() raft.ServerAddress {
+	return raft.ServerAddress(a.String())
+}
+
+// ParseAddr is the inverse of String. An address without an @ is that of
+// a member that began without a network: nobody can reach it there.
+func ParseAddr(s raft.ServerAddress) (Addr, bool) {
+	identity, hostPort, ok := strings.Cut(string(s), "@")
+	return Addr{identity, hostPort}, ok
+}
+
+// stream is a connection.
+type stream struct {
+	net.Conn
+	layer *Layer
+	peer  string // the identity of the other end; empty while not known
+	once  sync.Once
+	err   error
+	done  func() // called by Close
+}
+
+// Close implements net.Conn.
+func (s *stream) Close() error {
+	s.once.Do(func() {
+		s.layer.forget(s)
+		s.err = s.Conn.Close()
+		if s.done != nil {
+			s.done()
+		}
+	})
+	return s.err
+}
+
+// New returns a layer that accepts no connection before Start.
+func New(c Config) *Layer {
+	s := &Layer{
+		dial: c.Dial, listener: c.Listener, address: c.Addr, verifier: c.Verifier, logger: c.Logger, onRefuse: c.OnRefuse,
+		accepted: make(chan net.Conn), open: make(map[*stream]struct{}),
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	return s
+}
+
+// Start takes connections from now on.
+func (s *Layer) Start() { s.running.Go(s.accept) }
+
+// Self returns this node's address.
+func (s *Layer) Self() Addr { return s.address }
+
+// Handshakes returns how many incoming connections are in their handshake.
+func (s *Layer) Handshakes() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.handshaking)
+}
+
+// Addr implements net.Listener.
+func (s *Layer) Addr() net.Addr { return s.address }
+
+// Accept implements net.Listener: it returns connections whose hellos are over.
+func (s *Layer) Accept() (net.Conn, error) {
+	select {
+	case c := <-s.accepted:
+		return c, nil
+	case <-s.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements net.Listener. It ends all connections, and waits for those
+// whose hellos are not over.
+func (s *Layer) Close() error {
+	s.mu.Lock()
+	s.closed = true
+	s.mu.Unlock()
+	s.cancel()
+	err := s.listener.Close()
+	s.disconnect(func(*stream) bool { return true })
+	s.running.Wait()
+	if errors.Is(err, net.ErrClosed) {
+		err = nil
+	}
+	return err
+}
+
+// Mute, while on, ends all connections and lets none begin.
+func (s *Layer) Mute(on bool) {
+	s.mu.Lock()
+	s.muted = on
+	s.mu.Unlock()
+	if on {
+		s.disconnect(func(*stream) bool { return true })
+	}
+}
+
+// Drop ends the connections with a member.
+func (s *Layer) Drop(identity string) {
+	s.disconnect(func(c *stream) bool { return c.peer == identity })
+}
+
+// disconnect breaks connections; who uses them closes them then.
+func (s *Layer) disconnect(which func(*stream) bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.open {
+		if which(c) {
+			_ = c.Conn.Close() // Close tells
+		}
+	}
+}
+
+func (s *Layer) forget(c *stream) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, c)
+	s.greetedLocked(c)
+}
+
+// greetedLocked takes a connection from those whose hellos are not over.
+func (s *Layer) greetedLocked(c *stream) {
+	for i, x := range s.handshaking {
+		if x == c {
+			s.handshaking = append(s.handshaking[:i], s.handshaking[i+1:]...)
+			return
+		}
+	}
+}
+
+// admit adds a connection, unless none may be now.
+func (s *Layer) admit(c net.Conn, taken bool) (*stream, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.closed:
+		return nil, net.ErrClosed
+	case s.muted:
+		return nil, errMuted
+	}
+	x := &stream{Conn: c, layer: s}
+	s.open[x] = struct{}{}
+	if taken {
+		if len(s.handshaking) == HandshakesMax {
+			_ = s.handshaking[0].Conn.Close()
+			s.handshaking = s.handshaking[1:]
+		}
+		s.handshaking = append(s.handshaking, x)
+	}
+	return x, nil
+}
+
+// known notes who is at the other end, once the hellos are over.
+func (s *Layer) known(c *stream, peer string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c.peer = peer
+	s.greetedLocked(c)
+}
+
+// accept takes connections until the listener is closed.
+func (s *Layer) accept() {
+	backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: time.Second}
+	failures := 0
+	for {
+		c, err := s.listener.Accept()
+		if s.ctx.Err() != nil {
+			if err == nil {
+				_ = c.Close()
+			}
+			return
+		}
+		if err != nil {
+			s.logger.Warn("raft's listener does not take connections", "err", err)
+			if retry.Sleep(s.ctx, backoff.Delay(failures)) != nil {
+				return
+			}
+			failures++
+			continue
+		}
+		x, err := s.admit(c, true)
+		if err != nil {
+			_ = c.Close()
+			continue
+		}
+		s.running.Go(func() { s.take(x) })
+	}
+}
