@@ -5,25 +5,64 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/node"
 )
 
-// TestReadmeProgram compiles README's program and runs it.
+// TestReadmeProgram compiles and runs README's program with an embedded node.
 func TestReadmeProgram(t *testing.T) {
+	program := readmeProgram(t, "node.Open(")
+	require.Equal(t, 2, strings.Count(program, "/var/lib/app"))
+	program = strings.ReplaceAll(program, "/var/lib/app", t.TempDir())
+	require.Equal(t, "1 order 1\n", runProgram(t, program, "github.com/wpd-io/wpd/node"))
+}
+
+// TestReadmeDial compiles README's program that dials, and runs it against a node.
+func TestReadmeDial(t *testing.T) {
+	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", Listen: "127.0.0.1:0"})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+
+	program := readmeProgram(t, "wpd.Dial(")
+	require.Equal(t, 1, strings.Count(program, "127.0.0.1:7070"))
+	program = strings.ReplaceAll(program, "127.0.0.1:7070", n.Addr().String())
+	require.Equal(t, "1 order 1\n", runProgram(t, program))
+
+	orders, err := n.Client().Log(t.Context(), "orders")
+	require.NoError(t, err)
+	tail, err := orders.Tail(t.Context())
+	require.NoError(t, err)
+	require.EqualValues(t, 2, tail, "the entry is at this node")
+}
+
+// readmeProgram returns the Go block of README that contains call.
+func readmeProgram(t *testing.T, call string) string {
 	readme, err := os.ReadFile("README.md")
 	require.NoError(t, err)
-	_, program, found := strings.Cut(string(readme), "```go\n")
-	require.True(t, found)
-	program, _, found = strings.Cut(program, "```")
-	require.True(t, found)
-	require.Equal(t, 10, strings.Count(program, "\n"), "it is called a ten-line program")
+	for _, block := range strings.Split(string(readme), "```go\n")[1:] {
+		program, _, found := strings.Cut(block, "```")
+		require.True(t, found)
+		if strings.Contains(program, call) {
+			require.Equal(t, 10, strings.Count(program, "\n"), "README's programs have ten lines")
+			return program
+		}
+	}
+	require.FailNow(t, "README has no Go block with "+call)
+	return ""
+}
 
+// runProgram runs program as the body of a main function and returns its output.
+func runProgram(t *testing.T, program string, imports ...string) string {
 	dir := t.TempDir()
-	require.Equal(t, 2, strings.Count(program, "/var/lib/app"))
-	program = strings.ReplaceAll(program, "/var/lib/app", dir)
+	var more string
+	for _, path := range imports {
+		more += "\t" + strconv.Quote(path) + "\n"
+	}
 	source := `package main
 
 import (
@@ -32,8 +71,7 @@ import (
 	"log"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/node"
-)
+` + more + `)
 
 func check(err error) {
 	if err != nil {
@@ -56,5 +94,5 @@ func main() {
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	require.NoError(t, err)
-	require.Equal(t, "1 order 1\n", string(out))
+	return string(out)
 }
