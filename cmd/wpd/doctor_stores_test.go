@@ -15,19 +15,22 @@ import (
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
-const (
-	// reportsPath has a doctor's report of each server, between marks.
-	reportsPath = "../../docs/stores.md"
-	// reportsEnv is the variable that makes TestDoctorReports write them anew,
-	// of thorough examinations:
-	//
-	//	WPD_TEST_UPDATE=1 go test -run TestDoctorReports ./cmd/wpd
-	reportsEnv = "WPD_TEST_UPDATE"
-)
+// reportsEnv is the variable that makes TestDoctorReports rewrite the reports
+// from full examinations:
+//
+//	WPD_TEST_UPDATE=1 go test -run TestDoctorReports ./cmd/wpd
+const reportsEnv = "WPD_TEST_UPDATE"
 
-// TestDoctorReports: on the servers of the tests the doctor finds what docs/stores.md
-// says, and leaves nothing. TestDoctor and TestDoctorUnsafe see to the other reports
-// there.
+// reportPath returns the file that holds the named report, between marks.
+func reportPath(name string) string {
+	if name == "s3" {
+		return "../../docs/stores.md"
+	}
+	return "testdata/doctor-reports.md"
+}
+
+// TestDoctorReports: on the servers of the tests the doctor finds what the reports
+// say, and leaves nothing. TestDoctor and TestDoctorUnsafe check the other reports.
 func TestDoctorReports(t *testing.T) {
 	stores.Each(t, func(t *testing.T, s *stores.Server) {
 		bucket := s.URL(t)
@@ -62,16 +65,16 @@ func writesReports() bool { return os.Getenv(reportsEnv) != "" }
 // reports guards the file, and lets one examination run at a time that is for it.
 var reports sync.Mutex
 
-// cutReport cuts docs/stores.md before and behind a report.
+// cutReport splits a report's file before and after the report.
 func cutReport(t *testing.T, name string) (before, report, after string) {
 	t.Helper()
-	page, err := os.ReadFile(reportsPath)
+	page, err := os.ReadFile(reportPath(name))
 	require.NoError(t, err)
 	begin, end := fmt.Sprintf("<!-- doctor: %s -->\n", name), "<!-- end -->"
 	before, rest, ok := strings.Cut(string(page), begin)
-	require.True(t, ok, "%s has no %s", reportsPath, begin)
+	require.True(t, ok, "%s has no %s", reportPath(name), begin)
 	report, after, ok = strings.Cut(rest, end)
-	require.True(t, ok, "%s has no %s after %s", reportsPath, end, begin)
+	require.True(t, ok, "%s has no %s after %s", reportPath(name), end, begin)
 	return before + begin, report, end + after
 }
 
@@ -86,7 +89,7 @@ func writeReport(t *testing.T, name, bucket string, more ...string) {
 	line := strings.Join(append([]string{"wpd doctor --bucket '" + bucket + "'"}, more...), " ")
 	before, _, after := cutReport(t, name)
 	report := asShown(bucket, fmt.Sprintf("```\n$ %s\n%s%s```\n", line, stdout, told))
-	require.NoError(t, os.WriteFile(reportsPath, []byte(before+report+after), 0o644))
+	require.NoError(t, os.WriteFile(reportPath(name), []byte(before+report+after), 0o644))
 }
 
 // requireReported checks that a report has the same promises and verdicts as what
@@ -106,7 +109,7 @@ func requireReported(t *testing.T, name, printed string) {
 	}
 	want, got := told(report), told(printed)
 	require.GreaterOrEqual(t, len(got), 11)
-	require.Equal(t, want, got, "%s is not what was found; see %s", reportsPath, reportsEnv)
+	require.Equal(t, want, got, "%s is not what was found; see %s", reportPath(name), reportsEnv)
 }
 
 var scratchName = regexp.MustCompile(`doctor-[a-z0-9]{26}`)
