@@ -1,39 +1,35 @@
 // Package blobstore makes object stores safe to build a log on.
 //
-// A [Bucket] offers what the rooms above need and nothing more: put-if-absent,
-// ranged read, ordered list, delete. It speaks to file, s3, gs, azblob and mem
-// through [Open], and to anything else through a [Raw]. The URLs are gocloud's;
-// the clients behind them are the providers' own, opened so that nothing below
-// repeats a request, copies an object, or outlives Close.
+// A [Bucket] has four operations: conditional create, ranged read, ordered list
+// and delete. [Open] supports file, s3, gs, azblob and mem URLs, in gocloud's
+// syntax. Any other store can implement [Raw]. The providers' SDKs are configured
+// so that they never retry a request, copy an object, or outlive Close.
 //
-// # What callers may rely on
+// # Guarantees
 //
-//   - [Bucket.Create] is a conditional create, retried with the same bytes until
-//     the outcome is known or the context ends. Success means that exactly these
-//     bytes are there and durable. A lost reply does not turn success into a
-//     conflict: after an error the object is read back and compared; of one by
-//     which the store asks for fewer requests, the next attempt tells instead.
-//   - "Something else is there" ([ExistsError]) is final: nothing of ours will
-//     ever be under that key, unless somebody deletes what is there now.
-//   - Any other outcome is unknown ([UnknownError]), and says so. The bytes may
-//     still appear after the call has returned.
-//   - Reads and listings are retried a bounded number of times. An object that
-//     does not exist is fs.ErrNotExist at once; a short read is never returned
-//     as a whole one.
-//   - A store that throttles, or does not answer in time, gets fewer requests at
-//     once, and more again when it answers. Calls wait for their turn in line.
-//   - All methods may be called at the same time. No method starts a goroutine
-//     that outlives it.
+//   - [Bucket.Create] retries with the same bytes until the outcome is known or
+//     the context ends. Success means that exactly these bytes are stored and
+//     durable. A lost response does not turn success into a conflict: after an
+//     error, Create reads the object back and compares it. After a throttling
+//     error it retries without reading back.
+//   - [ExistsError] means that different bytes are stored under the key. That is
+//     final unless the object is deleted.
+//   - Every other failure is an [UnknownError]. The bytes may still appear after
+//     the call has returned.
+//   - Reads and listings are retried a bounded number of times. A missing object
+//     is fs.ErrNotExist at once. A short read is never returned as complete.
+//   - When a store throttles or times out, the Bucket lowers the number of
+//     concurrent requests, and raises it again later. Other calls wait in a queue.
+//   - All methods are safe for concurrent use, and none leaves a goroutine behind.
 //
-// # What it refuses
+// # Limits
 //
-// Objects of 16 MiB or more (S3 would split them, and the condition would guard
-// only the last step), keys that some store cannot hold ([KeyError]), and
-// overwriting: there is no call that replaces an object.
+// Objects must be smaller than 16 MiB. S3 would split larger ones, and the
+// condition would guard only the last step. Keys that some store cannot hold are
+// refused with a [KeyError]. No call replaces an object.
 //
-// It does not know what the bytes mean. Two writers that create the same bytes
-// under the same key both succeed; a writer that must know which of them won
-// puts a nonce into the first or last 64 bytes.
+// Two writers that create the same bytes under the same key both succeed. A writer
+// that must know which one won puts a nonce into the first or last 64 bytes.
 //
 // # Example
 //
@@ -43,10 +39,10 @@
 //	}
 //	defer b.Close()
 //	if err := b.Probe(ctx); err != nil {
-//		return err // this store breaks a promise that wpd rests on
+//		return err // the store is not safe for wpd
 //	}
 //	err = b.Create(ctx, "chains/7/1", header, body, footer)
 //	if exists, ok := errors.AsType[*blobstore.ExistsError](err); ok {
-//		log.Printf("%d bytes of somebody else: %x", exists.Size, exists.Head)
+//		log.Printf("another writer stored %d bytes: %x", exists.Size, exists.Head)
 //	}
 package blobstore

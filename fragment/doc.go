@@ -1,18 +1,15 @@
-// Package fragment is the byte format of wpd: batches, and the objects that
-// hold them. It is pure: bytes and values in, bytes and values out, no files,
-// no network, no clock, no goroutines.
+// Package fragment encodes and decodes wpd's storage format: batches, and the
+// objects that hold them. It uses no files, network, clock or goroutines.
 //
-// A Batch is made once, by its producer (BatchBuilder), and its bytes travel
-// unchanged through node, store and cache to the reader, but for the fields
-// that the node stamps (Batch.Stamp). An Object is what stands in the bucket
-// under one key: a fragment with slices of many logs (Builder), or a small
-// one without (Encode): the opening, a gap or the seal of a chain, an index.
+// A producer builds a Batch once (BatchBuilder). Its bytes reach the reader
+// unchanged, except for the fields that the node stamps (Batch.Stamp). An Object is
+// what the bucket stores under one key. It is either a fragment with slices of many
+// logs (Builder), or an opening, gap, seal or index (Encode).
 //
-// Whoever decodes may rely on this: every length is checked against what is
-// left and against its limit before anything is allocated; damage is a
-// *CorruptError that says where, a format that is too new is a *VersionError,
-// and no input panics. Every byte of an object is covered by a checksum that
-// Decode checks; a batch fetched alone is covered by its own two.
+// Decoders check every length against the remaining input and against its limit
+// before they allocate. Damage is a *CorruptError that gives the position. A newer
+// format is a *VersionError. No input causes a panic. Decode verifies checksums that
+// cover every byte of an object, and a batch fetched alone has two of its own.
 //
 // The byte tables are in docs/format.md.
 package fragment

@@ -1,53 +1,58 @@
-// Package fsm is the replicated metadata of a wpd cluster as a pure state
-// machine: a command goes in, a new state and a result come out.
+// Package fsm is the replicated metadata of a wpd cluster, as a deterministic
+// state machine.
 //
-// It holds the cluster's identity, its nodes with their boots and addresses,
-// the chains that were granted to them, with cuts and seals, and the logs: name,
-// configuration, generation, extents and trim point. It holds nothing per
-// fragment, nothing per cut and log, and no entry. Cuts can be merged, so that
-// a chain that lives long stays small. What stays for ever is one record per
-// chain and one per node, also of those that are over: that a chain is not there
-// always means that it was never granted here.
+// The state holds the cluster's identity; its nodes, with boots and addresses; their
+// chains, with cuts and seals; and the logs, with name, configuration, generation,
+// extents and trim point. It holds no entries, nothing per fragment, and nothing per
+// pair of cut and log. Cuts can be merged, so a long-lived chain stays small. One
+// record per chain and per node is kept for ever, so a missing chain was never
+// granted.
 //
-// # What callers may rely on
+// # Commands
 //
-// Apply is a function of the state and the command alone: no clock, no chance,
-// no I/O, no goroutine, and no order that is taken from a map. Whatever a
-// decision needs (time, ids, boot numbers) the proposer stamps into the
-// command, together with the epoch, boot, attachment, generation or version
-// that the decision rests on; a command whose ground has changed is refused.
+// Apply depends only on the state and the command. It uses no clock, randomness,
+// I/O, goroutine or map order. The proposer puts every input into the command, such
+// as times, ids and boot numbers. It also includes the epoch, boot, attachment,
+// generation or version that it based the command on. If that has changed, the
+// command is refused.
 //
-// A command ends in one of three ways. It takes effect, or it repeats one that
-// already has and changes nothing: Result.Err is nil. It is refused: Result.Err
-// says why, with facts, and the state is as before; every replica refuses it
-// alike. Or it can't be judged by this code, or contradicts what can't change:
-// Apply itself returns an error, one that matches ErrStop, and the node must
-// stop, because going on would make it another replica than the rest.
+// A command has one of three outcomes:
 //
-// Epochs, log ids and attachments are given out in ascending order from 1 and
-// never twice, also not after a delete. A chain's seal never changes. A removed
-// node never comes back, has no open chain and is not asked to seal one. The
-// extents of a log meet end to start, and only the last one may be without an
-// end. Of the last two, one names the chain that holds where the log's
-// producers stand, if any chain does: neither a trim nor the next attach drops
-// that one.
+//   - It takes effect, or it repeats an earlier command and changes nothing.
+//     Result.Err is nil.
+//   - It is refused, identically on every replica. Result.Err says why, and the state
+//     is unchanged.
+//   - This version cannot interpret it, or it contradicts an immutable fact. Apply
+//     returns an error that matches ErrStop. The node must stop, or its replica would
+//     diverge.
 //
-// A Node, Chain or Log that was handed out never changes: a command replaces
-// it. So readers may keep one past the lock that guards the State, and must
-// not write to it. The State itself is not safe for concurrent use.
+// # Invariants
 //
-// After a restore or a recovery the metadata may be older than the bucket. The
-// next incarnation (NewNextIncarnation) ends all that was being written and
-// raises what is given out above all that is in use; then what the bucket holds
-// beyond the metadata is adopted: chains, logs, and where known logs went on
-// (NewAdoptChain, NewAdoptLog, NewAdoptExtents).
+//   - Epochs, log ids and attachments ascend from 1 and are never reused, even after
+//     a delete.
+//   - A chain's seal never changes.
+//   - A removed node never returns, has no open chain, and is never asked to seal one.
+//   - A log's extents are contiguous, and only the last may be open-ended.
+//   - If any chain holds the state of a log's producers, one of the log's last two
+//     extents names that chain. Neither a trim nor the next attach drops that extent.
 //
-// # What it refuses to do
+// A returned Node, Chain or Log is immutable: commands replace it. Callers may keep
+// one after they release the lock that guards the State, and must not modify it. The
+// State itself is not safe for concurrent use.
 //
-// It does not look into the bucket and does not know how durable a log is; the
-// proposer of a trim, a detach, a seal or a blank extent vouches for that. It does not decide
-// who is alive.
+// # Recovery
 //
-// The commands and the records of a snapshot are specified in
-// fsmpb/fsm.proto, the frame around the records beside Frozen.WriteTo.
+// After a restore or a recovery, the metadata may be older than the bucket.
+// NewNextIncarnation ends all writing and raises the counters above every value in
+// use. NewAdoptChain, NewAdoptLog and NewAdoptExtents then add what the bucket holds
+// beyond the metadata.
+//
+// # Scope
+//
+// The package never reads the bucket and does not know how far a log is durable. The
+// proposer of a trim, detach, seal or blank extent is responsible for that. The
+// package does not decide which nodes are alive.
+//
+// fsmpb/fsm.proto specifies the commands and the snapshot records. The framing of a
+// snapshot is described beside Frozen.WriteTo.
 package fsm

@@ -1,4 +1,4 @@
-// Package node is one wpd node: it opens every room in order, and closes them
+// Package node runs one wpd node. It opens the components in order and closes them
 // in reverse. A program that embeds wpd needs this package and package wpd:
 //
 //	n, err := node.Open(ctx, node.Config{Bucket: "file:///data/objects", DataDir: "/data/node"})
@@ -6,16 +6,14 @@
 //	defer n.Close()
 //	log, err := n.Client().Create(ctx, "orders", wpd.LogConfig{})
 //
-// With Config.Listen it serves the same logs, and itself, to others by gRPC
-// (package rpc/server); with Config.HTTPListen, metrics, health and profiles to
-// operators. Close drains: new work is refused, what was taken is answered,
-// everything is flushed, the chain is sealed.
+// Config.Listen serves the log and admin APIs over gRPC. Config.HTTPListen serves
+// metrics, health checks and profiles. Close refuses new work, finishes accepted
+// work, flushes, and seals the chain.
 //
-// With Config.Cluster, the node is one of several. Whatever is asked of it, it
-// answers: what another node has to do, the writer of a log or the leader, it
-// forwards there. Its Close hands over the logs that it writes and its part as
-// the leader first, so that the others go on at once.
+// With Config.Cluster the node is one of several. It accepts every call, and
+// forwards it to the log's writer or to the leader where necessary. Close first
+// hands over the node's logs and leadership, so the other nodes continue at once.
 //
-// It holds no algorithm of its own: what a log is, is in room wal; what is
-// durable, in segment; who is who, in cluster.
+// The algorithms are in other packages: logs in wal, durability in segment, and
+// membership in cluster.
 package node

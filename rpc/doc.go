@@ -1,12 +1,10 @@
-// Package rpc is what both ends of wpd's network agree on: the protobuf
-// services (proto, generated into wpdpb), the one table between the errors of
-// wal/api and those of gRPC, the limits, and the codec that moves batches
-// without copying them.
+// Package rpc holds what both ends of wpd's network protocol share: the protobuf
+// services (defined in proto, generated into wpdpb), the mapping between wal/api errors
+// and gRPC errors, the limits, and the codec that moves batches without copying them.
 //
-// A server is in rpc/server, a client in rpc/client, and what nodes ask each
-// other in rpc/peer. None of them decides anything: what a call means is in
-// wal/api. Programs in other languages need nothing of this package but the
-// proto files and docs/format.md.
+// The server is in rpc/server, the client in rpc/client, and calls between nodes in
+// rpc/peer. Package wal/api defines what each call means. A client in another language
+// needs only the proto files and docs/format.md.
 package rpc
 
 //go:generate sh -c "cd proto && buf generate"

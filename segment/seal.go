@@ -49,7 +49,7 @@ type Sealed struct {
 // late fragment took the place, however often.
 //
 // A hole that once was durable is not the end: a gap is put there first
-// (docs/architecture.md, "Taking over").
+// (docs/architecture.md, "Sealing a chain").
 func Seal(ctx context.Context, store Store, r SealRequest) (Sealed, error) {
 	if r.Logger == nil {
 		r.Logger = slog.New(slog.DiscardHandler)

@@ -1,11 +1,11 @@
-// Package testcluster runs real nodes on faulty stores and networks, and judges
-// what they promised by what is read back. It is made for the tests of programs
-// that use wpd, and for those of wpd itself; nothing that ships imports it.
+// Package testcluster runs real nodes on faulty stores and networks, and checks what is
+// read back against what was acknowledged. It is for the tests of wpd and of programs that
+// use it. No production code imports it.
 //
 // # A cluster in a test
 //
-// [New] makes some nodes, which are those of wpd serve but for the process
-// around them, on one bucket and one network in memory:
+// [New] starts nodes in this process, on an in-memory bucket and network. They run the same
+// code as wpd serve.
 //
 //	func TestOrdersSurvive(t *testing.T) {
 //		c := testcluster.New(t, 3)
@@ -18,54 +18,47 @@
 //		c.Heal()
 //	}
 //
-// It works in real time, and in a testing/synctest bubble, where leases of
-// seconds lapse in milliseconds and a day of bad weather takes no longer than its
-// work. In a bubble everything must belong to it: call New inside, and dial by
-// [Cluster.Dial] or [Cluster.Client], not by TCP.
+// A cluster works in real time or in a testing/synctest bubble, where waiting takes no time.
+// In a bubble, call New inside the bubble, and connect with [Cluster.Dial] or
+// [Cluster.Client] instead of TCP.
 //
-// What can happen to a cluster:
+// # Faults
 //
-//   - to nodes: [Cluster.Kill], [Cluster.Stop], [Cluster.Start], [Cluster.Pause]
-//     and [Cluster.Resume], [Cluster.Add], [Cluster.Remove];
-//   - between nodes, clients and the store: [Cluster.Partition], [Cluster.Cut] and
-//     [Cluster.Heal]; delays, and packets that are lost, doubled or late, by
-//     [Cluster.Net], which also counts what was held up or broken;
-//   - at the store: the Faults of each [Node], which fail, delay and hold back
-//     requests, and lose answers;
-//   - to disks: [Cluster.Wipe], [Cluster.SaveDir], [Cluster.RestoreDir], and the Disk
-//     of each [Node], which fills up, fails, and loses what was not synced;
-//   - to clocks: the Clock of each Node.
+//   - Nodes: [Cluster.Kill], [Cluster.Stop], [Cluster.Start], [Cluster.Pause],
+//     [Cluster.Resume], [Cluster.Add] and [Cluster.Remove].
+//   - The network between nodes, clients and the store: [Cluster.Partition], [Cluster.Cut]
+//     and [Cluster.Heal]. [Cluster.Net] delays, drops and duplicates packets, and counts what
+//     it affected.
+//   - The store: each [Node]'s Faults fail, delay or hold back requests, and lose responses.
+//   - Disks: [Cluster.Wipe], [Cluster.SaveDir] and [Cluster.RestoreDir]. Each Node's Disk can
+//     fill up, fail, or lose unsynced data.
+//   - Clocks: each Node's Clock.
 //
-// Package sim does all that by chance.
+// Package sim injects all of these at random.
 //
-// A node that is killed or paused here is still in this process. Killed, it is
-// cut off from everything in one moment, and nothing of it reaches anybody
-// any more but what had left it; what it still does to its own disk while it
-// ends is as if it had died a moment later. Paused, it is as silent, but its
-// clocks and timers go on, unlike those of a stopped process.
+// A killed or paused node is still in this process. A killed node is disconnected from
+// everything at once, although messages that it already sent may arrive. It may still write
+// to its own disk while it shuts down, as if it had died a moment later. A paused node is
+// equally silent, but its clocks and timers keep running, unlike those of a stopped process.
 //
-// In real time, a test that is to leave no goroutine behind has to excuse one:
-// what memberlist probes when a node ends goes on for a second or a few. To
-// goleak that is
+// In real time, a memberlist probe may outlive its node by a few seconds. A test that checks
+// for leaked goroutines must ignore it:
 //
 //	goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probe")
 //
-// # What it promised
+// # Checking the results
 //
-// [Ledger] remembers every append: the intent before it is sent, the outcome
-// after. [Load] is a workload that keeps one; every entry carries {run, log,
-// producer, sequence, nonce, checksum}, so that one that is read back says by
-// itself which append it comes from. [Check] holds what was read back against a
-// ledger, rule by rule, and [Cluster.Audit] does so after all faults have ended:
-// through every node, through a new one with an empty disk, and from the bucket
-// alone. A run in which little was acknowledged, or in which a fault that was
-// ordered had no effect, does not pass.
+// A [Ledger] records every append: the intent before it is sent, and the outcome afterwards.
+// [Load] is a workload that keeps a ledger. Each of its entries carries its run, log, producer,
+// sequence, nonce and checksum, so it can be traced to its append. [Check] compares what was
+// read with a ledger. [Cluster.Audit] does that after all faults have ended: through every
+// node, through a new node with an empty disk, and from the bucket alone. A run fails if too
+// little was acknowledged, or if a requested fault had no effect.
 //
-// # The parts
+// # Building blocks
 //
-// [Switch] is the network by itself: it fits wherever a program takes a function
-// that dials and one that listens. [World] is a single node, more exactly
-// its disk and its store, through many lives; [Network] lets clients dial it, and
-// cuts their connections at chosen bytes. A ledger's lines can go to a file or a
-// pipe, so that it outlives a killed process; [Ledger.Replay] reads them back.
+// [Switch] is the in-memory network. It fits any program that accepts dial and listen
+// functions. [World] keeps a single node's disk and store across restarts. [Network] lets
+// clients dial that node, and breaks their connections at chosen bytes. A ledger can be written
+// to a file or a pipe so that it outlives a killed process, and [Ledger.Replay] reads it back.
 package testcluster

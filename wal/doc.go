@@ -1,55 +1,56 @@
-// Package wal is this node's logs. It attaches logs to the chains that this node
-// writes, gives batches their LSNs, answers retries, hands logs over to other
-// nodes, seals what it is asked to seal, and reads logs across chains, also
-// those that other nodes write. It implements api.Service on top of room
-// segment, which makes batches durable, and of the replicated metadata (Meta),
-// which says which logs there are, which chain holds which range of them, and
-// who writes.
+// Package wal manages a node's logs. It attaches logs to the node's chains, assigns
+// LSNs, answers retries, hands logs over, seals chains on request, and reads logs
+// across chains, including those of other nodes. It implements api.Service on top of
+// package segment, which makes batches durable, and of the replicated metadata (Meta).
 //
-// It refuses to know Raft, object stores, the network, and which node had better
-// write a log: whoever is asked for a log that nobody writes, writes it.
+// It does not know Raft, particular object stores, the network, or placement policy.
+// A node that gets an append for a log without a writer becomes its writer.
 //
-// # What callers may rely on
+// # Guarantees
 //
-// An append is acknowledged when its batch, and all that the chain holds before
-// it, are durable: no clock, lease or leader is needed for that. Whatever else is
-// answered (a retry, a refusal, an opened producer, a linearizable tail) rests
-// only on what is durable, and is given only after the metadata have confirmed,
-// asked after the caller has asked, that the chain was open; while the lease has
-// lapsed, it waits. LSNs are given out in the order of Append calls. Metadata is
-// asked when a log is first used, when it is attached, for administration and
-// before a refusal; never on the way of an append or of a read of what is
-// attached.
+// An append is acknowledged when its batch and everything before it in the chain are
+// durable. That needs no clock, lease or leader. LSNs are assigned in the order of
+// Append calls.
 //
-// Where another node writes a log, what needs its writer returns an
-// *api.ElsewhereError, and nothing is done.
+// Every other response (a retry, a refusal, an opened producer, a linearizable tail)
+// depends only on durable state. It is sent only after the metadata has confirmed,
+// later than the request arrived, that the chain is open. It waits while the lease is
+// expired.
 //
-// A chain that somebody seals takes nothing more. What is in flight is settled
-// by what comes of it, or by the committed seal if the store does not answer:
-// what the seal counts is acknowledged, the rest is answered api.ErrMoved.
+// The metadata is consulted when a log is first used or attached, for administration,
+// and before a refusal. Appends to and reads of an attached log do not consult it.
 //
-// # Where logs are
+// If another node writes the log, a call that needs the writer does nothing and
+// returns an *api.ElsewhereError.
 //
-// A node writes one chain for all logs, and one for each log in use that is
-// configured to have its own. All of them share one bound for what is not
-// durable yet. A log leaves a chain by Detach, when all of it is durable and
-// nobody waits for an answer; its gate stays shut until the outcome of that is
-// known, however long it takes: had it gone on meanwhile, a late Detach would
-// cut off what was acknowledged. Or the chain is sealed.
+// A chain that is being sealed accepts no more batches. Batches in flight are settled
+// by the result of their create, or by the committed seal if the store does not
+// respond. Those before the seal are acknowledged, and the rest get api.ErrMoved.
 //
-// # Reading what others write
+// # Chains
 //
-// A chain of another node is followed, once for all readers of this one, while
-// somebody reads it: its writer's feed (Service.Feed there, Peers.Follow here)
-// tells what becomes durable, so that an idle follower asks nobody for anything.
-// While there is no feed and somebody waits, the bucket is asked: what is durable
-// in it is part of the chain, whether its writer lives or not. What a follower
-// shows may be old, and says how old; a linearizable read asks the writer, or,
-// once that can't write any more, the bucket.
+// A node writes one shared chain, plus one for each dedicated log in use. All of them
+// share one limit on bytes that are not yet durable.
 //
-// Locks are taken in this order: Service.mu, log.mu, then those of a chain
-// writer; and for chains that are followed, follows.mu, then a Follower's, then
-// follow.mu, then log.mu, and follows.mu before Service.mu, too. A log's gate
-// comes before all of them. Settling and waking happen without a lock of the
-// writer.
+// A log leaves a chain when the chain is sealed, or by Detach once all its batches are
+// durable and answered. The log's gate blocks appends until the outcome of Detach is
+// known, however long that takes. Otherwise a late Detach could drop acknowledged
+// entries from the extent.
+//
+// # Reading other nodes' chains
+//
+// A node follows another node's chain once for all its readers, and only while it has
+// readers. The writer's feed (Service.Feed there, Peers.Follow here) announces durable
+// fragments, so an idle follower sends no requests. If there is no feed and a reader
+// waits, the follower checks the bucket: what is durable there belongs to the chain,
+// whether or not the writer is alive.
+//
+// A follower's view may be stale, and it reports by how much. A linearizable read asks
+// the writer, or the bucket once the writer can no longer write.
+//
+// # Lock order
+//
+// A log's gate comes first. Then Service.mu, log.mu, and the locks of a chain writer.
+// For followed chains: follows.mu, a Follower's lock, follow.mu, log.mu. follows.mu also
+// comes before Service.mu. Waiters are settled and woken without any lock of the writer.
 package wal

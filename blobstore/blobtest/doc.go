@@ -1,14 +1,11 @@
-// Package blobtest is what tests of object stores, and tests on top of object
-// stores, are made of:
+// Package blobtest has test helpers for object stores and for code that uses them:
 //
-//   - [Run], one suite that every [blobstore.Raw] must pass;
-//   - [Mem], a store in memory, which tests keep across reopens of what they
-//     put on it;
-//   - [Faults], a store around a store that fails, delays, loses replies, holds
-//     creates back and spoils reads, as told, and counts what it did;
-//   - [CrashFS], a file system in memory that forgets in a power loss what was
-//     not synced, to run a file bucket or a whole node on.
+//   - [Run] is the conformance suite that every [blobstore.Raw] must pass.
+//   - [Mem] is an in-memory store. It outlives the code that a test reopens on it.
+//   - [Faults] wraps a store. It fails or delays requests, loses responses, holds
+//     creates back and corrupts reads, and counts what it did.
+//   - [CrashFS] is an in-memory file system that loses unsynced data in a
+//     simulated power loss. A file bucket or a whole node can run on it.
 //
-// All of them may be used by many goroutines at the same time, and inside
-// testing/synctest bubbles.
+// All are safe for concurrent use and work inside testing/synctest bubbles.
 package blobtest

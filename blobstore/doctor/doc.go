@@ -1,25 +1,24 @@
-// Package doctor finds out whether an object store keeps the promises that wpd
-// rests on, and how fast it is.
+// Package doctor tests whether an object store keeps the promises that wpd
+// depends on, and measures its speed.
 //
 //	report, err := doctor.Examine(ctx, bucket, doctor.Options{})
 //	if err != nil {
-//		return err // it could not be used at all
+//		return err // the store could not be used at all
 //	}
 //	if report.Verdict() == doctor.Broken {
-//		… // nothing that is acknowledged on this store is safe
+//		… // acknowledged entries are not safe on this store
 //	}
 //
-// The first promise is the conditional create, of which exactly one succeeds: a
-// seal that is created where a fragment is missing rests on it, and without it a
-// writer that was thought dead goes on acknowledging. It is tried in many races,
-// in which other processes may take part (see [Crew]): a server may hold a lock
-// that is one for each connection, or a cache that is one for each process.
+// The main promise is that exactly one of several conditional creates succeeds.
+// Without it, a seal cannot stop a writer that is presumed dead. The doctor tests
+// it in many races. Other processes can take part (see [Crew]), because a server
+// may have a lock per connection or a cache per process.
 //
-// What a doctor can't see: whether what is stored survives a loss of power or of
-// a machine, what the store does once in a million requests, and what it does
-// under a load or a failure of its own. That a store kept its promises here is no
-// proof that it always does. That it broke one is a proof.
+// The doctor cannot see whether data survives the loss of power or of a machine,
+// rare misbehaviour, or behaviour under the store's own load or failures. A
+// failed test proves that a store is unsafe. A passed test does not prove that it
+// is safe.
 //
-// It works below a scratch prefix of its own, and removes what it has made. It
-// may run beside a cluster that uses the same bucket.
+// The doctor works under its own scratch prefix and removes what it creates. It
+// can run beside a cluster that uses the same bucket.
 package doctor

@@ -1,48 +1,47 @@
-// Package filebucket keeps objects as files below one directory, durably.
+// Package filebucket stores objects durably as files under one directory.
 //
-// It is what a file:// bucket is made of, and a driver for gocloud
-// ([OpenBucket], [Bucket.Driver]). gocloud's own fileblob neither fences (two
-// writers can both win a conditional create) nor syncs anything, so this package
-// does both itself:
+// It implements file:// buckets and a gocloud driver ([OpenBucket],
+// [Bucket.Driver]). gocloud's fileblob is not enough: two writers can both win
+// its conditional create, and it never syncs.
 //
-//   - Create writes an unnamed file (O_TMPFILE; where there is none, a file in
-//     a hidden directory), fsyncs it, gives it its name with link(2), which
-//     fails if the name is taken, and fsyncs the directory. Of any number of
-//     creates of one key, in any number of processes, exactly one wins; an
-//     object is seen whole or not at all; nil means that file and directory
-//     entry are on the disk. On Linux large objects go past the kernel's page cache,
-//     where the file system can do that.
-//   - Whoever concludes something from an object's existence needs to know that
-//     a power loss cannot undo it. Another process may have linked the object
-//     and died before its fsync of the directory. So a create that loses, a
-//     read and a listing fsync the directory first, unless this process knows
-//     that to be unnecessary (see [Bucket.ReadRange]).
-//   - Listings come in the byte order of the keys, not of a directory walk, and
-//     hold neither temporary files nor anything else that is not an object.
+//   - Create writes an unnamed file (O_TMPFILE, or else a file in a hidden
+//     directory) and fsyncs it. It names the file with link(2), which fails if the
+//     name exists, and fsyncs the directory. Exactly one create of a key wins,
+//     across all processes. An object appears whole or not at all. A nil error
+//     means that the file and its directory entry are on disk. On Linux, large
+//     objects bypass the page cache if the file system allows it.
+//   - An object that a caller has seen must survive a power loss. But another
+//     process may have linked it and died before it synced the directory. So a
+//     losing create, a read and a listing first fsync the directory, unless this
+//     process knows that it is synced (see [Bucket.ReadRange]).
+//   - Listings are in byte order of the keys. They contain only objects, never
+//     temporary files.
 //
 // # Keys and files
 //
-// The key a/b/c is the file a/b/c below the bucket's directory; there is no
-// escaping, and [CheckKey] refuses what a file system may not hold. A key must
-// not be a path prefix of another. The names ".wpd-*" and "lost+found" at the
-// top are reserved. Directories are made when needed and never removed; who
-// removes or replaces one while a process has the bucket open takes away the
-// durability of what is created in it, until that process has noticed.
+// The key a/b/c is the file a/b/c under the bucket's directory. There is no
+// escaping, and [CheckKey] refuses keys that a file system may not hold. A key
+// must not be a path prefix of another key. The top-level names ".wpd-*" and
+// "lost+found" are reserved.
+//
+// Directories are created on demand and never removed. Do not remove or replace
+// one while a process has the bucket open: objects created in it are not durable
+// until that process notices.
 //
 // # Failures
 //
-// A failed fsync of a file costs only that file: it has no name yet, and the
-// next attempt writes a new one. A failed fsync of a directory poisons that
-// directory for as long as the bucket is open, because the kernel may report a second
-// fsync as good without having written what the first one lost: every create,
-// delete, listing and first read in it fails from then on with an error
-// wrapping [ErrPoisoned].
+// A failed fsync of a file affects only that file, which has no name yet. The
+// next attempt writes a new one.
 //
-// System calls cannot be cancelled. A context is looked at before each step; a
-// disk that hangs hangs the caller.
+// A failed fsync of a directory poisons the directory until the bucket is closed,
+// because the kernel may report a second fsync as successful without writing the
+// lost data. Every later create, delete, listing and first read in it fails with
+// an error that wraps [ErrPoisoned].
+//
+// System calls cannot be cancelled. The context is checked before each step, but
+// a hung disk blocks the caller.
 //
 // # Testing
 //
-// [OpenFS] runs the same code on any [FS]; blobtest.CrashFS is one that forgets
-// what was not synced.
+// [OpenFS] runs the same code on any [FS], for example blobtest.CrashFS.
 package filebucket

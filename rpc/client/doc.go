@@ -1,40 +1,42 @@
-// Package client is the network transport of wpd: Dial returns the log service
-// of a cluster, as wal/api describes it, over gRPC. Package wpd stands on it.
+// Package client is wpd's gRPC transport. Dial returns a cluster's log service as
+// wal/api defines it. Package wpd is built on it.
 //
-// It decides nothing about logs. What it answers for is that a broken
-// connection never blurs an outcome: a call that surely did not leave this
-// process is ErrUnavailable, one that may have is ErrUncertain, and whatever
-// the node said itself is passed on with its facts.
+// A broken connection never obscures an outcome. A call that certainly did not leave
+// this process fails with ErrUnavailable. One that may have left fails with
+// ErrUncertain. An error from the node is passed on with its details.
 //
-// Callers may rely on this:
+// # Routing
 //
-//   - Any of the nodes is enough to dial, and tells of the others. One of them is
-//     home: calls and reads go there for as long as it answers, and then to
-//     whichever of the others does first, in their order. A node that answers,
-//     and can do nothing, is left, too.
-//   - Batches, and what concerns producers, go straight to the node that writes
-//     the log, once one has told which that is; until then, or where it can't be
-//     reached, by way of home. An *api.ElsewhereError of a batch is for who
-//     appended it to answer, with the identical batch; calls follow it
-//     themselves, for at most 30 seconds.
-//   - No batch overtakes an earlier one of its log: while some of them are
-//     unanswered at one node, what belongs to another one waits. If one of those
-//     comes back, so do the waiting ones.
-//   - The batches for a node go on one stream, several logs' in one message, so
-//     that many writers cost few messages. Every batch that was taken is answered
-//     once, also if the connection breaks, or the client is closed.
-//   - Where batches get no answer for 2 seconds, other nodes are asked whether
-//     the log has another writer by now. If so, the stream is cut, and what it
-//     leaves is uncertain.
-//   - What was handed over and is not answered is bounded (64 MiB, 16,384
-//     batches); beyond that, Append waits for as long as its ctx allows.
-//   - A stream of reads goes on by itself behind a broken connection, at its
-//     position. Nothing is given out that does not continue what was before.
-//   - A connection that breaks is made again, with a growing pause of at most 2
-//     seconds. A peer that says nothing is given up after 15 seconds.
-//   - The cluster is that of the node that answered Dial. A node of another
-//     cluster refuses every call, for ids mean nothing there; it is left alone
-//     where there are others, and else the error is an *api.WrongClusterError.
-//   - Close ends everything, with a defined outcome each, and waits for all
-//     goroutines.
+//   - One node's address is enough to dial, and that node names the others. Calls and
+//     reads go to one node, the home node. When it stops responding or cannot serve,
+//     the client moves to the first other node that responds.
+//   - Batches and producer calls go directly to the log's writer. They go through the
+//     home node while the writer is unknown or unreachable.
+//   - If a batch gets an *api.ElsewhereError, the caller must send the identical batch
+//     again. Other calls follow the redirect themselves, for at most 30 seconds.
+//   - The client belongs to the cluster of the node that answered Dial. Nodes of other
+//     clusters refuse every call and are skipped. If no other node is left, the error is
+//     an *api.WrongClusterError.
+//
+// # Batches
+//
+//   - A batch never overtakes an earlier batch of its log. While some are unanswered at
+//     one node, those for another node wait. If an earlier one is returned to the caller
+//     to be sent again, the waiting ones are returned too.
+//   - All batches for a node share one stream, and one message can carry several logs.
+//     Every accepted batch gets exactly one result, even if the connection breaks or the
+//     client is closed.
+//   - If batches get no response for 2 seconds, the client asks other nodes whether the
+//     log has a new writer. If it has, the client ends the stream, and the outcome of the
+//     unanswered batches is unknown.
+//   - At most 64 MiB and 16,384 batches may be unanswered. Beyond that, Append waits
+//     until its context ends.
+//
+// # Connections
+//
+//   - A broken connection is redialled with a backoff of at most 2 seconds. A silent peer
+//     is dropped after 15 seconds.
+//   - A read stream resumes at its position after a broken connection. It returns only
+//     data that continues what it has already returned.
+//   - Close ends every call with a defined outcome and waits for all goroutines.
 package client

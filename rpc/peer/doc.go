@@ -1,5 +1,5 @@
-// Package peer is how the nodes of a cluster ask each other: wpd.peer.v1 over
-// gRPC, on the listener that clients use too.
+// Package peer carries calls between the nodes of a cluster: wpd.peer.v1 over gRPC, on
+// the listener that clients also use.
 //
 //	c := peer.New(peer.Config{})
 //	c.Introduce(clusterID, identity)
@@ -7,23 +7,21 @@
 //
 //	s, err := server.New(server.Config{Register: peer.Register(clusterID, handlers), ...})
 //
-// It decides nothing, and knows neither raft nor logs: what a call means is for
-// Handlers. What it answers for is who is spoken to, and what became of a call.
+// Handlers implements the calls. This package knows neither Raft nor logs. It checks
+// whom it talks to and reports the outcome of each call.
 //
-// Callers may rely on this:
+// # Guarantees
 //
-//   - Every call carries the cluster's UUID and the caller's identity. A node of
-//     another cluster refuses it (*api.WrongClusterError), and does nothing.
-//   - An error that the other node gave is an *Error or one of wal/api, with its
-//     facts. Any other is a *BrokenError, which says whether the call may have
-//     been done.
-//   - Connections begin with rpc.PeerPreamble, so that neither the connections
-//     nor the calls of clients, however many, keep out those of nodes.
-//   - A node has one connection for calls, kept while it is of use, and others
-//     for feeds, so that a renewal never waits behind a feed's megabytes. Of the
-//     calls that a connection carries, some are kept free for renewals.
-//   - A connection on which a call got no answer in its time, nor any other call
-//     since, carries no new calls: the next one tries another connection.
-//   - Every call ends when its ctx does, and after CallTimeout if that has no
-//     end of its own.
+//   - Every call carries the cluster's UUID and the caller's identity. A node of another
+//     cluster does nothing and returns an *api.WrongClusterError.
+//   - An error from the other node is an *Error or a wal/api error, with its details. Any
+//     other error is a *BrokenError, which says whether the call may have been executed.
+//   - Connections begin with rpc.PeerPreamble. The server gives them a separate quota, so
+//     clients cannot lock nodes out.
+//   - Calls and feeds use separate connections, so a lease renewal never waits behind feed
+//     data. Part of each connection's call quota is reserved for renewals.
+//   - If a call times out and no other call on its connection has been answered since, the
+//     next call uses another connection.
+//   - A call ends when its context does, or after CallTimeout if the context has no
+//     deadline.
 package peer

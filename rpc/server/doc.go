@@ -1,6 +1,5 @@
-// Package server serves the logs of a node, and the node itself to whoever
-// runs it, over gRPC: wpd.log.v1 on top of wal/api, wpd.admin.v1 on top of the
-// interfaces Admin and Cluster, and gRPC's health service.
+// Package server serves a node over gRPC: wpd.log.v1 on top of wal/api, wpd.admin.v1 on
+// top of the interfaces Admin and Cluster, and gRPC's health service.
 //
 //	s, err := server.New(server.Config{Logs: logs, Admin: admin, ClusterID: id})
 //	...
@@ -9,26 +8,27 @@
 //	s.Drain()
 //	err = s.Close(ctx)
 //
-// It decides nothing about logs. What it does decide is how much of the node a
-// client may take: connections, calls, bytes half received, bytes that a slow
-// reader keeps in memory (Limits). Every error leaves through package rpc's
-// table; of a panic or of an error that is none of ours a client sees that
-// there was one, and the log has the rest.
+// The server limits what a client may use: connections, calls, partly received bytes, and
+// bytes held for a slow reader (Limits). Package rpc translates every error. For a panic
+// or an unexpected error, the client learns only that it happened, and the log has the
+// details.
 //
-// Other nodes call services of their own (Config.Register), and are kept apart
-// from clients: their connections begin with rpc.PeerPreamble, and they and
-// their calls have room that no client can take. A server that has enough of
-// clients waits for a second whether a new connection begins so; if there are
-// too many of those, the one that has been silent for longest goes.
+// Other nodes call separate services (Config.Register). Their connections begin with
+// rpc.PeerPreamble, and they have their own quotas of connections and calls. At the limit
+// of client connections, the server waits a second to see whether a new connection sends
+// that preamble. If too many connections are waiting, it closes the one that has been
+// silent longest.
 //
-// Callers may rely on this. A batch is checked once, before it is handed on,
-// and what is refused touches nothing else on its stream. Answers leave in the
-// order in which the service gave them. A reader that stops reading keeps two
-// frames of 64 KiB, and for a second what it was about to be sent. No client
-// keeps another one from being served: each connection has a few calls of its
-// own whatever the others do.
+// # Guarantees
 //
-// Two limits of gRPC answer for themselves, without our reason in the details:
-// a message over rpc.MessageBytesMax (ResourceExhausted), and a call whose
-// request does not come within StallTimeout (Canceled).
+//   - A batch is verified once before it is passed on. A refused batch does not affect the
+//     rest of its stream.
+//   - Responses are sent in the order in which the service produced them.
+//   - A stalled reader holds two frames of 64 KiB. It holds the data queued for it for one
+//     second.
+//   - No client can starve another: each connection has a few calls reserved for it.
+//
+// Two errors come from gRPC itself and carry no wpd reason: a message over
+// rpc.MessageBytesMax (ResourceExhausted), and a call whose request does not arrive within
+// StallTimeout (Canceled).
 package server

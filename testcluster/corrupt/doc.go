@@ -1,5 +1,5 @@
-// Package corrupt damages whatever wpd stores, one byte or one cut at a time, and
-// holds what is read afterwards against what was there before. Damage must be found,
-// or do no harm; it must never pass for other content, end in a panic, or take memory
-// without a bound. It holds tests only: see TestMutants.
+// Package corrupt damages everything that wpd stores, one byte or one truncation at a
+// time, and compares what is read afterwards with the original. Damage must be detected or
+// harmless. It must never yield different content, a panic or unbounded memory use. The
+// package has only tests: see TestMutants.
 package corrupt

@@ -1,46 +1,43 @@
-// Package crash records what a process does to its files, system call by system
-// call, and makes of that what a power loss would have left at any moment. It is
-// for tests, works on Linux, without privileges, and knows the calls that Go programs
-// make.
+// Package crash records a process's file system calls and reconstructs what a power loss
+// at any moment would have left. It is for tests. It works on Linux without privileges and
+// knows the system calls that Go programs make.
 //
 //	r, err := crash.Record(cmd, dir, 0)
 //	d, said := r.Before(i)                 // in the middle of the i-th operation
-//	err = d.Left(crash.Nothing).Write(dir) // nothing is left that was not synced
-//	…                                      // does the program keep what it said?
+//	err = d.Left(crash.Nothing).Write(dir) // drop everything that was not synced
+//	…                                      // did the program keep its promises?
 //
-// # What a power loss leaves
+// # The model of a power loss
 //
-// What was synced, and any part of the rest ([Fate]): an unsynced write may be there
-// whole, in part or not at all, whatever became of those before and after it; a file
-// may be empty that was written to; a name that was made, removed or changed may be
-// there or not, each for itself, also within one directory. Syncing a file does not
-// keep its name: that takes a sync of the directory. File systems promise more, each
-// something else. After a sync that failed, what it was about is never durable, and
-// later syncs are good: so does Linux.
+// Synced data survives, together with any part of the rest ([Fate]):
 //
-// # What is tested with it
+//   - Each unsynced write may survive whole, in part or not at all, independently of the
+//     others. A file that was written to may be empty.
+//   - Each created, removed or renamed name may survive or not, independently, even within
+//     one directory. Syncing a file does not sync its name; syncing the directory does.
+//   - As on Linux, the data of a failed sync never becomes durable, although later syncs
+//     succeed.
 //
-// TestCrashPoints records a node with its data directory and its file:// bucket, as
-// they are in production: raft's log and its stable store in bbolt, identity and
-// boot, version and lock files, and every object. Each operation is a crash point,
-// with several subsets of what was not synced by then. The ledger of what the node
-// had acknowledged ends at that moment too. Then a node is opened on what is left,
-// works a little, and everything is read back and checked. Later lives begin with
-// such a crash, so that there are crashes in the middle of a recovery.
+// Real file systems promise more than this, but each promises something different.
 //
-// Of a store that is not on this machine only the requests count: there a node dies
-// before, after and while an object is created, which then lands later.
+// # Tests
 //
-// TestSnapshots does the same while raft makes a snapshot and cuts its log,
-// TestFailedSyncs lets syncs fail, and TestMissingSyncs makes sure that a sync that
-// is left out is noticed.
+// TestCrashPoints records a node with a real data directory and file:// bucket. Every
+// operation is a crash point, tried with several subsets of the unsynced data. The ledger of
+// acknowledged entries ends at the same moment. The test then opens a node on the remains,
+// does some work, and reads everything back. Later recordings start from such a crash, so
+// crashes during recovery are covered too. For a remote store only requests matter: the node
+// dies before, during and after each create, and a create in flight may land later.
 //
-// # What is not
+// TestSnapshots does the same while Raft takes a snapshot and truncates its log.
+// TestFailedSyncs makes syncs fail. TestMissingSyncs checks that an omitted sync is noticed.
 //
-// Several nodes: each would be its own recording, and their clocks are not one. File
-// buckets where there is no O_TMPFILE, and systems other than Linux: filebucket's own
-// tests stop a file system in memory. Names that move between directories: the
-// recorder refuses them, and nothing of ours does it. Writes through a mapped file, and
-// calls that it does not know: nobody sees them come, but a recording that does not end
-// with what is in the directory is an error.
+// # Not covered
+//
+//   - Several nodes, because their recordings would have no common clock.
+//   - File buckets without O_TMPFILE, and systems other than Linux. The tests of filebucket
+//     use an in-memory file system for those.
+//   - Renames between directories. The recorder refuses them, and wpd makes none.
+//   - Writes through mapped files, and unknown system calls. The recorder does not see them,
+//     but it fails if the recording does not match the final contents of the directory.
 package crash

@@ -1,8 +1,6 @@
-// Package linear holds real clusters to what a linearizable log is: several
-// clients append to it, ask for its tail and read from it, through different
-// nodes and in bad weather, and all that they were answered must fit into one
-// order of the calls, in which none stands before another one that was over
-// before it began. Porcupine looks for that order.
+// Package linear checks that logs are linearizable. Several clients append, ask for the tail
+// and read, through different nodes of a real cluster under faults. Porcupine then searches for
+// one order of the calls that explains every response and respects real time.
 //
-// There is nothing in it but tests.
+// The package has only tests.
 package linear

@@ -1,12 +1,9 @@
-// Package second reads logs from a bucket alone, by a decoder of its own.
+// Package second is an independent decoder that reads logs from a bucket.
 //
-// It was written from docs/format.md, and from nothing else: it imports nothing of
-// wpd, and shares no code with it. So it shows two things. What wpd stores is
-// what the document says; and the document is enough for whoever wants to read a
-// bucket without us, in any language. Where it was not, the document was mended, and
-// must be again before anything here is taken from elsewhere.
+// It is written from docs/format.md alone and imports nothing from wpd. It shows that wpd stores
+// what the document says, and that the document is enough to write a reader. If the document lacks
+// something, fix the document first; do not copy from wpd's code.
 //
-// [Decode] reads one object, [Read] all logs of a bucket. Both believe nothing:
-// whatever is not exactly as the document says is an [ErrDamaged]. They are made to be
-// plain, not fast: an object is held in memory whole, and so are all logs.
+// [Decode] reads one object, and [Read] reads all logs of a bucket. Any deviation from the document
+// is an [ErrDamaged]. Both favour simplicity over speed, and hold whole objects and logs in memory.
 package second

@@ -1,20 +1,17 @@
-// Package sim lives through bad weather by chance: whole clusters, real nodes all
-// of them, in a bubble whose minutes take no longer than the work in them, and
-// everything going wrong at once.
+// Package sim runs clusters of real nodes in fake time, under many random faults at once.
 //
-// A seed decides what goes wrong, when, to whom, and for how long ([Run]): nodes are
-// killed, paused, stopped, removed, lose their disks, or what they had not synced; the
-// network is cut in every shape, or late, lossy and out of order; the store refuses,
-// throttles, hangs, loses its answers, and stores what was long given up; disks fill
-// up, clocks jump, and leadership is handed to who is slow.
-// Meanwhile clients write, read, trim, fence each other, make
-// logs and delete them. Then everything is mended, the cluster has to go on, and all
-// that it has promised is held against what it has: see package testcluster.
+// A seed decides which faults happen, where, when and for how long ([Run]):
 //
-// A fault counts only if it had an effect, which it has to prove.
+//   - Nodes are killed, paused, stopped or removed, and lose their disks or unsynced data.
+//   - The network partitions, delays, drops and reorders.
+//   - The store refuses, throttles, hangs, loses responses, and applies requests long after they
+//     were abandoned.
+//   - Disks fill up, clocks jump, and leadership moves to slow nodes.
 //
-// The seed decides no schedule of goroutines, and not by how much pauses between two
-// attempts vary: those of nodes at the store, of clients and of their Writers. Nor
-// does it draw the identities of nodes and requests. So a seed that has failed once may
-// pass the next time; its test says how often it fails.
+// Meanwhile clients write, read, trim, fence each other, and create and delete logs. Then all faults
+// end, the cluster must make progress, and package testcluster audits it. A fault counts only if it
+// provably had an effect.
+//
+// The seed does not decide goroutine scheduling, retry jitter, or the ids of nodes and requests. A
+// seed that failed once may therefore pass the next time. The test reports how often it fails.
 package sim

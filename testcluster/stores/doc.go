@@ -1,28 +1,28 @@
-// Package stores starts real object stores for tests: versitygw, which speaks
-// S3, azurite, which speaks Azure Blob, and fake-gcs-server, which speaks Google
-// Cloud Storage. Each is a process of its own on a port of its own, and ends with
-// its test.
+// Package stores starts object store servers for tests: versitygw (S3), azurite (Azure Blob
+// Storage) and fake-gcs-server (Google Cloud Storage). Each runs as a process on its own port and
+// ends with its test.
 //
 //	stores.Each(t, func(t *testing.T, s *stores.Server) {
 //		b, err := blobstore.Open(t.Context(), s.URL(t), blobstore.Options{})
 //		…
 //	})
 //
-// A test in a bubble of testing/synctest gets to them by way of [Outside].
+// A test in a testing/synctest bubble reaches them through [Outside].
 //
-// The servers are not part of this module: [Install] puts pinned versions of them
-// below [Dir], which is what
+// The servers are not part of this module. [Install] puts pinned versions under [Dir]. It needs go,
+// and npm and node for azurite. To call it:
 //
 //	go run ./testcluster/stores/install
 //
-// does, and needs go, and, for azurite, npm and node. Where a server is not
-// installed, Start skips the test and says so. With WPD_TEST_STORES=required in the
-// environment it fails the test; with WPD_TEST_STORES=off no server is started.
-// An installed server is used only with WPD_TEST_STORES=required, WPD_TEST_FULL=1 or WPD_TEST_S3.
-// WPD_TEST_S3=minio makes MinIO the server of S3: the one that PATH has. The drivers'
-// suite and the doctor's tests, which try a request once, fail there at times.
+// Start skips the test unless the server is installed and one of these variables enables it:
 //
-// What these are not: none of them is a cloud. Only the servers of S3 keep objects on
-// disk, versitygw without a sync; the others hold them in memory until they are
-// stopped.
+//   - WPD_TEST_FULL=1 uses the servers that are installed.
+//   - WPD_TEST_STORES=required also fails the test if a server is missing.
+//   - WPD_TEST_S3=minio also uses the MinIO in PATH for S3. The conformance suite and the doctor's
+//     tests, which do not retry, sometimes fail on it.
+//
+// WPD_TEST_STORES=off starts no server.
+//
+// These servers are emulators, not the clouds. Only the S3 servers keep objects on disk, and
+// versitygw does not sync them.
 package stores

@@ -1,14 +1,14 @@
-// Package api is the contract of the log service: what it is asked, what it
-// answers, and every error that crosses the boundary between a program and
-// the node that serves it.
+// Package api is the contract of the log service: its requests, its responses, and
+// every error that passes between a program and a node.
 //
-// It sits below both ends. Room wal answers in these terms, package wpd shows
-// them to users, and whatever carries calls between the two (in one process,
-// or over a network) needs nothing else. So it holds values and one
-// interface, and imports only fragment.
+// Package wal implements it, package wpd exposes it to users, and a transport between
+// the two needs nothing else. It holds only values and interfaces, and of wpd's
+// packages it imports only fragment.
 //
-// Callers may rely on this: the outcome of an append is one of acknowledged
-// (a nil error: the entries are durable), unknown (the error Is ErrUncertain)
-// and refused (any other error: the entries are not in the log and never will
-// be, unless the error Is ErrMoved, which asks for the identical batch again).
+// An append has one of three outcomes:
+//
+//   - Acknowledged: the error is nil, and the entries are durable.
+//   - Unknown: the error matches ErrUncertain.
+//   - Refused: any other error. The entries are not in the log and never will be,
+//     except after ErrMoved, which asks the caller to send the identical batch again.
 package api

@@ -1,31 +1,28 @@
-// Package offline reads and verifies logs by their bucket alone: no node, no
-// metadata, no data directory. It writes nothing.
+// Package offline reads and verifies logs using only their bucket. It needs no node,
+// metadata or data directory, and it writes nothing.
 //
-// Open finds the chains, and in them the logs: the first slice under an
-// attachment says which log it is, how it is configured, and where its extent
-// begins. Bucket.Read gives a log's entries over all its extents; Verify reads
-// every object and holds all that the bucket says against itself.
+// Open finds the chains and the logs in them. The start of each attachment records the
+// log's name, its configuration and the first LSN of the extent. Bucket.Read returns a
+// log's entries across all extents. Verify reads every object and checks that the bucket
+// is consistent.
 //
-// A Finder tells, for who makes lost metadata anew, what chains there are, and
-// which stays of logs are on them.
+// A Finder lists chains and attachments for a recovery of the metadata. Part, CheckIndex
+// and related functions compare part of a bucket with the metadata, for the scrub.
 //
-// Where the metadata are there, Part, CheckIndex and their like hold a piece of a
-// bucket against what those say of it: the scrub is made of them.
+// # Guarantees
 //
-// What callers may rely on:
+//   - A lost range is reported as an *api.DataLossError for exactly that range, and
+//     reading continues after it.
+//   - Entries are never returned from beyond a seal, from beyond the first hole of an
+//     unsealed chain, or from an older chain at or past the LSN where the log continued
+//     on a newer one.
+//   - Reading and verifying work while nodes write. They see a prefix that includes
+//     everything that was durable when Open or Verify began.
+//   - Memory use grows by only a few bytes per 64 fragments.
 //
-//   - Damage costs what it hits and no more: a lost range is reported as an
-//     *api.DataLossError, for exactly that range, and reading goes on behind it.
-//   - What stands behind a seal, behind the first hole of a chain that is not
-//     sealed, or in an older chain at or past the LSN where the log went on in
-//     a newer one, is not part of any log and never read as such.
-//   - Both work while nodes write to the bucket, and then see a prefix: at
-//     least what was durable when Open, or Verify, began.
-//   - Memory does not grow with the number of entries or fragments, but for a
-//     few bytes per 64 fragments.
+// # Limits
 //
-// What the bucket alone can't tell: trims and configuration changes since a log
-// was attached last, logs that were deleted (they are there still), and logs
-// that nothing was appended to yet. Nor that the last fragments of a chain
-// which is not sealed are lost, if nobody heard of them.
+// The bucket does not record trims and configuration changes since a log was last
+// attached, deletions, or logs without any entry. The loss of an unsealed chain's last
+// fragments cannot be detected if nothing refers to them.
 package offline
