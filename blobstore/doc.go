@@ -14,8 +14,8 @@
 //     error it retries without reading back.
 //   - [ExistsError] means that different bytes are stored under the key. That is
 //     final unless the object is deleted.
-//   - Every other failure is an [UnknownError]. The bytes may still appear after
-//     the call has returned.
+//   - Any other outcome is unknown ([UnknownError]). The bytes may still
+//     appear after the call has returned.
 //   - Reads and listings are retried a bounded number of times. A missing object
 //     is fs.ErrNotExist at once. A short read is never returned as complete.
 //   - When a store throttles or times out, the Bucket lowers the number of
