@@ -148,6 +148,7 @@ func TestBenchFollowersRequests(t *testing.T) {
 
 // bench all starts a server for each case, and leaves neither it nor its files.
 func TestBenchAllDaemon(t *testing.T) {
+	testlevel.FullOnly(t, "runs benchmarks, with their sampling windows, on real processes")
 	cases := serverCases(0.001)
 	first, last := cases[1], cases[len(cases)-1]
 	first.args = append(first.args, "--rounds", "1", "--window", "1", "--warmup", "0")
