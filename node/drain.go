@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -55,10 +56,8 @@ func (n *Node) dispensable(ctx context.Context, progress func(left uint64) error
 			return nil
 		}
 		n.cfg.Logger.Debug("drained, but the others are no majority yet", "err", err)
-		select {
-		case <-ctx.Done():
+		if retry.Sleep(ctx, dispensableTick) != nil {
 			return fmt.Errorf("%w: it writes no log any more, but without it there would be no majority: %w", api.ErrUnavailable, ctx.Err())
-		case <-time.After(dispensableTick):
 		}
 		if err := progress(0); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal/api"
@@ -115,7 +116,7 @@ func (s *service) moving(ctx context.Context, n int, err error) error {
 		}
 		return nil
 	}
-	t := time.NewTimer(min(movePause<<min(n, 10), movePauseMax))
+	t := time.NewTimer(retry.Backoff{Min: movePause, Max: movePauseMax}.Delay(n))
 	defer t.Stop()
 	select {
 	case <-t.C:

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// pieces cuts bytes as a transport might.
+// pieces splits bytes as a transport might.
 func pieces(b []byte, size int) (s mem.BufferSlice) {
 	for len(b) > 0 {
 		n := min(size, len(b))
@@ -51,7 +51,7 @@ var someParts = []part{
 }
 
 // TestAppendFrame: what the codec makes is what protobuf makes, and either
-// reads the other, however the bytes are cut.
+// reads the other, however the bytes are split.
 func TestAppendFrame(t *testing.T) {
 	var f AppendFrame
 	want := &logv1.AppendRequest{}

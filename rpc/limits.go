@@ -47,7 +47,7 @@ const (
 const (
 	// ConnectionsMax bounds the connections of a server's clients.
 	ConnectionsMax = 1024
-	// PeerConnectionsMax bounds those of other nodes, which have room of their
+	// PeerConnectionsMax bounds those of other nodes, which have slots of their
 	// own: a few of each node.
 	PeerConnectionsMax = 256
 	// StreamsMax bounds the calls at a time of one connection.

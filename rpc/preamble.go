@@ -8,7 +8,7 @@ import (
 )
 
 // PeerPreamble is what a node says first on a connection to another one, before
-// HTTP/2 begins. It lets the connection into the room that a server keeps for
+// HTTP/2 begins. It lets the connection into the slots that a server keeps for
 // nodes, and proves nothing.
 const PeerPreamble = "wpd-peer/1\n"
 

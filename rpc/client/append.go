@@ -26,7 +26,7 @@ type appends struct {
 	queued  int        // bytes of them
 	running bool
 	closed  bool
-	cut     context.CancelCauseFunc // of the stream
+	abort   context.CancelCauseFunc // of the stream
 }
 
 // batch is one that was taken.
@@ -124,16 +124,16 @@ func (a *appends) run() {
 func (a *appends) begin(ctx context.Context) context.Context {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	ctx, a.cut = context.WithCancelCause(ctx)
+	ctx, a.abort = context.WithCancelCause(ctx)
 	return ctx
 }
 
-// end cuts the stream, if there is one: what it did not answer is uncertain.
+// end aborts the stream, if there is one: what it did not answer is uncertain.
 func (a *appends) end(why error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.cut != nil {
-		a.cut(why)
+	if a.abort != nil {
+		a.abort(why)
 	}
 }
 

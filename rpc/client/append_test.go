@@ -210,7 +210,7 @@ func TestAppendNobody(t *testing.T) {
 }
 
 // TestAppendRoom: what is taken and not answered is bounded, in bytes and in
-// batches; who waits for room leaves with its ctx, or when the client is
+// batches; who waits for budget leaves with its ctx, or when the client is
 // closed; what is in flight then is uncertain.
 func TestAppendRoom(t *testing.T) {
 	for _, size := range []int{1 << 20, 10} {

@@ -64,23 +64,23 @@ func BenchmarkAppend(b *testing.B) {
 		}}).on(b, l)
 		s := dial(b, client.Config{Addrs: []string{l.Addr().String()}})
 		x := benchBatch(b)
-		room := make(chan struct{}, 16)
+		slots := make(chan struct{}, 16)
 		b.SetBytes(int64(x.Len()))
 		b.ReportAllocs()
 		for b.Loop() {
-			room <- struct{}{}
+			slots <- struct{}{}
 			err := s.Append(b.Context(), api.AppendRequest{Log: 1, Batch: x}, func(_ api.Ack, err error) {
 				if err != nil {
 					b.Error(err)
 				}
-				<-room
+				<-slots
 			})
 			if err != nil {
 				b.Fatal(err)
 			}
 		}
-		for range cap(room) {
-			room <- struct{}{}
+		for range cap(slots) {
+			slots <- struct{}{}
 		}
 	})
 	b.Run("protobuf", func(b *testing.B) {
@@ -105,7 +105,7 @@ func BenchmarkAppend(b *testing.B) {
 		}})
 		s, err := c.Append(b.Context())
 		require.NoError(b, err)
-		room := make(chan struct{}, 16)
+		slots := make(chan struct{}, 16)
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
@@ -115,7 +115,7 @@ func BenchmarkAppend(b *testing.B) {
 					return
 				}
 				for range m.Results {
-					<-room
+					<-slots
 				}
 			}
 		}()
@@ -123,7 +123,7 @@ func BenchmarkAppend(b *testing.B) {
 		b.SetBytes(int64(len(x)))
 		b.ReportAllocs()
 		for n := uint64(1); b.Loop(); n++ {
-			room <- struct{}{}
+			slots <- struct{}{}
 			for at := 0; at < len(x); at += rpc.AppendFrameBytes {
 				p := &logv1.AppendPart{Data: x[at:min(at+rpc.AppendFrameBytes, len(x))]}
 				if at == 0 {
@@ -134,8 +134,8 @@ func BenchmarkAppend(b *testing.B) {
 				}
 			}
 		}
-		for range cap(room) {
-			room <- struct{}{}
+		for range cap(slots) {
+			slots <- struct{}{}
 		}
 		require.NoError(b, s.CloseSend())
 		<-done

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -149,16 +150,9 @@ type pauses struct{ last, most time.Duration } // most 0: retryPauseMax
 // returns false if ctx ends first.
 func (p *pauses) wait(ctx context.Context, err error) bool {
 	p.last = min(max(retryPauseMin, 2*p.last), cmp.Or(p.most, retryPauseMax))
-	d := p.last/2 + rand.N(p.last/2)
+	d := retry.Jitter(p.last, rand.Float64())
 	if busy, ok := errors.AsType[*api.BusyError](err); ok {
 		d = min(max(d, busy.RetryAfter), retryPauseMax)
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return retry.Sleep(ctx, d) == nil
 }

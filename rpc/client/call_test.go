@@ -282,7 +282,7 @@ func TestClose(t *testing.T) {
 	})
 }
 
-// TestKeepalive: a peer that says nothing any more, as behind a cut cable, is
+// TestKeepalive: a peer that says nothing any more, as behind a broken cable, is
 // given up after 15 seconds. What was in flight is told, and all goes on with
 // the next connection.
 func TestKeepalive(t *testing.T) {

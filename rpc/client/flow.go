@@ -27,8 +27,8 @@ const (
 // overtakes an earlier one of its log: as long as some of them are at one node,
 // what belongs to another one waits. Safe for concurrent use.
 type routes struct {
-	pool *pool
-	room *semaphore.Weighted // handedBytesMax
+	pool   *pool
+	budget *semaphore.Weighted // handedBytesMax
 
 	mu       sync.Mutex // guards what follows
 	known    map[fragment.LogID]route
@@ -47,20 +47,20 @@ type flow struct {
 
 func newRoutes(p *pool) *routes {
 	return &routes{
-		pool: p, room: semaphore.NewWeighted(handedBytesMax),
+		pool: p, budget: semaphore.NewWeighted(handedBytesMax),
 		known: make(map[fragment.LogID]route), flows: make(map[fragment.LogID]*flow),
 	}
 }
 
-// take takes a batch over, once there is room for it.
+// take takes a batch over, once the byte budget allows.
 func (r *routes) take(ctx context.Context, b *batch) error {
-	if !r.room.TryAcquire(b.cost) {
+	if !r.budget.TryAcquire(b.cost) {
 		if err := r.await(ctx, b.cost); err != nil {
 			return err
 		}
 	}
-	if r.pool.ctx.Err() != nil { // what made the room
-		r.room.Release(b.cost)
+	if r.pool.ctx.Err() != nil { // what freed the budget
+		r.budget.Release(b.cost)
 		return api.ErrClosed
 	}
 	r.mu.Lock()
@@ -72,7 +72,7 @@ func (r *routes) take(ctx context.Context, b *batch) error {
 		return nil
 	}
 	if !to.appends.put(b) {
-		r.room.Release(b.cost)
+		r.budget.Release(b.cost)
 		return api.ErrClosed
 	}
 	if f == nil {
@@ -84,12 +84,12 @@ func (r *routes) take(ctx context.Context, b *batch) error {
 	return nil
 }
 
-// await waits for room, until ctx ends or the client is closed.
+// await waits for the byte budget, until ctx ends or the client is closed.
 func (r *routes) await(ctx context.Context, cost int64) error {
 	waiting, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.pool.ctx, cancel)()
-	err := r.room.Acquire(waiting, cost)
+	err := r.budget.Acquire(waiting, cost)
 	switch {
 	case err == nil:
 		return nil
@@ -130,7 +130,7 @@ func (r *routes) answered(n *node, b *batch, ack api.Ack, err error) {
 
 // tell tells what became of a batch, as the last thing that is done with it.
 func (r *routes) tell(b *batch, ack api.Ack, err error) {
-	r.room.Release(b.cost)
+	r.budget.Release(b.cost)
 	b.done(ack, err)
 }
 

@@ -223,7 +223,7 @@ func TestWriterFollows(t *testing.T) {
 	}
 }
 
-// TestUseless: a node that answers, but can do nothing, as one that is cut off
+// TestUseless: a node that answers, but can do nothing, as one that is partitioned
 // from the others, is left for one that can, by calls and by batches.
 func TestUseless(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -31,7 +31,7 @@ type Measuring struct {
 
 	last   error // that the stream had; io.EOF: the node has ended it well
 	ended  sync.Once
-	late   *time.Timer // cuts the stream
+	late   *time.Timer // aborts the stream
 	closed sync.Once
 	err    error // of Close
 }

@@ -27,7 +27,7 @@ const (
 	downMin = 250 * time.Millisecond
 	downMax = 5 * time.Second
 	// uselessAfter is how often in a row a node may say that it can't do a thing
-	// now until another one is tried: it may be cut off from the others.
+	// now until another one is tried: it may be partitioned from the others.
 	uselessAfter = 4
 )
 

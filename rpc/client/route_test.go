@@ -440,7 +440,7 @@ func TestStuckWriter(t *testing.T) {
 }
 
 // TestStuckAmongSilent: another node is as silent as the stuck writer, and a third
-// is cut off, and takes that one for the writer still: who knows better is heard
+// is partitioned, and takes that one for the writer still: who knows better is heard
 // all the same.
 func TestStuckAmongSilent(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

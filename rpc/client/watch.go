@@ -17,15 +17,15 @@ const (
 	// watchEvery is how often it is looked for batches that get no answer.
 	watchEvery = time.Second
 	// stuckAfter is how long batches of a log may get no answer until other
-	// nodes are asked who writes the log now: a node that was paused, or cut
-	// off, may keep its connections for long after another has taken over. A
+	// nodes are asked who writes the log now: a node that was paused, or
+	// partitioned, may keep its connections for long after another has taken over. A
 	// store is seldom as slow.
 	stuckAfter = 2 * time.Second
 	// askedMax bounds how many are asked at a time.
 	askedMax = 8
 )
 
-// errStuck is why a stream was cut.
+// errStuck is why a stream was aborted.
 var errStuck = errors.New("the node does not answer, and another one writes the log now")
 
 // watchLocked begins to look for batches that get no answer, unless somebody
@@ -75,7 +75,7 @@ func (r *routes) stuck() (stuck map[*node]fragment.LogID, over bool) {
 }
 
 // check asks other nodes who writes a log of which a node answers nothing. If it
-// is not that one, its stream is cut: what it did not answer is uncertain, and
+// is not that one, its stream is aborted: what it did not answer is uncertain, and
 // who appended it sends it again, to the node that writes the log now.
 func (r *routes) check(n *node, log fragment.LogID) {
 	r.ask(n, log)
@@ -91,7 +91,7 @@ func (r *routes) check(n *node, log fragment.LogID) {
 
 // ask asks other nodes than n who writes a log, side by side, since any of them
 // may be as silent, and learns the first answer that is another node than n: one
-// that is cut off, too, may still name that one.
+// that is partitioned, too, may still name that one.
 func (r *routes) ask(n *node, log fragment.LogID) {
 	ctx, cancel := context.WithTimeout(r.pool.ctx, watchEvery)
 	defer cancel()

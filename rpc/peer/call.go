@@ -68,8 +68,8 @@ func ask[Q, A any](ctx context.Context, c *Client, addr string, urgent bool, q Q
 	}
 	if !urgent {
 		select {
-		case x.room <- struct{}{}:
-			defer func() { <-x.room }()
+		case x.slots <- struct{}{}:
+			defer func() { <-x.slots }()
 		case <-ctx.Done():
 			c.release(x, false)
 			return nil, &BrokenError{Addr: addr, Err: ctx.Err()}

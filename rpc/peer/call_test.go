@@ -415,7 +415,7 @@ func TestRenewalsFirst(t *testing.T) {
 }
 
 // TestSwallowed: a connection that swallows everything, as when the network was
-// cut and is whole again, holds up one call, not all until gRPC finds out.
+// partitioned and is whole again, holds up one call, not all until gRPC finds out.
 func TestSwallowed(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		n := serve(t, &script{renew: func(context.Context, *peerv1.RenewRequest) (*peerv1.RenewResponse, error) {

@@ -38,8 +38,8 @@ type node struct {
 type conn struct {
 	*grpc.ClientConn
 	rpc peerv1.PeerServiceClient
-	// room is for calls that are no renewals.
-	room chan struct{}
+	// slots bounds the calls that are no renewals.
+	slots chan struct{}
 
 	// Guarded by Client.mu.
 	open     int    // calls and feeds
@@ -136,7 +136,7 @@ func (c *Client) nodeLocked(addr string) *node {
 	return n
 }
 
-// forgetLocked makes room for one more node.
+// forgetLocked makes space for one more node.
 func (c *Client) forgetLocked() {
 	if len(c.nodes) < nodesMax {
 		return
@@ -161,7 +161,7 @@ func (c *Client) connectLocked(addr string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	x := &conn{ClientConn: cc, rpc: peerv1.NewPeerServiceClient(cc), room: make(chan struct{}, callsMax)}
+	x := &conn{ClientConn: cc, rpc: peerv1.NewPeerServiceClient(cc), slots: make(chan struct{}, callsMax)}
 	c.conns[x] = struct{}{}
 	return x, nil
 }

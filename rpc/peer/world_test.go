@@ -105,7 +105,7 @@ func serve(t testing.TB, s *script) *node {
 	return n
 }
 
-// close cuts what is left.
+// close aborts what is left.
 func (n *node) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
 	defer cancel()

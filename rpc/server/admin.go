@@ -158,7 +158,7 @@ func (a *adminService) ReadObject(r *adminv1.ReadObjectRequest, stream adminv1.A
 }
 
 // sendGrace is how long a message may take to be handed over once the server drains. If
-// the call were cut though the client has the message already, a Recv that waits at the same
+// the call were aborted though the client has the message already, a Recv that waits at the same
 // time would tell the client so in gRPC's words, before we have told it why in ours.
 const sendGrace = 100 * time.Millisecond
 

@@ -35,10 +35,10 @@ const (
 	kindTrial // nobody yet
 )
 
-// errRefused says that there is no room for a connection.
+// errRefused says that there is no slot for a connection.
 var errRefused = errors.New("the connection is not let in")
 
-// conns are the connections of a server. Clients and nodes have room of their
+// conns are the connections of a server. Clients and nodes have slots of their
 // own; which of them a connection is, the first bytes on it say.
 type conns struct {
 	clientsMax, peersMax int
@@ -67,7 +67,7 @@ func (l *conns) add(nc net.Conn, s *Server) *conn {
 	return c
 }
 
-// admit finds room for a connection, if need be that of a silent one, which is
+// admit finds a slot for a connection, if need be that of a silent one, which is
 // to be closed then. All who begin a call or end a connection wait for it, so it
 // waits for nobody. Errors: errRefused, net.ErrClosed.
 func (l *conns) admit(c *conn) (silent *conn, err error) {
@@ -220,7 +220,7 @@ func (c *conn) hear() error {
 
 func (s *Server) refused(c net.Conn) {
 	s.metrics.refused.Inc()
-	if skipped, ok := s.logConns.now(); ok {
+	if skipped, ok := s.logConns.Allow(); ok {
 		s.cfg.Logger.Warn("refused a connection: there are too many", "limit", s.cfg.Limits.Connections,
 			"limit_of_nodes", s.cfg.Limits.PeerConnections, "peer", c.RemoteAddr().String(), "refused_since", skipped)
 	}

@@ -27,14 +27,14 @@ type appending struct {
 	ctx    context.Context // of the stream
 	hints  *hints          // nil: the client follows none
 
-	room chan struct{} // one for each batch that is taken and whose answer is not sent
+	slots chan struct{} // one for each batch that is taken and whose answer is not sent
 
 	mu      sync.Mutex
 	answers []answer // to be sent, in their order
 	flying  int      // batches that the service has, and has not answered
 	ended   bool     // no batch is taken any more
 	err     error    // why; nil: the client has ended its side
-	cut     bool     // and nothing is waited for
+	aborted bool     // and nothing is waited for
 	wake    chan struct{}
 }
 
@@ -48,8 +48,8 @@ type answer struct {
 func newAppending(s *Server, stream grpc.ServerStream) *appending {
 	a := &appending{
 		s: s, call: callOf(stream.Context()), stream: stream, ctx: stream.Context(),
-		room: make(chan struct{}, s.cfg.Limits.Batches),
-		wake: make(chan struct{}, 1),
+		slots: make(chan struct{}, s.cfg.Limits.Batches),
+		wake:  make(chan struct{}, 1),
 	}
 	if s.cfg.Writer != nil && !rpc.Forwarded(a.ctx) {
 		a.hints = &hints{s: s}
@@ -94,7 +94,7 @@ func (a *appending) run() error {
 func (a *appending) take() (answers []answer, over bool, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.cut {
+	if a.aborted {
 		return nil, true, a.err
 	}
 	n := min(len(a.answers), answersMax)
@@ -116,7 +116,7 @@ func (a *appending) send(answers []answer) error {
 		return err
 	}
 	for range answers {
-		<-a.room
+		<-a.slots
 	}
 	return nil
 }
@@ -131,23 +131,23 @@ func (a *appending) result(x answer) *logv1.AppendResult {
 	a.s.metrics.refusedBatches.Inc()
 	if r.Error = rpc.ToError(x.err); r.Error.Reason == logv1.ErrorReason_ERROR_REASON_UNSPECIFIED {
 		r.Error.Reason = logv1.ErrorReason_ERROR_REASON_UNCERTAIN // it is none of ours, so nothing is sure
-		if skipped, ok := a.s.logErrors.now(); ok {
+		if skipped, ok := a.s.logErrors.Allow(); ok {
 			a.s.cfg.Logger.Error("append", append(x.batch.attrs(a.call), "err", x.err, "not_logged_since", skipped)...)
 		}
 	}
 	return r
 }
 
-// end lets no more batches in. With cut, the stream ends at once; otherwise
+// end lets no more batches in. With abort, the stream ends at once; otherwise
 // when all that was taken is answered. The first call counts.
-func (a *appending) end(err error, cut bool) {
+func (a *appending) end(err error, abort bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.ended {
 		a.ended, a.err = true, err
 	}
-	if cut && !a.cut {
-		a.cut, a.err = true, err
+	if abort && !a.aborted {
+		a.aborted, a.err = true, err
 	}
 	a.wakeLocked()
 }
@@ -197,7 +197,7 @@ func (a *appending) receive() {
 		err = nil
 	}
 	if errors.Is(err, api.ErrInvalid) {
-		callOf(a.stream.Context()).garbled(err)
+		callOf(a.stream.Context()).throttleMalformed(err)
 	}
 	a.end(err, false)
 }

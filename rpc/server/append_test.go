@@ -43,12 +43,12 @@ func TestAppendParts(t *testing.T) {
 		big := pa.batch(bytes.Repeat([]byte("A"), 900_000))
 		other := pb.batch([]byte("b1"))
 		third := pa.batch([]byte("a4"))
-		cut := rpc.AppendFrameBytes
-		s.send(part{request: 2, log: b, data: other}, part{request: 3, log: a, bytes: len(big), data: big[:cut]})
-		s.send(part{data: big[cut : cut+1]})
-		s.send(part{data: big[cut+1 : 2*cut]}, part{data: big[2*cut : 2*cut+5]})
-		s.send(part{data: big[2*cut+5 : 3*cut]})
-		s.send(part{data: big[3*cut:]}, part{request: 7, log: a, data: third, ifTail: 4})
+		piece := rpc.AppendFrameBytes
+		s.send(part{request: 2, log: b, data: other}, part{request: 3, log: a, bytes: len(big), data: big[:piece]})
+		s.send(part{data: big[piece : piece+1]})
+		s.send(part{data: big[piece+1 : 2*piece]}, part{data: big[2*piece : 2*piece+5]})
+		s.send(part{data: big[2*piece+5 : 3*piece]})
+		s.send(part{data: big[3*piece:]}, part{request: 7, log: a, data: third, ifTail: 4})
 		got := s.answers(3)
 		for request, lsns := range map[uint64][2]uint64{2: {1, 2}, 3: {3, 4}, 7: {4, 5}} {
 			require.Nil(t, got[request].Error)
@@ -349,7 +349,7 @@ func TestBatchesInFlight(t *testing.T) {
 }
 
 // TestStalledBatch: a stream that stops in the middle of a batch is ended and
-// its room given back; so is one that goes on a byte at a time.
+// its memory given back; so is one that goes on a byte at a time.
 func TestStalledBatch(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		taken := 0
@@ -397,7 +397,7 @@ func TestStalledBatch(t *testing.T) {
 }
 
 // TestHalfBatchesKeepNobodyWaiting: clients that stop in the middle of as many
-// batches as there is room for: whoever sends whole ones is served, and the
+// batches as there is memory for: whoever sends whole ones is served, and the
 // others once the stalled ones are ended.
 func TestHalfBatchesKeepNobodyWaiting(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -19,27 +19,27 @@ const (
 // gigabyte. Safe for concurrent use.
 type backlog struct {
 	mu sync.Mutex
-	// lying is of calls whose clients the server waits for: messages of which a part is
-	// missing. If it is too much, those go first that were silent for longest: whoever
-	// goes on sending is done before it comes to that.
-	lying pile
-	// queued is of calls that wait for the server. Who comes last goes first, as with
-	// anything else that there is too much of.
-	queued pile
+	// incomplete counts partly received messages, for which the server waits. Over the limit,
+	// the calls that were silent longest are evicted first, so a client that keeps sending
+	// finishes in time.
+	incomplete bufferAccount
+	// queued counts calls that wait for the server. Over the limit, the newest are evicted
+	// first.
+	queued bufferAccount
 }
 
-// pile is one of the two.
-type pile struct {
-	most  int64     // bytes
+// bufferAccount counts received, unconsumed bytes against a limit.
+type bufferAccount struct {
+	limit int64     // bytes
 	cost  int64     // bytes, beyond backlogOwn of each call
 	calls list.List // of *call: those with more than that, the longest silent first
 }
 
-// part is what a call has in the backlog; guarded by backlog.mu.
-type part struct {
+// callBacklog is what a call has in the backlog; guarded by backlog.mu.
+type callBacklog struct {
 	bytes  int           // of data
 	cost   int           // of memory: each frame has a buffer of its own
-	queued bool          // where it lies
+	queued bool          // which account it is in
 	at     *list.Element // there; nil: it has no more than backlogOwn
 	taken  chan struct{} // closed when the server has taken some of it; nil: nobody waits for that
 	until  time.Time     // when who does goes on anyway
@@ -49,7 +49,7 @@ type part struct {
 // newBacklog makes one for a server that takes up to receive bytes of batches which are
 // half there.
 func newBacklog(receive int64) *backlog {
-	return &backlog{lying: pile{most: receive / 8 * 3}, queued: pile{most: receive}}
+	return &backlog{incomplete: bufferAccount{limit: receive / 8 * 3}, queued: bufferAccount{limit: receive}}
 }
 
 // add says that a frame with n bytes comes for a call. It returns for what its connection
@@ -62,19 +62,19 @@ func (b *backlog) add(c *call, n int) (w hold, late []*call) {
 	if n > frameBytes/4 {
 		buffer = frameBytes // see frames
 	}
-	b.setLocked(c, c.part.bytes+n, c.part.cost+frameCost+buffer)
-	p := b.pileLocked(c)
-	if c.part.at != nil {
-		p.calls.MoveToBack(c.part.at)
-		w = c.part.hold(b.fullLocked())
+	b.setLocked(c, c.buffered.bytes+n, c.buffered.cost+frameCost+buffer)
+	p := b.accountLocked(c)
+	if c.buffered.at != nil {
+		p.calls.MoveToBack(c.buffered.at)
+		w = c.buffered.hold(b.fullLocked())
 	}
 	return w, b.excessLocked(p)
 }
 
 // fullLocked is 0 until there is a quarter of what may be, and grows to 1 from there.
 func (b *backlog) fullLocked() float64 {
-	free := (b.lying.most + b.queued.most) / 4
-	return max(0, float64(b.lying.cost+b.queued.cost-free)/float64(3*free))
+	free := (b.incomplete.limit + b.queued.limit) / 4
+	return max(0, float64(b.incomplete.cost+b.queued.cost-free)/float64(3*free))
 }
 
 // move says that a call has used n bytes, and waits for the server from now on, or the
@@ -82,14 +82,14 @@ func (b *backlog) fullLocked() float64 {
 func (b *backlog) move(c *call, n int, queued bool) (late []*call) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	bytes, cost := c.part.bytes, c.part.cost
+	bytes, cost := c.buffered.bytes, c.buffered.cost
 	b.setLocked(c, 0, 0)
-	c.part.take()
-	c.part.queued = queued
+	c.buffered.take()
+	c.buffered.queued = queued
 	if left := bytes - n; left > 0 {
 		b.setLocked(c, left, cost*left/bytes)
 	}
-	return b.excessLocked(b.pileLocked(c))
+	return b.excessLocked(b.accountLocked(c))
 }
 
 // end forgets a call. Idempotent.
@@ -101,13 +101,13 @@ func (b *backlog) end(c *call) {
 
 func (b *backlog) endLocked(c *call) {
 	b.setLocked(c, 0, 0)
-	c.part.take()
-	c.part.over = true
+	c.buffered.take()
+	c.buffered.over = true
 }
 
 // excessLocked ends calls until the others have no more than they may.
-func (b *backlog) excessLocked(p *pile) (late []*call) {
-	for p.cost > p.most {
+func (b *backlog) excessLocked(p *bufferAccount) (late []*call) {
+	for p.cost > p.limit {
 		x := p.calls.Front()
 		if p == &b.queued {
 			x = p.calls.Back()
@@ -119,15 +119,15 @@ func (b *backlog) excessLocked(p *pile) (late []*call) {
 	return late
 }
 
-func (b *backlog) pileLocked(c *call) *pile {
-	if c.part.queued {
+func (b *backlog) accountLocked(c *call) *bufferAccount {
+	if c.buffered.queued {
 		return &b.queued
 	}
-	return &b.lying
+	return &b.incomplete
 }
 
 func (b *backlog) setLocked(c *call, bytes, cost int) {
-	x, p := &c.part, b.pileLocked(c)
+	x, p := &c.buffered, b.accountLocked(c)
 	if x.over {
 		return
 	}

@@ -36,14 +36,14 @@ func TestBacklogLying(t *testing.T) {
 	require.Equal(t, idle[1:2], fills(b, &call{}, mib))
 
 	require.Empty(t, b.move(active, 103_000, false), "all of it was used")
-	require.Zero(t, active.part.cost)
+	require.Zero(t, active.buffered.cost)
 	require.Empty(t, b.move(small, 500, false))
-	require.Equal(t, 500, small.part.bytes)
+	require.Equal(t, 500, small.buffered.bytes)
 	for _, c := range append(idle, active, small) {
 		b.end(c)
 		b.end(c)
 	}
-	require.Equal(t, 1, b.lying.calls.Len())
+	require.Equal(t, 1, b.incomplete.calls.Len())
 }
 
 // TestBacklogQueued: of what the server can't take yet, that which comes last ends.
@@ -54,14 +54,14 @@ func TestBacklogQueued(t *testing.T) {
 	require.Empty(t, b.move(&last, 0, true))
 	require.Empty(t, fills(b, &first, 3*mib/2))
 	require.Equal(t, []*call{&last}, fills(b, &last, mib))
-	require.Zero(t, b.lying.cost)
+	require.Zero(t, b.incomplete.cost)
 }
 
 // TestBacklogHolds: a connection waits before anybody has to go. If its call has a message,
 // it waits for the server to take that; otherwise, it is only slower.
 func TestBacklogHolds(t *testing.T) {
 	b := newBacklog(8 * mib) // 11 MiB in all
-	var queued, lying call
+	var queued, incomplete call
 	require.Empty(t, b.move(&queued, 0, true))
 	w, _ := b.add(&queued, frameBytes)
 	require.Equal(t, hold{}, w, "there is hardly anything")
@@ -80,22 +80,22 @@ func TestBacklogHolds(t *testing.T) {
 	require.Empty(t, b.move(&queued, 10_000, true))
 	<-w.taken
 
-	w, _ = b.add(&lying, frameBytes) // of a message that nobody has yet
+	w, _ = b.add(&incomplete, frameBytes) // of a message that nobody has yet
 	require.True(t, w.most > 0 && w.most < frameWait && w.taken == nil, "%+v", w)
-	require.Empty(t, fills(b, &lying, pieceBytes))
-	w, _ = b.add(&lying, frameBytes)
+	require.Empty(t, fills(b, &incomplete, pieceBytes))
+	w, _ = b.add(&incomplete, frameBytes)
 	require.True(t, w.most > frameWait && w.taken != nil, "it has a message: %+v", w)
-	lying.part.until = time.Now()
-	w, _ = b.add(&lying, frameBytes)
+	incomplete.buffered.until = time.Now()
+	w, _ = b.add(&incomplete, frameBytes)
 	require.LessOrEqual(t, w.most, time.Duration(0), "it has waited long enough, and others of its connection too")
-	b.end(&lying)
+	b.end(&incomplete)
 	<-w.taken
 
 	w, _ = b.add(&call{}, backlogOwn/2)
 	require.Equal(t, hold{}, w, "small requests never wait")
 }
 
-// TestBacklogAddsUp: whatever calls do, the piles hold what their calls have, and no more
+// TestBacklogAddsUp: whatever calls do, the accounts hold what their calls have, and no more
 // than they may.
 func TestBacklogAddsUp(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
@@ -111,7 +111,7 @@ func TestBacklogAddsUp(t *testing.T) {
 		var late []*call
 		switch r.IntN(8) {
 		case 0:
-			late = b.move(c, r.IntN(2*c.part.bytes+1), r.IntN(2) == 0)
+			late = b.move(c, r.IntN(2*c.buffered.bytes+1), r.IntN(2) == 0)
 		case 1:
 			b.end(c)
 			calls[i] = &call{}
@@ -120,20 +120,20 @@ func TestBacklogAddsUp(t *testing.T) {
 		}
 		for _, x := range late {
 			at := slices.Index(calls, x)
-			require.True(t, x.part.over && at >= 0, "it was there, once")
+			require.True(t, x.buffered.over && at >= 0, "it was there, once")
 			calls[at] = &call{}
 			ended++
 		}
-		var lying, queued int64
+		var incomplete, queued int64
 		for _, c := range calls {
-			if more := int64(max(0, c.part.cost-backlogOwn)); c.part.queued {
+			if more := int64(max(0, c.buffered.cost-backlogOwn)); c.buffered.queued {
 				queued += more
 			} else {
-				lying += more
+				incomplete += more
 			}
 		}
-		require.Equal(t, []int64{lying, queued}, []int64{b.lying.cost, b.queued.cost})
-		require.True(t, lying <= b.lying.most && queued <= b.queued.most)
+		require.Equal(t, []int64{incomplete, queued}, []int64{b.incomplete.cost, b.queued.cost})
+		require.True(t, incomplete <= b.incomplete.limit && queued <= b.queued.limit)
 	}
 	require.Greater(t, ended, 1000)
 }

@@ -26,16 +26,16 @@ type call struct {
 	request string   // the id that the client gave it; may be empty
 
 	// What it has of the connection's and the server's calls.
-	room    *room
-	own     *own
-	stream  uint32      // its number on the connection
-	part    part        // of room.backlog
-	kept    int         // bytes of these that the last message takes; its receiver's
-	counted bool        // as a call in progress
-	waiting atomic.Bool // and as one whose first message has not come
-	timer   *time.Timer // of waiting; nil: for as long as the client likes
-	begun   atomic.Int32
-	unwatch func() bool // stops abandon from being called
+	quota    *callQuota
+	own      *own
+	stream   uint32      // its number on the connection
+	buffered callBacklog // of quota.backlog
+	kept     int         // bytes of these that the last message takes; its receiver's
+	counted  bool        // as a call in progress
+	waiting  atomic.Bool // and as one whose first message has not come
+	timer    *time.Timer // of waiting; nil: for as long as the client likes
+	begun    atomic.Int32
+	unwatch  func() bool // stops abandon from being called
 
 	answered atomic.Bool // something was sent
 
@@ -88,7 +88,7 @@ func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, erro
 	}
 	c.refused = c.take()
 	if c.conn != nil {
-		s.queue(c.conn, c.refused != nil)
+		s.throttle(c.conn, c.refused != nil)
 	}
 	if c.refused != nil {
 		if end, ok := ctx.Deadline(); !ok || time.Until(end) < farDeadline {
@@ -107,17 +107,17 @@ func (c *call) take() error {
 	if c.conn == nil {
 		return nil
 	}
-	c.room, c.own = &c.s.clients, &c.conn.clients
+	c.quota, c.own = &c.s.clients, &c.conn.clients
 	if c.m.peers {
-		c.room, c.own = &c.s.peers, &c.conn.peers
+		c.quota, c.own = &c.s.peers, &c.conn.peers
 	}
 	switch {
 	case c.m.peers && !c.conn.isPeer():
 		return errNoNode
-	case !c.room.calls.take(c.conn, &c.own.calls):
+	case !c.quota.calls.take(c.conn, &c.own.calls):
 		return errTooManyCalls
-	case !c.room.waiting.take(c.conn, &c.own.waiting):
-		c.room.calls.give(c.conn, &c.own.calls)
+	case !c.quota.waiting.take(c.conn, &c.own.waiting):
+		c.quota.calls.give(c.conn, &c.own.calls)
 		return errTooManyWaiting
 	}
 	c.counted = true
@@ -133,8 +133,8 @@ func (c *call) give() {
 	if c.counted {
 		c.counted = false
 		c.conn.ends(c)
-		c.room.backlog.end(c)
-		c.room.calls.give(c.conn, &c.own.calls)
+		c.quota.backlog.end(c)
+		c.quota.calls.give(c.conn, &c.own.calls)
 		c.s.metrics.running.Dec()
 	}
 }
@@ -162,7 +162,7 @@ func (c *call) arrived() {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
-	c.room.waiting.give(c.conn, &c.own.waiting)
+	c.quota.waiting.give(c.conn, &c.own.waiting)
 }
 
 // requestID returns an id that may stand in a log, or none.

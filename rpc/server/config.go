@@ -146,7 +146,7 @@ type Limits struct {
 	IdleTimeout time.Duration
 }
 
-// receiveBytesMin leaves room for the largest batch.
+// receiveBytesMin leaves space for the largest batch.
 const receiveBytesMin = 12 << 20
 
 func (c *Config) validate() error {

@@ -51,7 +51,7 @@ type conn struct {
 	calls  map[uint32]*call // those in progress, by stream; guarded by mu
 }
 
-// own is what a connection has of a room.
+// own is what a connection has of a callQuota.
 type own struct{ calls, waiting int }
 
 // connOf finds the connection that an address came from.
@@ -191,8 +191,8 @@ func (c *conn) pause(now time.Time) time.Duration {
 	return min(time.Duration(10*c.vain/c.s.cfg.Limits.Resets), 10) * resetPause
 }
 
-// room is what calls of one kind have, those of clients or those of other nodes.
-type room struct {
+// callQuota limits the calls of one kind: those of clients, or those of other nodes.
+type callQuota struct {
 	calls   pool // in progress
 	waiting pool // of these, without their first message
 	backlog *backlog

@@ -119,8 +119,8 @@ func TestDrain(t *testing.T) {
 	})
 }
 
-// TestCloseCuts: calls that do not end are cut when Close's time is over.
-func TestCloseCuts(t *testing.T) {
+// TestCloseAborts: calls that do not end are aborted when Close's time is over.
+func TestCloseAborts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newNode(t, wal.Config{})
 		s := serve(t, server.Config{Logs: p.Node.Logs()})

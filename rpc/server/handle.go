@@ -109,7 +109,7 @@ func (c *call) receive(receive func(any) error, v any) error {
 	if err == nil && in.err != nil {
 		err = fmt.Errorf("%w: malformed message: %w", api.ErrInvalid, in.err)
 	}
-	c.garbled(err)
+	c.throttleMalformed(err)
 	return err
 }
 
@@ -146,7 +146,7 @@ func (c *call) takenBack() {
 	if c.conn == nil || !c.conn.reset(time.Now(), c.answered.Load()) {
 		return
 	}
-	if skipped, ok := c.s.logResets.now(); ok {
+	if skipped, ok := c.s.logResets.Allow(); ok {
 		c.s.cfg.Logger.Warn("closed a connection that takes back its calls", "peer", c.from(),
 			"limit", c.s.cfg.Limits.Resets, "closed_since", skipped)
 	}
@@ -158,10 +158,10 @@ func (c *call) log(ctx context.Context, code codes.Code, err error) {
 	switch {
 	case code == codes.Internal:
 		level = slog.LevelError
-		skipped, ok = c.s.logErrors.now()
+		skipped, ok = c.s.logErrors.Allow()
 	case c.refused != nil || code == codes.ResourceExhausted:
 		level = slog.LevelInfo
-		skipped, ok = c.s.logRefused.now()
+		skipped, ok = c.s.logRefused.Allow()
 	}
 	if !ok {
 		level = slog.LevelDebug

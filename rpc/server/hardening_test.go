@@ -101,7 +101,7 @@ func TestHalfPreface(t *testing.T) {
 	x.lift()
 }
 
-// TestConnectionLimit: what is too much is closed at once, and there is room
+// TestConnectionLimit: what is too much is closed at once, and there is a slot
 // again when others leave.
 func TestConnectionLimit(t *testing.T) {
 	x := besiege(t, server.Limits{Connections: 50})
@@ -128,7 +128,7 @@ func TestConnectionLimit(t *testing.T) {
 	x.says("refused a connection", "limit=50")
 	require.Less(t, len(x.log.lines("refused a connection")), 60, "at most one a second")
 	require.NoError(t, open[0].c.Close())
-	eventually(t, "there is room", func() bool { return x.metric("wpd_rpc_connections") == 49 })
+	eventually(t, "there is a slot", func() bool { return x.metric("wpd_rpc_connections") == 49 })
 	_, err := x.logs().Hello(t.Context(), &logv1.HelloRequest{})
 	require.NoError(t, err)
 	x.lift()
@@ -253,7 +253,7 @@ func TestHalfMessages(t *testing.T) {
 		s := openAppend(t, conn)
 		s.send(part{request: 1, log: 1, data: p.batch(make([]byte, 200_000))})
 		var m logv1.AppendResponse
-		if s.RecvMsg(&m) == nil { // or else it was cut off, as anybody may be
+		if s.RecvMsg(&m) == nil { // or else it was evicted, as anybody may be
 			require.Nil(t, m.Results[0].Error)
 			require.NoError(t, s.end())
 			taken++
@@ -348,7 +348,7 @@ func TestHalfOpenStreams(t *testing.T) {
 				}
 				return n
 			}
-			// Each connection has eight of its own; and one that ends makes room.
+			// Each connection has eight of its own; and one that ends frees a slot.
 			most := c.held + connections*8
 			eventually(t, "what is too much is refused", func() bool { return refused() >= connections*each-5*most })
 			require.True(t, slices.ContainsFunc(all, func(r *raw) (is bool) {

@@ -24,7 +24,7 @@ type hold struct {
 	taken <-chan struct{} // closed when it is over; nil: after most
 }
 
-func (p *part) hold(full float64) hold {
+func (p *callBacklog) hold(full float64) hold {
 	switch {
 	case full == 0:
 		return hold{}
@@ -37,7 +37,7 @@ func (p *part) hold(full float64) hold {
 }
 
 // take ends the wait for that.
-func (p *part) take() {
+func (p *callBacklog) take() {
 	if p.taken != nil {
 		close(p.taken)
 		p.taken = nil

@@ -68,7 +68,7 @@ func TestRenewalsUnderSiege(t *testing.T) {
 	var dialled atomic.Int64
 	defer silent.Wait()
 	defer cancel()
-	for range 1500 { // more than there is room for, and always as many
+	for range 1500 { // more than there are slots for, and always as many
 		silent.Go(func() {
 			for ctx.Err() == nil {
 				c, err := x.dial(ctx)
@@ -138,7 +138,7 @@ func TestRenewalsAmongCalls(t *testing.T) {
 	x.lift()
 }
 
-// TestPeerRoom: nodes have room of their own, which is bounded, and clients have
+// TestPeerRoom: nodes have a quota of their own, which is bounded, and clients have
 // theirs, also when nodes have taken all of their own.
 func TestPeerRoom(t *testing.T) {
 	s := serveTCP(t, server.Config{
@@ -158,7 +158,7 @@ func TestPeerRoom(t *testing.T) {
 	require.NotZero(t, s.metric("wpd_rpc_refused_connections_total"))
 	require.NotEmpty(t, s.log.lines("refused a connection", "limit_of_nodes=3"))
 	require.NoError(t, in[0].Close())
-	eventually(t, "there is room", func() bool { return renew(t, s.follower()) == nil })
+	eventually(t, "there is a slot", func() bool { return renew(t, s.follower()) == nil })
 	require.EqualValues(t, 5, s.metric("wpd_rpc_connections"))
 
 	// Who begins as a node, and goes on as nothing known, is not let in.

@@ -100,7 +100,7 @@ func (x *reading) chunk() error {
 		return err
 	}
 	x.mu.Lock()
-	c := x.cut()
+	c := x.nextChunk()
 	x.mu.Unlock()
 	if err := x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Chunk{Chunk: c}}); err != nil {
 		return err
@@ -165,8 +165,8 @@ func (x *reading) open(at fragment.LSN, left uint64) error {
 	return err
 }
 
-// cut takes the next chunk from the rest, and returns its head.
-func (x *reading) cut() *logv1.ReadChunk {
+// nextChunk takes the next chunk from the rest, and returns its head.
+func (x *reading) nextChunk() *logv1.ReadChunk {
 	c := x.rest
 	n, bytes := 0, 0
 	for _, b := range c.Batches {

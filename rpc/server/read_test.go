@@ -346,16 +346,16 @@ func TestVanishedReader(t *testing.T) {
 		w := newWorld(t, wal.Config{})
 		id, p := w.create("a")
 		w.fill(id, &p, 300, 30_000)
-		var cut atomic.Bool
+		var partitioned atomic.Bool
 		conn := w.conn(grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			c, err := w.dial(ctx)
-			return &deaf{Conn: c, is: &cut, closed: make(chan struct{})}, err
+			return &deaf{Conn: c, is: &partitioned, closed: make(chan struct{})}, err
 		}))
 		x := openRead(t, conn, &logv1.ReadRequest{LogId: uint64(id)})
 		x.start()
 		follower := openRead(t, conn, &logv1.ReadRequest{LogId: uint64(id), From: logv1.ReadFrom_READ_FROM_TAIL, Follow: true})
 		follower.start()
-		cut.Store(true)
+		partitioned.Store(true)
 		synctest.Wait()
 		_, reads := w.Stats()
 		require.Equal(t, 2, reads)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -146,7 +147,7 @@ func (r *receiver) begin(h rpc.AppendHead) error {
 	a := r.a
 	a.call.halfway.Store(h.DataBytes < h.BatchBytes)
 	select {
-	case a.room <- struct{}{}:
+	case a.slots <- struct{}{}:
 	case <-a.ctx.Done():
 		return a.ctx.Err()
 	}
@@ -188,17 +189,13 @@ func (r *receiver) passOver(b *incoming, n int) error {
 		return err
 	}
 	defer s.passing.Release(1)
-	t := time.NewTimer(time.Duration(n) * time.Second / passOverBytesPerSecond)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-r.a.ctx.Done():
+	if retry.Sleep(r.a.ctx, time.Duration(n)*time.Second/passOverBytesPerSecond) != nil {
 		return r.a.ctx.Err()
 	}
+	return nil
 }
 
-// reserve waits for room to put the batch together. What comes in one piece is
+// reserve waits for memory to put the batch together. What comes in one piece is
 // not kept waiting by what comes in many.
 func (r *receiver) reserve(b *incoming, whole bool) error {
 	s := r.a.s
@@ -206,8 +203,8 @@ func (r *receiver) reserve(b *incoming, whole bool) error {
 		b.budget = s.receiveWhole
 	} else if c := r.a.call.conn; c != nil && c.isDoubted() {
 		if b.doubted = s.doubted.TryAcquire(1); !b.doubted {
-			c.owe(s.cutOffs.Reserve().Delay())
-			return errCutOff
+			c.owe(s.evictLimit.Reserve().Delay())
+			return errEvicted
 		}
 	}
 	if err := b.budget.Acquire(r.a.ctx, int64(b.bytes)); err != nil {

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/wpd-io/wpd/internal/loglimit"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -33,18 +34,18 @@ type Server struct {
 	metrics *metrics
 
 	conns   conns
-	clients room
-	peers   room // for the calls that other nodes make for themselves
+	clients callQuota
+	peers   callQuota // for the calls that other nodes make for themselves
 
-	receiveWhole *semaphore.Weighted // bytes of batches that come in one piece
-	receiveParts *semaphore.Weighted // bytes of the others
-	doubted      *semaphore.Weighted // how many of those are of doubted connections
-	passing      *semaphore.Weighted // held by who passes over a batch that is far too large
-	slow         *semaphore.Weighted // bytes kept for readers that do not read
-	wide         wideReaders
-	crowds       *rate.Limiter // of calls that begin where too many wait already
-	garbles      *rate.Limiter // of calls that sent what is no message
-	cutOffs      *rate.Limiter // of calls that are ended for what they have in the backlog
+	receiveWhole   *semaphore.Weighted // bytes of batches that come in one piece
+	receiveParts   *semaphore.Weighted // bytes of the others
+	doubted        *semaphore.Weighted // how many of those are of doubted connections
+	passing        *semaphore.Weighted // held by who passes over a batch that is far too large
+	slow           *semaphore.Weighted // bytes kept for readers that do not read
+	wide           wideReaders
+	pendingLimit   *rate.Limiter // of calls that begin where too many wait already
+	malformedLimit *rate.Limiter // of calls that sent what is no message
+	evictLimit     *rate.Limiter // of calls that are ended for what they have in the backlog
 
 	appends, reads atomic.Int64 // streams
 
@@ -53,7 +54,7 @@ type Server struct {
 	receivers        sync.WaitGroup // of Append streams
 	closed           sync.Once
 
-	logConns, logResets, logRefused, logErrors limited
+	logConns, logResets, logRefused, logErrors loglimit.Limiter
 }
 
 // The windows of HTTP/2: what a client may send before it is read. They are
@@ -74,18 +75,18 @@ func New(c Config) (*Server, error) {
 	l := c.Limits
 	s := &Server{
 		cfg: c, methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
-		conns:        conns{clientsMax: l.Connections, peersMax: l.PeerConnections, all: make(map[*conn]struct{})},
-		clients:      room{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
-		peers:        room{calls: pool{most: l.PeerCalls}, waiting: pool{most: l.PeerCalls}, backlog: newBacklog(l.ReceiveBytes)},
-		receiveWhole: semaphore.NewWeighted(l.ReceiveBytes / 4),
-		receiveParts: semaphore.NewWeighted(l.ReceiveBytes - l.ReceiveBytes/4),
-		doubted:      semaphore.NewWeighted(doubtedBatches),
-		passing:      semaphore.NewWeighted(1),
-		crowds:       newCrowd(l.CrowdRate),
-		garbles:      newCrowd(max(1, l.CrowdRate/garbledCost)),
-		cutOffs:      newCrowd(cutOffRate),
-		slow:         semaphore.NewWeighted(l.SlowBytes),
-		wide:         newWideReaders(),
+		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, all: make(map[*conn]struct{})},
+		clients:        callQuota{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
+		peers:          callQuota{calls: pool{most: l.PeerCalls}, waiting: pool{most: l.PeerCalls}, backlog: newBacklog(l.ReceiveBytes)},
+		receiveWhole:   semaphore.NewWeighted(l.ReceiveBytes / 4),
+		receiveParts:   semaphore.NewWeighted(l.ReceiveBytes - l.ReceiveBytes/4),
+		doubted:        semaphore.NewWeighted(doubtedBatches),
+		passing:        semaphore.NewWeighted(1),
+		pendingLimit:   newCallLimiter(l.CrowdRate),
+		malformedLimit: newCallLimiter(max(1, l.CrowdRate/malformedCost)),
+		evictLimit:     newCallLimiter(evictRate),
+		slow:           semaphore.NewWeighted(l.SlowBytes),
+		wide:           newWideReaders(),
 	}
 	s.drained, s.drain = context.WithCancel(context.Background())
 	s.closing, s.quit = context.WithCancel(context.Background())
@@ -173,7 +174,7 @@ func (s *Server) Drain() {
 }
 
 // Close drains, waits for the calls that are left as long as ctx allows, and
-// cuts off those that are left then: with that, it returns ctx's error. No
+// aborts those that are left then: with that, it returns ctx's error. No
 // handler runs any more on return. Idempotent; later calls wait for the first.
 func (s *Server) Close(ctx context.Context) (err error) {
 	s.closed.Do(func() { err = s.close(ctx) })
@@ -184,14 +185,14 @@ func (s *Server) close(ctx context.Context) (err error) {
 	s.Drain()
 	s.quit()
 	s.conns.closeSilent()
-	cut := make(chan struct{})
+	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
-		defer close(cut)
+		defer close(stopped)
 		s.grpc.Stop()
 	})
 	s.grpc.GracefulStop()
 	if !stop() {
-		<-cut
+		<-stopped
 		err = fmt.Errorf("rpc server: calls were cut off: %w", ctx.Err())
 	}
 	s.receivers.Wait()

@@ -94,7 +94,7 @@ func besieged() int {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	_ = s.Close(ctx) // cuts whatever the siege left
+	_ = s.Close(ctx) // aborts whatever the siege left
 	if err := <-served; err != nil {
 		return fail(err)
 	}

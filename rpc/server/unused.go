@@ -12,9 +12,9 @@ const messageHeadBytes = 5
 
 // came counts a frame of data in the backlog.
 func (c *call) came(bytes int) {
-	wait, late := c.room.backlog.add(c, bytes)
+	wait, late := c.quota.backlog.add(c, bytes)
 	c.conn.held = wait
-	c.s.cutOff(late)
+	c.s.evict(late)
 }
 
 // asks says that the server waits for the next message, and keeps nothing of the last.
@@ -35,25 +35,25 @@ func (c *call) has(in received) {
 }
 
 func (c *call) move(used int, queued bool) {
-	if c.room != nil {
-		c.s.cutOff(c.room.backlog.move(c, used, queued))
+	if c.quota != nil {
+		c.s.evict(c.quota.backlog.move(c, used, queued))
 	}
 }
 
-// cutOffRate is how many calls a second, of all connections together, are ended for what
+// evictRate is how many calls a second, of all connections together, are ended for what
 // they have in the backlog before their connections have to wait.
-const cutOffRate = 32
+const evictRate = 32
 
-// errCutOff is what their clients are told.
-var errCutOff = &api.BusyError{What: "the server has too much that is not complete, or that it can't take yet", RetryAfter: time.Second}
+// errEvicted is what their clients are told.
+var errEvicted = &api.BusyError{What: "the server has too much that is not complete, or that it can't take yet", RetryAfter: time.Second}
 
-func (s *Server) cutOff(late []*call) {
+func (s *Server) evict(late []*call) {
 	for _, c := range late {
-		c.cancel(errCutOff)
+		c.cancel(errEvicted)
 		c.conn.doubt()
-		c.conn.owe(s.cutOffs.Reserve().Delay())
-		if skipped, ok := s.logRefused.now(); ok {
-			s.cfg.Logger.Info("ended a call: "+errCutOff.What, "method", c.m.label, "peer", c.from(),
+		c.conn.owe(s.evictLimit.Reserve().Delay())
+		if skipped, ok := s.logRefused.Allow(); ok {
+			s.cfg.Logger.Info("ended a call: "+errEvicted.What, "method", c.m.label, "peer", c.from(),
 				"receive_buffer", s.cfg.Limits.ReceiveBytes, "not_logged_since", skipped)
 		}
 	}

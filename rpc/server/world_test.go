@@ -88,7 +88,7 @@ func serveOn(t testing.TB, c server.Config, l net.Listener, dial func(context.Co
 func (s *served) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	_ = s.Close(ctx) // what the test left open is cut
+	_ = s.Close(ctx) // what the test left open is aborted
 	require.NoError(s.t, <-s.done)
 	s.done <- nil
 }

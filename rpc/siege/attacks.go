@@ -10,6 +10,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -66,7 +67,7 @@ func silentSockets(ctx context.Context, s *siege) {
 					}
 					_ = c.Close()
 				}
-				pause(ctx, again)
+				_ = retry.Sleep(ctx, again) // the loop checks ctx
 			}
 		})
 	}
@@ -191,7 +192,7 @@ func malformedMessages(ctx context.Context, s *siege) {
 	}{
 		{tailMethod, message(3, []byte{0xff, 0xff, 0xff})},                            // no protobuf
 		{tailMethod, message(1<<30, make([]byte, 100))},                               // too long
-		{readMethod, message(10, []byte{0x0a})},                                       // cut off
+		{readMethod, message(10, []byte{0x0a})},                                       // truncated
 		{readMethod, append([]byte{1}, message(1, []byte{0})[1:]...)},                 // compressed, it says
 		{appendMethod, message(2, []byte{0x0a, 0x7f})},                                // a part that is not there
 		{appendMethod, append(part, part...)},                                         // a batch within another

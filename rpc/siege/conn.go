@@ -27,9 +27,9 @@ type conn struct {
 	block   bytes.Buffer // of fields
 
 	mu      sync.Mutex       // guards what follows
-	room    int64            // bytes that the connection may carry
+	window  int64            // bytes that the connection may carry
 	initial int64            // that a stream may carry at first
-	rooms   map[uint32]int64 // of the streams that are open
+	windows map[uint32]int64 // of the streams that are open
 	ended   int              // streams that the server has ended
 	moved   chan struct{}    // closed when one of these has changed
 }
@@ -42,7 +42,7 @@ func (s *siege) connect(ctx context.Context) (*conn, error) {
 	}
 	c := &conn{
 		s: s, c: nc, gone: make(chan struct{}), moved: make(chan struct{}),
-		room: 1<<16 - 1, initial: 1<<16 - 1, rooms: make(map[uint32]int64),
+		window: 1<<16 - 1, initial: 1<<16 - 1, windows: make(map[uint32]int64),
 	}
 	c.fr = http2.NewFramer(&c.out, nc)
 	c.fr.AllowIllegalWrites = true
@@ -82,7 +82,7 @@ func (c *conn) send(write func()) error {
 // begin begins a call, within send.
 func (c *conn) begin(stream uint32, method string, more ...hpack.HeaderField) {
 	c.mu.Lock()
-	c.rooms[stream] = c.initial
+	c.windows[stream] = c.initial
 	c.mu.Unlock()
 	c.headers(stream, method, more...)
 }
@@ -120,19 +120,19 @@ func (c *conn) data(ctx context.Context, stream uint32, b []byte) bool {
 	return true
 }
 
-// take takes room for up to n bytes of a stream, waiting for it; 0: there will
+// take takes window for up to n bytes of a stream, waiting for it; 0: there will
 // be none.
 func (c *conn) take(ctx context.Context, stream uint32, n int) int {
 	for {
 		c.mu.Lock()
-		room, open := c.rooms[stream]
+		window, open := c.windows[stream]
 		if !open {
 			c.mu.Unlock()
 			return 0
 		}
-		if have := min(int64(n), room, c.room); have > 0 {
-			c.rooms[stream] -= have
-			c.room -= have
+		if have := min(int64(n), window, c.window); have > 0 {
+			c.windows[stream] -= have
+			c.window -= have
 			c.mu.Unlock()
 			return int(have)
 		}
@@ -156,7 +156,7 @@ func (c *conn) awaitEnded(ctx context.Context, n int) bool {
 // awaitEnd waits until the server has ended a stream; false: it won't.
 func (c *conn) awaitEnd(ctx context.Context, stream uint32) bool {
 	return c.await(ctx, func() bool {
-		_, open := c.rooms[stream]
+		_, open := c.windows[stream]
 		return !open
 	})
 }
@@ -194,14 +194,14 @@ func (c *conn) read() {
 		switch f := f.(type) {
 		case *http2.WindowUpdateFrame:
 			if f.StreamID == 0 {
-				c.room += int64(f.Increment)
-			} else if _, open := c.rooms[f.StreamID]; open {
-				c.rooms[f.StreamID] += int64(f.Increment)
+				c.window += int64(f.Increment)
+			} else if _, open := c.windows[f.StreamID]; open {
+				c.windows[f.StreamID] += int64(f.Increment)
 			}
 		case *http2.SettingsFrame:
 			if v, ok := f.Value(http2.SettingInitialWindowSize); ok {
-				for stream := range c.rooms {
-					c.rooms[stream] += int64(v) - c.initial
+				for stream := range c.windows {
+					c.windows[stream] += int64(v) - c.initial
 				}
 				c.initial = int64(v)
 			}
@@ -229,8 +229,8 @@ func (c *conn) read() {
 }
 
 func (c *conn) endLocked(stream uint32) {
-	if _, open := c.rooms[stream]; open {
-		delete(c.rooms, stream)
+	if _, open := c.windows[stream]; open {
+		delete(c.windows, stream)
 		c.ended++
 		c.s.ended.Add(1)
 	}

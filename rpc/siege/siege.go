@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 // TimeMax is how long an attack may take.
@@ -141,17 +142,8 @@ func (s *siege) each(ctx context.Context, n int, do func(c *conn, client int)) {
 					do(c, i)
 					c.close(ctx)
 				}
-				pause(ctx, again)
+				_ = retry.Sleep(ctx, again) // the loop checks ctx
 			}
 		})
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }

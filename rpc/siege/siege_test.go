@@ -34,7 +34,7 @@ func serve(t *testing.T) (addr string) {
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
-		_ = s.Close(ctx) // cuts whatever was left
+		_ = s.Close(ctx) // aborts whatever was left
 		require.NoError(t, <-served)
 	})
 	return l.Addr().String()
