@@ -99,7 +99,7 @@ func (s *Switch) Around(host string) Counts {
 	return s.Counts(host, "").plus(s.Counts("", host), 1)
 }
 
-// Partition cuts, both ways, between hosts of different groups, by stalling:
+// Partition disconnects, both ways, the hosts of different groups, by stalling:
 // nobody is told. What is within a group, and hosts of no group, stay as they
 // are: clients and the store, if they are not named, reach all nodes.
 func (c *Cluster) Partition(groups ...[]string) {
@@ -109,7 +109,7 @@ func (c *Cluster) Partition(groups ...[]string) {
 	c.Net.Partition(Stalled, groups...)
 }
 
-// Cut cuts one way between two hosts, until Heal.
+// Cut disconnects one direction between two hosts, until Heal.
 func (c *Cluster) Cut(how Cutting, from, to string) {
 	c.t.Helper()
 	c.note("cut %s -> %s: %v", from, to, how)
@@ -117,7 +117,7 @@ func (c *Cluster) Cut(how Cutting, from, to string) {
 	c.Net.Cut(how, from, to)
 }
 
-// noteDisconnect remembers what a link has counted before it is cut.
+// noteDisconnect remembers what a link has counted before it is disconnected.
 func (c *Cluster) noteDisconnect(how Cutting, from, to string) {
 	if how == Whole {
 		return
@@ -129,7 +129,7 @@ func (c *Cluster) noteDisconnect(how Cutting, from, to string) {
 	c.countsBefore = c.countsBefore.plus(before, 1)
 }
 
-// Heal ends all cuts, and makes all links normal. Pauses, and the faults of
+// Heal ends all disconnections, and makes all links normal. Pauses, and the faults of
 // single nodes, stay.
 func (c *Cluster) Heal() {
 	c.note("heal")

@@ -16,7 +16,7 @@ import (
 )
 
 // ClientHost is the name that Cluster.Client has in a cluster's network, for
-// cuts between it and nodes.
+// disconnections between it and nodes.
 const ClientHost = "client"
 
 // patience is how long a cluster waits for something that must happen, in
@@ -175,7 +175,7 @@ func (c *Cluster) Names(nodes ...int) (names []string) {
 }
 
 // Dial returns a client on a host of the network that knows some nodes; none
-// means all. It is closed with the cluster. Cuts of ClientHost don't concern
+// means all. It is closed with the cluster. Disconnections of ClientHost don't concern
 // other hosts.
 func (c *Cluster) Dial(host string, nodes ...int) *wpd.Client {
 	c.t.Helper()

@@ -7,7 +7,7 @@ import (
 
 // Disk is that of a node's data directory, in all lives of the node, as far as
 // it can go wrong: it fills up, and a write of the metadata may be late, fail, or
-// be cut off by the end of the node. Safe for concurrent use.
+// be disconnected by the end of the node. Safe for concurrent use.
 type Disk struct {
 	mu    sync.Mutex // guards what follows
 	free  uint64

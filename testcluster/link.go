@@ -7,14 +7,14 @@ import (
 	"time"
 )
 
-// Cutting says how a network is cut from one host to another.
+// Cutting says how a network is disconnected from one host to another.
 type Cutting int
 
-// The ways to cut. What is cut only one way stays open the other way, as far as
+// The ways to disconnect. What is disconnected only one way stays open the other way, as far as
 // that goes: a connection needs acknowledgements, so it carries a window's worth
 // and is silent then; and none can be made.
 const (
-	// Whole is not cut at all.
+	// Whole is not disconnected at all.
 	Whole Cutting = iota
 	// Stalled loses everything, and nobody is told: connections are silent,
 	// dials hang, packets are lost. Once it is whole again, connections go on,
@@ -49,9 +49,9 @@ type Counts struct {
 	// Requests are those to the store, and of it the answers.
 	Requests int
 
-	DialsStalled   int // dials that waited for a cut, or a paused host, to end
+	DialsStalled   int // dials that waited for a disconnection, or a paused host, to end
 	DialsRefused   int // by a broken link
-	ConnsBroken    int // by a cut, or by a host that was unplugged
+	ConnsBroken    int // by a disconnection, or by a host that was unplugged
 	BytesHeld      int // that a stalled link, or a paused host, held up
 	BytesLost      int // that were on their way in a connection that broke
 	PacketsHeld    int // by a paused host

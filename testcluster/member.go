@@ -131,7 +131,7 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 		}),
 		CloseTimeout: 10 * time.Second,
 		// A bubble's time stands still while a disk writes: a year of commands
-		// would take as long as the disk likes, and no test here cuts its power.
+		// would take as long as the disk likes, and no test here turns off its power.
 		NoSync:    inBubble(),
 		Write:     func(write func() error) error { return n.Disk.write(l, write) },
 		FreeSpace: n.Disk.freeSpace,
@@ -146,7 +146,7 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 	return node.Open(ctx, conf)
 }
 
-// Kill cuts the node off from everything and drops it: see [Cluster.Kill]. What is
+// Kill disconnects the node from everything and drops it: see [Cluster.Kill]. What is
 // left of it in this process ends by itself. It returns false if the node does not
 // run. Safe for concurrent use.
 func (n *Node) Kill() bool {

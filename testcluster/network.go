@@ -13,14 +13,14 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 )
 
-// errBroken is what the ends of a connection get once it is cut.
+// errBroken is what the ends of a connection get once it is interrupted.
 var errBroken = errors.New("testcluster: the connection was cut")
 
 // wireBytes is what a connection holds in each direction.
 const wireBytes = 64 << 10
 
 // Network joins clients to a node, that of a World or whatever else serves at
-// its listener, in memory, and cuts their connections at chosen bytes. Safe for
+// its listener, in memory, and interrupts their connections at chosen bytes. Safe for
 // concurrent use.
 type Network struct {
 	mu    sync.Mutex // guards what follows; never held while something is waited for
@@ -30,14 +30,14 @@ type Network struct {
 	cuts  Cuts
 }
 
-// Cut says where a connection is cut: after so many bytes that its client has
+// Cut says where a connection is interrupted: after so many bytes that its client has
 // sent, or, with Answers, has got. What came before arrives. 0: never.
 type Cut struct {
 	Answers bool
 	After   int
 }
 
-// Cuts counts the connections that were cut, by what they cut in two.
+// Cuts counts the connections that were interrupted, by what they interrupted.
 type Cuts struct {
 	Appends int // a frame with batches, on its way to the node
 	Acks    int // a frame with answers to batches, on its way back
@@ -47,21 +47,21 @@ type Cuts struct {
 // All is how many there were.
 func (c Cuts) All() int { return c.Appends + c.Acks + c.Others }
 
-// RandomCut draws a cut: rather on the way back than on the way to the node,
+// RandomCut draws a disconnection: rather on the way back than on the way to the node,
 // where the frames are larger, and all orders of magnitude as likely.
 func RandomCut(rnd *rand.Rand) Cut {
 	return Cut{Answers: rnd.IntN(3) > 0, After: 1 + int(math.Exp(rnd.Float64()*math.Log(8000)))}
 }
 
-// Plan says where connections are cut: plan is called for each that is made
-// from now on, one call at a time; nil: none is cut.
+// Plan says where connections are interrupted: plan is called for each that is made
+// from now on, one call at a time; nil: none is interrupted.
 func (n *Network) Plan(plan func() Cut) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.plan = plan
 }
 
-// Cuts returns what was cut so far.
+// Cuts returns what was interrupted so far.
 func (n *Network) Cuts() Cuts {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,7 +77,7 @@ func (n *Network) Listen() net.Listener {
 	return n.node
 }
 
-// Break breaks all connections, also those that are not planned to be cut. New
+// Break breaks all connections, also those that are not planned to be interrupted. New
 // ones can be made.
 func (n *Network) Break() {
 	n.mu.Lock()
@@ -104,7 +104,7 @@ func (n *Network) Unplug() {
 // networkAddr is the address of the node, whatever it is for.
 const networkAddr = "testcluster:1"
 
-// DialContext makes a connection to the node, to be cut as planned; see
+// DialContext makes a connection to the node, to be interrupted as planned; see
 // wpd.WithDialer.
 func (n *Network) DialContext(ctx context.Context, _ string) (net.Conn, error) {
 	var cut Cut
@@ -279,7 +279,7 @@ func (f *frames) begin() {
 	}
 }
 
-// String tells what was cut.
+// String tells what was interrupted.
 func (c Cuts) String() string {
 	return fmt.Sprintf("%d in batches, %d in answers to them, %d elsewhere", c.Appends, c.Acks, c.Others)
 }

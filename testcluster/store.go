@@ -12,7 +12,7 @@ import (
 )
 
 // StoreHost is the name that the object store has in a cluster's network, for
-// cuts between it and nodes.
+// disconnections between it and nodes.
 const StoreHost = "store"
 
 // carry takes a request, or with back an answer, over the way to another host:

@@ -78,7 +78,7 @@ func (s *Switch) linkLocked(from, to string) *link {
 }
 
 // Normal sets how links are while nobody says otherwise, and makes them so,
-// which ends their cuts; "" stands for all hosts, now and later. Within a host
+// which ends their disconnections; "" stands for all hosts, now and later. Within a host
 // everything goes at once.
 func (s *Switch) Normal(from, to string, rule Link) {
 	s.mu.Lock()
@@ -113,7 +113,7 @@ func (s *Switch) normalLocked(r route) Link {
 	return Link{}
 }
 
-// Heal ends all cuts, and makes all links normal. Paused hosts stay paused.
+// Heal ends all disconnections, and makes all links normal. Paused hosts stay paused.
 func (s *Switch) Heal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,7 +141,7 @@ func (s *Switch) Set(from, to string, rule Link) {
 	s.change.Broadcast()
 }
 
-// Cut cuts one way between two hosts; all else about it stays.
+// Cut disconnects one direction between two hosts; all else about it stays.
 func (s *Switch) Cut(how Cutting, from, to string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -156,7 +156,7 @@ func (s *Switch) disconnectLocked(how Cutting, from, to string) {
 	s.ruleLocked(l, rule)
 }
 
-// Partition cuts, both ways, between hosts of different groups. What is within
+// Partition disconnects, both ways, the hosts of different groups. What is within
 // a group, and hosts of no group, stay as they are.
 func (s *Switch) Partition(how Cutting, groups ...[]string) {
 	s.mu.Lock()
@@ -206,7 +206,7 @@ func (s *Switch) freeze(host string, frozen bool) {
 			continue
 		}
 		l.mu.Lock()
-		was := l.stalledLocked() // by a cut as well: what that holds up has not arrived
+		was := l.stalledLocked() // by a disconnection as well: what that holds up has not arrived
 		l.frozen = s.paused[r.from] || s.paused[r.to]
 		now := l.frozen
 		l.mu.Unlock()

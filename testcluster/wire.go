@@ -85,7 +85,7 @@ func (c *Cluster) Writer(log string) int {
 	return writer
 }
 
-// askTimeout bounds a question to a node, which may be cut off from the others.
+// askTimeout bounds a question to a node, which may be disconnected from the others.
 const askTimeout = time.Second
 
 // writerOf asks all nodes who writes a log. The one with the latest metadata is

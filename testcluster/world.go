@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// ErrCut is what every request of a node to its store gets once it is cut off.
+// ErrCut is what every request of a node to its store gets once it is disconnected.
 var ErrCut = errors.New("testcluster: the node is cut off from its store")
 
 // World is what outlives a node: a store and a data directory.
@@ -64,7 +64,7 @@ func (w *World) Start(ctx context.Context) (*Proc, error) {
 	return p, p.Open(ctx)
 }
 
-// Open opens the node. It fails if the node is cut off meanwhile.
+// Open opens the node. It fails if the node is disconnected meanwhile.
 func (p *Proc) Open(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -124,7 +124,7 @@ func (w *World) Dial(ctx context.Context, opts ...wpd.Option) (*wpd.Client, erro
 }
 
 // Client is that of the node, or, with a Network, one that was dialled to it,
-// whose connections are never cut, and which is closed with it.
+// whose connections are never interrupted, and which is closed with it.
 func (p *Proc) Client() *wpd.Client {
 	if p.client != nil {
 		return p.client
@@ -140,14 +140,14 @@ func (p *Proc) Service() api.Service {
 	return p.Node.Logs()
 }
 
-// Cut cuts the node off from its store: from now on no request begins, and no
+// Cut disconnects the node from its store: from now on no request begins, and no
 // answer comes. What is held back in Faults stays there.
 func (p *Proc) Cut() { p.stop() }
 
-// WhenCut returns a context that ends when the node is cut off.
+// WhenCut returns a context that ends when the node is disconnected.
 func (p *Proc) WhenCut() context.Context { return p.disconnected }
 
-// Kill cuts the node off and stops its logs, without a chance to flush or
+// Kill disconnects the node and stops its logs, without a chance to flush or
 // seal: whoever still uses it finds it closed. Crash must follow.
 func (p *Proc) Kill() {
 	p.Cut()

@@ -120,7 +120,7 @@ func (p *Proxy) Idle(ctx context.Context, key string) error {
 }
 
 // Between calls do while the server works on none of the proxy's requests: those under
-// way are waited for, and new ones are cut meanwhile. Errors: do's, or the context's cause.
+// way are waited for, and new ones are interrupted meanwhile. Errors: do's, or the context's cause.
 func (p *Proxy) Between(ctx context.Context, do func() error) error {
 	defer p.Add(Fault{Do: Cut}).Remove()
 	if err := p.Idle(ctx, ""); err != nil {
