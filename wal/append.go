@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
 // answer is what the producer of a batch will be told, once what it rests on
@@ -183,22 +184,22 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 	case b.Len() > most:
 		return decidedAnswered, &api.LimitError{What: "batch bytes", Limit: uint64(most), Value: uint64(b.Len())}
 	}
-	v, ack, refused := l.producers.judge(b)
-	if v == verdictNew && b.Producer() > l.producers.highest(l.attachment) {
-		v, refused = verdictNo, api.ErrUnknownProducer // it was never given out
+	v, ack, refused := l.producers.Check(b)
+	if v == producers.Next && b.Producer() > l.producers.Highest(l.attachment) {
+		v, refused = producers.Refused, api.ErrUnknownProducer // it was never given out
 	}
-	if v == verdictNew {
+	if v == producers.Next {
 		if refused = l.admit(r); refused == nil {
-			refused = l.producers.room(b.Producer())
+			refused = l.producers.Admit(b.Producer())
 		}
 		if refused != nil {
-			v = verdictNo
+			v = producers.Refused
 		}
 	}
 	switch {
-	case v != verdictNew && !sure:
+	case v != producers.Next && !sure:
 		return decidedUnsure, nil
-	case v != verdictNew:
+	case v != producers.Next:
 		a := &answer{done: done, ack: ack, err: refused}
 		now, err := c.writer.After(l.last, a)
 		switch {
@@ -218,7 +219,7 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 		return decidedOver, err
 	}
 	l.assigned, l.time, l.last = b.To(), now, n
-	l.producers.remember(b)
+	l.producers.Remember(b)
 	l.load.add(clock, b.Len())
 	c.taken.Add(uint64(b.Len()))
 	return decidedTaken, nil

@@ -188,14 +188,14 @@ func (l *log) enter(c *chain, r fsm.Result) {
 		Generation: l.generation, First: l.durable, Trim: r.Log.First,
 	}, fragment.LogState{
 		Log: l.id, Attachment: r.Attachment, End: l.durable, Time: l.time,
-		Dropped: l.producers.dropped, Producers: l.producers.states(),
+		Dropped: l.producers.Dropped(), Producers: l.producers.States(),
 	})
 	if err != nil {
 		return // load and attach again
 	}
 	c.logs.Add(1)
 	l.chain, l.attachment, l.last = c, r.Attachment, n
-	l.producers.given = 0
+	l.producers.Attached()
 }
 
 // settled waits until all that was decided of a log so far is durable.

@@ -7,6 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
 // load makes l.durable known, for reads: of a log on a chain of this node it
@@ -82,7 +83,7 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	l.generation = m.Generation
 	// It may have been attached elsewhere since, and be known to be longer.
 	l.assigned, l.durable, l.time = state.End, max(l.durable, state.End), max(l.time, state.Time)
-	l.producers = newProducers(state, s.cfg.AnonymousProducersMax)
+	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)
 	l.wakeLocked()
 	return nil
 }

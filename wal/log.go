@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
 // log is one log as this node writes and reads it.
@@ -37,7 +38,7 @@ type log struct {
 	durable    fragment.LSN        // durable tail
 	time       fragment.Micros     // of the last batch
 	last       uint64              // the latest fragment of chain that holds something of the log
-	producers  producers
+	producers  producers.Table
 	shut       chan struct{} // while not nil, appends wait for its close
 	turn       uint64        // counts how often the log was handed over to another node
 	tended     time.Time     // when upkeep last did something about it

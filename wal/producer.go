@@ -88,11 +88,7 @@ func (s *Service) raise(ctx context.Context, l *log, turn uint64, r api.OpenRequ
 // refused; nil for a new anonymous one.
 func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, error) {
 	p := &l.producers
-	id := r.ID
-	if r.Name != "" {
-		id = p.byName[r.Name]
-	}
-	old := p.byID[id]
+	old := p.Find(r.Name, r.ID)
 	switch {
 	case l.deleted:
 		return nil, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
@@ -104,17 +100,17 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 		}
 		return old, nil
 	case r.Name != "":
-		if n := len(p.byName); n >= namedMax {
+		if n := p.NamedLen(); n >= namedMax {
 			return nil, &api.LimitError{What: "named producers of a log", Limit: uint64(namedMax), Value: uint64(n) + 1}
 		}
 		return &fragment.ProducerState{Name: r.Name}, nil
 	case r.ID == 0:
 		return nil, nil
-	case r.ID <= p.dropped || r.ID > p.highest(l.attachment):
+	case r.ID <= p.Dropped() || r.ID > p.Highest(l.attachment):
 		return nil, fmt.Errorf("producer %d: %w", r.ID, api.ErrUnknownProducer)
 	}
 	// Its first life ends before it stored anything.
-	return &fragment.ProducerState{ID: id, Epoch: 1}, p.room(id)
+	return &fragment.ProducerState{ID: r.ID, Epoch: 1}, p.Admit(r.ID)
 }
 
 // raise is what Service.raise does while the log holds still. n is the
@@ -131,12 +127,12 @@ func (l *log) raise(c *chain, r api.OpenRequest, namedMax int) (o api.Opened, n 
 	case err != nil:
 		return o, l.last, false, err
 	case old == nil: // nothing of it has to be durable
-		o.ID, o.Epoch = l.producers.nextID(l.attachment), max(1, r.Epoch)
+		o.ID, o.Epoch = l.producers.NextID(l.attachment), max(1, r.Epoch)
 		return o, 0, false, nil
 	}
 	next := *old
 	if next.ID == 0 {
-		next.ID = l.producers.nextID(l.attachment)
+		next.ID = l.producers.NextID(l.attachment)
 	}
 	if next.Epoch++; r.Epoch != 0 {
 		next.Epoch = r.Epoch
@@ -152,7 +148,7 @@ func (l *log) raise(c *chain, r api.OpenRequest, namedMax int) (o api.Opened, n 
 	if err != nil {
 		return o, 0, true, err
 	}
-	l.producers.put(&next)
+	l.producers.Put(&next)
 	l.last = n
 	o.ID, o.Epoch, o.Last = next.ID, next.Epoch, next.Last
 	if k := len(next.Batches); k > 0 {
@@ -205,16 +201,4 @@ func (s *Service) newGeneration(l *log) (fragment.Generation, error) {
 		return 0, fmt.Errorf("%w: open an exclusive writer: the log is changing hands: %w", api.ErrUnavailable, err)
 	}
 	return 0, fmt.Errorf("open an exclusive writer: %w", harmless(refusal(err)))
-}
-
-func infoOfProducer(p *fragment.ProducerState) api.ProducerInfo {
-	info := api.ProducerInfo{Name: p.Name, ID: p.ID, Epoch: p.Epoch, Last: p.Last}
-	if k := len(p.Batches); k > 0 {
-		b := p.Batches[k-1]
-		info.LastLSN = b.From + fragment.LSN(b.Count) - 1
-	}
-	if p.Time != 0 {
-		info.Time = time.UnixMicro(int64(p.Time))
-	}
-	return info
 }

@@ -3,21 +3,15 @@ package wal
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
 // Producer implements api.Service.
 func (s *Service) Producer(ctx context.Context, id fragment.LogID, name string) (api.ProducerInfo, error) {
-	all, err := s.named(ctx, id, func(known map[string]fragment.ProducerID) []string {
-		if known[name] == 0 {
-			return nil
-		}
-		return []string{name}
-	})
+	all, err := s.named(ctx, id, func(t *producers.Table) []api.ProducerInfo { return t.Named(name) })
 	switch {
 	case err != nil:
 		return api.ProducerInfo{}, err
@@ -32,16 +26,12 @@ func (s *Service) Producers(ctx context.Context, id fragment.LogID, after string
 	if limit <= 0 {
 		limit = 1000
 	}
-	return s.named(ctx, id, func(known map[string]fragment.ProducerID) []string {
-		names := slices.DeleteFunc(slices.Collect(maps.Keys(known)), func(name string) bool { return name <= after })
-		slices.Sort(names)
-		return names[:min(limit, len(names))]
-	})
+	return s.named(ctx, id, func(t *producers.Table) []api.ProducerInfo { return t.List(after, limit) })
 }
 
 // named tells about the producers that are picked of those with a name. It is as
 // new as the call, and all of it is durable.
-func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(known map[string]fragment.ProducerID) []string) ([]api.ProducerInfo, error) {
+func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*producers.Table) []api.ProducerInfo) ([]api.ProducerInfo, error) {
 	l, err := s.log(ctx, id)
 	if err != nil {
 		return nil, err
@@ -53,12 +43,12 @@ func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(known 
 		if err != nil {
 			return nil, err
 		}
-		return p.named(pick), nil
+		return pick(p), nil
 	case err != nil:
 		return nil, err
 	}
 	l.mu.Lock()
-	all, c, n := l.producers.named(pick), l.chain, l.last
+	all, c, n := pick(&l.producers), l.chain, l.last
 	l.mu.Unlock()
 	if unsure := s.settledAt(ctx, c, n); unsure != nil {
 		return nil, fmt.Errorf("%w: the answer is not durable yet: %w", api.ErrUnavailable, unsure)
@@ -68,7 +58,7 @@ func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(known 
 
 // producersThere returns where the producers of a log stand that another node
 // writes.
-func (s *Service) producersThere(ctx context.Context, l *log) (*producers, error) {
+func (s *Service) producersThere(ctx context.Context, l *log) (*producers.Table, error) {
 	m, err := s.meta(l.id)
 	if err != nil {
 		return nil, err
@@ -77,14 +67,6 @@ func (s *Service) producersThere(ctx context.Context, l *log) (*producers, error
 	if err != nil {
 		return nil, err
 	}
-	p := newProducers(state, s.cfg.AnonymousProducersMax)
+	p := producers.New(state, s.cfg.AnonymousProducersMax)
 	return &p, nil
-}
-
-func (p *producers) named(pick func(known map[string]fragment.ProducerID) []string) []api.ProducerInfo {
-	var all []api.ProducerInfo
-	for _, name := range pick(p.byName) {
-		all = append(all, infoOfProducer(p.byID[p.byName[name]]))
-	}
-	return all
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/scrub"
 )
 
 // Service is this node's logs. It implements api.Service.
@@ -25,7 +26,7 @@ type Service struct {
 	ahead    shared              // of all readers
 	segments *segment.Metrics
 	metrics  *metrics
-	scrub    *scrubber
+	scrub    *scrub.Scrubber
 
 	ctx       context.Context // of what goes on behind the calls
 	cancel    context.CancelFunc
@@ -88,7 +89,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.wg.Go(s.watchLogs)
 	s.wg.Go(s.watchFollowed)
 	if cfg.ScrubBytesPerSec > 0 {
-		s.wg.Go(s.scrub.run)
+		s.wg.Go(func() { s.scrub.Run(s.ctx) })
 	}
 	return s, nil
 }

@@ -1,4 +1,4 @@
-package wal
+package scrub
 
 import (
 	"context"
@@ -6,16 +6,17 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/segment"
 )
 
 const (
-	// scrubRequestBytes is what a request counts for at least: a store takes
+	// requestBytesMin is what a request counts for at least: a store takes
 	// time and money for each, however little it returns.
-	scrubRequestBytes = 256 << 10
-	// scrubPage is how many keys of a listing count as one request: those that
+	requestBytesMin = 256 << 10
+	// pageKeys is how many keys of a listing count as one request: those that
 	// the large clouds return with one.
-	scrubPage = 1000
+	pageKeys = 1000
 )
 
 // pacedStore is a store that is read at so many bytes a second. What was read
@@ -49,7 +50,7 @@ func (p *pacedStore) List(ctx context.Context, prefix, after string) iter.Seq2[s
 		p.spent(0)
 		n := 0
 		for key, err := range p.Store.List(ctx, prefix, after) {
-			if n++; n%scrubPage == 0 {
+			if n++; n%pageKeys == 0 {
 				p.spent(0)
 			}
 			if !yield(key, err) {
@@ -64,17 +65,7 @@ func (p *pacedStore) wait(ctx context.Context) error {
 	p.mu.Lock()
 	d := time.Until(p.next)
 	p.mu.Unlock()
-	if d <= 0 {
-		return ctx.Err()
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return retry.Sleep(ctx, d)
 }
 
 // spent takes in a request.
@@ -84,7 +75,7 @@ func (p *pacedStore) spent(bytes int) {
 	if now := time.Now(); p.next.Before(now) {
 		p.next = now
 	}
-	cost := max(bytes, scrubRequestBytes)
+	cost := max(bytes, requestBytesMin)
 	p.next = p.next.Add(time.Duration(float64(cost) / float64(p.perSec) * float64(time.Second)))
 	p.read(bytes)
 }

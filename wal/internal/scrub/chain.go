@@ -1,4 +1,4 @@
-package wal
+package scrub
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 // looked up in the metadata when its turn comes: meanwhile cuts may have been
 // merged, and the chain been sealed.
 type visit struct {
-	x      *scrubber
+	x      *Scrubber
 	epoch  fragment.Epoch
 	at, to uint64          // objects [at, to) are left, and the rest of the last one's segment
 	before *fragment.Index // that ends with at; nil: not known
@@ -60,9 +60,9 @@ func (v *visit) skip() {
 
 // next is the segment that comes next; false: there is none.
 func (v *visit) next() (*fsm.Chain, stretch, bool) {
-	c, ok := v.x.s.chainMeta(v.epoch)
+	c, ok := v.x.chainMeta(v.epoch)
 	if ok && v.at < v.to {
-		if t, ok := v.x.s.stretch(c, v.at); ok {
+		if t, ok := v.x.stretch(c, v.at); ok {
 			if t.index == nil {
 				t.to = min(t.to, v.to)
 			}
@@ -91,8 +91,8 @@ func (v *visit) strays(ctx context.Context) error {
 // check looks at the rest of a segment: its index first, which tells what its
 // objects hold. After an error, what was looked at is behind it.
 func (v *visit) check(ctx context.Context, c *fsm.Chain, t stretch) (err error) {
-	s, x := v.x.s, v.x
-	chain := chainOf(s.cfg.Identity.Cluster, c)
+	x := v.x
+	chain := x.cfg.Chain(c)
 	if t.index != nil && v.seen != *t.index {
 		index, problem, err := offline.CheckIndex(ctx, x.store, chain, *t.index, v.sure(func(c *fsm.Chain) bool { return names(c, *t.index) }))
 		if err != nil {
@@ -105,7 +105,7 @@ func (v *visit) check(ctx context.Context, c *fsm.Chain, t stretch) (err error) 
 		x.progress.looked(1)
 	}
 	p := offline.Part{
-		Chain: chain, From: t.from, To: t.to, Sealed: t.sealed, Nonce: s.nonce(c), After: v.after,
+		Chain: chain, From: t.from, To: t.to, Sealed: t.sealed, Nonce: x.nonce(c), After: v.after,
 		Sure: v.sure(func(*fsm.Chain) bool { return true }),
 	}
 	if p.Before, err = v.earlier(ctx, c, t.from); err != nil {
@@ -129,7 +129,7 @@ func (v *visit) earlier(ctx context.Context, c *fsm.Chain, from uint64) (*fragme
 	}
 	for _, x := range c.Cuts {
 		if x.To == from {
-			chain := chainOf(v.x.s.cfg.Identity.Cluster, c)
+			chain := v.x.cfg.Chain(c)
 			index, _, err := offline.CheckIndex(ctx, v.x.store, chain, segment.Ref(x.Index), v.sure(func(*fsm.Chain) bool { return true }))
 			return index, err
 		}
@@ -144,40 +144,34 @@ func (v *visit) sure(still func(*fsm.Chain) bool) func(ctx context.Context) (boo
 		if err := v.x.confirm(ctx); err != nil {
 			return false, err
 		}
-		c, ok := v.x.s.chainMeta(v.epoch)
+		c, ok := v.x.chainMeta(v.epoch)
 		return ok && still(c), nil
 	}
 }
 
 // stretch returns what is there of a chain from object n to the end of its
 // segment. False: nothing is known to be.
-func (s *Service) stretch(c *fsm.Chain, n uint64) (stretch, bool) {
-	i, _ := slices.BinarySearchFunc(c.Cuts, n, func(x fsm.Cut, n uint64) int { return cmp.Compare(x.To, n+1) })
+func (x *Scrubber) stretch(c *fsm.Chain, n uint64) (stretch, bool) {
+	i, _ := slices.BinarySearchFunc(c.Cuts, n, func(cut fsm.Cut, n uint64) int { return cmp.Compare(cut.To, n+1) })
 	switch {
 	case i < len(c.Cuts):
 		ref := segment.Ref(c.Cuts[i].Index)
 		return stretch{from: n, to: c.Cuts[i].To, index: &ref}, true
-	case c.State == fsm.ChainSealed && n < s.there(c):
+	case c.State == fsm.ChainSealed && n < x.there(c):
 		ref := segment.Ref(c.Seal.Index)
-		return stretch{from: n, to: s.there(c), sealed: true, index: &ref}, true
+		return stretch{from: n, to: x.there(c), sealed: true, index: &ref}, true
 	}
-	to := s.there(c)
+	to := x.there(c)
 	return stretch{from: n, to: to}, n < to
 }
 
 // there is how many objects a chain has, the seal included, as far as that is
 // known here: of one that is not sealed, its writer knows.
-func (s *Service) there(c *fsm.Chain) uint64 {
+func (x *Scrubber) there(c *fsm.Chain) uint64 {
 	if c.State == fsm.ChainSealed {
 		return c.Seal.At + 1
 	}
-	s.mu.RLock()
-	mine := s.chains[c.Epoch]
-	s.mu.RUnlock()
-	if mine == nil {
-		return 0
-	}
-	return mine.writer.Durable() + 1
+	return x.cfg.Written(c.Epoch)
 }
 
 // names says whether the metadata name an index object.
@@ -188,8 +182,8 @@ func names(c *fsm.Chain, ref segment.Ref) bool {
 
 // nonce is that of the boot that wrote a chain; zero if it is not the latest of
 // its node: of others, the metadata do not know it.
-func (s *Service) nonce(c *fsm.Chain) (nonce fragment.Nonce) {
-	s.cfg.Meta.View(func(m *fsm.State) {
+func (x *Scrubber) nonce(c *fsm.Chain) (nonce fragment.Nonce) {
+	x.cfg.Meta.View(func(m *fsm.State) {
 		if n, ok := m.Node(c.Node); ok && n.Boot == c.Boot {
 			nonce = n.Nonce
 		}

@@ -1,4 +1,4 @@
-package wal
+package scrub
 
 import (
 	"fmt"
@@ -12,13 +12,12 @@ import (
 // tour is what a pass visits, in order, and how many objects that is, about. It
 // begins within one chain, and ends there with what was left out. What is written
 // from now on is for the next: no pass runs after a writer that is faster.
-func (x *scrubber) tour() (turn []*visit, objects uint64) {
-	me := x.s.cfg.Identity
+func (x *Scrubber) tour() (turn []*visit, objects uint64) {
 	var chains []*fsm.Chain
-	x.s.cfg.Meta.View(func(m *fsm.State) {
-		nodes := scrubbers(m, me.Node)
+	x.cfg.Meta.View(func(m *fsm.State) {
+		nodes := scrubbers(m, x.cfg.Node)
 		for c := range m.Chains() {
-			if scrubbedBy(c, nodes) == me.Node {
+			if scrubbedBy(c, nodes) == x.cfg.Node {
 				chains = append(chains, c)
 			}
 		}
@@ -26,14 +25,14 @@ func (x *scrubber) tour() (turn []*visit, objects uint64) {
 	var begins []uint64 // how many objects there are before each
 	for _, c := range chains {
 		begins = append(begins, objects)
-		v := &visit{x: x, epoch: c.Epoch, to: x.s.there(c)}
+		v := &visit{x: x, epoch: c.Epoch, to: x.there(c)}
 		objects += v.to
 		turn = append(turn, v)
 	}
 	if objects == 0 {
 		return nil, 0
 	}
-	at := scrubHash(me.Node, me.Boot) % objects
+	at := hash(x.cfg.Node, x.cfg.Boot) % objects
 	i, exact := slices.BinarySearch(begins, at)
 	if !exact {
 		i--
@@ -76,14 +75,14 @@ func scrubbedBy(c *fsm.Chain, nodes []string) (node string) {
 	}
 	var most uint64
 	for _, n := range nodes {
-		if h := scrubHash(n, uint64(c.Epoch)); node == "" || h > most {
+		if h := hash(n, uint64(c.Epoch)); node == "" || h > most {
 			node, most = n, h
 		}
 	}
 	return node
 }
 
-func scrubHash(node string, n uint64) uint64 {
+func hash(node string, n uint64) uint64 {
 	h := fnv.New64a()
 	_, _ = io.WriteString(h, node) // never fails
 	_, _ = fmt.Fprintf(h, "/%d", n)

@@ -1,0 +1,164 @@
+package producers
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// idleMax is how long an anonymous producer is remembered after its last
+// batch.
+const idleMax = fragment.Micros(10 * time.Minute / time.Microsecond)
+
+// Table is a log's producer table as of its assigned tail. The zero value is an
+// empty table that can only be read. Not safe for concurrent use.
+type Table struct {
+	byID    map[fragment.ProducerID]*fragment.ProducerState
+	byName  map[string]fragment.ProducerID
+	dropped fragment.ProducerID // the highest anonymous one forgotten
+	given   uint64              // ids given out under the present attachment
+	most    int                 // bounds the anonymous ones
+}
+
+// New returns the table of a log's state, and takes ownership of s.Producers. The
+// table admits up to anonymousMax anonymous producers.
+func New(s fragment.LogState, anonymousMax int) Table {
+	p := Table{
+		byID:    make(map[fragment.ProducerID]*fragment.ProducerState, len(s.Producers)),
+		byName:  make(map[string]fragment.ProducerID),
+		dropped: s.Dropped,
+		most:    anonymousMax,
+	}
+	for i := range s.Producers {
+		p.Put(&s.Producers[i])
+	}
+	return p
+}
+
+// Put adds or replaces a producer, and takes ownership of s.
+func (p *Table) Put(s *fragment.ProducerState) {
+	p.byID[s.ID] = s
+	if s.Name != "" {
+		p.byName[s.Name] = s.ID
+	}
+}
+
+// States returns the whole table, by id.
+func (p *Table) States() []fragment.ProducerState {
+	all := make([]fragment.ProducerState, 0, len(p.byID))
+	for _, s := range p.byID {
+		c := *s
+		c.Batches = slices.Clone(s.Batches)
+		all = append(all, c)
+	}
+	slices.SortFunc(all, func(a, b fragment.ProducerState) int { return cmp.Compare(a.ID, b.ID) })
+	return all
+}
+
+// NextID gives out a producer id: ascending within the log, and never again,
+// since no attachment is.
+func (p *Table) NextID(a fragment.Attachment) fragment.ProducerID {
+	p.given++
+	return fragment.ProducerID(uint64(a)<<32 | p.given)
+}
+
+// Highest is the highest id that was given out under the attachment, or any
+// before it.
+func (p *Table) Highest(a fragment.Attachment) fragment.ProducerID {
+	return fragment.ProducerID(uint64(a)<<32 | p.given)
+}
+
+// Attached tells the table that the log has a new attachment, under which no id
+// has been given out yet.
+func (p *Table) Attached() { p.given = 0 }
+
+// Dropped returns the highest id of an anonymous producer that was forgotten.
+func (p *Table) Dropped() fragment.ProducerID { return p.dropped }
+
+// Len returns the number of producers.
+func (p *Table) Len() int { return len(p.byID) }
+
+// NamedLen returns the number of named producers.
+func (p *Table) NamedLen() int { return len(p.byName) }
+
+// Find returns the producer with the name or, if name is empty, with the id. It
+// returns nil if there is none. The caller must not change the result.
+func (p *Table) Find(name string, id fragment.ProducerID) *fragment.ProducerState {
+	if name != "" {
+		id = p.byName[name]
+	}
+	return p.byID[id]
+}
+
+// expire forgets the anonymous producers that sent nothing since a time.
+func (p *Table) expire(since fragment.Micros) {
+	for id, s := range p.byID {
+		if s.Name == "" && s.Time < since {
+			delete(p.byID, id)
+			p.dropped = max(p.dropped, id)
+		}
+	}
+}
+
+// Admit returns an *api.LimitError if id is new and the table has no place for
+// another anonymous producer. It drops idle producers first if it must.
+func (p *Table) Admit(id fragment.ProducerID) error {
+	anonymous := func() int { return len(p.byID) - len(p.byName) }
+	if p.byID[id] != nil || anonymous() < p.most {
+		return nil
+	}
+	if p.expire(fragment.Micros(time.Now().UnixMicro()) - idleMax); anonymous() < p.most {
+		return nil
+	}
+	return &api.LimitError{What: "anonymous producers of a log in 10 minutes", Limit: uint64(p.most), Value: uint64(p.most) + 1}
+}
+
+// Verdict is what becomes of a batch.
+type Verdict int
+
+const (
+	Next    Verdict = iota // it comes next
+	Stored                 // it is stored: the answer is known
+	Refused                // it is refused
+)
+
+// Check decides what becomes of a batch, judging by its producer alone. A batch
+// that is stored already gets its acknowledgement, even if its producer is fenced.
+func (p *Table) Check(b fragment.Batch) (Verdict, api.Ack, error) {
+	first, last := b.FirstSeq(), b.LastSeq()
+	s := p.byID[b.Producer()]
+	if s == nil {
+		if b.Producer() > p.dropped && first == 1 {
+			return Next, api.Ack{}, nil
+		}
+		return Refused, api.Ack{}, api.ErrUnknownProducer
+	}
+	i, found := slices.BinarySearchFunc(s.Batches, first, func(x fragment.StoredBatch, seq uint64) int { return cmp.Compare(x.First, seq) })
+	if found {
+		if x := s.Batches[i]; x.Sum == b.PayloadChecksum() && int(x.Count) == b.Count() {
+			return Stored, api.Ack{From: x.From, To: x.From + fragment.LSN(x.Count), Time: x.Time}, nil
+		}
+	}
+	switch {
+	case b.ProducerEpoch() < s.Epoch:
+		return Refused, api.Ack{}, &api.FencedError{What: "producer epoch", Have: uint64(b.ProducerEpoch()), Want: uint64(s.Epoch)}
+	case first == s.Last+1:
+		return Next, api.Ack{}, nil
+	case last <= s.Last && (len(s.Batches) == 0 || last < s.Batches[0].First):
+		return Refused, api.Ack{}, api.ErrStored
+	}
+	return Refused, api.Ack{}, &api.SequenceError{Have: first, Last: s.Last, Conflict: first <= s.Last}
+}
+
+// Remember takes in a batch that was given its LSNs.
+func (p *Table) Remember(b fragment.Batch) {
+	s := p.byID[b.Producer()]
+	if s == nil {
+		s = &fragment.ProducerState{ID: b.Producer()}
+		p.byID[s.ID] = s
+	}
+	s.Remember(b)
+}

@@ -1,0 +1,186 @@
+package scrub
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+const (
+	// firstPassMax is after how long the first pass begins, at most: a node that
+	// has just started has better things to do.
+	firstPassMax = 10 * time.Minute
+	// After triesMax, a quarter of an hour, a pass goes on without an object
+	// that can't be read though others can; after triesAfterSkip, if the one
+	// before could not be read either.
+	triesMax       = 25
+	triesAfterSkip = 3
+	// confirmTimeout is how long the leader may take to confirm what must be there.
+	confirmTimeout = time.Minute
+)
+
+// backoff paces the retries of what the store or the leader did not answer.
+var backoff = retry.Backoff{Min: 50 * time.Millisecond, Max: time.Minute}
+
+// Meta is what the scrub needs of the replicated metadata.
+type Meta interface {
+	// View shows the state as far as this node has applied it.
+	View(f func(*fsm.State))
+	// Confirm returns once View shows all that was committed before the call.
+	Confirm(ctx context.Context) error
+}
+
+// Config connects a Scrubber to its node. Every field is required.
+type Config struct {
+	Store  segment.Store
+	Meta   Meta
+	Logger *slog.Logger
+
+	Cluster fragment.ClusterID
+	Node    string // this node's identity
+	Boot    uint64 // this node's boot; it decides where a pass begins
+
+	BytesPerSec int64         // the read rate; Run needs a positive one
+	Interval    time.Duration // from the start of one pass to the start of the next
+
+	// Chain returns the identity that the objects of a chain must carry.
+	Chain func(*fsm.Chain) segment.Chain
+	// Written returns the number of durable objects of an unsealed chain, or 0
+	// if this process does not write the chain.
+	Written func(fragment.Epoch) uint64
+}
+
+// Scrubber scrubs one node's share of the bucket. Run does the work; the other
+// exported methods may be called at any time.
+type Scrubber struct {
+	cfg      Config
+	store    *pacedStore
+	bytes    atomic.Uint64 // read so far
+	progress *progress
+	gaveUp   bool // on what was tried last; used by Run only
+}
+
+// New returns a Scrubber that has not started.
+func New(cfg Config) *Scrubber {
+	x := &Scrubber{cfg: cfg, progress: newProgress()}
+	x.store = &pacedStore{Store: cfg.Store, perSec: cfg.BytesPerSec, read: func(bytes int) {
+		x.bytes.Add(uint64(bytes))
+		x.progress.read(bytes)
+	}}
+	return x
+}
+
+// Run scrubs until ctx ends.
+func (x *Scrubber) Run(ctx context.Context) {
+	for wait := min(x.cfg.Interval, firstPassMax); retry.Sleep(ctx, wait) == nil; {
+		began := time.Now()
+		if x.pass(ctx) != nil {
+			return // ctx has ended
+		}
+		wait = x.cfg.Interval - time.Since(began)
+	}
+}
+
+// pass looks once at everything that is this node's to scrub. Only the end of
+// ctx is an error.
+func (x *Scrubber) pass(ctx context.Context) error {
+	turn, objects := x.tour()
+	x.progress.begin(objects)
+	if _, err := x.insist(ctx, "look for what is not ours", x.places); err != nil {
+		return err
+	}
+	for _, v := range turn {
+		for v.left() {
+			done, err := x.insist(ctx, "read a chain", v.step)
+			if err != nil {
+				return err
+			}
+			if !done {
+				v.skip()
+			}
+		}
+	}
+	for _, p := range x.progress.end() {
+		x.cfg.Logger.Info("scrub: object is well again, or nobody's loss any more, or another node's to scrub", "object", p.Object, "kind", p.Kind)
+	}
+	return nil
+}
+
+// insist runs a step of the scrub until it succeeds. That the store or the leader
+// does not answer is no damage; only the end of ctx is an error. False: it can't
+// be done, for long, though the store answers otherwise.
+func (x *Scrubber) insist(ctx context.Context, what string, step func(ctx context.Context) error) (done bool, err error) {
+	for n := 0; ; n++ {
+		err := step(ctx)
+		switch {
+		case err == nil:
+			x.gaveUp = false
+			return true, nil
+		case ctx.Err() != nil:
+			return false, ctx.Err()
+		case n >= triesMax || n >= triesAfterSkip && x.gaveUp:
+			if _, down := offline.CheckCluster(ctx, x.store, x.cfg.Cluster); down == nil {
+				x.cfg.Logger.Error("scrub: "+what+"; this pass goes on without", "tries", n+1, "err", err)
+				x.progress.skip()
+				x.gaveUp = true
+				return false, nil
+			}
+		case n == 0:
+			x.cfg.Logger.Warn("scrub: "+what+"; it is tried again", "err", err)
+		}
+		if err := retry.Sleep(ctx, backoff.Delay(n)); err != nil {
+			return false, err
+		}
+	}
+}
+
+// places looks for what stands where only wpd's objects may, and at cluster.json.
+func (x *Scrubber) places(ctx context.Context) error {
+	p, err := offline.CheckCluster(ctx, x.store, x.cfg.Cluster)
+	if err != nil {
+		return err
+	}
+	if p != nil {
+		x.found(*p)
+	}
+	epochs, strays, err := offline.Epochs(ctx, x.store)
+	if err != nil {
+		return err
+	}
+	if err := x.confirm(ctx); err != nil { // whoever made them, had been granted them before
+		return err
+	}
+	for _, key := range strays {
+		x.found(offline.Foreign(key, "no object of wpd's has such a key"))
+	}
+	for _, e := range epochs {
+		if _, ok := x.chainMeta(e); !ok {
+			x.found(offline.Foreign(fragment.ChainPrefix(e), "the metadata know no such chain"))
+		}
+	}
+	return nil
+}
+
+// confirm makes sure that the metadata here are not older than the call.
+func (x *Scrubber) confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	if err := x.cfg.Meta.Confirm(ctx); err != nil {
+		return fmt.Errorf("ask the metadata what must be there: %w", err)
+	}
+	return nil
+}
+
+// chainMeta returns what the metadata say of a chain.
+func (x *Scrubber) chainMeta(e fragment.Epoch) (c *fsm.Chain, ok bool) {
+	x.cfg.Meta.View(func(m *fsm.State) { c, ok = m.Chain(e) })
+	return c, ok
+}
