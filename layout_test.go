@@ -207,7 +207,7 @@ func TestKnownInOneRoom(t *testing.T) {
 // raft-autopilot brings its mocks along, and testify with them, is not ours to
 // change; nothing of ours may import it.
 func TestTestsStayOutside(t *testing.T) {
-	bans := []string{module + "/testcluster", module + "/blobstore/blobtest", "github.com/stretchr/testify"}
+	bans := []string{module + "/testcluster", module + "/blobstore/blobtest", module + "/internal/cli/clitest", "github.com/stretchr/testify"}
 	imports, deps := listAll(t, "Imports"), listAll(t, "Deps")[module+"/cmd/wpd"]
 	require.Contains(t, deps, module)
 	for _, dep := range deps {

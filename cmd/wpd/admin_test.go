@@ -11,37 +11,40 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/node"
 )
 
 // The commands about a server, against one.
 
 func TestStatusOfServer(t *testing.T) {
-	w := benchWorld(t, false)
-	w.ok("append", "orders", "--create", inputFile(t, "one\ntwo\n"))
+	w := clitest.BenchServer(t, false)
+	w.OK("append", "orders", "--create", clitest.InputFile(t, "one\ntwo\n"))
 	var s nodeStatus
-	require.NoError(t, json.Unmarshal([]byte(w.ok("status", "-o", "json")), &s))
+	require.NoError(t, json.Unmarshal([]byte(w.OK("status", "-o", "json")), &s))
 	require.Equal(t, "serving", s.State)
-	require.Equal(t, w.bucket, s.Bucket)
+	require.Equal(t, w.Bucket, s.Bucket)
 	require.Equal(t, "v1.2.3", s.Version)
 	require.EqualValues(t, 1, s.Logs)
 	require.EqualValues(t, 2, s.Totals.Entries)
 	require.Positive(t, s.Totals.Creates)
 	require.Positive(t, s.Rates.RSS)
-	require.Equal(t, w.flags[1], s.Listeners[0].Addr)
+	require.Equal(t, w.Flags[1], s.Listeners[0].Addr)
 	require.Len(t, s.Listeners, 2)
-	table := w.ok("status")
+	table := w.OK("status")
 	require.Contains(t, table, "logs       1\n")
 	require.Contains(t, table, "2 entries, ")
-	require.Contains(t, w.ok("status", "-o", "yaml"), "\nlogs: 1\n")
+	require.Contains(t, w.OK("status", "-o", "yaml"), "\nlogs: 1\n")
 }
 
 func TestVersionOfServer(t *testing.T) {
-	w := benchWorld(t, false)
-	require.Regexp(t, `^wpd .*\nserver v1\.2\.3 \(deadbeef\) at 127\.0\.0\.1:\d+\n$`, w.ok("version"))
+	w := clitest.BenchServer(t, false)
+	require.Regexp(t, `^wpd .*\nserver v1\.2\.3 \(deadbeef\) at 127\.0\.0\.1:\d+\n$`, w.OK("version"))
 	var v version
-	require.NoError(t, json.Unmarshal([]byte(w.ok("version", "-o", "json")), &v))
-	require.Equal(t, &serverVersion{w.flags[1], "v1.2.3", "deadbeef"}, v.Server)
+	require.NoError(t, json.Unmarshal([]byte(w.OK("version", "-o", "json")), &v))
+	require.Equal(t, &serverVersion{w.Flags[1], "v1.2.3", "deadbeef"}, v.Server)
 }
 
 func TestHealthOfServer(t *testing.T) {
@@ -49,75 +52,75 @@ func TestHealthOfServer(t *testing.T) {
 	require.NoError(t, err)
 	addr := l.Addr().String()
 	require.NoError(t, l.Close())
-	w := &world{t: t, flags: []string{"--addr", addr}}
-	code, stdout, stderr := w.run("health")
-	require.Equal(t, exitUnavailable, code)
+	w := &clitest.World{T: t, Flags: []string{"--addr", addr}}
+	code, stdout, stderr := w.Run("health")
+	require.Equal(t, exit.Unavailable, code)
 	require.Empty(t, stderr)
 	require.Regexp(t, `^not serving  `+addr+`: .*connection refused\n$`, stdout)
-	code, stdout, _ = w.run("health", "--wait", "250ms", "-o", "json")
-	require.Equal(t, exitUnavailable, code)
+	code, stdout, _ = w.Run("health", "--wait", "250ms", "-o", "json")
+	require.Equal(t, exit.Unavailable, code)
 	require.Regexp(t, `^\{"status":"not_serving","addr":"`+addr+`","why":".*refused"\}\n$`, stdout)
 
-	p := w.start("health", "--wait", "30s")
+	p := w.Start("health", "--wait", "30s")
 	dir := t.TempDir()
-	n, err := node.Open(t.Context(), node.Config{Bucket: fileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: addr})
+	n, err := node.Open(t.Context(), node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: addr})
 	require.NoError(t, err)
-	code, stdout = p.end()
-	require.Zero(t, code, p.said())
+	code, stdout = p.End()
+	require.Zero(t, code, p.Said())
 	require.Equal(t, "serving  "+addr+"\n", stdout)
 	require.NoError(t, n.Close())
-	code, _, _ = w.run("health")
-	require.Equal(t, exitUnavailable, code)
+	code, _, _ = w.Run("health")
+	require.Equal(t, exit.Unavailable, code)
 }
 
 // wpd stat sees what is appended meanwhile, and Ctrl-C ends it without a word.
 func TestStatOfServer(t *testing.T) {
-	w := benchWorld(t, false)
-	require.Len(t, strings.Split(w.ok("stat", "-i", "100ms", "-n", "2"), "\n"), 4)
+	w := clitest.BenchServer(t, false)
+	require.Len(t, strings.Split(w.OK("stat", "-i", "100ms", "-n", "2"), "\n"), 4)
 
-	p := w.start("stat", "-i", "100ms", "-o", "json")
+	p := w.Start("stat", "-i", "100ms", "-o", "json")
 	var r rates
-	require.NoError(t, json.Unmarshal([]byte(p.line()), &r))
+	require.NoError(t, json.Unmarshal([]byte(p.Line()), &r))
 	require.Zero(t, r.EntriesPerS)
 	require.Positive(t, r.Seconds)
-	w.ok("append", "orders", "--create", inputFile(t, "one\ntwo\n"))
+	w.OK("append", "orders", "--create", clitest.InputFile(t, "one\ntwo\n"))
 	for r.EntriesPerS == 0 {
-		require.NoError(t, json.Unmarshal([]byte(p.line()), &r))
+		require.NoError(t, json.Unmarshal([]byte(p.Line()), &r))
 	}
 	require.Positive(t, r.AckP50)
 	require.Positive(t, r.CreatesPerS)
-	p.signal(os.Interrupt)
-	code, _ := p.end()
-	require.Equal(t, exitInterrupted, code)
-	require.Empty(t, p.said())
+	p.Signal(os.Interrupt)
+	code, _ := p.End()
+	require.Equal(t, exit.Interrupted, code)
+	require.Empty(t, p.Said())
 }
 
 // A server that goes away ends wpd stat with the exit code for that.
 func TestStatOfServerThatEnds(t *testing.T) {
 	dir := t.TempDir()
-	n, err := node.Open(t.Context(), node.Config{Bucket: fileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0"})
+	n, err := node.Open(t.Context(), node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0"})
 	require.NoError(t, err)
-	w := &world{t: t, flags: []string{"--addr", n.Addr().String()}}
-	p := w.start("stat", "-i", "100ms")
-	p.line()
+	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	p := w.Start("stat", "-i", "100ms")
+	p.Line()
 	require.NoError(t, n.Close())
-	code, _ := p.end()
-	require.Equal(t, exitUnavailable, code, p.said())
-	require.Contains(t, p.said(), "unavailable")
+	code, _ := p.End()
+	require.Equal(t, exit.Unavailable, code, p.Said())
+	require.Contains(t, p.Said(), "unavailable")
 }
 
 // What a server tells of its bucket is what can be read from the bucket.
 func TestInspectAndVerifyOfServer(t *testing.T) {
-	w := benchWorld(t, false)
-	w.ok("append", "orders", "--create", "--if-tail", "1", inputFile(t, "one\ntwo\n")) // one batch, so one fragment
-	key := firstFragment(t, w.bucket)
+	w := clitest.BenchServer(t, false)
+	w.OK("append", "orders", "--create", "--if-tail", "1", clitest.InputFile(t, "one\ntwo\n")) // one batch, so one fragment
+	key := firstFragment(t, w.Bucket)
 	for _, args := range [][]string{{"inspect", key, "--entries"}, {"inspect", key, "--batches", "-o", "json"}, {"inspect", "cluster.json"}} {
-		code, offline, stderr := runWpd(append(args, "--bucket", w.bucket)...)
+		code, offline, stderr := clitest.Run(append(args, "--bucket", w.Bucket)...)
 		require.Zero(t, code, stderr)
-		require.Equal(t, offline, w.ok(args...))
+		require.Equal(t, offline, w.OK(args...))
 	}
-	require.Contains(t, w.ok("inspect", key, "--entries"), `"two"`)
-	w.fails(exitNotFound, "inspect", "chains/0000000000000009/0000000000000001")
+	require.Contains(t, w.OK("inspect", key, "--entries"), `"two"`)
+	w.Fails(exit.NotFound, "inspect", "chains/0000000000000009/0000000000000001")
 
 	type report struct {
 		OK                     bool
@@ -127,28 +130,28 @@ func TestInspectAndVerifyOfServer(t *testing.T) {
 		NotesTotal             uint64 `json:"notes_total"`
 	}
 	verify := func(code int, flags ...string) (r report) {
-		got, stdout, stderr := runWpd(append([]string{"verify", "-o", "json"}, flags...)...)
+		got, stdout, stderr := clitest.Run(append([]string{"verify", "-o", "json"}, flags...)...)
 		require.Equal(t, code, got, stderr)
 		require.NoError(t, json.Unmarshal([]byte(stdout), &r))
 		return r
 	}
-	r := verify(0, w.flags...)
+	r := verify(0, w.Flags...)
 	require.True(t, r.OK)
 	require.EqualValues(t, 2, r.Entries)
-	require.Equal(t, verify(0, "--bucket", w.bucket), r)
-	require.Regexp(t, `bucket +whole\n`, w.ok("verify"))
+	require.Equal(t, verify(0, "--bucket", w.Bucket), r)
+	require.Regexp(t, `bucket +whole\n`, w.OK("verify"))
 
-	path := filepath.Join(strings.TrimPrefix(w.bucket, "file://"), key)
+	path := filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), key)
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
 	b[len(b)/2] ^= 1
 	require.NoError(t, os.WriteFile(path, b, 0o600))
-	r = verify(exitDataLoss, w.flags...)
+	r = verify(exit.DataLoss, w.Flags...)
 	require.False(t, r.OK)
 	require.Equal(t, key, r.Problems[0].Object)
-	require.Equal(t, verify(exitDataLoss, "--bucket", w.bucket), r)
-	w.fails(exitDataLoss, "verify", "--keep", "1")
-	stderr := w.fails(exitDataLoss, "inspect", key)
+	require.Equal(t, verify(exit.DataLoss, "--bucket", w.Bucket), r)
+	w.Fails(exit.DataLoss, "verify", "--keep", "1")
+	stderr := w.Fails(exit.DataLoss, "inspect", key)
 	require.Contains(t, stderr, "restore the object")
 }
 
@@ -171,11 +174,11 @@ func firstFragment(t *testing.T, bucket string) string {
 // On a terminal a bench draws how its times went, and wpd stat says again and
 // again what its columns are.
 func TestOnTerminal(t *testing.T) {
-	w := benchWorld(t, true)
-	screen := runOnTerminal(t, append(strings.Fields("bench append --rate 500 --duration 400ms --rounds 2 --window 1 --warmup 0 --color never"), w.flags...)...)
+	w := clitest.BenchServer(t, true)
+	screen := runOnTerminal(t, append(strings.Fields("bench append --rate 500 --duration 400ms --rounds 2 --window 1 --warmup 0 --color never"), w.Flags...)...)
 	require.Contains(t, screen, "time of an entry  ── p50  ·· p99")
 	require.Contains(t, screen, "┤")
-	screen = runOnTerminal(t, append(strings.Fields("stat -i 100ms -n 21 --color never"), w.flags...)...)
+	screen = runOnTerminal(t, append(strings.Fields("stat -i 100ms -n 21 --color never"), w.Flags...)...)
 	require.Equal(t, 2, strings.Count(screen, "ack p99"), screen)
 }
 

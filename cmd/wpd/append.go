@@ -12,6 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // appendCommand is what the flags and arguments of wpd append say.
@@ -73,7 +77,7 @@ func newAppendCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.format, "format", "lines", "how to find the entries: "+oneOf(appendFormats))
+	f.StringVar(&c.format, "format", "lines", "how to find the entries: "+output.OneOf(appendFormats))
 	f.StringArrayVarP(&c.headers, "header", "H", nil, "a header for every entry, KEY=VALUE; may be repeated")
 	f.BoolVar(&c.create, "create", false, "make the log if it is not there")
 	f.Uint64Var(&c.ifTail, "if-tail", 0, "append only if the first entry gets this LSN, and the others the ones behind it; 1 asks for an empty log")
@@ -83,9 +87,9 @@ func newAppendCommand() *cobra.Command {
 	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
 	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait for company while others are in flight (default: a part of the time to an acknowledgement, 1ms to 100ms)")
 	f.DurationVar(&c.patience, "patience", time.Minute, "give up when nothing was acknowledged for so long (0: never)")
-	addConnectFlags(cmd)
-	completeValues(cmd, "format", appendFormats...)
-	completeValues(cmd, "compress", "none", "s2", "zstd")
+	connect.AddFlags(cmd)
+	cmdline.CompleteValues(cmd, "format", appendFormats...)
+	cmdline.CompleteValues(cmd, "compress", "none", "s2", "zstd")
 	return cmd
 }
 
@@ -93,17 +97,17 @@ func (c *appendCommand) check(cmd *cobra.Command) error {
 	f := cmd.Flags()
 	switch {
 	case !slices.Contains(appendFormats, c.format):
-		return usagef(cmd, "--format is %q; want %s", c.format, oneOf(appendFormats))
+		return exit.Usagef(cmd, "--format is %q; want %s", c.format, output.OneOf(appendFormats))
 	case f.Changed("if-tail") && c.ifTail == 0:
-		return usagef(cmd, "--if-tail is 0; the tail of an empty log is 1")
+		return exit.Usagef(cmd, "--if-tail is 0; the tail of an empty log is 1")
 	case f.Changed("producer") && c.producer == "":
-		return usagef(cmd, "--producer is empty; want a name")
+		return exit.Usagef(cmd, "--producer is empty; want a name")
 	case c.resume && c.producer == "":
-		return usagef(cmd, "--resume needs --producer: it goes on where that producer got to")
+		return exit.Usagef(cmd, "--resume needs --producer: it goes on where that producer got to")
 	case c.resume && c.ifTail > 0:
-		return usagef(cmd, "--resume and --if-tail exclude each other: what is stored already is not at the tail any more")
+		return exit.Usagef(cmd, "--resume and --if-tail exclude each other: what is stored already is not at the tail any more")
 	case f.Changed("linger") && c.linger < 0, c.patience < 0:
-		return usagef(cmd, "--linger and --patience must not be negative")
+		return exit.Usagef(cmd, "--linger and --patience must not be negative")
 	}
 	return nil
 }
@@ -112,7 +116,7 @@ func (c *appendCommand) check(cmd *cobra.Command) error {
 func (c *appendCommand) options(cmd *cobra.Command) ([]wpd.WriterOption, error) {
 	codec, err := wpd.ParseCodec(c.compress)
 	if err != nil {
-		return nil, usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
+		return nil, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
 	}
 	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec)}
 	if c.exclusive {
@@ -130,7 +134,7 @@ func (c *appendCommand) run(cmd *cobra.Command) (err error) {
 	}
 	headers, err := parseHeaders(c.headers)
 	if err != nil {
-		return usage(cmd, err)
+		return exit.UsageError(cmd, err)
 	}
 	opts, err := c.options(cmd)
 	if err != nil {
@@ -141,7 +145,7 @@ func (c *appendCommand) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // it was read only
-	ctx, client, done, err := connect(cmd)
+	ctx, client, done, err := connect.Client(cmd)
 	if err != nil {
 		return err
 	}
@@ -195,13 +199,13 @@ func (c *appendCommand) open(cmd *cobra.Command) (io.ReadCloser, error) {
 			return nil, err
 		}
 		if info, err := f.Stat(); err == nil && info.IsDir() {
-			return nil, usagef(cmd, "%s is a directory; want a file", c.file)
+			return nil, exit.Usagef(cmd, "%s is a directory; want a file", c.file)
 		}
 		return f, nil
 	}
 	in := cmd.InOrStdin()
-	if isTerminalInput(in) && isTerminal(cmd.ErrOrStderr()) {
-		fmt.Fprintln(cmd.ErrOrStderr(), inkFor(cmd, cmd.ErrOrStderr()).dim("reading "+c.format+" from the terminal; Ctrl-D ends"))
+	if output.IsTerminalInput(in) && output.IsTerminal(cmd.ErrOrStderr()) {
+		fmt.Fprintln(cmd.ErrOrStderr(), output.InkFor(cmd, cmd.ErrOrStderr()).Dim("reading "+c.format+" from the terminal; Ctrl-D ends"))
 	}
 	return io.NopCloser(in), nil
 }
@@ -213,7 +217,7 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 		return log, err
 	}
 	if !c.create {
-		return nil, advise(err, "--create makes the log")
+		return nil, exit.Advise(err, "--create makes the log")
 	}
 	log, err = client.Create(ctx, c.log, wpd.LogConfig{})
 	if errors.Is(err, wpd.ErrExists) { // made by somebody else meanwhile

@@ -9,6 +9,8 @@ import (
 	"io"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // A decoder takes an input apart into entries. It holds at most one of them,
@@ -50,13 +52,13 @@ func newDecoder(r io.Reader, format string, limit int) decoder {
 
 // tooLong is an entry over the limit.
 func tooLong(limit int) error {
-	return advise(&exitError{exitLimit, fmt.Errorf("it has more than %s bytes, the most that fits into an entry of this log", countText(limit))},
+	return exit.Advise(exit.WithCode(exit.Limit, fmt.Errorf("it has more than %s bytes, the most that fits into an entry of this log", output.Count(limit))),
 		"wpd log set LOG --entry-bytes-max raises the limit, up to 8MiB")
 }
 
 // malformed is an input that is not in its format.
 func malformed(format string, args ...any) error {
-	return &exitError{exitUsage, fmt.Errorf(format, args...)}
+	return exit.WithCode(exit.Usage, fmt.Errorf(format, args...))
 }
 
 // lineDecoder makes an entry of each line, without its newline. What follows

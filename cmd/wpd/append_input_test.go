@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // decodeAll takes an input apart; each entry is copied, since it is good only
@@ -81,20 +82,20 @@ func TestDecodersRefuse(t *testing.T) {
 		number     uint64
 		text       string
 	}{
-		{"lines", "1234\n12345\n", 4, exitLimit, 2, "more than 4 bytes"},
-		{"lines", "12345", 4, exitLimit, 1, "more than 4 bytes"},
-		{"lines", strings.Repeat("x", 2*inputBuffer), inputBuffer + 1, exitLimit, 1, "more than 262,145 bytes"},
-		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x05", 4, exitLimit, 2, "its length says 5: it has more than 4 bytes"},
-		{"length", "\xff\xff\xff\xff", 4, exitLimit, 1, "its length says 4294967295"},
-		{"length", "\x00\x00\x00\x01a\x00\x00", 4, exitUsage, 2, "after 2 of the 4 bytes"},
-		{"length", "\x00\x00\x00\x04abc", 4, exitUsage, 1, "after 3 of its 4 bytes"},
-		{"length", "\x00\x00\x00\x04", 4, exitUsage, 1, "after 0 of its 4 bytes"},
-		{"json", "\n{\"data\":\"a\"}\n{}\n", 4, exitUsage, 3, "it is no entry: want one of data"},
-		{"json", strings.Repeat(" ", 2<<20), 4, exitLimit, 1, "more than 4 bytes"},
-		{"whole", "12345", 4, exitLimit, 1, "more than 4 bytes"},
+		{"lines", "1234\n12345\n", 4, exit.Limit, 2, "more than 4 bytes"},
+		{"lines", "12345", 4, exit.Limit, 1, "more than 4 bytes"},
+		{"lines", strings.Repeat("x", 2*inputBuffer), inputBuffer + 1, exit.Limit, 1, "more than 262,145 bytes"},
+		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x05", 4, exit.Limit, 2, "its length says 5: it has more than 4 bytes"},
+		{"length", "\xff\xff\xff\xff", 4, exit.Limit, 1, "its length says 4294967295"},
+		{"length", "\x00\x00\x00\x01a\x00\x00", 4, exit.Usage, 2, "after 2 of the 4 bytes"},
+		{"length", "\x00\x00\x00\x04abc", 4, exit.Usage, 1, "after 3 of its 4 bytes"},
+		{"length", "\x00\x00\x00\x04", 4, exit.Usage, 1, "after 0 of its 4 bytes"},
+		{"json", "\n{\"data\":\"a\"}\n{}\n", 4, exit.Usage, 3, "it is no entry: want one of data"},
+		{"json", strings.Repeat(" ", 2<<20), 4, exit.Limit, 1, "more than 4 bytes"},
+		{"whole", "12345", 4, exit.Limit, 1, "more than 4 bytes"},
 	} {
 		_, numbers, err := decodeAll(strings.NewReader(c.in), c.format, c.limit)
-		code, _ := classify(err)
+		code, _ := exit.Classify(err)
 		require.Equal(t, c.code, code, "%s of %.20q: %v", c.format, c.in, err)
 		require.ErrorContains(t, err, c.text)
 		require.Equal(t, c.number, numbers[len(numbers)-1])
@@ -136,8 +137,8 @@ func FuzzLength(f *testing.F) {
 			return
 		}
 		require.True(t, bytes.HasPrefix(in, again))
-		code, _ := classify(err)
-		require.Contains(t, []int{exitUsage, exitLimit}, code)
+		code, _ := exit.Classify(err)
+		require.Contains(t, []int{exit.Usage, exit.Limit}, code)
 	})
 }
 
@@ -164,8 +165,8 @@ func TestDataLimit(t *testing.T) {
 		size int
 	}{{3, 1}, {0, 16 << 10}} {
 		_, err = dataLimit(wpd.LogConfig{EntryBytesMax: c.max}, []wpd.Header{header("k", strings.Repeat("v", c.size))})
-		code, _ := classify(err)
-		require.Equal(t, exitLimit, code)
+		code, _ := exit.Classify(err)
+		require.Equal(t, exit.Limit, code)
 	}
 	for n, want := range map[int]int{0: 1, 127: 1, 128: 2, 16383: 2, 16384: 3} {
 		require.Len(t, binary.AppendUvarint(nil, uint64(n)), want)

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // lastStored is how far a producer got in an earlier command.
@@ -34,9 +36,9 @@ func findLastStored(ctx context.Context, log *wpd.Log, producer string, count ui
 		return s, conflict("producer %s went on meanwhile, from %d entries to %d: somebody else writes under its name", producer, count, info.Last)
 	}
 	r, err := log.Reader(ctx, wpd.From(info.LastLSN), wpd.Limit(1), wpd.AtLeast(info.LastLSN))
-	if typed[*wpd.TrimmedError](err) {
-		return s, advise(fmt.Errorf("the last entry of producer %s can't be compared with the input: %w", producer, err),
-			fmt.Sprintf("if it is the same input, append what is behind its first %s without --resume", entriesText(count)))
+	if exit.IsType[*wpd.TrimmedError](err) {
+		return s, exit.Advise(fmt.Errorf("the last entry of producer %s can't be compared with the input: %w", producer, err),
+			fmt.Sprintf("if it is the same input, append what is behind its first %s without --resume", output.Entries(count)))
 	}
 	if err == nil {
 		s.entry, err = r.Next(ctx)
@@ -54,7 +56,7 @@ func (s *lastStored) missing(found uint64) error {
 	if found >= s.count {
 		return nil
 	}
-	return conflict("the input has %s, but producer %s has stored %d", entriesText(found), s.producer, s.count)
+	return conflict("the input has %s, but producer %s has stored %d", output.Entries(found), s.producer, s.count)
 }
 
 // pass passes over the entries of a chunk that are stored already, and returns
@@ -114,5 +116,5 @@ func excerpt(data []byte) string {
 
 // conflict is an error of two things that don't fit together.
 func conflict(format string, args ...any) error {
-	return &exitError{exitConflict, fmt.Errorf(format, args...)}
+	return exit.WithCode(exit.Conflict, fmt.Errorf(format, args...))
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 const (
@@ -152,7 +154,7 @@ func (a *appending) pipeline(ctx context.Context, c *chunk, from int) error {
 		default:
 		}
 		switch {
-		case typed[*wpd.LimitError](err): // it was not even sent
+		case exit.IsType[*wpd.LimitError](err): // it was not even sent
 			return a.at(c.numbers[i], err)
 		case err != nil && err == ctx.Err(): // nor this: there was no room
 			return context.Cause(ctx)
@@ -208,8 +210,8 @@ func (a *appending) settle(n uint64, bytes int64, first wpd.LSN, err error) {
 		first, err = 0, nil
 	}
 	a.tally.settle(n, bytes, first, err)
-	if err == nil && wantsObjects(a.cmd) {
-		if err = printObject(a.cmd, ackJSON{first, n}); err != nil {
+	if err == nil && output.WantsObjects(a.cmd) {
+		if err = output.Object(a.cmd, ackJSON{first, n}); err != nil {
 			a.tally.fail(err)
 		}
 	}
@@ -243,16 +245,13 @@ func (a *appending) outcome(ctx, waiting context.Context, err error) error {
 	return err
 }
 
-// errPartly is an append that ended in the middle of its input.
-var errPartly = errors.New("a part of the input is stored")
-
 // partly keeps an error from saying that nothing was done where entries were stored: a
 // script that tries again on that would store them twice.
 func partly(err error, stored uint64) error {
-	if code, _ := classify(err); code != exitUnavailable || stored == 0 {
+	if code, _ := exit.Classify(err); code != exit.Unavailable || stored == 0 {
 		return err
 	}
-	return advise(&exitError{exitUnknown, fmt.Errorf("%w, then: %w", errPartly, err)},
+	return exit.Advise(exit.WithCode(exit.Unknown, fmt.Errorf("%w, then: %w", exit.ErrPartial, err)),
 		"go on behind it; --producer and --resume find the place by themselves")
 }
 

@@ -5,26 +5,15 @@ package main
 import (
 	"os"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/testlevel"
 )
-
-// pause stops the server; it says nothing until goOn.
-func (d *devServer) pause() {
-	d.t.Helper()
-	require.NoError(d.t, d.cmd.Process.Signal(syscall.SIGSTOP))
-	var status syscall.WaitStatus
-	_, err := syscall.Wait4(d.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
-	require.NoError(d.t, err)
-	require.True(d.t, status.Stopped())
-}
-
-func (d *devServer) goOn() { require.NoError(d.t, d.cmd.Process.Signal(syscall.SIGCONT)) }
 
 // A server that says nothing any more is given up after --patience, and what
 // is open is said to be.
@@ -32,20 +21,20 @@ func TestAppendGivesUp(t *testing.T) {
 	testlevel.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := newDevServer(t)
-	p := d.world.start("append", "a", "--create", "-o", "json", "--patience", "5s", "--producer", "p")
-	p.send("one\n")
-	require.Equal(t, ackJSON{1, 1}, p.ack())
+	p := d.World.Start("append", "a", "--create", "-o", "json", "--patience", "5s", "--producer", "p")
+	p.Send("one\n")
+	require.Equal(t, ackJSON{1, 1}, nextAck(p))
 	d.pause()
-	p.send("two\nthree\n")
-	code, _ := p.end()
-	require.Equal(t, exitUnknown, code, p.said())
-	said := p.said()
+	p.Send("two\nthree\n")
+	code, _ := p.End()
+	require.Equal(t, exit.Unknown, code, p.Said())
+	said := p.Said()
 	require.Contains(t, said, "appended 1 entry, LSNs [1, 2)\n")
 	require.Regexp(t, `[12] entr(y|ies) more may or may not be stored`, said)
 	require.Contains(t, said, "with --resume\n")
 	d.goOn()
-	d.ok("append", "a", inputFile(t, "one\ntwo\nthree\nfour\n"), "--producer", "p", "--resume")
-	require.Equal(t, "one\ntwo\nthree\nfour\n", d.ok("read", "a"))
+	d.OK("append", "a", clitest.InputFile(t, "one\ntwo\nthree\nfour\n"), "--producer", "p", "--resume")
+	require.Equal(t, "one\ntwo\nthree\nfour\n", d.OK("read", "a"))
 }
 
 // --timeout ends whatever goes on; what is known then decides the exit code.
@@ -54,25 +43,25 @@ func TestTimeout(t *testing.T) {
 	t.Parallel()
 	d := newDevServer(t)
 	start := time.Now()
-	p := d.world.start("append", "a", "--create", "-o", "json", "--timeout", "5s")
-	p.send("one\n")
-	require.Equal(t, ackJSON{1, 1}, p.ack())
-	code, _ := p.end()
-	require.Equal(t, exitUnknown, code, p.said())
-	require.Contains(t, p.said(), "appended 1 entry")
-	require.Contains(t, p.said(), "done in part")
+	p := d.World.Start("append", "a", "--create", "-o", "json", "--timeout", "5s")
+	p.Send("one\n")
+	require.Equal(t, ackJSON{1, 1}, nextAck(p))
+	code, _ := p.End()
+	require.Equal(t, exit.Unknown, code, p.Said())
+	require.Contains(t, p.Said(), "appended 1 entry")
+	require.Contains(t, p.Said(), "done in part")
 	require.GreaterOrEqual(t, time.Since(start), 5*time.Second)
-	p = d.world.start("append", "a", "--timeout", "1s")
-	code, _ = p.end()
-	require.Equal(t, exitUnavailable, code, "nothing was stored: %s", p.said())
-	require.Contains(t, d.fails(exitUnavailable, "tail", "a", "--timeout", "100ms"), "--timeout")
+	p = d.World.Start("append", "a", "--timeout", "1s")
+	code, _ = p.End()
+	require.Equal(t, exit.Unavailable, code, "nothing was stored: %s", p.Said())
+	require.Contains(t, d.Fails(exit.Unavailable, "tail", "a", "--timeout", "100ms"), "--timeout")
 
 	d.pause()
-	said := d.fails(exitUnavailable, "log", "list", "--timeout", "300ms")
+	said := d.Fails(exit.Unavailable, "log", "list", "--timeout", "300ms")
 	require.Contains(t, said, d.addr+": ")
 	require.Contains(t, said, "wpd dev")
 	d.goOn()
-	d.ok("log", "list")
+	d.OK("log", "list")
 }
 
 // An interrupt ends the command although the server says nothing; what is open
@@ -81,14 +70,14 @@ func TestAppendInterruptedWhileServerIsSilent(t *testing.T) {
 	testlevel.FullOnly(t, "waits for timeouts in real time")
 	t.Parallel()
 	d := newDevServer(t)
-	p := d.world.start("append", "a", "--create", "-o", "json")
-	p.send("one\n")
-	require.Equal(t, ackJSON{1, 1}, p.ack())
+	p := d.World.Start("append", "a", "--create", "-o", "json")
+	p.Send("one\n")
+	require.Equal(t, ackJSON{1, 1}, nextAck(p))
 	d.pause()
-	p.send("two\n")
-	require.Eventually(t, func() bool { return strings.Contains(p.said(), "no acknowledgement for 5.00 s; trying on") }, 30*time.Second, 10*time.Millisecond)
-	p.signal(os.Interrupt)
-	code, _ := p.end()
-	require.Equal(t, exitInterrupted, code, p.said())
-	require.Contains(t, p.said(), "appended 1 entry, LSNs [1, 2)\n1 entry more may or may not be stored\nto go on: wpd read a --from 2 shows which")
+	p.Send("two\n")
+	require.Eventually(t, func() bool { return strings.Contains(p.Said(), "no acknowledgement for 5.00 s; trying on") }, 30*time.Second, 10*time.Millisecond)
+	p.Signal(os.Interrupt)
+	code, _ := p.End()
+	require.Equal(t, exit.Interrupted, code, p.Said())
+	require.Contains(t, p.Said(), "appended 1 entry, LSNs [1, 2)\n1 entry more may or may not be stored\nto go on: wpd read a --from 2 shows which")
 }

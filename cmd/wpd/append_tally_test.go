@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // Each entry is in one count, the first error stays, and what is stored behind
@@ -49,29 +50,29 @@ func TestOutcome(t *testing.T) {
 		unknown      uint64 // entries
 		code         int
 	}{
-		"done":                               {live, live, nil, nil, 0, exitDone},
-		"done when the time was up":          {late, dead(errTimeout), nil, nil, 0, exitDone},
-		"input":                              {live, live, input, nil, 0, exitUnexpected},
-		"fenced":                             {live, live, fenced, fenced, 0, exitConflict},
-		"fenced, while the input was wrong":  {live, live, input, fenced, 0, exitConflict},
-		"fenced, and some may be stored":     {live, live, fenced, wpd.ErrUncertain, 3, exitUnknown},
-		"interrupted":                        {dead(nil), live, context.Canceled, nil, 0, exitInterrupted},
-		"interrupted, not waited for":        {dead(nil), dead(nil), context.Canceled, wpd.ErrUncertain, 3, exitInterrupted},
-		"time is up, all is known":           {late, live, context.DeadlineExceeded, nil, 0, exitUnavailable},
-		"time is up, outcomes are open":      {late, dead(errTimeout), context.DeadlineExceeded, wpd.ErrUncertain, 3, exitUnknown},
-		"time is up at the end of the input": {late, dead(errTimeout), nil, wpd.ErrUncertain, 3, exitUnknown},
-		"stalled":                            {live, dead(errStalled), errStalled, wpd.ErrUncertain, 3, exitUnknown},
-		"stalled, all is known at last":      {live, dead(errStalled), errStalled, nil, 0, exitUnavailable},
+		"done":                               {live, live, nil, nil, 0, exit.Done},
+		"done when the time was up":          {late, dead(errTimeout), nil, nil, 0, exit.Done},
+		"input":                              {live, live, input, nil, 0, exit.Unexpected},
+		"fenced":                             {live, live, fenced, fenced, 0, exit.Conflict},
+		"fenced, while the input was wrong":  {live, live, input, fenced, 0, exit.Conflict},
+		"fenced, and some may be stored":     {live, live, fenced, wpd.ErrUncertain, 3, exit.Unknown},
+		"interrupted":                        {dead(nil), live, context.Canceled, nil, 0, exit.Interrupted},
+		"interrupted, not waited for":        {dead(nil), dead(nil), context.Canceled, wpd.ErrUncertain, 3, exit.Interrupted},
+		"time is up, all is known":           {late, live, context.DeadlineExceeded, nil, 0, exit.Unavailable},
+		"time is up, outcomes are open":      {late, dead(errTimeout), context.DeadlineExceeded, wpd.ErrUncertain, 3, exit.Unknown},
+		"time is up at the end of the input": {late, dead(errTimeout), nil, wpd.ErrUncertain, 3, exit.Unknown},
+		"stalled":                            {live, dead(errStalled), errStalled, wpd.ErrUncertain, 3, exit.Unknown},
+		"stalled, all is known at last":      {live, dead(errStalled), errStalled, nil, 0, exit.Unavailable},
 	} {
 		a := &appending{tally: newTally()}
 		a.tally.err, a.tally.unknown = c.first, c.unknown
 		err := a.outcome(c.ctx, c.waiting, c.err)
-		code := exitDone
+		code := exit.Done
 		if err != nil {
-			code, _ = classify(err)
+			code, _ = exit.Classify(err)
 		}
 		if errors.Is(err, context.Canceled) {
-			code = exitInterrupted // as report says
+			code = exit.Interrupted // as report says
 		}
 		require.Equal(t, c.code, code, "%s: %v", name, err)
 	}

@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // watch shows progress, tells when acknowledgements stay away, and gives up
 // when they do for longer than the user's patience.
 func (a *appending) watch(over <-chan struct{}) {
 	say := a.progress()
-	defer say.clear()
+	defer say.Clear()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	noticed := time.Time{} // the change after which nothing came for long
@@ -30,33 +33,33 @@ func (a *appending) watch(over <-chan struct{}) {
 			a.giveUp(errStalled)
 		case quiet > stallNotice && noticed != c.changed:
 			noticed = c.changed
-			say.clear()
-			fmt.Fprintf(a.cmd.ErrOrStderr(), "no acknowledgement for %s; trying on\n", timeText(stallNotice))
+			say.Clear()
+			fmt.Fprintf(a.cmd.ErrOrStderr(), "no acknowledgement for %s; trying on\n", output.Duration(stallNotice))
 		}
 	}
 }
 
 // progress is silent where it would be in the way: of who types the entries,
 // or of acknowledgements on the same screen.
-func (a *appending) progress() *progress {
-	typing := a.file == "-" && isTerminalInput(a.cmd.InOrStdin())
-	if typing || wantsObjects(a.cmd) && isTerminal(a.cmd.OutOrStdout()) {
-		return &progress{}
+func (a *appending) progress() *output.Progress {
+	typing := a.file == "-" && output.IsTerminalInput(a.cmd.InOrStdin())
+	if typing || output.WantsObjects(a.cmd) && output.IsTerminal(a.cmd.OutOrStdout()) {
+		return &output.Progress{}
 	}
-	return newProgress(a.cmd)
+	return output.NewProgress(a.cmd)
 }
 
-func (a *appending) say(p *progress, c counts) {
+func (a *appending) say(p *output.Progress, c counts) {
 	if c.stored+c.inFlight == 0 && a.last.count > 0 {
-		p.say("passing over what is stored: %s of %s", countText(c.skipped), entriesText(a.last.count))
+		p.Say("passing over what is stored: %s of %s", output.Count(c.skipped), output.Entries(a.last.count))
 		return
 	}
-	p.say("appended %s, %s, %s; %s in flight", entriesText(c.stored), sizeText(c.bytes), a.rate(c), countText(c.inFlight))
+	p.Say("appended %s, %s, %s; %s in flight", output.Entries(c.stored), output.Size(c.bytes), a.rate(c), output.Count(c.inFlight))
 }
 
 func (a *appending) rate(c counts) string {
 	seconds := max(time.Since(a.start).Seconds(), 1e-3)
-	return sizeText(int64(float64(c.bytes)/seconds)) + "/s"
+	return output.Size(int64(float64(c.bytes)/seconds)) + "/s"
 }
 
 // tell sums up on stderr: what was appended and, after an error, what became
@@ -67,10 +70,10 @@ func (a *appending) tell(err error) error {
 	if a.unmarked {
 		fmt.Fprintln(w, "the last line of the input fills an entry; it is read back with a newline, though it has none")
 	}
-	if isBrokenPipe(err) || err == nil && wantsObjects(a.cmd) {
+	if exit.IsBrokenPipe(err) || err == nil && output.WantsObjects(a.cmd) {
 		return nil
 	}
-	said := []string{"appended " + entriesText(c.stored)}
+	said := []string{"appended " + output.Entries(c.stored)}
 	switch {
 	case c.first == 0:
 	case uint64(c.end-c.first) == c.stored:
@@ -79,10 +82,10 @@ func (a *appending) tell(err error) error {
 		said = append(said, fmt.Sprintf("within LSNs [%d, %d)", c.first, c.end))
 	}
 	if c.skipped > 0 {
-		said = append(said, "after "+countText(c.skipped)+" that were stored before")
+		said = append(said, "after "+output.Count(c.skipped)+" that were stored before")
 	}
 	if err == nil && c.stored > 0 {
-		said = append(said, sizeText(c.bytes)+" in "+timeText(time.Since(a.start)), a.rate(c))
+		said = append(said, output.Size(c.bytes)+" in "+output.Duration(time.Since(a.start)), a.rate(c))
 	}
 	if _, err := fmt.Fprintln(w, strings.Join(said, ", ")); err != nil {
 		return err
@@ -97,7 +100,7 @@ func (a *appending) tell(err error) error {
 func (a *appending) tellRest(c counts) error {
 	w := a.cmd.ErrOrStderr()
 	if c.unknown > 0 {
-		fmt.Fprintf(w, "%s more may or may not be stored\n", entriesText(c.unknown))
+		fmt.Fprintf(w, "%s more may or may not be stored\n", output.Entries(c.unknown))
 	}
 	how := ""
 	switch {

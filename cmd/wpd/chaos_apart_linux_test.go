@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 )
 
 var machinesFlag = flag.Bool("machines", false, "also have disks, networks and stores of whole machines go wrong, which takes minutes")
@@ -40,7 +42,7 @@ func apart(t *testing.T) bool {
 	here, err := os.Getwd()
 	require.NoError(t, err)
 	out, err := runApart(t, fmt.Sprintf("unset %s; export %s=%s; cd %q\nexec %q -test.run '^%s$' -test.v -seed %d\n",
-		runEnv, apartEnv, t.Name(), here, binary, t.Name(), *seedFlag))
+		clitest.RunEnv, apartEnv, t.Name(), here, binary, t.Name(), *seedFlag))
 	if errors.Is(err, syscall.EPERM) {
 		t.Skipf("no namespaces without root here: %v", err)
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -44,7 +46,7 @@ func (d *disk) unmount() {
 // sky starts three nodes on the disk.
 func (d *disk) sky(change func(s *sky)) *sky {
 	return newSky(d.t, 3, func(s *sky) {
-		s.disk, s.bucket, s.enough = d.dir, fileURL(filepath.Join(d.dir, "objects")), 2000
+		s.disk, s.bucket, s.enough = d.dir, connect.FileURL(filepath.Join(d.dir, "objects")), 2000
 		if change != nil {
 			change(s)
 		}
@@ -87,7 +89,7 @@ func (d *disk) lose(w *storm) {
 	require.NotEqual(w, "not synced", string(left), "the disk has kept what was not synced: %v", err)
 	w.fault("power loss", 1)
 	w.launch(w.all()...)
-	w.settle(exitUnexpected, exitUnknown)
+	w.settle(exit.Unexpected, exit.Unknown)
 }
 
 // canary writes what is not synced, to a new file: ext4 starts to write at once what
@@ -159,7 +161,7 @@ func TestFsyncFails(t *testing.T) {
 		for round := range 3 {
 			ended := 0
 			w.await("a sync to fail that the node can't do without", func() bool {
-				ended += w.supervise(exitUnexpected, exitUnknown)
+				ended += w.supervise(exit.Unexpected, exit.Unknown)
 				if ended == 0 && w.tryWriter(w.log("a")) > 0 { // it must have something to sync
 					_ = w.ask(func(ctx context.Context, a *client.Admin) error { // or the next time
 						_, err := a.MoveLog(ctx, w.log("a"), w.nodes[0].name)
@@ -191,12 +193,12 @@ func TestDiskFull(t *testing.T) {
 		return
 	}
 	bucket, data := newTmpfs(t, "size=256m"), newTmpfs(t, "size=320m") // nodes want 256 MiB free
-	s := newSky(t, 3, func(s *sky) { s.disk, s.bucket, s.enough = data.dir, fileURL(bucket.dir), 2000 })
+	s := newSky(t, 3, func(s *sky) { s.disk, s.bucket, s.enough = data.dir, connect.FileURL(bucket.dir), 2000 })
 	fill := func(what string, d *disk, metric string) {
 		s.weather(t, what, map[string]int{"full": 1}, func(w *storm) {
 			makeRoom := d.fill(w)
 			w.await("nodes to notice", func() bool {
-				w.supervise(exitLimit)
+				w.supervise(exit.Limit)
 				return slices.ContainsFunc(w.serving(), func(i int) bool {
 					noticed, err := w.tryMetric(i, metric)
 					return err == nil && noticed > 0
@@ -204,7 +206,7 @@ func TestDiskFull(t *testing.T) {
 			})
 			makeRoom()
 			w.fault("full", 1)
-			w.settle(exitLimit)
+			w.settle(exit.Limit)
 		})
 	}
 	fill("the bucket is full", bucket, "wpd_blobstore_creates_failing")

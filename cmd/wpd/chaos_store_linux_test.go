@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
@@ -106,7 +107,7 @@ func (s *chaosStore) keep(dir string) {
 	from, err := blobstore.Open(ctx, s.url, blobstore.Options{})
 	require.NoError(s.t, err)
 	defer from.Close() //nolint:errcheck // it was only read
-	to, err := blobstore.Open(ctx, fileURL(dir), blobstore.Options{})
+	to, err := blobstore.Open(ctx, connect.FileURL(dir), blobstore.Options{})
 	require.NoError(s.t, err)
 	defer to.Close() //nolint:errcheck // every create was checked
 	for key, err := range from.List(ctx, "", "") {

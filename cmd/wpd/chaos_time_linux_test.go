@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // due is something that is to be done at its time.
@@ -26,7 +28,7 @@ func (c *chaos) draw(from, to time.Duration) time.Duration {
 
 // chaosExits are what nodes may end with that have only begun to: the store is
 // out, or whoever was asked for a chain epoch died before it answered.
-var chaosExits = []int{exitUnavailable, exitUnknown}
+var chaosExits = []int{exit.Unavailable, exit.Unknown}
 
 // watch starts nodes again that gave up, and fails the test if one ended for
 // another reason.

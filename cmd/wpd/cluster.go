@@ -7,6 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -18,7 +21,7 @@ func newClusterCommand() *cobra.Command {
 node may be asked; what only the leader or another node can do is done there.`,
 		Example: `  wpd cluster nodes
   wpd cluster drain n2 && systemctl restart wpd   # on n2`,
-		Args: knownCommand,
+		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newClusterStatusCommand(), newClusterNodesCommand(), newClusterMoveCommand(), newClusterDrainCommand(),
@@ -30,22 +33,22 @@ node may be asked; what only the leader or another node can do is done there.`,
 // clusterCommand makes cmd ask a server; do gets its arguments.
 func clusterCommand(cmd *cobra.Command, do func(ctx context.Context, a *client.Admin, args []string) error) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		ctx, a, done, err := connectAdmin(cmd)
+		ctx, a, done, err := connect.Admin(cmd)
 		if err != nil {
 			return err
 		}
-		defer func() { err = joinDone(err, done) }()
+		defer func() { err = connect.JoinDone(err, done) }()
 		return do(ctx, a, args)
 	}
-	addServerFlags(cmd)
+	connect.AddServerFlags(cmd)
 	return cmd
 }
 
 // tellResult prints what was done: for programs v, on stdout; for people text,
 // on stderr.
 func tellResult(cmd *cobra.Command, v any, format string, args ...any) error {
-	if wantsObjects(cmd) {
-		return printObject(cmd, v)
+	if output.WantsObjects(cmd) {
+		return output.Object(cmd, v)
 	}
 	_, err := fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
 	return err
@@ -85,31 +88,31 @@ func newClusterStatusCommand() *cobra.Command {
 			Logs: c.GetLogs(), Open: c.GetChainsOpen(), Sealing: c.GetChainsSealing(), Sealed: c.GetChainsSealed(),
 			RaftIndex: c.GetRaftIndex(), Incarnation: c.GetIncarnation(), Feature: c.GetFeatureLevel(), FeatureMax: c.GetFeatureLevelMax(),
 		}
-		return printResult(cmd, s, s.print)
+		return output.Result(cmd, s, s.print)
 	})
 }
 
-func (s *clusterStatus) print(w io.Writer, ink ink) error {
-	leader := ink.red("none is known")
+func (s *clusterStatus) print(w io.Writer, ink output.Ink) error {
+	leader := ink.Red("none is known")
 	if s.Leader != "" {
-		leader = ink.bold(s.Leader)
+		leader = ink.Bold(s.Leader)
 	}
 	sealing := ""
 	if s.Sealing > 0 {
-		sealing = ", " + countText(s.Sealing) + " being taken over"
+		sealing = ", " + output.Count(s.Sealing) + " being taken over"
 	}
-	feature := countText(s.Feature)
+	feature := output.Count(s.Feature)
 	if s.FeatureMax > s.Feature {
 		feature += fmt.Sprintf(" (all nodes know %d: wpd cluster upgrade)", s.FeatureMax)
 	}
-	return printFields(w, ink, [][2]string{
+	return output.Fields(w, ink, [][2]string{
 		{"cluster", s.Cluster},
 		{"leader", leader},
 		{"nodes", fmt.Sprintf("%d, %d of them vote", s.Nodes, s.Voters)},
-		{"logs", countText(s.Logs)},
-		{"chains", fmt.Sprintf("%s open%s, %s sealed", countText(s.Open), sealing, countText(s.Sealed))},
+		{"logs", output.Count(s.Logs)},
+		{"chains", fmt.Sprintf("%s open%s, %s sealed", output.Count(s.Open), sealing, output.Count(s.Sealed))},
 		{"raft index", fmt.Sprintf("%d at %s", s.RaftIndex, s.Answered)},
-		{"incarnation", countText(s.Incarnation)},
+		{"incarnation", output.Count(s.Incarnation)},
 		{"feature level", feature},
 	})
 }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -52,15 +54,15 @@ time. wpd cluster fill, or a restart of the node, ends it.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
-		p, empty := newProgress(cmd), false
+		p, empty := output.NewProgress(cmd), false
 		err := a.DrainNode(ctx, args[0], func(left uint64) {
 			if empty = left == 0; empty {
-				p.say("no log left on %s; waiting until the others are a majority without it", args[0])
+				p.Say("no log left on %s; waiting until the others are a majority without it", args[0])
 				return
 			}
-			p.say("%s left on %s", plural(int(left), "log"), args[0])
+			p.Say("%s left on %s", output.Plural(int(left), "log"), args[0])
 		})
-		p.clear()
+		p.Clear()
 		switch {
 		case err != nil && empty:
 			return fmt.Errorf("%s writes no log any more, but the others are no majority without it: %w", args[0], err)
@@ -102,7 +104,7 @@ On a terminal it asks first; where there is none it wants --yes.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
-		if err := confirm(ctx, cmd, fmt.Sprintf("This takes node %s out of the cluster, for ever", args[0]), args[0]); err != nil {
+		if err := cmdline.Confirm(ctx, cmd, fmt.Sprintf("This takes node %s out of the cluster, for ever", args[0]), args[0]); err != nil {
 			return err
 		}
 		identity, err := a.RemoveNode(ctx, args[0])
@@ -114,7 +116,7 @@ On a terminal it asks first; where there is none it wants --yes.`,
 			Identity string `json:"identity"`
 		}{args[0], identity}, "removed %s (%s); its data directory is of no use any more", args[0], identity)
 	})
-	addYesFlag(cmd)
+	cmdline.AddYesFlag(cmd)
 	return cmd
 }
 

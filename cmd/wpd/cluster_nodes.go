@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -65,21 +66,21 @@ with all its addresses.`,
 		var rows [][]string
 		for _, n := range nodes {
 			j := makeNodeJSON(n)
-			if wantsObjects(cmd) {
-				if err := printObject(cmd, j); err != nil {
+			if output.WantsObjects(cmd) {
+				if err := output.Object(cmd, j); err != nil {
 					return err
 				}
 				continue
 			}
 			rows = append(rows, j.row())
 		}
-		if wantsObjects(cmd) {
+		if output.WantsObjects(cmd) {
 			return nil
 		}
 		out := cmd.OutOrStdout()
-		return printTable(out, inkFor(cmd, out), []column{
-			{"node", true}, {"role", true}, {"zone", true}, {"address", true}, {"lease", true}, {"raft index", false}, {"trails", false},
-			{"chains", true}, {"logs", false}, {"MB/s", false}, {"version", true},
+		return output.Table(out, output.InkFor(cmd, out), []output.Column{
+			{Title: "node", Left: true}, {Title: "role", Left: true}, {Title: "zone", Left: true}, {Title: "address", Left: true}, {Title: "lease", Left: true}, {Title: "raft index"}, {Title: "trails"},
+			{Title: "chains", Left: true}, {Title: "logs"}, {Title: "MB/s"}, {Title: "version", Left: true},
 		}, rows)
 	})
 }
@@ -87,18 +88,18 @@ with all its addresses.`,
 func (n nodeJSON) row() []string {
 	lease := "none"
 	if n.Lease {
-		lease = "held, " + timeText(time.Duration(n.LeaseAge)*time.Microsecond) + " old"
+		lease = "held, " + output.Duration(time.Duration(n.LeaseAge)*time.Microsecond) + " old"
 	}
 	if n.Draining {
 		lease += ", draining"
 	}
 	index, trails := "-", "-"
 	if n.Index > 0 {
-		index, trails = countText(n.Index), countText(n.Trails)
+		index, trails = output.Count(n.Index), output.Count(n.Trails)
 	}
 	chains := strings.Trim(fmt.Sprint(n.Chains), "[]")
 	return []string{
 		n.Node, n.Role, cmp.Or(n.Zone, "-"), cmp.Or(n.GRPC, "-"), lease, index, trails,
-		cmp.Or(chains, "-"), countText(n.Logs), digits(float64(n.Bytes) / 1e6), cmp.Or(n.Version, "-"),
+		cmp.Or(chains, "-"), output.Count(n.Logs), output.Digits(float64(n.Bytes) / 1e6), cmp.Or(n.Version, "-"),
 	}
 }

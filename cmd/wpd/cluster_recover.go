@@ -10,6 +10,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/daemon"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -67,13 +72,13 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	dir := f.String("data-dir", "", "data directory of the node that goes on; made if it is not there")
 	name := f.String("node-id", "", "its name (default that of the data directory, or n1)")
 	dry := f.Bool("dry-run", false, "tell what was found, and what would be done, and end")
-	addYesFlag(cmd)
+	cmdline.AddYesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case *bucket == "":
-			return usagef(cmd, "no bucket: --bucket URL of the cluster's bucket")
+			return exit.Usagef(cmd, "no bucket: --bucket URL of the cluster's bucket")
 		case *dir == "":
-			return usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one")
+			return exit.Usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one")
 		}
 		return recoverCluster(cmd, node.RecoverConfig{Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers}, args, *dry)
 	}
@@ -98,36 +103,38 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if err := probe.Close(); err != nil {
 		return err
 	}
-	say := newProgress(cmd)
-	c.Progress = func(p offline.Progress) { say.say("looking: %s of %s objects", countText(p.Objects), countText(p.Of)) }
+	say := output.NewProgress(cmd)
+	c.Progress = func(p offline.Progress) {
+		say.Say("looking: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
+	}
 	r, err := node.OpenRecovery(ctx, c)
 	if err != nil {
 		return recoverAdvice(err)
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	found, err := r.Look(ctx)
-	say.clear()
+	say.Clear()
 	if err != nil {
 		return err
 	}
 	if dry {
 		return tellRecovery(cmd, found, c, false)
 	}
-	if !wantsObjects(cmd) {
+	if !output.WantsObjects(cmd) {
 		if err := tellRecovery(cmd, found, c, false); err != nil {
 			return err
 		}
 	}
 	what := fmt.Sprintf("This begins incarnation %d of the cluster, with node %s alone; no node of an earlier one starts again", found.Incarnation, found.Node)
-	if err := confirm(ctx, cmd, what, found.Node); err != nil {
+	if err := cmdline.Confirm(ctx, cmd, what, found.Node); err != nil {
 		return err
 	}
 	done, err := r.Run(ctx)
-	say.clear()
+	say.Clear()
 	if err != nil {
 		return runAdvice(err)
 	}
-	if wantsObjects(cmd) {
+	if output.WantsObjects(cmd) {
 		return tellRecovery(cmd, done, c, true)
 	}
 	if !sameFindings(found, done) { // somebody wrote meanwhile
@@ -142,7 +149,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 func answers(ctx context.Context, clusterID, addr string) bool {
 	ctx, cancel := context.WithTimeout(ctx, aliveWait)
 	defer cancel()
-	a, err := dialOne(ctx, addr)
+	a, err := connect.AdminAt(ctx, addr)
 	if err != nil {
 		return false
 	}
@@ -154,21 +161,21 @@ func answers(ctx context.Context, clusterID, addr string) bool {
 // runAdvice says what to do about a recovery that was to begin, and has not
 // succeeded. While nodes are alive, it does not begin.
 func runAdvice(err error) error {
-	if typed[*node.AliveError](err) {
+	if exit.IsType[*node.AliveError](err) {
 		return recoverAdvice(err)
 	}
-	return advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
+	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
 }
 
 // recoverAdvice says what to do where the error alone leaves that open.
 func recoverAdvice(err error) error {
 	switch {
-	case typed[*node.AliveError](err):
-		return advise(&exitError{exitConflict, err}, "stop them; if they can't be stopped, restore or recover is not what is needed")
-	case typed[*cluster.SnapshotError](err):
-		return advise(&exitError{exitConflict, err}, "use the file and the bucket that belong together")
-	case typed[*cluster.DataDirError](err):
-		return advise(err, "use a new --data-dir, with a saved snapshot if there is one")
+	case exit.IsType[*node.AliveError](err):
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; if they can't be stopped, restore or recover is not what is needed")
+	case exit.IsType[*cluster.SnapshotError](err):
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
+	case exit.IsType[*cluster.DataDirError](err):
+		return exit.Advise(err, "use a new --data-dir, with a saved snapshot if there is one")
 	}
-	return openAdvice(err)
+	return daemon.OpenAdvice(err)
 }

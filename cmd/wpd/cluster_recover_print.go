@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -24,10 +25,10 @@ type recoveryJSON struct {
 
 // tellRecovery prints what was found, and what was or would be done with it.
 func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig, done bool) error {
-	return printResult(cmd, recoveryJSON{r, done, c.DataDir}, func(w io.Writer, ink ink) error { return printRecovery(w, ink, r, c) })
+	return output.Result(cmd, recoveryJSON{r, done, c.DataDir}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
 }
 
-func printRecovery(w io.Writer, ink ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {
+func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {
 	from := "of data directory " + c.DataDir
 	switch {
 	case c.Snapshot != nil:
@@ -42,12 +43,12 @@ func printRecovery(w io.Writer, ink ink, r *cluster.RecoveryReport, c node.Recov
 	if r.RaftIndex > 0 {
 		from += fmt.Sprintf(", at raft index %d; %s", r.RaftIndex, behind)
 	}
-	err := printFields(w, ink, [][2]string{
+	err := output.Fields(w, ink, [][2]string{
 		{"cluster", r.Cluster},
 		{"metadata", from},
 		{"incarnation", fmt.Sprintf("%d is begun by node %s", r.Incarnation, r.Node)},
-		{"chains", fmt.Sprintf("%s; %s not in the metadata, %s to seal", countText(r.Chains), countText(r.ChainsAdopted), countText(r.ChainsSealed))},
-		{"logs", fmt.Sprintf("%s; %s", countText(r.LogsTotal), logsText(r))},
+		{"chains", fmt.Sprintf("%s; %s not in the metadata, %s to seal", output.Count(r.Chains), output.Count(r.ChainsAdopted), output.Count(r.ChainsSealed))},
+		{"logs", fmt.Sprintf("%s; %s", output.Count(r.LogsTotal), logsText(r))},
 		{"put out", strings.Join(r.Removed, ", ")},
 	})
 	if err != nil {
@@ -60,7 +61,7 @@ func printRecovery(w io.Writer, ink ink, r *cluster.RecoveryReport, c node.Recov
 		fmt.Fprintf(w, "not taken in: log %s (%d): %s\n", l.Name, l.ID, l.Reason)
 	}
 	for _, text := range r.Conflicts {
-		fmt.Fprintln(w, ink.red("conflict: ")+text)
+		fmt.Fprintln(w, ink.Red("conflict: ")+text)
 	}
 	_, err = fmt.Fprint(w, cantKnow(r, c))
 	return err
@@ -72,31 +73,31 @@ func logsText(r *cluster.RecoveryReport) string {
 	for _, l := range r.Logs {
 		count[l.State]++
 	}
-	text := fmt.Sprintf("%s not in the metadata, %s went on elsewhere since", countText(count["adopted"]), countText(count["went on"]))
+	text := fmt.Sprintf("%s not in the metadata, %s went on elsewhere since", output.Count(count["adopted"]), output.Count(count["went on"]))
 	if r.Fenced > 0 {
-		text += fmt.Sprintf("; exclusive writers of %s must open again", plural(r.Fenced, "log"))
+		text += fmt.Sprintf("; exclusive writers of %s must open again", output.Plural(r.Fenced, "log"))
 	}
 	return text
 }
 
-func printRecoveredLogs(w io.Writer, ink ink, r *cluster.RecoveryReport) error {
+func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) error {
 	var rows [][]string
 	for _, l := range r.Logs[:min(len(r.Logs), recoverLogsShown)] {
-		tail := countText(uint64(l.Tail))
+		tail := output.Count(uint64(l.Tail))
 		if l.Missing {
 			tail += " at least: objects are lost"
 		}
-		rows = append(rows, []string{l.Name, countText(uint64(l.ID)), l.State, countText(uint64(l.First)), tail})
+		rows = append(rows, []string{l.Name, output.Count(uint64(l.ID)), l.State, output.Count(uint64(l.First)), tail})
 	}
 	if len(rows) == 0 {
 		return nil
 	}
 	fmt.Fprintln(w)
-	if err := printTable(w, ink, []column{{"log", true}, {"id", false}, {"state", true}, {"first", false}, {"tail", false}}, rows); err != nil {
+	if err := output.Table(w, ink, []output.Column{{Title: "log", Left: true}, {Title: "id"}, {Title: "state", Left: true}, {Title: "first"}, {Title: "tail"}}, rows); err != nil {
 		return err
 	}
 	if left := len(r.Logs) - len(rows); left > 0 {
-		fmt.Fprintf(w, "… and %s; -o json lists all\n", plural(left, "more log"))
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
 	}
 	_, err := fmt.Fprintln(w)
 	return err

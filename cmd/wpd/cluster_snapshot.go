@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -18,7 +20,7 @@ func newClusterSnapshotCommand() *cobra.Command {
 		Use:     "snapshot",
 		Short:   "Save a cluster's metadata, and bring them back",
 		Example: "  wpd cluster snapshot save wpd-metadata.snap\n  wpd cluster snapshot restore wpd-metadata.snap --bucket s3://our-wal --data-dir /var/lib/wpd/node",
-		Args:    knownCommand,
+		Args:    cmdline.KnownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newSnapshotSaveCommand(), newSnapshotRestoreCommand())
@@ -43,7 +45,7 @@ existing file is not overwritten.`,
 		return tellResult(cmd, struct {
 			File  string `json:"file"`
 			Bytes int64  `json:"bytes"`
-		}{args[0], size}, "saved %s to %s", sizeText(size), args[0])
+		}{args[0], size}, "saved %s to %s", output.Size(size), args[0])
 	})
 }
 

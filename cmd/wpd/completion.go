@@ -2,10 +2,11 @@ package main
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/connect"
 )
 
 const (
@@ -39,8 +40,8 @@ func completeLogThenFile(cmd *cobra.Command, args []string, prefix string) ([]st
 // is no names: a completion has nowhere to say what is wrong. A node in this
 // process is not opened for it.
 func logNames(cmd *cobra.Command, prefix string) (names []string) {
-	t, err := targetOf(cmd)
-	if err != nil || t.bucket != "" {
+	t, err := connect.TargetOf(cmd)
+	if err != nil || t.Bucket != "" {
 		return nil
 	}
 	ctx := cmd.Context()
@@ -49,7 +50,7 @@ func logNames(cmd *cobra.Command, prefix string) (names []string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, completeWait)
 	defer cancel()
-	c, err := t.dial(ctx)
+	c, err := t.Dial(ctx)
 	if err != nil {
 		return nil
 	}
@@ -61,19 +62,6 @@ func logNames(cmd *cobra.Command, prefix string) (names []string) {
 		names = append(names, info.Name)
 	}
 	return names
-}
-
-// completeValues completes a flag by its values.
-func completeValues(cmd *cobra.Command, flag string, values ...string) {
-	_ = cmd.RegisterFlagCompletionFunc(flag, func(_ *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-		var fit []string
-		for _, v := range values {
-			if strings.HasPrefix(v, prefix) {
-				fit = append(fit, v)
-			}
-		}
-		return fit, cobra.ShellCompDirectiveNoFileComp
-	}) // it fails only for a flag that is not there, or has one
 }
 
 // addCompletionCommand adds cobra's own, with examples. It prints to what is

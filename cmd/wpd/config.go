@@ -4,30 +4,27 @@ import (
 	"os"
 
 	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/config"
 )
+
+//go:generate go run . config docs --write ../../docs/configuration.md
 
 func newConfigCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
 		Short:   "What a server's settings are",
 		Example: "  wpd config show --config /etc/wpd/wpd.yaml",
-		Args:    knownCommand,
+		Args:    cmdline.KnownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newConfigShowCommand(), newConfigDocsCommand())
 	return cmd
 }
 
-// shownSetting is a setting as wpd config show prints it.
-type shownSetting struct {
-	Key    string `json:"key"`
-	Value  string `json:"value"`
-	Source string `json:"source"`          // default, file, environment or flag
-	Where  string `json:"where,omitempty"` // which file, variable or flag
-}
-
 func newConfigShowCommand() *cobra.Command {
-	s := newSettings()
+	s := config.New()
 	cmd := &cobra.Command{
 		Use:   "show",
 		Short: "Print each setting that wpd serve would use, and where it came from",
@@ -39,31 +36,35 @@ Secrets in the bucket's URL are left out. Nothing is opened.`,
   WPD_CACHE=1GiB wpd config show -o json | jq -r 'select(.source != "default")'`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := s.load(cmd, os.Environ()); err != nil {
+			if err := s.Load(cmd, os.Environ()); err != nil {
 				return err
 			}
-			return s.print(cmd)
+			return s.Print(cmd)
 		},
 	}
-	s.addFlags(cmd)
+	s.AddFlags(cmd)
 	return cmd
 }
 
-func (s *settings) print(cmd *cobra.Command) error {
-	out := cmd.OutOrStdout()
-	var rows [][]string
-	for k := range s.all {
-		from := s.source(k)
-		if wantsObjects(cmd) {
-			if err := printObject(cmd, shownSetting{k.key, k.shown(), from.kind, from.where}); err != nil {
+func newConfigDocsCommand() *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use:    "docs",
+		Short:  "Write docs/configuration.md",
+		Hidden: true,
+		Args:   cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			text, err := config.Docs()
+			if err != nil {
 				return err
 			}
-			continue
-		}
-		rows = append(rows, []string{k.key, k.shown(), from.String()})
+			if file != "" {
+				return os.WriteFile(file, text, 0o644)
+			}
+			_, err = cmd.OutOrStdout().Write(text)
+			return err
+		},
 	}
-	if wantsObjects(cmd) {
-		return nil
-	}
-	return printTable(out, inkFor(cmd, out), []column{{"SETTING", true}, {"VALUE", true}, {"FROM", true}}, rows)
+	cmd.Flags().StringVar(&file, "write", "", "`FILE` to write to, in place of stdout")
+	return cmd
 }

@@ -5,15 +5,23 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/buildinfo"
+	"github.com/wpd-io/wpd/internal/cli/config"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/daemon"
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/node"
 )
 
 func newDevCommand() *cobra.Command {
-	d := &dev{settings: newSettings()}
-	d.logLevel = "warn"
+	d := &dev{Settings: config.New()}
+	d.LogLevel = "warn"
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a server for trying things",
@@ -36,24 +44,24 @@ may ask it for the gRPC interface. An interrupt or SIGTERM ends it in good order
 	}
 	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "how many nodes: 1 to 9; several run in processes of their own, on ports 10 apart")
 	cmd.Flags().StringVar(&d.dir, "dir", "", "directory to keep everything in; it is made if it is not there (default: a temporary one)")
-	d.addFlagsOf(cmd, "listen", "http_listen", "insecure", unsafeKey, "log_level", "log_format")
+	d.AddFlagsOf(cmd, "listen", "http_listen", "insecure", config.UnsafeKey, "log_level", "log_format")
 	return cmd
 }
 
 // dev is a server for trying things.
 type dev struct {
-	*settings
+	*config.Settings
 	dir   string
 	nodes int
 }
 
 func (d *dev) run(cmd *cobra.Command) (err error) {
-	if d.nodes < 1 || d.nodes > devNodesMax {
-		return usagef(cmd, "--nodes %d; want 1 to %d", d.nodes, devNodesMax)
+	if d.nodes < 1 || d.nodes > devcluster.NodesMax {
+		return exit.Usagef(cmd, "--nodes %d; want 1 to %d", d.nodes, devcluster.NodesMax)
 	}
 	for _, flag := range []string{"http-listen", "insecure", "log-format"} {
 		if d.nodes > 1 && cmd.Flags().Changed(flag) {
-			return usagef(cmd, "--%s is for one node, not for --nodes %d", flag, d.nodes)
+			return exit.Usagef(cmd, "--%s is for one node, not for --nodes %d", flag, d.nodes)
 		}
 	}
 	lost := d.dir == ""
@@ -69,25 +77,25 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	if d.nodes > 1 {
 		return d.runNodes(cmd, d.nodes, lost)
 	}
-	n := &d.node
-	n.Bucket, n.DataDir = fileURL(filepath.Join(d.dir, "objects")), filepath.Join(d.dir, "node")
+	n := &d.Node
+	n.Bucket, n.DataDir = connect.FileURL(filepath.Join(d.dir, "objects")), filepath.Join(d.dir, "node")
 	n.AllowBench, n.Reflection = true, true
-	d.derive()
-	d.noteFlags(cmd)
+	d.Derive()
+	d.NoteFlags(cmd)
 	w := cmd.ErrOrStderr()
-	s := &service{settings: d.settings, out: w}
-	s.opened = func(n *node.Node) {
-		if d.logFormat == "json" {
+	s := &daemon.Service{Settings: d.Settings, Out: w}
+	s.Opened = func(n *node.Node) {
+		if d.LogFormat == "json" {
 			return // for a program; what it needs comes with "ready"
 		}
-		ink := inkFor(cmd, w)
-		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.bold("wpd dev"), readVersion().Version, ink.dim("gRPC"), addrText(n.Addr()))
+		ink := output.InkFor(cmd, w)
+		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), buildinfo.Read().Version, ink.Dim("gRPC"), daemon.AddrText(n.Addr()))
 		if a := n.HTTPAddr(); a != nil {
-			fmt.Fprintf(w, "  %s  http://%s/\n", ink.dim("HTTP"), a)
+			fmt.Fprintf(w, "  %s  http://%s/\n", ink.Dim("HTTP"), a)
 		}
-		fmt.Fprintf(w, "  %s  %s%s\n", ink.dim("data"), d.dir, keptText(lost))
+		fmt.Fprintf(w, "  %s  %s%s\n", ink.Dim("data"), d.dir, keptText(lost))
 	}
-	return s.run(cmd.Context())
+	return s.Run(cmd.Context())
 }
 
 // keptText says, behind a directory, what will become of it.
@@ -96,4 +104,53 @@ func keptText(lost bool) string {
 		return "  (temporary: lost at exit; --dir keeps it)"
 	}
 	return ""
+}
+
+// runNodes runs a cluster, each node of it in a process of its own, until ctx
+// ends or all nodes have.
+func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
+	nodes, err := devcluster.Plan{Listen: d.Node.Listen, Dir: d.dir, LogLevel: d.LogLevel, UnsafeBucket: d.Node.UnsafeBucket}.Nodes(n)
+	if err != nil {
+		return err
+	}
+	w := &devcluster.LineWriter{W: cmd.ErrOrStderr(), Ink: output.InkFor(cmd, cmd.ErrOrStderr())}
+	defer devcluster.StopNodes(nodes)
+	for _, x := range nodes {
+		if err := x.Start(w); err != nil {
+			return err
+		}
+	}
+	gone := make(chan *devcluster.Node, n)
+	for _, x := range nodes {
+		go func() {
+			<-x.Ended
+			gone <- x
+		}()
+	}
+	all, ready := n, make(chan struct{})
+	go func() {
+		for _, x := range nodes {
+			<-x.Ready
+		}
+		close(ready)
+	}()
+	for serving := false; ; {
+		select {
+		case <-ready:
+			if !serving {
+				w.Banner(d.dir+keptText(lost), nodes)
+			}
+			serving, ready = true, nil
+		case x := <-gone:
+			if !serving {
+				return fmt.Errorf("node %s ended before it served: %w", x.Name, x.Err)
+			}
+			w.Say("%s (pid %d) has ended: %v; to start it again: wpd %s", x.Name, x.Cmd.Process.Pid, x.Err, strings.Join(x.Args, " "))
+			if all--; all == 0 {
+				return errors.New("no node is left")
+			}
+		case <-cmd.Context().Done():
+			return nil
+		}
+	}
 }

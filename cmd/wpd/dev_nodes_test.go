@@ -11,6 +11,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/config"
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // devNodeLine is what wpd dev --nodes says of a node.
@@ -21,17 +26,17 @@ var devNodeLine = regexp.MustCompile(`(?m)^  (n\d)  pid (\d+)  gRPC (\S+)  HTTP 
 func TestDevNodes(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	port, err := freePorts(3 * devPorts)
+	port, err := devcluster.FreePorts(3 * devcluster.PortSpacing)
 	require.NoError(t, err)
-	p := (&world{t: t}).start("dev", "--nodes", "3", "--listen", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
+	p := (&clitest.World{T: t}).Start("dev", "--nodes", "3", "--listen", net.JoinHostPort("127.0.0.1", strconv.Itoa(port)))
 	says := func(text string) {
 		t.Helper()
-		require.Eventually(t, func() bool { return strings.Contains(p.said(), text) }, clusterStartWait, 10*time.Millisecond, "%q", text)
+		require.Eventually(t, func() bool { return strings.Contains(p.Said(), text) }, devcluster.StartWait, 10*time.Millisecond, "%q", text)
 	}
 	says("ready grpc=")
-	nodes := devNodeLine.FindAllStringSubmatch(p.said(), -1)
-	require.Len(t, nodes, 3, p.said())
-	w := &world{t: t, flags: []string{"--addr", nodes[0][3] + "," + nodes[1][3] + "," + nodes[2][3]}}
+	nodes := devNodeLine.FindAllStringSubmatch(p.Said(), -1)
+	require.Len(t, nodes, 3, p.Said())
+	w := &clitest.World{T: t, Flags: []string{"--addr", nodes[0][3] + "," + nodes[1][3] + "," + nodes[2][3]}}
 	appended(w, "a", 1, 100)
 	writer := writerOf(w, "a")
 	i := slices.IndexFunc(nodes, func(n []string) bool { return n[1] == writer })
@@ -45,9 +50,9 @@ func TestDevNodes(t *testing.T) {
 	holds(w, "a", 200)
 	require.NotEqual(t, writer, writerOf(w, "a"))
 
-	p.signal(os.Interrupt)
-	code, _ := p.end()
-	require.Equal(t, exitDone, code, p.said())
+	p.Signal(os.Interrupt)
+	code, _ := p.End()
+	require.Equal(t, exit.Done, code, p.Said())
 	for _, n := range nodes {
 		_, err := net.Dial("tcp", n[3])
 		require.Error(t, err, "%s still listens", n[1])
@@ -60,7 +65,7 @@ func TestDevNodes(t *testing.T) {
 func TestNodeEnviron(t *testing.T) {
 	stays := []string{"PATH=/bin", "WPD_ADDR=x", "WPD_TEST_BUCKET=mem://", "WPD_SERVICE_HOST=10.0.0.1", "WPDX=1", "A=WPD_BUCKET=2"}
 	goes := []string{"WPD_CONFIG=/etc/wpd.yaml", "WPD_BUCKET=mem://", "WPD_LEASE_TTL=1s", "WPD_NO_SETTING="}
-	require.Equal(t, stays, nodeEnviron(append(append([]string(nil), stays...), goes...)))
+	require.Equal(t, stays, config.WithoutSettings(append(append([]string(nil), stays...), goes...)))
 }
 
 // TestNodesIgnoreSettings: what a user has set for a server of theirs is not for
@@ -68,10 +73,10 @@ func TestNodeEnviron(t *testing.T) {
 func TestNodesIgnoreSettings(t *testing.T) {
 	t.Setenv("WPD_CONFIG", "/does/not/exist")
 	t.Setenv("WPD_NO_SETTING", "1")
-	said := &tailBuffer{most: 64 << 10}
-	x := (&devNode{name: "n1", args: []string{"serve"}}).again()
-	require.NoError(t, x.start(&lineWriter{w: said}))
-	<-x.ended
+	said := &devcluster.TailBuffer{Most: 64 << 10}
+	x := (&devcluster.Node{Name: "n1", Args: []string{"serve"}}).Again()
+	require.NoError(t, x.Start(&devcluster.LineWriter{W: said}))
+	<-x.Ended
 	require.Contains(t, said.String(), "no bucket")
 }
 
@@ -80,8 +85,8 @@ func TestNodesIgnoreSettings(t *testing.T) {
 func TestDevNodesRefuses(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	for _, flag := range []string{"--http-listen=none", "--insecure", "--log-format=json"} {
-		code, _, stderr := runWpd("dev", "--nodes", "3", flag)
-		require.Equal(t, exitUsage, code, stderr)
+		code, _, stderr := clitest.Run("dev", "--nodes", "3", flag)
+		require.Equal(t, exit.Usage, code, stderr)
 		require.Regexp(t, "--(http-listen|insecure|log-format) is for one node, not for --nodes 3", stderr)
 	}
 }

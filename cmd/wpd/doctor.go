@@ -12,6 +12,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // doctorProcessesMax is more than what any machine has use for.
@@ -81,11 +83,11 @@ func (c *doctorConfig) options(cmd *cobra.Command) (doctor.Options, error) {
 	}
 	switch {
 	case o.Rounds < 1:
-		return o, usagef(cmd, "--rounds is %d; want at least 1", o.Rounds)
+		return o, exit.Usagef(cmd, "--rounds is %d; want at least 1", o.Rounds)
 	case c.processes < 1 || c.processes > doctorProcessesMax:
-		return o, usagef(cmd, "--processes is %d; want 1 to %d", c.processes, doctorProcessesMax)
+		return o, exit.Usagef(cmd, "--processes is %d; want 1 to %d", c.processes, doctorProcessesMax)
 	case c.timeout <= 0:
-		return o, usagef(cmd, "--timeout is %v; want more than 0", c.timeout)
+		return o, exit.Usagef(cmd, "--timeout is %v; want more than 0", c.timeout)
 	}
 	if strings.HasPrefix(c.bucket, "mem:") {
 		c.processes = 1 // each would have a bucket of its own
@@ -110,15 +112,15 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	o.Crew = crew.members()
-	say := newProgress(cmd)
+	say := output.NewProgress(cmd)
 	o.Progress = func(what string, done, of int) {
 		if of > 0 {
-			what = fmt.Sprintf("%s: %s of %s", what, countText(done), countText(of))
+			what = fmt.Sprintf("%s: %s of %s", what, output.Count(done), output.Count(of))
 		}
-		say.say("%s", what)
+		say.Say("%s", what)
 	}
 	r, err := doctor.Examine(ctx, bucket, o)
-	say.clear()
+	say.Clear()
 	if cerr := crew.end(); err == nil && ctx.Err() == nil {
 		err = cerr
 	}
@@ -126,36 +128,22 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	case cmd.Context().Err() != nil:
 		return errors.Join(cmd.Context().Err(), err)
 	case err != nil:
-		return advise(&exitError{exitUnavailable, err}, checkAccess)
+		return exit.Advise(exit.WithCode(exit.Unavailable, err), exit.CheckAccess)
 	}
-	err = printResult(cmd, r, func(w io.Writer, ink ink) error { return printDoctor(w, ink, r) })
+	err = output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printDoctor(w, ink, r) })
 	if err != nil {
 		return err
 	}
 	return doctorVerdict(r)
 }
 
-// checkAccess is what to try where a store does not let us in.
-const checkAccess = "check the bucket's name, its region and endpoint, the credentials, and the network"
-
-// unsafeError is a store that breaks a promise.
-type unsafeError struct {
-	bucket string
-	broken int
-	of     int
-}
-
-func (e *unsafeError) Error() string {
-	return fmt.Sprintf("%s breaks %d of the %d promises that wpd rests on: it would lose acknowledged entries", e.bucket, e.broken, e.of)
-}
-
 // doctorVerdict is what the exit code tells.
 func doctorVerdict(r *doctor.Report) error {
 	switch r.Verdict() {
 	case doctor.Broken:
-		return &unsafeError{r.Bucket, r.Count(doctor.Broken), len(r.Findings)}
+		return &exit.UnsafeError{Bucket: r.Bucket, Broken: r.Count(doctor.Broken), Of: len(r.Findings)}
 	case doctor.Unclear:
-		return advise(&exitError{exitUnavailable, fmt.Errorf("%s could not be tested to the end", r.Bucket)},
+		return exit.Advise(exit.WithCode(exit.Unavailable, fmt.Errorf("%s could not be tested to the end", r.Bucket)),
 			"look at what is unclear; give it more time: --timeout")
 	}
 	return nil

@@ -12,20 +12,21 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/cli/child"
 )
 
 // doctorCrew are the other processes of a doctor.
-type doctorCrew []*child
+type doctorCrew []*child.Process
 
 // startCrew starts n processes that race on a bucket. They end with ctx, or by
 // end, which must follow.
 func startCrew(ctx context.Context, bucket string, n int) (crew doctorCrew, err error) {
 	for range n {
-		c, err := startChild(ctx, "doctor-racer")
+		c, err := child.Start(ctx, "doctor-racer")
 		if err == nil {
 			crew = append(crew, c)
 			// Not an argument, which other users see: a URL may hold secrets.
-			_, err = fmt.Fprintln(c.stdin, bucket)
+			_, err = fmt.Fprintln(c.Stdin, bucket)
 		}
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("start a process that races: %w", err), crew.end())
@@ -37,7 +38,7 @@ func startCrew(ctx context.Context, bucket string, n int) (crew doctorCrew, err 
 func (crew doctorCrew) members() []*doctor.Crew {
 	var members []*doctor.Crew
 	for _, c := range crew {
-		members = append(members, doctor.NewCrew(c.stdin, c.out))
+		members = append(members, doctor.NewCrew(c.Stdin, c.Out))
 	}
 	return members
 }
@@ -46,11 +47,11 @@ func (crew doctorCrew) members() []*doctor.Crew {
 func (crew doctorCrew) end() error {
 	var errs []error
 	for _, c := range crew {
-		c.end()
+		c.End()
 	}
 	for _, c := range crew {
-		if err := c.wait(); err != nil {
-			errs = append(errs, fmt.Errorf("a process of the race: %w: %s", err, c.complaints()))
+		if err := c.Wait(); err != nil {
+			errs = append(errs, fmt.Errorf("a process of the race: %w: %s", err, c.Stderr()))
 		}
 	}
 	return errors.Join(errs...)

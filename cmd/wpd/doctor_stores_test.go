@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
 
@@ -38,7 +40,7 @@ func TestDoctorReports(t *testing.T) {
 			writeReport(t, string(s.Kind()), bucket)
 			return
 		}
-		code, stdout, stderr := runWpd("doctor", "--bucket", bucket, "--quick", "--rounds", "12", "--speed=false")
+		code, stdout, stderr := clitest.Run("doctor", "--bucket", bucket, "--quick", "--rounds", "12", "--speed=false")
 		require.Zero(t, code, "%s%s", stdout, stderr)
 		requireReported(t, string(s.Kind()), stdout)
 		b, err := blobstore.Open(t.Context(), bucket, blobstore.Options{})
@@ -51,7 +53,7 @@ func TestDoctorReports(t *testing.T) {
 	if !writesReports() {
 		return
 	}
-	t.Run("file", func(t *testing.T) { writeReport(t, "file", fileURL(t.TempDir())) })
+	t.Run("file", func(t *testing.T) { writeReport(t, "file", connect.FileURL(t.TempDir())) })
 	for name, flaw := range flaws {
 		t.Run(name, func(t *testing.T) {
 			url, _ := unsafeBucket(t, flaw)
@@ -81,7 +83,7 @@ func cutReport(t *testing.T, name string) (before, report, after string) {
 func writeReport(t *testing.T, name, bucket string, more ...string) {
 	reports.Lock()
 	defer reports.Unlock()
-	code, stdout, stderr := runWpd(append([]string{"doctor", "--bucket", bucket}, more...)...)
+	code, stdout, stderr := clitest.Run(append([]string{"doctor", "--bucket", bucket}, more...)...)
 	told := ""
 	if code != 0 {
 		told = fmt.Sprintf("\n%sexit code %d\n", stderr, code)

@@ -12,6 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -36,7 +39,7 @@ var flaws = map[string]fakes3.Flaw{"ignores": fakes3.Ignores, "races": fakes3.Ra
 // left as it was.
 func TestDoctor(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "objects")
-	code, stdout, stderr := runWpd("doctor", "--bucket", fileURL(dir), "--quick", "--rounds", "8", "--processes", "3", "-o", "json", "--speed=false")
+	code, stdout, stderr := clitest.Run("doctor", "--bucket", connect.FileURL(dir), "--quick", "--rounds", "8", "--processes", "3", "-o", "json", "--speed=false")
 	require.Zero(t, code, stderr)
 	require.Empty(t, stderr, "no terminal, no progress")
 	var r doctor.Report
@@ -47,7 +50,7 @@ func TestDoctor(t *testing.T) {
 	require.Equal(t, 3, r.Processes)
 	require.Empty(t, r.Speeds)
 
-	code, stdout, stderr = runWpd("doctor", "--bucket", fileURL(dir), "--quick", "--rounds", "2", "--processes", "1")
+	code, stdout, stderr = clitest.Run("doctor", "--bucket", connect.FileURL(dir), "--quick", "--rounds", "2", "--processes", "1")
 	require.Zero(t, code, stderr)
 	require.Regexp(t, `^(kept     [^\n]+\n         [^\n]+\n){11}\n`, stdout)
 	requireReported(t, "file", stdout)
@@ -67,8 +70,8 @@ func TestDoctorUnsafe(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			url, server := unsafeBucket(t, flaw)
 			server.Window = 10 * time.Millisecond
-			code, stdout, stderr := runWpd("doctor", "--bucket", url, "--quick", "--rounds", "8", "--speed=false")
-			require.Equal(t, exitDataLoss, code, stderr)
+			code, stdout, stderr := clitest.Run("doctor", "--bucket", url, "--quick", "--rounds", "8", "--speed=false")
+			require.Equal(t, exit.DataLoss, code, stderr)
 			requireReported(t, name, stdout)
 			require.Contains(t, stdout, "broken   of several creates of one key at the same time, one succeeds\n         wrong in ")
 			require.Regexp(t, `(?m)^verdict  UNSAFE: breaks \d promises of 11; `, stdout)
@@ -87,16 +90,16 @@ func TestDoctorErrors(t *testing.T) {
 		code   int
 		stderr string
 	}{
-		{"", exitUsage, "bucket"},
-		{"--bucket mem:// --rounds 0", exitUsage, "--rounds is 0"},
-		{"--bucket mem:// --processes 65", exitUsage, "1 to 64"},
-		{"--bucket mem:// --timeout 0", exitUsage, "more than 0"},
-		{"--bucket nonsense://x", exitUsage, "unknown scheme"},
-		{"--bucket s3://x?region=x&use_path_style=true&endpoint=http://127.0.0.1:1 --processes 1", exitUnavailable, "connection refused"},
-		{"--bucket mem:// --quick --timeout 1ns", exitUnavailable, "deadline exceeded"},
-		{"extra", exitUsage, "unknown command"},
+		{"", exit.Usage, "bucket"},
+		{"--bucket mem:// --rounds 0", exit.Usage, "--rounds is 0"},
+		{"--bucket mem:// --processes 65", exit.Usage, "1 to 64"},
+		{"--bucket mem:// --timeout 0", exit.Usage, "more than 0"},
+		{"--bucket nonsense://x", exit.Usage, "unknown scheme"},
+		{"--bucket s3://x?region=x&use_path_style=true&endpoint=http://127.0.0.1:1 --processes 1", exit.Unavailable, "connection refused"},
+		{"--bucket mem:// --quick --timeout 1ns", exit.Unavailable, "deadline exceeded"},
+		{"extra", exit.Usage, "unknown command"},
 	} {
-		code, stdout, stderr := runWpd(append([]string{"doctor"}, strings.Fields(c.args)...)...)
+		code, stdout, stderr := clitest.Run(append([]string{"doctor"}, strings.Fields(c.args)...)...)
 		require.Equal(t, c.code, code, "%s: %s", c.args, stderr)
 		require.Contains(t, stderr, c.stderr)
 		require.Regexp(t, `^wpd doctor: .*\n  why: .*\n(  try: .*\n)?$`, stderr)
@@ -113,13 +116,13 @@ func TestServeUnsafeBucket(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "node")
 			args := []string{"serve", "--bucket", url, "--data-dir", dir, "--log-level", "warn"}
 			s := serve(t, args...)
-			s.fails(exitDataLoss, "would lose acknowledged entries", unsafeFlag)
+			s.fails(exit.DataLoss, "would lose acknowledged entries", exit.UnsafeFlag)
 			require.Contains(t, s.said(), "wpd serve: unsafe bucket")
 			require.NotContains(t, s.said(), "hunter2")
 			require.Positive(t, server.Broken())
 			require.NoDirExists(t, dir, "nothing was done")
 			for range 2 {
-				s := serve(t, append(args, unsafeFlag)...).waitReady()
+				s := serve(t, append(args, exit.UnsafeFlag)...).waitReady()
 				require.Equal(t, 1, strings.Count(s.said(), "UNSAFE BUCKET"), s.said())
 				s.signal(os.Interrupt)
 				require.Zero(t, s.end(), s.said())
@@ -132,12 +135,12 @@ func TestServeUnsafeBucket(t *testing.T) {
 func TestUnsafeBucketEmbedded(t *testing.T) {
 	url, server := unsafeBucket(t, fakes3.Ignores)
 	args := []string{"log", "create", "a", "--bucket", url, "--data-dir", filepath.Join(t.TempDir(), "node")}
-	code, _, stderr := runWpd(args...)
-	require.Equal(t, exitDataLoss, code, stderr)
+	code, _, stderr := clitest.Run(args...)
+	require.Equal(t, exit.DataLoss, code, stderr)
 	require.Contains(t, stderr, "wpd log create: unsafe bucket")
-	require.Contains(t, stderr, unsafeFlag)
+	require.Contains(t, stderr, exit.UnsafeFlag)
 	require.Positive(t, server.Broken())
-	code, _, stderr = runWpd(append(args, unsafeFlag)...)
+	code, _, stderr = clitest.Run(append(args, exit.UnsafeFlag)...)
 	require.Zero(t, code, stderr)
 }
 

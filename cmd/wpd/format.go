@@ -6,9 +6,9 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"slices"
-	"strings"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // The formats of entries, as append takes them and read gives them.
@@ -54,7 +54,7 @@ func (x *entryWriter) write(e wpd.Entry) error {
 	case "json":
 		return x.json.Encode(makeEntryJSON(e))
 	case "yaml":
-		return printYAML(x.w, makeEntryJSON(e))
+		return output.YAML(x.w, makeEntryJSON(e))
 	case "length":
 		var n [4]byte
 		binary.BigEndian.PutUint32(n[:], uint32(len(e.Data)))
@@ -71,9 +71,4 @@ func (x *entryWriter) write(e wpd.Entry) error {
 	}
 	_, err := x.w.Write(e.Data)
 	return err
-}
-
-func oneOf(values []string) string {
-	last := len(values) - 1
-	return strings.Join(values[:last], ", ") + " or " + values[last]
 }

@@ -10,6 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -40,27 +44,27 @@ asked again until it serves or that time has passed.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if patience < 0 {
-				return usagef(cmd, "--wait is %v; want a time", patience)
+				return exit.Usagef(cmd, "--wait is %v; want a time", patience)
 			}
-			t, err := targetOf(cmd)
+			t, err := connect.TargetOf(cmd)
 			if err != nil {
 				return err
 			}
-			ctx, cancel := t.context(cmd.Context())
+			ctx, cancel := t.Context(cmd.Context())
 			defer cancel()
-			return tellHealth(ctx, cmd, t.addrs, patience, t.askHealth)
+			return tellHealth(ctx, cmd, t.Addrs, patience, func(ctx context.Context) error { return askHealth(ctx, t) })
 		},
 	}
-	addServerFlags(cmd)
+	connect.AddServerFlags(cmd)
 	cmd.Flags().DurationVar(&patience, "wait", 0, "wait so long for the server to serve")
 	return cmd
 }
 
 // askHealth asks once. Nil: it serves.
-func (t target) askHealth(ctx context.Context) error {
+func askHealth(ctx context.Context, t connect.Target) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTry)
 	defer cancel()
-	a, err := client.DialAdmin(ctx, client.Config{Addrs: t.list()})
+	a, err := client.DialAdmin(ctx, client.Config{Addrs: t.List()})
 	if err != nil {
 		return err
 	}
@@ -76,48 +80,43 @@ func tellHealth(ctx context.Context, cmd *cobra.Command, addr string, patience t
 		if err = ask(ctx); err == nil || !errors.Is(err, wpd.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
 			break
 		}
-		if time.Until(deadline) < healthPause || wait(ctx, healthPause) != nil {
+		if time.Until(deadline) < healthPause || retry.Sleep(ctx, healthPause) != nil {
 			break
 		}
 	}
-	switch code, _ := classify(err); {
+	switch code, _ := exit.Classify(err); {
 	case cmd.Context().Err() != nil:
 		return cmd.Context().Err()
-	case err != nil && code == exitUsage: // an address that is none
+	case err != nil && code == exit.Usage: // an address that is none
 		return err
 	}
 	h := health{Status: "serving", Addr: addr}
 	if err != nil {
 		h.Status, h.Why = "not_serving", err.Error()
 	}
-	if printErr := printResult(cmd, h, h.print); printErr != nil {
+	if printErr := output.Result(cmd, h, h.print); printErr != nil {
 		return printErr
 	}
 	if err != nil {
-		return &quietError{exitUnavailable}
+		return &exit.QuietError{Code: exit.Unavailable}
 	}
 	return nil
 }
 
-func (h health) print(w io.Writer, ink ink) error {
-	line := ink.green("serving") + "  " + h.Addr
+func (h health) print(w io.Writer, ink output.Ink) error {
+	line := ink.Green("serving") + "  " + h.Addr
 	if h.Why != "" {
-		line = ink.red("not serving") + "  " + h.Addr + ": " + h.Why
+		line = ink.Red("not serving") + "  " + h.Addr + ": " + h.Why
 	}
 	_, err := fmt.Fprintln(w, line)
 	return err
 }
 
-// quietError is an exit code, where all was said already.
-type quietError struct{ code int }
-
-func (e *quietError) Error() string { return fmt.Sprintf("exit code %d", e.code) }
-
 // untilInterrupt makes an interrupt a quiet end, of what would never end by
 // itself.
 func untilInterrupt(cmd *cobra.Command, err error) error {
 	if err != nil && cmd.Context().Err() != nil {
-		return &quietError{exitInterrupted}
+		return &exit.QuietError{Code: exit.Interrupted}
 	}
 	return err
 }

@@ -14,6 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -38,7 +41,7 @@ shows what could be decoded all the same, and exits with 7.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, args[0]) },
 	}
-	addServerFlags(cmd)
+	connect.AddServerFlags(cmd)
 	f := cmd.Flags()
 	f.Lookup("addr").Usage = "address of the server, HOST:PORT, whose bucket the key is in"
 	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket that the key is in (default: it is a file)")
@@ -65,10 +68,10 @@ func (c inspectCommand) run(cmd *cobra.Command, name string) (err error) {
 	}
 	in.decode(c.batches || c.entries, c.entries)
 	out := cmd.OutOrStdout()
-	if wantsObjects(cmd) {
-		err = printObject(cmd, in.json())
+	if output.WantsObjects(cmd) {
+		err = output.Object(cmd, in.json())
 	} else {
-		p := &inspectPrinter{w: out, ink: inkFor(cmd, out)}
+		p := &inspectPrinter{w: out, ink: output.InkFor(cmd, out)}
 		p.print(&in)
 		err = p.err
 	}
@@ -76,17 +79,17 @@ func (c inspectCommand) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	if version, ok := errors.AsType[*fragment.VersionError](in.err); ok {
-		return advise(version, "use a newer wpd")
+		return exit.Advise(version, "use a newer wpd")
 	}
 	if in.err != nil {
-		return advise(&exitError{exitDataLoss, in.err}, "what could be decoded is shown; restore the object from a copy")
+		return exit.Advise(exit.WithCode(exit.DataLoss, in.err), "what could be decoded is shown; restore the object from a copy")
 	}
 	return nil
 }
 
 // readServer reads an object of a server's bucket.
 func (in *inspection) readServer(cmd *cobra.Command, key string) error {
-	ctx, a, done, err := connectAdmin(cmd)
+	ctx, a, done, err := connect.Admin(cmd)
 	if err != nil {
 		return err
 	}
@@ -98,7 +101,7 @@ func (in *inspection) readServer(cmd *cobra.Command, key string) error {
 
 // readBucket reads an object of a bucket.
 func (in *inspection) readBucket(cmd *cobra.Command, url, key string) (err error) {
-	ctx, cancel, err := offlineContext(cmd)
+	ctx, cancel, err := connect.OfflineContext(cmd)
 	if err != nil {
 		return err
 	}
@@ -117,7 +120,7 @@ func (in *inspection) readBucket(cmd *cobra.Command, url, key string) (err error
 func (in *inspection) readFile(name string) error {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return advise(err, "to decode an object of a bucket, add --bucket URL, or --addr HOST:PORT of its server")
+		return exit.Advise(err, "to decode an object of a bucket, add --bucket URL, or --addr HOST:PORT of its server")
 	}
 	if err != nil {
 		return err
@@ -128,7 +131,7 @@ func (in *inspection) readFile(name string) error {
 	case err != nil:
 		return err
 	case info.IsDir():
-		return advise(&exitError{exitUsage, fmt.Errorf("%s is a directory", name)}, "name one object; to decode one of a bucket, add --bucket URL")
+		return exit.Advise(exit.WithCode(exit.Usage, fmt.Errorf("%s is a directory", name)), "name one object; to decode one of a bucket, add --bucket URL")
 	}
 	in.Size = info.Size()
 	if in.bytes, err = io.ReadAll(io.LimitReader(f, objectBytesMax)); err != nil {

@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // inspectPrinter prints an inspection for people. The first error sticks.
 type inspectPrinter struct {
 	w   io.Writer
-	ink ink
+	ink output.Ink
 	err error
 }
 
@@ -29,7 +30,7 @@ func (p *inspectPrinter) line(format string, args ...any) {
 
 // field prints a name and what it is.
 func (p *inspectPrinter) field(name, format string, args ...any) {
-	p.line("%s  %s", p.ink.dim(fmt.Sprintf("%-10s", name)), fmt.Sprintf(format, args...))
+	p.line("%s  %s", p.ink.Dim(fmt.Sprintf("%-10s", name)), fmt.Sprintf(format, args...))
 }
 
 // table prints a titled table; columns that start with "<" stand left.
@@ -37,28 +38,28 @@ func (p *inspectPrinter) table(title string, columns []string, rows [][]string) 
 	if len(rows) == 0 || p.err != nil {
 		return
 	}
-	p.line("\n%s", p.ink.bold(title))
-	var cols []column
+	p.line("\n%s", p.ink.Bold(title))
+	var cols []output.Column
 	for _, c := range columns {
 		name, left := strings.CutPrefix(c, "<")
-		cols = append(cols, column{title: name, left: left})
+		cols = append(cols, output.Column{Title: name, Left: left})
 	}
 	if p.err == nil {
-		p.err = printTable(p.w, p.ink, cols, rows)
+		p.err = output.Table(p.w, p.ink, cols, rows)
 	}
 }
 
 func (p *inspectPrinter) print(in *inspection) {
-	p.field("object", "%s", p.ink.bold(in.Object))
+	p.field("object", "%s", p.ink.Bold(in.Object))
 	if in.Size < 1000 {
 		p.field("size", "%d bytes", in.Size)
 	} else {
-		p.field("size", "%s bytes (%s)", countText(in.Size), sizeText(in.Size))
+		p.field("size", "%s bytes (%s)", output.Count(in.Size), output.Size(in.Size))
 	}
 	if in.err == nil {
-		p.field("state", "%s", p.ink.green("whole"))
+		p.field("state", "%s", p.ink.Green("whole"))
 	} else {
-		p.field("state", "%s", p.ink.red("damaged: ")+why(in.err))
+		p.field("state", "%s", p.ink.Red("damaged: ")+why(in.err))
 	}
 	for _, key := range slices.Sorted(maps.Keys(in.own)) {
 		if n, ok := in.own[key].(float64); ok {
@@ -114,7 +115,7 @@ func (p *inspectPrinter) head(h *fragment.Head) {
 		p.field("frozen", "%s", timestamp(h.Time))
 	}
 	offset, _ := h.Directory()
-	p.field("layout", "header %d, slices up to byte %s, directory and footer up to %s", fragment.HeadLen, countText(offset), countText(h.Len()))
+	p.field("layout", "header %d, slices up to byte %s, directory and footer up to %s", fragment.HeadLen, output.Count(offset), output.Count(h.Len()))
 }
 
 func timestamp(t fragment.Micros) string {
@@ -127,7 +128,7 @@ func timestamp(t fragment.Micros) string {
 func (p *inspectPrinter) checks(checks []fragment.Check) {
 	var rows [][]string
 	for _, c := range checks {
-		rows = append(rows, []string{c.What, countText(c.Offset), fmt.Sprintf("%08x", c.Have), p.verdict(c)})
+		rows = append(rows, []string{c.What, output.Count(c.Offset), fmt.Sprintf("%08x", c.Have), p.verdict(c)})
 	}
 	p.table("Checksums", []string{"<of", "at byte", "stored", "<"}, rows)
 }
@@ -136,7 +137,7 @@ func (p *inspectPrinter) verdict(c fragment.Check) string {
 	if c.OK() {
 		return "ok"
 	}
-	return p.ink.red(fmt.Sprintf("BAD: the bytes have %08x", c.Want))
+	return p.ink.Red(fmt.Sprintf("BAD: the bytes have %08x", c.Want))
 }
 
 func num[N ~uint64 | ~uint32](n N) string { return strconv.FormatUint(uint64(n), 10) }
@@ -174,7 +175,7 @@ func after(from, to fragment.Micros) string {
 	if to == from {
 		return "same"
 	}
-	return "+" + timeText(time.Duration(to-from)*time.Microsecond)
+	return "+" + output.Duration(time.Duration(to-from)*time.Microsecond)
 }
 
 func (p *inspectPrinter) states(of string, states []fragment.LogState) {
@@ -207,7 +208,7 @@ func (p *inspectPrinter) index(x *fragment.Index) {
 		for _, r := range l.Rows {
 			lost := ""
 			if r.Lost {
-				lost = p.ink.red("lost")
+				lost = p.ink.Red("lost")
 			}
 			rows = append(rows, []string{num(l.Log), num(l.Attachment), num(r.N), num(r.First), num(r.End()), num(r.Offset), num(r.Length),
 				timestamp(r.TimeMin), after(r.TimeMin, r.TimeMax), lost})
@@ -216,7 +217,7 @@ func (p *inspectPrinter) index(x *fragment.Index) {
 	of := fmt.Sprintf(" of objects [%d, %d)", x.From, x.To)
 	p.table("Slices"+of, []string{"log", "attachment", "object", "from", "to", "at byte", "bytes", "<first appended", "last", "<"}, rows)
 	if len(rows) == 0 {
-		p.line("\n%s\nnone", p.ink.bold("Slices"+of))
+		p.line("\n%s\nnone", p.ink.Bold("Slices"+of))
 	}
 	p.states(fmt.Sprintf(" at object %d", x.To), x.States)
 }
@@ -244,14 +245,14 @@ func (p *inspectPrinter) batches(s inspectedSlice) {
 			for _, h := range e.Headers {
 				headers = append(headers, h.Key+"="+preview(h.Value, 24))
 			}
-			rows = append(rows, []string{num(lsn), countText(len(e.Data)), strings.Join(headers, " "), preview(e.Data, 72)})
+			rows = append(rows, []string{num(lsn), output.Count(len(e.Data)), strings.Join(headers, " "), preview(e.Data, 72)})
 		}
 	}
 	p.table("Entries"+strings.TrimPrefix(title, "Batches"), []string{"lsn", "bytes", "<headers", "<data"}, rows)
 }
 
 func (p *inspectPrinter) batch(x fragment.ExaminedBatch) []string {
-	row := []string{countText(x.Offset), countText(x.Length), "", "", "", "", "", "", "", "", "", ""}
+	row := []string{output.Count(x.Offset), output.Count(x.Length), "", "", "", "", "", "", "", "", "", ""}
 	if b := x.Batch; b.Len() > 0 {
 		copy(row[2:], []string{num(b.From()), num(b.To()), timestamp(b.Time()), dash(b.Producer()), num(b.ProducerEpoch()),
 			fmt.Sprintf("[%d, %d)", b.FirstSeq(), b.LastSeq()+1), b.Codec().String()})
@@ -263,7 +264,7 @@ func (p *inspectPrinter) batch(x fragment.ExaminedBatch) []string {
 		}
 	}
 	if x.Err != nil {
-		row[11] = p.ink.red(why(x.Err))
+		row[11] = p.ink.Red(why(x.Err))
 	}
 	return row
 }

@@ -10,6 +10,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 func newLogCommand() *cobra.Command {
@@ -23,7 +27,7 @@ digits and "._/-", and an id that no other log ever has. Its entries have the LS
 		Example: `  wpd log create orders
   wpd log list
   wpd log show orders -o json`,
-		Args: knownCommand,
+		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newLogCreateCommand(), newLogListCommand(), newLogShowCommand(), newLogSetCommand(),
@@ -39,12 +43,12 @@ func logCommand(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client,
 		return withClient(cmd, func(ctx context.Context, c *wpd.Client) error {
 			err := run(ctx, c, args[0])
 			if errors.Is(err, wpd.ErrUncertain) {
-				err = advise(err, "wpd log show "+args[0]+" tells whether it was done")
+				err = exit.Advise(err, "wpd log show "+args[0]+" tells whether it was done")
 			}
 			return err
 		})
 	}
-	addConnectFlags(cmd)
+	connect.AddFlags(cmd)
 	return cmd
 }
 
@@ -52,14 +56,14 @@ func logCommand(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client,
 func findLog(ctx context.Context, c *wpd.Client, name string) (*wpd.Log, error) {
 	log, err := c.Log(ctx, name)
 	if errors.Is(err, wpd.ErrNotFound) {
-		err = advise(err, "wpd log list shows what is there")
+		err = exit.Advise(err, "wpd log list shows what is there")
 	}
 	return log, err
 }
 
 // withClient connects, runs, and closes.
 func withClient(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client) error) error {
-	ctx, c, done, err := connect(cmd)
+	ctx, c, done, err := connect.Client(cmd)
 	if err != nil {
 		return err
 	}
@@ -115,7 +119,7 @@ func entryBytesMax(info wpd.LogInfo) uint32 {
 // tellLog prints a log that was made or changed as an object, or says so to
 // people, on stderr.
 func tellLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, said string) error {
-	if !wantsObjects(cmd) {
+	if !output.WantsObjects(cmd) {
 		_, err := fmt.Fprintln(cmd.ErrOrStderr(), said)
 		return err
 	}
@@ -123,5 +127,5 @@ func tellLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, said string)
 	if err != nil {
 		return err
 	}
-	return printObject(cmd, makeLogJSON(info))
+	return output.Object(cmd, makeLogJSON(info))
 }

@@ -5,11 +5,12 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 )
 
 // logConfigFlags are the flags for what can be set per log.
 type logConfigFlags struct {
-	entryBytesMax byteSize
+	entryBytesMax cmdline.ByteSize
 	dedicated     bool
 	zone          string
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 func newLogCreateCommand() *cobra.Command {
@@ -48,7 +49,7 @@ they were opened with. -o json prints the log as it is then.`,
 	flags := addLogConfigFlags(cmd)
 	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		if !flags.given(cmd) {
-			return usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated or --zone")
+			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated or --zone")
 		}
 		if err := flags.check(); err != nil {
 			return err

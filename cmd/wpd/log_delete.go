@@ -7,6 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 func newLogTrimCommand() *cobra.Command {
@@ -21,7 +24,7 @@ there is none it wants --yes.`,
 	}
 	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		if before == 0 {
-			return usagef(cmd, "--before is 0; the first LSN is 1")
+			return exit.Usagef(cmd, "--before is 0; the first LSN is 1")
 		}
 		log, err := findLog(ctx, c, name)
 		if err != nil {
@@ -38,8 +41,8 @@ there is none it wants --yes.`,
 		case lsn <= info.First:
 			return tellLog(ctx, cmd, log, fmt.Sprintf("nothing to trim: log %s starts at LSN %d", name, info.First))
 		}
-		gone := fmt.Sprintf("%s of log %s, LSNs [%d, %d)", entriesText(uint64(lsn-info.First)), name, info.First, lsn)
-		if err := confirm(ctx, cmd, "This drops "+gone+", for ever", "yes"); err != nil {
+		gone := fmt.Sprintf("%s of log %s, LSNs [%d, %d)", output.Entries(uint64(lsn-info.First)), name, info.First, lsn)
+		if err := cmdline.Confirm(ctx, cmd, "This drops "+gone+", for ever", "yes"); err != nil {
 			return err
 		}
 		if err := log.Trim(ctx, lsn); err != nil {
@@ -49,7 +52,7 @@ there is none it wants --yes.`,
 	})
 	cmd.Flags().Uint64Var(&before, "before", 0, "the first LSN to keep")
 	_ = cmd.MarkFlagRequired("before")
-	addYesFlag(cmd)
+	cmdline.AddYesFlag(cmd)
 	return cmd
 }
 
@@ -72,19 +75,19 @@ once more; where there is none it wants --yes.`,
 		if err != nil {
 			return err
 		}
-		what := fmt.Sprintf("This removes log %s with %s, for ever", name, entriesText(uint64(info.Tail-info.First)))
-		if err := confirm(ctx, cmd, what, name); err != nil {
+		what := fmt.Sprintf("This removes log %s with %s, for ever", name, output.Entries(uint64(info.Tail-info.First)))
+		if err := cmdline.Confirm(ctx, cmd, what, name); err != nil {
 			return err
 		}
 		if err := c.Delete(ctx, name); err != nil {
 			return err
 		}
-		if wantsObjects(cmd) {
-			return printObject(cmd, makeLogJSON(info))
+		if output.WantsObjects(cmd) {
+			return output.Object(cmd, makeLogJSON(info))
 		}
 		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "removed log %s, id %d\n", name, info.ID)
 		return err
 	})
-	addYesFlag(cmd)
+	cmdline.AddYesFlag(cmd)
 	return cmd
 }

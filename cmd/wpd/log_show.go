@@ -12,6 +12,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 func newLogListCommand() *cobra.Command {
@@ -32,7 +34,7 @@ one line, with all that wpd log show has.`,
 			return withClient(cmd, func(ctx context.Context, c *wpd.Client) error { return listLogs(ctx, cmd, c, prefix) })
 		},
 	}
-	addConnectFlags(cmd)
+	connect.AddFlags(cmd)
 	return cmd
 }
 
@@ -42,18 +44,18 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 		if err != nil {
 			return err
 		}
-		if wantsObjects(cmd) {
-			if err := printObject(cmd, makeLogJSON(info)); err != nil {
+		if output.WantsObjects(cmd) {
+			if err := output.Object(cmd, makeLogJSON(info)); err != nil {
 				return err
 			}
 			continue
 		}
 		rows = append(rows, []string{
 			info.Name, strconv.FormatUint(uint64(info.ID), 10), lsnText(info.First), lsnText(info.Tail),
-			countText(uint64(info.Tail - info.First)), sizeText(int64(info.Bytes)), momentText(info.Created),
+			output.Count(uint64(info.Tail - info.First)), output.Size(int64(info.Bytes)), momentText(info.Created),
 		})
 	}
-	if wantsObjects(cmd) {
+	if output.WantsObjects(cmd) {
 		return nil
 	}
 	if len(rows) == 0 {
@@ -61,8 +63,8 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 		return err
 	}
 	out := cmd.OutOrStdout()
-	return printTable(out, inkFor(cmd, out), []column{
-		{"name", true}, {"id", false}, {"first", false}, {"tail", false}, {"entries", false}, {"bytes", false}, {"created", true},
+	return output.Table(out, output.InkFor(cmd, out), []output.Column{
+		{Title: "name", Left: true}, {Title: "id"}, {Title: "first"}, {Title: "tail"}, {Title: "entries"}, {Title: "bytes"}, {Title: "created", Left: true},
 	}, rows)
 }
 
@@ -84,16 +86,16 @@ which are the ranges of LSNs that one chain of objects holds.`,
 		if err != nil {
 			return err
 		}
-		return printResult(cmd, makeLogJSON(info), func(w io.Writer, ink ink) error { return printLog(w, ink, info) })
+		return output.Result(cmd, makeLogJSON(info), func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info) })
 	})
 }
 
-func printLog(w io.Writer, ink ink, info wpd.LogInfo) error {
-	bytes := sizeText(int64(info.Bytes))
+func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
+	bytes := output.Size(int64(info.Bytes))
 	if info.TrimmedBytes > 0 {
-		bytes += ", " + sizeText(int64(info.TrimmedBytes)) + " of them trimmed"
+		bytes += ", " + output.Size(int64(info.TrimmedBytes)) + " of them trimmed"
 	}
-	limit := sizeText(int64(entryBytesMax(info)))
+	limit := output.Size(int64(entryBytesMax(info)))
 	if entryBytesMax(info) == fragment.EntryBytesDefault {
 		limit += " (default)"
 	}
@@ -105,11 +107,11 @@ func printLog(w io.Writer, ink ink, info wpd.LogInfo) error {
 	if info.Writer != "" {
 		writer = fmt.Sprintf("%s, chain epoch %d", info.Writer, uint64(info.Epoch))
 	}
-	err := printFields(w, ink, [][2]string{
-		{"name", ink.bold(info.Name)},
+	err := output.Fields(w, ink, [][2]string{
+		{"name", ink.Bold(info.Name)},
 		{"id", strconv.FormatUint(uint64(info.ID), 10)},
 		{"LSNs", fmt.Sprintf("[%s, %s)", lsnText(info.First), lsnText(info.Tail))},
-		{"entries", countText(uint64(info.Tail - info.First))},
+		{"entries", output.Count(uint64(info.Tail - info.First))},
 		{"bytes", bytes},
 		{"entry limit", limit},
 		{"writer", writer},
@@ -128,7 +130,7 @@ func printLog(w io.Writer, ink ink, info wpd.LogInfo) error {
 	if _, err := fmt.Fprintln(w); err != nil {
 		return err
 	}
-	return printTable(w, ink, []column{{"chain", false}, {"attachment", false}, {"from", false}, {"to", false}}, rows)
+	return output.Table(w, ink, []output.Column{{Title: "chain"}, {Title: "attachment"}, {Title: "from"}, {Title: "to"}}, rows)
 }
 
 func newLogProducersCommand() *cobra.Command {
@@ -165,20 +167,20 @@ func listProducers(ctx context.Context, cmd *cobra.Command, log *wpd.Log) error 
 		if err != nil {
 			return err
 		}
-		if wantsObjects(cmd) {
+		if output.WantsObjects(cmd) {
 			j := producerJSON{Name: p.Name, ID: p.ID, Epoch: p.Epoch, LastSequence: p.Last, LastLSN: p.LastLSN}
 			if !p.Time.IsZero() {
 				t := p.Time.UTC()
 				j.Time = &t
 			}
-			if err := printObject(cmd, j); err != nil {
+			if err := output.Object(cmd, j); err != nil {
 				return err
 			}
 			continue
 		}
-		rows = append(rows, []string{p.Name, fmt.Sprint(uint64(p.Epoch)), countText(p.Last), lsnText(p.LastLSN), momentText(p.Time)})
+		rows = append(rows, []string{p.Name, fmt.Sprint(uint64(p.Epoch)), output.Count(p.Last), lsnText(p.LastLSN), momentText(p.Time)})
 	}
-	if wantsObjects(cmd) {
+	if output.WantsObjects(cmd) {
 		return nil
 	}
 	if len(rows) == 0 {
@@ -186,8 +188,8 @@ func listProducers(ctx context.Context, cmd *cobra.Command, log *wpd.Log) error 
 		return err
 	}
 	out := cmd.OutOrStdout()
-	return printTable(out, inkFor(cmd, out), []column{
-		{"name", true}, {"epoch", false}, {"last sequence", false}, {"last LSN", false}, {"time", true},
+	return output.Table(out, output.InkFor(cmd, out), []output.Column{
+		{Title: "name", Left: true}, {Title: "epoch"}, {Title: "last sequence"}, {Title: "last LSN"}, {Title: "time", Left: true},
 	}, rows)
 }
 

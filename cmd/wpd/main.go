@@ -2,63 +2,25 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"io"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/bench"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/demo"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 
-// run runs one command line and returns the exit code. The first interrupt
-// ends the command cleanly, the second one at once.
+// run runs one command line and returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {
-	signal.Ignore(syscall.SIGPIPE) // a reader that left is an error of the write, so that we clean up
-	ctx, stop := untilSignal()
-	defer stop()
-
 	root := newRootCommand()
-	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	addCompletionCommand(root)
-	started := false
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		if err := errors.Join(checkOutput(cmd), cmd.ValidateRequiredFlags()); err != nil {
-			return err
-		}
-		started = true
-		return nil
-	}
-	cmd, err := root.ExecuteContextC(ctx)
-	if err == nil {
-		return exitDone
-	}
-	if !started { // arguments and flags, by cobra
-		err = usage(cmd, err)
-	}
-	return report(cmd, err, ctx.Err() != nil)
-}
-
-// untilSignal is a context that the first interrupt or SIGTERM ends. From when
-// it has ended on, the next one ends the process.
-func untilSignal() (ctx context.Context, stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	first := make(chan os.Signal, 1)
-	signal.Notify(first, os.Interrupt, syscall.SIGTERM)
-	go func() {
-		select {
-		case <-first:
-		case <-ctx.Done():
-		}
-		signal.Stop(first)
-		cancel()
-	}()
-	return ctx, cancel
+	return cmdline.Execute(root, args)
 }
 
 func newRootCommand() *cobra.Command {
@@ -77,21 +39,16 @@ limit, 130 interrupted.`,
   wpd tail greetings -n 10
   wpd demo                                 see it work, in a temporary directory
   wpd bench append                         how fast it is here, beside the disk itself`,
-		SilenceUsage:  true,
-		SilenceErrors: true,
-		Args:          knownCommand,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Args: cmdline.KnownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	root.SetFlagErrorFunc(flagError)
-	addOutputFlags(root)
-	completeValues(root, "output", "table", "json", "yaml")
-	completeValues(root, "color", "auto", "always", "never")
+	cmdline.InitRoot(root)
 	addGroup(root, "Logs and entries", newLogCommand(), newAppendCommand(), newReadCommand(), newTailCommand())
 	addGroup(root, "Servers", newDevCommand(), newServeCommand(), newConfigCommand(),
 		newStatusCommand(), newHealthCommand(), newStatCommand())
 	addGroup(root, "Clusters", newClusterCommand())
-	addGroup(root, "Trying and checking", newDemoCommand(), newBenchCommand(), newDoctorCommand(), newVerifyCommand(), newInspectCommand())
-	root.AddCommand(newVersionCommand(), newManCommand(), newDemoIngestCommand(), newDoctorRacerCommand())
+	addGroup(root, "Trying and checking", demo.NewCommand(), bench.NewCommand(), newDoctorCommand(), newVerifyCommand(), newInspectCommand())
+	root.AddCommand(newVersionCommand(), newManCommand(), demo.NewIngestCommand(), newDoctorRacerCommand())
 	return root
 }
 

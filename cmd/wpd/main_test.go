@@ -2,15 +2,10 @@ package main
 
 import (
 	"bytes"
-	"context"
-	"errors"
-	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,32 +13,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
-// runEnv makes the test binary run as wpd: commands start themselves again.
-const runEnv = "WPD_TEST_RUN"
-
 func TestMain(m *testing.M) {
-	if os.Getenv(runEnv) != "" && !slices.Contains(os.Args, "-test.fuzzworker") {
-		os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
-	}
-	os.Setenv(runEnv, "1") //nolint:errcheck // for our children
-	code := m.Run()
+	code := clitest.Main(m, run)
 	if builtDir != "" {
 		os.RemoveAll(builtDir) //nolint:errcheck // a directory of temporary files
 	}
 	os.Exit(code)
-}
-
-// runWpd runs a command line in this process.
-func runWpd(args ...string) (code int, stdout, stderr string) {
-	var out, errs bytes.Buffer
-	code = run(args, &out, &errs)
-	return code, out.String(), errs.String()
 }
 
 func TestExitCodesOfCommandLines(t *testing.T) {
@@ -116,7 +95,7 @@ func TestExitCodesOfCommandLines(t *testing.T) {
 		{"demo a b", 2, "at most 1 arg"},
 	} {
 		t.Run(c.args, func(t *testing.T) {
-			code, _, stderr := runWpd(strings.Fields(c.args)...)
+			code, _, stderr := clitest.Run(strings.Fields(c.args)...)
 			require.Equal(t, c.code, code, stderr)
 			require.Contains(t, stderr, c.stderr)
 			if code == 0 {
@@ -129,62 +108,20 @@ func TestExitCodesOfCommandLines(t *testing.T) {
 }
 
 func TestVersion(t *testing.T) {
-	_, table, _ := runWpd("version")
+	_, table, _ := clitest.Run("version")
 	require.Regexp(t, `^wpd .* go1\.\S+ \w+/\w+\n$`, table)
-	_, js, _ := runWpd("version", "-o", "json")
+	_, js, _ := clitest.Run("version", "-o", "json")
 	require.Regexp(t, `^\{"version":".*","go":"go1.*","platform":".*"\}\n$`, js)
 }
 
-func TestClassify(t *testing.T) {
-	for _, c := range []struct {
-		err  error
-		code int
-	}{
-		{errors.New("anything"), 1},
-		{wpd.ErrInvalid, 2},
-		{wpd.ErrNotFound, 3},
-		{wpd.ErrDeleted, 3},
-		{&wpd.TrimmedError{}, 3},
-		{&wpd.BeyondTailError{}, 3},
-		{fs.ErrNotExist, 3},
-		{wpd.ErrExists, 4},
-		{&wpd.TailError{}, 4},
-		{&wpd.FencedError{}, 4},
-		{&wpd.SequenceError{}, 4},
-		{&wpd.StaleError{}, 4},
-		{&cluster.LockedError{}, 4},
-		{&cluster.OtherClusterError{}, 4},
-		{&cluster.CopiedError{}, 4},
-		{wpd.ErrUnavailable, 5},
-		{wpd.ErrClosed, 5},
-		{&wpd.BusyError{}, 5},
-		{context.DeadlineExceeded, 5},
-		{api.ErrForbidden, 1},
-		{&wpd.WrongClusterError{}, 4},
-		{os.ErrDeadlineExceeded, 1},
-		{wpd.ErrUncertain, 6},
-		{fmt.Errorf("%w: %w", wpd.ErrUncertain, wpd.ErrUnavailable), 6},
-		{&wpd.DataLossError{Err: fs.ErrNotExist}, 7},
-		{&fragment.CorruptError{}, 7},
-		{&wpd.LimitError{}, 8},
-		{syscall.ENOSPC, 8},
-		{&exitError{7, wpd.ErrNotFound}, 7},
-	} {
-		code, _ := classify(fmt.Errorf("wrapped: %w", c.err))
-		require.Equal(t, c.code, code, "%T %v", c.err, c.err)
-	}
-	_, try := classify(advise(wpd.ErrUnavailable, "something else"))
-	require.Equal(t, "something else", try)
-}
-
 func TestBrokenPipeIsQuiet(t *testing.T) {
-	require.False(t, isBrokenPipe(&net.OpError{Err: os.NewSyscallError("write", syscall.EPIPE)}), "a connection is no output of ours")
+	require.False(t, exit.IsBrokenPipe(&net.OpError{Err: os.NewSyscallError("write", syscall.EPIPE)}), "a connection is no output of ours")
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
 	require.NoError(t, r.Close())
 	defer w.Close() //nolint:errcheck // a pipe
 	var stderr bytes.Buffer
-	require.Equal(t, exitPipe, run([]string{"version"}, w, &stderr))
+	require.Equal(t, exit.Pipe, run([]string{"version"}, w, &stderr))
 	require.Empty(t, stderr.String())
 }
 
@@ -205,7 +142,7 @@ func TestInterrupt(t *testing.T) {
 			}, 20*time.Second, 10*time.Millisecond)
 			require.NoError(t, cmd.Process.Signal(os.Interrupt))
 			err := cmd.Wait()
-			require.Equal(t, exitInterrupted, cmd.ProcessState.ExitCode(), "%v: %s", err, stderr.String())
+			require.Equal(t, exit.Interrupted, cmd.ProcessState.ExitCode(), "%v: %s", err, stderr.String())
 			require.Contains(t, stderr.String(), "interrupted")
 			left, err := os.ReadDir(dir)
 			require.NoError(t, err)

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 )
 
 func newManCommand() *cobra.Command {
@@ -29,7 +31,7 @@ func writeManPages(root *cobra.Command, dir string) error {
 		cmd.Long = keepLines(cmd.Long)
 		cmd.DisableAutoGenTag = true // with it, no two builds give the same pages
 	})
-	header := &doc.GenManHeader{Section: "1", Source: "wpd " + readVersion().Version, Manual: "wpd"}
+	header := &doc.GenManHeader{Section: "1", Source: "wpd " + buildinfo.Read().Version, Manual: "wpd"}
 	if err := doc.GenManTree(root, header, dir); err != nil {
 		return fmt.Errorf("write man pages: %w", err)
 	}

@@ -14,6 +14,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // terminal runs a command whose stdin and stderr are a terminal.
@@ -27,8 +30,8 @@ type terminal struct {
 	over chan struct{}
 }
 
-func (w *world) startTerminal(stdout io.Writer, args ...string) *terminal {
-	t := w.t
+func startTerminal(w *clitest.World, stdout io.Writer, args ...string) *terminal {
+	t := w.T
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	require.NoError(t, err)
 	fd := int(master.Fd())
@@ -38,7 +41,7 @@ func (w *world) startTerminal(stdout io.Writer, args ...string) *terminal {
 	slave, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
 	defer slave.Close() //nolint:errcheck // the child has it
-	x := &terminal{t: t, master: master, over: make(chan struct{}), cmd: exec.Command(os.Args[0], append(args, w.flags...)...)}
+	x := &terminal{t: t, master: master, over: make(chan struct{}), cmd: exec.Command(os.Args[0], append(args, w.Flags...)...)}
 	x.cmd.Env = append(os.Environ(), "TERM=xterm")
 	x.cmd.Stdin, x.cmd.Stdout, x.cmd.Stderr = slave, stdout, slave
 	if stdout == nil {
@@ -94,22 +97,22 @@ func (x *terminal) end() (int, string) {
 // What destroys asks on a terminal, and does nothing without the right answer.
 func TestConfirmOnTerminal(t *testing.T) {
 	w := serverWorld(t)
-	w.ok("append", "a", inputFile(t, "1\n2\n3\n"), "--create")
+	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
 	for _, c := range []struct {
 		args, typed string
 		code        int
 		shown       string
 		left        string
 	}{
-		{"log trim a --before 3", "\n", exitUnexpected, "not confirmed; nothing was done", "1\n2\n3\n"},
-		{"log trim a --before 3", "y\n", exitUnexpected, "not confirmed", "1\n2\n3\n"},
-		{"log trim a --before 3", "\x04", exitUnexpected, "not confirmed", "1\n2\n3\n"},
-		{"log trim a --before 3", "\x03", exitInterrupted, "interrupted", "1\n2\n3\n"},
-		{"log trim a --before 3", "yes\n", exitDone, "trimmed 2 entries of log a, LSNs [1, 3)", "3\n"},
-		{"log delete a", "yes\n", exitUnexpected, "not confirmed", "3\n"},
-		{"log delete a", " a \n", exitDone, "removed log a", ""},
+		{"log trim a --before 3", "\n", exit.Unexpected, "not confirmed; nothing was done", "1\n2\n3\n"},
+		{"log trim a --before 3", "y\n", exit.Unexpected, "not confirmed", "1\n2\n3\n"},
+		{"log trim a --before 3", "\x04", exit.Unexpected, "not confirmed", "1\n2\n3\n"},
+		{"log trim a --before 3", "\x03", exit.Interrupted, "interrupted", "1\n2\n3\n"},
+		{"log trim a --before 3", "yes\n", exit.Done, "trimmed 2 entries of log a, LSNs [1, 3)", "3\n"},
+		{"log delete a", "yes\n", exit.Unexpected, "not confirmed", "3\n"},
+		{"log delete a", " a \n", exit.Done, "removed log a", ""},
 	} {
-		x := w.startTerminal(io.Discard, strings.Fields(c.args)...)
+		x := startTerminal(w, io.Discard, strings.Fields(c.args)...)
 		x.waitFor("to go ahead: ")
 		if c.typed == "\x03" { // the pty is not the child's controlling terminal
 			require.NoError(t, x.cmd.Process.Signal(os.Interrupt))
@@ -121,61 +124,61 @@ func TestConfirmOnTerminal(t *testing.T) {
 		require.Contains(t, shown, c.shown)
 		require.Contains(t, shown, "for ever")
 		if c.left != "" {
-			require.Equal(t, c.left, w.ok("read", "a"))
+			require.Equal(t, c.left, w.OK("read", "a"))
 		}
 	}
-	w.fails(exitNotFound, "log", "show", "a")
+	w.Fails(exit.NotFound, "log", "show", "a")
 }
 
 // So does what begins another incarnation of a cluster: until then the present one
 // goes on.
 func TestRecoverOnTerminal(t *testing.T) {
 	w := embeddedWorld(t, t.TempDir())
-	w.ok("log", "create", "a")
-	restore := "cluster snapshot restore " + inputFile(t, metadataOf(w))
-	other := &world{t: t, flags: []string{"--bucket", w.bucket, "--data-dir", filepath.Join(t.TempDir(), "node")}}
+	w.OK("log", "create", "a")
+	restore := "cluster snapshot restore " + clitest.InputFile(t, metadataOf(w))
+	other := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket, "--data-dir", filepath.Join(t.TempDir(), "node")}}
 	for _, c := range []struct {
 		args, typed string
 		code        int
 		shown       string
 	}{
-		{"cluster recover", "yes\n", exitUnexpected, "not confirmed; nothing was done"},
-		{restore, "\n", exitUnexpected, "not confirmed; nothing was done"},
-		{restore, "n1\n", exitDone, "incarnation 2 is ready"},
+		{"cluster recover", "yes\n", exit.Unexpected, "not confirmed; nothing was done"},
+		{restore, "\n", exit.Unexpected, "not confirmed; nothing was done"},
+		{restore, "n1\n", exit.Done, "incarnation 2 is ready"},
 	} {
-		w.ok("log", "show", "a")
-		x := other.startTerminal(io.Discard, strings.Fields(c.args)...)
+		w.OK("log", "show", "a")
+		x := startTerminal(other, io.Discard, strings.Fields(c.args)...)
 		x.waitFor("to go ahead: ")
 		x.typeIn(c.typed)
 		code, shown := x.end()
 		require.Equal(t, c.code, code, "%+v: %s", c, shown)
 		require.Contains(t, shown, c.shown)
 	}
-	require.Contains(t, w.fails(exitConflict, "log", "show", "a"), "goes on as incarnation 2")
+	require.Contains(t, w.Fails(exit.Conflict, "log", "show", "a"), "goes on as incarnation 2")
 }
 
 func TestAppendOnTerminal(t *testing.T) {
 	t.Setenv("NO_COLOR", "")
 	w := serverWorld(t)
-	x := w.startTerminal(nil, "append", "a", "--create")
+	x := startTerminal(w, nil, "append", "a", "--create")
 	x.waitFor("reading lines from the terminal; Ctrl-D ends")
 	x.typeIn("typed\n\x04")
 	code, shown := x.end()
 	require.Zero(t, code, shown)
 	require.Contains(t, shown, "appended 1 entry, LSNs [1, 2)")
-	require.Equal(t, "typed\n", w.ok("read", "a"))
+	require.Equal(t, "typed\n", w.OK("read", "a"))
 
 	// On a terminal, even a line that had no newline gets one; titles stand
 	// out, unless that is not wanted.
-	w.ok("append", "a", inputFile(t, "cut"))
-	_, shown = w.startTerminal(nil, "read", "a").end()
+	w.OK("append", "a", clitest.InputFile(t, "cut"))
+	_, shown = startTerminal(w, nil, "read", "a").end()
 	require.Equal(t, "typed\r\ncut\r\n", shown)
-	_, shown = w.startTerminal(nil, "log", "list").end()
+	_, shown = startTerminal(w, nil, "log", "list").end()
 	require.Contains(t, shown, "\x1b[2mname")
-	_, shown = w.startTerminal(nil, "log", "list", "--color", "never").end()
+	_, shown = startTerminal(w, nil, "log", "list", "--color", "never").end()
 	require.NotContains(t, shown, "\x1b[")
 	t.Setenv("NO_COLOR", "1")
-	_, shown = w.startTerminal(nil, "log", "list").end()
+	_, shown = startTerminal(w, nil, "log", "list").end()
 	require.Regexp(t, `^name `, shown)
 }
 
@@ -185,7 +188,7 @@ func TestProgressOnTerminal(t *testing.T) {
 	r, in, err := os.Pipe()
 	require.NoError(t, err)
 	defer in.Close() //nolint:errcheck // a pipe
-	x := w.startTerminal(nil, "append", "a", fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), r.Fd()), "--create")
+	x := startTerminal(w, nil, "append", "a", fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), r.Fd()), "--create")
 	_, err = io.WriteString(in, "an entry\n")
 	require.NoError(t, err)
 	x.waitFor("appended 1 entry, 8 B, ")

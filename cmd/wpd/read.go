@@ -11,6 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // readCommand is what the flags of wpd read and wpd tail say.
@@ -106,9 +110,9 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.StringVar(&c.until, "until", "", "end before the first entry appended at this time or later: a time, or -5m")
 	f.Uint64Var(&c.limit, "limit", 0, "end after so many entries (0: no limit)")
 	f.BoolVar(&c.linearizable, "linearizable", false, "see all that was acknowledged to anybody before")
-	f.StringVar(&c.format, "format", "lines", "how to write the entries: "+oneOf(readFormats))
-	addConnectFlags(cmd)
-	completeValues(cmd, "format", readFormats...)
+	f.StringVar(&c.format, "format", "lines", "how to write the entries: "+output.OneOf(readFormats))
+	connect.AddFlags(cmd)
+	cmdline.CompleteValues(cmd, "format", readFormats...)
 }
 
 // selection is what to read, and how to write it.
@@ -128,11 +132,11 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 	s := selection{to: wpd.LSN(c.to), limit: c.limit, follow: c.follow, linearizable: c.linearizable, format: c.format}
 	switch {
 	case !slices.Contains(readFormats, c.format):
-		return s, fmt.Errorf("--format is %q; want %s", c.format, oneOf(readFormats))
-	case wantsObjects(cmd) && f.Changed("format") && c.format != outputFormat(cmd):
-		return s, fmt.Errorf("-o %s and --format %s ask for different things; give one of them", outputFormat(cmd), c.format)
-	case wantsObjects(cmd):
-		s.format = outputFormat(cmd)
+		return s, fmt.Errorf("--format is %q; want %s", c.format, output.OneOf(readFormats))
+	case output.WantsObjects(cmd) && f.Changed("format") && c.format != output.Format(cmd):
+		return s, fmt.Errorf("-o %s and --format %s ask for different things; give one of them", output.Format(cmd), c.format)
+	case output.WantsObjects(cmd):
+		s.format = output.Format(cmd)
 	}
 	var err error
 	if s.from, err = parsePlace(c.from, now); err != nil {
@@ -157,7 +161,7 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 func (c *readCommand) run(cmd *cobra.Command, log string) error {
 	s, err := c.parse(cmd, time.Now())
 	if err != nil {
-		return usage(cmd, err)
+		return exit.UsageError(cmd, err)
 	}
 	bucket, _ := cmd.Flags().GetString("bucket")
 	if dir, _ := cmd.Flags().GetString("data-dir"); bucket != "" && dir == "" {
@@ -180,7 +184,7 @@ func (s *selection) options() []wpd.ReadOption {
 
 // read reads from a server, or from a node in this process.
 func (s *selection) read(cmd *cobra.Command, name string) (err error) {
-	ctx, client, done, err := connect(cmd)
+	ctx, client, done, err := connect.Client(cmd)
 	if err != nil {
 		return err
 	}
@@ -195,7 +199,7 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 	}
 	defer r.Close() //nolint:errcheck // nothing was written
 	out := newReadOutput(cmd, s)
-	defer out.progress.clear()
+	defer out.progress.Clear()
 	if s.follow {
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
@@ -220,7 +224,7 @@ func (s *selection) copy(ctx context.Context, r *wpd.Reader, out *readOutput) er
 		case err == nil:
 		case errors.Is(err, io.EOF):
 			return nil
-		case typed[*wpd.DataLossError](err):
+		case exit.IsType[*wpd.DataLossError](err):
 			if err := out.lost(err); err != nil {
 				return err
 			}

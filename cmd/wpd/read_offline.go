@@ -12,6 +12,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -34,9 +37,9 @@ func (s *selection) offlineOptions() (offline.ReadOptions, error) {
 func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) (err error) {
 	o, err := s.offlineOptions()
 	if err != nil {
-		return usage(cmd, err)
+		return exit.UsageError(cmd, err)
 	}
-	ctx, cancel, err := offlineContext(cmd)
+	ctx, cancel, err := connect.OfflineContext(cmd)
 	if err != nil {
 		return err
 	}
@@ -48,7 +51,7 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) (err err
 	defer func() { err = errors.Join(err, store.Close()) }()
 	out := newReadOutput(cmd, s)
 	b, err := offline.Open(ctx, store, offline.Options{Progress: func(p offline.Progress) {
-		out.progress.say("looking for logs: %s of %s objects", countText(p.Objects), countText(p.Of))
+		out.progress.Say("looking for logs: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}})
 	if err != nil {
 		return err
@@ -67,7 +70,7 @@ func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offli
 	next = max(o.From, l.First)
 	for e, err := range b.Read(ctx, l, o) {
 		switch {
-		case typed[*wpd.DataLossError](err):
+		case exit.IsType[*wpd.DataLossError](err):
 			if err := out.lost(err); err != nil {
 				return next, err
 			}

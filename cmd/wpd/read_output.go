@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // readOutput is where the entries go that wpd read reads, and what it has to
@@ -18,7 +20,7 @@ type readOutput struct {
 	cmd      *cobra.Command
 	w        *bufio.Writer
 	entries  *entryWriter
-	progress *progress
+	progress *output.Progress
 
 	count  uint64
 	bytes  int64
@@ -29,10 +31,10 @@ type readOutput struct {
 
 func newReadOutput(cmd *cobra.Command, s *selection) *readOutput {
 	out := cmd.OutOrStdout()
-	o := &readOutput{cmd: cmd, w: bufio.NewWriterSize(out, 256<<10), progress: &progress{}}
-	o.entries = newEntryWriter(o.w, s.format, !s.follow && !isTerminal(out))
-	if !s.follow && !isTerminal(out) {
-		o.progress = newProgress(cmd)
+	o := &readOutput{cmd: cmd, w: bufio.NewWriterSize(out, 256<<10), progress: &output.Progress{}}
+	o.entries = newEntryWriter(o.w, s.format, !s.follow && !output.IsTerminal(out))
+	if !s.follow && !output.IsTerminal(out) {
+		o.progress = output.NewProgress(cmd)
 	}
 	return o
 }
@@ -48,7 +50,7 @@ func (o *readOutput) write(entries []wpd.Entry) error {
 	o.away = false
 	if now := time.Now(); now.Sub(o.said) > 100*time.Millisecond {
 		o.said = now
-		o.progress.say("read %s, %s", entriesText(o.count), sizeText(o.bytes))
+		o.progress.Say("read %s, %s", output.Entries(o.count), output.Size(o.bytes))
 	}
 	return nil
 }
@@ -59,7 +61,7 @@ func (o *readOutput) lost(err error) error {
 	if err := o.w.Flush(); err != nil {
 		return err
 	}
-	o.progress.clear()
+	o.progress.Clear()
 	_, err = fmt.Fprintf(o.cmd.ErrOrStderr(), "%s: %v\n", o.cmd.CommandPath(), err)
 	return err
 }
@@ -81,20 +83,20 @@ func (o *readOutput) unavailable(ctx context.Context, err error) error {
 // end writes what is left, and returns the error that the command ends with:
 // err, or that entries are lost. next is the LSN that would have come next.
 func (o *readOutput) end(log string, next wpd.LSN, err error) error {
-	o.progress.clear()
+	o.progress.Clear()
 	flushErr := o.w.Flush()
 	switch {
-	case isBrokenPipe(flushErr):
+	case exit.IsBrokenPipe(flushErr):
 		return flushErr
-	case isBrokenPipe(err):
+	case exit.IsBrokenPipe(err):
 		return err
 	case err != nil:
-		fmt.Fprintf(o.cmd.ErrOrStderr(), "read %s; to go on: --from %d\n", entriesText(o.count), next)
+		fmt.Fprintf(o.cmd.ErrOrStderr(), "read %s; to go on: --from %d\n", output.Entries(o.count), next)
 		return errors.Join(err, flushErr)
 	case flushErr != nil:
 		return flushErr
 	case o.losses > 0:
-		return advise(&exitError{exitDataLoss, fmt.Errorf("log %s: %s could not be read", log, plural(o.losses, "range"))},
+		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("log %s: %s could not be read", log, output.Plural(o.losses, "range"))),
 			"wpd verify says what is damaged; all around it was read")
 	}
 	return nil

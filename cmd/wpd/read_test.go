@@ -12,23 +12,26 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // ways runs a test against each way to read what a world has: through it, and,
 // where there is nobody to disturb, from its bucket alone.
-func ways(w *world, test func(run func(args ...string) (int, string, string), offline bool)) {
-	test(w.run, false)
-	test(func(args ...string) (int, string, string) { return runWpd(append(args, "--bucket", w.bucket)...) }, true)
+func ways(w *clitest.World, test func(run func(args ...string) (int, string, string), offline bool)) {
+	test(w.Run, false)
+	test(func(args ...string) (int, string, string) { return clitest.Run(append(args, "--bucket", w.Bucket)...) }, true)
 }
 
 func TestReadPositions(t *testing.T) {
 	w := serverWorld(t)
-	w.ok("append", "a", inputFile(t, "1\n2\n3\n"), "--create")
+	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
 	// Times are told apart in microseconds; the two inputs lie further
 	// apart than that, by all that happens between two commands.
-	w.ok("append", "a", inputFile(t, "4\n5\n"))
+	w.OK("append", "a", clitest.InputFile(t, "4\n5\n"))
 	times := map[string]string{}
-	for line := range strings.Lines(w.ok("read", "a", "-o", "json")) {
+	for line := range strings.Lines(w.OK("read", "a", "-o", "json")) {
 		var lsn int
 		var at string
 		_, err := fmt.Sscanf(strings.NewReplacer(`"`, " ", ",", " ").Replace(line), "{ lsn :%d  time : %s", &lsn, &at)
@@ -68,98 +71,98 @@ func TestReadPositions(t *testing.T) {
 			require.Equal(t, want, strings.ReplaceAll(out, "\n", ""), args)
 		}
 		for args, want := range map[string]int{
-			"--from 10":        exitNotFound,
-			"--from 10 --to 5": exitUsage,
-			"--from 0":         exitUsage,
-			"--from x":         exitUsage,
-			"--to 0":           exitUsage,
-			"--to -1":          exitUsage,
-			"--until x":        exitUsage,
-			"--until 5":        exitUsage,
-			"--from 2026-01-02T00:00:00Z --until 2026-01-01T00:00:00Z": exitUsage,
-			"--format xml":         exitUsage,
-			"--format whole":       exitUsage,
-			"-o yaml --format raw": exitUsage,
-			"-o json --format raw": exitUsage,
-			"extra":                exitUsage,
+			"--from 10":        exit.NotFound,
+			"--from 10 --to 5": exit.Usage,
+			"--from 0":         exit.Usage,
+			"--from x":         exit.Usage,
+			"--to 0":           exit.Usage,
+			"--to -1":          exit.Usage,
+			"--until x":        exit.Usage,
+			"--until 5":        exit.Usage,
+			"--from 2026-01-02T00:00:00Z --until 2026-01-01T00:00:00Z": exit.Usage,
+			"--format xml":         exit.Usage,
+			"--format whole":       exit.Usage,
+			"-o yaml --format raw": exit.Usage,
+			"-o json --format raw": exit.Usage,
+			"extra":                exit.Usage,
 		} {
 			code, out, said := run(append([]string{"read", "a"}, strings.Fields(args)...)...)
 			require.Equal(t, want, code, "%s: %s", args, said)
 			require.Empty(t, out)
 		}
 		code, _, _ := run("read", "nosuch")
-		require.Equal(t, exitNotFound, code)
+		require.Equal(t, exit.NotFound, code)
 		for _, args := range []string{"--from tail", "--linearizable"} {
 			code, out, said := run(append([]string{"read", "a"}, strings.Fields(args)...)...)
 			if offline {
-				require.Equal(t, exitUsage, code, said)
+				require.Equal(t, exit.Usage, code, said)
 			} else {
 				require.Zero(t, code, said)
 				require.Equal(t, args == "--from tail", out == "")
 			}
 		}
 	})
-	code, _, said := runWpd("read", "a", "--bucket", w.bucket, "--follow")
-	require.Equal(t, exitUsage, code, said)
-	code, _, said = runWpd("read", "a", "--bucket", w.bucket, "--addr", "127.0.0.1:1")
-	require.Equal(t, exitUsage, code, said)
+	code, _, said := clitest.Run("read", "a", "--bucket", w.Bucket, "--follow")
+	require.Equal(t, exit.Usage, code, said)
+	code, _, said = clitest.Run("read", "a", "--bucket", w.Bucket, "--addr", "127.0.0.1:1")
+	require.Equal(t, exit.Usage, code, said)
 }
 
 func TestReadTrimmed(t *testing.T) {
-	worlds(t, func(t *testing.T, w *world) {
-		w.ok("append", "a", inputFile(t, "1\n2\n3\n"), "--create")
-		w.ok("log", "trim", "a", "--before", "3", "--yes")
-		require.Equal(t, "3\n", w.ok("read", "a"))
-		require.Equal(t, "3\n", w.ok("read", "a", "--from", "-9"))
-		require.Contains(t, w.fails(exitNotFound, "read", "a", "--from", "2"), "LSN 2 is trimmed, the first left is 3")
+	worlds(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
+		w.OK("log", "trim", "a", "--before", "3", "--yes")
+		require.Equal(t, "3\n", w.OK("read", "a"))
+		require.Equal(t, "3\n", w.OK("read", "a", "--from", "-9"))
+		require.Contains(t, w.Fails(exit.NotFound, "read", "a", "--from", "2"), "LSN 2 is trimmed, the first left is 3")
 	})
 }
 
 // A follower gets each entry at once.
 func TestTail(t *testing.T) {
 	w := serverWorld(t)
-	w.ok("append", "a", inputFile(t, "1\n2\n3\n"), "--create")
-	last := w.start("tail", "a", "-n", "2", "--limit", "4")
-	require.Equal(t, "2", last.line())
-	require.Equal(t, "3", last.line())
-	all := w.start("read", "a", "--follow", "--format", "json", "--to", "6")
+	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create")
+	last := w.Start("tail", "a", "-n", "2", "--limit", "4")
+	require.Equal(t, "2", last.Line())
+	require.Equal(t, "3", last.Line())
+	all := w.Start("read", "a", "--follow", "--format", "json", "--to", "6")
 	for range 3 {
-		all.line()
+		all.Line()
 	}
-	w.ok("append", "a", inputFile(t, "4"))
-	require.Equal(t, "4", last.line(), "with a newline, though it had none")
-	require.Contains(t, all.line(), `"data":"4"`)
-	w.ok("append", "a", inputFile(t, "5\n"))
-	require.Equal(t, "5", last.line())
-	require.Contains(t, all.line(), `"data":"5"`)
-	for _, p := range []*running{last, all} {
-		code, rest := p.end()
-		require.Zero(t, code, p.said())
+	w.OK("append", "a", clitest.InputFile(t, "4"))
+	require.Equal(t, "4", last.Line(), "with a newline, though it had none")
+	require.Contains(t, all.Line(), `"data":"4"`)
+	w.OK("append", "a", clitest.InputFile(t, "5\n"))
+	require.Equal(t, "5", last.Line())
+	require.Contains(t, all.Line(), `"data":"5"`)
+	for _, p := range []*clitest.Process{last, all} {
+		code, rest := p.End()
+		require.Zero(t, code, p.Said())
 		require.Empty(t, rest)
-		require.Empty(t, p.said())
+		require.Empty(t, p.Said())
 	}
-	w.fails(exitNotFound, "tail", "nosuch")
-	w.fails(exitUsage, "tail", "a", "-n", "-1")
-	w.fails(exitUsage, "tail", "a", "--from", "1")
+	w.Fails(exit.NotFound, "tail", "nosuch")
+	w.Fails(exit.Usage, "tail", "a", "-n", "-1")
+	w.Fails(exit.Usage, "tail", "a", "--from", "1")
 }
 
 // A plain tail begins with what comes after it has started.
 func TestTailFromNowOn(t *testing.T) {
 	w := serverWorld(t)
-	w.ok("append", "a", inputFile(t, "old\n"), "--create")
-	p := w.start("tail", "a")
+	w.OK("append", "a", clitest.InputFile(t, "old\n"), "--create")
+	p := w.Start("tail", "a")
 	got := make(chan string, 1)
-	go func() { got <- p.line() }()
+	go func() { got <- p.Line() }()
 	for {
-		w.ok("append", "a", inputFile(t, "new\n"))
+		w.OK("append", "a", clitest.InputFile(t, "new\n"))
 		select {
 		case line := <-got:
 			require.Equal(t, "new", line)
-			p.signal(os.Interrupt)
-			code, rest := p.end()
-			require.Equal(t, exitInterrupted, code, p.said())
+			p.Signal(os.Interrupt)
+			code, rest := p.End()
+			require.Equal(t, exit.Interrupted, code, p.Said())
 			require.NotContains(t, rest, "old")
-			require.Regexp(t, `^read \d+ entr(y|ies); to go on: --from \d+\nwpd tail: interrupted\n$`, p.said())
+			require.Regexp(t, `^read \d+ entr(y|ies); to go on: --from \d+\nwpd tail: interrupted\n$`, p.Said())
 			return
 		default:
 		}
@@ -170,13 +173,13 @@ func TestTailFromNowOn(t *testing.T) {
 // could not write.
 func TestTailToBrokenPipe(t *testing.T) {
 	w := serverWorld(t)
-	w.ok("append", "a", inputFile(t, "1\n2\n"), "--create")
+	w.OK("append", "a", clitest.InputFile(t, "1\n2\n"), "--create")
 	r, out, err := os.Pipe()
 	require.NoError(t, err)
 	defer out.Close() //nolint:errcheck // a pipe
 	var said bytes.Buffer
 	ended := make(chan int)
-	go func() { ended <- run(append([]string{"tail", "a", "-n", "1"}, w.flags...), out, &said) }()
+	go func() { ended <- run(append([]string{"tail", "a", "-n", "1"}, w.Flags...), out, &said) }()
 	b := make([]byte, 10)
 	n, err := r.Read(b)
 	require.NoError(t, err)
@@ -184,7 +187,7 @@ func TestTailToBrokenPipe(t *testing.T) {
 	require.NoError(t, r.Close())
 	select {
 	case code := <-ended:
-		require.Equal(t, exitPipe, code)
+		require.Equal(t, exit.Pipe, code)
 		require.Empty(t, said.String())
 	case <-time.After(20 * time.Second):
 		t.Fatal("it goes on, though nobody reads")
@@ -193,13 +196,13 @@ func TestTailToBrokenPipe(t *testing.T) {
 
 func TestReadToBrokenPipe(t *testing.T) {
 	w := embeddedWorld(t, t.TempDir())
-	w.ok("append", "a", inputFile(t, strings.Repeat("x", 1<<20)), "--create", "--format", "whole")
+	w.OK("append", "a", clitest.InputFile(t, strings.Repeat("x", 1<<20)), "--create", "--format", "whole")
 	r, out, err := os.Pipe()
 	require.NoError(t, err)
 	require.NoError(t, r.Close())
 	defer out.Close() //nolint:errcheck // a pipe
 	var said bytes.Buffer
-	require.Equal(t, exitPipe, run(append([]string{"read", "a"}, w.flags...), out, &said))
+	require.Equal(t, exit.Pipe, run(append([]string{"read", "a"}, w.Flags...), out, &said))
 	require.Empty(t, said.String())
 }
 
@@ -207,9 +210,9 @@ func TestReadToBrokenPipe(t *testing.T) {
 func TestReadDataLoss(t *testing.T) {
 	w := embeddedWorld(t, t.TempDir())
 	for i := range 3 { // each in a chain of its own
-		w.ok("append", "a", inputFile(t, fmt.Sprintf("%d\n", i+1)), "--create")
+		w.OK("append", "a", clitest.InputFile(t, fmt.Sprintf("%d\n", i+1)), "--create")
 	}
-	u, err := url.Parse(w.bucket)
+	u, err := url.Parse(w.Bucket)
 	require.NoError(t, err)
 	chains, err := filepath.Glob(filepath.Join(u.Path, "chains", "*", "*"))
 	require.NoError(t, err)
@@ -226,7 +229,7 @@ func TestReadDataLoss(t *testing.T) {
 	require.Positive(t, damaged)
 	ways(w, func(run func(...string) (int, string, string), offline bool) {
 		code, out, said := run("read", "a")
-		require.Equal(t, exitDataLoss, code, "offline %v: %s", offline, said)
+		require.Equal(t, exit.DataLoss, code, "offline %v: %s", offline, said)
 		require.Equal(t, "1\n3\n", out)
 		require.Contains(t, said, "[2, 3)")
 		require.Contains(t, said, "log a")

@@ -28,6 +28,10 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -116,7 +120,7 @@ func serve(t *testing.T, args ...string) *served {
 
 // onDir are the flags of a server in a directory.
 func onDir(dir string, more ...string) []string {
-	return append([]string{"serve", "--bucket", fileURL(filepath.Join(dir, "objects")), "--data-dir", filepath.Join(dir, "node")}, more...)
+	return append([]string{"serve", "--bucket", connect.FileURL(filepath.Join(dir, "objects")), "--data-dir", filepath.Join(dir, "node")}, more...)
 }
 
 const serveWait = 60 * time.Second
@@ -263,7 +267,7 @@ func TestServe(t *testing.T) {
 	dir := t.TempDir()
 	config := filepath.Join(dir, "wpd.yaml")
 	require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, "bucket: %s\ndata_dir: %s\nnode_id: alpha\nwindow: 4\n",
-		fileURL(filepath.Join(dir, "objects")), filepath.Join(dir, "node")), 0o600))
+		connect.FileURL(filepath.Join(dir, "objects")), filepath.Join(dir, "node")), 0o600))
 	s := serve(t, "serve", "--config", config, "--log-level", "info").waitReady()
 	before, _, _ := strings.Cut(s.said(), "ready ")
 	for _, want := range []string{"wpd starts", "version=", "wpd is open", "node=alpha", "cluster=", "bucket=file://", "listen=" + s.grpc, "http_listen=" + s.http} {
@@ -290,7 +294,7 @@ func TestServe(t *testing.T) {
 	cancel() // nobody will take any more
 	<-done
 
-	n, err := node.Open(t.Context(), node.Config{Bucket: fileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node")})
+	n, err := node.Open(t.Context(), node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node")})
 	require.NoError(t, err)
 	log, err := n.Client().Log(t.Context(), "log")
 	require.NoError(t, err)
@@ -311,9 +315,9 @@ func TestServe(t *testing.T) {
 func TestServeInUse(t *testing.T) {
 	dir := t.TempDir()
 	s := serve(t, onDir(dir)...).waitReady()
-	serve(t, onDir(dir)...).fails(exitConflict, "is in use", "stop that process")
-	serve(t, onDir(t.TempDir(), "--listen", s.grpc)...).fails(exitConflict, "grpc listener: listen tcp "+s.grpc+": bind: address already in use", "--listen")
-	serve(t, onDir(t.TempDir(), "--http-listen", s.http)...).fails(exitConflict, "http listener: listen tcp "+s.http, "--http-listen")
+	serve(t, onDir(dir)...).fails(exit.Conflict, "is in use", "stop that process")
+	serve(t, onDir(t.TempDir(), "--listen", s.grpc)...).fails(exit.Conflict, "grpc listener: listen tcp "+s.grpc+": bind: address already in use", "--listen")
+	serve(t, onDir(t.TempDir(), "--http-listen", s.http)...).fails(exit.Conflict, "http listener: listen tcp "+s.http, "--http-listen")
 	require.Equal(t, "ready\n", s.get("/readyz"))
 	s.signal(os.Interrupt)
 	require.Zero(t, s.end(), s.said())
@@ -329,19 +333,19 @@ func TestServeRefuses(t *testing.T) {
 		code     int
 		why, try string
 	}{
-		{[]string{"serve"}, exitUsage, "no bucket", "wpd serve --help"},
-		{[]string{"serve", "--bucket", "file:///x"}, exitUsage, "no data directory", ""},
-		{onDir(dir, "--listen", "0.0.0.0:0"), exitUsage, "no TLS yet", "--insecure"},
-		{onDir(dir, "--http-listen", ":0"), exitUsage, "no TLS yet", "--http-listen"},
-		{onDir(dir, "--listen", "192.0.2.1:7070", "--insecure"), exitUsage, "192.0.2.1:7070", "an address of this machine"},
-		{onDir(dir, "--raft-listen", "192.0.2.1:7071", "--insecure", "--bootstrap"), exitUsage, "192.0.2.1:7071", "--raft-listen"},
-		{onDir(dir, "--config", "/does/not/exist"), exitNotFound, "/does/not/exist", ""},
-		{onDir(dir, "--window", "100"), exitUsage, "want 1 to 64", ""},
-		{[]string{"serve", "--bucket", fileURL(file), "--data-dir", dir + "/n"}, exitUnexpected, "not a directory", ""},
-		{[]string{"serve", "--bucket", "nonsense://x", "--data-dir", dir + "/n"}, exitUsage, "unknown scheme", "file:///absolute/path"},
-		{[]string{"dev", "--dir", file}, exitUnexpected, "not a directory", ""},
-		{[]string{"dev", "--listen", "0.0.0.0:0"}, exitUsage, "no TLS yet", "--insecure"},
-		{[]string{"dev", "--window", "3"}, exitUsage, "unknown flag: --window", ""},
+		{[]string{"serve"}, exit.Usage, "no bucket", "wpd serve --help"},
+		{[]string{"serve", "--bucket", "file:///x"}, exit.Usage, "no data directory", ""},
+		{onDir(dir, "--listen", "0.0.0.0:0"), exit.Usage, "no TLS yet", "--insecure"},
+		{onDir(dir, "--http-listen", ":0"), exit.Usage, "no TLS yet", "--http-listen"},
+		{onDir(dir, "--listen", "192.0.2.1:7070", "--insecure"), exit.Usage, "192.0.2.1:7070", "an address of this machine"},
+		{onDir(dir, "--raft-listen", "192.0.2.1:7071", "--insecure", "--bootstrap"), exit.Usage, "192.0.2.1:7071", "--raft-listen"},
+		{onDir(dir, "--config", "/does/not/exist"), exit.NotFound, "/does/not/exist", ""},
+		{onDir(dir, "--window", "100"), exit.Usage, "want 1 to 64", ""},
+		{[]string{"serve", "--bucket", connect.FileURL(file), "--data-dir", dir + "/n"}, exit.Unexpected, "not a directory", ""},
+		{[]string{"serve", "--bucket", "nonsense://x", "--data-dir", dir + "/n"}, exit.Usage, "unknown scheme", "file:///absolute/path"},
+		{[]string{"dev", "--dir", file}, exit.Unexpected, "not a directory", ""},
+		{[]string{"dev", "--listen", "0.0.0.0:0"}, exit.Usage, "no TLS yet", "--insecure"},
+		{[]string{"dev", "--window", "3"}, exit.Usage, "unknown flag: --window", ""},
 	} {
 		serve(t, c.args...).fails(c.code, c.why, c.try)
 	}
@@ -357,19 +361,19 @@ func TestServeInsecure(t *testing.T) {
 // TestServeBucketRefuses: a bucket that does not let us in is an error, not a
 // wait.
 func TestServeBucketRefuses(t *testing.T) {
-	bucket := newS3(t)
-	bucket.refuse.Store(true)
-	s := serveBinary(t, os.Args[0], bucket.env(), "serve", "--bucket", bucket.url(), "--data-dir", t.TempDir()+"/n")
-	s.fails(exitUnavailable, "can't be used", "the credentials")
+	bucket := clitest.NewS3(t)
+	bucket.Refuse.Store(true)
+	s := serveBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", t.TempDir()+"/n")
+	s.fails(exit.Unavailable, "can't be used", "the credentials")
 	require.NotContains(t, s.said(), "hunter2")
 }
 
 // TestServeSecondSignal: while a drain waits for a store that hangs, a second
 // signal ends the process at once; the next start seals, and all is there.
 func TestServeSecondSignal(t *testing.T) {
-	bucket := newS3(t)
+	bucket := clitest.NewS3(t)
 	dir := t.TempDir()
-	s := serveBinary(t, os.Args[0], bucket.env(), "serve", "--bucket", bucket.url(), "--data-dir", dir).waitReady()
+	s := serveBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", dir).waitReady()
 	require.NotContains(t, s.said(), "hunter2")
 	a := newAppender(t, s.grpc, "log")
 	ctx, cancel := context.WithTimeout(t.Context(), serveWait)
@@ -380,8 +384,8 @@ func TestServeSecondSignal(t *testing.T) {
 		a.run(ctx)
 	}()
 	require.Eventually(t, func() bool { return a.count() > 10 }, serveWait, time.Millisecond)
-	release := bucket.hang("chains/")
-	bucket.waitHanging(t, 1)
+	release := bucket.Hang("chains/")
+	bucket.WaitHanging(t, 1)
 	s.signal(syscall.SIGTERM)
 	s.waitSaid("stopping")
 	select {
@@ -396,7 +400,7 @@ func TestServeSecondSignal(t *testing.T) {
 	cancel()
 	<-done
 
-	s = serveBinary(t, os.Args[0], bucket.env(), "serve", "--bucket", bucket.url(), "--data-dir", dir).waitReady()
+	s = serveBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", dir).waitReady()
 	c, err := wpd.Dial(t.Context(), s.grpc)
 	require.NoError(t, err)
 	defer c.Close() //nolint:errcheck // nothing is in flight
@@ -415,16 +419,16 @@ func TestServeSecondSignal(t *testing.T) {
 // TestServeGivesUp: a store that hangs keeps a server from stopping for no
 // longer than its close timeout; that it left something is an error.
 func TestServeGivesUp(t *testing.T) {
-	bucket := newS3(t)
-	s := serveBinary(t, os.Args[0], bucket.env(), "serve", "--bucket", bucket.url(), "--data-dir", t.TempDir(), "--close-timeout", "500ms").waitReady()
-	bucket.hang("chains/")
+	bucket := clitest.NewS3(t)
+	s := serveBinary(t, os.Args[0], bucket.Env(), "serve", "--bucket", bucket.BucketURL(), "--data-dir", t.TempDir(), "--close-timeout", "500ms").waitReady()
+	bucket.Hang("chains/")
 	a := newAppender(t, s.grpc, "log")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go a.run(ctx)
-	bucket.waitHanging(t, 1)
+	bucket.WaitHanging(t, 1)
 	s.signal(syscall.SIGTERM)
-	s.fails(exitUnavailable, "stop in good order", "start it again")
+	s.fails(exit.Unavailable, "stop in good order", "start it again")
 }
 
 // TestServeFails: a node that can't write any more ends its process, and says
@@ -440,7 +444,7 @@ func TestServeFails(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	go a.run(ctx)
-	s.fails(exitConflict, "the node has failed", "find out who else writes to this bucket")
+	s.fails(exit.Conflict, "the node has failed", "find out who else writes to this bucket")
 	require.Zero(t, a.count())
 }
 
@@ -467,7 +471,7 @@ func TestServeJSON(t *testing.T) {
 // environment has one.
 func TestServeMemory(t *testing.T) {
 	for env, want := range map[string]string{
-		"X=1":               fmt.Sprintf("%.0f", float64(96<<20+1<<20+memoryMore+nodeBallast)),
+		"X=1":               fmt.Sprintf("%.0f", float64(96<<20+1<<20+memory.Overhead+memory.NodeBallast)),
 		"GOMEMLIMIT=123MiB": fmt.Sprintf("%.0f", float64(123<<20)),
 	} {
 		s := serveBinary(t, os.Args[0], []string{env}, onDir(t.TempDir(), "--cache", "1MiB")...).waitReady()
@@ -509,7 +513,7 @@ func TestDev(t *testing.T) {
 	s := serveBinary(t, os.Args[0], []string{"TMPDIR=" + tmp}, "dev").waitReady()
 	banner, _, _ := strings.Cut(s.said(), "ready ")
 	require.Regexp(t, `\Awpd dev \S+\n  gRPC  `+s.grpc+`\n  HTTP  http://`+s.http+`/\n  data  `+tmp+`/wpd-dev-\d+  \(temporary: lost at exit; --dir keeps it\)\n\z`, banner)
-	code, _, stderr := runWpd("bench", "append", "--addr", s.grpc, "--rounds", "1", "--entries", "100", "--warmup", "0")
+	code, _, stderr := clitest.Run("bench", "append", "--addr", s.grpc, "--rounds", "1", "--entries", "100", "--warmup", "0")
 	require.Zero(t, code, stderr)
 	require.NotContains(t, stderr, "no raw limit", "benches are allowed")
 	require.NoError(t, s.reflects())

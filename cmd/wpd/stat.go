@@ -9,6 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -51,7 +54,7 @@ It goes on until -n lines were printed or Ctrl-C.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	}
-	addServerFlags(cmd)
+	connect.AddServerFlags(cmd)
 	cmd.Flags().DurationVarP(&c.interval, "interval", "i", time.Second, "time between the lines")
 	cmd.Flags().Uint64VarP(&c.count, "count", "n", 0, "end after so many lines (0: never)")
 	return cmd
@@ -59,20 +62,20 @@ It goes on until -n lines were printed or Ctrl-C.`,
 
 func (c statCommand) run(cmd *cobra.Command) (err error) {
 	if c.interval < statIntervalMin || c.interval > statIntervalMax {
-		return usagef(cmd, "--interval is %v; want %v to %v", c.interval, statIntervalMin, statIntervalMax)
+		return exit.Usagef(cmd, "--interval is %v; want %v to %v", c.interval, statIntervalMin, statIntervalMax)
 	}
-	ctx, a, done, err := connectAdmin(cmd)
+	ctx, a, done, err := connect.Admin(cmd)
 	if err != nil {
 		return err
 	}
-	defer func() { err = untilInterrupt(cmd, joinDone(err, done)) }()
+	defer func() { err = untilInterrupt(cmd, connect.JoinDone(err, done)) }()
 	return c.watch(ctx, cmd, a)
 }
 
 // watch prints lines until there are enough.
 func (c statCommand) watch(ctx context.Context, cmd *cobra.Command, a statsWatcher) error {
 	out := cmd.OutOrStdout()
-	ink, again := inkFor(cmd, out), isTerminal(out)
+	ink, again := output.InkFor(cmd, out), output.IsTerminal(out)
 	var last *adminv1.Stats
 	lines := uint64(0)
 	for s, err := range a.WatchStats(ctx, c.interval) {
@@ -85,8 +88,8 @@ func (c statCommand) watch(ctx context.Context, cmd *cobra.Command, a statsWatch
 		}
 		r := ratesOf(last, s)
 		last = s
-		if wantsObjects(cmd) {
-			err = printObject(cmd, r)
+		if output.WantsObjects(cmd) {
+			err = output.Object(cmd, r)
 		} else {
 			err = printStatLine(out, ink, r, lines == 0 || again && lines%statHeaderEvery == 0)
 		}
@@ -120,14 +123,14 @@ var statColumns = []struct {
 		return statNumber(*r.CacheHits)
 	}},
 	{"in flight", 9, func(r rates) string { return statBytes(r.InFlight) }},
-	{"writers", 7, func(r rates) string { return countText(r.Appenders) }},
-	{"readers", 7, func(r rates) string { return countText(r.Readers) }},
+	{"writers", 7, func(r rates) string { return output.Count(r.Appenders) }},
+	{"readers", 7, func(r rates) string { return output.Count(r.Readers) }},
 	{"CPU %", 5, func(r rates) string { return statNumber(r.CPU) }},
 	{"RSS", 8, func(r rates) string { return statBytes(r.RSS) }},
 }
 
 // printStatLine prints rates, under the header if it is wanted.
-func printStatLine(w io.Writer, ink ink, r rates, header bool) error {
+func printStatLine(w io.Writer, ink output.Ink, r rates, header bool) error {
 	titles, values := "", ""
 	for i, c := range statColumns {
 		if i > 0 {
@@ -138,7 +141,7 @@ func printStatLine(w io.Writer, ink ink, r rates, header bool) error {
 		values += fmt.Sprintf("%*s", c.width, c.value(r))
 	}
 	if header {
-		values = ink.dim(titles) + "\n" + values
+		values = ink.Dim(titles) + "\n" + values
 	}
 	_, err := fmt.Fprintln(w, values) // in one write: what is piped on is whole lines
 	return err
@@ -152,26 +155,26 @@ func statRate(v float64) string {
 	case v < 10:
 		return statNumber(v)
 	}
-	return countText(int64(v + 0.5))
+	return output.Count(int64(v + 0.5))
 }
 
 func statNumber(v float64) string {
 	if v == 0 {
 		return "-"
 	}
-	return digits(v)
+	return output.Digits(v)
 }
 
 func statMicros(us uint64) string {
 	if us == 0 {
 		return "-"
 	}
-	return microsText(float64(us))
+	return output.Micros(float64(us))
 }
 
 func statBytes(n uint64) string {
 	if n == 0 {
 		return "-"
 	}
-	return sizeText(int64(n))
+	return output.Size(int64(n))
 }

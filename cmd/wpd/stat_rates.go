@@ -3,6 +3,7 @@ package main
 import (
 	"time"
 
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -39,10 +40,10 @@ func ratesOf(from, to *adminv1.Stats) rates {
 		return float64(now - before)
 	}
 	perS := func(counter func(*adminv1.Stats) uint64, unit float64) float64 {
-		return round(rose(counter) / unit / took)
+		return output.Round(rose(counter) / unit / took)
 	}
 	r := rates{
-		Time: time.UnixMicro(to.GetNowMicros()).UTC(), Seconds: round(took),
+		Time: time.UnixMicro(to.GetNowMicros()).UTC(), Seconds: output.Round(took),
 		EntriesPerS:  perS((*adminv1.Stats).GetAppendedEntries, 1),
 		MBPerS:       perS((*adminv1.Stats).GetAppendedBytes, 1e6),
 		BatchesPerS:  perS((*adminv1.Stats).GetAppendedBatches, 1),
@@ -55,7 +56,7 @@ func ratesOf(from, to *adminv1.Stats) rates {
 	}
 	hits, misses := rose((*adminv1.Stats).GetCacheHits), rose((*adminv1.Stats).GetCacheMisses)
 	if hits+misses > 0 {
-		percent := round(100 * hits / (hits + misses))
+		percent := output.Round(100 * hits / (hits + misses))
 		r.CacheHits = &percent
 	}
 	return r

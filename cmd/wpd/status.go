@@ -10,25 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
-
-// addServerFlags adds the flags of commands that are about a server and nothing
-// else.
-func addServerFlags(cmd *cobra.Command) {
-	f := cmd.Flags()
-	f.StringSlice("addr", nil, "address of the server, HOST:PORT (default $"+addrEnv+", or else "+addrDefault+")")
-	f.Duration("timeout", 0, "end the command after this long (0: never)")
-}
-
-// joinDone ends a connection, and adds the error of that, if there was none
-// before.
-func joinDone(err error, done func() error) error {
-	if closing := done(); err == nil {
-		return closing
-	}
-	return err
-}
 
 // statusRateTime is how long wpd status looks on to tell rates.
 const statusRateTime = 500 * time.Millisecond
@@ -95,19 +80,19 @@ not wpd's in the bucket is named, each object with the entries lost with it.`,
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			ctx, a, done, err := connectAdmin(cmd)
+			ctx, a, done, err := connect.Admin(cmd)
 			if err != nil {
 				return err
 			}
-			defer func() { err = joinDone(err, done) }()
+			defer func() { err = connect.JoinDone(err, done) }()
 			s, err := readStatus(ctx, a)
 			if err != nil {
 				return err
 			}
-			return printResult(cmd, s, s.print)
+			return output.Result(cmd, s, s.print)
 		},
 	}
-	addServerFlags(cmd)
+	connect.AddServerFlags(cmd)
 	return cmd
 }
 
@@ -138,7 +123,7 @@ func statusOf(s *adminv1.GetStatusResponse, r rates) *nodeStatus {
 	n := &nodeStatus{
 		Node: s.GetNodeId(), Identity: s.GetIdentity(), State: "serving", Failure: s.GetFailure(), Refusal: s.GetRefusal(), Cluster: s.GetClusterId(),
 		Version: s.GetVersion(), Commit: s.GetCommit(),
-		Started: time.UnixMicro(s.GetStartedMicros()).UTC(), UptimeS: round(float64(s.GetNowMicros()-s.GetStartedMicros()) / 1e6),
+		Started: time.UnixMicro(s.GetStartedMicros()).UTC(), UptimeS: output.Round(float64(s.GetNowMicros()-s.GetStartedMicros()) / 1e6),
 		Bucket: s.GetBucket(), DataDir: s.GetDataDir(), Listeners: []listenerJSON{}, Boot: s.GetBoot(), Incarnation: s.GetIncarnation(),
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub()), Rates: r,
 	}
@@ -162,24 +147,24 @@ func statusOf(s *adminv1.GetStatusResponse, r rates) *nodeStatus {
 	return n
 }
 
-func (s *nodeStatus) print(w io.Writer, ink ink) error {
+func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	var b strings.Builder
 	line := func(name, format string, args ...any) {
-		fmt.Fprintf(&b, "%s  %s\n", ink.dim(fmt.Sprintf("%-9s", name)), fmt.Sprintf(format, args...))
+		fmt.Fprintf(&b, "%s  %s\n", ink.Dim(fmt.Sprintf("%-9s", name)), fmt.Sprintf(format, args...))
 	}
-	state := ink.green(s.State)
+	state := ink.Green(s.State)
 	if s.State != "serving" {
-		state = ink.red(s.State)
+		state = ink.Red(s.State)
 	}
-	line("node", "%s  %s  %s", ink.bold(s.Node), state, ink.dim(s.Identity))
+	line("node", "%s  %s  %s", ink.Bold(s.Node), state, ink.Dim(s.Identity))
 	for _, why := range []string{s.Failure, s.Refusal} {
 		if why != "" {
-			line("", "%s", ink.red(why))
+			line("", "%s", ink.Red(why))
 		}
 	}
-	line("cluster", "%s  %s", s.Cluster, ink.dim(fmt.Sprintf("boot %d, incarnation %d, raft index %d", s.Boot, s.Incarnation, s.RaftIndex)))
-	line("version", "%s  %s", s.Version, ink.dim(commitText(s.Commit, false)))
-	line("up", "%s  %s", uptimeText(s.UptimeS), ink.dim("since "+s.Started.Local().Format(time.DateTime)))
+	line("cluster", "%s  %s", s.Cluster, ink.Dim(fmt.Sprintf("boot %d, incarnation %d, raft index %d", s.Boot, s.Incarnation, s.RaftIndex)))
+	line("version", "%s  %s", s.Version, ink.Dim(commitText(s.Commit, false)))
+	line("up", "%s  %s", uptimeText(s.UptimeS), ink.Dim("since "+s.Started.Local().Format(time.DateTime)))
 	for _, l := range s.Listeners {
 		line(l.Name, "%s", l.Addr)
 	}
@@ -192,16 +177,16 @@ func (s *nodeStatus) print(w io.Writer, ink ink) error {
 		chain = fmt.Sprintf("epoch %d", s.Chain)
 	}
 	line("chain", "%s", chain)
-	line("logs", "%s", countText(s.Logs))
+	line("logs", "%s", output.Count(s.Logs))
 	t := s.Totals
-	line("appended", "%s, %s in %s and %s", entriesText(t.Entries), sizeText(int64(t.Bytes)), batchesText(t.Batches), plural(int(t.Creates), "object"))
+	line("appended", "%s, %s in %s and %s", output.Entries(t.Entries), output.Size(int64(t.Bytes)), output.Batches(t.Batches), output.Plural(int(t.Creates), "object"))
 	r := s.Rates
 	ack := ""
 	if r.AckP50 > 0 {
-		ack = fmt.Sprintf(", acknowledged in p50 %s  p99 %s", microsText(float64(r.AckP50)), microsText(float64(r.AckP99)))
+		ack = fmt.Sprintf(", acknowledged in p50 %s  p99 %s", output.Micros(float64(r.AckP50)), output.Micros(float64(r.AckP99)))
 	}
-	line("now", "%s entries/s, %s MB/s, %s creates/s%s; %s in flight", countText(int64(r.EntriesPerS+0.5)), digits(r.MBPerS), digits(r.CreatesPerS), ack, sizeText(int64(r.InFlight)))
-	line("", "%s of writers, %s of readers, read %s MB/s", plural(int(r.Appenders), "stream"), plural(int(r.Readers), "stream"), digits(r.ReadMBPerS))
+	line("now", "%s entries/s, %s MB/s, %s creates/s%s; %s in flight", output.Count(int64(r.EntriesPerS+0.5)), output.Digits(r.MBPerS), output.Digits(r.CreatesPerS), ack, output.Size(int64(r.InFlight)))
+	line("", "%s of writers, %s of readers, read %s MB/s", output.Plural(int(r.Appenders), "stream"), output.Plural(int(r.Readers), "stream"), output.Digits(r.ReadMBPerS))
 	if s.Scrub != nil {
 		name := "scrub"
 		for _, l := range s.Scrub.lines(ink) {
@@ -209,14 +194,14 @@ func (s *nodeStatus) print(w io.Writer, ink ink) error {
 			name = ""
 		}
 	}
-	line("uses", "%s %% of a processor, RSS %s (at most %s), cache %s", digits(r.CPU), sizeText(int64(r.RSS)), sizeText(int64(t.RSSPeak)), sizeText(int64(t.CacheBytes)))
+	line("uses", "%s %% of a processor, RSS %s (at most %s), cache %s", output.Digits(r.CPU), output.Size(int64(r.RSS)), output.Size(int64(t.RSSPeak)), output.Size(int64(t.CacheBytes)))
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
 // uptimeText is a time in days, hours, minutes and seconds, the largest two.
 func uptimeText(s float64) string {
-	d := seconds(s).Truncate(time.Second)
+	d := output.Seconds(s).Truncate(time.Second)
 	days, hours, minutes := d/(24*time.Hour), d/time.Hour%24, d/time.Minute%60
 	switch {
 	case days > 0:

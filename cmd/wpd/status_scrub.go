@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -67,10 +68,10 @@ func timeOf(micros int64) *time.Time {
 }
 
 // lines says in words how the scrub is, one line for each problem.
-func (s *scrubStatus) lines(ink ink) []string {
+func (s *scrubStatus) lines(ink output.Ink) []string {
 	last := ""
 	if s.Ended != nil {
-		last = ink.dim("  a pass ended " + s.Ended.Local().Format(time.DateTime))
+		last = ink.Dim("  a pass ended " + s.Ended.Local().Format(time.DateTime))
 	}
 	var text string
 	switch s.State {
@@ -79,26 +80,26 @@ func (s *scrubStatus) lines(ink ink) []string {
 	case "waiting":
 		text = "the first pass has not begun"
 	case "reading":
-		text = fmt.Sprintf("reading: %s of about %s, %s", countText(s.Objects), plural(int(s.ObjectsOf), "object"), sizeText(int64(s.Bytes))) + last
+		text = fmt.Sprintf("reading: %s of about %s, %s", output.Count(s.Objects), output.Plural(int(s.ObjectsOf), "object"), output.Size(int64(s.Bytes))) + last
 	default:
-		text = "has read " + plural(int(s.Objects), "object") + ", " + sizeText(int64(s.Bytes)) + last
+		text = "has read " + output.Plural(int(s.Objects), "object") + ", " + output.Size(int64(s.Bytes)) + last
 	}
 	switch {
 	case s.ProblemsTotal > 0:
-		text = ink.red(plural(int(s.ProblemsTotal), "problem")) + "; " + text
+		text = ink.Red(output.Plural(int(s.ProblemsTotal), "problem")) + "; " + text
 	case s.Passes > 0:
 		text = "nothing wrong; " + text
 	}
 	if s.Skipped > 0 {
-		text += ink.red(fmt.Sprintf("  %s could not be read", plural(int(s.Skipped), "object")))
+		text += ink.Red(fmt.Sprintf("  %s could not be read", output.Plural(int(s.Skipped), "object")))
 	}
 	all := []string{text}
 	shown := s.Problems[:min(len(s.Problems), statusProblemsMax)]
 	for _, p := range shown {
-		all = append(all, ink.red(p.String()))
+		all = append(all, ink.Red(p.String()))
 	}
 	if left := int(s.ProblemsTotal) - len(shown); left > 0 {
-		all = append(all, ink.red("… and "+plural(left, "more problem")))
+		all = append(all, ink.Red("… and "+output.Plural(left, "more problem")))
 	}
 	return all
 }

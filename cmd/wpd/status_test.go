@@ -14,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -75,7 +77,7 @@ func TestRates(t *testing.T) {
 func runStat(t *testing.T, a *fakeNode, c statCommand, format string) (string, error) {
 	var out bytes.Buffer
 	cmd := &cobra.Command{SilenceUsage: true, SilenceErrors: true, RunE: func(cmd *cobra.Command, _ []string) error { return c.watch(cmd.Context(), cmd, a) }}
-	addOutputFlags(cmd)
+	output.AddFlags(cmd)
 	cmd.SetOut(&out)
 	cmd.SetArgs([]string{"-o", format})
 	err := cmd.ExecuteContext(t.Context())
@@ -126,10 +128,10 @@ func TestStatLines(t *testing.T) {
 // A node that does nothing shows nothing, and a terminal sees the header again.
 func TestStatLine(t *testing.T) {
 	var out bytes.Buffer
-	require.NoError(t, printStatLine(&out, ink{}, ratesOf(&adminv1.Stats{}, &adminv1.Stats{NowMicros: 1e6}), false))
+	require.NoError(t, printStatLine(&out, output.Ink{}, ratesOf(&adminv1.Stats{}, &adminv1.Stats{NowMicros: 1e6}), false))
 	require.Regexp(t, `^\d\d:\d\d:\d\d( +-){8} +0 +0 +- +-\n$`, out.String())
 	out.Reset()
-	require.NoError(t, printStatLine(&out, ink{}, rates{}, true))
+	require.NoError(t, printStatLine(&out, output.Ink{}, rates{}, true))
 	require.Equal(t, 2, strings.Count(out.String(), "\n"))
 	require.Equal(t, "1.50", statRate(1.5))
 	require.Equal(t, "12", statRate(11.6))
@@ -185,7 +187,7 @@ func TestStatus(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, statusRateTime, a.interval)
 			var out bytes.Buffer
-			require.NoError(t, s.print(&out, ink{}))
+			require.NoError(t, s.print(&out, output.Ink{}))
 			for _, want := range c.want {
 				require.Contains(t, out.String(), want)
 			}
@@ -216,7 +218,7 @@ func runHealth(t *testing.T, patience time.Duration, format string, answers ...e
 			return answer
 		})
 	}}
-	addOutputFlags(cmd)
+	output.AddFlags(cmd)
 	cmd.SetOut(&b)
 	cmd.SetArgs([]string{"-o", format})
 	err = cmd.ExecuteContext(t.Context())
@@ -231,9 +233,9 @@ func TestHealth(t *testing.T) {
 	require.Equal(t, "serving  host:1\n", out)
 
 	out, asked, err = runHealth(t, 0, "table", down, nil)
-	var quiet *quietError
+	var quiet *exit.QuietError
 	require.ErrorAs(t, err, &quiet)
-	require.Equal(t, exitUnavailable, quiet.code)
+	require.Equal(t, exit.Unavailable, quiet.Code)
 	require.Equal(t, 1, asked, "it does not wait")
 	require.Equal(t, "not serving  host:1: unavailable: draining\n", out)
 

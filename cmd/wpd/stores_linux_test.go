@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/stores"
 )
@@ -32,6 +33,6 @@ func TestAppendResumesAfterKillStores(t *testing.T) {
 	stores.Each(t, func(t *testing.T, server *stores.Server) {
 		bucket := server.URL(t)
 		flags := []string{"--bucket", bucket, "--data-dir", filepath.Join(t.TempDir(), "node")}
-		testAppendResumesAfterKill(t, &world{t, flags, bucket})
+		testAppendResumesAfterKill(t, &clitest.World{T: t, Flags: flags, Bucket: bucket})
 	})
 }

@@ -9,6 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -35,7 +38,7 @@ lost or damaged.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runVerify(cmd, bucket, keep) },
 	}
-	addServerFlags(cmd)
+	connect.AddServerFlags(cmd)
 	cmd.Flags().StringVar(&bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
 	cmd.Flags().IntVar(&keep, "keep", 1000, "how many problems, and notes, to print; all are counted")
 	return cmd
@@ -43,24 +46,24 @@ lost or damaged.`,
 
 func runVerify(cmd *cobra.Command, bucket string, keep int) error {
 	if keep <= 0 {
-		return usagef(cmd, "--keep is %d; want at least 1", keep)
+		return exit.Usagef(cmd, "--keep is %d; want at least 1", keep)
 	}
 	start := time.Now()
 	verify, where, again := verifyServer, "the server's bucket", "wpd inspect KEY --addr HOST:PORT"
 	if bucket != "" {
 		where, again = bucket, "wpd inspect KEY --bucket URL"
-		verify = func(cmd *cobra.Command, keep int, say *progress) (*offline.Report, error) {
+		verify = func(cmd *cobra.Command, keep int, say *output.Progress) (*offline.Report, error) {
 			return verifyBucket(cmd, bucket, keep, say)
 		}
 	}
-	say := newProgress(cmd)
+	say := output.NewProgress(cmd)
 	r, err := verify(cmd, keep, say)
-	say.clear()
+	say.Clear()
 	if err != nil {
 		return err
 	}
 	if r.Cluster == "" && r.Chains == 0 {
-		return advise(&exitError{exitNotFound, fmt.Errorf("%s holds no wpd cluster: no cluster.json, and no chain", where)},
+		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("%s holds no wpd cluster: no cluster.json, and no chain", where)),
 			"check the URL, and the prefix in it: an empty bucket must not pass for a whole one")
 	}
 	took := time.Since(start)
@@ -68,22 +71,22 @@ func runVerify(cmd *cobra.Command, bucket string, keep int) error {
 	if err != nil {
 		return err
 	}
-	err = printResult(cmd, json.RawMessage(object), func(w io.Writer, ink ink) error { return printReport(w, ink, r, took) })
+	err = output.Result(cmd, json.RawMessage(object), func(w io.Writer, ink output.Ink) error { return printReport(w, ink, r, took) })
 	switch {
 	case err != nil:
 		return err
 	case r.Damaged():
-		return advise(&exitError{exitDataLoss, fmt.Errorf("%s in the bucket", plural(int(r.ProblemsTotal), "problem"))},
+		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s in the bucket", output.Plural(int(r.ProblemsTotal), "problem"))),
 			again+" shows what is left of an object; restore it from a copy")
 	case !r.OK():
-		return advise(fmt.Errorf("%s of a newer format, which could not be checked", plural(int(r.ProblemsTotal), "object")), "use a newer wpd")
+		return exit.Advise(fmt.Errorf("%s of a newer format, which could not be checked", output.Plural(int(r.ProblemsTotal), "object")), "use a newer wpd")
 	}
 	return nil
 }
 
 // verifyBucket reads a bucket in this process.
-func verifyBucket(cmd *cobra.Command, url string, keep int, say *progress) (_ *offline.Report, err error) {
-	ctx, cancel, err := offlineContext(cmd)
+func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress) (_ *offline.Report, err error) {
+	ctx, cancel, err := connect.OfflineContext(cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -94,19 +97,19 @@ func verifyBucket(cmd *cobra.Command, url string, keep int, say *progress) (_ *o
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	return offline.Verify(ctx, store, offline.VerifyOptions{Keep: keep, Options: offline.Options{Progress: func(p offline.Progress) {
-		say.say("verifying: %s of %s objects, %s", countText(p.Objects), countText(p.Of), sizeText(int64(p.Bytes)))
+		say.Say("verifying: %s of %s objects, %s", output.Count(p.Objects), output.Count(p.Of), output.Size(int64(p.Bytes)))
 	}}})
 }
 
 // verifyServer lets a server read its bucket, and takes its report.
-func verifyServer(cmd *cobra.Command, keep int, say *progress) (*offline.Report, error) {
-	ctx, a, done, err := connectAdmin(cmd)
+func verifyServer(cmd *cobra.Command, keep int, say *output.Progress) (*offline.Report, error) {
+	ctx, a, done, err := connect.Admin(cmd)
 	if err != nil {
 		return nil, err
 	}
 	defer done() //nolint:errcheck // nothing is under way
 	raw, err := a.Verify(ctx, func(objects, bytes uint64) {
-		say.say("the server verifies: %s objects, %s", countText(objects), sizeText(int64(bytes)))
+		say.Say("the server verifies: %s objects, %s", output.Count(objects), output.Size(int64(bytes)))
 	})
 	if err != nil {
 		return nil, err
@@ -120,55 +123,41 @@ func verifyServer(cmd *cobra.Command, keep int, say *progress) (*offline.Report,
 	return &r, nil
 }
 
-func printReport(w io.Writer, ink ink, r *offline.Report, took time.Duration) error {
+func printReport(w io.Writer, ink output.Ink, r *offline.Report, took time.Duration) error {
 	for _, p := range r.Problems {
-		fmt.Fprintln(w, ink.red(string(p.Kind))+p.String()[len(p.Kind):])
+		fmt.Fprintln(w, ink.Red(string(p.Kind))+p.String()[len(p.Kind):])
 	}
 	if left := int(r.ProblemsTotal) - len(r.Problems); left > 0 {
-		fmt.Fprintf(w, "… and %s\n", plural(left, "more problem"))
+		fmt.Fprintf(w, "… and %s\n", output.Plural(left, "more problem"))
 	}
 	for _, p := range r.Notes {
-		fmt.Fprintln(w, ink.dim("note: "+p.String()))
+		fmt.Fprintln(w, ink.Dim("note: "+p.String()))
 	}
 	if left := int(r.NotesTotal) - len(r.Notes); left > 0 {
-		fmt.Fprintln(w, ink.dim("… and "+plural(left, "more note")))
+		fmt.Fprintln(w, ink.Dim("… and "+output.Plural(left, "more note")))
 	}
 	if len(r.Problems)+len(r.Notes) > 0 {
 		fmt.Fprintln(w)
 	}
-	verdict := ink.green("whole")
+	verdict := ink.Green("whole")
 	switch {
 	case r.Damaged():
-		verdict = ink.red("damaged: " + plural(int(r.ProblemsTotal), "problem"))
+		verdict = ink.Red("damaged: " + output.Plural(int(r.ProblemsTotal), "problem"))
 		if r.Lost > 0 {
-			verdict += ", " + entriesText(r.Lost) + " lost"
+			verdict += ", " + output.Entries(r.Lost) + " lost"
 		}
 	case !r.OK():
 		verdict = "not all of it could be checked"
 	}
 	rate := ""
 	if s := took.Seconds(); s > 0 {
-		rate = ", " + sizeText(int64(float64(r.Bytes)/s)) + "/s"
+		rate = ", " + output.Size(int64(float64(r.Bytes)/s)) + "/s"
 	}
 	_, err := fmt.Fprintf(w, "%s  %s\n%s  %s, %s\n%s  %s, %d of them sealed\n%s  %s, %s in %s\n%s  %s%s\n",
-		ink.dim("bucket "), verdict,
-		ink.dim("objects"), countText(r.Objects), sizeText(int64(r.Bytes)),
-		ink.dim("chains "), countText(r.Chains), r.Sealed,
-		ink.dim("logs   "), countText(r.Logs), entriesText(r.Entries), batchesText(r.Batches),
-		ink.dim("took   "), timeText(took), rate)
+		ink.Dim("bucket "), verdict,
+		ink.Dim("objects"), output.Count(r.Objects), output.Size(int64(r.Bytes)),
+		ink.Dim("chains "), output.Count(r.Chains), r.Sealed,
+		ink.Dim("logs   "), output.Count(r.Logs), output.Entries(r.Entries), output.Batches(r.Batches),
+		ink.Dim("took   "), output.Duration(took), rate)
 	return err
-}
-
-func entriesText(n uint64) string {
-	if n == 1 {
-		return "1 entry"
-	}
-	return countText(n) + " entries"
-}
-
-func batchesText(n uint64) string {
-	if n == 1 {
-		return "1 batch"
-	}
-	return countText(n) + " batches"
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -42,7 +43,7 @@ func (s *sky) whole() {
 	s.t.Helper()
 	s.await("the cluster to be whole", func() bool {
 		all := s.members()
-		well, leads := wellOf(all)
+		well, leads := devcluster.CountHealthy(all)
 		return leads && well == len(s.up()) && len(all) == well
 	})
 }

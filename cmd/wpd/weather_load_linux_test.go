@@ -17,6 +17,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -238,7 +239,7 @@ func (w *storm) audit() {
 	w.nodes = slices.Delete(w.nodes, fresh, fresh+1)
 	w.whole()
 
-	code, stdout, stderr := runWpd("verify", "--bucket", w.bucket)
+	code, stdout, stderr := clitest.Run("verify", "--bucket", w.bucket)
 	require.Zero(w, code, "%s\n%s", stdout, stderr)
 	require.Contains(w, stdout, "whole")
 	bucket, err := blobstore.Open(w.Context(), w.bucket, blobstore.Options{})

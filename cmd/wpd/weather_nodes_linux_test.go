@@ -18,6 +18,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
 
@@ -60,7 +62,7 @@ type skyNode struct {
 // newSky starts n nodes. They end with the test.
 func newSky(t *testing.T, n int, change func(s *sky)) *sky {
 	dir := t.TempDir()
-	s := &sky{t: t, dir: dir, bucket: fileURL(filepath.Join(dir, "objects")), enough: stormEnough}
+	s := &sky{t: t, dir: dir, bucket: connect.FileURL(filepath.Join(dir, "objects")), enough: stormEnough}
 	if change != nil {
 		change(s)
 	}
@@ -72,7 +74,7 @@ func newSky(t *testing.T, n int, change func(s *sky)) *sky {
 			x.end()
 		}
 	})
-	first, err := freePorts(skyPorts * n) // of all at a time: of those drawn one by one, two could be the same
+	first, err := devcluster.FreePorts(skyPorts * n) // of all at a time: of those drawn one by one, two could be the same
 	require.NoError(t, err)
 	for i := range n {
 		s.addAt(first + skyPorts*i)
@@ -88,7 +90,7 @@ func newSky(t *testing.T, n int, change func(s *sky)) *sky {
 // add makes a node that knows of the first three, and does not start it. All
 // others run, or have gone for good.
 func (s *sky) add() int {
-	port, err := freePorts(skyPorts)
+	port, err := devcluster.FreePorts(skyPorts)
 	require.NoError(s.t, err)
 	return s.addAt(port)
 }

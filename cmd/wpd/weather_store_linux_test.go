@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
@@ -30,14 +31,14 @@ const createTakes = 20 * time.Millisecond
 // store, and lets them land after the take-over, the last one first.
 func TestWeatherStore(t *testing.T) {
 	testlevel.FullOnly(t, "faults on real processes, in real time")
-	store := newS3(t)
-	for _, kv := range append(store.env(), "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required") { // it has none
+	store := clitest.NewS3(t)
+	for _, kv := range append(store.Env(), "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required") { // it has none
 		key, value, _ := strings.Cut(kv, "=")
 		t.Setenv(key, value)
 	}
 	proxies := make(map[int]*storeProxy) // by the node behind it
 	s := newSky(t, 3, func(s *sky) {
-		s.bucket, s.more = store.url(), []string{"--window", strconv.Itoa(heldMost)}
+		s.bucket, s.more = store.BucketURL(), []string{"--window", strconv.Itoa(heldMost)}
 		s.seen = func(i int) string {
 			p := newStoreProxy(t, store)
 			proxies[i] = p
@@ -77,7 +78,7 @@ func TestWeatherStore(t *testing.T) {
 // node meanwhile.
 type storeProxy struct {
 	*httptest.Server
-	store *s3
+	store *clitest.S3
 
 	mu   sync.Mutex
 	left int // how many more creates are held back
@@ -92,7 +93,7 @@ type heldCreate struct {
 	answer  *httptest.ResponseRecorder
 }
 
-func newStoreProxy(t *testing.T, store *s3) *storeProxy {
+func newStoreProxy(t *testing.T, store *clitest.S3) *storeProxy {
 	p := &storeProxy{store: store}
 	p.Server = httptest.NewServer(p)
 	t.Cleanup(func() {

@@ -15,6 +15,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
@@ -128,7 +129,7 @@ func (s *sky) unknownCommand() {
 		}
 		return enough
 	})
-	code, stdout, stderr := runWpd("verify", "--bucket", s.bucket)
+	code, stdout, stderr := clitest.Run("verify", "--bucket", s.bucket)
 	require.Zero(s.t, code, "%s\n%s", stdout, stderr)
 }
 

@@ -1,0 +1,89 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"net/url"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/rawlimit"
+)
+
+// casePlace makes a place for a case to run at, and returns the flags that name
+// it. done must be called: it removes what the case has left there.
+type casePlace func(ctx context.Context, c benchCase) (flags []string, done func() error, err error)
+
+// runningServer has all cases use a server that runs already.
+func runningServer(addrs string) casePlace {
+	return func(context.Context, benchCase) ([]string, func() error, error) {
+		return []string{"--addr", addrs}, func() error { return nil }, nil
+	}
+}
+
+// ownServers starts a server for each case, on files below dir.
+func ownServers(dir string) casePlace {
+	return func(ctx context.Context, _ benchCase) ([]string, func() error, error) {
+		addr, stop, err := serveForBench(ctx, dir)
+		return []string{"--addr", addr}, stop, err
+	}
+}
+
+// sweepMost bounds how long the removal of a case's objects may take.
+const sweepMost = 2 * time.Minute
+
+// onBucket has each case run on a bucket, below a prefix of its own, with the
+// node's own state below dir. Where the case is one of a client and a server, that
+// is started.
+func onBucket(bucket, dir string) casePlace {
+	return func(ctx context.Context, c benchCase) (_ []string, _ func() error, err error) {
+		place := below(bucket, rawlimit.ScratchPrefix+"bench-"+newRunID()+"/")
+		objects, err := blobstore.Open(ctx, place, blobstore.Options{})
+		if err != nil {
+			return nil, nil, err
+		}
+		temp, err := os.MkdirTemp(dir, "wpd-bench-")
+		if err != nil {
+			return nil, nil, errors.Join(err, objects.Close())
+		}
+		remove := func() error {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sweepMost) // also after an interrupt
+			defer cancel()
+			_, err := rawlimit.Sweep(ctx, objects, "", 8)
+			return errors.Join(err, objects.Close(), os.RemoveAll(temp))
+		}
+		flags, stop, err := nodeOn(ctx, place, filepath.Join(temp, "node"), c)
+		if err != nil {
+			return nil, nil, errors.Join(err, remove())
+		}
+		return flags, func() error { return errors.Join(stop(), remove()) }, nil
+	}
+}
+
+// nodeOn starts what a case needs between itself and a bucket, and returns its flags.
+func nodeOn(ctx context.Context, bucket, data string, c benchCase) (flags []string, stop func() error, err error) {
+	switch {
+	case c.served:
+		addr, stop, err := startServer(ctx, bucket, data)
+		return []string{"--addr", addr}, stop, err
+	case c.late != lateness{}:
+		flags, stop, err := lateBucket(bucket, c.late)
+		return append(flags, "--data-dir", data), stop, err
+	}
+	return []string{"--bucket", bucket, "--data-dir", data}, func() error { return nil }, nil
+}
+
+// below is the URL of a part of a bucket. One that is none stays as it is: whoever
+// opens it says why, without what is secret in it.
+func below(bucket, prefix string) string {
+	u, err := url.Parse(bucket)
+	if err != nil {
+		return bucket
+	}
+	q := u.Query()
+	q.Set("prefix", q.Get("prefix")+prefix)
+	u.RawQuery = q.Encode()
+	return u.String()
+}

@@ -1,0 +1,203 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+// failoverBenchmark kills the node that writes a log, again and again, and
+// measures how long appends stand still.
+type failoverBenchmark struct {
+	clusterBench
+	leading float64 // share of the rounds
+}
+
+// failoverResult is what it found. Times are in milliseconds.
+type failoverResult struct {
+	Case         string    `json:"case"`
+	Nodes        int       `json:"nodes"`
+	Rate         float64   `json:"rate"`
+	Leading      float64   `json:"leading"` // share of the rounds in which the killed one was to lead
+	Rounds       int       `json:"rounds"`
+	TTL          float64   `json:"lease_ttl_ms"`
+	Followers    int       `json:"rounds_of_followers"` // the killed one did not lead
+	P50          float64   `json:"p50_ms"`              // of these
+	Max          float64   `json:"max_ms"`
+	Leaders      int       `json:"rounds_of_leaders"` // the killed one led as well
+	LeaderP50    float64   `json:"leader_p50_ms"`
+	LeaderMax    float64   `json:"leader_max_ms"`
+	All          []float64 `json:"rounds_ms"`
+	Acknowledged int64     `json:"acknowledged"`
+	verification
+}
+
+func newBenchFailoverCommand() *cobra.Command {
+	b := &failoverBenchmark{}
+	cmd := &cobra.Command{
+		Use:   "failover",
+		Short: "Kill the writer again and again, and measure until another has taken over",
+		Long: `Start a cluster, each node in a process of its own, append to a log at a steady rate,
+and kill -9 the node that writes it, again and again; each is started anew before the
+next is killed. Measured is the time from the kill until an append that was begun after
+it is acknowledged: by another node. In the end everything is read back and checked.
+
+A writer that also leads the raft group takes longer to replace: a leader is elected
+first. --leading is the share of the rounds in which it does, which a transfer of
+leadership before the kill sees to; both kinds are told apart.`,
+		Example: "  wpd bench failover --rounds 20\n  wpd bench failover --rounds 20 --leading 1\n  wpd bench failover --nodes 5 -o json",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case !(b.leading >= 0 && b.leading <= 1):
+				return exit.Usagef(cmd, "--leading is %v; want 0 to 1", b.leading)
+			case b.rate == 0:
+				return exit.Usagef(cmd, "--rate is 0; want up to 10,000")
+			}
+			return b.runAndPrint(cmd, benchKey{Case: "failover", Rate: b.rate, Leading: b.leading}, b.run)
+		},
+	}
+	b.addFlags(cmd)
+	f := cmd.Flags()
+	f.IntVar(&b.rounds, "rounds", 20, "how often the writer is killed")
+	f.Float64Var(&b.leading, "leading", 0.5, "share of the rounds in which the writer also leads: 0 to 1")
+	f.Float64Var(&b.rate, "rate", 500, "appends a second")
+	return cmd
+}
+
+func (b *failoverBenchmark) run(ctx context.Context, p *output.Progress) (_ clusterResult, err error) {
+	p.Say("starting %d nodes", b.nodes)
+	c, err := devcluster.Start(ctx, b.dir, b.nodes)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, c.Close()) }()
+	log, err := c.Client.Create(ctx, "failover", wpd.LogConfig{})
+	if err != nil {
+		return nil, c.Blame(err)
+	}
+	load, err := devcluster.StartSteady(ctx, log, b.rate)
+	if err != nil {
+		return nil, c.Blame(err)
+	}
+	r := &failoverResult{Case: "failover", Nodes: b.nodes, Rate: b.rate, Leading: b.leading, TTL: node.LeaseTTLDefault.Seconds() * 1e3}
+	var followers, leaders []float64
+	for r.Rounds < b.rounds {
+		p.Say("round %d of %d", r.Rounds+1, b.rounds)
+		led := b.leads(r.Rounds)
+		took, err := b.round(ctx, c, log, load, led)
+		if err != nil {
+			_ = load.Stop() // what went wrong first is the error that counts
+			return nil, c.Blame(fmt.Errorf("round %d: %w", r.Rounds+1, err))
+		}
+		r.Rounds++
+		ms := output.Round(float64(took) / 1e6)
+		if r.All = append(r.All, ms); led {
+			leaders = append(leaders, ms)
+		} else {
+			followers = append(followers, ms)
+		}
+	}
+	r.Followers, r.P50, r.Max = len(followers), output.Round(median(followers)), most(followers)
+	r.Leaders, r.LeaderP50, r.LeaderMax = len(leaders), output.Round(median(leaders)), most(leaders)
+	problem := load.Stop()
+	r.Acknowledged = int64(load.Count())
+	if problem == nil {
+		p.Say("reading everything back")
+		problem = load.Verify(ctx, log)
+	}
+	r.verification = verified(problem)
+	return r, ctx.Err()
+}
+
+func most(v []float64) float64 {
+	if len(v) == 0 {
+		return 0
+	}
+	return slices.Max(v)
+}
+
+// leads says whether the writer is to lead in a round, counted from 0: the rounds
+// in which it does are spread evenly.
+func (b *failoverBenchmark) leads(round int) bool {
+	return math.Floor(float64(round+1)*b.leading) > math.Floor(float64(round)*b.leading)
+}
+
+// round kills the writer, which leads or does not, measures, and starts it again.
+func (b *failoverBenchmark) round(ctx context.Context, c *devcluster.Cluster, log *wpd.Log, load *devcluster.Steady, leads bool) (took time.Duration, err error) {
+	i, err := b.arrange(ctx, c, log, leads)
+	if err != nil {
+		return 0, err
+	}
+	if err := load.Flows(ctx); err != nil {
+		return 0, err
+	}
+	killed := time.Now()
+	if err := c.Nodes[i].Cmd.Process.Kill(); err != nil {
+		return 0, err
+	}
+	first, err := load.After(ctx, killed)
+	if err != nil {
+		return 0, err
+	}
+	return first.Sub(killed), c.Restart(ctx, i)
+}
+
+// arrange sees to it that the writer of the log leads, or that another node does,
+// and returns the writer's number.
+func (b *failoverBenchmark) arrange(ctx context.Context, c *devcluster.Cluster, log *wpd.Log, leads bool) (writer int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, devcluster.StartWait)
+	defer cancel()
+	for {
+		nodes, err := c.Settled(ctx)
+		if err != nil {
+			return 0, err
+		}
+		info, err := log.Info(ctx)
+		if err != nil {
+			return 0, err
+		}
+		led := slices.ContainsFunc(nodes, func(n *adminv1.Node) bool { return n.GetNodeId() == info.Writer && n.GetRole() == "leader" })
+		if led == leads {
+			return c.Index(info.Writer)
+		}
+		to := info.Writer
+		if led {
+			to = "" // any other
+		}
+		if _, err := c.Admin.TransferLeader(ctx, to); err != nil && !errors.Is(err, wpd.ErrUnavailable) && !errors.Is(err, wpd.ErrUncertain) {
+			return 0, fmt.Errorf("transfer leadership to %q: %w", to, err)
+		}
+	}
+}
+
+func (r *failoverResult) print(w io.Writer, ink output.Ink) error {
+	line := func(n int, p50, most float64) string {
+		if n == 0 {
+			return "never happened"
+		}
+		return fmt.Sprintf("p50 %s  worst %s  (%s)", msText(p50), msText(most), output.Plural(n, "round"))
+	}
+	return output.Fields(w, ink, [][2]string{
+		{"nodes", fmt.Sprintf("%d, leases of %s", r.Nodes, msText(r.TTL))},
+		{"writer killed", line(r.Followers, r.P50, r.Max)},
+		{"writer that also led", line(r.Leaders, r.LeaderP50, r.LeaderMax)},
+		{"acknowledged", output.Entries(uint64(r.Acknowledged))},
+		{"verified", r.text(ink)},
+	})
+}
+
+func msText(ms float64) string { return output.Duration(time.Duration(ms * float64(time.Millisecond))) }

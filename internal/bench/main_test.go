@@ -1,0 +1,19 @@
+package bench
+
+import (
+	"os"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/daemon"
+)
+
+func TestMain(m *testing.M) {
+	os.Exit(clitest.MainWith(m, func() []*cobra.Command {
+		serve := &cobra.Command{Use: "serve"} // for the nodes of cluster benchmarks
+		daemon.BindServe(serve)
+		return []*cobra.Command{NewCommand(), serve}
+	}))
+}

@@ -1,0 +1,2 @@
+// Package buildinfo reports the version and commit of the running executable.
+package buildinfo

@@ -1,0 +1,62 @@
+package child
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+)
+
+// Process is this program once more, in a process that can be killed.
+type Process struct {
+	cmd    *exec.Cmd
+	Stdin  io.WriteCloser
+	Out    *bufio.Reader // what it prints
+	stderr bytes.Buffer
+}
+
+// Start starts this program with other arguments. Its standard input stays
+// open as long as we live, so that it can end when we do. wait must follow.
+func Start(ctx context.Context, args ...string) (*Process, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	c := &Process{cmd: exec.CommandContext(ctx, self, args...)}
+	c.cmd.Stderr = &c.stderr
+	if c.Stdin, err = c.cmd.StdinPipe(); err != nil {
+		return nil, err
+	}
+	stdout, err := c.cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	c.Out = bufio.NewReader(stdout)
+	return c, c.cmd.Start()
+}
+
+// Kill is kill -9. It does nothing to a process that is gone.
+func (c *Process) Kill() { _ = c.cmd.Process.Kill() }
+
+// End lets the process see that its standard input has ended.
+func (c *Process) End() { _ = c.Stdin.Close() }
+
+// Wait waits for the end of the process, and frees what it held.
+func (c *Process) Wait() error { return c.cmd.Wait() }
+
+// Stderr is what the process wrote to its standard error, once it has ended.
+func (c *Process) Stderr() string { return strings.TrimSpace(c.stderr.String()) }
+
+// UntilClosed returns a context that ends when in does: how a child finds out
+// that its parent wants it no more, or is gone.
+func UntilClosed(ctx context.Context, in io.Reader) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		_, _ = io.Copy(io.Discard, in) // an error is an end, too
+		cancel()
+	}()
+	return ctx, cancel
+}

@@ -1,0 +1,50 @@
+package clitest
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+)
+
+// RunEnv makes the test binary run as wpd: commands start themselves again.
+const RunEnv = "WPD_TEST_RUN"
+
+// program is the command line under test.
+var program func(args []string, stdout, stderr io.Writer) int
+
+// Main runs the tests against a command line and returns their exit code.
+// If a test started this process, Main runs the command line and exits.
+func Main(m *testing.M, run func(args []string, stdout, stderr io.Writer) int) int {
+	if os.Getenv(RunEnv) != "" && !slices.Contains(os.Args, "-test.fuzzworker") {
+		os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
+	}
+	os.Setenv(RunEnv, "1") //nolint:errcheck // for our children
+	program = run
+	return m.Run()
+}
+
+// Run runs a command line in this process.
+func Run(args ...string) (code int, stdout, stderr string) {
+	var out, errs bytes.Buffer
+	code = program(args, &out, &errs)
+	return code, out.String(), errs.String()
+}
+
+// MainWith is Main for a wpd that has only the given commands. It calls commands
+// for each command line, because commands keep the values of their flags.
+func MainWith(m *testing.M, commands func() []*cobra.Command) int {
+	return Main(m, func(args []string, stdout, stderr io.Writer) int {
+		root := &cobra.Command{Use: "wpd"}
+		cmdline.InitRoot(root)
+		root.AddCommand(commands()...)
+		root.SetOut(stdout)
+		root.SetErr(stderr)
+		return cmdline.Execute(root, args)
+	})
+}

@@ -1,0 +1,94 @@
+package cmdline
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+)
+
+// CompleteValues completes a flag by its values.
+func CompleteValues(cmd *cobra.Command, flag string, values ...string) {
+	_ = cmd.RegisterFlagCompletionFunc(flag, func(_ *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		var fit []string
+		for _, v := range values {
+			if strings.HasPrefix(v, prefix) {
+				fit = append(fit, v)
+			}
+		}
+		return fit, cobra.ShellCompDirectiveNoFileComp
+	}) // it fails only for a flag that is not there, or has one
+}
+
+// InitRoot gives a root command the flags and the error handling that all
+// commands share.
+func InitRoot(root *cobra.Command) {
+	root.SilenceUsage, root.SilenceErrors = true, true
+	root.SetFlagErrorFunc(FlagError)
+	output.AddFlags(root)
+	CompleteValues(root, "output", "table", "json", "yaml")
+	CompleteValues(root, "color", "auto", "always", "never")
+}
+
+// Execute runs one command line, reports its error and returns the exit code.
+// The first interrupt ends the command cleanly, the second one at once.
+func Execute(root *cobra.Command, args []string) int {
+	signal.Ignore(syscall.SIGPIPE) // a reader that left is an error of the write, so that we clean up
+	ctx, stop := untilSignal()
+	defer stop()
+
+	root.SetArgs(args)
+	started := false
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if err := errors.Join(checkOutput(cmd), cmd.ValidateRequiredFlags()); err != nil {
+			return err
+		}
+		started = true
+		return nil
+	}
+	cmd, err := root.ExecuteContextC(ctx)
+	if err == nil {
+		return exit.Done
+	}
+	if !started { // arguments and flags, by cobra
+		err = exit.UsageError(cmd, err)
+	}
+	return exit.Report(cmd, err, ctx.Err() != nil)
+}
+
+// untilSignal is a context that the first interrupt or SIGTERM ends. From when
+// it has ended on, the next one ends the process.
+func untilSignal() (ctx context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	first := make(chan os.Signal, 1)
+	signal.Notify(first, os.Interrupt, syscall.SIGTERM)
+	go func() {
+		select {
+		case <-first:
+		case <-ctx.Done():
+		}
+		signal.Stop(first)
+		cancel()
+	}()
+	return ctx, cancel
+}
+
+func checkOutput(cmd *cobra.Command) error {
+	for _, flag := range []struct {
+		name   string
+		values []string
+	}{{"output", []string{"table", "json", "yaml"}}, {"color", []string{"auto", "always", "never"}}} {
+		got, _ := cmd.Flags().GetString(flag.name)
+		if !strings.Contains("|"+strings.Join(flag.values, "|")+"|", "|"+got+"|") {
+			return exit.Usagef(cmd, "--%s is %q; want %s", flag.name, got, strings.Join(flag.values, " or "))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+package config
+
+import (
+	"bytes"
+	_ "embed"
+	"fmt"
+	"strings"
+	"text/template"
+)
+
+// configDocs is docs/configuration.md, but for the settings.
+//
+//go:embed docs.md
+var configDocs string
+
+// Docs makes the page from the settings themselves.
+func Docs() ([]byte, error) {
+	page, err := template.New("configuration").Parse(configDocs)
+	if err != nil {
+		return nil, err
+	}
+	s := New()
+	var b bytes.Buffer
+	err = page.Execute(&b, map[string]string{"Settings": s.tables(), "File": s.example()})
+	return b.Bytes(), err
+}
+
+// tables lists all settings, by room.
+func (s *Settings) tables() string {
+	var b strings.Builder
+	for _, r := range s.groups {
+		fmt.Fprintf(&b, "### %s\n\n%s\n\n", r.name, r.about)
+		b.WriteString("| key | flag | environment | default | takes | what it does |\n|---|---|---|---|---|---|\n")
+		for _, k := range r.settings {
+			fmt.Fprintf(&b, "| `%s` | `--%s` | `%s` | %s | %s | %s |\n", k.key, k.flag(), k.env(), k.defaultText(), k.value.values(), k.help)
+		}
+		b.WriteString("\n")
+	}
+	return strings.TrimSpace(b.String())
+}
+
+// defaultText says what happens if nothing is said.
+func (k *setting) defaultText() string {
+	switch {
+	case k.unset != "":
+		return k.unset
+	case k.def == "":
+		return "none"
+	}
+	return "`" + k.def + "`"
+}
+
+// example is a file that has every default.
+func (s *Settings) example() string {
+	var b strings.Builder
+	for i, r := range s.groups {
+		if i > 0 {
+			b.WriteString("\n")
+		}
+		fmt.Fprintf(&b, "# %s\n", r.name)
+		for _, k := range r.settings {
+			switch def := k.value.String(); {
+			case k.key == "bucket":
+				b.WriteString("bucket: file:///var/lib/wpd/objects\n")
+			case k.key == "data_dir":
+				b.WriteString("data_dir: /var/lib/wpd/node\n")
+			case def == "":
+				fmt.Fprintf(&b, "# %s:\n", k.key)
+			default:
+				fmt.Fprintf(&b, "%s: %s\n", k.key, def)
+			}
+		}
+	}
+	return strings.TrimSpace(b.String())
+}

@@ -1,0 +1,62 @@
+package config
+
+import (
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+)
+
+// AddFlags gives a command a flag for each setting, and --config.
+func (s *Settings) AddFlags(cmd *cobra.Command) {
+	cmd.Flags().String("config", "", "`FILE` of settings, in YAML (default $"+configEnv+")")
+	_ = cmd.MarkFlagFilename("config", "yaml", "yml") // it is there
+	for k := range s.all {
+		k.addFlag(cmd)
+	}
+}
+
+// AddFlagsOf gives a command flags for some settings.
+func (s *Settings) AddFlagsOf(cmd *cobra.Command, keys ...string) {
+	for k := range s.all {
+		if slices.Contains(keys, k.key) {
+			k.addFlag(cmd)
+		}
+	}
+}
+
+func (k *setting) addFlag(cmd *cobra.Command) {
+	usage, _, _ := strings.Cut(strings.ReplaceAll(k.help, "`", ""), ". ")
+	usage = strings.TrimSuffix(usage, ".")
+	if len(usage) > 1 && (usage[1] == ' ' || unicode.IsLower(rune(usage[1]))) {
+		usage = strings.ToLower(usage[:1]) + usage[1:]
+	}
+	if k.unset != "" {
+		usage += " (default: " + k.unset + ")"
+	}
+	flag := cmd.Flags().VarPF(k.value, k.flag(), "", usage)
+	switch v := k.value.(type) {
+	case boolValue:
+		flag.NoOptDefVal = "true"
+	case *textValue:
+		if v.words != nil {
+			cmdline.CompleteValues(cmd, k.flag(), v.words...)
+		}
+		if v.kind == "dir" {
+			_ = cmd.MarkFlagDirname(k.flag()) // it is there
+		}
+	}
+}
+
+// NoteFlags notes which settings came from flags, for a command that has no
+// other source.
+func (s *Settings) NoteFlags(cmd *cobra.Command) {
+	for k := range s.all {
+		if cmd.Flags().Changed(k.flag()) {
+			s.from[k.key] = origin{sourceFlag, "--" + k.flag()}
+		}
+	}
+}

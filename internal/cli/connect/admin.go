@@ -1,0 +1,72 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+)
+
+// Admin is connect, to the side of a server that is for who runs it. A
+// node in this process is asked through a listener on the loopback.
+func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error) {
+	t, err := TargetOf(cmd)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	ctx, cancel := t.Context(cmd.Context())
+	defer func() {
+		if err != nil {
+			cancel()
+		}
+	}()
+	closeNode := func() error { return nil }
+	if t.Bucket != "" {
+		n, err := t.open(ctx, node.Config{Listen: "127.0.0.1:0"})
+		if err != nil {
+			return nil, nil, nil, err
+		}
+		t.Addrs, closeNode = n.Addr().String(), n.Close
+	}
+	if a, err = t.DialAdmin(ctx); err != nil {
+		return nil, nil, nil, errors.Join(err, closeNode())
+	}
+	return ctx, a, func() error {
+		defer cancel()
+		return errors.Join(a.Close(), closeNode())
+	}, nil
+}
+
+// DialAdmin connects to the admin side of a server.
+func (t Target) DialAdmin(ctx context.Context) (*client.Admin, error) {
+	dialing, cancel := context.WithTimeout(ctx, dialWait)
+	defer cancel()
+	a, err := client.DialAdmin(dialing, client.Config{Addrs: t.List()})
+	return a, t.unreachable(err)
+}
+
+// List is the addresses, one by one.
+func (t Target) List() (addrs []string) {
+	for addr := range strings.SplitSeq(t.Addrs, ",") {
+		if addr = strings.TrimSpace(addr); addr != "" {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
+}
+
+func AdminAt(ctx context.Context, addr string) (*client.Admin, error) {
+	return client.DialAdmin(ctx, client.Config{Addrs: []string{addr}})
+}
+
+// AddServerFlags adds the flags of commands that are about a server and nothing
+// else.
+func AddServerFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSlice("addr", nil, "address of the server, HOST:PORT (default $"+AddrEnv+", or else "+AddrDefault+")")
+	f.Duration("timeout", 0, "end the command after this long (0: never)")
+}

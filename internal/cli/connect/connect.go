@@ -1,0 +1,163 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/node"
+)
+
+const (
+	// AddrEnv names the servers where --addr does not.
+	AddrEnv = "WPD_ADDR"
+	// AddrDefault is where wpd dev and wpd serve listen.
+	AddrDefault = "127.0.0.1:7070"
+	// dialWait is how long a server may take to answer at all, if --timeout
+	// allows so much: whoever waits longer waits for nobody.
+	dialWait = 10 * time.Second
+)
+
+// AddFlags adds the flags that say which service a command is about: a
+// server, or a node within this very process.
+func AddFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSlice("addr", nil, "address of a server, or several, with commas (default $"+AddrEnv+", or else "+AddrDefault+")")
+	f.Duration("timeout", 0, "end the command after this long (0: never)")
+	f.String("bucket", "", "URL of a bucket: work on it with a node in this process, not with a server")
+	f.String("data-dir", "", "data directory of that node")
+	f.Bool(exit.UnsafeFlag[2:], false, "let that node work on a bucket that breaks its promises")
+	_ = f.MarkHidden(exit.UnsafeFlag[2:]) // it is there; the error that it is for names it
+}
+
+// Target is what the flags of AddFlags say.
+type Target struct {
+	Addrs           string // with commas
+	Bucket, dataDir string // of an embedded node; then addrs does not count
+	unsafeBucket    bool   // that it works on all the same
+	timeout         time.Duration
+}
+
+func TargetOf(cmd *cobra.Command) (Target, error) {
+	f := cmd.Flags()
+	addrs, _ := f.GetStringSlice("addr")
+	t := Target{}
+	t.timeout, _ = f.GetDuration("timeout")
+	t.Bucket, _ = f.GetString("bucket")
+	t.dataDir, _ = f.GetString("data-dir")
+	t.unsafeBucket, _ = f.GetBool(exit.UnsafeFlag[2:])
+	switch {
+	case t.timeout < 0:
+		return t, exit.Usagef(cmd, "--timeout is %v; want a time, or 0 for none", t.timeout)
+	case t.Bucket == "" && t.dataDir != "":
+		return t, exit.Usagef(cmd, "--data-dir needs --bucket: both belong to a node in this process")
+	case t.Bucket != "" && len(addrs) > 0:
+		return t, exit.Usagef(cmd, "--addr and --bucket exclude each other: a server has its own bucket")
+	case t.Bucket != "" && t.dataDir == "" && !strings.HasPrefix(t.Bucket, "mem:"):
+		return t, exit.Usagef(cmd, "--bucket needs --data-dir: a node keeps its own state there")
+	}
+	if f.Changed("addr") && strings.Trim(strings.Join(addrs, ""), " ,") == "" {
+		return t, exit.Usagef(cmd, "--addr is empty; want HOST:PORT")
+	}
+	if len(addrs) == 0 {
+		addrs = strings.Split(os.Getenv(AddrEnv), ",")
+	}
+	if t.Addrs = strings.Trim(strings.Join(addrs, ","), ", "); t.Addrs == "" {
+		t.Addrs = AddrDefault
+	}
+	return t, nil
+}
+
+// Client opens the service that the flags of AddFlags name, a server
+// or a node in this process. ctx is the command's, and ends with --timeout.
+// done closes everything and must be called, unless there is an error.
+func Client(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, done func() error, err error) {
+	t, err := TargetOf(cmd)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	ctx, cancel := t.Context(cmd.Context())
+	var closer func() error
+	if t.Bucket != "" {
+		var n *node.Node
+		if n, err = t.open(ctx, node.Config{}); err == nil {
+			c, closer = n.Client(), n.Close
+		}
+	} else if c, err = t.Dial(ctx); err == nil {
+		closer = c.Close
+	}
+	if err != nil {
+		cancel()
+		return nil, nil, nil, err
+	}
+	return ctx, c, func() error {
+		defer cancel()
+		return closer()
+	}, nil
+}
+
+func (t Target) Context(ctx context.Context) (context.Context, context.CancelFunc) {
+	if t.timeout == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, t.timeout)
+}
+
+// OfflineContext is the context of a command that reads a bucket by itself.
+func OfflineContext(cmd *cobra.Command) (context.Context, context.CancelFunc, error) {
+	t := Target{}
+	t.timeout, _ = cmd.Flags().GetDuration("timeout")
+	switch {
+	case cmd.Flags().Changed("addr"):
+		return nil, nil, exit.Usagef(cmd, "--addr and --bucket exclude each other: a server has its own bucket")
+	case t.timeout < 0:
+		return nil, nil, exit.Usagef(cmd, "--timeout is %v; want a time, or 0 for none", t.timeout)
+	}
+	ctx, cancel := t.Context(cmd.Context())
+	return ctx, cancel, nil
+}
+
+// open starts a node in this process, with the bucket and the data directory
+// of the flags.
+func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
+	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
+	memory.Prepare(cfg.Log)
+	return node.Open(ctx, cfg)
+}
+
+// Dial connects to a server.
+func (t Target) Dial(ctx context.Context) (*wpd.Client, error) {
+	memory.TakeBallast(memory.ClientBallast)
+	dialing, cancel := context.WithTimeout(ctx, dialWait)
+	defer cancel()
+	c, err := wpd.Dial(dialing, t.Addrs)
+	return c, t.unreachable(err)
+}
+
+// unreachable says what to do about a server that does not answer.
+func (t Target) unreachable(err error) error {
+	if !errors.Is(err, wpd.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return exit.Advise(err, "start a server: wpd dev; or say where one is: --addr HOST:PORT, or "+AddrEnv)
+}
+
+// FileURL names a directory as a bucket.
+func FileURL(dir string) string { return "file://" + filepath.ToSlash(dir) }
+
+// JoinDone ends a connection, and adds the error of that, if there was none
+// before.
+func JoinDone(err error, done func() error) error {
+	if closing := done(); err == nil {
+		return closing
+	}
+	return err
+}

@@ -1,0 +1,63 @@
+package devcluster
+
+import (
+	"fmt"
+	"net"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+// Plan describes a local cluster.
+type Plan struct {
+	Listen       string // the first node's gRPC address; all other ports follow from it
+	Dir          string // holds the bucket and the data directories
+	LogLevel     string
+	UnsafeBucket bool
+}
+
+// Nodes returns n nodes that are not started yet, on ports PortSpacing apart.
+func (p Plan) Nodes(n int) ([]*Node, error) {
+	host, port, err := net.SplitHostPort(p.Listen)
+	if err != nil {
+		return nil, err
+	}
+	first, err := strconv.Atoi(port)
+	if err != nil || first == 0 || first+PortSpacing*n > 1<<16 {
+		return nil, fmt.Errorf("--listen %s: several nodes need a port that their others follow from, for example %s", p.Listen, connect.AddrDefault)
+	}
+	at := func(i, k int) string { return net.JoinHostPort(host, strconv.Itoa(first+PortSpacing*i+k)) }
+	var join []string
+	for i := range n {
+		join = append(join, at(i, 2))
+	}
+	nodes := make([]*Node, n)
+	founders := strconv.Itoa(foundersOf(n))
+	for i := range nodes {
+		x := (&Node{Name: fmt.Sprintf("n%d", i+1), GRPC: at(i, 0), HTTP: at(i, 3)}).Again()
+		x.Args = []string{
+			"serve", "--node-id", x.Name, "--data-dir", filepath.Join(p.Dir, x.Name), "--bucket", connect.FileURL(filepath.Join(p.Dir, "objects")),
+			"--listen", x.GRPC, "--raft-listen", at(i, 1), "--gossip-listen", at(i, 2), "--http-listen", x.HTTP,
+			"--join", strings.Join(join, ","), "--bootstrap-expect", founders, "--allow-bench", "--log-level", p.LogLevel,
+		}
+		if p.UnsafeBucket {
+			x.Args = append(x.Args, exit.UnsafeFlag)
+		}
+		nodes[i] = x
+	}
+	return nodes, nil
+}
+
+// foundersOf is how many of n nodes found a cluster, and vote; the others join it.
+func foundersOf(n int) int {
+	switch {
+	case n == 4:
+		return 3 // of four voters three must live, too
+	case n > 5:
+		return 5
+	}
+	return n
+}

@@ -1,0 +1,230 @@
+package exit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// The exit codes; scripts rely on them.
+const (
+	Done        = 0
+	Unexpected  = 1
+	Usage       = 2
+	NotFound    = 3
+	Conflict    = 4 // exists, tail mismatch, fenced, sequence, in use, belongs elsewhere
+	Unavailable = 5 // nothing was done
+	Unknown     = 6 // it may have been done, or was in part
+	DataLoss    = 7 // or a store on which it can't be avoided
+	Limit       = 8
+	Interrupted = 130
+	Pipe        = 141 // as a shell sees a process that died of SIGPIPE
+)
+
+// UnsafeFlag lets a node work on an unsafe bucket. Advice names it.
+const UnsafeFlag = "--unsafe-bucket-i-accept-data-loss"
+
+// Error is an error whose exit code was chosen where it arose.
+type Error struct {
+	code int
+	err  error
+}
+
+func (e *Error) Error() string { return e.err.Error() }
+func (e *Error) Unwrap() error { return e.err }
+
+// WithCode sets the exit code of err, whatever its type would give.
+func WithCode(code int, err error) error { return &Error{code, err} }
+
+// adviceError adds what the user may try.
+type adviceError struct {
+	err error
+	try string
+}
+
+func (e *adviceError) Error() string { return e.err.Error() }
+func (e *adviceError) Unwrap() error { return e.err }
+
+// Advise adds what the user may try to err.
+func Advise(err error, try string) error { return &adviceError{err, try} }
+
+// UsageError is a wrong command line.
+func UsageError(cmd *cobra.Command, err error) error {
+	return WithCode(Usage, Advise(err, cmd.CommandPath()+" --help"))
+}
+
+// Usagef is a wrong command line.
+func Usagef(cmd *cobra.Command, format string, args ...any) error {
+	return UsageError(cmd, fmt.Errorf(format, args...))
+}
+
+// kind is what an exit code means, and what may be tried if the error does not
+// say it.
+type kind struct {
+	is   func(error) bool
+	code int
+	try  string
+}
+
+// kinds is the one table from errors to exit codes; the first that fits
+// counts. An unknown outcome and lost data go first: they must not hide behind
+// what they wrap.
+var kinds = []kind{
+	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, "look at the tail, or append again with the same producer: what is stored is not stored twice"},
+	{IsType[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
+	{IsType[*fsm.CorruptError], DataLoss, "use another file; or without one: wpd cluster recover"},
+	{IsType[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
+	{IsType[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
+	{IsType[*UnsafeError], DataLoss, "use another store; docs/stores.md says which are known, and what to set"},
+	{IsType[*node.UnsafeBucketError], DataLoss, "wpd doctor --bucket URL tells more; use another store, or accept the loss of data: " + UnsafeFlag},
+	{IsType[*node.BucketError], Unavailable, CheckAccess},
+	{IsType[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
+	{IsType[*wpd.LimitError], Limit, ""},
+	{anyOf(blobstore.ErrTooLarge), Limit, ""},
+	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
+	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
+	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
+	{IsType[*wpd.TrimmedError], NotFound, "start at the first LSN left"},
+	{IsType[*wpd.BeyondTailError], NotFound, "start at the tail"},
+	{IsType[*wpd.FencedError], Conflict, "somebody newer writes; open the writer again to take over"},
+	{IsType[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
+	{IsType[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
+	{IsType[*wpd.StaleError], Conflict, "try again"},
+	{IsType[*cluster.LockedError], Conflict, "stop that process, or use another --data-dir"},
+	{IsType[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
+	{IsType[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
+	{IsType[*cluster.RolledBackError], Conflict, "use the data directory that was used last"},
+	{IsType[*cluster.RecoveryCutError], Conflict, "run wpd cluster recover, or snapshot restore, again"},
+	{IsType[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
+	{IsType[*cluster.NameError], Conflict, ""},
+	{IsType[*cluster.VersionError], Conflict, "use a newer wpd"},
+	{IsType[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},
+	{anyOf(context.DeadlineExceeded), Unavailable, "try again, with a longer --timeout or with none"},
+	{anyOf(wpd.ErrUnavailable, wpd.ErrClosed, cluster.ErrNotLeader, cluster.ErrBusy, cluster.ErrClosed), Unavailable, "try again"},
+	{anyOf(api.ErrForbidden), Unexpected, "the server's configuration decides that; wpd dev allows it"},
+	{anyOf(fs.ErrExist), Conflict, ""},
+	{anyOf(fs.ErrNotExist), NotFound, ""},
+	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "make room on the disk"},
+	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check who owns the directory, and its mode"},
+	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
+}
+
+func anyOf(targets ...error) func(error) bool {
+	return func(err error) bool {
+		for _, target := range targets {
+			if errors.Is(err, target) {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+func IsType[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+// Classify returns the exit code of an error, and what may be tried.
+func Classify(err error) (code int, try string) {
+	code = Unexpected
+	for _, k := range kinds {
+		if k.is(err) {
+			code, try = k.code, k.try
+			break
+		}
+	}
+	if e, ok := errors.AsType[*Error](err); ok {
+		code = e.code
+	}
+	if e, ok := errors.AsType[*adviceError](err); ok {
+		try = e.try
+	}
+	return code, try
+}
+
+// IsBrokenPipe says whether the reader of our output has left. That of a
+// connection is another matter.
+func IsBrokenPipe(err error) bool {
+	return errors.Is(err, syscall.EPIPE) && !IsType[*net.OpError](err)
+}
+
+// headlines say in a word or two what went wrong, by exit code.
+var headlines = map[int]string{
+	Unexpected: "failed", Usage: "wrong usage", NotFound: "not found", Conflict: "conflict",
+	Unavailable: "unavailable", Unknown: "outcome unknown", DataLoss: "data loss", Limit: "over a limit",
+}
+
+// headline says in a word or two what an error is.
+func headline(code int, err error) string {
+	if IsType[*UnsafeError](err) || IsType[*node.UnsafeBucketError](err) {
+		return "unsafe bucket" // nothing is lost yet
+	}
+	if errors.Is(err, ErrPartial) {
+		return "done in part"
+	}
+	return headlines[code]
+}
+
+// Report tells of an error on stderr, in lines of what, why and what to try,
+// and returns the exit code. A reader of our output that left is no news to
+// anybody.
+func Report(cmd *cobra.Command, err error, interrupted bool) int {
+	w := cmd.ErrOrStderr()
+	ink := output.InkFor(cmd, w)
+	switch {
+	case IsBrokenPipe(err):
+		return Pipe
+	case IsType[*QuietError](err):
+		quiet, _ := errors.AsType[*QuietError](err)
+		return quiet.Code
+	case interrupted && !IsType[*Error](err):
+		fmt.Fprintln(w, cmd.CommandPath()+": interrupted")
+		return Interrupted
+	}
+	code, try := Classify(err)
+	why := strings.ReplaceAll(err.Error(), "\n", "; ") // of joined errors
+	fmt.Fprintf(w, "%s: %s\n  why: %s\n", cmd.CommandPath(), ink.Red(headline(code, err)), why)
+	if try != "" {
+		fmt.Fprintf(w, "  try: %s\n", try)
+	}
+	return code
+}
+
+// ErrPartial is an append that ended in the middle of its input.
+var ErrPartial = errors.New("a part of the input is stored")
+
+// CheckAccess is what to try where a store does not let us in.
+const CheckAccess = "check the bucket's name, its region and endpoint, the credentials, and the network"
+
+// UnsafeError is a store that breaks a promise.
+type UnsafeError struct {
+	Bucket string
+	Broken int
+	Of     int
+}
+
+func (e *UnsafeError) Error() string {
+	return fmt.Sprintf("%s breaks %d of the %d promises that wpd rests on: it would lose acknowledged entries", e.Bucket, e.Broken, e.Of)
+}
+
+// QuietError is an exit code, where all was said already.
+type QuietError struct{ Code int }
+
+func (e *QuietError) Error() string { return fmt.Sprintf("exit code %d", e.Code) }

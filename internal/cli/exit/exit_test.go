@@ -1,0 +1,60 @@
+package exit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+func TestClassify(t *testing.T) {
+	for _, c := range []struct {
+		err  error
+		code int
+	}{
+		{errors.New("anything"), 1},
+		{wpd.ErrInvalid, 2},
+		{wpd.ErrNotFound, 3},
+		{wpd.ErrDeleted, 3},
+		{&wpd.TrimmedError{}, 3},
+		{&wpd.BeyondTailError{}, 3},
+		{fs.ErrNotExist, 3},
+		{wpd.ErrExists, 4},
+		{&wpd.TailError{}, 4},
+		{&wpd.FencedError{}, 4},
+		{&wpd.SequenceError{}, 4},
+		{&wpd.StaleError{}, 4},
+		{&cluster.LockedError{}, 4},
+		{&cluster.OtherClusterError{}, 4},
+		{&cluster.CopiedError{}, 4},
+		{wpd.ErrUnavailable, 5},
+		{wpd.ErrClosed, 5},
+		{&wpd.BusyError{}, 5},
+		{context.DeadlineExceeded, 5},
+		{api.ErrForbidden, 1},
+		{&wpd.WrongClusterError{}, 4},
+		{os.ErrDeadlineExceeded, 1},
+		{wpd.ErrUncertain, 6},
+		{fmt.Errorf("%w: %w", wpd.ErrUncertain, wpd.ErrUnavailable), 6},
+		{&wpd.DataLossError{Err: fs.ErrNotExist}, 7},
+		{&fragment.CorruptError{}, 7},
+		{&wpd.LimitError{}, 8},
+		{syscall.ENOSPC, 8},
+		{WithCode(7, wpd.ErrNotFound), 7},
+	} {
+		code, _ := Classify(fmt.Errorf("wrapped: %w", c.err))
+		require.Equal(t, c.code, code, "%T %v", c.err, c.err)
+	}
+	_, try := Classify(Advise(wpd.ErrUnavailable, "something else"))
+	require.Equal(t, "something else", try)
+}

@@ -1,0 +1,53 @@
+package memory
+
+import (
+	"os"
+	"runtime/debug"
+
+	"github.com/wpd-io/wpd/wal"
+)
+
+// Overhead is what a node at full speed needs beyond its buffer and its
+// cache: clients' batches in flight, what readers have fetched ahead, raft, and
+// the garbage that waits for its collector. With the default limits it keeps
+// the process, the program's own text included, below 400 MiB.
+const Overhead = 152 << 20
+
+// ballast is never touched, and so takes addresses only. Go collects garbage once there is as
+// much of it as of what is in use, which is a dozen MiB in a node that has little to do, and in
+// a command that asks one. With this, so much more may gather.
+var ballast []byte
+
+const (
+	// NodeBallast is for a few hundred calls a second: they had a server collect every
+	// second, and each time calls waited for some ms (wpd bench siege).
+	NodeBallast = 16 << 20
+	// ClientBallast is for who reads as fast as a server sends: 500 MB/s had the client
+	// collect a hundred times a second, and it reads a third more without that.
+	ClientBallast = 32 << 20
+)
+
+// TakeBallast comes first: memory that was in use before would be cleared, and so touched.
+func TakeBallast(bytes int) {
+	if ballast == nil {
+		ballast = make([]byte, bytes)
+	}
+}
+
+// Prepare tells Go's runtime how much memory the process should stay
+// below, unless GOMEMLIMIT says so: without it, garbage would be as large as
+// what is in use. And it asks for huge pages for that much.
+func Prepare(c wal.Config) {
+	TakeBallast(NodeBallast)
+	limit := Limit(c)
+	preferHugePages(limit)
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(limit + int64(len(ballast))) // which counts it
+	}
+}
+
+// Limit derives the limit from those of buffer and cache.
+func Limit(c wal.Config) int64 {
+	c = c.WithDefaults()
+	return c.BufferBytes + max(c.CacheBytes, 0) + Overhead
+}

@@ -1,0 +1,37 @@
+package output
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+)
+
+// Progress says on a terminal what a long command is doing, in one line that
+// the next one replaces. Without a terminal it is silent.
+type Progress struct {
+	w   io.Writer // nil: silent
+	ink Ink
+}
+
+func NewProgress(cmd *cobra.Command) *Progress {
+	w := cmd.ErrOrStderr()
+	if !IsTerminal(w) {
+		return &Progress{}
+	}
+	return &Progress{w: w, ink: InkFor(cmd, w)}
+}
+
+// Say replaces the line.
+func (p *Progress) Say(format string, args ...any) {
+	if p.w != nil {
+		fmt.Fprintf(p.w, "\r\x1b[K%s", p.ink.Dim(fmt.Sprintf(format, args...)))
+	}
+}
+
+// Clear removes the line.
+func (p *Progress) Clear() {
+	if p.w != nil {
+		fmt.Fprint(p.w, "\r\x1b[K")
+	}
+}

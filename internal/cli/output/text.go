@@ -1,0 +1,94 @@
+package output
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Count is a number with commas: 1,234,567.
+func Count[N int | int64 | uint64](n N) string {
+	s := strconv.FormatInt(int64(n), 10)
+	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+// Plural is a number and its noun: "1 kill", "2 kills".
+func Plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return Count(n) + " " + noun
+}
+
+// Size is a number of bytes, to three digits, in powers of 1,024.
+func Size(bytes int64) string {
+	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB"}
+	v, u := float64(bytes), 0
+	for v >= 1000 && u < len(units)-1 {
+		v, u = v/1024, u+1
+	}
+	if u == 0 {
+		return fmt.Sprintf("%d B", bytes)
+	}
+	return Digits(v) + " " + units[u]
+}
+
+// Digits is a number to three digits.
+func Digits(v float64) string {
+	switch {
+	case v >= 99.95:
+		return strconv.FormatFloat(v, 'f', 0, 64)
+	case v >= 9.995:
+		return strconv.FormatFloat(v, 'f', 1, 64)
+	}
+	return strconv.FormatFloat(v, 'f', 2, 64)
+}
+
+// Duration is a time to three digits.
+func Duration(d time.Duration) string {
+	switch {
+	case d < 0:
+		return "-" + Duration(-d)
+	case d >= time.Minute:
+		return d.Round(time.Second).String()
+	case d >= time.Second:
+		return Digits(d.Seconds()) + " s"
+	case d >= time.Millisecond:
+		return Digits(d.Seconds()*1e3) + " ms"
+	}
+	return Digits(d.Seconds()*1e6) + " µs"
+}
+
+// Micros is a time in microseconds to three digits.
+func Micros(us float64) string { return Duration(time.Duration(us * float64(time.Microsecond))) }
+
+func Seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+func PerSecond(v float64, d time.Duration) float64 { return v / max(d.Seconds(), 1e-9) }
+
+// Round keeps what can be meant: three decimals.
+func Round(v float64) float64 { return math.Round(v*1000) / 1000 }
+
+func OneOf(values []string) string {
+	last := len(values) - 1
+	return strings.Join(values[:last], ", ") + " or " + values[last]
+}
+
+func Entries(n uint64) string {
+	if n == 1 {
+		return "1 entry"
+	}
+	return Count(n) + " entries"
+}
+
+func Batches(n uint64) string {
+	if n == 1 {
+		return "1 batch"
+	}
+	return Count(n) + " batches"
+}
