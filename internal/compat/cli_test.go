@@ -1,0 +1,175 @@
+package compat_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// samples has a value for each flag type that help names. Where it can, the value is
+// one that a narrower type would refuse.
+var samples = map[string]string{
+	"bool": "true", "hidden": "true", "int": "-5000000000", "uint": "10000000000000000000", "uint32": "4000000000",
+	"count": "3", "float": "1.5", "number": "1.5", "duration": "1m30s", "time": "1m30s", "bytes": "64MiB",
+	"string": "text", "strings": "a,b", "stringArray": "a=b", "name": "n1", "dir": "some/dir", "FILE": "some/file",
+	"URL": "file:///some/bucket", "address": "127.0.0.1:1", "addresses": "127.0.0.1:1,127.0.0.1:2",
+}
+
+// manFlag matches a flag in a man page: shorthand, name, and "[" if it needs no value.
+var manFlag = regexp.MustCompile(`(?m)^(?:\\fB(-\w)\\fP, )?\\fB(--[\w-]+)\\fP(\[?)=`)
+
+// TestCommands checks each released command, alias and flag. It reads the generated man
+// pages and has the binary parse the flags, so the layout of help is free to change.
+func TestCommands(t *testing.T) {
+	wpd, manDir := current(t), t.TempDir()
+	run(t, wpd, nil, "man", manDir)
+	settings := releasedSettings(t)
+
+	flags := map[string][][]string{} // by command: name, shorthand, type
+	for _, line := range released(t, "commands.txt", func() []string { return observeCommands(t, "wpd") }) {
+		if alias, name, ok := strings.Cut(line, " = "); ok {
+			assert.Equal(t, help(t, name), help(t, alias), "alias %s", line)
+			continue
+		}
+		name, flag, _ := strings.Cut(line, ": ")
+		flags[name] = append(flags[name], strings.Fields(flag))
+	}
+	for name, flags := range flags {
+		t.Run(name, func(t *testing.T) {
+			page, err := os.ReadFile(filepath.Join(manDir, strings.ReplaceAll(name, " ", "-")+".1"))
+			require.NoError(t, err, "the command is gone")
+			listed := map[string][]string{}
+			for _, m := range manFlag.FindAllStringSubmatch(string(page), -1) {
+				listed[m[2]] = m
+			}
+			var args []string
+			for _, f := range flags {
+				flag, shorthand, kind := f[0], f[1], f[2]
+				value := samples[kind]
+				// A setting has a range, which the sample may be outside of.
+				if v, ok := settings[strings.ReplaceAll(flag[2:], "-", "_")]; ok && slices.Contains([]string{"count", "time", "bytes", "word"}, kind) {
+					value = v
+				}
+				require.NotEmpty(t, value, "no sample for type %s", kind)
+				args = append(args, flag+"="+value)
+				if kind == "hidden" || !assert.Contains(t, listed, flag, "the flag is gone") {
+					continue
+				}
+				assert.Equal(t, kind == "bool", listed[flag][3] == "[", "whether %s needs no value", flag)
+				if shorthand != "-" {
+					assert.Equal(t, shorthand, listed[flag][1], "shorthand of %s", flag)
+				}
+			}
+			help(t, name, args...)
+		})
+	}
+}
+
+// help parses the flags and returns the help of a command such as "wpd log list".
+func help(t *testing.T, name string, flags ...string) string {
+	t.Helper()
+	return run(t, current(t), nil, slices.Concat(strings.Fields(name)[1:], flags, []string{"--help"})...)
+}
+
+// observeCommands lists a command and those below it. It reads the released layout of help.
+func observeCommands(t *testing.T, name string) (lines []string) {
+	text := help(t, name)
+	_, text, _ = strings.Cut(text, "\nUsage:\n")
+	for _, m := range regexp.MustCompile(`(?m)^  (?:(-\w),|   ) (--[\w-]+)(?: (\w+))?  `).FindAllStringSubmatch(text, -1) {
+		shorthand, kind := m[1], m[3]
+		if shorthand == "" {
+			shorthand = "-"
+		}
+		if kind == "" {
+			kind = "bool"
+		}
+		lines = append(lines, fmt.Sprintf("%s: %s %s %s", name, m[2], shorthand, kind))
+	}
+	if strings.Contains(text, "work on it with a node in this process") {
+		lines = append(lines, name+": --unsafe-bucket-i-accept-data-loss - hidden")
+	}
+	if name == "wpd serve" {
+		lines = append(lines, name+": --end-with-stdin - hidden")
+	}
+	if m := regexp.MustCompile(`\nAliases:\n  \w+, (\w+)\n`).FindStringSubmatch(text); m != nil {
+		lines = append(lines, fmt.Sprintf("%s %s = %s", name[:strings.LastIndex(name, " ")], m[1], name))
+	}
+	for _, m := range regexp.MustCompile(`(?m)^  ([a-z-]+) +[A-Z]`).FindAllStringSubmatch(text, -1) {
+		if m[1] != "help" && m[1] != "wpd" {
+			lines = append(lines, observeCommands(t, name+" "+m[1])...)
+		}
+	}
+	return lines
+}
+
+// TestSettings sets every released setting in each of the ways that wpd offers.
+func TestSettings(t *testing.T) {
+	settings := releasedSettings(t)
+	var yaml strings.Builder
+	var env, flags []string
+	for key, value := range settings {
+		fmt.Fprintf(&yaml, "%s: %s\n", key, value)
+		env = append(env, "WPD_"+strings.ToUpper(key)+"="+value)
+		flags = append(flags, "--"+strings.ReplaceAll(key, "_", "-")+"="+value)
+	}
+	file := filepath.Join(t.TempDir(), "wpd.yaml")
+	require.NoError(t, os.WriteFile(file, []byte(yaml.String()), 0o644))
+
+	for _, way := range []struct {
+		source     string
+		env, flags []string
+	}{
+		{"file", nil, []string{"--config", file}},
+		{"file", []string{"WPD_CONFIG=" + file}, nil},
+		{"environment", env, nil},
+		{"flag", nil, flags},
+	} {
+		shown := showConfig(t, way.env, way.flags...)
+		for key, value := range settings {
+			assert.Equal(t, setting{key, value, way.source}, shown[key])
+		}
+	}
+}
+
+type setting struct{ Key, Value, Source string }
+
+func showConfig(t *testing.T, env []string, flags ...string) map[string]setting {
+	t.Helper()
+	shown := map[string]setting{}
+	for line := range strings.Lines(run(t, current(t), env, append([]string{"config", "show", "-o", "json"}, flags...)...)) {
+		var s setting
+		require.NoError(t, json.Unmarshal([]byte(line), &s))
+		shown[s.Key] = s
+	}
+	return shown
+}
+
+// releasedSettings returns a valid value for each released key: its default, or a sample
+// where the default is empty or zero.
+func releasedSettings(t *testing.T) map[string]string {
+	t.Helper()
+	settings := map[string]string{}
+	for _, line := range released(t, "settings.txt", func() (lines []string) {
+		text := help(t, "wpd config show")
+		for key, s := range showConfig(t, nil) {
+			if s.Value == "" || s.Value == "0" {
+				kind := regexp.MustCompile(`(?m)^ +--` + strings.ReplaceAll(key, "_", "-") + ` (\w+)`).FindStringSubmatch(text)[1]
+				s.Value = samples[kind]
+			}
+			lines = append(lines, key+": "+s.Value)
+		}
+		return lines
+	}) {
+		key, value, _ := strings.Cut(line, ": ")
+		settings[key] = value
+	}
+	return settings
+}
