@@ -6,7 +6,9 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -51,7 +53,7 @@ var childMessages = []string{
 }
 
 // jsonStructs returns the JSON keys of each struct that has any, by "directory.name".
-// They include the keys of structs that it embeds from its own package.
+// They include the keys of structs that it embeds.
 func jsonStructs(t *testing.T) map[string][]string {
 	t.Helper()
 	all := map[string]*ast.StructType{}
@@ -68,27 +70,45 @@ func jsonStructs(t *testing.T) map[string][]string {
 			all[name] = n
 		}
 	})
-	var keysOf func(dir string, s *ast.StructType) []string
-	keysOf = func(dir string, s *ast.StructType) (keys []string) {
-		for _, f := range s.Fields.List {
+	var keysOf func(name string) []string
+	keysOf = func(name string) (keys []string) {
+		if all[name] == nil {
+			return nil
+		}
+		dir := name[:strings.LastIndex(name, ".")]
+		for _, f := range all[name].Fields.List {
 			if f.Tag != nil {
 				key, _, _ := strings.Cut(reflect.StructTag(strings.Trim(f.Tag.Value, "`")).Get("json"), ",")
 				if key != "" && key != "-" {
 					keys = append(keys, key)
 				}
-			} else if id, ok := f.Type.(*ast.Ident); ok && f.Names == nil && all[dir+"."+id.Name] != nil {
-				keys = append(keys, keysOf(dir, all[dir+"."+id.Name])...)
+			} else if f.Names == nil {
+				keys = append(keys, keysOf(embedded(all, dir, f.Type))...)
 			}
 		}
 		return keys
 	}
 	structs := map[string][]string{}
-	for name, s := range all {
-		if keys := keysOf(name[:strings.LastIndex(name, ".")], s); len(keys) > 0 {
+	for name := range all {
+		if keys := keysOf(name); len(keys) > 0 {
 			structs[name] = keys
 		}
 	}
 	return structs
+}
+
+// embedded returns the name in all of a type that a struct in dir embeds, or "".
+func embedded(all map[string]*ast.StructType, dir string, typ ast.Expr) string {
+	name := strings.TrimPrefix(types.ExprString(typ), "*")
+	if !strings.Contains(name, ".") {
+		return dir + "." + name
+	}
+	for _, candidate := range slices.Sorted(maps.Keys(all)) {
+		if strings.HasSuffix("/"+candidate, "/"+name) {
+			return candidate
+		}
+	}
+	return ""
 }
 
 // TestEnvironment checks that the source still names the variables that the released
