@@ -23,7 +23,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
-var everyFlag = flag.Int("every", 0, "TestEveryCreate strikes one create in so many; 0: 13, or 1 in the full run")
+var everyFlag = flag.Int("every", 0, "TestEveryCreate strikes one create in so many; 0: 7, or 1 in the full run")
 
 // trouble is what happens to one create of a run.
 type trouble string
@@ -63,7 +63,7 @@ func TestEveryCreate(t *testing.T) {
 	for _, how := range troubles {
 		t.Run(string(how), func(t *testing.T) {
 			t.Parallel()
-			step := cmp.Or(*everyFlag, testlevel.Pick(13, 1))
+			step := cmp.Or(*everyFlag, testlevel.Pick(7, 1))
 			if testing.Short() {
 				step = max(step, 7)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -416,7 +417,7 @@ func TestCutsWithoutPause(t *testing.T) {
 		wr, err := log.Writer(t.Context())
 		require.NoError(t, err)
 		var worst time.Duration
-		const hours = 6
+		hours := testlevel.Pick(1, 6)
 		for i := range hours * 3600 {
 			before := time.Now()
 			lsn, err := wr.Append(t.Context(), []byte("x"))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -168,6 +169,7 @@ func (w *wreck) moveOn() {
 // from a file, twice from the same one. Whatever was acknowledged after it was
 // saved is there: in logs that moved, were taken over, or are new.
 func TestRestore(t *testing.T) {
+	testlevel.FullOnly(t, "slow, and TestRestoreUnderZombies restores from a file too")
 	inWreck(t, map[string]int{"kill": 8, "wipe": 6}, func(w *wreck) {
 		w.moveOn()
 		saved := w.save()

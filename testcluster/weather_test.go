@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal"
@@ -74,6 +75,7 @@ func inWeather(t *testing.T, expect map[string]int, script func(w *weather)) {
 		w.acked(some)
 		script(w)
 		w.acked(some)
+		enough := testlevel.Pick(some, enough)
 		if missing := enough - w.ledger.Entries(Acknowledged); missing > 0 {
 			w.acked(missing)
 		}
@@ -159,6 +161,14 @@ func (c *Cluster) others(but ...int) []int {
 func (w *weather) awaitOther(log string, than int) {
 	w.Helper()
 	w.Await("another writer of "+log, func() bool { return w.Writer(log) != than })
+}
+
+// quickWeather names the cases of TestWeather that also run outside the full run: one
+// kill, one partition and one pause. The simulator's quick seeds try the other faults.
+var quickWeather = map[string]bool{
+	"kill writer and leader":            true,
+	"writer cut off from everything":    true,
+	"pause the writer for three leases": true,
 }
 
 // TestWeather is the bad weather of a cluster: see the names.
@@ -421,7 +431,12 @@ func TestWeather(t *testing.T) {
 			}
 		}},
 	} {
-		t.Run(c.name, func(t *testing.T) { inWeather(t, c.expect, c.script) })
+		t.Run(c.name, func(t *testing.T) {
+			if !quickWeather[c.name] {
+				testlevel.FullOnly(t, "each case takes seconds")
+			}
+			inWeather(t, c.expect, c.script)
+		})
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/testcluster/figures"
@@ -126,7 +127,7 @@ func seeds() (all []uint64) {
 	}
 	fixed := *seedsFlag
 	if fixed == 0 {
-		fixed = figures.Scale(seedsFew, 200)
+		fixed = figures.Scale(testlevel.Pick(min(2, seedsFew), seedsFew), 200)
 	}
 	for i := range fixed {
 		all = append(all, uint64(i+1))
