@@ -3,9 +3,8 @@
 # root of the repository; do not run it.
 . .ci/lib.sh
 
-released=6d2186be608c
+released=$(cat internal/compat/testdata/commit.txt)
 staticcheck_version=v0.8.2
-buf_version=v1.75.0
 protoc_gen_go_grpc_version=v1.6.2
 
 export GOFLAGS=-trimpath # clones in different folders share Go's build cache
@@ -56,9 +55,11 @@ check_source() {
 
   step "go mod tidy"
   go mod tidy -diff
+  go mod tidy -C .ci/apicheck -diff
 
   step "go vet"
   go vet ./...
+  go vet -C .ci/apicheck ./...
   if grep -rn --include='*.go' 'synctest\.Test(' . | grep -v '^./testcluster/bubble/'; then
     echo "call bubble.Test instead of synctest.Test: package testcluster/bubble says why"
     exit 1
@@ -67,6 +68,7 @@ check_source() {
   step staticcheck
   tool "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
   staticcheck ./...
+  (cd .ci/apicheck && staticcheck ./...)
 }
 
 # protobuf_changed succeeds if a .proto file, a generated file or buf's configuration
@@ -78,7 +80,7 @@ protobuf_changed() {
 
 check_protobuf() {
   step "protobuf: buf lint, and the generated code is current"
-  tool "github.com/bufbuild/buf/cmd/buf@$buf_version"
+  tool_buf
   tool "google.golang.org/protobuf/cmd/protoc-gen-go@$(go list -m -f '{{.Version}}' google.golang.org/protobuf)"
   tool "google.golang.org/grpc/cmd/protoc-gen-go-grpc@$protoc_gen_go_grpc_version"
   (cd rpc/proto && buf lint && buf generate)

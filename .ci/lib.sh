@@ -43,3 +43,5 @@ tool() {
   fi
   export PATH="$dir:$PATH"
 }
+
+tool_buf() { tool github.com/bufbuild/buf/cmd/buf@v1.75.0; }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -445,7 +446,7 @@ func TestRemoveDead(t *testing.T) {
 		// The last but one stays, dead or not: alone, the leader could not tell
 		// that it is not the one who is partitioned.
 		others[1].close()
-		time.Sleep(30 * time.Minute)
+		time.Sleep(testlevel.Pick(11*time.Minute, 30*time.Minute))
 		require.Len(t, roles(leader.m()), 2)
 		w.startAll(others[1])
 		proposeAt(t, others[1], "goes-on")
@@ -460,7 +461,7 @@ func TestRemoveDead(t *testing.T) {
 				break
 			}
 		}
-		time.Sleep(30 * time.Minute)
+		time.Sleep(testlevel.Pick(11*time.Minute, 30*time.Minute))
 		require.Len(t, roles(w.leader(nodes...).m()), 3)
 	})
 }

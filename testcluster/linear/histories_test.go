@@ -10,6 +10,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
 )
@@ -67,7 +68,7 @@ func (y *tally) judge(t *testing.T, hs histories) {
 func TestHistories(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // much garbage and little else: a tenth less to do
 	y := &tally{faults: make(map[string]int)}
-	all := figures.Scale(20, 1000)
+	all := figures.Scale(testlevel.Pick(5, 20), 1000)
 	t.Run("clusters", func(t *testing.T) {
 		for k, left := uint64(0), all; left > 0; k, left = k+1, left-logsMax {
 			seed := *seedFlag + k
