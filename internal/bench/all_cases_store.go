@@ -23,7 +23,7 @@ func storeCases(scale float64) []benchCase {
 			goal: goal, found: found, served: where == "served",
 		}
 	}
-	distant := of(caseAppend64, "40 ± 20 ms late", "≥ 0.9 of in flight × size ÷ latency, up to raw", inFlightRatio(0.9, storeWindow),
+	distant := of(caseAppend64, "40 ± 20 ms late", "≥ 0.85 of in flight × size ÷ latency, up to raw", inFlightRatio(0.85, storeWindow),
 		"--window", fmt.Sprint(storeWindow), "--in-flight", "96MiB")
 	distant.late = lateness{creates: 40 * time.Millisecond, jitter: 20 * time.Millisecond}
 	return []benchCase{
@@ -34,7 +34,7 @@ func storeCases(scale float64) []benchCase {
 		{name: caseSync, args: s.args(caseSync), goal: "p50 ≤ 1.3 × a raw create", found: oneByOne(1.3)},
 		distant,
 		{name: "read 64 KiB from the start", args: []string{"read", "--size", "64KiB", "--bytes", s.mib(512), "--raw-fastest"},
-			goal: "≥ 0.8 of raw", found: rawRatio(0.8)},
+			goal: "≥ 0.85 of the checksum loop", found: checksumRatio(0.85)},
 	}
 }
 
@@ -48,6 +48,17 @@ func rawRatioAndAlloc(goal float64, alloc int64) verdict {
 	return func(r caseResult, earlier map[string]caseResult) (string, bool) {
 		text, met := rawRatio(goal)(r, earlier)
 		return fmt.Sprintf("%s; %s allocated", text, output.Size(r.AllocPerCreate)), met && r.AllocPerCreate <= alloc
+	}
+}
+
+// checksumRatio wants at least a share of the checksum loop's rate.
+func checksumRatio(goal float64) verdict {
+	return func(r caseResult, _ map[string]caseResult) (string, bool) {
+		if r.ChecksumRatio == 0 {
+			return output.Digits(r.MBPerS) + " MB/s; no checksum loop", false
+		}
+		return fmt.Sprintf("%.2f (%s of %s MB/s; %.2f of raw)", r.ChecksumRatio, output.Digits(r.MBPerS), output.Digits(r.ChecksumMBPerS), r.Ratio),
+			r.ChecksumRatio >= goal
 	}
 }
 

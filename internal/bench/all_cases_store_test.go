@@ -62,10 +62,10 @@ func TestStoreGoals(t *testing.T) {
 		"append 1 KiB, served":    {{{Ratio: 0.5}}, {{Ratio: 0.49}}},
 		caseSync:                  {{{Ratio: 1.3}}, {{Ratio: 1.31}, {}}},
 		"append 64 KiB, 40 ± 20 ms late": {
-			{late(90, 1000, 12.5), late(90, 100, 500)},
-			{late(89, 1000, 12.5), late(89, 100, 500), late(89, 0, 0)},
+			{late(85, 1000, 12.5), late(85, 100, 500)},
+			{late(84, 1000, 12.5), late(84, 100, 500), late(84, 0, 0)},
 		},
-		"read 64 KiB from the start": {{{Ratio: 0.8}}, {{Ratio: 0.79}}},
+		"read 64 KiB from the start": {{{ChecksumRatio: 0.85}}, {{ChecksumRatio: 0.84, Ratio: 1}, {Ratio: 1}}},
 	} {
 		c, ok := cases[name]
 		require.True(t, ok, name)

@@ -21,8 +21,10 @@ type rawLimit struct {
 	limit *rawlimit.Limit
 	small int // bytes of a small object
 
-	stock   *rawlimit.Limit // large objects, to be read
-	stocked bool
+	bucket      *blobstore.Bucket
+	stock       *rawlimit.Limit // large objects, to be read
+	stockPrefix string
+	stocked     bool
 }
 
 const (
@@ -48,7 +50,8 @@ type rawPart struct {
 }
 
 func newRawLimit(bucket *blobstore.Bucket, prefix string, small int, seed uint64) *rawLimit {
-	return &rawLimit{limit: rawlimit.New(bucket, prefix, seed), small: small, stock: rawlimit.New(bucket, prefix+"read-", seed)}
+	stock := prefix + "read-"
+	return &rawLimit{limit: rawlimit.New(bucket, prefix, seed), small: small, bucket: bucket, stock: rawlimit.New(bucket, stock, seed), stockPrefix: stock}
 }
 
 // measure creates large objects of about so many bytes, window at once, then small

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // read is the benchmark of reads from the start.
@@ -22,6 +23,7 @@ func (b *bench) read(ctx context.Context) (*benchResult, error) {
 		}
 	}
 	r := newBenchResult(b.cfg)
+	checksumRates := rawRates{}
 	var failed error
 	for i := -1; i < b.cfg.rounds; i++ { // -1 is the warm-up
 		b.p.Say("round %d of %d: wpd", max(i, 0)+1, b.cfg.rounds)
@@ -46,12 +48,22 @@ func (b *bench) read(ctx context.Context) (*benchResult, error) {
 		if err != nil {
 			return nil, err
 		}
-		if i >= 0 {
-			r.add(p, raw)
+		if i < 0 {
+			continue
+		}
+		r.add(p, raw)
+		if e, ok := b.at.(*embedded); ok && b.cfg.rawFastest {
+			b.p.Say("round %d of %d: the checksum loop", i+1, b.cfg.rounds)
+			if err := e.raw.measureChecksumLoop(ctx, checksumRates); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if failed == nil {
 		r.finish(b.times)
+		if best := median(checksumRates[checksumRates.fastest()]); best > 0 {
+			r.ChecksumMBPerS, r.ChecksumRatio = output.Round(best), output.Round(r.MBPerS/best)
+		}
 		r.addPrices(b.bucket, b.cfg.prices)
 	}
 	b.verified(r, failed)

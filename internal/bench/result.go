@@ -58,6 +58,9 @@ type benchResult struct {
 	RawOneMBPerS   float64 `json:"raw_one_mb_per_s,omitempty"`       // what one of them at a time came to
 	AllocPerCreate int64   `json:"alloc_bytes_per_create,omitempty"` // embedded only: allocated beyond the entries' own bytes, for an object
 
+	ChecksumMBPerS float64 `json:"checksum_mb_per_s,omitempty"` // of the checksum loop; only for embedded reads with --raw-fastest
+	ChecksumRatio  float64 `json:"checksum_ratio,omitempty"`    // MBPerS over that
+
 	Requests        *requestCounts `json:"requests,omitempty"`         // to the store, of all measured parts; nil: not known
 	RequestsMissing string         `json:"requests_missing,omitempty"` // why
 	Prices          string         `json:"prices,omitempty"`           // whose; "": none are known
@@ -209,6 +212,9 @@ func (r *benchResult) print(w io.Writer, ink output.Ink) error {
 	}
 	line("raw", "%s", r.rawText(ink))
 	line("ratio", "%s", r.ratioText(ink))
+	if r.ChecksumRatio > 0 {
+		line("checksums", "%s of the checksum loop's %s MB/s", ink.Bold(output.Digits(r.ChecksumRatio)), output.Digits(r.ChecksumMBPerS))
+	}
 	if r.Log != "" {
 		line("log", "%s", r.Log)
 	}
