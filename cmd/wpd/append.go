@@ -33,27 +33,27 @@ type appendCommand struct {
 	patience  time.Duration
 }
 
-const appendLong = `Append entries to a log, from FILE or stdin: one for each line, unless --format says
-otherwise. Entries are sent as they come, many at a time; they stand in the log in
-the order of the input, and each is durable once it is counted as appended. A
-server that goes away is waited for, up to --patience, and nothing is stored twice.
+const appendLong = `Append entries to a log from FILE or stdin, by default one entry per line. The command
+sends entries as it reads them, many at a time. The log keeps the order of the input,
+and an entry counts as appended once it is durable. If the server goes away, the
+command waits up to --patience for it, and stores nothing twice.
 
 Formats:
   lines   each line, without its newline. If the last line has none, its entry gets
-          the header "` + newlineHeader + `: none", so that read gives back the same bytes
-  length  each entry preceded by its length, 4 bytes, big-endian; as read gives it
+          the header "` + newlineHeader + `: none", so that read returns the same bytes
+  length  each entry preceded by its length as 4 big-endian bytes, as read writes it
   json    one object a line, as read gives it: headers and data (or data_b64) are
-          used, lsn and time are not
-  whole   all of the input is one entry
+          used, lsn and time are ignored
+  whole   the whole input is one entry
 
-What was appended is told on stderr at the end. With -o json each acknowledged
-batch is told on stdout at once, as {"first_lsn":…,"count":…}; first_lsn is 0 if the
-log no longer knows where it stored a batch that had to be sent again. Exit code 5
-means that nothing was stored; where time runs out after a part was, it is 6.
+The command prints a summary on stderr at the end. With -o json it prints each
+acknowledged batch on stdout immediately, as {"first_lsn":…,"count":…}. first_lsn is 0
+for a retried batch whose position the log no longer knows. Exit code 5 means that
+nothing was stored. A timeout after part of the input was stored gives exit code 6.
 
-With --producer the log remembers how far the producer got. If the command dies,
-the same command with --resume goes on there: it passes over what is stored, after
-it has compared the last stored entry with its place in the input.`
+With --producer the log remembers the producer's progress. If the command dies, run it
+again with --resume. It compares the last stored entry with the same position in the
+input, skips what is stored, and continues.`
 
 func newAppendCommand() *cobra.Command {
 	var c appendCommand
@@ -77,16 +77,16 @@ func newAppendCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.format, "format", "lines", "how to find the entries: "+output.OneOf(appendFormats))
-	f.StringArrayVarP(&c.headers, "header", "H", nil, "a header for every entry, KEY=VALUE; may be repeated")
-	f.BoolVar(&c.create, "create", false, "make the log if it is not there")
-	f.Uint64Var(&c.ifTail, "if-tail", 0, "append only if the first entry gets this LSN, and the others the ones behind it; 1 asks for an empty log")
-	f.StringVar(&c.producer, "producer", "", "name of the producer: what it has stored is never stored twice")
-	f.BoolVar(&c.resume, "resume", false, "pass over what the producer has stored of this input already")
-	f.BoolVar(&c.exclusive, "exclusive", false, "take over the log: whoever wrote before is fenced")
+	f.StringVar(&c.format, "format", "lines", "input format: "+output.OneOf(appendFormats))
+	f.StringArrayVarP(&c.headers, "header", "H", nil, "add the header KEY=VALUE to every entry; may be repeated")
+	f.BoolVar(&c.create, "create", false, "create the log if it does not exist")
+	f.Uint64Var(&c.ifTail, "if-tail", 0, "append only if the first entry gets this LSN and the others follow it directly; 1 requires an empty log")
+	f.StringVar(&c.producer, "producer", "", "producer name; the log never stores an entry of this producer twice")
+	f.BoolVar(&c.resume, "resume", false, "skip the part of the input that the producer has already stored")
+	f.BoolVar(&c.exclusive, "exclusive", false, "take over the log and fence all earlier writers")
 	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
-	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait for company while others are in flight (default: a part of the time to an acknowledgement, 1ms to 100ms)")
-	f.DurationVar(&c.patience, "patience", time.Minute, "give up when nothing was acknowledged for so long (0: never)")
+	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait to join a batch while others are in flight (default: a fraction of the acknowledgement time, 1ms to 100ms)")
+	f.DurationVar(&c.patience, "patience", time.Minute, "give up after this long without an acknowledgement (0: never)")
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", appendFormats...)
 	cmdline.CompleteValues(cmd, "compress", "none", "s2", "zstd")

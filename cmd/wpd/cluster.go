@@ -16,9 +16,9 @@ import (
 func newClusterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Nodes, and which of them writes what",
-		Long: `Show and change a cluster: its nodes, who leads, and which node writes which log. Any
-node may be asked; what only the leader or another node can do is done there.`,
+		Short: "Show and manage a cluster",
+		Long: `Show and manage a cluster: its nodes, its leader, and which node writes which log.
+You can ask any node. It forwards requests that need the leader or another node.`,
 		Example: `  wpd cluster nodes
   wpd cluster drain n2 && systemctl restart wpd   # on n2`,
 		Args: cmdline.KnownCommand,
@@ -74,7 +74,7 @@ type clusterStatus struct {
 func newClusterStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
-		Short:   "Show a cluster at a glance",
+		Short:   "Show a summary of the cluster",
 		Example: "  wpd cluster status\n  wpd cluster status -o json | jq -r .leader",
 		Args:    cobra.NoArgs,
 	}
@@ -120,10 +120,11 @@ func (s *clusterStatus) print(w io.Writer, ink output.Ink) error {
 func newClusterUpgradeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade",
-		Short: "Use what all nodes of a cluster know",
-		Long: `Raise the cluster's feature level as far as every node knows it. New kinds of metadata
-are not used before: so nodes of two versions can serve side by side while they are
-restarted one by one. There is no way back; an older version refuses to start then.`,
+		Short: "Enable the features that all nodes support",
+		Long: `Raise the cluster's feature level to the highest that every node supports. Until
+then the cluster uses no new kinds of metadata, so two versions can run side by side
+during a rolling restart. This cannot be undone: older versions refuse to start
+afterwards.`,
 		Example: "  wpd cluster upgrade",
 		Args:    cobra.NoArgs,
 	}

@@ -14,9 +14,9 @@ import (
 func newClusterMoveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move LOG NODE",
-		Short: "Let another node write a log",
-		Long: `Let another node write a log. Its writers go on without an error: what is under way
-is answered first, or comes again at the new node. It takes milliseconds.`,
+		Short: "Move a log to another node",
+		Long: `Make NODE the writer of LOG. The move takes milliseconds and clients see no error:
+appends in flight are answered first, or retried at the new node.`,
 		Example:           "  wpd cluster move orders n2",
 		Args:              cobra.ExactArgs(2),
 		ValidArgsFunction: completeLogs,
@@ -44,12 +44,14 @@ is answered first, or comes again at the new node. It takes milliseconds.`,
 func newClusterDrainCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
-		Short: "Take all logs off a node, so that it can be stopped",
-		Long: `Take all logs off a node and give them to the others, without an error for who writes
-them, and give it no new ones. It returns once the node may be stopped: it writes no
-log, and the others that are well are a majority without it, where there are three or
-more. It goes on if it is cut off and called again. The node serves reads all the
-time. wpd cluster fill, or a restart of the node, ends it.`,
+		Short: "Move all logs off a node so that it can be stopped",
+		Long: `Move all logs from NODE to the other nodes, and assign it no new ones. Clients see
+no errors, and the node keeps serving reads.
+
+The command returns when the node can be stopped: it writes no log and, in a cluster
+of three or more, the other healthy nodes form a majority. If the command is
+interrupted, run it again to continue. wpd cluster fill or a restart of the node
+ends the drain.`,
 		Example: "  wpd cluster drain n2 --timeout 1m",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -79,7 +81,7 @@ time. wpd cluster fill, or a restart of the node, ends it.`,
 func newClusterFillCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "fill NODE",
-		Short:   "Give a drained node logs again",
+		Short:   "Assign logs to a drained node again",
 		Example: "  wpd cluster fill n2",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -96,10 +98,12 @@ func newClusterFillCommand() *cobra.Command {
 func newClusterRemoveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Take a node out of a cluster, for ever",
-		Long: `Take a node out of a cluster, for ever: its data directory can't be used again, its
-chains are taken over, and its name is free for a new node. Drain it first if it runs.
-On a terminal it asks first; where there is none it wants --yes.`,
+		Short: "Remove a node from the cluster permanently",
+		Long: `Remove a node from the cluster permanently. Other nodes take over its chains, its
+data directory cannot be used again, and its name becomes free for a new node. If the
+node is running, drain it first.
+
+The command asks for confirmation. Without a terminal it requires --yes.`,
 		Example: "  wpd cluster remove n3\n  wpd cluster remove n3 --yes",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -123,7 +127,7 @@ On a terminal it asks first; where there is none it wants --yes.`,
 func newClusterLeaderCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "transfer-leader [NODE]",
-		Short:   "Let another voter lead the raft group",
+		Short:   "Make another voter the Raft leader",
 		Example: "  wpd cluster transfer-leader\n  wpd cluster transfer-leader n2",
 		Args:    cobra.MaximumNArgs(1),
 	}

@@ -52,9 +52,9 @@ func newClusterNodesCommand() *cobra.Command {
 		Use:     "nodes",
 		Aliases: []string{"list"},
 		Short:   "List the nodes of a cluster",
-		Long: `List the nodes of a cluster: their part in the raft group, how far their metadata
-trails the leader's, their lease and what they write. With -o json each is one line,
-with all its addresses.`,
+		Long: `List the nodes of a cluster with their Raft role, how far their metadata lags behind
+the leader's, their lease and what they write. With -o json each node is one line
+that includes all its addresses.`,
 		Example: "  wpd cluster nodes\n  wpd cluster nodes -o json | jq -r 'select(.role == \"leader\").node'",
 		Args:    cobra.NoArgs,
 	}

@@ -22,23 +22,24 @@ import (
 // aliveWait is how long a node is given to answer before it counts as gone.
 const aliveWait = 3 * time.Second
 
-const recoverLong = `It works offline, on the data directory of one node, and begins the next incarnation of
-the metadata, with that node as the only member: all others, whatever state they are in,
-are put out for ever, and join again as new ones, with empty data directories. It asks the
-bucket what it holds beyond the metadata, seals every chain, and takes in every log and
-every entry that was acknowledged. First it tells what it found, and asks; --dry-run ends
-there.
+const recoverLong = `The command works offline, on one node's data directory. It starts a new incarnation of
+the metadata with that node as the only member. All other nodes are removed permanently,
+whatever their state, and must rejoin as new nodes with empty data directories.
 
-What only the lost metadata knew, it can't know: see "it can't know" in what it says.
-It may be cut off at any point, and run again.`
+The command searches the bucket for data that the metadata lacks, seals every chain, and
+recovers every log and every acknowledged entry. Before it does so, it prints its findings
+and asks for confirmation; --dry-run stops after the findings.
+
+It cannot recover facts that only the lost metadata held. Its report lists them under
+"it can't know". You can interrupt it at any point and run it again.`
 
 func newClusterRecoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover --bucket URL --data-dir DIR",
-		Short: "Go on without a majority, or from the bucket alone",
-		Long: `Go on with a cluster of which a majority is gone for good, by the data directory of a
-node that is left: best the one whose metadata are the latest. With a new data directory,
-go on by what the bucket alone tells.
+		Short: "Recover a cluster that has lost its majority or all its metadata",
+		Long: `Recover a cluster that has permanently lost a majority of its nodes. Give the data
+directory of a surviving node, preferably the one with the newest metadata. With a new
+data directory, the command rebuilds the metadata from the bucket alone.
 
 ` + recoverLong,
 		Example: `  wpd cluster recover --bucket s3://our-wal --data-dir /var/lib/wpd/node
@@ -51,10 +52,10 @@ go on by what the bucket alone tells.
 func newSnapshotRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restore FILE --bucket URL --data-dir DIR",
-		Short: "Bring a cluster's metadata back from a file",
-		Long: `Bring the metadata of a cluster back from a file that "wpd cluster snapshot save" wrote,
-and go on from there. All nodes must be stopped. The data directory may be that of a
-node, or a new one.
+		Short: "Restore a cluster's metadata from a file",
+		Long: `Restore a cluster's metadata from a file written by "wpd cluster snapshot save", and
+recover the cluster from there. Stop all nodes first. The data directory may be a
+node's or a new one.
 
 ` + recoverLong,
 		Example: `  wpd cluster snapshot restore wpd-metadata.snap --bucket s3://our-wal --data-dir /var/lib/wpd/node
@@ -69,9 +70,9 @@ node, or a new one.
 func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	f := cmd.Flags()
 	bucket := f.String("bucket", "", "URL of the cluster's bucket")
-	dir := f.String("data-dir", "", "data directory of the node that goes on; made if it is not there")
-	name := f.String("node-id", "", "its name (default that of the data directory, or n1)")
-	dry := f.Bool("dry-run", false, "tell what was found, and what would be done, and end")
+	dir := f.String("data-dir", "", "data directory of the node that continues the cluster; created if missing")
+	name := f.String("node-id", "", "name of that node (default: the name in the data directory, or n1)")
+	dry := f.Bool("dry-run", false, "print the findings and the plan, then stop")
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {

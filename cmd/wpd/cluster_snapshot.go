@@ -18,7 +18,7 @@ import (
 func newClusterSnapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "snapshot",
-		Short:   "Save a cluster's metadata, and bring them back",
+		Short:   "Save and restore a cluster's metadata",
 		Example: "  wpd cluster snapshot save wpd-metadata.snap\n  wpd cluster snapshot restore wpd-metadata.snap --bucket s3://our-wal --data-dir /var/lib/wpd/node",
 		Args:    cmdline.KnownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -31,9 +31,9 @@ func newSnapshotSaveCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Save a cluster's metadata to a file",
-		Long: `Save the metadata of a cluster, as it is at this moment, to a file: which logs and
-chains there are, and how they hang together. The entries are in the bucket. An
-existing file is not overwritten.`,
+		Long: `Save the cluster's current metadata to a file: its logs, its chains and how they
+relate. The file has no entries; those are in the bucket. An existing file is not
+overwritten.`,
 		Example: "  wpd cluster snapshot save wpd-metadata.snap",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -14,7 +14,7 @@ import (
 func newConfigCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
-		Short:   "What a server's settings are",
+		Short:   "Show a server's settings",
 		Example: "  wpd config show --config /etc/wpd/wpd.yaml",
 		Args:    cmdline.KnownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
@@ -27,11 +27,11 @@ func newConfigShowCommand() *cobra.Command {
 	s := config.New()
 	cmd := &cobra.Command{
 		Use:   "show",
-		Short: "Print each setting that wpd serve would use, and where it came from",
-		Long: `Print each setting that wpd serve would use with the same flags, the same
-environment and the same file, and where it came from: a flag goes before a
-variable (WPD_…), a variable before the file, the file before the default.
-Secrets in the bucket's URL are left out. Nothing is opened.`,
+		Short: "Print each setting that wpd serve would use, and its source",
+		Long: `Print each setting that wpd serve would use with the same flags, environment and
+file, and its source. A flag overrides a variable (WPD_…), a variable overrides the
+file, and the file overrides the default. Secrets in the bucket URL are hidden. The
+command opens neither the bucket nor the data directory.`,
 		Example: `  wpd config show --config /etc/wpd/wpd.yaml
   WPD_CACHE=1GiB wpd config show -o json | jq -r 'select(.source != "default")'`,
 		Args: cobra.NoArgs,
@@ -65,6 +65,6 @@ func newConfigDocsCommand() *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().StringVar(&file, "write", "", "`FILE` to write to, in place of stdout")
+	cmd.Flags().StringVar(&file, "write", "", "write to `FILE` instead of stdout")
 	return cmd
 }

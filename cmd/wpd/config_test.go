@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
@@ -42,4 +44,21 @@ func TestConfigShow(t *testing.T) {
 	code, _, stderr = clitest.Run("config", "show", "--config", path)
 	require.Equal(t, exit.Usage, code)
 	require.Regexp(t, `^wpd config show: wrong usage\n  why: .*did you mean window\?\n  try: .*\n$`, stderr)
+}
+
+// The help of wpd serve lists every flag once, in groups, the main ones first.
+func TestServeHelpGroupsFlags(t *testing.T) {
+	code, help, stderr := clitest.Run("serve", "--help")
+	require.Zero(t, code, stderr)
+	require.Regexp(t, `(?s)\nExamples:\n.*\nMain flags:\n +--bucket .*\nThe cluster:\n +--join .*\nClients:\n.*\nOther flags:\n.*--output `, help)
+	serve, _, err := newRootCommand().Find([]string{"serve"})
+	require.NoError(t, err)
+	require.True(t, serve.HasAvailableFlags())
+	serve.Flags().VisitAll(func(f *pflag.Flag) {
+		want := 1
+		if f.Hidden {
+			want = 0
+		}
+		require.Len(t, regexp.MustCompile(`(?m)^  (-\w, |    )--`+f.Name+` `).FindAllString(help, -1), want, f.Name)
+	})
 }

@@ -24,17 +24,17 @@ func newDevCommand() *cobra.Command {
 	d.LogLevel = "warn"
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a server for trying things",
-		Long: `Run a server for trying things: one node that needs nothing else. Its objects are in
-DIR/objects, its own state in DIR/node; without --dir both are in a temporary
-directory, which is removed at exit.
+		Short: "Run a development server",
+		Long: `Run a development server: one node that needs no setup. It keeps its objects in
+DIR/objects and its own state in DIR/node. Without --dir it uses a temporary
+directory and removes it at exit.
 
-With --nodes N it is a cluster of N nodes, each in a process of its own, whose pids it
-prints: kill one, and see the others take over.
+With --nodes N it runs a cluster of N nodes, each in its own process, and prints
+their pids. Kill one to watch the others take over.
 
-It logs warnings only, says on stderr where it listens, and then "ready". Clients
-may measure the bucket (wpd bench --addr). One node also offers reflection: clients
-may ask it for the gRPC interface. An interrupt or SIGTERM ends it in good order.`,
+The server logs only warnings and errors. It prints its addresses on stderr, then
+"ready". Clients may benchmark its bucket (wpd bench --addr). A single node also
+offers gRPC reflection. An interrupt or SIGTERM shuts it down gracefully.`,
 		Example: `  wpd dev
   wpd dev --dir ./wpd-data
   wpd dev --nodes 3
@@ -42,8 +42,8 @@ may ask it for the gRPC interface. An interrupt or SIGTERM ends it in good order
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return d.run(cmd) },
 	}
-	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "how many nodes: 1 to 9; several run in processes of their own, on ports 10 apart")
-	cmd.Flags().StringVar(&d.dir, "dir", "", "directory to keep everything in; it is made if it is not there (default: a temporary one)")
+	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "number of nodes, 1 to 9; several nodes run in separate processes, on ports 10 apart")
+	cmd.Flags().StringVar(&d.dir, "dir", "", "directory for all data; created if missing (default: a temporary directory)")
 	d.AddFlagsOf(cmd, "listen", "http_listen", "insecure", config.UnsafeKey, "log_level", "log_format")
 	return cmd
 }

@@ -33,22 +33,23 @@ func newDoctorCommand() *cobra.Command {
 	c := &doctorConfig{}
 	cmd := &cobra.Command{
 		Use:   "doctor --bucket URL",
-		Short: "Find out whether a bucket is safe to use, and how fast it is",
-		Long: `Test whether a bucket keeps the promises that wpd rests on, and measure it. The
-first is that of several creates of one key at the same time, one succeeds: several
-processes race for many keys. A server that ignores the condition of a create, or
-looks first and writes then, would lose acknowledged entries.
+		Short: "Test whether a bucket is safe to use, and measure its speed",
+		Long: `Test whether a bucket gives the guarantees ("promises") that wpd relies on, and
+measure its speed. The most important one is that only one of several concurrent
+creates of a key succeeds. To test it, several processes race for many keys. A store
+that ignores the condition, or checks first and writes later, would lose acknowledged
+entries.
 
-It says of each promise whether it was kept and how that was tested, how far the
-store's clock is off, and how long requests took, with histograms. What it makes
-is below scratch/ and is removed again; it may run beside a cluster on the same
-bucket. It sends 8,000 requests, up to 25,000 on a store without latency, and moves
-up to 1.4 GB. --quick is a tenth of that, and --speed=false leaves most bytes out.
+The report shows whether each promise was kept and how it was tested, the store's
+clock offset, and request latencies with histograms. The command writes only below
+scratch/ and removes its objects, so it can run on a bucket that a cluster uses. It
+sends 8,000 requests (up to 25,000 to a store without latency) and transfers up to
+1.4 GB. --quick does a tenth of that; --speed=false skips most of the bytes.
 
-The exit code is 0 if all promises were kept, 7 if one was broken: use another
-store, and 5 if the store could not be used, or not be tested to the end. That a
-store was good to the doctor is no proof that it always is; and nobody can see
-from here whether what it stores survives a loss of power.`,
+Exit codes: 0 if all promises were kept, 7 if one was broken (use another store), and
+5 if the store could not be used or the test did not finish. A pass does not prove
+that the store always behaves, and the command cannot test whether stored data
+survives a power loss.`,
 		Example: `  wpd doctor --bucket 's3://wpd?region=eu-central-1'
   wpd doctor --bucket file:///mnt/nfs/wpd --quick
   wpd doctor --bucket gs://wpd -o json | jq '.findings[] | select(.verdict != "kept")'`,
@@ -57,11 +58,11 @@ from here whether what it stores survives a loss of power.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
-	f.IntVar(&c.rounds, "rounds", 250, "how many keys to race for (with --quick: 40)")
-	f.IntVar(&c.processes, "processes", 4, "how many processes race, this one included (with --quick: 2)")
-	f.BoolVar(&c.quick, "quick", false, "look for less long")
-	f.BoolVar(&c.speed, "speed", true, "measure requests, too")
-	f.DurationVar(&c.timeout, "timeout", 10*time.Minute, "end after this long; what was not tested by then is unclear")
+	f.IntVar(&c.rounds, "rounds", 250, "number of keys to race for (with --quick: 40)")
+	f.IntVar(&c.processes, "processes", 4, "number of racing processes, including this one (with --quick: 2)")
+	f.BoolVar(&c.quick, "quick", false, "run a shorter test")
+	f.BoolVar(&c.speed, "speed", true, "also measure request speed")
+	f.DurationVar(&c.timeout, "timeout", 10*time.Minute, "stop after this long, and report what was not tested as unclear")
 	_ = cmd.MarkFlagRequired("bucket") // it is there
 	return cmd
 }

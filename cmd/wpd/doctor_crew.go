@@ -60,7 +60,7 @@ func (crew doctorCrew) end() error {
 func newDoctorRacerCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    "doctor-racer",
-		Short:  "Take part in the races of wpd doctor, which starts this",
+		Short:  "Helper process for the races of wpd doctor",
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {

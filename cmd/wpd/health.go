@@ -35,10 +35,10 @@ func newHealthCommand() *cobra.Command {
 	var patience time.Duration
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Say whether a server serves",
-		Long: `Ask a server whether it takes appends and reads. One line says so; the exit code is
-0 if it serves, and 5 if it does not, or does not answer. With --wait, it is
-asked again until it serves or that time has passed.`,
+		Short: "Check whether a server is ready",
+		Long: `Check whether a server accepts appends and reads, and print the answer in one line.
+The exit code is 0 if it does, and 5 if it does not or does not answer. With --wait,
+the command retries until the server is ready or the time has passed.`,
 		Example: `  wpd health --addr 127.0.0.1:7070 || systemctl restart wpd
   wpd health --wait 10s`,
 		Args: cobra.NoArgs,
@@ -56,7 +56,7 @@ asked again until it serves or that time has passed.`,
 		},
 	}
 	connect.AddServerFlags(cmd)
-	cmd.Flags().DurationVar(&patience, "wait", 0, "wait so long for the server to serve")
+	cmd.Flags().DurationVar(&patience, "wait", 0, "wait this long for the server to become ready")
 	return cmd
 }
 

@@ -30,11 +30,11 @@ func newInspectCommand() *cobra.Command {
 	var c inspectCommand
 	cmd := &cobra.Command{
 		Use:   "inspect FILE | inspect --bucket URL KEY | inspect --addr HOST:PORT KEY",
-		Short: "Decode any object of wpd's",
-		Long: `Decode an object of a bucket, of the bucket of a server, or a file that holds one:
-a fragment, an opening, a seal, a gap, an index, cluster.json or a boot. Every
-checksum is shown, and whether it fits. Of a damaged object, it says where and how,
-shows what could be decoded all the same, and exits with 7.`,
+		Short: "Decode a stored object",
+		Long: `Decode an object from a file, a bucket or a server's bucket: a fragment, an opening,
+a seal, a gap, an index, cluster.json or a boot record. The output shows every
+checksum and whether it matches. For a damaged object, the command reports the place
+and kind of damage, shows what it could decode, and exits with code 7.`,
 		Example: `  wpd inspect --bucket file:///var/lib/wpd/objects chains/0000000000000001/0000000000000001
   wpd inspect --addr 127.0.0.1:7070 cluster.json
   wpd inspect 0000000000000001 --entries`,
@@ -44,9 +44,9 @@ shows what could be decoded all the same, and exits with 7.`,
 	connect.AddServerFlags(cmd)
 	f := cmd.Flags()
 	f.Lookup("addr").Usage = "address of the server, HOST:PORT, whose bucket the key is in"
-	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket that the key is in (default: it is a file)")
-	f.BoolVar(&c.batches, "batches", false, "list the batches too")
-	f.BoolVar(&c.entries, "entries", false, "list the batches and their entries too")
+	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket that holds KEY (default: the argument is a file)")
+	f.BoolVar(&c.batches, "batches", false, "also list the batches")
+	f.BoolVar(&c.entries, "entries", false, "also list the batches and their entries")
 	return cmd
 }
 

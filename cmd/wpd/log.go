@@ -20,10 +20,11 @@ func newLogCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "log",
 		Aliases: []string{"logs"},
-		Short:   "Make, list, look at, change and remove logs",
-		Long: `Make, list, look at, change and remove logs. A log has a name of up to 255 letters,
-digits and "._/-", and an id that no other log ever has. Its entries have the LSNs
-[first, tail): dense, from 1 on; the tail is the LSN that the next one gets.`,
+		Short:   "Create, list, show, change and delete logs",
+		Long: `Create, list, show, change and delete logs. A log's name has up to 255 letters, digits
+and "._/-". Its id is never reused. Entries are numbered by LSN (log sequence number),
+from 1 and without gaps. A log holds the LSNs [first, tail), where the tail is the LSN
+of the next entry.`,
 		Example: `  wpd log create orders
   wpd log list
   wpd log show orders -o json`,

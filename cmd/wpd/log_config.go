@@ -18,9 +18,9 @@ type logConfigFlags struct {
 func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 	f := &logConfigFlags{}
 	flags := cmd.Flags()
-	flags.Var(&f.entryBytesMax, "entry-bytes-max", "most bytes of an entry, with its headers: up to 8MiB (0: 1MiB)")
-	flags.BoolVar(&f.dedicated, "dedicated", false, "a chain of its own, for a hot log: it shares no object with others, and waits for none")
-	flags.StringVar(&f.zone, "zone", "", "zone in which its writer had better be (\"\": anywhere)")
+	flags.Var(&f.entryBytesMax, "entry-bytes-max", "maximum size of an entry including its headers, up to 8MiB (0: 1MiB)")
+	flags.BoolVar(&f.dedicated, "dedicated", false, "give a busy log its own chain, so that it shares no objects with other logs and never waits for them")
+	flags.StringVar(&f.zone, "zone", "", "preferred zone of the log's writer (\"\": any)")
 	return f
 }
 

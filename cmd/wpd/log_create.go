@@ -13,8 +13,8 @@ import (
 func newLogCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create LOG",
-		Short: "Make an empty log",
-		Long: `Make an empty log. It is an error (exit code 4) if there is one of that name.
+		Short: "Create an empty log",
+		Long: `Create an empty log. If the name is taken, the command fails with exit code 4.
 -o json prints the new log.`,
 		Example: `  wpd log create orders
   wpd log create photos --entry-bytes-max 8MiB -o json
@@ -41,8 +41,8 @@ func newLogSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set LOG",
 		Short: "Change a log's configuration",
-		Long: `Change a log's configuration; what no flag names stays. Writers keep the limits that
-they were opened with. -o json prints the log as it is then.`,
+		Long: `Change a log's configuration. Settings without a flag stay as they are. Open writers
+keep the limits they were opened with. -o json prints the changed log.`,
 		Example: `  wpd log set orders --entry-bytes-max 4MiB
   wpd log set orders --dedicated=false`,
 	}

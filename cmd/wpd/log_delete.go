@@ -17,8 +17,8 @@ func newLogTrimCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trim LOG --before LSN",
 		Short: "Drop the entries before an LSN",
-		Long: `Drop the entries of a log before an LSN, for ever. On a terminal it asks first; where
-there is none it wants --yes.`,
+		Long: `Permanently drop the entries of a log before an LSN. The command asks for
+confirmation. Without a terminal it requires --yes.`,
 		Example: `  wpd log trim orders --before 1000
   wpd log trim orders --before 1000 --yes`,
 	}
@@ -60,9 +60,9 @@ func newLogDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete LOG",
 		Aliases: []string{"rm"},
-		Short:   "Remove a log and all that is in it",
-		Long: `Remove a log with all its entries, for ever. On a terminal it wants the name typed
-once more; where there is none it wants --yes.`,
+		Short:   "Delete a log and all its entries",
+		Long: `Permanently delete a log and all its entries. The command asks you to type the log's
+name again. Without a terminal it requires --yes.`,
 		Example: `  wpd log delete orders
   wpd log delete orders --yes`,
 	}

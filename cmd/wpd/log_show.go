@@ -20,8 +20,8 @@ func newLogListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List logs",
-		Long: `List the logs, or those whose names start with PREFIX, by name. With -o json each is
-one line, with all that wpd log show has.`,
+		Long: `List all logs, or those whose names start with PREFIX, sorted by name. With -o json
+each log is one line, with the same fields as wpd log show.`,
 		Example: `  wpd log list
   wpd log list orders/ -o json | jq .name`,
 		Args:              cobra.MaximumNArgs(1),
@@ -72,8 +72,8 @@ func newLogShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show LOG",
 		Short: "Show one log",
-		Long: `Show a log: its LSNs, how much is stored of it, its configuration, and its extents,
-which are the ranges of LSNs that one chain of objects holds.`,
+		Long: `Show a log's LSNs, stored size, configuration and extents. An extent is a range of
+LSNs that one chain of objects holds.`,
 		Example: `  wpd log show orders
   wpd log show orders -o json | jq .tail_lsn`,
 	}
@@ -137,9 +137,9 @@ func newLogProducersCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "producers LOG",
 		Short: "List a log's named producers",
-		Long: `List the named producers of a log, by name: how often each was opened (epoch), how
-many entries it has stored (its last sequence), and where and when the last of
-them. With -o json each is one line.`,
+		Long: `List the named producers of a log, sorted by name. Each row shows how often the
+producer was opened (its epoch), how many entries it has stored (its last sequence),
+and the LSN and time of its last entry. With -o json each producer is one line.`,
 		Example: `  wpd log producers orders`,
 	}
 	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {

@@ -27,18 +27,27 @@ func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "wpd",
 		Short: "A write-ahead log service on object storage",
-		Long: `wpd keeps named, append-only logs in an object store. An append is acknowledged
-once it is durable there, and read back in order by anyone.
+		Long: `wpd keeps named, append-only logs in an object store. It acknowledges an append once
+the entry is durable there. Any client can read the entries back in order.
 
-Data goes to stdout, everything else to stderr. Exit codes: 0 done, 1 unexpected,
-2 usage, 3 not found, 4 conflict, 5 unavailable (nothing was done), 6 outcome
-unknown, or done in part, 7 data loss, or a store that would lose data, 8 over a
-limit, 130 interrupted.`,
-		Example: `  wpd dev                                  a server for trying things
+Data goes to stdout, everything else to stderr.
+
+Exit codes:
+  0    success
+  1    unexpected error
+  2    wrong usage
+  3    not found
+  4    conflict
+  5    unavailable; nothing was done
+  6    outcome unknown, or done in part
+  7    data loss, or a store that would lose data
+  8    over a limit
+  130  interrupted`,
+		Example: `  wpd dev                                  run a development server
   echo hello | wpd append greetings --create
   wpd tail greetings -n 10
-  wpd demo                                 see it work, in a temporary directory
-  wpd bench append                         how fast it is here, beside the disk itself`,
+  wpd demo                                 run a demo in a temporary directory
+  wpd bench append                         compare append speed with the disk's`,
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

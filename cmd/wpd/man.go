@@ -15,8 +15,8 @@ func newManCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
 		Short: "Write the man pages",
-		Long: `Write a man page for each command into a directory, which is made if need be: wpd.1,
-wpd-append.1 and so on. SOURCE_DATE_EPOCH, if it is set, is their date.`,
+		Long: `Write a man page for each command into DIR: wpd.1, wpd-append.1 and so on. DIR is
+created if it is missing. If SOURCE_DATE_EPOCH is set, it gives the pages' date.`,
 		Example: `  wpd man /usr/local/share/man/man1`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return writeManPages(cmd.Root(), args[0]) },

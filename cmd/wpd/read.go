@@ -25,37 +25,37 @@ type readCommand struct {
 }
 
 const readFormatsLong = `Formats:
-  lines   each entry and a newline. But if the last entry that is read was the last
-          line of an input that ended without a newline, none is written behind it;
-          with --follow, and on a terminal, one is
-  length  each entry preceded by its length, 4 bytes, big-endian
-  json    one object a line: lsn, time, headers, and data (data_b64 if it is no
-          UTF-8); wpd append --format json takes it back
-  raw     the entries, one right after another
+  lines   each entry followed by a newline. The final newline is left out if the last
+          entry came from an input that ended without one, except with --follow or on
+          a terminal
+  length  each entry preceded by its length as 4 big-endian bytes
+  json    one object per line: lsn, time, headers, and data (data_b64 if it is not
+          UTF-8); wpd append --format json accepts this format
+  raw     the entries with no separator
 
--o json is --format json; -o yaml has the same keys, one document for each entry.
+-o json means --format json. -o yaml prints the same keys, one document per entry.
 
-Entries that are lost are told of on stderr; reading goes on behind them, and
-the exit code is 7.`
+Lost entries are reported on stderr. Reading continues after them, and the exit code
+is 7.`
 
 func newReadCommand() *cobra.Command {
 	var c readCommand
 	cmd := &cobra.Command{
 		Use:   "read LOG",
 		Short: "Read the entries of a log",
-		Long: `Write the entries of a log to stdout, in order, up to its end as it is now; with
---follow, also those that come later.
+		Long: `Write the entries of a log to stdout, in order, up to its current end. With --follow,
+keep writing new entries as they arrive.
 
---from says where to start: earliest, tail (what comes from now on), an LSN, -N (the
-last N entries), a time (2026-01-31T15:04:05Z), or -5m (five minutes ago, by the
-clock of this machine; entries have the server's). --to and --until end before an
-LSN and before a time.
+--from sets the start: earliest, tail (new entries only), an LSN, -N (the last N
+entries), a time (2026-01-31T15:04:05Z), or -5m (five minutes ago). A relative time
+uses this machine's clock, while entries carry the server's time. --to stops before
+an LSN, and --until before a time.
 
-With --bucket and no --data-dir the log is read from its bucket alone: no server, no
-node and no data directory are needed, nothing is written, and nodes may write
-meanwhile. LOG is then a name, the newest log of it if there were several; NAME@ID,
-or @ID, is that very log. Trims since the log was last attached to a node, and
-deletions, are not known to the bucket alone: such entries are still read.
+With --bucket and without --data-dir, the command reads the bucket directly. It needs
+no server, node or data directory, writes nothing, and can run while nodes write. LOG
+then names the newest log of that name; NAME@ID or @ID selects a specific one. The
+bucket does not record deletions, or trims since the log was last attached to a node,
+so the command still returns those entries.
 
 ` + readFormatsLong,
 		Example: `  wpd read orders
@@ -72,7 +72,7 @@ deletions, are not known to the bucket alone: such entries are still read.
 	c.addFlags(cmd)
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m")
-	f.BoolVarP(&c.follow, "follow", "f", false, "wait at the end, and go on as entries come")
+	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new entries at the end of the log")
 	return cmd
 }
 
@@ -82,9 +82,9 @@ func newTailCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tail LOG",
 		Short: "Follow a log from its end",
-		Long: `Write the entries of a log to stdout as they become durable, each at once: wpd read
---follow from the tail, or, with -n, from so many entries before it. It goes on
-until it is interrupted, also when the server restarts.
+		Long: `Write new entries of a log to stdout as soon as they are durable. This is wpd read
+--follow, starting at the tail or, with -n, that many entries before it. The command
+runs until it is interrupted, and continues across server restarts.
 
 ` + readFormatsLong,
 		Example: `  wpd tail orders
@@ -100,17 +100,17 @@ until it is interrupted, also when the server restarts.
 		},
 	}
 	c.addFlags(cmd)
-	cmd.Flags().Uint64VarP(&last, "lines", "n", 0, "begin with the last so many entries")
+	cmd.Flags().Uint64VarP(&last, "lines", "n", 0, "start this many entries before the tail")
 	return cmd
 }
 
 func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.Uint64Var(&c.to, "to", 0, "end before this LSN")
-	f.StringVar(&c.until, "until", "", "end before the first entry appended at this time or later: a time, or -5m")
-	f.Uint64Var(&c.limit, "limit", 0, "end after so many entries (0: no limit)")
-	f.BoolVar(&c.linearizable, "linearizable", false, "see all that was acknowledged to anybody before")
-	f.StringVar(&c.format, "format", "lines", "how to write the entries: "+output.OneOf(readFormats))
+	f.Uint64Var(&c.to, "to", 0, "stop before this LSN")
+	f.StringVar(&c.until, "until", "", "stop before the first entry appended at or after this time: a time, or -5m")
+	f.Uint64Var(&c.limit, "limit", 0, "stop after this many entries (0: no limit)")
+	f.BoolVar(&c.linearizable, "linearizable", false, "include every entry acknowledged to any client before the read started")
+	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(readFormats))
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", readFormats...)
 }

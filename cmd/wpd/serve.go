@@ -10,18 +10,18 @@ func newServeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a server",
-		Long: `Run a server: one node on a bucket and a data directory, for wpd's command line
-and for programs that call wpd.Dial. With --join, --bootstrap-expect or --bootstrap it
-is one of several, which take over from each other.
+		Long: `Run a server: one node with a bucket and a data directory. It serves wpd's command
+line and programs that call wpd.Dial. With --join, --bootstrap-expect or --bootstrap
+it is part of a cluster, whose nodes take over from each other.
 
-Each setting is taken from a flag, or else from a variable (--data-dir is
-WPD_DATA_DIR), or else from the file that --config names (data_dir), or else it
-has its default. wpd config show prints what is in effect.
+Each setting comes from the first of these that has it: a flag (--data-dir), a
+variable (WPD_DATA_DIR), the file named by --config (data_dir), the default.
+wpd config show prints the result, and docs/configuration.md explains every setting.
 
-It logs on stderr, and says "ready" there once it serves. SIGTERM or an interrupt
-ends it in good order, within --close-timeout and with exit code 0: new work is
-refused, what was taken is answered, everything is flushed, the chain is sealed.
-A second signal ends it at once; then the next start seals.`,
+The server logs to stderr, and prints "ready" there once it serves. SIGTERM or an
+interrupt shuts it down within --close-timeout, with exit code 0: it refuses new
+requests, answers the accepted ones, flushes, and seals its chain. A second signal
+stops it immediately, and the next start seals the chain.`,
 		Example: `  wpd serve --bucket file:///var/lib/wpd/objects --data-dir /var/lib/wpd/node
   wpd serve --config /etc/wpd/wpd.yaml --log-format json
   wpd serve --config /etc/wpd/wpd.yaml --join n1:7072,n2:7072,n3:7072 --bootstrap-expect 3

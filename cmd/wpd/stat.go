@@ -40,14 +40,14 @@ func newStatCommand() *cobra.Command {
 	var c statCommand
 	cmd := &cobra.Command{
 		Use:   "stat",
-		Short: "Watch what a node does, a line a second",
-		Long: `Print a line for each interval with what a node did in it: appended entries and
-megabytes (1,000,000 bytes) a second, the time until batches of the last second
-were acknowledged, objects created, bytes read, how often its cache had what was
-asked for; and what is now: bytes that are taken but not durable yet, streams of
-writers and readers, processor and memory. "-" stands for what did not happen.
+		Short: "Print a node's activity every second",
+		Long: `Print one line of a node's activity per interval. A line shows the entries and
+megabytes (1,000,000 bytes) appended per second, the acknowledgement latency of
+batches in the last second, objects created, bytes read and the cache hit rate. It
+also shows current values: bytes accepted but not yet durable, open writer and reader
+streams, CPU and memory. "-" means that there was nothing to measure.
 
-It goes on until -n lines were printed or Ctrl-C.`,
+The command runs until it has printed -n lines or is interrupted.`,
 		Example: `  wpd stat
   wpd stat -i 5s -n 12
   wpd stat -o json | jq -r '[.time, .appended_mb_per_s] | @tsv'`,
@@ -55,8 +55,8 @@ It goes on until -n lines were printed or Ctrl-C.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	}
 	connect.AddServerFlags(cmd)
-	cmd.Flags().DurationVarP(&c.interval, "interval", "i", time.Second, "time between the lines")
-	cmd.Flags().Uint64VarP(&c.count, "count", "n", 0, "end after so many lines (0: never)")
+	cmd.Flags().DurationVarP(&c.interval, "interval", "i", time.Second, "time between lines")
+	cmd.Flags().Uint64VarP(&c.count, "count", "n", 0, "stop after this many lines (0: never)")
 	return cmd
 }
 

@@ -72,10 +72,10 @@ type statusTotals struct {
 func newStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show a node at a glance",
-		Long: `Show which node answers, how it is, where it keeps its data, and what it does now:
-rates are those of half a second. What its scrub knows to be damaged, missing or
-not wpd's in the bucket is named, each object with the entries lost with it.`,
+		Short: "Show a summary of a node",
+		Long: `Show a node's identity, state, storage locations and current activity. Rates are
+measured over half a second. The command also lists the objects that the node's scrub
+found damaged, missing or not written by wpd, each with the entries lost with it.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,

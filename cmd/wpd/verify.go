@@ -21,17 +21,19 @@ func newVerifyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify [--bucket URL | --addr HOST:PORT]",
 		Short: "Check every byte of a bucket",
-		Long: `Read a whole bucket and hold all that it says against itself: every object
-decodes, down to the entries, and stands under its own key; every chain is whole
-up to its seal or end, and is what its sums and indexes say; every LSN of every
-log is there once, in order. It writes nothing, and may run while nodes write.
+		Long: `Read a whole bucket and check that it is consistent:
 
-With --bucket, this program reads the bucket: it needs no node and no data
-directory. Otherwise a server reads its own.
+  - Every object decodes, down to its entries, and is stored under the right key.
+  - Every chain is complete up to its seal or end, and matches its summaries and indexes.
+  - Every LSN of every log appears once, in order.
 
-One line says what is wrong, where, and which entries are lost with it. Notes
-are about what is worth knowing and no damage. The exit code is 7 if anything is
-lost or damaged.`,
+The command writes nothing and can run while nodes write. With --bucket it reads the
+bucket itself and needs no node or data directory. Otherwise a server checks its own
+bucket.
+
+Each problem is one line: what is wrong, where, and which entries are lost. Notes
+report findings that are not damage. The exit code is 7 if anything is lost or
+damaged.`,
 		Example: `  wpd verify --bucket file:///var/lib/wpd/objects
   wpd verify --addr 127.0.0.1:7070
   wpd verify --bucket s3://wpd -o json | jq '.problems[].object'`,
@@ -40,7 +42,7 @@ lost or damaged.`,
 	}
 	connect.AddServerFlags(cmd)
 	cmd.Flags().StringVar(&bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
-	cmd.Flags().IntVar(&keep, "keep", 1000, "how many problems, and notes, to print; all are counted")
+	cmd.Flags().IntVar(&keep, "keep", 1000, "maximum number of problems, and of notes, to print; all are counted")
 	return cmd
 }
 

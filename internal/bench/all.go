@@ -45,19 +45,18 @@ func newBenchAllCommand() *cobra.Command {
 	var bucket, compare string
 	cmd := &cobra.Command{
 		Use:   "all",
-		Short: "Run the cases that have goals, and say which are met",
-		Long: `Run the cases of docs/benchmarks.md, each in a process and a temporary directory of
-its own, and compare them with their goals. A goal that is missed is no error.
+		Short: "Run all cases that have goals, and report which are met",
+		Long: `Run the cases of docs/benchmarks.md and compare the results with their goals. Each
+case has its own process and temporary directory. A missed goal is not an error.
 
-With --daemon, the cases are those of a client and a server: each has a server of
-its own, in another process on this machine, on the loopback. With --addr, the
-same cases use a server that runs already; its memory is that of its whole life.
+--daemon runs the client-server cases. Each starts its own server in another process,
+on the loopback. --addr runs the same cases against a running server, whose memory
+figure then covers its whole lifetime.
 
-With --bucket, the cases are those of an object store, some with a node in the
-same process, some with a server of their own. All that they make there is below
-scratch/ in the bucket, and removed; credentials come from where wpd serve takes them.
-One case has the store answer late: through a proxy if it is s3:// with an endpoint
-of http://, and else by a delay before each create.`,
+--bucket runs the object store cases, some with an embedded node and some with their
+own server. They write only below scratch/ in the bucket, and remove their objects.
+Credentials are found as for wpd serve. One case delays the store: with a proxy if the
+bucket is s3:// with an http:// endpoint, and otherwise by waiting before each create.`,
 		Example: `  wpd bench all
   wpd bench all --daemon
   wpd bench all --bucket 's3://wpd?endpoint=http://127.0.0.1:9000&region=us-east-1&use_path_style=true'
@@ -97,12 +96,12 @@ of http://, and else by a delay before each create.`,
 		},
 	}
 	f := cmd.Flags()
-	f.Float64Var(&scale, "scale", 1, "multiply sizes and times")
-	f.StringSliceVar(&more, "with", nil, "add a flag to every case with entries, for example --with=--rounds=9")
-	f.StringVar(&a.dir, "dir", "", "make the temporary directories in this one; default: where the system has them")
-	f.BoolVar(&daemon, "daemon", false, "measure a client and a server, started for each case")
-	f.StringVar(&bucket, "bucket", "", "measure the object store of this URL")
-	f.StringSlice("addr", nil, "measure a client of the server at HOST:PORT")
+	f.Float64Var(&scale, "scale", 1, "multiply sizes and durations by this factor")
+	f.StringSliceVar(&more, "with", nil, "add a flag to every case that has entries, for example --with=--rounds=9")
+	f.StringVar(&a.dir, "dir", "", "parent of the temporary directories (default: the system's)")
+	f.BoolVar(&daemon, "daemon", false, "run the client-server cases, with a new server for each")
+	f.StringVar(&bucket, "bucket", "", "run the object store cases on this bucket URL")
+	f.StringSlice("addr", nil, "run the client-server cases against the server at HOST:PORT")
 	addCompareFlag(f, &compare)
 	return cmd
 }

@@ -38,7 +38,7 @@ func newBenchServerCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&cfg.Bucket, "bucket", "", "URL of the object store")
-	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", "", "the node's own state")
+	cmd.Flags().StringVar(&cfg.DataDir, "data-dir", "", "data directory of the node")
 	return cmd
 }
 

@@ -56,8 +56,8 @@ func (v verification) text(ink output.Ink) string {
 
 func (b *clusterBench) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.IntVar(&b.nodes, "nodes", 3, "how many nodes: 3 to 9")
-	f.StringVar(&b.dir, "dir", "", "directory to work in, below which all is removed in the end (default: the system's for temporary files)")
+	f.IntVar(&b.nodes, "nodes", 3, "number of nodes, 3 to 9")
+	f.StringVar(&b.dir, "dir", "", "parent of the temporary directory, which is removed at the end (default: the system's)")
 	addCompareFlag(f, &b.compare)
 }
 

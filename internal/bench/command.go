@@ -20,43 +20,41 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
+// NewCommand returns wpd bench.
 func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure appends, reads and tails beside the object store itself",
-		Long: `Measure what wpd makes of an object store, beside what the store itself can do.
+		Short: "Benchmark appends, reads and tails against the raw object store",
+		Long: `Measure wpd's speed on an object store, and compare it with the store's own speed.
 
-A benchmark runs on a node in this process or, with --addr, on a server. A run
-is a number of rounds. Each round is the measured part and then the raw limit:
-the same bucket driver that creates new 8 MiB objects, as many at once as wpd
-does (--window), and one small object at a time. Both are warmed up first.
-Times, rates and ratios are medians of the rounds; entries, bytes, seconds and
-creates are sums; max_us and rss_peak_bytes are the highest of all rounds. There
-is no ratio where a rate was given.
+A benchmark runs on an embedded node or, with --addr, on a server. It has several
+rounds. Each round measures wpd and then the raw limit: the same bucket driver
+creating new 8 MiB objects, as many at once as wpd does (--window), and then small
+objects one at a time. Both are warmed up first. Latencies, rates and ratios are
+medians of the rounds. Entries, bytes, seconds and creates are sums. max_us and
+rss_peak_bytes are the highest of all rounds. A run with a fixed rate has no ratio.
 
-Every payload carries its log, its sequence and a checksum over all that and the
-checksum of the one before it. After the last round the node is closed and opened
-again, or the server dialled again, and everything is read back and checked:
-"verified" says that nothing was missing, twice, changed or elsewhere than
-acknowledged.
+Every payload carries its log, its sequence number and a checksum, which covers these
+and the previous payload's checksum. After the last round the benchmark reopens the
+node or reconnects to the server, and reads everything back. "verified" means that no
+entry was missing, duplicated, changed or at another LSN than acknowledged.
 
-client_cpu is making, checking and timing payloads, which is measured beforehand
+client_cpu is the cost of making, checking and timing payloads, measured beforehand
 without a log. server_cpu is the rest of the process: library, node and driver.
-With --addr, client_cpu is this whole process, library included, and server_cpu,
-creates and memory are the server's, as it tells them; its memory is the most
-that it ever had. With several addresses, of nodes of one cluster, they are those
-of all these nodes together, memory that of the one with most; logs are spread over
-them, if there are as many. The server also measures the raw limit, if it may: wpd dev
-does, wpd serve with --allow-bench. The logs are deleted at the end.
 
-requests are those to the object store during the measured parts, by kind. For a
-bucket of a provider that is known, and with --prices for any, follows what they
-cost by list prices: in an hour at the measured rate, and for a GB of entries.
-Storage and traffic are not in it.
+With --addr, client_cpu is this whole process, including the library. server_cpu,
+creates and memory come from the server, and memory is its peak since it started. With
+several addresses of one cluster, server_cpu and creates are summed, memory is the
+highest, and the logs are spread over the nodes if there are enough logs. The server
+measures the raw limit if it is allowed to: wpd dev is, and wpd serve needs
+--allow-bench. The benchmark deletes its logs at the end.
 
-On a terminal, a chart shows how long entries took over the time of all rounds.
-With --compare, the numbers of an earlier run stand beside. MB are 1,000,000
-bytes.`,
+requests counts the object store requests of the measured parts, by kind. For a known
+provider, or with --prices, the result includes their cost at list prices: per hour at
+the measured rate, and per GB of entries. Storage and traffic are not included.
+
+On a terminal, a chart shows entry latency over the course of all rounds. --compare
+shows the figures of an earlier run beside the new ones. One MB is 1,000,000 bytes.`,
 		Example: `  wpd bench append
   wpd bench append --size 64KiB --bytes 1GiB --bucket file:///d/objects --data-dir /d/node -o json
   wpd bench append --addr 127.0.0.1:7070 --sync --duration 10s
@@ -79,13 +77,13 @@ func newBenchAppendCommand() *cobra.Command {
 	c := &benchConfig{kind: "append", name: "append", size: 1024}
 	cmd := &cobra.Command{
 		Use:   "append",
-		Short: "Append as fast as it goes, at a rate, or one at a time",
-		Long: `Append entries and measure how long each takes until it is acknowledged.
+		Short: "Append at full speed, at a fixed rate, or one entry at a time",
+		Long: `Append entries and measure the time until each is acknowledged.
 
-By default producers append without waiting, up to --in-flight bytes. With --rate
-they keep to a timetable, and the time of an entry counts from when it was due,
-however late it was appended: a stall shows in full. With --sync each producer
-waits for every entry; ratio is then the median time over that of one raw create.`,
+By default, producers append without waiting, up to --in-flight bytes. With --rate they
+follow a schedule, and an entry's latency counts from its scheduled time, so a stall
+shows in full. With --sync each producer waits for every entry, and ratio is the median
+latency divided by that of one raw create.`,
 		Example: `  wpd bench append --size 64KiB --bytes 1GiB
   wpd bench append --logs 1000 --bytes 256MiB
   wpd bench append --sync --duration 10s -o json
@@ -96,10 +94,10 @@ waits for every entry; ratio is then the median time over that of one raw create
 	}
 	c.addPlaceFlags(cmd.Flags())
 	c.addLoadFlags(cmd.Flags())
-	cmd.Flags().IntVar(&c.producers, "producers", 1, "goroutines that append; each has its own logs as far as there are enough")
-	cmd.Flags().Var(&c.inFlight, "in-flight", "bytes that wait for their acknowledgement, in all")
-	cmd.Flags().Float64Var(&c.rate, "rate", 0, "entries per second, in all; 0: as fast as it goes")
-	cmd.Flags().BoolVar(&c.sync, "sync", false, "one at a time: each producer waits for every entry")
+	cmd.Flags().IntVar(&c.producers, "producers", 1, "number of appending goroutines; each has its own logs if there are enough")
+	cmd.Flags().Var(&c.inFlight, "in-flight", "maximum unacknowledged bytes of all producers together")
+	cmd.Flags().Float64Var(&c.rate, "rate", 0, "total entries per second (0: full speed)")
+	cmd.Flags().BoolVar(&c.sync, "sync", false, "make each producer wait for every acknowledgement")
 	return cmd
 }
 
@@ -108,13 +106,16 @@ func newBenchReadCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "read",
 		Short: "Fill a log, then read it from the start with a cold cache",
-		Long: `Fill logs with --bytes, then read them from the start, once a round, each time by a
-node that was opened anew: its cache is cold, that of the operating system is
-not. The raw limit is the driver reading as many bytes in objects of 8 MiB,
-several at once; times are those of one call for a batch.
+		Long: `Fill logs with --bytes, then read them from the start once per round. The node is
+reopened for each round, so its cache is cold; the operating system's cache is not.
+Latencies are those of one call for a batch.
 
-A server, with --addr, keeps its cache, so give it more bytes than that holds; it
-measures no raw reads.`,
+The raw limit is the driver reading the same number of bytes as 8 MiB objects, several
+at once. With --raw-fastest the benchmark also measures the checksum loop: raw reads
+that checksum every byte three times, as this benchmark does.
+
+With --addr the server keeps its cache, so use more bytes than the cache holds. A server
+measures neither raw reads nor the checksum loop.`,
 		Example: `  wpd bench read --bytes 1GiB
   wpd bench read --addr 127.0.0.1:7070 --bytes 512MiB
   wpd bench read --reuse bench/read/5f21… --bucket file:///d/objects --data-dir /d/node`,
@@ -123,7 +124,7 @@ measures no raw reads.`,
 	}
 	c.addPlaceFlags(cmd.Flags())
 	c.addLoadFlags(cmd.Flags())
-	cmd.Flags().StringVar(&c.reuse, "reuse", "", "read this log, which an earlier bench filled, in place of filling one")
+	cmd.Flags().StringVar(&c.reuse, "reuse", "", "read this log from an earlier run instead of filling a new one")
 	return cmd
 }
 
@@ -131,10 +132,10 @@ func newBenchTailCommand() *cobra.Command {
 	c := &benchConfig{kind: "tail", name: "tail", size: 1024, producers: 1}
 	cmd := &cobra.Command{
 		Use:   "tail",
-		Short: "Append at a rate, follow the log, measure from end to end",
-		Long: `Append at a rate, and follow the log meanwhile. p50_us and the others are from when
-an entry was due to be appended until the follower had it; append_p50_us and the
-others until it was acknowledged.`,
+		Short: "Append at a fixed rate, follow the log, and measure end-to-end latency",
+		Long: `Append at a fixed rate while following the log. p50_us and the other latencies run from
+an entry's scheduled time until the follower has it. append_p50_us and the other append
+latencies run until the entry is acknowledged.`,
 		Example: `  wpd bench tail --rate 500 --duration 20s
   wpd bench tail --addr 127.0.0.1:7070`,
 		Args: cobra.NoArgs,

@@ -19,7 +19,7 @@ import (
 )
 
 func addCompareFlag(f *pflag.FlagSet, file *string) {
-	f.StringVar(file, "compare", "", "beside the result, print that of an earlier run: a `FILE` with the output of -o json")
+	f.StringVar(file, "compare", "", "compare with an earlier run, whose -o json output is in `FILE`")
 }
 
 // benchKey tells what can be compared with each other: the case, and what it

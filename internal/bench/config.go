@@ -77,15 +77,15 @@ func (c *benchConfig) smallBytes() int {
 
 // addStoreFlags adds the flags of an embedded node.
 func (c *benchConfig) addStoreFlags(f *pflag.FlagSet) {
-	f.StringVar(&c.bucket, "bucket", "", "URL of the object store; default: a temporary directory")
-	f.StringVar(&c.dataDir, "data-dir", "", "the node's own state; default: a temporary directory")
-	f.DurationVar(&c.delay, "delay", 0, "add a delay to every create in the store, the raw ones included")
-	f.DurationVar(&c.jitter, "jitter", 0, "make the delay longer or shorter by up to this, by chance")
-	f.Uint32Var(&c.log.Window, "window", 8, "fragments in flight, and raw creates at once")
-	f.DurationVar(&c.log.FlushInterval, "flush-interval", 0, "flush at most this often, to save requests")
-	f.Var((*cmdline.ByteSize)(&c.log.CacheBytes), "cache", "bytes of the node's cache; 0: its default")
-	f.Uint64Var(&c.log.CutFragments, "cut-fragments", 0, "cut a segment at so many fragments; 0: its default")
-	f.Uint64Var(&c.seed, "seed", 1, "of the payloads' bytes")
+	f.StringVar(&c.bucket, "bucket", "", "URL of the object store (default: a temporary directory)")
+	f.StringVar(&c.dataDir, "data-dir", "", "data directory of the node (default: a temporary directory)")
+	f.DurationVar(&c.delay, "delay", 0, "delay every create by this long, including the raw ones")
+	f.DurationVar(&c.jitter, "jitter", 0, "vary the delay randomly by up to this much in either direction")
+	f.Uint32Var(&c.log.Window, "window", 8, "number of fragments in flight, and of concurrent raw creates")
+	f.DurationVar(&c.log.FlushInterval, "flush-interval", 0, "minimum time between flushes, to save requests")
+	f.Var((*cmdline.ByteSize)(&c.log.CacheBytes), "cache", "size of the node's cache (0: the node's default)")
+	f.Uint64Var(&c.log.CutFragments, "cut-fragments", 0, "cut a segment after this many fragments (0: the node's default)")
+	f.Uint64Var(&c.seed, "seed", 1, "random seed for the payloads")
 }
 
 // nodeFlags are those of addStoreFlags that a server has of its own.
@@ -97,21 +97,21 @@ func (c *benchConfig) addPlaceFlags(f *pflag.FlagSet) {
 	addCompareFlag(f, &c.compare)
 	f.Bool("embedded", true, "run a node in this process; with --embedded=false, use a server")
 	f.StringSlice("addr", nil, "use the server at HOST:PORT (with --embedded=false, default $"+connect.AddrEnv+", or else "+connect.AddrDefault+")")
-	f.BoolVar(&c.keep, "keep", false, "leave the logs on the server, in place of deleting them at the end")
+	f.BoolVar(&c.keep, "keep", false, "keep the logs on the server instead of deleting them at the end")
 }
 
 func (c *benchConfig) addLoadFlags(f *pflag.FlagSet) {
 	c.inFlight = 64 << 20
-	f.Var(&c.size, "size", "bytes of an entry, at least 32")
+	f.Var(&c.size, "size", "entry size, at least 32 bytes")
 	f.StringVar(&c.profile, "profile", "", "write the middle round's CPU profile to `FILE`.cpu, and a heap profile to FILE.heap")
-	f.Var(&c.bytes, "bytes", "bytes of entries in all rounds together")
-	f.Int64Var(&c.entries, "entries", 0, "entries in all rounds together; no round has fewer than one per log")
-	f.DurationVar(&c.duration, "duration", 0, "time of the measured parts of all rounds together")
-	f.IntVar(&c.logs, "logs", 1, "logs, taken in turn")
-	f.IntVar(&c.rounds, "rounds", 5, "rounds, each of the measured part and the raw one; results are medians")
-	f.BoolVar(&c.rawFastest, "raw-fastest", false, "have as many raw requests at once as the store serves fastest, which is tried before, in place of --window")
-	f.StringSliceVar(&c.prices, "prices", nil, "list prices: of s3, azblob or gs, or KIND=USD for 1,000 requests, for example create=0.0054,read=0.00043; default: those of the bucket's provider")
-	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "time of either part before the first round")
+	f.Var(&c.bytes, "bytes", "total bytes of entries in all rounds")
+	f.Int64Var(&c.entries, "entries", 0, "total entries in all rounds; each round has at least one per log")
+	f.DurationVar(&c.duration, "duration", 0, "total duration of the measured parts of all rounds")
+	f.IntVar(&c.logs, "logs", 1, "number of logs, used in turn")
+	f.IntVar(&c.rounds, "rounds", 5, "number of rounds; each measures wpd and the raw limit, and results are medians")
+	f.BoolVar(&c.rawFastest, "raw-fastest", false, "measure the raw limit at the store's fastest concurrency, found by trial, instead of --window")
+	f.StringSliceVar(&c.prices, "prices", nil, "list prices: s3, azblob, gs, or KIND=USD per 1,000 requests, for example create=0.0054,read=0.00043 (default: those of the bucket's provider)")
+	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "warm-up time for wpd and for the raw limit, before the first round")
 }
 
 // validate fills defaults and refuses what makes no sense.

@@ -45,12 +45,13 @@ func newBenchDrainCommand() *cobra.Command {
 	b := &drainBenchmark{}
 	cmd := &cobra.Command{
 		Use:   "drain",
-		Short: "Take all logs off a node, and measure how long appends wait meanwhile",
-		Long: `Start a cluster, each node in a process of its own, and append to many logs in turn at
-a steady rate. Then, in each round, let one node write all of them, and take them off it
-as wpd cluster drain does. Measured is how long the entries took that were due meanwhile,
-each from when it was due until it was acknowledged, by whichever node; and of each log,
-the slowest of them. In the end everything is read back and checked.`,
+		Short: "Drain a node, and measure append latency meanwhile",
+		Long: `Start a cluster with one process per node, and append to many logs in turn at a steady
+rate. Each round moves all logs to one node and then drains it, as wpd cluster drain does.
+
+The benchmark measures the entries scheduled during the drain, from their scheduled time
+until any node acknowledges them, and the slowest such entry of each log. At the end it
+reads everything back and checks it.`,
 		Example: "  wpd bench drain\n  wpd bench drain --logs 5000 --rounds 5 -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -68,10 +69,10 @@ the slowest of them. In the end everything is read back and checked.`,
 	}
 	b.addFlags(cmd)
 	f := cmd.Flags()
-	f.IntVar(&b.logs, "logs", 1000, "how many logs the node writes")
-	f.Float64Var(&b.rate, "rate", 2000, "appends a second, in all")
-	f.IntVar(&b.rounds, "rounds", 5, "drains, of one node after the other")
-	f.DurationVar(&b.calm, "calm", 3*time.Second, "how long appends are measured before each drain")
+	f.IntVar(&b.logs, "logs", 1000, "number of logs on the drained node")
+	f.Float64Var(&b.rate, "rate", 2000, "total appends per second")
+	f.IntVar(&b.rounds, "rounds", 5, "number of drains; the nodes take turns")
+	f.DurationVar(&b.calm, "calm", 3*time.Second, "how long to measure appends before each drain")
 	return cmd
 }
 

@@ -49,15 +49,15 @@ func newBenchFailoverCommand() *cobra.Command {
 	b := &failoverBenchmark{}
 	cmd := &cobra.Command{
 		Use:   "failover",
-		Short: "Kill the writer again and again, and measure until another has taken over",
-		Long: `Start a cluster, each node in a process of its own, append to a log at a steady rate,
-and kill -9 the node that writes it, again and again; each is started anew before the
-next is killed. Measured is the time from the kill until an append that was begun after
-it is acknowledged: by another node. In the end everything is read back and checked.
+		Short: "Kill a log's writer repeatedly, and measure the failover time",
+		Long: `Start a cluster with one process per node, append to a log at a steady rate, and
+repeatedly kill -9 the node that writes it. Each killed node is restarted before the next
+kill. The benchmark measures the time from the kill until another node acknowledges an
+append that began after the kill. At the end it reads everything back and checks it.
 
-A writer that also leads the raft group takes longer to replace: a leader is elected
-first. --leading is the share of the rounds in which it does, which a transfer of
-leadership before the kill sees to; both kinds are told apart.`,
+Replacing a writer that is also the Raft leader takes longer, because an election comes
+first. --leading is the share of rounds in which the writer leads; the benchmark transfers
+leadership before the kill to arrange that. It reports both kinds of round separately.`,
 		Example: "  wpd bench failover --rounds 20\n  wpd bench failover --rounds 20 --leading 1\n  wpd bench failover --nodes 5 -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -72,9 +72,9 @@ leadership before the kill sees to; both kinds are told apart.`,
 	}
 	b.addFlags(cmd)
 	f := cmd.Flags()
-	f.IntVar(&b.rounds, "rounds", 20, "how often the writer is killed")
-	f.Float64Var(&b.leading, "leading", 0.5, "share of the rounds in which the writer also leads: 0 to 1")
-	f.Float64Var(&b.rate, "rate", 500, "appends a second")
+	f.IntVar(&b.rounds, "rounds", 20, "number of kills")
+	f.Float64Var(&b.leading, "leading", 0.5, "share of rounds in which the writer is also the Raft leader, 0 to 1")
+	f.Float64Var(&b.rate, "rate", 500, "appends per second")
 	return cmd
 }
 

@@ -57,15 +57,14 @@ func newBenchFollowersCommand() *cobra.Command {
 	b := &followersBenchmark{}
 	cmd := &cobra.Command{
 		Use:   "followers",
-		Short: "Let many followers wait on a server, and measure what they cost it",
-		Long: `Connect idle followers of one log to a server, let them wait for a while, then
-append one entry, which each of them must get. It measures the server's memory
-before and after, and, by its metrics, what it asks of the object store
-meanwhile.
+		Short: "Measure what many idle followers cost a server",
+		Long: `Connect many followers of one log to a server and leave them idle. Then append one
+entry, which every follower must receive. The benchmark measures the server's memory
+before and after, and takes its object store requests in between from its metrics.
 
-Memory is that of the whole process as the system counts it: for numbers that
-mean something, use a server that does nothing else and has just been started, as
-wpd bench all --daemon does.`,
+Memory is that of the whole process, as the operating system reports it. For useful
+figures, use a newly started server that does nothing else, as wpd bench all --daemon
+does.`,
 		Example: `  wpd bench followers --addr 127.0.0.1:7070
   wpd bench followers --followers 500 --per-connection 1 --duration 1m -o json`,
 		Args: cobra.NoArgs,
@@ -73,9 +72,9 @@ wpd bench all --daemon does.`,
 	}
 	f := cmd.Flags()
 	f.StringSlice("addr", nil, "use the server at HOST:PORT (default $"+connect.AddrEnv+", or else "+connect.AddrDefault+")")
-	f.IntVar(&b.followers, "followers", 1000, "how many")
-	f.IntVar(&b.perConnection, "per-connection", 100, "how many of them share a connection")
-	f.DurationVar(&b.duration, "duration", 10*time.Second, "how long they wait")
+	f.IntVar(&b.followers, "followers", 1000, "number of followers")
+	f.IntVar(&b.perConnection, "per-connection", 100, "number of followers that share a connection")
+	f.DurationVar(&b.duration, "duration", 10*time.Second, "how long the followers stay idle")
 	addCompareFlag(f, &b.compare)
 	return cmd
 }

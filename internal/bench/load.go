@@ -61,6 +61,7 @@ func NewLatencies() *hdrhistogram.Histogram {
 	return hdrhistogram.New(int64(time.Microsecond), int64(10*time.Minute), 3)
 }
 
+// Record adds a time in nanoseconds to a histogram of NewLatencies.
 func Record(h *hdrhistogram.Histogram, ns int64) {
 	_ = h.RecordValue(min(max(ns, 0), int64(10*time.Minute))) // never out of range
 }

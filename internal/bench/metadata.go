@@ -73,12 +73,12 @@ func newBenchMetadataCommand() *cobra.Command {
 	b := &metadataBenchmark{}
 	cmd := &cobra.Command{
 		Use:   "metadata",
-		Short: "Make many logs, and measure what they cost each node, a snapshot and a restart",
-		Long: `Start a cluster, each node in a process of its own, make many logs and append an entry to
-each. Measured is the memory of the nodes' processes, as the system counts it; how long
-it takes to save all metadata; and how long a node that was killed with kill -9 takes
-until it is ready again, one node after the other. In the end all logs are listed, and
-about 1,000 of them read, through the node that was restarted last.`,
+		Short: "Create many logs, and measure memory, snapshot time and restart time",
+		Long: `Start a cluster with one process per node, create many logs and append one entry to
+each. The benchmark measures each node's memory as the operating system reports it, the
+time to save all metadata, and the time until a node is ready again after kill -9, one node
+after another. At the end it lists all logs and reads about 1,000 of them, through the
+node that restarted last.`,
 		Example: "  wpd bench metadata\n  wpd bench metadata --logs 100000 -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -90,8 +90,8 @@ about 1,000 of them read, through the node that was restarted last.`,
 	}
 	b.addFlags(cmd)
 	f := cmd.Flags()
-	f.IntVar(&b.logs, "logs", 10_000, "how many logs")
-	f.IntVar(&b.rounds, "rounds", 3, "snapshots and restarts")
+	f.IntVar(&b.logs, "logs", 10_000, "number of logs")
+	f.IntVar(&b.rounds, "rounds", 3, "number of snapshots and restarts")
 	return cmd
 }
 

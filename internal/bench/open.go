@@ -43,13 +43,13 @@ func newBenchOpenCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "open",
 		Short: "Crash a node, then measure how long it takes to open",
-		Long: `Fill a chain in a process of its own, kill it with SIGKILL, and measure how long it
-takes until a node on the same data has opened: what the crash left is found and
-sealed first. Then the tail must be behind all that was acknowledged.
+		Long: `Fill a chain in a child process, kill that process with SIGKILL, and measure how long a
+node takes to open the same data. Opening includes finding and sealing what the crash left.
+Afterwards the log must contain every acknowledged entry.
 
-With --fragments the chain has that many objects of one entry each, in one
-segment, in place of --bytes. --delay is added to every request of the opening
-node, reads included, but not while the chain is filled.`,
+--fragments replaces --bytes: the chain gets that many objects of one entry each, in one
+segment. --delay applies to every request of the opening node, including reads, but not
+to filling the chain.`,
 		Example: `  wpd bench open --bytes 1GiB
   wpd bench open --fragments 4096 --delay 30ms`,
 		Args: cobra.NoArgs,
@@ -76,10 +76,10 @@ node, reads included, but not while the chain is filled.`,
 	addCompareFlag(cmd.Flags(), &b.compare)
 	b.inFlight = 64 << 20
 	f := cmd.Flags()
-	f.Var(&b.size, "size", "bytes of an entry, at least 32")
+	f.Var(&b.size, "size", "entry size, at least 32 bytes")
 	f.Var(&b.bytes, "bytes", "bytes of entries in the chain")
-	f.Int64Var(&b.fragments, "fragments", 0, "objects in the chain, of one entry each, in place of --bytes")
-	f.IntVar(&b.rounds, "rounds", 3, "crashes")
+	f.Int64Var(&b.fragments, "fragments", 0, "number of one-entry objects in the chain; replaces --bytes")
+	f.IntVar(&b.rounds, "rounds", 3, "number of crashes")
 	return cmd
 }
 
@@ -201,7 +201,7 @@ func newBenchFillCommand() *cobra.Command {
 	}
 	c.addStoreFlags(cmd.Flags())
 	c.addLoadFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&c.sync, "sync", false, "one at a time")
+	cmd.Flags().BoolVar(&c.sync, "sync", false, "wait for every acknowledgement")
 	return cmd
 }
 

@@ -62,11 +62,12 @@ func newBenchReadersCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "readers",
 		Short: "Follow a log at a node that does not write it",
-		Long: `Start a cluster, each node in a process of its own, and append to a log at a rate. A
-node that neither writes the log nor leads is killed and started again, so that it knows
-nothing; all readers are connected to it and follow the log there. Measured is how long
-entries took until a reader had them, and, of that node, how often it read from the store
-for each fragment, and its memory. Each reader checks all that it gets.`,
+		Long: `Start a cluster with one process per node, and append to a log at a fixed rate. A node
+that neither writes the log nor leads is killed and restarted, so it starts cold. All
+readers follow the log at that node, and each checks everything it receives.
+
+The benchmark measures how long entries take to reach a reader, that node's store reads
+per fragment, and its memory.`,
 		Example: "  wpd bench readers\n  wpd bench readers --readers 1 --rate 500 -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -85,10 +86,10 @@ for each fragment, and its memory. Each reader checks all that it gets.`,
 	}
 	b.addFlags(cmd)
 	f := cmd.Flags()
-	f.IntVar(&b.readers, "readers", 1000, "how many")
-	f.Float64Var(&b.rate, "rate", 50, "appends a second")
-	f.DurationVar(&b.duration, "duration", 20*time.Second, "how long they follow")
-	f.Var(&b.size, "size", "bytes of an entry, at least 32")
+	f.IntVar(&b.readers, "readers", 1000, "number of readers")
+	f.Float64Var(&b.rate, "rate", 50, "appends per second")
+	f.DurationVar(&b.duration, "duration", 20*time.Second, "how long the readers follow the log")
+	f.Var(&b.size, "size", "entry size, at least 32 bytes")
 	return cmd
 }
 

@@ -47,12 +47,13 @@ func newBenchScaleCommand() *cobra.Command {
 	c := &b.benchConfig
 	cmd := &cobra.Command{
 		Use:   "scale",
-		Short: "Append to a cluster, and to a single node, on the same machine",
-		Long: `Start a cluster and a single node beside it, each node in a process of its own, on
-directories of the same file system, and append to each in turns as fast as it goes: to as
-many logs as there are nodes, of which each node writes one, with the same load for both.
-ratio is the rate of the cluster's nodes together over that of the single node, in the
-same round; the raw limit is measured beside it.`,
+		Short: "Compare the append rates of a cluster and a single node on one machine",
+		Long: `Start a cluster and a single node, with one process per node and all directories on the
+same file system. Append to them alternately, at full speed and with the same load: as
+many logs as the cluster has nodes, so that each of its nodes writes one.
+
+ratio is the cluster's total rate divided by the single node's rate in the same round. The
+raw limit is measured too.`,
 		Example: "  wpd bench scale\n  wpd bench scale --size 64KiB -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -68,13 +69,13 @@ same round; the raw limit is measured beside it.`,
 	}
 	b.addFlags(cmd)
 	f := cmd.Flags()
-	f.Var(&c.size, "size", "bytes of an entry, at least 32")
-	f.Var(&c.bytes, "bytes", "bytes of entries that each of both gets, in all rounds together")
-	f.Var(&c.inFlight, "in-flight", "bytes that wait for their acknowledgement, in all")
-	f.IntVar(&c.logs, "logs", 0, "logs, taken in turn (default: as many as nodes)")
-	f.IntVar(&b.rounds, "rounds", 5, "rounds, each of both and the raw one; results are medians")
-	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "time of either before the first round")
-	f.Uint32Var(&c.log.Window, "window", 8, "raw creates at once")
+	f.Var(&c.size, "size", "entry size, at least 32 bytes")
+	f.Var(&c.bytes, "bytes", "total bytes of entries in all rounds, for the cluster and again for the single node")
+	f.Var(&c.inFlight, "in-flight", "maximum unacknowledged bytes in total")
+	f.IntVar(&c.logs, "logs", 0, "number of logs, used in turn (default: the number of nodes)")
+	f.IntVar(&b.rounds, "rounds", 5, "number of rounds; each measures the cluster, the single node and the raw limit, and results are medians")
+	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "warm-up time for the cluster and for the single node, before the first round")
+	f.Uint32Var(&c.log.Window, "window", 8, "number of concurrent raw creates")
 	return cmd
 }
 

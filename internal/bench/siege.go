@@ -41,18 +41,19 @@ func newBenchSiegeCommand() *cobra.Command {
 	}
 	cmd := &cobra.Command{
 		Use:   "siege",
-		Short: "Attack a server, and measure what others notice of it",
-		Long: `Append and read at a rate, and attack the same server meanwhile, in one way after
-the other, each for --duration, with as much of calm before, --rounds times:
+		Short: "Attack a server, and measure the effect on other clients",
+		Long: `Append and read at a fixed rate while attacking the same server. The attacks run one
+after another, --rounds times. Each lasts --duration and follows a calm period of the
+same length:
 
 ` + about.String() + `
-It measures how long appends and reads take, from when they were due: the time
-that 99 of 100 took at most, under each attack, and in all calms together, as the
-medians of the rounds. And by how much the server's memory grows at most. The calm
-before each attack is compared in the same way: that is what chance alone does.
+The benchmark reports the p99 latency of appends and reads, counted from their scheduled
+time, under each attack and for all calm periods together, as medians of the rounds. It
+also reports the peak growth of the server's memory. The calm period before each attack
+is compared in the same way, to show the noise.
 
-Attackers are processes of their own, with the lowest priority, since real ones
-have processors of their own. They attack nothing but the loopback.`,
+The attackers are separate processes with the lowest priority, because real attackers
+would have their own processors. They attack only loopback addresses.`,
 		Example: `  wpd bench siege --addr 127.0.0.1:7070
   wpd bench siege --rate 20 --duration 20s -o json
   wpd bench siege --attack "rapid resets,header flood"`,
@@ -61,10 +62,10 @@ have processors of their own. They attack nothing but the loopback.`,
 	}
 	f := cmd.Flags()
 	f.StringSlice("addr", nil, "use the server at HOST:PORT (default $"+connect.AddrEnv+", or else "+connect.AddrDefault+")")
-	f.Float64Var(&b.rate, "rate", 100, "appends per second, and reads")
-	f.DurationVar(&b.duration, "duration", 5*time.Second, "how long each attack takes")
-	f.IntVar(&b.rounds, "rounds", 3, "how often each attack takes place; times are medians")
-	f.StringSliceVar(&b.names, "attack", nil, "only these (default all)")
+	f.Float64Var(&b.rate, "rate", 100, "appends per second, and as many reads")
+	f.DurationVar(&b.duration, "duration", 5*time.Second, "duration of each attack")
+	f.IntVar(&b.rounds, "rounds", 3, "number of times each attack runs; latencies are medians")
+	f.StringSliceVar(&b.names, "attack", nil, "run only these attacks (default: all)")
 	addCompareFlag(f, &b.compare)
 	return cmd
 }

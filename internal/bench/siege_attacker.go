@@ -42,8 +42,8 @@ func newBenchAttackCommand() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&cfg.Addr, "addr", "", "HOST:PORT, on the loopback")
-	f.StringVar(&cfg.Attack, "name", "", "which attack")
-	f.DurationVar(&cfg.Time, "duration", time.Second, "how long")
+	f.StringVar(&cfg.Attack, "name", "", "name of the attack")
+	f.DurationVar(&cfg.Time, "duration", time.Second, "duration of the attack")
 	f.Uint64Var(&log, "log", 0, "id of a log")
 	return cmd
 }

@@ -57,12 +57,13 @@ func newBenchTakeoverCommand() *cobra.Command {
 	b := &takeoverBenchmark{}
 	cmd := &cobra.Command{
 		Use:   "takeover",
-		Short: "Kill the writer of many logs on a slow store, and measure the take-over",
-		Long: `Start a cluster, each node in a process of its own, on a store that answers every
-request late. Let one node write all logs, on a chain of that many fragments in one
-segment, and kill -9 it. Measured is the time from when the leader lets its lease lapse
-until an append to one of the logs is acknowledged by another node, and until one to each
-of them is; these are appended all at once, when the first is there.`,
+		Short: "Kill the writer of many logs on a slow store, and measure the takeover",
+		Long: `Start a cluster with one process per node, on a store that delays every request. One node
+writes all logs, on a chain with --fragments fragments in one segment. Then kill -9 it.
+
+The benchmark measures from the moment the leader expires that node's lease: until another
+node acknowledges an append to one log, and until appends to all logs are acknowledged. It
+starts those appends together, once the first has succeeded.`,
 		Example: "  wpd bench takeover\n  wpd bench takeover --logs 1000 --fragments 1000 --rounds 1",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -79,10 +80,10 @@ of them is; these are appended all at once, when the first is there.`,
 	}
 	b.addFlags(cmd)
 	f := cmd.Flags()
-	f.IntVar(&b.logs, "logs", 10_000, "how many logs the killed node writes")
-	f.Uint64Var(&b.fragments, "fragments", 4096, "how many fragments its chain has, at least")
-	f.DurationVar(&b.delay, "delay", 30*time.Millisecond, "how late the store answers")
-	f.IntVar(&b.rounds, "rounds", 3, "kills")
+	f.IntVar(&b.logs, "logs", 10_000, "number of logs on the killed node")
+	f.Uint64Var(&b.fragments, "fragments", 4096, "minimum number of fragments in its chain")
+	f.DurationVar(&b.delay, "delay", 30*time.Millisecond, "delay of every store request")
+	f.IntVar(&b.rounds, "rounds", 3, "number of kills")
 	return cmd
 }
 
@@ -334,7 +335,7 @@ func newBenchNodeCommand() *cobra.Command {
 		},
 	}
 	s.AddFlags(cmd)
-	cmd.Flags().DurationVar(&delay, "delay", 0, "how late the store answers")
-	cmd.Flags().Bool("end-with-stdin", true, "it always does")
+	cmd.Flags().DurationVar(&delay, "delay", 0, "delay of every store request")
+	cmd.Flags().Bool("end-with-stdin", true, "ignored: this node always stops when standard input closes")
 	return cmd
 }

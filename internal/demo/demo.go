@@ -106,23 +106,23 @@ type demoQuiet struct {
 	TailP99   float64 `json:"tail_p99_us"`
 }
 
+// NewCommand returns wpd demo.
 func NewCommand() *cobra.Command {
 	var dir string
 	var keep bool
 	cmd := &cobra.Command{
 		Use:   "demo [FILE]",
-		Short: "See it work: ingest a file, kill -9, resume, read back, compare, verify",
-		Long: `Show what wpd promises, with a real file, in a temporary directory.
+		Short: "Run a demo: ingest a file, kill -9, resume, read back, compare, verify",
+		Long: `Demonstrate wpd's guarantees with a real file, in a temporary directory.
 
-A process of its own takes the file into a log, one entry a line, and follows the
-log meanwhile. It is killed with SIGKILL twice, well before its end, is started
-again each time, and goes on exactly where it was. Then everything is read back:
-each entry that was acknowledged must be at its LSN, none may be there twice, and
-all of it must be the file, line by line. At last the bucket is verified by
-itself, without a node.
+A child process appends the file to a log, one entry per line, while following the
+log. The demo kills it with SIGKILL twice, well before it finishes. After each restart
+it resumes exactly where it stopped. The demo then reads everything back: every
+acknowledged entry must be at its LSN, none may appear twice, and the log must equal
+the file line by line. Finally it verifies the bucket without a node.
 
-Without FILE, a file of 1,000,000 lines is made of the sources of the Go
-toolchain. The exit code is 0 only if all of this held.`,
+Without FILE, the demo builds a file of 1,000,000 lines from the Go toolchain's
+sources. The exit code is 0 only if every check passes.`,
 		Example: `  wpd demo
   wpd demo /var/log/syslog --keep
   wpd demo -o json`,
@@ -133,8 +133,8 @@ toolchain. The exit code is 0 only if all of this held.`,
 			return d.runIn(cmd.Context(), dir, keep, args)
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", "", "make the temporary directory in this one; default: where the system has them")
-	cmd.Flags().BoolVar(&keep, "keep", false, "leave the directory there, to be looked at")
+	cmd.Flags().StringVar(&dir, "dir", "", "parent of the temporary directory (default: the system's)")
+	cmd.Flags().BoolVar(&keep, "keep", false, "keep the temporary directory for inspection")
 	return cmd
 }
 

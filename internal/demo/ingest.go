@@ -64,6 +64,7 @@ type ingestAcked struct {
 // within reach of its append.
 const ingestInFlight = 8 << 20
 
+// NewIngestCommand returns the hidden command that the demo starts and kills.
 func NewIngestCommand() *cobra.Command {
 	var in ingest
 	cmd := &cobra.Command{

@@ -19,7 +19,7 @@ type Process struct {
 }
 
 // Start starts this program with other arguments. Its standard input stays
-// open as long as we live, so that it can end when we do. wait must follow.
+// open as long as we live, so that it can end when we do. Wait must follow.
 func Start(ctx context.Context, args ...string) (*Process, error) {
 	self, err := os.Executable()
 	if err != nil {

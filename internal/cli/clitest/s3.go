@@ -30,6 +30,7 @@ type S3 struct {
 	hanging int
 }
 
+// NewS3 starts a fake S3 on the loopback, until the test ends.
 func NewS3(t *testing.T) *S3 {
 	s := &S3{objects: make(map[string][]byte)}
 	s.Server = httptest.NewServer(s)

@@ -75,6 +75,7 @@ func (s *safeBuffer) String() string {
 	return s.b.String()
 }
 
+// Start runs a command in a child process, which is killed when the test ends.
 func (w *World) Start(args ...string) *Process {
 	p := &Process{T: w.T, Cmd: exec.Command(os.Args[0], append(args, w.Flags...)...)}
 	p.Cmd.Stderr = &p.stderr

@@ -14,9 +14,9 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
-// AddYesFlag adds --yes, which confirm looks for.
+// AddYesFlag adds --yes, which Confirm looks for.
 func AddYesFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolP("yes", "y", false, "do not ask")
+	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 }
 
 // Confirm asks before something is destroyed, and wants word typed. --yes is

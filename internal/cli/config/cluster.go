@@ -19,21 +19,21 @@ func (s *Settings) clusterGroup() group {
 	c := &s.Node.Cluster
 	c.RaftListen, c.GossipListen = raftAddrDefault, gossipAddrDefault
 	c.LeaseTTL, c.RemoveDead, c.MovesPerSecond = node.LeaseTTLDefault, 72*time.Hour, node.MovesPerSecondDefault
-	return group{"The cluster", "How nodes find each other. A node with none of `join`, `bootstrap` and `bootstrap_expect` is alone, and looks at nothing else here.", []*setting{
-		{key: "join", value: &listValue{p: &c.Join}, help: "Gossip addresses of some of the other nodes, with commas between them; the node's own does no harm, so that all can have the same list."},
-		{key: "bootstrap_expect", value: count(&c.Expect, 0, 5), help: "Found a cluster of so many new nodes, once they have found each other. 0: no. A node that is a member already does not look at it."},
-		{key: "bootstrap", value: boolValue{&c.Bootstrap}, help: "Found a cluster with this node alone; others join it. Not together with bootstrap_expect."},
-		{key: "raft_listen", value: address(&c.RaftListen, false), help: "Where the metadata group's own connections come in."},
-		{key: "gossip_listen", value: address(&c.GossipListen, false), help: "Where nodes look for each other, by TCP and UDP."},
-		{key: "advertise_listen", value: advertised(&c.AdvertiseGRPC), unset: "where it listens", help: "Where clients and other nodes reach the gRPC listener."},
-		{key: "advertise_http_listen", value: advertised(&c.AdvertiseHTTP), unset: "where it listens", help: "Where the HTTP listener is said to be."},
-		{key: "advertise_raft_listen", value: advertised(&c.AdvertiseRaft), unset: "where it listens", help: "Where other nodes reach the raft listener."},
-		{key: "advertise_gossip_listen", value: advertised(&c.AdvertiseGossip), unset: "where it listens", help: "Where other nodes reach the gossip listener."},
-		{key: "zone", value: zone(&c.Zone), unset: "none", help: "Where the node is; a log can ask for a writer in a zone (`wpd log create --zone`)."},
-		{key: "voters", value: count(&c.Voters, 0, 5), help: "Nodes that vote, 3 or 5; others have the same metadata and do not vote. 0: 3, or 5 if more than 3 are expected."},
-		{key: "remove_dead_after", value: duration(&c.RemoveDead, 0, 365*24*time.Hour), help: "Time after which a node that is gone is removed for good, as long as a majority stays. 0: never."},
-		{key: "lease_ttl", value: duration(&c.LeaseTTL, 500*time.Millisecond, time.Minute), help: "Time for which a node that is not heard of keeps what it writes; then others take over. All nodes must have the same; one that has another stops."},
-		{key: "moves_per_second", value: ratio(&c.MovesPerSecond, 0, 1000), help: "Logs that change hands in a second so that all nodes have their share. 0: none."},
+	return group{"The cluster", "How nodes find each other. A node with none of `join`, `bootstrap` and `bootstrap_expect` runs alone and ignores the other settings in this group.", []*setting{
+		{key: "join", value: &listValue{p: &c.Join}, help: "Gossip addresses of some other nodes, separated by commas. The list may include this node, so all nodes can use the same one."},
+		{key: "bootstrap_expect", value: count(&c.Expect, 0, 5), help: "Create a cluster once this many new nodes have found each other. 0: off. A node that is already a member ignores it."},
+		{key: "bootstrap", value: boolValue{&c.Bootstrap}, help: "Create a cluster with only this node, which others can join. It cannot be combined with bootstrap_expect."},
+		{key: "raft_listen", value: address(&c.RaftListen, false), help: "Address of the Raft listener, which replicates the metadata."},
+		{key: "gossip_listen", value: address(&c.GossipListen, false), help: "Address of the gossip listener (TCP and UDP), by which nodes find each other."},
+		{key: "advertise_listen", value: advertised(&c.AdvertiseGRPC), unset: "the listen address", help: "Address at which clients and other nodes reach the gRPC listener."},
+		{key: "advertise_http_listen", value: advertised(&c.AdvertiseHTTP), unset: "the listen address", help: "Address that the node publishes for its HTTP listener."},
+		{key: "advertise_raft_listen", value: advertised(&c.AdvertiseRaft), unset: "the listen address", help: "Address at which other nodes reach the Raft listener."},
+		{key: "advertise_gossip_listen", value: advertised(&c.AdvertiseGossip), unset: "the listen address", help: "Address at which other nodes reach the gossip listener."},
+		{key: "zone", value: zone(&c.Zone), unset: "none", help: "Zone of this node. A log can prefer a writer in a given zone (`wpd log create --zone`)."},
+		{key: "voters", value: count(&c.Voters, 0, 5), help: "Number of Raft voters, 3 or 5. Further nodes replicate the metadata without voting. 0: 3, or 5 if more than 3 nodes are expected."},
+		{key: "remove_dead_after", value: duration(&c.RemoveDead, 0, 365*24*time.Hour), help: "Permanently remove a node that has been gone this long, provided a majority remains. 0: never."},
+		{key: "lease_ttl", value: duration(&c.LeaseTTL, 500*time.Millisecond, time.Minute), help: "How long an unresponsive node keeps its logs before others take over. All nodes must use the same value; a node with a different one stops."},
+		{key: "moves_per_second", value: ratio(&c.MovesPerSecond, 0, 1000), help: "Number of logs moved per second to balance the nodes. 0: no balancing."},
 	}}
 }
 

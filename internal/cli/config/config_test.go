@@ -172,9 +172,9 @@ func TestConfigErrors(t *testing.T) {
 	}
 }
 
-// TestEverySettingIsAKnob: no field of a room's configuration is forgotten, and
+// TestEveryFieldHasASetting: no field of a package's configuration is forgotten, and
 // none is changed by two.
-func TestEverySettingIsAKnob(t *testing.T) {
+func TestEveryFieldHasASetting(t *testing.T) {
 	others := map[string]bool{ // not settings, but what a process gives a node
 		"node.Store": true, "node.Listener": true, "node.Log": true, "node.Limits": true, "node.Cluster": true, "node.Reflection": true, "node.Version": true, "node.Commit": true,
 		"node.Settings": true, "node.FreeSpace": true, "node.Level": true, "node.Logger": true, "node.Registerer": true, "node.NoSync": true, "node.SnapshotEntries": true, "node.Write": true, "node.Wall": true,

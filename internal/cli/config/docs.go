@@ -25,12 +25,12 @@ func Docs() ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// tables lists all settings, by room.
+// tables lists all settings, by group.
 func (s *Settings) tables() string {
 	var b strings.Builder
 	for _, r := range s.groups {
 		fmt.Fprintf(&b, "### %s\n\n%s\n\n", r.name, r.about)
-		b.WriteString("| key | flag | environment | default | takes | what it does |\n|---|---|---|---|---|---|\n")
+		b.WriteString("| key | flag | environment | default | values | description |\n|---|---|---|---|---|---|\n")
 		for _, k := range r.settings {
 			fmt.Fprintf(&b, "| `%s` | `--%s` | `%s` | %s | %s | %s |\n", k.key, k.flag(), k.env(), k.defaultText(), k.value.values(), k.help)
 		}

@@ -10,13 +10,26 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 )
 
-// AddFlags gives a command a flag for each setting, and --config.
+// mainFlags are those that most servers need. Help lists them first.
+var mainFlags = []string{"bucket", "data-dir", "listen", "http-listen", "insecure", "config"}
+
+// AddFlags gives a command a flag for each setting, and --config. Its help lists
+// them by group.
 func (s *Settings) AddFlags(cmd *cobra.Command) {
-	cmd.Flags().String("config", "", "`FILE` of settings, in YAML (default $"+configEnv+")")
+	cmd.Flags().String("config", "", "YAML `FILE` with settings (default $"+configEnv+")")
 	_ = cmd.MarkFlagFilename("config", "yaml", "yml") // it is there
 	for k := range s.all {
 		k.addFlag(cmd)
 	}
+	sections := []cmdline.FlagGroup{{Title: "Main flags", Names: mainFlags}}
+	for _, g := range s.groups {
+		section := cmdline.FlagGroup{Title: g.name}
+		for _, k := range g.settings {
+			section.Names = append(section.Names, k.flag())
+		}
+		sections = append(sections, section)
+	}
+	cmdline.GroupFlags(cmd, sections)
 }
 
 // AddFlagsOf gives a command flags for some settings.

@@ -12,7 +12,7 @@ import (
 )
 
 // Settings are all that a server can be told. Flags, environment, files, their
-// checks, wpd config show and docs/configuration.md are made from rooms.
+// checks, wpd config show and docs/configuration.md are made from groups.
 type Settings struct {
 	Node      node.Config
 	LogLevel  string
@@ -28,12 +28,12 @@ type group struct {
 	settings    []*setting
 }
 
-// setting is one setting.
+// setting is one key of the configuration.
 type setting struct {
 	key   string // in a file; see flag and env for its other names
 	value value
 	unset string // the default, where it follows from something else
-	help  string // what it does, and what a zero means
+	help  string // what it does and what zero means; the first sentence is the flag's help
 	show  func(string) string
 	def   string // the default
 }
@@ -77,81 +77,81 @@ func New() *Settings {
 
 func (s *Settings) nodeGroup() group {
 	n := &s.Node
-	return group{"The node", "Who it is, where its logs are, and for how long it waits.", []*setting{
-		{key: "node_id", value: nodeName(&n.Name), unset: "that of the data directory; n1 for a new one", help: "The node's name. A data directory keeps the name that it was made with, and refuses another."},
-		{key: "data_dir", value: text(&n.DataDir, "dir", "a directory; it is made if it is not there"), help: "The node's own state: a few MB, no entries. It belongs to one node and one bucket, and must not be copied. Required, but for `mem://`."},
-		{key: "min_free", value: sizeOrDefault(&n.MinFree, 1, 1024*giB), unset: "256MiB", help: "Bytes that must be free on the disk of data_dir. With fewer, the node refuses appends, gets no logs, hands over what it writes and its part as the leader, and says so, until there is room. 0: the default."},
+	return group{"The node", "The node's identity, storage and timeouts.", []*setting{
+		{key: "node_id", value: nodeName(&n.Name), unset: "the name in the data directory, or n1 for a new one", help: "Name of the node. A data directory keeps the name it was created with and refuses any other."},
+		{key: "data_dir", value: text(&n.DataDir, "dir", "a directory; it is made if it is not there"), help: "Directory for the node's own state, required unless the bucket is `mem://`. It holds a few MB and no entries. It belongs to one node and one bucket; never copy it."},
+		{key: "min_free", value: sizeOrDefault(&n.MinFree, 1, 1024*giB), unset: "256MiB", help: "Free space required on the disk of the data directory. Below it, the node refuses appends, takes no new logs, hands over its logs and its leadership, and reports this until there is space again. 0: the default."},
 		{key: "bucket", value: text(&n.Bucket, "URL", "file:///abs/path, s3://NAME, gs://NAME, azblob://NAME, mem://"), show: blobstore.Redact,
-			help: "Where the entries are. `?prefix=a/b/` puts everything below a prefix; the other parameters are those of gocloud.dev/blob. Required. Better in the environment or a file than a flag if it holds secrets: other users see flags."},
-		{key: "request_timeout", value: duration(&n.RequestTimeout, 100*time.Millisecond, 10*time.Minute), help: "Time for one request to the bucket, after which it is tried again. Repeated creates get up to four times that."},
-		{key: "hedge_percent", value: count(&n.HedgePercent, 0, 100), help: "Of a hundred objects, how many may be sent to the bucket a second time because the first request takes longer than 95 % of the recent ones. It shortens the rare long waits, and costs as many more requests. 0: none."},
-		{key: "close_timeout", value: duration(&n.CloseTimeout, 100*time.Millisecond, time.Hour), help: "Time for a stop in good order after SIGTERM: answer what was taken, flush, seal. What is not done by then, the next start does."},
-		{key: UnsafeKey, value: boolValue{&n.UnsafeBucket}, help: "Work on a bucket although a check at the start has found that it breaks a promise that wpd rests on (`wpd doctor`). Without it such a bucket is refused; with it every start warns, and entries that were acknowledged will be lost."},
-		{key: "allow_bench", value: boolValue{&n.AllowBench}, help: "Let clients (`wpd bench --addr`) measure the bucket itself, under `scratch/`: that costs requests, room and time."},
+			help: "URL of the bucket that stores the entries (required). `?prefix=a/b/` puts all objects below a prefix; other parameters are those of gocloud.dev/blob. If the URL holds secrets, set it in the environment or the file, because other users can see flags."},
+		{key: "request_timeout", value: duration(&n.RequestTimeout, 100*time.Millisecond, 10*time.Minute), help: "Timeout for one request to the bucket, after which the node retries. Retried creates get up to four times as long."},
+		{key: "hedge_percent", value: count(&n.HedgePercent, 0, 100), help: "Maximum percentage of creates that are sent a second time because they are slow. A create is slow if it takes longer than 95 % of recent ones. This shortens rare long waits and costs the extra requests. 0: off."},
+		{key: "close_timeout", value: duration(&n.CloseTimeout, 100*time.Millisecond, time.Hour), help: "Time limit for a graceful shutdown after SIGTERM. The node answers accepted requests, flushes and seals; the next start finishes whatever is left."},
+		{key: UnsafeKey, value: boolValue{&n.UnsafeBucket}, help: "Use a bucket that fails the safety check at startup, and lose acknowledged entries. Without this setting the node refuses such a bucket (see `wpd doctor`); with it, every start logs a warning."},
+		{key: "allow_bench", value: boolValue{&n.AllowBench}, help: "Let clients benchmark the bucket with `wpd bench --addr`. The benchmark writes below `scratch/` and costs requests, space and time."},
 	}}
 }
 
 func (s *Settings) listenGroup() group {
 	n := &s.Node
-	return group{"Listeners", "There is no TLS yet: whoever reaches a listener can read and write everything.", []*setting{
-		{key: "listen", value: address(&n.Listen, false), help: "gRPC: for `wpd.Dial` and for wpd's command line (`--addr`)."},
-		{key: "http_listen", value: address(&n.HTTPListen, true), help: "HTTP: `/metrics`, `/healthz`, `/readyz`, `/loglevel`, `/debug/pprof/`."},
-		{key: "insecure", value: boolValue{&n.Insecure}, help: "Allow listeners on other addresses than the loopback's. Without it they are refused, with it every start warns."},
+	return group{"Listeners", "There is no TLS yet: anyone who can reach a listener can read and write everything.", []*setting{
+		{key: "listen", value: address(&n.Listen, false), help: "Address of the gRPC listener, used by `wpd.Dial` and by `--addr`."},
+		{key: "http_listen", value: address(&n.HTTPListen, true), help: "Address of the HTTP listener: `/metrics`, `/healthz`, `/readyz`, `/loglevel`, `/debug/pprof/`."},
+		{key: "insecure", value: boolValue{&n.Insecure}, help: "Allow listening on addresses other than the loopback. Without this setting the node refuses them; with it, every start logs a warning."},
 	}}
 }
 
 func (s *Settings) logGroup() group {
-	return group{"What the process logs", "On stderr.", []*setting{
-		{key: "log_level", value: choice(&s.LogLevel, "debug", "info", "warn", "error"), help: "The least that is logged. `PUT /loglevel` changes it while the node runs."},
-		{key: "log_format", value: choice(&s.LogFormat, "text", "json"), help: "text is for people, json for collectors."},
+	return group{"Logging", "The server logs to stderr.", []*setting{
+		{key: "log_level", value: choice(&s.LogLevel, "debug", "info", "warn", "error"), help: "Lowest level that is logged. `PUT /loglevel` changes it while the node runs."},
+		{key: "log_format", value: choice(&s.LogFormat, "text", "json"), help: "Log format: text for people, json for log collectors."},
 	}}
 }
 
 func (s *Settings) writeGroup() group {
 	w := &s.Node.Log
 	return group{"Writing", "How entries become objects.", []*setting{
-		{key: "window", value: count(&w.Window, 1, 64), help: "Fragments in flight at once (W). Throughput is at most window × fragment_size ÷ the time of one create."},
+		{key: "window", value: count(&w.Window, 1, 64), help: "Number of fragments in flight at once (W). Throughput is at most window × fragment_size ÷ the time of one create."},
 		{key: "fragment_size", value: size(&w.FragmentBytes, 64<<10, fragment.FragmentBytes), help: "Size at which a fragment is full and is sent."},
-		{key: "flush_interval", value: duration(&w.FlushInterval, 0, 10*time.Minute), help: "A fragment that is not full is sent only when this has passed since the last: fewer requests, later acknowledgements. 0: as soon as it pays."},
-		{key: "buffer", value: sizeOrDefault(&w.BufferBytes, 3*fragment.FragmentBytes, 64*giB), unset: "(window + 4) × fragment_size, at least 24MiB", help: "Bytes taken and not durable yet, beyond which appends wait. 0: what follows from window and fragment_size."},
-		{key: "cut_size", value: size(&w.CutBytes, 1<<20, 1024*giB), help: "Bytes after which a segment is cut: its index becomes an object of its own."},
-		{key: "cut_age", value: duration(&w.CutAge, time.Second, 24*time.Hour), help: "Time after which a segment is cut. The next start after a crash has to look at what is not cut."},
-		{key: "cut_fragments", value: count(&w.CutFragments, 1, 1<<20), help: "Fragments after which a segment is cut."},
-		{key: "chains_max", value: count(&w.ChainsMax, 1, 4096), help: "Logs with a chain of their own (`wpd log create --dedicated`) that this node writes at a time; a further one is refused. Each may have a window of fragments in flight."},
-		{key: "chain_idle", value: duration(&w.ChainIdle, time.Second, 365*24*time.Hour), help: "Time without an append after which such a log gives its chain back, until it is used again."},
-		{key: "named_producers_max", value: count(&w.NamedProducersMax, 1, 1<<20), help: "Named producers of one log; they are never dropped, and a new one beyond it is refused."},
-		{key: "anonymous_producers_max", value: count(&w.AnonymousProducersMax, 1, 1<<20), help: "Other producers of one log; each is dropped when idle for 10 minutes."},
+		{key: "flush_interval", value: duration(&w.FlushInterval, 0, 10*time.Minute), help: "Minimum time since the last fragment before a partly filled one is sent. Longer means fewer requests and later acknowledgements. 0: the node decides, for low latency."},
+		{key: "buffer", value: sizeOrDefault(&w.BufferBytes, 3*fragment.FragmentBytes, 64*giB), unset: "(window + 4) × fragment_size, at least 24MiB", help: "Maximum bytes accepted but not yet durable; further appends wait. 0: derived from window and fragment_size."},
+		{key: "cut_size", value: size(&w.CutBytes, 1<<20, 1024*giB), help: "Cut a segment after this many bytes. A cut stores the segment's index as a separate object."},
+		{key: "cut_age", value: duration(&w.CutAge, time.Second, 24*time.Hour), help: "Cut a segment after this long. After a crash, the next start must examine everything since the last cut."},
+		{key: "cut_fragments", value: count(&w.CutFragments, 1, 1<<20), help: "Cut a segment after this many fragments."},
+		{key: "chains_max", value: count(&w.ChainsMax, 1, 4096), help: "Maximum number of dedicated logs that this node writes at once. A dedicated log (`wpd log create --dedicated`) has its own chain and its own window of fragments in flight. The node refuses any further one."},
+		{key: "chain_idle", value: duration(&w.ChainIdle, time.Second, 365*24*time.Hour), help: "Time without appends after which a dedicated log releases its chain until its next use."},
+		{key: "named_producers_max", value: count(&w.NamedProducersMax, 1, 1<<20), help: "Maximum number of named producers per log. They are never dropped, so the log refuses new ones at the limit."},
+		{key: "anonymous_producers_max", value: count(&w.AnonymousProducersMax, 1, 1<<20), help: "Maximum number of anonymous producers per log. Each is dropped after 10 idle minutes."},
 	}}
 }
 
 func (s *Settings) readGroup() group {
 	w := &s.Node.Log
-	return group{"Reading", "What is kept in memory for readers.", []*setting{
-		{key: "cache", value: sizeOrNone(&w.CacheBytes, 1<<20, 1024*giB), help: "Bytes of fragments kept in memory. Readers near the tail cost no request as long as it holds what was just written. 0: no cache."},
-		{key: "scrub_rate", value: sizeOrNone(&w.ScrubBytesPerSec, 64<<10, 64*giB), help: "Bytes a second that the node reads of the bucket to find what is damaged or missing before a reader does; a request counts as 256 KiB. At 8MiB, 1 TB takes a day and a half. 0: no scrub."},
-		{key: "scrub_interval", value: duration(&w.ScrubInterval, time.Second, 365*24*time.Hour), help: "Time from the beginning of one pass of the scrub to that of the next, at least."},
-		{key: "prefetch", value: size(&w.PrefetchBytes, 64<<10, 64*giB), help: "Bytes fetched ahead for one reader, at most."},
-		{key: "prefetch_total", value: size(&w.PrefetchNodeBytes, 64<<10, 1024*giB), help: "Bytes fetched ahead for all readers together: one alone gets most of it, several get alike. Beyond it, each gets only what it needs next."},
+	return group{"Reading", "Caching, prefetching and the background scrub.", []*setting{
+		{key: "cache", value: sizeOrNone(&w.CacheBytes, 1<<20, 1024*giB), help: "Size of the in-memory fragment cache. Readers near the tail cause no bucket requests while it holds what was just written. 0: no cache."},
+		{key: "scrub_rate", value: sizeOrNone(&w.ScrubBytesPerSec, 64<<10, 64*giB), help: "Bytes per second that the scrub reads from the bucket to find damaged or missing objects. The scrub aims to find them before a reader does. A request counts as 256 KiB. At 8MiB, 1 TB takes a day and a half. 0: no scrub."},
+		{key: "scrub_interval", value: duration(&w.ScrubInterval, time.Second, 365*24*time.Hour), help: "Minimum time between the starts of two scrub passes."},
+		{key: "prefetch", value: size(&w.PrefetchBytes, 64<<10, 64*giB), help: "Maximum bytes prefetched for one reader."},
+		{key: "prefetch_total", value: size(&w.PrefetchNodeBytes, 64<<10, 1024*giB), help: "Maximum bytes prefetched for all readers together. A single reader may use most of it; several readers share it equally. At the limit, each reader fetches only what it needs next."},
 	}}
 }
 
 func (s *Settings) clientGroup() group {
 	c := &s.Node.Limits
-	return group{"Clients", "What the gRPC listener grants them. The defaults bear rude ones.", []*setting{
-		{key: "connections_max", value: count(&c.Connections, 1, 1<<20), help: "Connections of clients; what comes beyond is closed at once, or, if it says nothing, within a second."},
-		{key: "peer_connections_max", value: count(&c.PeerConnections, 1, 1<<20), help: "Connections of other nodes; those of clients never take their room."},
-		{key: "peer_calls_max", value: count(&c.PeerCalls, 1, 1<<20), help: "Calls at a time of other nodes."},
-		{key: "streams_max", value: count(&c.Streams, 1, 1<<20), help: "Calls at a time of one connection."},
-		{key: "calls_max", value: count(&c.Calls, 1, 1<<20), help: "Calls at a time of all connections, but for eight of each."},
-		{key: "waiting_calls_max", value: count(&c.WaitingCalls, 1, 1<<20), help: "Calls at a time whose request has not come yet, counted likewise."},
-		{key: "crowd_rate", value: count(&c.CrowdRate, 1, 1<<30), help: "Calls a second that begin, on all connections together, though they are refused, or of connections with 4 that have not sent anything yet (nodes': 16). Others don't wait for them. Of those that send what is no message, it is a tenth."},
-		{key: "resets_max", value: count(&c.Resets, 1, 1<<30), help: "Calls that a connection may take back within ten seconds before it is closed."},
-		{key: "batches_max", value: count(&c.Batches, 1, 1<<20), help: "Batches of one client that are taken and not answered; beyond it, the client waits."},
-		{key: "receive_buffer", value: size(&c.ReceiveBytes, 12<<20, 64*giB), help: "Bytes of batches that are half received, of all clients; beyond it, they wait. About as much again may have come that nobody has used yet."},
-		{key: "slow_reader_buffer", value: size(&c.SlowBytes, 1<<20, 64*giB), help: "Bytes kept for readers that do not read, so that they need not be fetched again."},
-		{key: "handshake_timeout", value: duration(&c.HandshakeTimeout, 100*time.Millisecond, time.Hour), help: "Time until a connection must speak HTTP/2."},
-		{key: "stall_timeout", value: duration(&c.StallTimeout, 100*time.Millisecond, time.Hour), help: "Time for which a call, or a batch, may be half received."},
-		{key: "idle_timeout", value: duration(&c.IdleTimeout, time.Second, 24*time.Hour), help: "Time after which a connection without calls is closed; clients connect anew."},
+	return group{"Clients", "Limits of the gRPC listener. The defaults protect the server from misbehaving clients.", []*setting{
+		{key: "connections_max", value: count(&c.Connections, 1, 1<<20), help: "Maximum number of client connections. Further ones are closed immediately, or within a second if they send nothing."},
+		{key: "peer_connections_max", value: count(&c.PeerConnections, 1, 1<<20), help: "Maximum number of connections from other nodes. Client connections do not count against it."},
+		{key: "peer_calls_max", value: count(&c.PeerCalls, 1, 1<<20), help: "Maximum number of concurrent calls from other nodes."},
+		{key: "streams_max", value: count(&c.Streams, 1, 1<<20), help: "Maximum number of concurrent calls on one connection."},
+		{key: "calls_max", value: count(&c.Calls, 1, 1<<20), help: "Maximum number of concurrent calls on all connections. Each connection may always have eight calls, which do not count."},
+		{key: "waiting_calls_max", value: count(&c.WaitingCalls, 1, 1<<20), help: "Maximum number of calls that have started but not yet sent their request. As for calls_max, eight per connection do not count."},
+		{key: "crowd_rate", value: count(&c.CrowdRate, 1, 1<<30), help: "Rate limit for suspicious calls, per second across all connections. It applies to calls that the server refuses, and to new calls on a connection where 4 calls (16 if it comes from a node) have not sent anything yet. Calls with a malformed message are limited to a tenth of this rate. Other calls are not delayed."},
+		{key: "resets_max", value: count(&c.Resets, 1, 1<<30), help: "Maximum number of calls that a connection may cancel within ten seconds before it is closed."},
+		{key: "batches_max", value: count(&c.Batches, 1, 1<<20), help: "Maximum number of unanswered batches per client; further ones wait."},
+		{key: "receive_buffer", value: size(&c.ReceiveBytes, 12<<20, 64*giB), help: "Maximum bytes of partly received batches from all clients; further ones wait. About as much again may have arrived without being processed yet."},
+		{key: "slow_reader_buffer", value: size(&c.SlowBytes, 1<<20, 64*giB), help: "Maximum bytes kept for stalled readers, to avoid fetching them again."},
+		{key: "handshake_timeout", value: duration(&c.HandshakeTimeout, 100*time.Millisecond, time.Hour), help: "Time limit for a new connection to start HTTP/2."},
+		{key: "stall_timeout", value: duration(&c.StallTimeout, 100*time.Millisecond, time.Hour), help: "How long a call or batch may stay partly received."},
+		{key: "idle_timeout", value: duration(&c.IdleTimeout, time.Second, 24*time.Hour), help: "Close a connection after this long without calls; clients reconnect."},
 	}}
 }
 

@@ -14,6 +14,7 @@ type ShownSetting struct {
 	Where  string `json:"where,omitempty"` // which file, variable or flag
 }
 
+// Print prints every setting with its value and source.
 func (s *Settings) Print(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
 	var rows [][]string

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
-// Admin is connect, to the side of a server that is for who runs it. A
+// Admin is Client, to the side of a server that is for who runs it. A
 // node in this process is asked through a listener on the loopback.
 func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error) {
 	t, err := TargetOf(cmd)
@@ -59,6 +59,7 @@ func (t Target) List() (addrs []string) {
 	return addrs
 }
 
+// AdminAt connects to the admin service of exactly one server.
 func AdminAt(ctx context.Context, addr string) (*client.Admin, error) {
 	return client.DialAdmin(ctx, client.Config{Addrs: []string{addr}})
 }
@@ -67,6 +68,6 @@ func AdminAt(ctx context.Context, addr string) (*client.Admin, error) {
 // else.
 func AddServerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSlice("addr", nil, "address of the server, HOST:PORT (default $"+AddrEnv+", or else "+AddrDefault+")")
-	f.Duration("timeout", 0, "end the command after this long (0: never)")
+	f.StringSlice("addr", nil, "server address, HOST:PORT (default $"+AddrEnv+", or else "+AddrDefault+")")
+	f.Duration("timeout", 0, "give up after this long (0: never)")
 }

@@ -30,11 +30,11 @@ const (
 // server, or a node within this very process.
 func AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSlice("addr", nil, "address of a server, or several, with commas (default $"+AddrEnv+", or else "+AddrDefault+")")
-	f.Duration("timeout", 0, "end the command after this long (0: never)")
-	f.String("bucket", "", "URL of a bucket: work on it with a node in this process, not with a server")
-	f.String("data-dir", "", "data directory of that node")
-	f.Bool(exit.UnsafeFlag[2:], false, "let that node work on a bucket that breaks its promises")
+	f.StringSlice("addr", nil, "server addresses, separated by commas (default $"+AddrEnv+", or else "+AddrDefault+")")
+	f.Duration("timeout", 0, "give up after this long (0: never)")
+	f.String("bucket", "", "bucket URL; runs an embedded node in this process instead of using a server")
+	f.String("data-dir", "", "data directory of the embedded node")
+	f.Bool(exit.UnsafeFlag[2:], false, "let the embedded node use a bucket that fails the safety check")
 	_ = f.MarkHidden(exit.UnsafeFlag[2:]) // it is there; the error that it is for names it
 }
 
@@ -46,6 +46,7 @@ type Target struct {
 	timeout         time.Duration
 }
 
+// TargetOf reads and checks the flags of AddFlags or AddServerFlags.
 func TargetOf(cmd *cobra.Command) (Target, error) {
 	f := cmd.Flags()
 	addrs, _ := f.GetStringSlice("addr")
@@ -104,6 +105,7 @@ func Client(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, done func()
 	}, nil
 }
 
+// Context applies --timeout to ctx.
 func (t Target) Context(ctx context.Context) (context.Context, context.CancelFunc) {
 	if t.timeout == 0 {
 		return context.WithCancel(ctx)

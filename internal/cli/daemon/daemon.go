@@ -42,7 +42,7 @@ func BindServe(cmd *cobra.Command) {
 		return (&Service{Settings: s, Out: cmd.ErrOrStderr()}).Run(ctx)
 	}
 	s.AddFlags(cmd)
-	cmd.Flags().BoolVar(&endWithStdin, "end-with-stdin", false, "stop in good order when standard input ends, as whoever started this may be gone")
+	cmd.Flags().BoolVar(&endWithStdin, "end-with-stdin", false, "shut down gracefully when standard input closes, for example because the parent process died")
 	_ = cmd.Flags().MarkHidden("end-with-stdin") // it is there
 }
 
@@ -120,6 +120,7 @@ func (s *Service) sayReady(n *node.Node) {
 	fmt.Fprintf(s.Out, "ready grpc=%s http=%s\n", grpc, http)
 }
 
+// AddrText formats a listener's address, or "none" if there is no listener.
 func AddrText(a interface{ String() string }) string {
 	if a == nil {
 		return config.None

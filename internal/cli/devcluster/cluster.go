@@ -34,7 +34,7 @@ type Cluster struct {
 // StartWait is how long nodes may take to find each other.
 const StartWait = time.Minute
 
-// Start starts n nodes below dir, each with more flags. close must
+// Start starts n nodes below dir, each with more flags. Close must
 // follow.
 func Start(ctx context.Context, dir string, n int, more ...string) (*Cluster, error) {
 	return StartWith(ctx, dir, n, func(x *Node) { x.Args = append(x.Args, more...) })

@@ -26,6 +26,7 @@ type Steady struct {
 	err    error         // the first append that failed
 }
 
+// StartSteady starts to append rate entries per second. The caller must call Stop.
 func StartSteady(ctx context.Context, log *wpd.Log, rate float64) (*Steady, error) {
 	w, err := log.Writer(ctx)
 	if err != nil {

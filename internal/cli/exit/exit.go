@@ -136,6 +136,7 @@ func anyOf(targets ...error) func(error) bool {
 	}
 }
 
+// IsType reports whether err is or wraps an E.
 func IsType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok

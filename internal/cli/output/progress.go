@@ -14,6 +14,7 @@ type Progress struct {
 	ink Ink
 }
 
+// NewProgress returns a progress line on the command's stderr.
 func NewProgress(cmd *cobra.Command) *Progress {
 	w := cmd.ErrOrStderr()
 	if !IsTerminal(w) {

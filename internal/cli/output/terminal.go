@@ -11,8 +11,8 @@ import (
 // AddFlags adds the flags of all commands.
 func AddFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
-	f.StringP("output", "o", "table", "how to print results: table, json (one object a line) or yaml (one document each)")
-	f.String("color", "auto", "colours: auto (on a terminal, unless NO_COLOR is set), always or never")
+	f.StringP("output", "o", "table", "output format: table, json (one object per line) or yaml (one document per object)")
+	f.String("color", "auto", "when to use colours: auto (on a terminal, unless NO_COLOR is set), always or never")
 }
 
 // IsTerminal says whether somebody looks at w.

@@ -67,18 +67,22 @@ func Duration(d time.Duration) string {
 // Micros is a time in microseconds to three digits.
 func Micros(us float64) string { return Duration(time.Duration(us * float64(time.Microsecond))) }
 
+// Seconds converts a number of seconds to a duration.
 func Seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
+// PerSecond is the rate of v over d. It is finite even if d is zero.
 func PerSecond(v float64, d time.Duration) float64 { return v / max(d.Seconds(), 1e-9) }
 
 // Round keeps what can be meant: three decimals.
 func Round(v float64) float64 { return math.Round(v*1000) / 1000 }
 
+// OneOf lists alternatives: "a, b or c".
 func OneOf(values []string) string {
 	last := len(values) - 1
 	return strings.Join(values[:last], ", ") + " or " + values[last]
 }
 
+// Entries is "1 entry" or "2 entries".
 func Entries(n uint64) string {
 	if n == 1 {
 		return "1 entry"
@@ -86,6 +90,7 @@ func Entries(n uint64) string {
 	return Count(n) + " entries"
 }
 
+// Batches is "1 batch" or "2 batches".
 func Batches(n uint64) string {
 	if n == 1 {
 		return "1 batch"
