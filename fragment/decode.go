@@ -49,7 +49,10 @@ func (a *Arrival) Decode(b []byte) (Frozen, error) {
 // slices fill the body without a hole.
 func (d *Directory) check(h Head) error {
 	end := uint64(headLen)
-	for _, s := range d.Slices {
+	for i, s := range d.Slices {
+		if i > 0 && s.Log == d.Slices[i-1].Log && h.Kind != KindPack {
+			return corrupt(h.dirOffset, "directory: slices are out of order")
+		}
 		if uint64(s.Offset) != end || s.Count == 0 || s.Length < batchHeaderLen || s.First == 0 || s.End() <= s.First {
 			return corrupt(h.dirOffset, "directory: slice of log %d, %d entries from LSN %d, %d bytes at %d, does not follow byte %d",
 				s.Log, s.Count, s.First, s.Length, s.Offset, end)
@@ -69,8 +72,10 @@ func (d *Directory) check(h Head) error {
 		ok = h.N > 0 && d.Seal != nil && d.Slices == nil
 	case KindIndex:
 		ok = d.Index != nil && d.Slices == nil && h.N == d.Index.To
+	case KindPack:
+		ok = h.N > 0 && d.Slices != nil && d.Opening == nil && d.Seal == nil && d.Index == nil
 	}
-	if !ok {
+	if !ok || h.Kind != KindIndex && d.Index != nil && d.Index.Compacted {
 		return corrupt(h.dirOffset, "directory: its parts do not fit a %s", h.Kind)
 	}
 	return nil

@@ -7,7 +7,7 @@ import "cmp"
 type Directory struct {
 	Opening  *Opening   // of an opening
 	Seal     *Seal      // of a seal or a gap
-	Slices   []Slice    // by log; a log stands once
+	Slices   []Slice    // by log, then LSN; only in a pack may a log stand more than once
 	PrevEnds []End      // the ends of the slices of the object before this one
 	Attached []Attached // logs whose first slice under an attachment is here, by log
 	States   []LogState // of the logs that this fragment touched, by log
@@ -71,13 +71,14 @@ type Attached struct {
 // Tags of the directory's sections. A reader skips an unknown section, unless
 // its tag has the highest bit: then it must know it.
 const (
-	sectionOpening  = 0x81
-	sectionSeal     = 0x82
-	sectionSlices   = 0x83
-	sectionPrevEnds = 0x84
-	sectionAttached = 0x85
-	sectionStates   = 0x86
-	sectionIndex    = 0x87
+	sectionOpening   = 0x81
+	sectionSeal      = 0x82
+	sectionSlices    = 0x83
+	sectionPrevEnds  = 0x84
+	sectionAttached  = 0x85
+	sectionStates    = 0x86
+	sectionIndex     = 0x87
+	sectionCompacted = 0x88
 )
 
 func (d *Directory) encode() []byte {
@@ -93,7 +94,8 @@ func (d *Directory) encode() []byte {
 	section(sectionPrevEnds, len(d.PrevEnds) > 0, d.appendPrevEnds)
 	section(sectionAttached, len(d.Attached) > 0, d.appendAttached)
 	section(sectionStates, len(d.States) > 0, func(b []byte) []byte { return appendStates(b, d.States) })
-	section(sectionIndex, d.Index != nil, func(b []byte) []byte { return appendIndex(b, d.Index) })
+	section(sectionIndex, d.Index != nil && !d.Index.Compacted, func(b []byte) []byte { return appendIndex(b, d.Index) })
+	section(sectionCompacted, d.Index != nil && d.Index.Compacted, func(b []byte) []byte { return appendCompacted(b, d.Index) })
 	return out
 }
 
@@ -113,11 +115,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionIndex:
+		case tag >= sectionOpening && tag <= sectionCompacted:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionIndex, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionCompacted, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -150,6 +152,11 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		}
 	case sectionIndex:
 		d.Index = c.index()
+	case sectionCompacted:
+		if d.Index != nil {
+			c.fail("an index and a compacted index")
+		}
+		d.Index = c.compacted()
 	}
 }
 
@@ -211,7 +218,7 @@ func (d *Directory) decodeSlices(c *cursor) {
 			s.Points = append(s.Points, p)
 			prev = p
 		}
-		if n := len(d.Slices); n > 0 && cmp.Compare(s.Log, d.Slices[n-1].Log) <= 0 {
+		if n := len(d.Slices); n > 0 && cmp.Or(cmp.Compare(s.Log, d.Slices[n-1].Log), cmp.Compare(s.First, d.Slices[n-1].End())) < 0 {
 			c.fail("slices are out of order")
 		}
 		if c.err != nil {

@@ -142,7 +142,7 @@ func TestNewerObject(t *testing.T) {
 		"required":           {headBit(seal, offHeadRequired), offHeadRequired},
 		"optional":           {headBit(seal, offHeadOptional), -1},
 		"kind":               {withDirectory(99, 1, seal), offHeadKind},
-		"required section":   {withDirectory(KindSeal, 1, slices.Concat(seal, section(0x88, []byte("?")))), headLen + 4},
+		"required section":   {withDirectory(KindSeal, 1, slices.Concat(seal, section(0xf0, []byte("?")))), headLen + 4},
 		"optional section":   {withDirectory(KindSeal, 1, slices.Concat(section(0x01, []byte("?")), seal, section(0x7f, nil))), -1},
 		"version":            {headBit(seal, offHeadVersion), offHeadVersion},
 		"reserved in header": {headBit(seal, offHeadLen+2), -1},

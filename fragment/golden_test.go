@@ -93,13 +93,34 @@ func goldens(t testing.TB) map[string]Frozen {
 		{Log: 1, Attachment: 11, Name: "orders", First: 1, Trim: 1},
 		{Log: 2, Attachment: 12, Name: "a/b.c_d-e", EntryBytesMax: 8 << 20, Generation: 3, First: 100, Trim: 50},
 	}
+	job := Job{Incarnation: 1, Index: 77}
+	var pack PackBuilder
+	pack.Add(900, goldenBatches(t)[900][1])
+	for _, b := range goldenBatches(t)[1] {
+		pack.Add(1, b)
+	}
+	later := makeBatch(t, BatchMeta{Producer: 5, ProducerEpoch: 4, FirstSeq: 9, LowestSeq: 9}, item{data: []byte("behind a kept fragment")})
+	later.Stamp(Stamp{Log: 1, Attachment: 11, Epoch: 0x2a, From: 50, Time: 1_790_000_000_000_009})
+	pack.Add(1, later)
+	compacted := &Index{From: 1, To: 10, Compacted: true, States: goldenStates(t)[:2], Objects: []IndexObject{
+		{ID: ObjectID{N: 4}, Bytes: 1 << 22}, {ID: ObjectID{Job: job, N: 1}, Bytes: 900},
+	}, Logs: []IndexLog{
+		{1, 11, []Row{
+			{Job: job, N: 1, Offset: 112, Length: 500, First: 1, Count: 4, TimeMin: 1000, TimeMax: 2000},
+			{N: 4, Offset: 112, Length: 1 << 21, First: 5, Count: 40, TimeMin: 2000, TimeMax: 2500},
+			{N: 5, First: 45, Count: 5, Lost: true},
+			{Job: job, N: 1, Offset: 612, Length: 127, First: 50, Count: 1, TimeMin: 3000, TimeMax: 3000},
+		}},
+	}}
 	return map[string]Frozen{
-		"fragment": fragment(3, &Directory{PrevEnds: ends, Attached: attached, States: goldenStates(t)}, 1, 2, 900),
-		"sum":      fragment(64, &Directory{Index: sum}, 1),
-		"opening":  {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
-		"seal":     {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
-		"gap":      {Object: Encode(goldenHead(KindGap, 12), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
-		"index":    {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: lost})},
+		"pack":      pack.Freeze(goldenHead(KindPack, 1).Cluster, 0x2a, job, 1),
+		"compacted": {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: compacted})},
+		"fragment":  fragment(3, &Directory{PrevEnds: ends, Attached: attached, States: goldenStates(t)}, 1, 2, 900),
+		"sum":       fragment(64, &Directory{Index: sum}, 1),
+		"opening":   {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
+		"seal":      {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
+		"gap":       {Object: Encode(goldenHead(KindGap, 12), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
+		"index":     {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: lost})},
 	}
 }
 
@@ -130,6 +151,9 @@ func TestGolden(t *testing.T) {
 			again := Encode(got.Head, got.Directory)
 			if name == "fragment" || name == "sum" {
 				again = rebuild(got).Object
+			}
+			if name == "pack" {
+				again = want.Object // it has no compressed batch
 			}
 			require.Equal(t, golden, object(again))
 			if bytes.Equal(golden, object(want.Object)) {
@@ -196,10 +220,13 @@ func dump(t testing.TB, f Frozen) []byte {
 	dumpStates(&out, d.States)
 	if d.Index != nil {
 		fmt.Fprintf(&out, "index [%d, %d)\n", d.Index.From, d.Index.To)
+		for _, o := range d.Index.Objects {
+			fmt.Fprintf(&out, "  keeps %+v\n", o)
+		}
 		for _, l := range d.Index.Logs {
 			fmt.Fprintf(&out, "  log %d attachment %d\n", l.Log, l.Attachment)
 			for _, r := range l.Rows {
-				fmt.Fprintf(&out, "    %+v\n", r)
+				fmt.Fprintf(&out, "    %s\n", strings.Replace(fmt.Sprintf("%+v", r), " Job:{Incarnation:0 Index:0}", "", 1))
 			}
 		}
 		dumpStates(&out, d.Index.States)

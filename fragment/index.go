@@ -17,6 +17,11 @@ type Index struct {
 	// States are, in an index object, those of all logs attached to the
 	// chain so far; in a sum, of those that its objects touched.
 	States []LogState
+	// Compacted marks the index of a compacted cut. It has rows only of what was not
+	// trimmed or deleted, and Objects lists, in order, all that those rows are in.
+	// Every other fragment of [From, To) may be deleted.
+	Compacted bool
+	Objects   []IndexObject
 }
 
 // IndexLog holds the slices of one log under one attachment, in order.
@@ -35,7 +40,11 @@ type Row struct {
 	Count            uint64
 	TimeMin, TimeMax Micros
 	Lost             bool
+	Job              Job // not zero: the slice is in pack N of this compaction, not in fragment N
 }
+
+// Object returns the fragment or pack that the slice is in.
+func (r Row) Object() ObjectID { return ObjectID{Job: r.Job, N: r.N} }
 
 // End is the LSN after the slice.
 func (r Row) End() LSN { return r.First + LSN(r.Count) }

@@ -51,6 +51,16 @@ func IndexKey(e Epoch, from, to uint64, sum uint32) string {
 	return fmt.Sprintf("%s%016x-%016x-%08x", IndexPrefix(e), from, to, sum)
 }
 
+// ParseIndexKey is the inverse of IndexKey.
+func ParseIndexKey(key string) (e Epoch, from, to uint64, sum uint32, err error) {
+	var epoch uint64
+	_, err = fmt.Sscanf(key, indexPrefix+"%16x/%16x-%16x-%8x", &epoch, &from, &to, &sum)
+	if e = Epoch(epoch); err != nil || IndexKey(e, from, to, sum) != key {
+		return 0, 0, 0, 0, fmt.Errorf("key %q: want %sEPOCH/FROM-TO-SUM", key, indexPrefix)
+	}
+	return e, from, to, sum, nil
+}
+
 // IndexPrefix is what the keys of a chain's index objects start with.
 func IndexPrefix(e Epoch) string { return indexPrefix + e.String() + "/" }
 

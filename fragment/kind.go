@@ -12,10 +12,11 @@ const (
 	KindSeal     Kind = 3 // the end of a chain
 	KindGap      Kind = 4 // stands where the store lost a fragment
 	KindIndex    Kind = 5 // where the slices of a cut or sealed segment are, and the logs' states at its end
+	KindPack     Kind = 6 // slices that a compaction copied from fragments or other packs
 )
 
 var kindNames = map[Kind]string{
-	KindFragment: "fragment", KindOpening: "opening", KindSeal: "seal", KindGap: "gap", KindIndex: "index",
+	KindFragment: "fragment", KindOpening: "opening", KindSeal: "seal", KindGap: "gap", KindIndex: "index", KindPack: "pack",
 }
 
 func (k Kind) String() string {

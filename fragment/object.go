@@ -104,11 +104,18 @@ type Frozen struct {
 // Layout decides where everything lies, and fills in the slices of d. Nothing
 // may be added after it.
 func (b *Builder) Layout(d *Directory) {
-	b.order = make([]*building, 0, len(b.slices))
+	all := make([]*building, 0, len(b.slices))
 	for _, s := range b.slices {
-		b.order = append(b.order, s)
+		all = append(all, s)
 	}
-	slices.SortFunc(b.order, func(a, b *building) int { return cmp.Compare(a.slice.Log, b.slice.Log) })
+	b.layout(all, d)
+}
+
+func (b *Builder) layout(all []*building, d *Directory) {
+	b.order = all
+	slices.SortFunc(b.order, func(a, b *building) int {
+		return cmp.Or(cmp.Compare(a.slice.Log, b.slice.Log), cmp.Compare(a.slice.First, b.slice.First))
+	})
 	d.Slices = make([]Slice, len(b.order))
 	end := uint32(headLen)
 	for i, s := range b.order {

@@ -193,7 +193,7 @@ func (l loader) read(ctx context.Context, x *Scanned) error {
 	if err != nil {
 		return errors.Join(err, l.footKind(ctx, x))
 	}
-	if head.Epoch != l.chain.Epoch || head.N != x.N || head.Kind == fragment.KindIndex ||
+	if head.Epoch != l.chain.Epoch || head.N != x.N || head.Kind == fragment.KindIndex || head.Kind == fragment.KindPack ||
 		!l.chain.Cluster.IsZero() && head.Cluster != l.chain.Cluster {
 		return &MisplacedError{x.Key, head.Kind, head.Epoch, head.N, head.Cluster}
 	}
