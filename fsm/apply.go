@@ -16,6 +16,7 @@ type Result struct {
 	Log        *Log // as it is after the command; read-only
 	Attachment fragment.Attachment
 	Generation fragment.Generation
+	Job        fragment.Job
 }
 
 // Apply runs the command of raft index on the state. A refused command leaves
@@ -30,7 +31,7 @@ func (s *State) Apply(index uint64, c *fsmpb.Command) (Result, error) {
 	if err := checkKnown(c); err != nil {
 		return Result{}, &UnknownCommandError{Index: index, Reason: err.Error()}
 	}
-	r, err := s.dispatch(c)
+	r, err := s.dispatch(index, c)
 	if b, ok := errors.AsType[*BreachError](err); ok {
 		b.Index = index
 		return Result{}, b
@@ -39,12 +40,15 @@ func (s *State) Apply(index uint64, c *fsmpb.Command) (Result, error) {
 	if err != nil {
 		return Result{Err: err}, nil
 	}
+	if s.cluster.Feature >= LevelCollection && needsCheckpoint(c) {
+		s.collection.Changed = index
+	}
 	return r, nil
 }
 
 // dispatch returns a refusal, or a *BreachError, as its error. The functions
 // that it calls change nothing before they have refused what they refuse.
-func (s *State) dispatch(c *fsmpb.Command) (Result, error) {
+func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 	if init := c.GetInitCluster(); init != nil {
 		return s.initCluster(init)
 	}
@@ -90,6 +94,30 @@ func (s *State) dispatch(c *fsmpb.Command) (Result, error) {
 		return s.adoptLog(k.AdoptLog)
 	case *fsmpb.Command_AdoptExtents:
 		return s.adoptExtents(k.AdoptExtents)
+	case *fsmpb.Command_SetHold:
+		return s.setHold(k.SetHold)
+	case *fsmpb.Command_ReleaseHold:
+		return s.releaseHold(k.ReleaseHold)
+	case *fsmpb.Command_Expire:
+		return s.expire(k.Expire)
+	case *fsmpb.Command_BeginCompaction:
+		return s.beginCompaction(index, k.BeginCompaction)
+	case *fsmpb.Command_Compact:
+		return s.compact(k.Compact)
+	case *fsmpb.Command_RetireChains:
+		return s.retireChains(k.RetireChains)
+	case *fsmpb.Command_CutsDone:
+		return s.cutsDone(k.CutsDone)
+	case *fsmpb.Command_Collected:
+		return s.collected(k.Collected)
+	case *fsmpb.Command_RequestCuts:
+		s.collection.CutsRequested = index
+		return Result{}, nil
+	case *fsmpb.Command_PauseCollection:
+		s.collection.Paused = k.PauseCollection.GetPaused()
+		return Result{}, nil
+	case *fsmpb.Command_BeginCollection:
+		return Result{}, nil
 	}
 	// Only reached if the proto file has a command that this switch lacks.
 	return Result{}, &BreachError{Reason: fmt.Sprintf("command %T is not implemented", c.GetCommand())}

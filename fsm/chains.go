@@ -34,6 +34,7 @@ func (s *State) grantChain(c *fsmpb.GrantChain) (Result, error) {
 		Kind:        ChainKind(c.GetKind()),
 		Log:         log,
 		State:       ChainOpen,
+		CutsDone:    s.collection.CutsRequested,
 	})
 	return Result{Epoch: s.highestEpoch}, nil
 }
@@ -92,6 +93,9 @@ func (s *State) seal(c *fsmpb.Seal) (Result, error) {
 	case ChainOpen:
 		return Result{}, &ChainStateError{Epoch: old.Epoch, Have: old.State, Want: ChainSealing}
 	case ChainSealed:
+		if old.Seal != seal && old.collectable() {
+			return Result{}, &StaleSealError{Epoch: old.Epoch}
+		}
 		if old.Seal != seal {
 			return Result{}, &BreachError{Reason: fmt.Sprintf("chain %s is sealed by %+v and can't be sealed by %+v", old.Epoch, old.Seal, seal)}
 		}

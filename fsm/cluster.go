@@ -79,6 +79,7 @@ func (s *State) nextIncarnation(c *fsmpb.NextIncarnation) (Result, error) {
 		}
 	}
 	s.reseal(c.GetSealer(), func(*Chain) bool { return true })
+	s.abandonJobs()
 	return Result{}, nil
 }
 

@@ -73,7 +73,7 @@ func NewAddCut(e fragment.Epoch, c Cut) *fsmpb.Command {
 // NewMergeCuts puts one cut in the place of the two or more that cover its
 // range exactly, on a chain in any state; the proposer vouches that its index
 // says all that theirs do. An equal one is no change. Otherwise refused with
-// *CutsError.
+// *CutsError, *CompactionError.
 func NewMergeCuts(e fragment.Epoch, from, to uint64, index Ref) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_MergeCuts{MergeCuts: &fsmpb.MergeCuts{
 		Epoch: uint64(e), From: from, To: to, Index: index.proto(),
@@ -81,7 +81,8 @@ func NewMergeCuts(e fragment.Epoch, from, to uint64, index Ref) *fsmpb.Command {
 }
 
 // NewSeal ends a chain that is being sealed. An equal one is no change, a
-// different one is a *BreachError and stops the node.
+// different one is a *BreachError and stops the node. Once objects of the chain may
+// have been collected, a different one is refused with *StaleSealError instead.
 func NewSeal(e fragment.Epoch, s Seal) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_Seal{Seal: &fsmpb.Seal{
 		Epoch: uint64(e), At: s.At, Index: s.Index.proto(),

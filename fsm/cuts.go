@@ -52,6 +52,9 @@ func (s *State) mergeCuts(c *fsmpb.MergeCuts) (Result, error) {
 	if ends := goesOn || cut.To == old.cutEnd(); !begins || !ends || j-i < 2 {
 		return Result{}, &CutsError{Epoch: old.Epoch, From: cut.From, To: cut.To}
 	}
+	if job := old.Compaction; slices.ContainsFunc(old.Cuts[i:j], Cut.Compacted) || cut.From < job.To && job.From < cut.To {
+		return Result{}, &CompactionError{Epoch: old.Epoch, Reason: "cuts that are compacted, or being compacted, are not merged"}
+	}
 	next := *old
 	next.Cuts = slices.Concat(old.Cuts[:i], []Cut{cut}, old.Cuts[j:])
 	s.putChain(&next)

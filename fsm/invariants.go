@@ -83,7 +83,7 @@ func (s *State) checkChain(c *Chain) error {
 	case (c.State == ChainSealed) != (c.Seal != Seal{}):
 		return fmt.Errorf("it is %s with seal %+v", c.State, c.Seal)
 	}
-	return cmp.Or(s.checkGrant(c), s.checkWriter(c), s.checkSealer(c), c.checkSegments())
+	return cmp.Or(s.checkGrant(c), s.checkWriter(c), s.checkSealer(c), c.checkSegments(), c.checkCompaction())
 }
 
 // checkGrant checks what never changes about a chain. Its node and boot may be
@@ -147,7 +147,7 @@ func (c *Chain) checkSegments() error {
 		}
 		end = cut.To
 	}
-	if c.State != ChainSealed {
+	if c.State != ChainSealed || c.Retired {
 		return nil
 	}
 	if len(c.Cuts) > 0 && c.Seal.At < end {
@@ -181,7 +181,7 @@ func (s *State) checkFacts(l *Log) error {
 	case l.First == 0 || l.First > lsnMax:
 		return fmt.Errorf("its trim point is %d", l.First)
 	}
-	if err := cmp.Or(CheckName(l.Name), checkConfig(l.Config)); err != nil {
+	if err := cmp.Or(CheckName(l.Name), checkConfig(l.Config), l.checkHolds()); err != nil {
 		return err
 	}
 	for i, x := range l.Extents {
@@ -210,6 +210,8 @@ func (s *State) checkExtent(l *Log, i int) error {
 	switch c, ok := s.Chain(x.Epoch); {
 	case !ok:
 		return fmt.Errorf("its chain %s is unknown", x.Epoch)
+	case c.Retired:
+		return fmt.Errorf("its chain %s is retired", x.Epoch)
 	case !c.takes(l.ID):
 		return fmt.Errorf("its chain %s is for log %d alone", x.Epoch, c.Log)
 	case x.Attachment == 0 || x.Attachment > s.highestAttachment || x.Previous >= x.Attachment:

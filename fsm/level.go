@@ -9,11 +9,29 @@ import (
 )
 
 // FeatureLevel is the highest feature level that this code knows.
-const FeatureLevel uint64 = 1
+const FeatureLevel uint64 = 2
+
+// LevelCollection is the feature level of retention, holds, compaction, checkpoints and
+// garbage collection.
+const LevelCollection uint64 = 2
 
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. Who adds one raises FeatureLevel and puts its full name here.
-var levels = map[protoreflect.FullName]uint64{}
+var levels = map[protoreflect.FullName]uint64{
+	"wpd.fsm.v1.LogConfig.retention_age_micros": LevelCollection,
+	"wpd.fsm.v1.LogConfig.retention_bytes":      LevelCollection,
+	"wpd.fsm.v1.Command.set_hold":               LevelCollection,
+	"wpd.fsm.v1.Command.release_hold":           LevelCollection,
+	"wpd.fsm.v1.Command.expire":                 LevelCollection,
+	"wpd.fsm.v1.Command.begin_compaction":       LevelCollection,
+	"wpd.fsm.v1.Command.compact":                LevelCollection,
+	"wpd.fsm.v1.Command.retire_chains":          LevelCollection,
+	"wpd.fsm.v1.Command.request_cuts":           LevelCollection,
+	"wpd.fsm.v1.Command.cuts_done":              LevelCollection,
+	"wpd.fsm.v1.Command.pause_collection":       LevelCollection,
+	"wpd.fsm.v1.Command.begin_collection":       LevelCollection,
+	"wpd.fsm.v1.Command.collected":              LevelCollection,
+}
 
 // LevelError refuses a command before it is proposed: a node may not know it yet, and
 // would stop.
@@ -23,10 +41,18 @@ func (e *LevelError) Error() string {
 	return fmt.Sprintf("this needs feature level %d, the cluster is at %d: once all nodes run this version, wpd cluster upgrade raises it", e.Need, e.Have)
 }
 
+// Require returns a *LevelError if the cluster is below a feature level.
+func (s *State) Require(level uint64) error {
+	if have := max(s.cluster.Feature, 1); level > have { // 0: there is no cluster yet
+		return &LevelError{Need: level, Have: have}
+	}
+	return nil
+}
+
 // Proposable says whether the cluster's feature level allows a command. Errors:
 // *LevelError.
 func (s *State) Proposable(c *fsmpb.Command) error {
-	need, have := uint64(1), max(s.cluster.Feature, 1) // 0: there is no cluster yet
+	need := uint64(1)
 	anyPart(c.ProtoReflect(), func(m protoreflect.Message) bool {
 		m.Range(func(fd protoreflect.FieldDescriptor, _ protoreflect.Value) bool {
 			need = max(need, levels[fd.FullName()])
@@ -34,8 +60,5 @@ func (s *State) Proposable(c *fsmpb.Command) error {
 		})
 		return false
 	})
-	if need > have {
-		return &LevelError{Need: need, Have: have}
-	}
-	return nil
+	return s.Require(need)
 }

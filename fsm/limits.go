@@ -13,6 +13,8 @@ const (
 	WindowMax          = 1024 // a sealer looks at twice as many objects
 	EntryBytesMaxLimit = fragment.EntryBytesMax
 	CommandBytesMax    = 256 << 10 // enough for an AdoptLog with thousands of extents
+	HoldsMax           = 256       // of one log
+	ExpiriesMax        = 4096      // of one Expire; that many fit into CommandBytesMax
 	AttachmentMax      = 1<<32 - 1 // the highest: the upper half of a producer id holds it
 
 	highestMax    = 1<<63 - 1 // of epochs and log ids; out of reach

@@ -45,6 +45,8 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.beginLog(k.Log)
 	case *fsmpb.Record_Extent:
 		err = l.extent(k.Extent)
+	case *fsmpb.Record_Hold:
+		err = l.hold(k.Hold)
 	case *fsmpb.Record_End:
 		err = l.end(k.End)
 	default:
@@ -86,6 +88,11 @@ func (l *loader) head(h *fsmpb.Head) error {
 	s.highestEpoch = fragment.Epoch(h.GetHighestEpoch())
 	s.highestLog = fragment.LogID(h.GetHighestLog())
 	s.highestAttachment = fragment.Attachment(h.GetHighestAttachment())
+	c := h.GetCollection()
+	s.collection = Collection{
+		Paused: c.GetPaused(), Changed: c.GetChanged(), CutsRequested: c.GetCutsRequested(),
+		Point: c.GetPoint(), Time: fragment.Micros(c.GetTimeMicros()), Objects: c.GetObjects(), Bytes: c.GetBytes(),
+	}
 	if len(h.GetCluster()) > 0 {
 		if len(h.GetCluster()) != len(s.cluster.ID) {
 			return fmt.Errorf("the cluster id has %d bytes", len(h.GetCluster()))
@@ -131,7 +138,11 @@ func (l *loader) beginChain(p *fsmpb.Chain) error {
 		DurableHint: p.GetDurableHint(),
 		Sealer:      p.GetSealer(),
 		Seal:        Seal{At: p.GetSealAt(), Index: refOf(p.GetSealIndex())},
+		Retired:     p.GetRetired(),
+		CutsDone:    p.GetCutsDone(),
 	}
+	x := p.GetCompaction()
+	c.Compaction = Compaction{Version: x.GetVersion(), Job: jobOf(x.GetJob()), From: x.GetFrom(), To: x.GetTo()}
 	if last, ok := l.s.chains.Max(); ok && last.Epoch >= c.Epoch {
 		return errOrder
 	}
@@ -160,6 +171,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Attachment:    fragment.Attachment(p.GetAttachment()),
 		First:         fragment.LSN(p.GetFirst()),
 		Created:       fragment.Micros(p.GetCreatedMicros()),
+		Expired:       fragment.Micros(p.GetExpiredMicros()),
 	}
 	if last, ok := l.s.logs.Max(); ok && last.ID >= g.ID {
 		return errOrder
@@ -172,10 +184,18 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 }
 
 func (l *loader) extent(p *fsmpb.Extent) error {
-	if l.log == nil {
+	if l.log == nil || len(l.log.Holds) > 0 {
 		return errOrder
 	}
 	l.log.Extents = append(l.log.Extents, extentOf(p))
+	return nil
+}
+
+func (l *loader) hold(p *fsmpb.Hold) error {
+	if l.log == nil {
+		return errOrder
+	}
+	l.log.Holds = append(l.log.Holds, Hold{Name: p.GetName(), From: fragment.LSN(p.GetFrom())})
 	return nil
 }
 

@@ -39,6 +39,9 @@ func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if h, held := l.LowestHold(); held {
+		return Result{}, &HeldError{Log: l.Name, Hold: h}
+	}
 	s.dropLog(l)
 	return Result{Log: l}, nil
 }
@@ -93,20 +96,34 @@ func (s *State) trim(c *fsmpb.Trim) (Result, error) {
 	if before <= old.First {
 		return Result{Log: old}, nil
 	}
-	tail := min(fragment.LSN(c.GetTail()), lsnMax)
-	if x, ok := old.Last(); !ok {
-		tail = min(tail, old.First)
-	} else if x.End != 0 {
-		tail = min(tail, x.End)
-	}
-	if before > tail {
+	if tail := min(fragment.LSN(c.GetTail()), old.endMax()); before > tail {
 		return Result{}, &RangeError{What: "trim point", Of: old.of(), Value: uint64(before), From: 0, To: uint64(tail) + 1}
 	}
-	next := *old
-	next.First = before
-	next.Extents = untrimmed(old.Extents, before)
-	s.putLog(&next)
-	return Result{Log: &next}, nil
+	if h, held := old.LowestHold(); held && before > h.From {
+		return Result{}, &HeldError{Log: old.Name, Hold: h}
+	}
+	next := old.trimmed(before)
+	s.putLog(next)
+	return Result{Log: next}, nil
+}
+
+// endMax returns the highest tail that the log can have by the metadata.
+func (l *Log) endMax() fragment.LSN {
+	switch x, ok := l.Last(); {
+	case !ok:
+		return l.First
+	case x.End != 0:
+		return x.End
+	}
+	return lsnMax
+}
+
+// trimmed returns a copy of the log that begins at first.
+func (l *Log) trimmed(first fragment.LSN) *Log {
+	next := *l
+	next.First = first
+	next.Extents = untrimmed(l.Extents, first)
+	return &next
 }
 
 // untrimmed returns the extents without those that lie wholly below first,

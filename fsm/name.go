@@ -95,6 +95,9 @@ func checkConfig(c LogConfig) error {
 			Reason: fmt.Sprintf("%d is outside of [1, %d]", c.EntryBytesMax, EntryBytesMaxLimit),
 		}
 	}
+	if c.RetentionAge < 0 {
+		return &InvalidError{Field: "retention_age", Reason: "is negative"}
+	}
 	return checkLabel("zone", c.Zone)
 }
 

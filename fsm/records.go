@@ -19,6 +19,12 @@ func (s *State) headProto() *fsmpb.Head {
 	if id := s.cluster.ID; !id.IsZero() {
 		h.Cluster = id[:]
 	}
+	if c := s.collection; c != (Collection{}) {
+		h.Collection = &fsmpb.Collection{
+			Paused: c.Paused, Changed: c.Changed, CutsRequested: c.CutsRequested,
+			Point: c.Point, TimeMicros: int64(c.Time), Objects: c.Objects, Bytes: c.Bytes,
+		}
+	}
 	return h
 }
 
@@ -42,6 +48,11 @@ func (c *Chain) proto() *fsmpb.Chain {
 		State:       uint32(c.State),
 		DurableHint: c.DurableHint,
 		Sealer:      c.Sealer,
+		Retired:     c.Retired,
+		CutsDone:    c.CutsDone,
+	}
+	if x := c.Compaction; x != (Compaction{}) {
+		p.Compaction = &fsmpb.Compaction{Version: x.Version, Job: jobProto(x.Job), From: x.From, To: x.To}
 	}
 	if c.State == ChainSealed {
 		p.SealAt, p.SealIndex = c.Seal.At, c.Seal.Index.proto()
@@ -63,6 +74,7 @@ func (l *Log) proto() *fsmpb.Log {
 		Attachment:    uint64(l.Attachment),
 		First:         uint64(l.First),
 		CreatedMicros: int64(l.Created),
+		ExpiredMicros: int64(l.Expired),
 	}
 }
 
@@ -111,9 +123,23 @@ func refOf(r *fsmpb.Ref) Ref {
 }
 
 func (c LogConfig) proto() *fsmpb.LogConfig {
-	return &fsmpb.LogConfig{EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone}
+	return &fsmpb.LogConfig{
+		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
+		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes,
+	}
 }
 
 func configOf(c *fsmpb.LogConfig) LogConfig {
-	return LogConfig{EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone()}
+	return LogConfig{
+		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
+		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(),
+	}
+}
+
+func jobProto(j fragment.Job) *fsmpb.Job {
+	return &fsmpb.Job{Incarnation: j.Incarnation, Index: j.Index}
+}
+
+func jobOf(j *fsmpb.Job) fragment.Job {
+	return fragment.Job{Incarnation: j.GetIncarnation(), Index: j.GetIndex()}
 }

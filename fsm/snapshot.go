@@ -94,6 +94,11 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 				return
 			}
 		}
+		for _, h := range l.Holds {
+			if !put(&fsmpb.Record{Record: &fsmpb.Record_Hold{Hold: &fsmpb.Hold{Name: h.Name, From: uint64(h.From)}}}) {
+				return
+			}
+		}
 	}
 }
 

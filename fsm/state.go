@@ -23,6 +23,7 @@ type State struct {
 	highestEpoch      fragment.Epoch
 	highestLog        fragment.LogID
 	highestAttachment fragment.Attachment
+	collection        Collection
 
 	nodes    *btree.BTreeG[*Node]  // by identity
 	chains   *btree.BTreeG[*Chain] // by epoch

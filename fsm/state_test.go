@@ -130,7 +130,7 @@ func TestFeatureLevels(t *testing.T) {
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n2-b", Name: "n2", Boot: 1, Feature: 2}))
 	mustApply(t, s, NewRegisterBoot(Node{Identity: "n3-c", Name: "n3", Boot: 1, Feature: 1}))
 	raise := func() error {
-		_, err := s.dispatch(NewSetFeature(1, 2))
+		_, err := s.dispatch(s.applied+1, NewSetFeature(1, 2))
 		return err
 	}
 	require.Equal(t, &FeatureError{Level: 2, Nodes: []string{"n1-a", "n3-c"}}, raise())
@@ -142,7 +142,7 @@ func TestFeatureLevels(t *testing.T) {
 	require.Equal(t, uint64(2), s.Cluster().Feature)
 	require.NoError(t, raise(), "the same again")
 	old.Boot, old.Feature = 3, 1
-	_, err := s.dispatch(NewRegisterBoot(old))
+	_, err := s.dispatch(s.applied+1, NewRegisterBoot(old))
 	require.Equal(t, &FeatureError{Level: 2, Nodes: []string{"n1-a"}}, err)
 }
 

@@ -77,6 +77,12 @@ type Chain struct {
 	Sealer string
 	Cuts   []Cut // [From, To) each, the first from 1, without a gap between them
 	Seal   Seal  // zero unless Sealed
+	// Retired says that no log has an extent on the chain any more. It is sealed, has
+	// no cuts and no seal index, and all its objects but opening, gaps and seal are garbage.
+	Retired bool
+	// CutsDone is the last Collection.CutsRequested that the chain's writer has served.
+	CutsDone   uint64
+	Compaction Compaction
 }
 
 // Cut is a segment: the fragments [From, To) of a chain.
@@ -103,6 +109,10 @@ type LogConfig struct {
 	EntryBytesMax uint32 // largest payload, 1 to EntryBytesMaxLimit
 	Dedicated     bool   // written to a chain of its own
 	Zone          string // where it is best written, a hint; may be empty
+	// RetentionAge and RetentionBytes say when the oldest entries are trimmed: once they
+	// are older, or the log is larger. 0 means no limit. Both need feature level 2.
+	RetentionAge   fragment.Micros
+	RetentionBytes uint64
 }
 
 // Log is a named sequence of entries.
@@ -124,6 +134,8 @@ type Log struct {
 	Extents []Extent
 	First   fragment.LSN // the first LSN left; starts at 1
 	Created fragment.Micros
+	Holds   []Hold          // by name; First is never above the From of any
+	Expired fragment.Micros // when retention last trimmed the log; 0: never
 }
 
 // Last returns the extent that the log grows in, or grew in last.

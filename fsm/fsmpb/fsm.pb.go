@@ -53,6 +53,17 @@ type Command struct {
 	//	*Command_AdoptChain
 	//	*Command_AdoptLog
 	//	*Command_AdoptExtents
+	//	*Command_SetHold
+	//	*Command_ReleaseHold
+	//	*Command_Expire
+	//	*Command_BeginCompaction
+	//	*Command_Compact
+	//	*Command_RetireChains
+	//	*Command_RequestCuts
+	//	*Command_CutsDone
+	//	*Command_PauseCollection
+	//	*Command_BeginCollection
+	//	*Command_Collected
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -275,6 +286,105 @@ func (x *Command) GetAdoptExtents() *AdoptExtents {
 	return nil
 }
 
+func (x *Command) GetSetHold() *SetHold {
+	if x != nil {
+		if x, ok := x.Command.(*Command_SetHold); ok {
+			return x.SetHold
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReleaseHold() *ReleaseHold {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ReleaseHold); ok {
+			return x.ReleaseHold
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetExpire() *Expire {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Expire); ok {
+			return x.Expire
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetBeginCompaction() *BeginCompaction {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BeginCompaction); ok {
+			return x.BeginCompaction
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCompact() *Compact {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Compact); ok {
+			return x.Compact
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRetireChains() *RetireChains {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RetireChains); ok {
+			return x.RetireChains
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRequestCuts() *RequestCuts {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RequestCuts); ok {
+			return x.RequestCuts
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCutsDone() *CutsDone {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CutsDone); ok {
+			return x.CutsDone
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetPauseCollection() *PauseCollection {
+	if x != nil {
+		if x, ok := x.Command.(*Command_PauseCollection); ok {
+			return x.PauseCollection
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetBeginCollection() *BeginCollection {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BeginCollection); ok {
+			return x.BeginCollection
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCollected() *Collected {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Collected); ok {
+			return x.Collected
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -359,6 +469,51 @@ type Command_AdoptExtents struct {
 	AdoptExtents *AdoptExtents `protobuf:"bytes,20,opt,name=adopt_extents,json=adoptExtents,proto3,oneof"`
 }
 
+type Command_SetHold struct {
+	// Feature level 2.
+	SetHold *SetHold `protobuf:"bytes,21,opt,name=set_hold,json=setHold,proto3,oneof"`
+}
+
+type Command_ReleaseHold struct {
+	ReleaseHold *ReleaseHold `protobuf:"bytes,22,opt,name=release_hold,json=releaseHold,proto3,oneof"`
+}
+
+type Command_Expire struct {
+	Expire *Expire `protobuf:"bytes,23,opt,name=expire,proto3,oneof"`
+}
+
+type Command_BeginCompaction struct {
+	BeginCompaction *BeginCompaction `protobuf:"bytes,24,opt,name=begin_compaction,json=beginCompaction,proto3,oneof"`
+}
+
+type Command_Compact struct {
+	Compact *Compact `protobuf:"bytes,25,opt,name=compact,proto3,oneof"`
+}
+
+type Command_RetireChains struct {
+	RetireChains *RetireChains `protobuf:"bytes,26,opt,name=retire_chains,json=retireChains,proto3,oneof"`
+}
+
+type Command_RequestCuts struct {
+	RequestCuts *RequestCuts `protobuf:"bytes,27,opt,name=request_cuts,json=requestCuts,proto3,oneof"`
+}
+
+type Command_CutsDone struct {
+	CutsDone *CutsDone `protobuf:"bytes,28,opt,name=cuts_done,json=cutsDone,proto3,oneof"`
+}
+
+type Command_PauseCollection struct {
+	PauseCollection *PauseCollection `protobuf:"bytes,29,opt,name=pause_collection,json=pauseCollection,proto3,oneof"`
+}
+
+type Command_BeginCollection struct {
+	BeginCollection *BeginCollection `protobuf:"bytes,30,opt,name=begin_collection,json=beginCollection,proto3,oneof"`
+}
+
+type Command_Collected struct {
+	Collected *Collected `protobuf:"bytes,31,opt,name=collected,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -398,6 +553,28 @@ func (*Command_AdoptChain) isCommand_Command() {}
 func (*Command_AdoptLog) isCommand_Command() {}
 
 func (*Command_AdoptExtents) isCommand_Command() {}
+
+func (*Command_SetHold) isCommand_Command() {}
+
+func (*Command_ReleaseHold) isCommand_Command() {}
+
+func (*Command_Expire) isCommand_Command() {}
+
+func (*Command_BeginCompaction) isCommand_Command() {}
+
+func (*Command_Compact) isCommand_Command() {}
+
+func (*Command_RetireChains) isCommand_Command() {}
+
+func (*Command_RequestCuts) isCommand_Command() {}
+
+func (*Command_CutsDone) isCommand_Command() {}
+
+func (*Command_PauseCollection) isCommand_Command() {}
+
+func (*Command_BeginCollection) isCommand_Command() {}
+
+func (*Command_Collected) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -1077,12 +1254,14 @@ func (x *Ref) GetChecksum() uint32 {
 }
 
 type LogConfig struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	EntryBytesMax uint32                 `protobuf:"varint,1,opt,name=entry_bytes_max,json=entryBytesMax,proto3" json:"entry_bytes_max,omitempty"`
-	Dedicated     bool                   `protobuf:"varint,2,opt,name=dedicated,proto3" json:"dedicated,omitempty"`
-	Zone          string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	EntryBytesMax      uint32                 `protobuf:"varint,1,opt,name=entry_bytes_max,json=entryBytesMax,proto3" json:"entry_bytes_max,omitempty"`
+	Dedicated          bool                   `protobuf:"varint,2,opt,name=dedicated,proto3" json:"dedicated,omitempty"`
+	Zone               string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	RetentionAgeMicros int64                  `protobuf:"varint,4,opt,name=retention_age_micros,json=retentionAgeMicros,proto3" json:"retention_age_micros,omitempty"` // feature level 2; 0: no limit
+	RetentionBytes     uint64                 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`               // feature level 2; 0: no limit
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *LogConfig) Reset() {
@@ -1134,6 +1313,20 @@ func (x *LogConfig) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *LogConfig) GetRetentionAgeMicros() int64 {
+	if x != nil {
+		return x.RetentionAgeMicros
+	}
+	return 0
+}
+
+func (x *LogConfig) GetRetentionBytes() uint64 {
+	if x != nil {
+		return x.RetentionBytes
+	}
+	return 0
 }
 
 type CreateLog struct {
@@ -1939,9 +2132,706 @@ func (x *AdoptExtents) GetExtents() []*Extent {
 	return nil
 }
 
+// SetHold creates a hold on a log, or moves it.
+type SetHold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"` // LSN; 0: the first that is left
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetHold) Reset() {
+	*x = SetHold{}
+	mi := &file_fsm_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetHold) ProtoMessage() {}
+
+func (x *SetHold) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
+func (*SetHold) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *SetHold) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *SetHold) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetHold) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+// ReleaseHold removes a hold.
+type ReleaseHold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseHold) Reset() {
+	*x = ReleaseHold{}
+	mi := &file_fsm_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseHold) ProtoMessage() {}
+
+func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
+func (*ReleaseHold) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *ReleaseHold) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *ReleaseHold) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// Expire trims logs as their retention settings ask.
+type Expire struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Logs          []*Expiry              `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
+	TimeMicros    int64                  `protobuf:"varint,2,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Expire) Reset() {
+	*x = Expire{}
+	mi := &file_fsm_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Expire) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Expire) ProtoMessage() {}
+
+func (x *Expire) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Expire.ProtoReflect.Descriptor instead.
+func (*Expire) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Expire) GetLogs() []*Expiry {
+	if x != nil {
+		return x.Logs
+	}
+	return nil
+}
+
+func (x *Expire) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+// Expiry is the trim of one log, decided on one version of its configuration.
+type Expiry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Before        uint64                 `protobuf:"varint,3,opt,name=before,proto3" json:"before,omitempty"` // LSN
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Expiry) Reset() {
+	*x = Expiry{}
+	mi := &file_fsm_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Expiry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Expiry) ProtoMessage() {}
+
+func (x *Expiry) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
+func (*Expiry) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Expiry) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *Expiry) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Expiry) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+// Job names a compaction.
+type Job struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation   uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // raft index of its BeginCompaction
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_fsm_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Job) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Job) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// BeginCompaction starts a job on the objects [from, to) of a chain.
+type BeginCompaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	Version       uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"` // of the chain's compactions, on which it was planned
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginCompaction) Reset() {
+	*x = BeginCompaction{}
+	mi := &file_fsm_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginCompaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginCompaction) ProtoMessage() {}
+
+func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
+func (*BeginCompaction) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *BeginCompaction) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *BeginCompaction) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *BeginCompaction) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *BeginCompaction) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// Compact puts the result of a job in the place of the cuts that it was begun on.
+type Compact struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Job           *Job                   `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
+	Index         *Ref                   `protobuf:"bytes,3,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Compact) Reset() {
+	*x = Compact{}
+	mi := &file_fsm_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Compact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Compact) ProtoMessage() {}
+
+func (x *Compact) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Compact.ProtoReflect.Descriptor instead.
+func (*Compact) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Compact) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Compact) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *Compact) GetIndex() *Ref {
+	if x != nil {
+		return x.Index
+	}
+	return nil
+}
+
+// RetireChains drops the cuts of sealed chains that no log has an extent on.
+type RetireChains struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epochs        []uint64               `protobuf:"varint,1,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetireChains) Reset() {
+	*x = RetireChains{}
+	mi := &file_fsm_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetireChains) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetireChains) ProtoMessage() {}
+
+func (x *RetireChains) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
+func (*RetireChains) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *RetireChains) GetEpochs() []uint64 {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+// RequestCuts asks the writers of all open chains to cut them to their end.
+type RequestCuts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestCuts) Reset() {
+	*x = RequestCuts{}
+	mi := &file_fsm_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestCuts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestCuts) ProtoMessage() {}
+
+func (x *RequestCuts) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
+func (*RequestCuts) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{31}
+}
+
+// CutsDone is a writer's answer to RequestCuts.
+type CutsDone struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Request       uint64                 `protobuf:"varint,2,opt,name=request,proto3" json:"request,omitempty"` // raft index of the RequestCuts
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutsDone) Reset() {
+	*x = CutsDone{}
+	mi := &file_fsm_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutsDone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutsDone) ProtoMessage() {}
+
+func (x *CutsDone) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
+func (*CutsDone) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *CutsDone) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *CutsDone) GetRequest() uint64 {
+	if x != nil {
+		return x.Request
+	}
+	return 0
+}
+
+// PauseCollection stops or resumes compaction and the deletion of objects.
+type PauseCollection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Paused        bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PauseCollection) Reset() {
+	*x = PauseCollection{}
+	mi := &file_fsm_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PauseCollection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PauseCollection) ProtoMessage() {}
+
+func (x *PauseCollection) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
+func (*PauseCollection) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *PauseCollection) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+// BeginCollection changes nothing. It gives the next checkpoint a raft index of its own.
+type BeginCollection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginCollection) Reset() {
+	*x = BeginCollection{}
+	mi := &file_fsm_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginCollection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginCollection) ProtoMessage() {}
+
+func (x *BeginCollection) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
+func (*BeginCollection) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{34}
+}
+
+// Collected records that all garbage of a checkpoint was deleted.
+type Collected struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Point         uint64                 `protobuf:"varint,1,opt,name=point,proto3" json:"point,omitempty"` // raft index of the checkpoint; 0: there was none to go by
+	TimeMicros    int64                  `protobuf:"varint,2,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	Objects       uint64                 `protobuf:"varint,3,opt,name=objects,proto3" json:"objects,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Collected) Reset() {
+	*x = Collected{}
+	mi := &file_fsm_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Collected) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Collected) ProtoMessage() {}
+
+func (x *Collected) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Collected.ProtoReflect.Descriptor instead.
+func (*Collected) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *Collected) GetPoint() uint64 {
+	if x != nil {
+		return x.Point
+	}
+	return 0
+}
+
+func (x *Collected) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *Collected) GetObjects() uint64 {
+	if x != nil {
+		return x.Objects
+	}
+	return 0
+}
+
+func (x *Collected) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 // Record is one piece of a snapshot. Records come in this order: head, then
 // nodes by identity, then chains by epoch, each followed by its cuts, then
-// logs by id, each followed by its extents, then end.
+// logs by id, each followed by its extents and its holds, then end.
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Record:
@@ -1953,6 +2843,7 @@ type Record struct {
 	//	*Record_Log
 	//	*Record_Extent
 	//	*Record_End
+	//	*Record_Hold
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1960,7 +2851,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2863,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2876,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -2058,6 +2949,15 @@ func (x *Record) GetEnd() *End {
 	return nil
 }
 
+func (x *Record) GetHold() *Hold {
+	if x != nil {
+		if x, ok := x.Record.(*Record_Hold); ok {
+			return x.Hold
+		}
+	}
+	return nil
+}
+
 type isRecord_Record interface {
 	isRecord_Record()
 }
@@ -2090,6 +2990,10 @@ type Record_End struct {
 	End *End `protobuf:"bytes,7,opt,name=end,proto3,oneof"`
 }
 
+type Record_Hold struct {
+	Hold *Hold `protobuf:"bytes,8,opt,name=hold,proto3,oneof"`
+}
+
 func (*Record_Head) isRecord_Record() {}
 
 func (*Record_Node) isRecord_Record() {}
@@ -2104,6 +3008,8 @@ func (*Record_Extent) isRecord_Record() {}
 
 func (*Record_End) isRecord_Record() {}
 
+func (*Record_Hold) isRecord_Record() {}
+
 type Head struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Applied           uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
@@ -2113,13 +3019,14 @@ type Head struct {
 	HighestEpoch      uint64                 `protobuf:"varint,5,opt,name=highest_epoch,json=highestEpoch,proto3" json:"highest_epoch,omitempty"`
 	HighestLog        uint64                 `protobuf:"varint,6,opt,name=highest_log,json=highestLog,proto3" json:"highest_log,omitempty"`
 	HighestAttachment uint64                 `protobuf:"varint,7,opt,name=highest_attachment,json=highestAttachment,proto3" json:"highest_attachment,omitempty"`
+	Collection        *Collection            `protobuf:"bytes,8,opt,name=collection,proto3" json:"collection,omitempty"` // absent while all of it is zero
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2131,7 +3038,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2144,7 +3051,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -2196,6 +3103,105 @@ func (x *Head) GetHighestAttachment() uint64 {
 	return 0
 }
 
+func (x *Head) GetCollection() *Collection {
+	if x != nil {
+		return x.Collection
+	}
+	return nil
+}
+
+type Collection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Paused        bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
+	Changed       uint64                 `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	CutsRequested uint64                 `protobuf:"varint,3,opt,name=cuts_requested,json=cutsRequested,proto3" json:"cuts_requested,omitempty"`
+	Point         uint64                 `protobuf:"varint,4,opt,name=point,proto3" json:"point,omitempty"`
+	TimeMicros    int64                  `protobuf:"varint,5,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	Objects       uint64                 `protobuf:"varint,6,opt,name=objects,proto3" json:"objects,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Collection) Reset() {
+	*x = Collection{}
+	mi := &file_fsm_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Collection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Collection) ProtoMessage() {}
+
+func (x *Collection) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Collection.ProtoReflect.Descriptor instead.
+func (*Collection) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *Collection) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
+}
+
+func (x *Collection) GetChanged() uint64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *Collection) GetCutsRequested() uint64 {
+	if x != nil {
+		return x.CutsRequested
+	}
+	return 0
+}
+
+func (x *Collection) GetPoint() uint64 {
+	if x != nil {
+		return x.Point
+	}
+	return 0
+}
+
+func (x *Collection) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *Collection) GetObjects() uint64 {
+	if x != nil {
+		return x.Objects
+	}
+	return 0
+}
+
+func (x *Collection) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 type Node struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
@@ -2216,7 +3222,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2228,7 +3234,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2241,7 +3247,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Node) GetIdentity() string {
@@ -2342,13 +3348,16 @@ type Chain struct {
 	SealAt        uint64                 `protobuf:"varint,10,opt,name=seal_at,json=sealAt,proto3" json:"seal_at,omitempty"`
 	SealIndex     *Ref                   `protobuf:"bytes,11,opt,name=seal_index,json=sealIndex,proto3" json:"seal_index,omitempty"`
 	Log           uint64                 `protobuf:"varint,12,opt,name=log,proto3" json:"log,omitempty"`
+	Retired       bool                   `protobuf:"varint,13,opt,name=retired,proto3" json:"retired,omitempty"`
+	CutsDone      uint64                 `protobuf:"varint,14,opt,name=cuts_done,json=cutsDone,proto3" json:"cuts_done,omitempty"`
+	Compaction    *Compaction            `protobuf:"bytes,15,opt,name=compaction,proto3" json:"compaction,omitempty"` // absent while all of it is zero
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +3369,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +3382,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -2460,6 +3469,95 @@ func (x *Chain) GetLog() uint64 {
 	return 0
 }
 
+func (x *Chain) GetRetired() bool {
+	if x != nil {
+		return x.Retired
+	}
+	return false
+}
+
+func (x *Chain) GetCutsDone() uint64 {
+	if x != nil {
+		return x.CutsDone
+	}
+	return 0
+}
+
+func (x *Chain) GetCompaction() *Compaction {
+	if x != nil {
+		return x.Compaction
+	}
+	return nil
+}
+
+type Compaction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Job           *Job                   `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
+	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Compaction) Reset() {
+	*x = Compaction{}
+	mi := &file_fsm_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Compaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Compaction) ProtoMessage() {}
+
+func (x *Compaction) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
+func (*Compaction) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Compaction) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Compaction) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *Compaction) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *Compaction) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
 type Cut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
@@ -2471,7 +3569,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +3581,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +3594,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -2530,13 +3628,14 @@ type Log struct {
 	Attachment    uint64                 `protobuf:"varint,6,opt,name=attachment,proto3" json:"attachment,omitempty"`
 	First         uint64                 `protobuf:"varint,7,opt,name=first,proto3" json:"first,omitempty"`
 	CreatedMicros int64                  `protobuf:"varint,8,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
+	ExpiredMicros int64                  `protobuf:"varint,9,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2548,7 +3647,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2561,7 +3660,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Log) GetId() uint64 {
@@ -2620,6 +3719,65 @@ func (x *Log) GetCreatedMicros() int64 {
 	return 0
 }
 
+func (x *Log) GetExpiredMicros() int64 {
+	if x != nil {
+		return x.ExpiredMicros
+	}
+	return 0
+}
+
+type Hold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hold) Reset() {
+	*x = Hold{}
+	mi := &file_fsm_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hold) ProtoMessage() {}
+
+func (x *Hold) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hold.ProtoReflect.Descriptor instead.
+func (*Hold) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Hold) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Hold) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
 type Extent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -2633,7 +3791,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2645,7 +3803,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2658,7 +3816,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -2706,7 +3864,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2718,7 +3876,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2731,7 +3889,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -2746,7 +3904,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xff\b\n" +
+	"wpd.fsm.v1\"\x97\x0e\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -2776,7 +3934,18 @@ const file_fsm_proto_rawDesc = "" +
 	"\vadopt_chain\x18\x12 \x01(\v2\x16.wpd.fsm.v1.AdoptChainH\x00R\n" +
 	"adoptChain\x123\n" +
 	"\tadopt_log\x18\x13 \x01(\v2\x14.wpd.fsm.v1.AdoptLogH\x00R\badoptLog\x12?\n" +
-	"\radopt_extents\x18\x14 \x01(\v2\x18.wpd.fsm.v1.AdoptExtentsH\x00R\fadoptExtentsB\t\n" +
+	"\radopt_extents\x18\x14 \x01(\v2\x18.wpd.fsm.v1.AdoptExtentsH\x00R\fadoptExtents\x120\n" +
+	"\bset_hold\x18\x15 \x01(\v2\x13.wpd.fsm.v1.SetHoldH\x00R\asetHold\x12<\n" +
+	"\frelease_hold\x18\x16 \x01(\v2\x17.wpd.fsm.v1.ReleaseHoldH\x00R\vreleaseHold\x12,\n" +
+	"\x06expire\x18\x17 \x01(\v2\x12.wpd.fsm.v1.ExpireH\x00R\x06expire\x12H\n" +
+	"\x10begin_compaction\x18\x18 \x01(\v2\x1b.wpd.fsm.v1.BeginCompactionH\x00R\x0fbeginCompaction\x12/\n" +
+	"\acompact\x18\x19 \x01(\v2\x13.wpd.fsm.v1.CompactH\x00R\acompact\x12?\n" +
+	"\rretire_chains\x18\x1a \x01(\v2\x18.wpd.fsm.v1.RetireChainsH\x00R\fretireChains\x12<\n" +
+	"\frequest_cuts\x18\x1b \x01(\v2\x17.wpd.fsm.v1.RequestCutsH\x00R\vrequestCuts\x123\n" +
+	"\tcuts_done\x18\x1c \x01(\v2\x14.wpd.fsm.v1.CutsDoneH\x00R\bcutsDone\x12H\n" +
+	"\x10pause_collection\x18\x1d \x01(\v2\x1b.wpd.fsm.v1.PauseCollectionH\x00R\x0fpauseCollection\x12H\n" +
+	"\x10begin_collection\x18\x1e \x01(\v2\x1b.wpd.fsm.v1.BeginCollectionH\x00R\x0fbeginCollection\x125\n" +
+	"\tcollected\x18\x1f \x01(\v2\x15.wpd.fsm.v1.CollectedH\x00R\tcollectedB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -2829,11 +3998,13 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Ref\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"e\n" +
+	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xc0\x01\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
-	"\x04zone\x18\x03 \x01(\tR\x04zone\"u\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\x120\n" +
+	"\x14retention_age_micros\x18\x04 \x01(\x03R\x12retentionAgeMicros\x12'\n" +
+	"\x0fretention_bytes\x18\x05 \x01(\x04R\x0eretentionBytes\"u\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
@@ -2905,7 +4076,49 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12,\n" +
-	"\aextents\x18\x06 \x03(\v2\x12.wpd.fsm.v1.ExtentR\aextents\"\xaa\x02\n" +
+	"\aextents\x18\x06 \x03(\v2\x12.wpd.fsm.v1.ExtentR\aextents\"C\n" +
+	"\aSetHold\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x04R\x04from\"3\n" +
+	"\vReleaseHold\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"Q\n" +
+	"\x06Expire\x12&\n" +
+	"\x04logs\x18\x01 \x03(\v2\x12.wpd.fsm.v1.ExpiryR\x04logs\x12\x1f\n" +
+	"\vtime_micros\x18\x02 \x01(\x03R\n" +
+	"timeMicros\"L\n" +
+	"\x06Expiry\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06before\x18\x03 \x01(\x04R\x06before\"=\n" +
+	"\x03Job\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"e\n" +
+	"\x0fBeginCompaction\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\"i\n" +
+	"\aCompact\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12!\n" +
+	"\x03job\x18\x02 \x01(\v2\x0f.wpd.fsm.v1.JobR\x03job\x12%\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"&\n" +
+	"\fRetireChains\x12\x16\n" +
+	"\x06epochs\x18\x01 \x03(\x04R\x06epochs\"\r\n" +
+	"\vRequestCuts\":\n" +
+	"\bCutsDone\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\x04R\arequest\")\n" +
+	"\x0fPauseCollection\x12\x16\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x11\n" +
+	"\x0fBeginCollection\"r\n" +
+	"\tCollected\x12\x14\n" +
+	"\x05point\x18\x01 \x01(\x04R\x05point\x12\x1f\n" +
+	"\vtime_micros\x18\x02 \x01(\x03R\n" +
+	"timeMicros\x12\x18\n" +
+	"\aobjects\x18\x03 \x01(\x04R\aobjects\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\xd2\x02\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -2913,8 +4126,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03cut\x18\x04 \x01(\v2\x0f.wpd.fsm.v1.CutH\x00R\x03cut\x12#\n" +
 	"\x03log\x18\x05 \x01(\v2\x0f.wpd.fsm.v1.LogH\x00R\x03log\x12,\n" +
 	"\x06extent\x18\x06 \x01(\v2\x12.wpd.fsm.v1.ExtentH\x00R\x06extent\x12#\n" +
-	"\x03end\x18\a \x01(\v2\x0f.wpd.fsm.v1.EndH\x00R\x03endB\b\n" +
-	"\x06record\"\xeb\x01\n" +
+	"\x03end\x18\a \x01(\v2\x0f.wpd.fsm.v1.EndH\x00R\x03end\x12&\n" +
+	"\x04hold\x18\b \x01(\v2\x10.wpd.fsm.v1.HoldH\x00R\x04holdB\b\n" +
+	"\x06record\"\xa3\x02\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12 \n" +
@@ -2923,7 +4137,20 @@ const file_fsm_proto_rawDesc = "" +
 	"\rhighest_epoch\x18\x05 \x01(\x04R\fhighestEpoch\x12\x1f\n" +
 	"\vhighest_log\x18\x06 \x01(\x04R\n" +
 	"highestLog\x12-\n" +
-	"\x12highest_attachment\x18\a \x01(\x04R\x11highestAttachment\"\x96\x02\n" +
+	"\x12highest_attachment\x18\a \x01(\x04R\x11highestAttachment\x126\n" +
+	"\n" +
+	"collection\x18\b \x01(\v2\x16.wpd.fsm.v1.CollectionR\n" +
+	"collection\"\xcc\x01\n" +
+	"\n" +
+	"Collection\x12\x16\n" +
+	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x18\n" +
+	"\achanged\x18\x02 \x01(\x04R\achanged\x12%\n" +
+	"\x0ecuts_requested\x18\x03 \x01(\x04R\rcutsRequested\x12\x14\n" +
+	"\x05point\x18\x04 \x01(\x04R\x05point\x12\x1f\n" +
+	"\vtime_micros\x18\x05 \x01(\x03R\n" +
+	"timeMicros\x12\x18\n" +
+	"\aobjects\x18\x06 \x01(\x04R\aobjects\x12\x14\n" +
+	"\x05bytes\x18\a \x01(\x04R\x05bytes\"\x96\x02\n" +
 	"\x04Node\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -2937,7 +4164,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\aversion\x18\n" +
 	" \x01(\tR\aversion\x12\x18\n" +
 	"\afeature\x18\v \x01(\x04R\afeature\x12\x18\n" +
-	"\aremoved\x18\f \x01(\bR\aremoved\"\xbf\x02\n" +
+	"\aremoved\x18\f \x01(\bR\aremoved\"\xae\x03\n" +
 	"\x05Chain\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -2952,11 +4179,22 @@ const file_fsm_proto_rawDesc = "" +
 	" \x01(\x04R\x06sealAt\x12.\n" +
 	"\n" +
 	"seal_index\x18\v \x01(\v2\x0f.wpd.fsm.v1.RefR\tsealIndex\x12\x10\n" +
-	"\x03log\x18\f \x01(\x04R\x03log\"P\n" +
+	"\x03log\x18\f \x01(\x04R\x03log\x12\x18\n" +
+	"\aretired\x18\r \x01(\bR\aretired\x12\x1b\n" +
+	"\tcuts_done\x18\x0e \x01(\x04R\bcutsDone\x126\n" +
+	"\n" +
+	"compaction\x18\x0f \x01(\v2\x16.wpd.fsm.v1.CompactionR\n" +
+	"compaction\"m\n" +
+	"\n" +
+	"Compaction\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12!\n" +
+	"\x03job\x18\x02 \x01(\v2\x0f.wpd.fsm.v1.JobR\x03job\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x04 \x01(\x04R\x02to\"P\n" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xfc\x01\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xa3\x02\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -2969,7 +4207,11 @@ const file_fsm_proto_rawDesc = "" +
 	"attachment\x18\x06 \x01(\x04R\n" +
 	"attachment\x12\x14\n" +
 	"\x05first\x18\a \x01(\x04R\x05first\x12%\n" +
-	"\x0ecreated_micros\x18\b \x01(\x03R\rcreatedMicros\"\x82\x01\n" +
+	"\x0ecreated_micros\x18\b \x01(\x03R\rcreatedMicros\x12%\n" +
+	"\x0eexpired_micros\x18\t \x01(\x03R\rexpiredMicros\".\n" +
+	"\x04Hold\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\"\x82\x01\n" +
 	"\x06Extent\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1e\n" +
 	"\n" +
@@ -2993,7 +4235,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),         // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),     // 1: wpd.fsm.v1.InitCluster
@@ -3018,14 +4260,30 @@ var file_fsm_proto_goTypes = []any{
 	(*AdoptChain)(nil),      // 20: wpd.fsm.v1.AdoptChain
 	(*AdoptLog)(nil),        // 21: wpd.fsm.v1.AdoptLog
 	(*AdoptExtents)(nil),    // 22: wpd.fsm.v1.AdoptExtents
-	(*Record)(nil),          // 23: wpd.fsm.v1.Record
-	(*Head)(nil),            // 24: wpd.fsm.v1.Head
-	(*Node)(nil),            // 25: wpd.fsm.v1.Node
-	(*Chain)(nil),           // 26: wpd.fsm.v1.Chain
-	(*Cut)(nil),             // 27: wpd.fsm.v1.Cut
-	(*Log)(nil),             // 28: wpd.fsm.v1.Log
-	(*Extent)(nil),          // 29: wpd.fsm.v1.Extent
-	(*End)(nil),             // 30: wpd.fsm.v1.End
+	(*SetHold)(nil),         // 23: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),     // 24: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),          // 25: wpd.fsm.v1.Expire
+	(*Expiry)(nil),          // 26: wpd.fsm.v1.Expiry
+	(*Job)(nil),             // 27: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil), // 28: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),         // 29: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),    // 30: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),     // 31: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),        // 32: wpd.fsm.v1.CutsDone
+	(*PauseCollection)(nil), // 33: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil), // 34: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),       // 35: wpd.fsm.v1.Collected
+	(*Record)(nil),          // 36: wpd.fsm.v1.Record
+	(*Head)(nil),            // 37: wpd.fsm.v1.Head
+	(*Collection)(nil),      // 38: wpd.fsm.v1.Collection
+	(*Node)(nil),            // 39: wpd.fsm.v1.Node
+	(*Chain)(nil),           // 40: wpd.fsm.v1.Chain
+	(*Compaction)(nil),      // 41: wpd.fsm.v1.Compaction
+	(*Cut)(nil),             // 42: wpd.fsm.v1.Cut
+	(*Log)(nil),             // 43: wpd.fsm.v1.Log
+	(*Hold)(nil),            // 44: wpd.fsm.v1.Hold
+	(*Extent)(nil),          // 45: wpd.fsm.v1.Extent
+	(*End)(nil),             // 46: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -3048,30 +4306,48 @@ var file_fsm_proto_depIdxs = []int32{
 	20, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
 	21, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
 	22, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	10, // 20: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	10, // 21: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	10, // 22: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	11, // 23: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	11, // 24: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	27, // 25: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	11, // 26: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	29, // 27: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	29, // 28: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	24, // 29: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	25, // 30: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	26, // 31: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	27, // 32: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	28, // 33: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	29, // 34: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	30, // 35: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	10, // 36: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	10, // 37: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 38: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	39, // [39:39] is the sub-list for method output_type
-	39, // [39:39] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	23, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	24, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	25, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	28, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	29, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	30, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	31, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	32, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	33, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	34, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	35, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	10, // 31: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	10, // 32: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	10, // 33: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	11, // 34: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	11, // 35: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	42, // 36: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	11, // 37: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	45, // 38: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	45, // 39: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	26, // 40: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	27, // 41: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	10, // 42: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	37, // 43: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	39, // 44: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	40, // 45: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	42, // 46: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	43, // 47: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	45, // 48: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	46, // 49: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	44, // 50: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	38, // 51: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	10, // 52: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	41, // 53: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	27, // 54: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	10, // 55: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 56: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	57, // [57:57] is the sub-list for method output_type
+	57, // [57:57] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -3100,8 +4376,19 @@ func file_fsm_proto_init() {
 		(*Command_AdoptChain)(nil),
 		(*Command_AdoptLog)(nil),
 		(*Command_AdoptExtents)(nil),
+		(*Command_SetHold)(nil),
+		(*Command_ReleaseHold)(nil),
+		(*Command_Expire)(nil),
+		(*Command_BeginCompaction)(nil),
+		(*Command_Compact)(nil),
+		(*Command_RetireChains)(nil),
+		(*Command_RequestCuts)(nil),
+		(*Command_CutsDone)(nil),
+		(*Command_PauseCollection)(nil),
+		(*Command_BeginCollection)(nil),
+		(*Command_Collected)(nil),
 	}
-	file_fsm_proto_msgTypes[23].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[36].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -3109,6 +4396,7 @@ func file_fsm_proto_init() {
 		(*Record_Log)(nil),
 		(*Record_Extent)(nil),
 		(*Record_End)(nil),
+		(*Record_Hold)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3116,7 +4404,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
