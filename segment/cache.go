@@ -22,11 +22,20 @@ type Cache struct {
 	misses  uint64
 }
 
-// cacheKey names a fragment, or (by its key) an index.
+// cacheKey names a fragment, a slice of a pack, or (by its key) an index.
 type cacheKey struct {
-	epoch fragment.Epoch
-	n     uint64
-	index string
+	epoch  fragment.Epoch
+	n      uint64
+	job    fragment.Job // of a pack; packs and fragments are numbered alike
+	offset uint32       // of the slice in the pack, where a log may have several
+	index  string
+}
+
+func keyOf(e fragment.Epoch, row fragment.Row) cacheKey {
+	if row.Job.IsZero() {
+		return cacheKey{epoch: e, n: row.N}
+	}
+	return cacheKey{epoch: e, n: row.N, job: row.Job, offset: row.Offset}
 }
 
 type cached struct {
@@ -63,9 +72,9 @@ func (c *Cache) put(e fragment.Epoch, f *fragment.Frozen) {
 	c.insert(x)
 }
 
-// putSlice takes in one slice of a fragment.
-func (c *Cache) putSlice(e fragment.Epoch, n uint64, log fragment.LogID, batches []fragment.Batch, bytes int) {
-	c.insert(&cached{key: cacheKey{epoch: e, n: n}, bytes: int64(bytes),
+// putSlice takes in one slice of a fragment or a pack.
+func (c *Cache) putSlice(k cacheKey, log fragment.LogID, batches []fragment.Batch, bytes int) {
+	c.insert(&cached{key: k, bytes: int64(bytes),
 		slices: map[fragment.LogID][]fragment.Batch{log: batches}})
 }
 
@@ -113,6 +122,14 @@ func (c *Cache) removeLocked(e *list.Element) {
 	x := c.order.Remove(e).(*cached)
 	delete(c.entries, x.key)
 	c.bytes -= x.bytes
+}
+
+// Row returns the batches that a row of a stay stands for, nil if they are not here.
+func (c *Cache) Row(e fragment.Epoch, k Stay, row fragment.Row) []fragment.Batch {
+	if x := c.get(keyOf(e, row)); x != nil && !row.Lost {
+		return x.slices[k.Log]
+	}
+	return nil
 }
 
 // Slice returns a log's slice of a fragment, nil if it is not here.

@@ -189,6 +189,10 @@ func loadIndex(ctx context.Context, store Store, c Chain, cuts []Cut, attached f
 		return &fragment.Index{From: 1, To: 1}, nil, nil
 	}
 	before, last := cuts[:len(cuts)-1], cuts[len(cuts)-1]
+	if last.Compacted() {
+		x, err := readCompacted(ctx, store, last.Index)
+		return x, nil, err
+	}
 	var x *fragment.Index
 	err := rereading(func() (err error) {
 		x, err = readIndex(ctx, store, last.Index)

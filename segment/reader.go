@@ -223,6 +223,9 @@ func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragme
 	if row.Lost {
 		return lostRow(key, row, &LostError{Object: key, Epoch: e, N: row.N}), nil
 	}
+	if !row.Job.IsZero() {
+		return r.packSlice(ctx, e, k, row)
+	}
 	batches, near := r.cache.slice(e, row.N, k.Log)
 	if fits(batches, k, row) {
 		return Slice{Batches: batches}, nil
@@ -249,6 +252,17 @@ func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragme
 	if errors.Is(err, errNotWhole) {
 		v, err = r.once(ctx, slice, func(ctx context.Context) (any, error) { return r.part(ctx, key, e, k, row) })
 	}
+	return r.result(v, err, key, k, row)
+}
+
+// packSlice reads a slice of a pack by its range. A pack is never read whole: it is sorted by
+// log, so its other slices are of no use to this reader.
+func (r *Reader) packSlice(ctx context.Context, e fragment.Epoch, k Stay, row fragment.Row) (Slice, error) {
+	if batches := r.cache.Row(e, k, row); batches != nil {
+		return Slice{Batches: batches}, nil
+	}
+	key := row.Object().Key(e)
+	v, err := r.once(ctx, fmt.Sprintf("%s@%d", key, row.Offset), func(ctx context.Context) (any, error) { return r.part(ctx, key, e, k, row) })
 	return r.result(v, err, key, k, row)
 }
 
@@ -329,7 +343,7 @@ func (r *Reader) part(ctx context.Context, key string, e fragment.Epoch, k Stay,
 		}
 		batches, err := a.ReadRow(k.Log, k.Attachment, e, row, b)
 		if err == nil {
-			r.cache.putSlice(e, row.N, k.Log, batches, cap(b)) // what was read behind it stays too
+			r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(b)) // what was read behind it stays too
 			return Slice{Batches: batches}, nil
 		}
 		if _, newer := errors.AsType[*fragment.VersionError](err); newer {

@@ -307,7 +307,7 @@ func TestCacheIsBounded(t *testing.T) {
 	size := batch.Len()
 	room := uint64(1000 / size)
 	for n := uint64(1); n <= 20; n++ {
-		c.putSlice(7, n, 1, slice, size)
+		c.putSlice(cacheKey{epoch: 7, n: n}, 1, slice, size)
 		require.NotNil(t, c.Slice(7, 1, 1), "the first is used all the time")
 		_, _, bytes := c.Stats()
 		require.LessOrEqual(t, bytes, int64(1000))
@@ -316,10 +316,10 @@ func TestCacheIsBounded(t *testing.T) {
 		require.Equal(t, n > 20-room+1, c.Slice(7, n, 1) != nil, "%d", n)
 	}
 	// Slices of one fragment add up; what is too large is not taken.
-	c.putSlice(7, 20, 2, slice, size)
+	c.putSlice(cacheKey{epoch: 7, n: 20}, 2, slice, size)
 	require.NotNil(t, c.Slice(7, 20, 1))
 	require.NotNil(t, c.Slice(7, 20, 2))
-	c.putSlice(7, 30, 1, slice, 2000)
+	c.putSlice(cacheKey{epoch: 7, n: 30}, 1, slice, 2000)
 	require.Nil(t, c.Slice(7, 30, 1))
 	c.putIndex("a", &fragment.Index{}, 250)
 	require.NotNil(t, c.index("a"))
@@ -331,7 +331,7 @@ func TestCacheIsBounded(t *testing.T) {
 	require.NotZero(t, misses)
 	c.Close()
 	require.Nil(t, c.index("a"))
-	c.putSlice(7, 1, 1, slice, size)
+	c.putSlice(cacheKey{epoch: 7, n: 1}, 1, slice, size)
 	require.Nil(t, c.Slice(7, 1, 1), "it is closed")
 	_, _, bytes := c.Stats()
 	require.Zero(t, bytes)

@@ -200,7 +200,7 @@ func (p *prefetcher) ask(f *fetch) {
 	row, at := f.row, p.at
 	p.queue = append(p.queue, f)
 	p.bytes += int64(row.Length)
-	if batches := p.s.cache.Slice(at.view.Chain.Epoch, row.N, p.l.id); batches != nil && !row.Lost {
+	if batches := p.s.cache.Row(at.view.Chain.Epoch, at.stay, row); batches != nil {
 		f.slice.Batches = batches
 		close(f.done)
 		return

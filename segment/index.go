@@ -1,0 +1,51 @@
+package segment
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Compacted reports whether the cut is the result of a compaction. Then only the objects
+// that its index lists are kept, and the chain cannot rebuild that index.
+func (c Cut) Compacted() bool {
+	_, _, err := fragment.ParsePackKey(c.Index.Key)
+	return err == nil
+}
+
+// ReadIndex returns the index of the last of cuts, which must begin with the chain's first.
+// It bypasses every cache. A damaged or missing index is read from its second copy if the cut
+// is compacted, and otherwise rebuilt from the chain, provided that no object is lost there.
+// Errors: fs.ErrNotExist and fragment.ErrCorrupt if that fails too; the store's.
+func ReadIndex(ctx context.Context, store Store, c Chain, cuts []Cut) (*fragment.Index, error) {
+	x, rebuilt, err := loadIndex(ctx, store, c.valid(), cuts, nil)
+	if err == nil && rebuilt != nil && (len(rebuilt.lost) > 0 || rebuilt.untold || rebuilt.run > 0) {
+		return nil, &fragment.CorruptError{Object: cuts[len(cuts)-1].Index.Key,
+			Reason: "it is damaged or missing, and so are fragments that it would be rebuilt from"}
+	}
+	return x, err
+}
+
+// readCompacted reads a compacted index from either of its copies.
+func readCompacted(ctx context.Context, store Store, ref Ref) (x *fragment.Index, err error) {
+	e, id, err := fragment.ParsePackKey(ref.Key)
+	if err != nil {
+		return nil, err
+	}
+	var errs []error
+	for _, key := range fragment.CompactedIndexKeys(e, id.Job) {
+		ref.Key = key
+		err := rereading(func() (err error) {
+			x, err = readIndex(ctx, store, ref)
+			return err
+		})
+		if !errors.Is(err, fragment.ErrCorrupt) && !errors.Is(err, fs.ErrNotExist) {
+			return x, err
+		}
+		errs = append(errs, err)
+	}
+	return nil, fmt.Errorf("neither copy of a compacted index can be read: %w; %w", errs[0], errs[1])
+}
