@@ -1,0 +1,139 @@
+package checkpoint
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+const (
+	manifestVersion = 1
+	// partBytes keeps each part a single PUT.
+	partBytes = 8 << 20
+)
+
+// manifest is the JSON object that completes a checkpoint. It holds no time and no node
+// name, so two writers of one checkpoint write the same bytes.
+type manifest struct {
+	Version     int    `json:"version"`
+	Cluster     string `json:"cluster"`
+	Incarnation uint64 `json:"incarnation"`
+	Index       uint64 `json:"index"`
+	Parts       []part `json:"parts"`
+}
+
+type part struct {
+	Size     int64  `json:"size"`
+	Checksum uint32 `json:"checksum"`
+}
+
+// Write stores a state as a checkpoint. Nothing else may use the state meanwhile. Writing
+// the same state again succeeds.
+func Write(ctx context.Context, store Store, s *fsm.State) (ID, error) {
+	id := Of(s)
+	var snapshot bytes.Buffer
+	if err := s.Snapshot(&snapshot); err != nil {
+		return ID{}, err
+	}
+	m := manifest{Version: manifestVersion, Cluster: s.Cluster().ID.String(), Incarnation: id.Incarnation, Index: id.Index}
+	for b := range slices.Chunk(snapshot.Bytes(), partBytes) {
+		if err := store.Create(ctx, id.PartKey(len(m.Parts)), b); err != nil {
+			return ID{}, fmt.Errorf("write checkpoint %s: %w", id, err)
+		}
+		m.Parts = append(m.Parts, part{Size: int64(len(b)), Checksum: fragment.Checksum(b)})
+	}
+	b, err := json.Marshal(m)
+	if err == nil {
+		err = store.Create(ctx, id.Key(), append(b, '\n'))
+	}
+	if err != nil {
+		return ID{}, fmt.Errorf("write checkpoint %s: %w", id, err)
+	}
+	return id, nil
+}
+
+// Read returns the state of a checkpoint. Errors: fs.ErrNotExist if an object of it is
+// missing, *fragment.CorruptError, *fragment.VersionError, or the store's.
+func Read(ctx context.Context, store Store, id ID) (*fsm.State, error) {
+	m, err := readManifest(ctx, store, id)
+	if err != nil {
+		return nil, err
+	}
+	var snapshot bytes.Buffer
+	for n, p := range m.Parts {
+		key := id.PartKey(n)
+		b, size, err := store.ReadRange(ctx, key, 0, partBytes)
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", key, err)
+		}
+		if sum := fragment.Checksum(b); size != p.Size || sum != p.Checksum {
+			return nil, corrupt(key, "%d bytes with checksum %08x, its manifest says %d with %08x", size, sum, p.Size, p.Checksum)
+		}
+		snapshot.Write(b)
+	}
+	s, err := fsm.Restore(&snapshot)
+	switch {
+	case err != nil:
+		return nil, corrupt(id.Key(), "%v", err)
+	case Of(s) != id || s.Cluster().ID.String() != m.Cluster:
+		return nil, corrupt(id.Key(), "it holds checkpoint %s of cluster %s", Of(s), s.Cluster().ID)
+	}
+	return s, nil
+}
+
+func readManifest(ctx context.Context, store Store, id ID) (m manifest, err error) {
+	b, _, err := store.ReadRange(ctx, id.Key(), 0, fragment.OwnBytesMax)
+	if err != nil {
+		return m, fmt.Errorf("read %s: %w", id.Key(), err)
+	}
+	switch err := json.Unmarshal(b, &m); {
+	case err != nil:
+		return m, corrupt(id.Key(), "%v", err)
+	case m.Version > manifestVersion:
+		return m, fragment.At(&fragment.VersionError{What: "checkpoint", Have: uint64(m.Version), Know: manifestVersion}, id.Key(), 0)
+	case m.Version != manifestVersion || m.Incarnation != id.Incarnation || m.Index != id.Index:
+		return m, corrupt(id.Key(), "it says version %d, incarnation %d, raft index %d", m.Version, m.Incarnation, m.Index)
+	}
+	return m, nil
+}
+
+func corrupt(key, format string, args ...any) error {
+	return &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(format, args...)}
+}
+
+// Newest returns the state of the newest checkpoint or, if that one is damaged, of the
+// collection point. Older checkpoints may refer to deleted objects and are never used.
+// The state is nil if the bucket has no checkpoint. skipped says what is wrong with the
+// newest one if the state is the older one's.
+func Newest(ctx context.Context, store Store) (s *fsm.State, skipped, err error) {
+	var before []ID
+	var damage []error
+	for {
+		all, err := List(ctx, store)
+		if err != nil || len(all) == 0 && before == nil {
+			return nil, nil, err
+		}
+		// A collector may have replaced both since the last listing. If not, they are lost.
+		if len(all) == 0 || slices.Equal(all, before) {
+			return nil, nil, fmt.Errorf("no checkpoint can be read: %w", errors.Join(damage...))
+		}
+		before, damage = all, nil
+		for _, id := range slices.Backward(all[max(len(all)-2, 0):]) {
+			s, err := Read(ctx, store, id)
+			if err == nil {
+				return s, errors.Join(damage...), nil
+			}
+			if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fragment.ErrCorrupt) {
+				return nil, nil, err
+			}
+			damage = append(damage, err)
+		}
+	}
+}
