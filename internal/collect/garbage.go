@@ -1,0 +1,208 @@
+// Package collect finds and deletes the objects that a state of the metadata shows to be dead.
+//
+// What is dead in one state is dead in every later one, so a collector may be slow, may be
+// repeated, and may run beside others. It finds objects by listing the bucket, which also
+// finds those that a paused writer has created again. Openings, gaps and seals are never
+// deleted: they are what stops such a writer. Chains that the state does not know are not touched.
+package collect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"iter"
+	"sort"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// Reason says why an object is dead.
+type Reason string
+
+// The reasons.
+const (
+	Compacted     Reason = "compacted"      // its live entries were copied, or it had none
+	Orphan        Reason = "orphan"         // it lies beyond its chain's seal
+	Retired       Reason = "retired chain"  // no log has an extent on its chain
+	Unreferenced  Reason = "unreferenced"   // an index or a pack that was replaced, or never committed
+	OldCheckpoint Reason = "old checkpoint" // it is older than the state
+)
+
+// Object is a dead object. Under chains/, it may still turn out to be a gap: see [Inspect].
+type Object struct {
+	Key    string
+	Reason Reason
+}
+
+// IndexError means that the objects of a compacted cut cannot be judged, because its index
+// is lost. They are left alone, and the listing goes on.
+type IndexError struct{ Err error }
+
+func (e *IndexError) Error() string { return e.Err.Error() }
+func (e *IndexError) Unwrap() error { return e.Err }
+
+// Garbage yields the objects that are dead in s, which nothing else may use meanwhile. It
+// changes nothing. After an *IndexError it goes on; any other error ends it.
+func Garbage(ctx context.Context, store segment.Store, s *fsm.State) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		f := &finder{store: store, state: s}
+		for _, kind := range []struct {
+			prefix string
+			judge  func(ctx context.Context, key string) (Reason, error)
+		}{
+			{fragment.ChainsPrefix(), f.chainObject},
+			{"index/", f.index},
+			{fragment.PacksPrefix(), f.pack},
+			{checkpoint.Prefix, f.checkpoint},
+			{checkpoint.PartsPrefix, f.checkpoint},
+		} {
+			for key, err := range store.List(ctx, kind.prefix, "") {
+				var why Reason
+				if err == nil {
+					why, err = kind.judge(ctx, key)
+				}
+				if err == nil && why == "" {
+					continue
+				}
+				_, goOn := errors.AsType[*IndexError](err)
+				if !yield(Object{Key: key, Reason: why}, err) || err != nil && !goOn {
+					return
+				}
+			}
+		}
+	}
+}
+
+// finder judges keys in the order of a listing. Each of its judges returns "" for an object
+// that stays, which includes every key that it cannot parse.
+type finder struct {
+	store segment.Store
+	state *fsm.State
+
+	loaded scope                      // what kept is about
+	kept   map[fragment.ObjectID]bool // nil: an index is lost, so all is kept
+}
+
+// scope is the fragments of the cut that begins at from or, if from is 0, the packs of a chain.
+type scope struct {
+	epoch fragment.Epoch
+	from  uint64
+}
+
+func (f *finder) chainObject(ctx context.Context, key string) (Reason, error) {
+	e, n, err := fragment.ParseChainKey(key)
+	c, known := f.state.Chain(e)
+	switch {
+	case err != nil || !known || n == 0 || n == c.Seal.At:
+		return "", nil
+	case c.State == fsm.ChainSealed && n > c.Seal.At:
+		return Orphan, nil
+	case c.Retired:
+		return Retired, nil
+	}
+	i := cutAt(c, n)
+	if i == len(c.Cuts) || !c.Cuts[i].Compacted() {
+		return "", nil
+	}
+	if kept, err := f.keeps(ctx, scope{e, c.Cuts[i].From}, c.Cuts[i:i+1], fragment.ObjectID{N: n}); kept {
+		return "", err
+	}
+	return Compacted, nil
+}
+
+// cutAt returns the place of the cut that holds object n, or the number of cuts.
+func cutAt(c *fsm.Chain, n uint64) int {
+	return sort.Search(len(c.Cuts), func(i int) bool { return c.Cuts[i].To > n })
+}
+
+// index judges the index of a cut, a merge or a seal. One that the metadata do not name may
+// yet be committed, unless its range is compacted.
+func (f *finder) index(_ context.Context, key string) (Reason, error) {
+	e, from, to, _, err := fragment.ParseIndexKey(key)
+	c, known := f.state.Chain(e)
+	switch {
+	case err != nil || !known || key == c.Seal.Index.Key:
+		return "", nil
+	case c.Retired:
+		return Retired, nil
+	}
+	for i := cutAt(c, from); i < len(c.Cuts) && c.Cuts[i].Compacted(); i++ {
+		if c.Cuts[i].To >= to {
+			return Unreferenced, nil
+		}
+	}
+	return "", nil
+}
+
+// pack judges a pack or a compacted index. Only a job that has ended leaves garbage.
+func (f *finder) pack(ctx context.Context, key string) (Reason, error) {
+	e, id, err := fragment.ParsePackKey(key)
+	c, known := f.state.Chain(e)
+	switch newest := fragment.Job(checkpoint.Of(f.state)); {
+	case err != nil || !known || id.Job.Compare(newest) > 0 || id.Job == c.Compaction.Job:
+		return "", nil
+	case c.Retired:
+		return Retired, nil
+	}
+	if kept, err := f.keeps(ctx, scope{epoch: e}, c.Cuts, id); kept {
+		return "", err
+	}
+	return Unreferenced, nil
+}
+
+func (f *finder) checkpoint(_ context.Context, key string) (Reason, error) {
+	if id, ok := checkpoint.ParseKey(key); ok && id.Compare(checkpoint.Of(f.state)) < 0 {
+		return OldCheckpoint, nil
+	}
+	return "", nil
+}
+
+// keeps reports whether one of the cuts needs an object. It is true with every error, and an
+// error is returned only once per scope.
+func (f *finder) keeps(ctx context.Context, s scope, cuts []fsm.Cut, id fragment.ObjectID) (bool, error) {
+	if f.loaded != s {
+		var err error
+		f.loaded = s
+		if f.kept, err = f.load(ctx, s, cuts); err != nil {
+			return true, err
+		}
+	}
+	return f.kept == nil || f.kept[id], nil
+}
+
+func (f *finder) load(ctx context.Context, s scope, cuts []fsm.Cut) (map[fragment.ObjectID]bool, error) {
+	kept := make(map[fragment.ObjectID]bool)
+	for _, c := range cuts {
+		_, index, err := fragment.ParsePackKey(c.Index.Key)
+		if err != nil {
+			continue // not compacted: it has no packs
+		}
+		chain := segment.Chain{Cluster: f.state.Cluster().ID, Epoch: s.epoch}
+		x, err := segment.ReadIndex(ctx, f.store, chain, []segment.Cut{{From: c.From, To: c.To, Index: segment.Ref(c.Index)}})
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt) {
+			return nil, &IndexError{fmt.Errorf("objects [%d, %d) of chain %d are not collected: %w", c.From, c.To, uint64(s.epoch), err)}
+		}
+		if err != nil {
+			return nil, err
+		}
+		kept[index] = true
+		for _, o := range x.Objects {
+			if o.ID.Job.IsZero() == (s.from != 0) {
+				kept[o.ID] = true
+			}
+		}
+		// A fragment that was damaged when it was sealed stays for whoever wants to salvage it.
+		for _, l := range x.Logs {
+			for _, r := range l.Rows {
+				if r.Lost {
+					kept[r.Object()] = true
+				}
+			}
+		}
+	}
+	return kept, nil
+}

@@ -1,0 +1,252 @@
+package compact
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// Meta is the replicated metadata. The contracts are those of wal.Meta.
+type Meta interface {
+	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
+	View(f func(*fsm.State))
+}
+
+// Config is what a Compactor works with.
+type Config struct {
+	Store segment.Store
+	Meta  Meta
+	// Delay is how long new cuts of an open chain may wait for more to be compacted with.
+	Delay time.Duration
+	// BytesPerSec bounds what is read and written together; 0: no limit.
+	BytesPerSec int64
+	// Scratch returns a directory for a temporary file, and how large that may be. nil, or
+	// too little space: jobs copy no more than fits into memory.
+	Scratch func() (dir string, bytes int64)
+	Logger  *slog.Logger // nil: silent
+}
+
+// Stats counts what compaction did.
+type Stats struct {
+	Jobs, Packs             uint64 // committed; written
+	ReadBytes, WrittenBytes uint64
+}
+
+// Add adds o to s.
+func (s *Stats) Add(o Stats) {
+	*s = Stats{s.Jobs + o.Jobs, s.Packs + o.Packs, s.ReadBytes + o.ReadBytes, s.WrittenBytes + o.WrittenBytes}
+}
+
+// requestBytes is what a request counts as against Config.BytesPerSec, at least.
+const requestBytes = 16 << 10
+
+// Compactor compacts chains, one at a time. Not safe for concurrent use.
+type Compactor struct {
+	cfg     Config
+	limiter *rate.Limiter
+	chains  map[fragment.Epoch]*visit
+}
+
+// visit is what a Compactor remembers of a chain, so that an idle cluster makes no requests.
+type visit struct {
+	seen fingerprint
+	due  time.Time // when there is work even if nothing changes; zero: never
+	// futile has the objects that were read and then kept, because they are damaged or
+	// fuller than estimated. They are read again once their live bytes change.
+	futile map[fragment.ObjectID]uint64
+}
+
+// fingerprint changes whenever a chain may have new work.
+type fingerprint struct {
+	end, version, changed uint64
+	state                 fsm.ChainState
+}
+
+// New returns a Compactor.
+func New(c Config) *Compactor {
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	limit := rate.Inf
+	if c.BytesPerSec > 0 {
+		limit = rate.Limit(c.BytesPerSec)
+	}
+	return &Compactor{cfg: c, limiter: rate.NewLimiter(limit, fragment.ObjectBytesMax), chains: make(map[fragment.Epoch]*visit)}
+}
+
+// Chain runs the jobs that are due on a chain. With eager set, it waits for nothing to
+// accumulate or to expire, and frees smaller amounts too. It stops early if collection is paused.
+//
+// A cut whose index is lost is skipped, and reported after the others are done. A
+// *fsm.CompactionError means that another compactor came first; the call may be repeated.
+func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (Stats, error) {
+	_, before, ok := c.look(e)
+	if !ok {
+		delete(c.chains, e)
+		return Stats{}, nil
+	}
+	last := cmp.Or(c.chains[e], &visit{})
+	if !eager && last.seen == before && (last.due.IsZero() || time.Now().Before(last.due)) {
+		return Stats{}, nil
+	}
+	p := &pass{Compactor: c, epoch: e, end: before.end, eager: eager, wasFutile: last.futile, futile: make(map[fragment.ObjectID]uint64)}
+	// New cuts first: the second round then joins their results with their neighbours.
+	err := p.round(ctx, false)
+	if err == nil {
+		err = p.round(ctx, true)
+	}
+	if err != nil {
+		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
+	}
+	if err := errors.Join(p.skipped...); err != nil {
+		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
+	}
+	c.chains[e] = &visit{seen: before, due: p.due, futile: p.futile}
+	return p.stats, nil
+}
+
+// look returns a chain, unless nothing of it may be compacted now. The metadata never
+// change a chain in place, so the pointer stays valid.
+func (c *Compactor) look(e fragment.Epoch) (chain *fsm.Chain, f fingerprint, ok bool) {
+	c.cfg.Meta.View(func(s *fsm.State) {
+		if chain, ok = s.Chain(e); !ok {
+			return
+		}
+		cuts := chain.Compactable()
+		if ok = len(cuts) > 0 && !s.Collection().Paused; ok {
+			f = fingerprint{end: cuts[len(cuts)-1].To, version: chain.Compaction.Version, changed: s.Collection().Changed, state: chain.State}
+		}
+	})
+	return chain, f, ok
+}
+
+// wait charges a request to the rate limit.
+func (c *Compactor) wait(ctx context.Context, bytes int) error {
+	return c.limiter.WaitN(ctx, min(max(bytes, requestBytes), fragment.ObjectBytesMax))
+}
+
+// pass is one call of Compactor.Chain.
+type pass struct {
+	*Compactor
+	epoch fragment.Epoch
+	end   uint64 // cuts made during the pass wait for the next, so that it ends under load
+	eager bool
+
+	wasFutile, futile map[fragment.ObjectID]uint64
+	due               time.Time
+	stats             Stats
+	skipped           []error
+}
+
+// round goes once over the cuts that are compacted already, or over the others.
+func (p *pass) round(ctx context.Context, compacted bool) error {
+	for next := uint64(1); next < p.end; {
+		chain, _, ok := p.look(p.epoch)
+		if !ok {
+			return nil
+		}
+		r, err := p.gather(ctx, chain, next, compacted)
+		if r == nil || err != nil {
+			return err
+		}
+		more := false
+		if p.isDue(r) {
+			if more, err = p.compact(ctx, r); err != nil {
+				return err
+			}
+		}
+		if next = r.to; more && compacted {
+			next = r.from
+		}
+	}
+	return nil
+}
+
+// gather loads the next run of adjacent cuts of one kind, from object next on; nil if there is none.
+func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compacted bool) (r *run, err error) {
+	all := chain.Compactable()
+	cuts := make([]segment.Cut, len(all))
+	for i, c := range all {
+		cuts[i] = segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)}
+	}
+	var cluster fragment.ClusterID
+	p.cfg.Meta.View(func(s *fsm.State) { cluster = s.Cluster().ID })
+	for i, cut := range cuts {
+		if cut.From < next || cut.From >= p.end || cut.Compacted() != compacted {
+			if r != nil {
+				r.full = cut.From < p.end
+				break
+			}
+			continue
+		}
+		if err := p.wait(ctx, int(cut.Index.Size)); err != nil {
+			return nil, err
+		}
+		x, err := segment.ReadIndex(ctx, p.cfg.Store, segment.Chain{Cluster: cluster, Epoch: chain.Epoch, Window: uint64(chain.Window)}, cuts[:i+1])
+		switch {
+		case isDamage(err) && r != nil:
+			r.full = true
+			return r, nil
+		case isDamage(err):
+			if err := p.overtaken(chain); err != nil {
+				return nil, err
+			}
+			p.skipped = append(p.skipped, err)
+			continue
+		case err != nil:
+			return nil, err
+		case r == nil:
+			r = newRun(cluster, chain, cut)
+		}
+		if !r.add(cut, x, logsOf(p.cfg.Meta, x)) {
+			break
+		}
+	}
+	return r, nil
+}
+
+// overtaken returns a *fsm.CompactionError if the chain was compacted or retired since it
+// was looked at. That explains any missing object.
+func (p *pass) overtaken(was *fsm.Chain) error {
+	if chain, _, _ := p.look(p.epoch); chain.Retired || chain.Compaction.Version != was.Compaction.Version {
+		return &fsm.CompactionError{Epoch: p.epoch, Reason: "it was compacted by another node"}
+	}
+	return nil
+}
+
+// isDue reports whether a run is worked on now. New cuts of an open chain wait for each
+// other, so that their packs are large, unless that holds up much garbage.
+func (p *pass) isDue(r *run) bool {
+	switch {
+	case p.eager || r.compacted || r.full || r.chain.State == fsm.ChainSealed:
+		return true
+	case r.bytes == 0:
+		return false
+	}
+	due := time.UnixMicro(int64(r.oldest)).Add(p.cfg.Delay)
+	if time.Now().Before(due) && r.live > r.bytes/4*3 {
+		p.returnAt(due)
+		return false
+	}
+	return true
+}
+
+func (p *pass) returnAt(t time.Time) {
+	if p.due.IsZero() || t.Before(p.due) {
+		p.due = t
+	}
+}
+
+// isDamage reports whether the store answered, and the object is not what it should be.
+func isDamage(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
+}

@@ -1,0 +1,150 @@
+package compact
+
+import (
+	"math"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// Limits of one run. A single cut may exceed them.
+const (
+	// runRowsMax bounds the memory of a job, and keeps a compacted index near 2 MiB.
+	runRowsMax = 1 << 16
+	// runBytesMax ends a run of new cuts.
+	runBytesMax = 1 << 30
+)
+
+// run is the input of one job: adjacent cuts of a chain, without the rows that are dead.
+type run struct {
+	cluster   fragment.ClusterID
+	chain     *fsm.Chain
+	from, to  uint64
+	cuts      int
+	compacted bool // the cuts are; otherwise none is
+	full      bool // no later cut will join it
+
+	stays   map[stayKey]*stay
+	objects map[fragment.ObjectID]*object
+	states  []fragment.LogState // at to
+
+	rows        int
+	bytes, live uint64          // of all objects
+	oldest      fragment.Micros // append time of the first entry, live or dead
+}
+
+type stayKey struct {
+	log        fragment.LogID
+	attachment fragment.Attachment
+}
+
+// stay holds the live rows of a log under one attachment, in order.
+type stay struct {
+	stayKey
+	meta *fsm.Log
+	rows []fragment.Row
+}
+
+// object is a fragment or a pack of a run.
+type object struct {
+	id       fragment.ObjectID
+	bytes    uint64 // of all its slices
+	slices   uint64 // that have a live entry
+	rowBytes uint64 // of those slices
+	live     uint64 // rowBytes without the estimated share of trimmed entries
+	lasting  bool   // retention will not trim all of it soon
+
+	parts  []part // its live rows, once it is chosen to be copied
+	copied bool   // they are in the scratch space
+}
+
+func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *run {
+	return &run{
+		cluster: cluster, chain: chain, from: first.From, to: first.From, compacted: first.Compacted(), oldest: math.MaxInt64,
+		stays: make(map[stayKey]*stay), objects: make(map[fragment.ObjectID]*object),
+	}
+}
+
+// logsOf returns the log of each element of x.Logs; nil where nothing of that stay is needed.
+// The metadata are viewed after the cut was committed, so they know all its attachments.
+func logsOf(meta Meta, x *fragment.Index) []*fsm.Log {
+	logs := make([]*fsm.Log, len(x.Logs))
+	meta.View(func(s *fsm.State) {
+		for i, l := range x.Logs {
+			if _, needed := s.Floor(l.Log, l.Attachment); needed {
+				logs[i], _ = s.Log(l.Log)
+			}
+		}
+	})
+	return logs
+}
+
+// add takes in the next cut, whose index is x. It reports false, and marks the run as full,
+// if the cut does not fit.
+func (r *run) add(cut segment.Cut, x *fragment.Index, logs []*fsm.Log) bool {
+	rows := 0
+	for i, l := range x.Logs {
+		for _, row := range l.Rows {
+			if !x.Compacted || logs[i] != nil && row.End() > logs[i].First {
+				rows++
+			}
+		}
+	}
+	if r.cuts > 0 && (r.rows+rows > runRowsMax || !r.compacted && r.bytes >= runBytesMax) {
+		r.full = true
+		return false
+	}
+	r.cuts, r.rows, r.to, r.states = r.cuts+1, r.rows+rows, cut.To, x.States
+	for _, o := range x.Objects {
+		r.object(o.ID).bytes = uint64(o.Bytes)
+		r.bytes += uint64(o.Bytes)
+	}
+	now := fragment.Micros(time.Now().UnixMicro())
+	for i, l := range x.Logs {
+		for _, row := range l.Rows {
+			if !x.Compacted && !row.Lost {
+				r.object(row.Object()).bytes += uint64(row.Length)
+				r.bytes += uint64(row.Length)
+				r.oldest = min(r.oldest, row.TimeMin)
+			}
+			if logs[i] != nil && row.End() > logs[i].First {
+				r.addLive(r.stay(stayKey{l.Log, l.Attachment}, logs[i]), row, now)
+			}
+		}
+	}
+	return true
+}
+
+func (r *run) addLive(s *stay, row fragment.Row, now fragment.Micros) {
+	s.rows = append(s.rows, row)
+	if row.Lost {
+		return
+	}
+	live := uint64(row.Length) * uint64(row.End()-max(row.First, s.meta.First)) / row.Count
+	o := r.object(row.Object())
+	o.slices, o.rowBytes, o.live = o.slices+1, o.rowBytes+uint64(row.Length), o.live+live
+	o.lasting = o.lasting || !expiresSoon(s.meta, row, now)
+	r.live += live
+}
+
+func (r *run) object(id fragment.ObjectID) *object {
+	o := r.objects[id]
+	if o == nil {
+		o = &object{id: id}
+		r.objects[id] = o
+	}
+	return o
+}
+
+// stay returns the stay of a key. It keeps the metadata that the stay was first seen with:
+// the floor in them is at most that of any later view, so no live entry is dropped.
+func (r *run) stay(k stayKey, meta *fsm.Log) *stay {
+	s := r.stays[k]
+	if s == nil {
+		s = &stay{stayKey: k, meta: meta}
+		r.stays[k] = s
+	}
+	return s
+}

@@ -1,0 +1,53 @@
+package compact
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+)
+
+const (
+	// memoryBytesMax is up to which size a job needs no file. Any one object fits.
+	memoryBytesMax = 16 << 20
+	// scratchBytesMax bounds what one job copies.
+	scratchBytesMax = 1 << 30
+)
+
+// scratch holds the batches of a job between reading, which goes object by object, and
+// writing, which goes log by log. Writes to different ranges may run at the same time.
+type scratch interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+}
+
+// scratchSpace returns where the next job may put a file, and how much it may copy.
+func (c *Compactor) scratchSpace() (dir string, bytes int64) {
+	if c.cfg.Scratch != nil {
+		dir, bytes = c.cfg.Scratch()
+	}
+	return dir, min(max(bytes, memoryBytesMax), scratchBytesMax)
+}
+
+func newScratch(dir string, size int64) (scratch, error) {
+	if size <= memoryBytesMax {
+		return make(memory, size), nil
+	}
+	f, err := os.CreateTemp(dir, ".compaction-*")
+	if err != nil {
+		return nil, fmt.Errorf("create a scratch file: %w", err)
+	}
+	// Without a name, the file is gone however the process ends.
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(fmt.Errorf("unlink the scratch file: %w", err), f.Close())
+	}
+	return f, nil
+}
+
+// memory is a scratch space of fixed size. Callers stay within it.
+type memory []byte
+
+func (m memory) ReadAt(b []byte, at int64) (int, error)  { return copy(b, m[at:]), nil }
+func (m memory) WriteAt(b []byte, at int64) (int, error) { return copy(m[at:], b), nil }
+func (m memory) Close() error                            { return nil }
