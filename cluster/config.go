@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/diskspace"
 )
 
 // Objects is what a member needs of the bucket.
@@ -186,11 +187,11 @@ func (c Config) validate() (Config, error) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.MinFree == 0 {
-		c.MinFree = minFreeDefault
+		c.MinFree = diskspace.MinFreeDefault
 	}
 	c.MinFree = max(c.MinFree, 0)
 	if c.FreeSpace == nil && c.Dir != "" {
-		c.FreeSpace = freeSpace
+		c.FreeSpace = diskspace.Free
 	}
 	if c.Write == nil {
 		c.Write = func(write func() error) error { return write() }

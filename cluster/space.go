@@ -10,9 +10,6 @@ import (
 )
 
 const (
-	// minFreeDefault is Config.MinFree: several times what the metadata of a
-	// hundred thousand logs and the snapshots of them take.
-	minFreeDefault = 256 << 20
 	// spaceInterval is how often it is looked how much space is left.
 	spaceInterval = time.Second
 	// spaceSlack is the part of MinFree that there must be beyond it until a

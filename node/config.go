@@ -44,6 +44,8 @@ type Config struct {
 	// Log tunes writing and reading. Its Store, Meta, Identity, Peers, Admit,
 	// Logger and Registerer are filled in by Open.
 	Log wal.Config
+	// GC tunes retention, compaction and garbage collection.
+	GC GCConfig
 
 	// MinFree is how many bytes must be free on the disk of DataDir: with fewer,
 	// the node takes no appends and no logs, and leads no more than it must,

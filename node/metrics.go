@@ -10,10 +10,6 @@ import (
 
 // registerMetrics exports who the node is, and how.
 func (n *Node) registerMetrics() error {
-	r := n.cfg.Registerer
-	if r == nil {
-		return nil
-	}
 	flag := func(name, help string, value func() bool) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "wpd_node_" + name, Help: help}, func() float64 {
 			if value() {
@@ -22,7 +18,7 @@ func (n *Node) registerMetrics() error {
 			return 0
 		})
 	}
-	for _, c := range []prometheus.Collector{
+	return n.register(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "wpd_node_info", Help: "Always 1; the labels say who answers.",
 			ConstLabels: prometheus.Labels{
@@ -36,7 +32,16 @@ func (n *Node) registerMetrics() error {
 		flag("ready", "1 while nothing that the node knows speaks against appends; 0 for long is an alarm, /readyz says why.",
 			func() bool { return n.logs.Ready() == nil && !n.isDraining() }),
 		flag("draining", "1 once the node is about to stop.", n.isDraining),
-	} {
+	)
+}
+
+// register exports metrics until the node is closed.
+func (n *Node) register(all ...prometheus.Collector) error {
+	r := n.cfg.Registerer
+	if r == nil {
+		return nil
+	}
+	for _, c := range all {
 		if err := r.Register(c); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -27,6 +28,7 @@ type Node struct {
 	store   *blobstore.Bucket
 	member  *cluster.Member
 	logs    *wal.Service
+	gc      *gc.Service
 	service *service // what is served by a node that is one of several; nil: logs
 	peers   *peers   // nil: there are none
 	client  *wpd.Client
@@ -79,6 +81,9 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, err
 	}
 	if err := n.registerMetrics(); err != nil {
+		return nil, err
+	}
+	if err := n.openGC(); err != nil {
 		return nil, err
 	}
 	close(n.ready)

@@ -1,14 +1,14 @@
 //go:build darwin || freebsd || linux
 
-package cluster
+package diskspace
 
 import (
 	"fmt"
 	"syscall"
 )
 
-// freeSpace is how many bytes this process may still write where dir is.
-func freeSpace(dir string) (uint64, error) {
+// Free is how many bytes this process may still write where dir is.
+func Free(dir string) (uint64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
 		return 0, fmt.Errorf("statfs %s: %w", dir, err)

@@ -1,0 +1,8 @@
+//go:build !(darwin || freebsd || linux)
+
+package diskspace
+
+import "errors"
+
+// Free is not supported on this system.
+func Free(string) (uint64, error) { return 0, errors.ErrUnsupported }

@@ -1,0 +1,109 @@
+package gc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/collect"
+)
+
+// state returns a private copy of the committed metadata.
+func (s *Service) state(ctx context.Context) (*fsm.State, error) {
+	var snapshot bytes.Buffer
+	if err := s.cfg.Meta.Snapshot(ctx, &snapshot); err != nil {
+		return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
+	}
+	return fsm.Restore(&snapshot)
+}
+
+// checkpoint writes the metadata to the bucket, under an index that no checkpoint had before.
+func (s *Service) checkpoint(ctx context.Context) error {
+	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewBeginCollection()); err != nil {
+		return fmt.Errorf("begin a checkpoint: %w", err)
+	}
+	state, err := s.state(ctx)
+	if err != nil {
+		return err
+	}
+	id, err := checkpoint.Write(ctx, s.cfg.Store, state)
+	if err != nil {
+		return err
+	}
+	s.recorded = id
+	return nil
+}
+
+// collect writes a checkpoint, and deletes what is dead in the collection point.
+func (s *Service) collect(ctx context.Context, r *Report) error {
+	if err := s.checkpoint(ctx); err != nil {
+		return err
+	}
+	point, err := s.collectionPoint(ctx)
+	if err != nil {
+		return err
+	}
+	var swept uint64
+	if point != nil {
+		r.Deleted, err = collect.Sweep(ctx, s.cfg.Store, point, s.admitDelete)
+		s.metrics.deleted(r.Deleted)
+		if err == nil {
+			swept = point.AppliedIndex()
+		}
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if r.Deleted.Objects > 0 {
+		s.cfg.Logger.Info("collected garbage", "objects", r.Deleted.Objects, "bytes", r.Deleted.Bytes)
+	}
+	now := fragment.Micros(time.Now().UnixMicro())
+	if _, failed := s.cfg.Meta.Propose(ctx, fsm.NewCollected(swept, now, r.Deleted.Objects, r.Deleted.Bytes)); failed != nil {
+		err = errors.Join(err, fmt.Errorf("record the collection: %w", failed))
+	}
+	return err
+}
+
+// collectionPoint returns the state that garbage may be deleted by: that of the checkpoint
+// before the one just written. It is nil if this incarnation has none yet.
+//
+// The order matters. The collector lists the checkpoints and then looks for a later
+// incarnation; a recovery claims its incarnation and then lists. So either the collector
+// stops, or the recovery starts from this point or a newer checkpoint.
+func (s *Service) collectionPoint(ctx context.Context) (*fsm.State, error) {
+	all, err := checkpoint.List(ctx, s.cfg.Store)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.cfg.Meta.CheckIncarnation(ctx); err != nil {
+		return nil, err
+	}
+	var mine fsm.Cluster
+	s.cfg.Meta.View(func(m *fsm.State) { mine = m.Cluster() })
+	i, _ := slices.BinarySearchFunc(all, s.recorded, checkpoint.ID.Compare)
+	if i == 0 || all[i-1].Incarnation != mine.Incarnation {
+		return nil, nil
+	}
+	id := all[i-1]
+	point, err := checkpoint.Read(ctx, s.cfg.Store, id)
+	if err != nil {
+		return nil, fmt.Errorf("read the collection point: %w", err)
+	}
+	if other := point.Cluster().ID; other != mine.ID {
+		return nil, fmt.Errorf("%s belongs to cluster %s, not to %s: nothing is deleted", id.Key(), other, mine.ID)
+	}
+	return point, nil
+}
+
+func (s *Service) admitDelete(ctx context.Context) error {
+	if err := s.deletes.Wait(ctx); err != nil {
+		return err
+	}
+	return s.unlessPaused()
+}

@@ -1,0 +1,136 @@
+package gc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+const (
+	// cutsPatience is how long a whole cycle waits for the writers. It covers a take-over.
+	cutsPatience = time.Minute
+	// compactAttempts is how often a whole cycle starts on a chain that others compact too.
+	compactAttempts = 8
+	// retiredAtOnce keeps a command far below fsm.CommandBytesMax.
+	retiredAtOnce = 4096
+)
+
+// background is this node's share of a cycle. A step that fails does not hold up the others.
+func (s *Service) background(ctx context.Context, r *Report) error {
+	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
+	var errs []error
+	if leads {
+		errs = append(errs, s.retire(ctx, r))
+	}
+	errs = append(errs, s.compact(ctx, r, false, func(c *fsm.Chain) bool {
+		return c.State == fsm.ChainOpen && c.Node == me || c.State == fsm.ChainSealed && leads
+	}))
+	switch c := s.collection(); {
+	case !leads || !c.Pending() || ctx.Err() != nil:
+	case !c.Paused:
+		if err := s.collect(ctx, r); !errors.Is(err, ErrPaused) {
+			errs = append(errs, err)
+		}
+	case c.Changed > s.recorded.Index: // the bucket still learns of trims and deletions
+		errs = append(errs, s.checkpoint(ctx))
+	}
+	return errors.Join(errs...)
+}
+
+// whole is a cycle over all chains. It writes two checkpoints, so that the first is the
+// collection point and shows all that the cycle has released.
+func (s *Service) whole(ctx context.Context, r *Report) error {
+	errs := []error{s.cutOpenChains(ctx), s.retire(ctx, r), s.compact(ctx, r, true, func(*fsm.Chain) bool { return true })}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	err := s.checkpoint(ctx)
+	if err == nil {
+		err = s.collect(ctx, r)
+	}
+	return errors.Join(append(errs, err)...)
+}
+
+// cutOpenChains has every writer cut what is durable, so that it can be compacted.
+func (s *Service) cutOpenChains(ctx context.Context) error {
+	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewRequestCuts()); err != nil {
+		return fmt.Errorf("ask the writers to cut their chains: %w", err)
+	}
+	request := s.collection().CutsRequested
+	timeout := time.NewTimer(cutsPatience)
+	defer timeout.Stop()
+	for {
+		changed := s.cfg.Meta.Changed()
+		var late *fsm.Chain
+		s.cfg.Meta.View(func(m *fsm.State) {
+			for c := range m.Unsealed() {
+				if c.CutsDone < request {
+					late = c
+				}
+			}
+		})
+		if late == nil {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-timeout.C:
+			return fmt.Errorf("chain %d of node %s was neither cut nor sealed within %s: its newest fragments stay for now", uint64(late.Epoch), late.Node, cutsPatience)
+		}
+	}
+}
+
+func (s *Service) retire(ctx context.Context, r *Report) error {
+	var epochs []fragment.Epoch
+	s.cfg.Meta.View(func(m *fsm.State) {
+		if !m.Collection().Paused {
+			epochs = m.Retirable()
+		}
+	})
+	for some := range slices.Chunk(epochs, retiredAtOnce) {
+		if _, err := s.cfg.Meta.Propose(ctx, fsm.NewRetireChains(some)); err != nil {
+			return fmt.Errorf("retire chains: %w", err)
+		}
+		r.Retired += uint64(len(some))
+	}
+	return nil
+}
+
+// compact compacts the chosen chains. Where another node comes first, the background leaves
+// the chain to it, and an eager cycle looks again.
+func (s *Service) compact(ctx context.Context, r *Report, eager bool, chosen func(*fsm.Chain) bool) error {
+	var epochs []fragment.Epoch
+	s.cfg.Meta.View(func(m *fsm.State) {
+		for c := range m.Chains() {
+			if chosen(c) {
+				epochs = append(epochs, c.Epoch)
+			}
+		}
+	})
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	var errs []error
+	for _, e := range epochs {
+		for attempt := 1; ctx.Err() == nil; attempt++ {
+			stats, err := s.compactor.Chain(ctx, e, eager)
+			r.Compaction.Add(stats)
+			s.metrics.compacted(stats)
+			_, overtaken := errors.AsType[*fsm.CompactionError](err)
+			if overtaken && eager && attempt < compactAttempts && retry.Sleep(ctx, backoff.Jittered(attempt)) == nil {
+				continue
+			}
+			if !overtaken || eager {
+				errs = append(errs, err)
+			}
+			break
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,168 @@
+// Package gc gives space back. It runs retention, compaction and collection on a node, in
+// the background and when an operator asks.
+//
+// In the background each node compacts the chains that it writes. The leader also compacts
+// and retires sealed chains, writes checkpoints and deletes garbage. That division only
+// avoids double work: every step is safe on any node, beside any other.
+package gc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/collect"
+	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// Meta is the replicated metadata. The contracts are those of cluster.Member.
+type Meta interface {
+	compact.Meta
+	Changed() <-chan struct{}
+	Confirm(ctx context.Context) error
+	Snapshot(ctx context.Context, w io.Writer) error
+	CheckIncarnation(ctx context.Context) error
+	Identity() string
+	Leads() bool
+}
+
+// Config is what a Service works with.
+type Config struct {
+	Store collect.Store
+	Meta  Meta
+	// Interval is the pause between two background cycles; it must be positive.
+	Interval time.Duration
+	// DeletesPerSec bounds the deletions; 0: no limit.
+	DeletesPerSec int
+	// Compaction is passed on; its Store, Meta and Logger are filled in.
+	Compaction compact.Config
+	Logger     *slog.Logger // nil: silent
+}
+
+// ErrPaused refuses a cycle while collection is paused.
+var ErrPaused = errors.New("garbage collection is paused: wpd gc resume lets it go on")
+
+// Report says what a cycle did.
+type Report struct {
+	Compaction compact.Stats
+	Retired    uint64 // chains
+	Deleted    collect.Result
+}
+
+// firstCycle is the longest wait for the first cycle, so that a process that is restarted
+// often frees space too.
+const firstCycle = time.Minute
+
+// Service frees space for one node. Safe for concurrent use.
+type Service struct {
+	cfg     Config
+	deletes *rate.Limiter
+	metrics *metrics
+
+	turn      chan struct{}      // holds one while a cycle runs
+	compactor *compact.Compactor // belongs to that cycle
+	recorded  checkpoint.ID      // as does this: the last checkpoint written here
+
+	mu      sync.Mutex
+	lastErr error
+}
+
+// New returns a Service. It does nothing in the background before Run.
+func New(c Config) *Service {
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Compaction.Store, c.Compaction.Meta, c.Compaction.Logger = c.Store, c.Meta, c.Logger
+	limit := rate.Inf
+	if c.DeletesPerSec > 0 {
+		limit = rate.Limit(c.DeletesPerSec)
+	}
+	return &Service{
+		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(),
+		turn: make(chan struct{}, 1), compactor: compact.New(c.Compaction),
+	}
+}
+
+// Collectors returns the metrics, for the caller to register.
+func (s *Service) Collectors() []prometheus.Collector { return s.metrics.all }
+
+// Run does a cycle every Interval, until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	for pause := min(s.cfg.Interval, firstCycle); retry.Sleep(ctx, pause) == nil; pause = s.cfg.Interval {
+		if s.require() != nil {
+			continue
+		}
+		if _, err := s.cycle(ctx, s.background); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn("garbage collection", "err", err)
+		}
+	}
+}
+
+// Collect does a whole cycle for the whole cluster now, and returns when the space is free.
+// Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
+func (s *Service) Collect(ctx context.Context) (Report, error) {
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
+		return Report{}, err
+	}
+	if err := cmp.Or(s.require(), s.unlessPaused()); err != nil {
+		return Report{}, err
+	}
+	return s.cycle(ctx, s.whole)
+}
+
+// SetPaused pauses or resumes compaction and deletion on all nodes. Requests that are
+// under way complete. Errors: *fsm.LevelError.
+func (s *Service) SetPaused(ctx context.Context, paused bool) error {
+	_, err := s.cfg.Meta.Propose(ctx, fsm.NewPauseCollection(paused))
+	return err
+}
+
+// Status says whether a cycle runs on this node, and why its last one failed, if it did.
+func (s *Service) Status() (running bool, lastErr error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.turn) > 0, s.lastErr
+}
+
+// cycle runs steps once no other cycle does, and records the outcome.
+func (s *Service) cycle(ctx context.Context, steps func(context.Context, *Report) error) (r Report, err error) {
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return r, context.Cause(ctx)
+	}
+	err = steps(ctx, &r)
+	if ctx.Err() == nil {
+		s.metrics.ended(err)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.lastErr = err
+	}
+	return r, err
+}
+
+func (s *Service) require() (err error) {
+	s.cfg.Meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelCollection) })
+	return err
+}
+
+func (s *Service) collection() (c fsm.Collection) {
+	s.cfg.Meta.View(func(m *fsm.State) { c = m.Collection() })
+	return c
+}
+
+func (s *Service) unlessPaused() error {
+	if s.collection().Paused {
+		return ErrPaused
+	}
+	return nil
+}

@@ -1,0 +1,82 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/internal/diskspace"
+	"github.com/wpd-io/wpd/internal/gc"
+)
+
+// GCConfig tunes retention, compaction and garbage collection. Zero fields mean their defaults.
+type GCConfig struct {
+	// Interval is the pause between two background cycles; default 10 minutes. Space is
+	// free about two intervals after it was released. Negative: cycles run only when asked for.
+	Interval time.Duration
+	// CompactionDelay is how long new fragments wait for others to be compacted with, unless
+	// there is 1 GiB of them sooner; default 1 hour. A longer delay gives larger objects.
+	CompactionDelay time.Duration
+	// CompactionBytesPerSec bounds what this node's compaction reads and writes together; a
+	// request counts as at least 16 KiB. Default 64 MiB/s, negative: no limit.
+	CompactionBytesPerSec int64
+	// DeletesPerSec bounds how many objects this node deletes per second; default 2,000,
+	// negative: no limit.
+	DeletesPerSec int
+}
+
+// WithDefaults returns the configuration with its zero fields filled in.
+func (c GCConfig) WithDefaults() GCConfig {
+	c.Interval = cmp.Or(c.Interval, 10*time.Minute)
+	c.CompactionDelay = cmp.Or(c.CompactionDelay, time.Hour)
+	c.CompactionBytesPerSec = cmp.Or(c.CompactionBytesPerSec, 64<<20)
+	c.DeletesPerSec = cmp.Or(c.DeletesPerSec, 2000)
+	return c
+}
+
+// openGC starts the background cycles. They end as soon as the node begins to close.
+func (n *Node) openGC() error {
+	c := n.cfg.GC.WithDefaults()
+	if c.CompactionDelay < 0 {
+		return errors.New("the compaction delay is negative")
+	}
+	n.gc = gc.New(gc.Config{
+		Store: n.store, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
+		Compaction: compact.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
+	})
+	if err := n.register(n.gc.Collectors()...); err != nil || c.Interval < 0 {
+		return err
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		n.gc.Run(n.draining)
+	}()
+	n.closers = append(n.closers, func(context.Context) error {
+		<-done
+		return nil
+	})
+	return nil
+}
+
+// scratchSpace lets a compaction use half of what the data directory's disk can spare, so
+// that it never makes the node refuse appends.
+func (n *Node) scratchSpace() (dir string, bytes int64) {
+	if n.cfg.DataDir == "" {
+		return "", 0
+	}
+	freeSpace := n.cfg.FreeSpace
+	if freeSpace == nil {
+		freeSpace = diskspace.Free
+	}
+	free, err := freeSpace(n.cfg.DataDir)
+	if err != nil {
+		n.cfg.Logger.Debug("compaction uses no scratch file", "err", err)
+		return "", 0
+	}
+	reserved := max(cmp.Or(n.cfg.MinFree, diskspace.MinFreeDefault), 0)
+	return n.cfg.DataDir, (int64(min(free, math.MaxInt64)) - reserved) / 2
+}
