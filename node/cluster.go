@@ -82,7 +82,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 func (n *Node) openService() {
 	n.member.SetReport(n.report)
 	n.server.Ready()
-	n.client = wpd.NewClient(n.service)
+	n.client = wpd.NewClient(clusterService{n.service, &n.collector})
 	n.closers = append(n.closers, n.closeClient, n.leave)
 	n.wg.Go(n.balance)
 }

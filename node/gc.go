@@ -47,6 +47,7 @@ func (n *Node) openGC() error {
 		Store: n.store, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: compact.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
 	})
+	n.closers = append(n.closers, n.collector.close)
 	if err := n.register(n.gc.Collectors()...); err != nil || c.Interval < 0 {
 		return err
 	}

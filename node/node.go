@@ -39,6 +39,7 @@ type Node struct {
 	check   storeCheck
 
 	measurements measurements
+	collector    collector
 
 	closers  []func(context.Context) error // in the order of opening; ctx ends with the close timeout
 	draining context.Context               // ends when Close begins
@@ -66,6 +67,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
 	n := &Node{cfg: c, started: time.Now(), ready: make(chan struct{}), measurements: measurements{swept: make(chan struct{})}}
+	n.collector.n = n
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
 	defer func() {
@@ -90,7 +92,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if n.service != nil {
 		n.openService()
 	} else {
-		n.client = wpd.NewClient(n.logs)
+		n.client = wpd.NewClient(singleService{n.logs, &n.collector})
 		n.closers = append(n.closers, n.closeClient)
 		if err := n.serveGRPC(n.logs, n.member); err != nil {
 			return nil, err

@@ -66,7 +66,8 @@ func New() *Settings {
 	n.Log = n.Log.WithDefaults()
 	n.Log.BufferBytes = 0 // until the others are known
 	n.Limits = n.Limits.WithDefaults()
-	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.readGroup(), s.clientGroup()}
+	n.GC = n.GC.WithDefaults()
+	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
 	for _, r := range s.groups {
 		for _, k := range r.settings {
 			k.def = k.value.String()
@@ -79,7 +80,7 @@ func (s *Settings) nodeGroup() group {
 	n := &s.Node
 	return group{"The node", "The node's identity, storage and timeouts.", []*setting{
 		{key: "node_id", value: nodeName(&n.Name), unset: "the name in the data directory, or n1 for a new one", help: "Name of the node. A data directory keeps the name it was created with and refuses any other."},
-		{key: "data_dir", value: text(&n.DataDir, "dir", "a directory; it is made if it is not there"), help: "Directory for the node's own state, required unless the bucket is `mem://`. It holds a few MB and no entries. It belongs to one node and one bucket; never copy it."},
+		{key: "data_dir", value: text(&n.DataDir, "dir", "a directory; it is made if it is not there"), help: "Directory for the node's own state, required unless the bucket is `mem://`. It holds a few MB of metadata and, during a compaction, a temporary file. It belongs to one node and one bucket; never copy it."},
 		{key: "min_free", value: sizeOrDefault(&n.MinFree, 1, 1024*giB), unset: "256MiB", help: "Free space required on the disk of the data directory. Below it, the node refuses appends, takes no new logs, hands over its logs and its leadership, and reports this until there is space again. 0: the default."},
 		{key: "bucket", value: text(&n.Bucket, "URL", "file:///abs/path, s3://NAME, gs://NAME, azblob://NAME, mem://"), show: blobstore.Redact,
 			help: "URL of the bucket that stores the entries (required). `?prefix=a/b/` puts all objects below a prefix; other parameters are those of gocloud.dev/blob. If the URL holds secrets, set it in the environment or the file, because other users can see flags."},
@@ -132,6 +133,16 @@ func (s *Settings) readGroup() group {
 		{key: "scrub_interval", value: duration(&w.ScrubInterval, time.Second, 365*24*time.Hour), help: "Minimum time between the starts of two scrub passes."},
 		{key: "prefetch", value: size(&w.PrefetchBytes, 64<<10, 64*giB), help: "Maximum bytes prefetched for one reader."},
 		{key: "prefetch_total", value: size(&w.PrefetchNodeBytes, 64<<10, 1024*giB), help: "Maximum bytes prefetched for all readers together. A single reader may use most of it; several readers share it equally. At the limit, each reader fetches only what it needs next."},
+	}}
+}
+
+func (s *Settings) gcGroup() group {
+	c := &s.Node.GC
+	return group{"Compaction and collection", "How the node frees space in the background. `wpd gc pause` stops that on all nodes.", []*setting{
+		{key: "gc_interval", value: durationOrNone(&c.Interval, time.Second, 365*24*time.Hour), help: "Pause between two cycles of retention, compaction and garbage collection. Space is free about two intervals after it was released. 0: cycles run only on `wpd gc run`."},
+		{key: "compaction_delay", value: duration(&c.CompactionDelay, time.Second, 365*24*time.Hour), help: "How long new fragments wait for others to be compacted with. They are compacted sooner once there is 1 GiB of them. A longer delay gives larger objects."},
+		{key: "compaction_rate", value: sizeOrNone(&c.CompactionBytesPerSec, 64<<10, 64*giB), help: "Bytes per second that the node's compaction reads and writes together. A request counts as at least 16 KiB. 0: no limit."},
+		{key: "delete_rate", value: countOrNone(&c.DeletesPerSec, 1, 1<<20), help: "Objects per second that the node deletes. 0: no limit."},
 	}}
 }
 

@@ -199,6 +199,35 @@ func (v timeValue) String() string { return durationText(*v.p) }
 func (timeValue) Type() string     { return "time" }
 func (v timeValue) values() string { return v.r.text(durationText) }
 
+// noneValue lets 0 stand for none at all, in a field whose 0 means its default. It stores -1 then.
+type noneValue[T int | time.Duration] struct {
+	value
+	p *T
+}
+
+func durationOrNone(p *time.Duration, from, to time.Duration) value {
+	return noneValue[time.Duration]{timeValue{p, span[time.Duration]{from, to, true}}, p}
+}
+
+func countOrNone(p *int, from, to int) value {
+	return noneValue[int]{countValue[int]{p, span[int]{from, to, true}}, p}
+}
+
+func (v noneValue[T]) Set(s string) error {
+	err := v.value.Set(s)
+	if err == nil && *v.p == 0 {
+		*v.p = -1
+	}
+	return err
+}
+
+func (v noneValue[T]) String() string {
+	if *v.p < 0 {
+		return "0"
+	}
+	return v.value.String()
+}
+
 // durationText is a time as one would write it: 10m, not 10m0s.
 func durationText(d time.Duration) string {
 	s := d.String()
