@@ -33,7 +33,7 @@ func NewClient(s api.Service, closers ...func() error) *Client {
 }
 
 // Create makes an empty log and returns its handle. Errors: ErrExists,
-// ErrInvalid (name or configuration), ErrClosed.
+// ErrInvalid (name or configuration), *LevelError (a retention limit), ErrClosed.
 func (c *Client) Create(ctx context.Context, name string, config LogConfig) (*Log, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, err
 
 // Delete removes the log that has the name now, for ever, with all that is
 // in it. Handles of it say ErrDeleted from then on. Errors: ErrNotFound,
-// ErrClosed.
+// *HeldError, ErrClosed.
 func (c *Client) Delete(ctx context.Context, name string) error {
 	log, err := c.Log(ctx, name)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 
 // The errors without facts. Test for them with errors.Is.
 var (
-	// ErrNotFound: no log, or no producer, of that name. Is fs.ErrNotExist.
+	// ErrNotFound: no log, producer or hold of that name. Is fs.ErrNotExist.
 	ErrNotFound = api.ErrNotFound
 	// ErrDeleted: the log that the handle is bound to was deleted; a log of
 	// the same name is another log. Is ErrNotFound too.
@@ -59,6 +59,11 @@ type (
 	// BusyError: the service has too much to do; nothing was done. Is
 	// ErrUnavailable.
 	BusyError = api.BusyError
+	// HeldError: a hold forbids the trim or the deletion. Nothing was done.
+	HeldError = api.HeldError
+	// LevelError: the call needs a higher feature level than the cluster is at;
+	// wpd cluster upgrade, or a node's UpgradeCluster, raises it. Nothing was done.
+	LevelError = api.LevelError
 	// DataLossError: acknowledged entries can't be read any more; what lies
 	// around them can.
 	DataLossError = api.DataLossError

@@ -36,7 +36,8 @@ func (l *Log) Info(ctx context.Context) (LogInfo, error) {
 
 // Configure changes the configuration: change gets what is set now and
 // edits it, again if somebody else was faster. A writer keeps the limits that
-// it was opened with. Errors: ErrInvalid, ErrDeleted.
+// it was opened with. Errors: ErrInvalid, *LevelError (a retention limit),
+// ErrDeleted.
 func (l *Log) Configure(ctx context.Context, change func(*LogConfig)) error {
 	for {
 		info, err := l.Info(ctx)
@@ -69,7 +70,7 @@ func (l *Log) Tail(ctx context.Context, opts ...ReadOption) (LSN, error) {
 
 // Trim drops all entries before an LSN; it is durable on return. Trimming
 // less than is trimmed already does nothing. Errors: *BeyondTailError,
-// ErrDeleted.
+// *HeldError, ErrDeleted.
 func (l *Log) Trim(ctx context.Context, before LSN) error {
 	if err := l.client.check(); err != nil {
 		return err

@@ -24,6 +24,8 @@ type (
 	LogConfig = api.LogConfig
 	// LogInfo tells about a log.
 	LogInfo = api.LogInfo
+	// Hold keeps a log's entries from an LSN on; see Log.Hold.
+	Hold = api.Hold
 	// Extent is the range of a log's LSNs that one chain of objects holds.
 	Extent = api.Extent
 	// ProducerInfo tells about a named producer.

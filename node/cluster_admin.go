@@ -245,5 +245,8 @@ func refusal(what string, err error) error {
 	if _, ok := errors.AsType[*cluster.MemberError](err); ok {
 		return fmt.Errorf("%w: %s: %w", api.ErrForbidden, what, err)
 	}
+	if e, ok := errors.AsType[*fsm.LevelError](err); ok {
+		return &api.LevelError{Need: e.Need, Have: e.Have}
+	}
 	return notNow(what, err)
 }

@@ -25,8 +25,9 @@ type service struct {
 }
 
 var (
-	_ server.Logs = (*service)(nil)
-	_ server.Aged = (*service)(nil)
+	_ server.Logs   = (*service)(nil)
+	_ server.Aged   = (*service)(nil)
+	_ api.Retention = (*service)(nil)
 )
 
 func newService(n *Node) *service {

@@ -102,3 +102,19 @@ func (s *service) Delete(ctx context.Context, log fragment.LogID) error {
 func (s *service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error) {
 	return atWriter(ctx, s, r.Log, func(l api.Service) (api.Opened, error) { return l.OpenProducer(ctx, r) })
 }
+
+// SetHold implements api.Retention.
+func (s *service) SetHold(ctx context.Context, log fragment.LogID, h api.Hold) (api.Hold, error) {
+	return atHere(ctx, s, func(l *wal.Service) (api.Hold, error) { return l.SetHold(ctx, log, h) })
+}
+
+// ReleaseHold implements api.Retention.
+func (s *service) ReleaseHold(ctx context.Context, log fragment.LogID, name string) error {
+	_, err := atHere(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, l.ReleaseHold(ctx, log, name) })
+	return err
+}
+
+// TrimBefore implements api.Retention.
+func (s *service) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
+	return atHere(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return l.TrimBefore(ctx, log, t) })
+}

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"time"
@@ -15,11 +16,27 @@ import (
 // value.
 
 func ConfigTo(c api.LogConfig) *logv1.LogConfig {
-	return &logv1.LogConfig{EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone}
+	age := c.RetentionAge.Microseconds()
+	if age == 0 {
+		age = int64(cmp.Compare(c.RetentionAge, 0)) // a fraction of a microsecond is not "no limit"
+	}
+	return &logv1.LogConfig{
+		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAgeMicros: &age, RetentionBytes: &c.RetentionBytes,
+	}
 }
 
 func ConfigFrom(m *logv1.LogConfig) api.LogConfig {
-	return api.LogConfig{EntryBytesMax: m.GetEntryBytesMax(), Dedicated: m.GetDedicated(), Zone: m.GetZone()}
+	const ageMax = math.MaxInt64 / int64(time.Microsecond)
+	return api.LogConfig{
+		EntryBytesMax: m.GetEntryBytesMax(), Dedicated: m.GetDedicated(), Zone: m.GetZone(),
+		RetentionAge: time.Duration(min(max(m.GetRetentionAgeMicros(), -ageMax), ageMax)) * time.Microsecond, RetentionBytes: m.GetRetentionBytes(),
+	}
+}
+
+func HoldTo(h api.Hold) *logv1.Hold { return &logv1.Hold{Name: h.Name, FromLsn: uint64(h.From)} }
+
+func HoldFrom(m *logv1.Hold) api.Hold {
+	return api.Hold{Name: m.GetName(), From: fragment.LSN(m.GetFromLsn())}
 }
 
 func LogTo(l api.LogInfo) *logv1.Log {
@@ -27,7 +44,10 @@ func LogTo(l api.LogInfo) *logv1.Log {
 		Name: l.Name, Id: uint64(l.ID), Config: ConfigTo(l.Config), ConfigVersion: l.ConfigVersion,
 		Generation: uint64(l.Generation), CreatedMicros: microsTo(l.Created),
 		FirstLsn: uint64(l.First), TailLsn: uint64(l.Tail), Bytes: l.Bytes, TrimmedBytes: l.TrimmedBytes,
-		Writer: l.Writer, ChainEpoch: uint64(l.Epoch),
+		Writer: l.Writer, ChainEpoch: uint64(l.Epoch), ExpiredMicros: microsTo(l.Expired),
+	}
+	for _, h := range l.Holds {
+		m.Holds = append(m.Holds, HoldTo(h))
 	}
 	for _, x := range l.Extents {
 		m.Extents = append(m.Extents, &logv1.Extent{
@@ -42,7 +62,10 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		Name: m.GetName(), ID: fragment.LogID(m.GetId()), Config: ConfigFrom(m.GetConfig()), ConfigVersion: m.GetConfigVersion(),
 		Generation: fragment.Generation(m.GetGeneration()), Created: microsFrom(m.GetCreatedMicros()),
 		First: fragment.LSN(m.GetFirstLsn()), Tail: fragment.LSN(m.GetTailLsn()), Bytes: m.GetBytes(), TrimmedBytes: m.GetTrimmedBytes(),
-		Writer: m.GetWriter(), Epoch: fragment.Epoch(m.GetChainEpoch()),
+		Writer: m.GetWriter(), Epoch: fragment.Epoch(m.GetChainEpoch()), Expired: microsFrom(m.GetExpiredMicros()),
+	}
+	for _, h := range m.GetHolds() {
+		l.Holds = append(l.Holds, HoldFrom(h))
 	}
 	for _, x := range m.GetExtents() {
 		l.Extents = append(l.Extents, api.Extent{

@@ -50,6 +50,8 @@ var table = []row{
 	{logv1.ErrorReason_ERROR_REASON_STALE, codes.Aborted, nil},
 	{logv1.ErrorReason_ERROR_REASON_DATA_LOSS, codes.DataLoss, nil},
 	{logv1.ErrorReason_ERROR_REASON_WRONG_CLUSTER, codes.FailedPrecondition, nil},
+	{logv1.ErrorReason_ERROR_REASON_HELD, codes.FailedPrecondition, nil},
+	{logv1.ErrorReason_ERROR_REASON_LEVEL, codes.FailedPrecondition, nil},
 	{logv1.ErrorReason_ERROR_REASON_UNSPECIFIED, codes.Internal, nil},
 }
 
@@ -80,7 +82,7 @@ func ToError(err error) *logv1.Error {
 		text = x.Err.Error() // the rest of it follows from the facts
 	}
 	e.Message = strings.ToValidUTF8(text, "\uFFFD") // as protobuf demands
-	for _, s := range []*string{&e.What, &e.Object, &e.Node, &e.Addr} {
+	for _, s := range []*string{&e.What, &e.Object, &e.Node, &e.Addr, &e.Hold} {
 		*s = strings.ToValidUTF8(*s, "\uFFFD")
 	}
 	return e
@@ -133,6 +135,10 @@ func facts(err error, e *logv1.Error) bool {
 		e.Reason, e.What = logv1.ErrorReason_ERROR_REASON_WRONG_CLUSTER, x.Have
 	} else if x, ok := errors.AsType[*api.LagError](err); ok {
 		e.Reason, e.AgeMicros, e.MaxLagMicros = logv1.ErrorReason_ERROR_REASON_LAG, durationTo(x.Age), durationTo(x.MaxLag)
+	} else if x, ok := errors.AsType[*api.HeldError](err); ok {
+		e.Reason, e.What, e.Hold, e.From = logv1.ErrorReason_ERROR_REASON_HELD, x.Log, x.Hold.Name, uint64(x.Hold.From)
+	} else if x, ok := errors.AsType[*api.LevelError](err); ok {
+		e.Reason, e.Have, e.Want = logv1.ErrorReason_ERROR_REASON_LEVEL, x.Have, x.Need
 	} else {
 		return false
 	}
@@ -171,6 +177,10 @@ func FromError(e *logv1.Error) error {
 		return &api.ElsewhereError{Node: e.Node, Addr: e.Addr}
 	case logv1.ErrorReason_ERROR_REASON_LAG:
 		return &api.LagError{Age: DurationFrom(e.AgeMicros), MaxLag: DurationFrom(e.MaxLagMicros)}
+	case logv1.ErrorReason_ERROR_REASON_HELD:
+		return &api.HeldError{Log: e.What, Hold: api.Hold{Name: e.Hold, From: fragment.LSN(e.From)}}
+	case logv1.ErrorReason_ERROR_REASON_LEVEL:
+		return &api.LevelError{Need: e.Want, Have: e.Have}
 	case logv1.ErrorReason_ERROR_REASON_CLOSING:
 		return &remote{e.Message, api.ErrUnavailable}
 	case logv1.ErrorReason_ERROR_REASON_UNAVAILABLE:

@@ -51,6 +51,8 @@ var walked = map[string]struct {
 	"WrongClusterError":  {&api.WrongClusterError{Have: "a uuid"}, logv1.ErrorReason_ERROR_REASON_WRONG_CLUSTER, codes.FailedPrecondition, nil},
 	"ElsewhereError":     {&api.ElsewhereError{Node: "n2-00", Addr: "h:1"}, logv1.ErrorReason_ERROR_REASON_ELSEWHERE, codes.Aborted, nil},
 	"LagError":           {&api.LagError{Age: 3 * time.Second, MaxLag: time.Second}, logv1.ErrorReason_ERROR_REASON_LAG, codes.Unavailable, nil},
+	"HeldError":          {&api.HeldError{Log: "orders", Hold: api.Hold{Name: "audit", From: 7}}, logv1.ErrorReason_ERROR_REASON_HELD, codes.FailedPrecondition, nil},
+	"LevelError":         {&api.LevelError{Need: 2, Have: 1}, logv1.ErrorReason_ERROR_REASON_LEVEL, codes.FailedPrecondition, nil},
 	"BusyError":          {&api.BusyError{What: "too much is not durable", RetryAfter: time.Second}, logv1.ErrorReason_ERROR_REASON_UNAVAILABLE, codes.Unavailable, nil},
 }
 

@@ -23,7 +23,7 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 		return api.LogInfo{}, err
 	}
 	created := fragment.Micros(time.Now().UnixMicro())
-	r, err := s.cfg.Meta.Propose(ctx, fsm.NewCreateLog(name, config, created))
+	r, err := s.proposeAtLevel(ctx, fsm.NewCreateLog(name, config, created))
 	if err != nil {
 		return api.LogInfo{}, refusal(err)
 	}
@@ -39,15 +39,32 @@ func configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	case c.EntryBytesMax > fragment.EntryBytesMax:
 		return fsm.LogConfig{}, &api.LimitError{What: "configured entry bytes", Limit: fragment.EntryBytesMax, Value: uint64(c.EntryBytesMax)}
 	}
-	return fsm.LogConfig{EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone}, nil
+	if c.RetentionAge < 0 {
+		return fsm.LogConfig{}, fmt.Errorf("%w: the retention age %v is negative; 0 means no limit", api.ErrInvalid, c.RetentionAge)
+	}
+	age := fragment.Micros(c.RetentionAge.Microseconds())
+	if c.RetentionAge > 0 {
+		age = max(age, 1) // 0 would mean no limit
+	}
+	return fsm.LogConfig{EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAge: age, RetentionBytes: c.RetentionBytes}, nil
 }
 
 func infoOf(m *fsm.Log) api.LogInfo {
-	return api.LogInfo{
+	info := api.LogInfo{
 		Name: m.Name, ID: m.ID, ConfigVersion: m.ConfigVersion,
-		Config:     api.LogConfig{EntryBytesMax: m.Config.EntryBytesMax, Dedicated: m.Config.Dedicated, Zone: m.Config.Zone},
+		Config: api.LogConfig{
+			EntryBytesMax: m.Config.EntryBytesMax, Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
+			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
+		},
 		Generation: m.Generation, Created: time.UnixMicro(int64(m.Created)), First: m.First,
 	}
+	for _, h := range m.Holds {
+		info.Holds = append(info.Holds, api.Hold(h))
+	}
+	if m.Expired != 0 {
+		info.Expired = time.UnixMicro(int64(m.Expired))
+	}
+	return info
 }
 
 // Lookup implements api.Service.
@@ -196,7 +213,7 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewConfigureLog(id, version, config)); err != nil {
+	if _, err := s.proposeAtLevel(ctx, fsm.NewConfigureLog(id, version, config)); err != nil {
 		return api.LogInfo{}, refusal(err)
 	}
 	if m, err := s.meta(id); err == nil {
@@ -207,23 +224,35 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 
 // Trim implements api.Service.
 func (s *Service) Trim(ctx context.Context, id fragment.LogID, before fragment.LSN) error {
+	_, err := s.trim(ctx, id, func(*log, fragment.LSN) (fragment.LSN, error) { return before, nil })
+	return err
+}
+
+// trim drops the entries before the LSN that point chooses, given the newest durable tail.
+// It returns the first LSN left.
+func (s *Service) trim(ctx context.Context, id fragment.LogID, point func(l *log, tail fragment.LSN) (fragment.LSN, error)) (fragment.LSN, error) {
 	l, err := s.log(ctx, id)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := s.newest(ctx, l); err != nil {
-		return err
+		return 0, err
 	}
 	tail, err := l.tail()
+	if err != nil {
+		return 0, err
+	}
+	before, err := point(l, tail)
 	switch {
 	case err != nil:
-		return err
+		return 0, err
 	case before > tail:
-		return &api.BeyondTailError{LSN: before, Tail: tail}
+		return 0, &api.BeyondTailError{LSN: before, Tail: tail}
 	}
-	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewTrim(id, before, tail)); err != nil {
-		return refusal(err)
+	r, err := s.cfg.Meta.Propose(ctx, fsm.NewTrim(id, before, tail))
+	if err != nil {
+		return 0, refusal(err)
 	}
 	l.wake()
-	return nil
+	return r.Log.First, nil
 }

@@ -17,9 +17,15 @@ func refusal(err error) error {
 	var missing *fsm.NotFoundError
 	var name *fsm.NameError
 	var invalid *fsm.InvalidError
+	var held *fsm.HeldError
+	var level *fsm.LevelError
 	switch {
 	case err == nil:
 		return nil
+	case errors.As(err, &held):
+		return &api.HeldError{Log: held.Log, Hold: api.Hold(held.Hold)}
+	case errors.As(err, &level):
+		return &api.LevelError{Need: level.Need, Have: level.Have}
 	case errors.As(err, &missing):
 		if missing.Deleted {
 			return fmt.Errorf("%w: %w", err, api.ErrDeleted)

@@ -16,8 +16,10 @@ import (
 // Create implements api.Service.
 func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.CreateLogRequest{Name: name, Config: rpc.ConfigTo(c)}
-	a, err := askLog(ctx, s.pool, changes, q, logv1.LogServiceClient.CreateLog)
-	return s.logOf(a.GetLog(), err)
+	return s.withConfig(ctx, c, func() (*logv1.Log, error) {
+		a, err := askLog(ctx, s.pool, changes, q, logv1.LogServiceClient.CreateLog)
+		return a.GetLog(), err
+	})
 }
 
 // logOf reads the log of an answer.
@@ -92,8 +94,10 @@ func (s *Service) Delete(ctx context.Context, log fragment.LogID) error {
 // Configure implements api.Service.
 func (s *Service) Configure(ctx context.Context, log fragment.LogID, version uint64, c api.LogConfig) (api.LogInfo, error) {
 	q := &logv1.ConfigureLogRequest{LogId: uint64(log), ConfigVersion: version, Config: rpc.ConfigTo(c)}
-	a, err := askLog(ctx, s.pool, changes, q, logv1.LogServiceClient.ConfigureLog)
-	return s.logOf(a.GetLog(), err)
+	return s.withConfig(ctx, c, func() (*logv1.Log, error) {
+		a, err := askLog(ctx, s.pool, changes, q, logv1.LogServiceClient.ConfigureLog)
+		return a.GetLog(), err
+	})
 }
 
 // Trim implements api.Service. Trimming twice is trimming once.

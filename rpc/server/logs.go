@@ -26,6 +26,7 @@ func (l *logService) logs() Logs { return l.s.cfg.Logs }
 func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloResponse, error) {
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr}
+	_, m.KnowsRetention = c.Logs.(api.Retention)
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
 	}
@@ -108,7 +109,11 @@ func page(limit uint32) int {
 }
 
 func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequest) (*logv1.ConfigureLogResponse, error) {
-	info, err := l.logs().Configure(ctx, fragment.LogID(r.GetLogId()), r.GetConfigVersion(), rpc.ConfigFrom(r.GetConfig()))
+	config, err := l.keepRetention(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	info, err := l.logs().Configure(ctx, fragment.LogID(r.GetLogId()), r.GetConfigVersion(), config)
 	if err != nil {
 		return nil, err
 	}

@@ -109,6 +109,9 @@ func New(c Config) (*Server, error) {
 	)
 	r := registrar{Server: s.grpc, s: s}
 	logv1.RegisterLogServiceServer(r, &logService{s: s})
+	if logs, ok := c.Logs.(api.Retention); ok {
+		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: logs})
+	}
 	if c.Admin != nil {
 		admin := newAdminService(s)
 		adminv1.RegisterAdminServiceServer(r, admin)

@@ -11,7 +11,7 @@ import (
 
 // The errors without facts. Test for them with errors.Is.
 var (
-	// ErrNotFound: no log, or no producer, of that name or id.
+	// ErrNotFound: no log, producer or hold of that name or id.
 	ErrNotFound error = &sentinel{"not found", fs.ErrNotExist}
 	// ErrDeleted: the log that the handle is bound to was deleted; a log of
 	// the same name is another log. Is ErrNotFound too.
@@ -174,6 +174,26 @@ type StaleError struct {
 
 func (e *StaleError) Error() string {
 	return fmt.Sprintf("%s is at %d, not %d: changed in between", e.What, e.Want, e.Have)
+}
+
+// HeldError: a hold forbids the trim or the deletion. Nothing was done.
+type HeldError struct {
+	Log  string // the log's name
+	Hold Hold   // of its holds, the one that keeps the most
+}
+
+func (e *HeldError) Error() string {
+	return fmt.Sprintf("hold %q keeps log %q from LSN %d on: release it first (wpd log release %[2]s %[1]s)", e.Hold.Name, e.Log, e.Hold.From)
+}
+
+// LevelError: the call needs a higher feature level than the cluster is at. Nothing was done.
+type LevelError struct {
+	Need, Have uint64
+}
+
+func (e *LevelError) Error() string {
+	return fmt.Sprintf("this needs feature level %d, the cluster is at %d: once all nodes run this version, "+
+		"wpd cluster upgrade (embedded: Node.UpgradeCluster) raises it", e.Need, e.Have)
 }
 
 // DataLossError: the entries [From, To) were acknowledged and can't be read

@@ -10,7 +10,7 @@ import (
 // Service is a log service as a client sees it. All methods may be called at
 // the same time; each ends when its ctx does.
 type Service interface {
-	// Create makes an empty log. Errors: ErrExists, ErrInvalid.
+	// Create makes an empty log. Errors: ErrExists, ErrInvalid, *LevelError.
 	Create(ctx context.Context, name string, c LogConfig) (LogInfo, error)
 	// Lookup finds a log by name. It needs the metadata alone, not the object
 	// store. Errors: ErrNotFound.
@@ -22,14 +22,14 @@ type Service interface {
 	// List returns up to limit logs whose names start with prefix and come
 	// after the given name, by name. limit 0 means 1,000.
 	List(ctx context.Context, prefix, after string, limit int) ([]LogInfo, error)
-	// Delete removes a log for ever. Errors: ErrDeleted.
+	// Delete removes a log for ever. Errors: ErrDeleted, *HeldError.
 	Delete(ctx context.Context, log fragment.LogID) error
 	// Configure replaces the configuration, if it is still at the version
-	// that LogInfo gave. Errors: *StaleError, ErrDeleted, ErrInvalid.
+	// that LogInfo gave. Errors: *StaleError, ErrDeleted, ErrInvalid, *LevelError.
 	Configure(ctx context.Context, log fragment.LogID, version uint64, c LogConfig) (LogInfo, error)
 	// Trim drops what lies before an LSN; it is durable on return. Trimming
 	// less than was trimmed already does nothing. Errors: *BeyondTailError,
-	// ErrDeleted.
+	// *HeldError, ErrDeleted.
 	Trim(ctx context.Context, log fragment.LogID, before fragment.LSN) error
 	// Tail returns the durable tail: the LSN after the last durable entry.
 	Tail(ctx context.Context, log fragment.LogID, level Level) (fragment.LSN, error)
@@ -69,6 +69,13 @@ type LogConfig struct {
 	// Zone is where its writer had better be, at most 64 bytes of
 	// [A-Za-z0-9._-]; empty: anywhere. It is a hint.
 	Zone string
+	// RetentionAge is how long entries are kept, counted from their append time, in
+	// whole microseconds. 0 means no limit. A limit needs feature level 2.
+	RetentionAge time.Duration
+	// RetentionBytes is how many bytes of the newest batches are kept, as they are
+	// stored: compressed, and with their headers. 0 means no limit. A limit needs feature
+	// level 2. With both limits, an entry is trimmed as soon as one of them allows it.
+	RetentionBytes uint64
 }
 
 // LogInfo tells about a log.
@@ -88,6 +95,9 @@ type LogInfo struct {
 	// chain that it is attached to; empty and 0 while nobody does.
 	Writer string
 	Epoch  fragment.Epoch
+	Holds  []Hold // by name
+	// Expired is when retention last trimmed the log; zero if it never has.
+	Expired time.Time
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.

@@ -28,7 +28,7 @@ type ErrorReason int32
 const (
 	// Not one of ours; treat the outcome as unknown.
 	ErrorReason_ERROR_REASON_UNSPECIFIED ErrorReason = 0
-	// No log, or no producer, of that name or id.
+	// No log, producer or hold of that name or id.
 	ErrorReason_ERROR_REASON_NOT_FOUND ErrorReason = 1
 	// The log of that id was deleted.
 	ErrorReason_ERROR_REASON_DELETED ErrorReason = 2
@@ -74,6 +74,10 @@ const (
 	// What the node knows of the log is older than the call allows: age_micros,
 	// max_lag_micros.
 	ErrorReason_ERROR_REASON_LAG ErrorReason = 22
+	// A hold forbids the trim or the deletion: what has the log's name; hold, from.
+	ErrorReason_ERROR_REASON_HELD ErrorReason = 23
+	// The cluster's feature level is too low: have, want. UpgradeCluster raises it.
+	ErrorReason_ERROR_REASON_LEVEL ErrorReason = 24
 )
 
 // Enum value maps for ErrorReason.
@@ -102,6 +106,8 @@ var (
 		20: "ERROR_REASON_FORBIDDEN",
 		21: "ERROR_REASON_ELSEWHERE",
 		22: "ERROR_REASON_LAG",
+		23: "ERROR_REASON_HELD",
+		24: "ERROR_REASON_LEVEL",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":      0,
@@ -127,6 +133,8 @@ var (
 		"ERROR_REASON_FORBIDDEN":        20,
 		"ERROR_REASON_ELSEWHERE":        21,
 		"ERROR_REASON_LAG":              22,
+		"ERROR_REASON_HELD":             23,
+		"ERROR_REASON_LEVEL":            24,
 	}
 )
 
@@ -182,9 +190,11 @@ type Error struct {
 	// Identity of a node.
 	Node string `protobuf:"bytes,18,opt,name=node,proto3" json:"node,omitempty"`
 	// Where that node serves, host:port; empty: not known.
-	Addr          string `protobuf:"bytes,19,opt,name=addr,proto3" json:"addr,omitempty"`
-	AgeMicros     uint64 `protobuf:"varint,20,opt,name=age_micros,json=ageMicros,proto3" json:"age_micros,omitempty"`
-	MaxLagMicros  uint64 `protobuf:"varint,21,opt,name=max_lag_micros,json=maxLagMicros,proto3" json:"max_lag_micros,omitempty"`
+	Addr         string `protobuf:"bytes,19,opt,name=addr,proto3" json:"addr,omitempty"`
+	AgeMicros    uint64 `protobuf:"varint,20,opt,name=age_micros,json=ageMicros,proto3" json:"age_micros,omitempty"`
+	MaxLagMicros uint64 `protobuf:"varint,21,opt,name=max_lag_micros,json=maxLagMicros,proto3" json:"max_lag_micros,omitempty"`
+	// Name of a hold.
+	Hold          string `protobuf:"bytes,22,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -366,12 +376,19 @@ func (x *Error) GetMaxLagMicros() uint64 {
 	return 0
 }
 
+func (x *Error) GetHold() string {
+	if x != nil {
+		return x.Hold
+	}
+	return ""
+}
+
 var File_wpd_log_v1_error_proto protoreflect.FileDescriptor
 
 const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/error.proto\x12\n" +
-	"wpd.log.v1\"\x89\x04\n" +
+	"wpd.log.v1\"\x9d\x04\n" +
 	"\x05Error\x12/\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x17.wpd.log.v1.ErrorReasonR\x06reason\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x12\n" +
@@ -395,7 +412,8 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\x04addr\x18\x13 \x01(\tR\x04addr\x12\x1d\n" +
 	"\n" +
 	"age_micros\x18\x14 \x01(\x04R\tageMicros\x12$\n" +
-	"\x0emax_lag_micros\x18\x15 \x01(\x04R\fmaxLagMicros*\xf9\x04\n" +
+	"\x0emax_lag_micros\x18\x15 \x01(\x04R\fmaxLagMicros\x12\x12\n" +
+	"\x04hold\x18\x16 \x01(\tR\x04hold*\xa8\x05\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERROR_REASON_NOT_FOUND\x10\x01\x12\x18\n" +
@@ -420,7 +438,9 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\x1aERROR_REASON_WRONG_CLUSTER\x10\x13\x12\x1a\n" +
 	"\x16ERROR_REASON_FORBIDDEN\x10\x14\x12\x1a\n" +
 	"\x16ERROR_REASON_ELSEWHERE\x10\x15\x12\x14\n" +
-	"\x10ERROR_REASON_LAG\x10\x16B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
+	"\x10ERROR_REASON_LAG\x10\x16\x12\x15\n" +
+	"\x11ERROR_REASON_HELD\x10\x17\x12\x16\n" +
+	"\x12ERROR_REASON_LEVEL\x10\x18B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
 var (
 	file_wpd_log_v1_error_proto_rawDescOnce sync.Once

@@ -132,9 +132,12 @@ type HelloResponse struct {
 	// Where the node tells others that it serves, host:port.
 	Addr string `protobuf:"bytes,4,opt,name=addr,proto3" json:"addr,omitempty"`
 	// Where the other nodes of the cluster serve.
-	OtherAddrs    []string `protobuf:"bytes,5,rep,name=other_addrs,json=otherAddrs,proto3" json:"other_addrs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	OtherAddrs []string `protobuf:"bytes,5,rep,name=other_addrs,json=otherAddrs,proto3" json:"other_addrs,omitempty"`
+	// The node knows retention limits and serves RetentionService. A node that does not
+	// ignores the limits in a LogConfig, so check this before sending one.
+	KnowsRetention bool `protobuf:"varint,6,opt,name=knows_retention,json=knowsRetention,proto3" json:"knows_retention,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HelloResponse) Reset() {
@@ -202,6 +205,13 @@ func (x *HelloResponse) GetOtherAddrs() []string {
 	return nil
 }
 
+func (x *HelloResponse) GetKnowsRetention() bool {
+	if x != nil {
+		return x.KnowsRetention
+	}
+	return false
+}
+
 // LogConfig is what can be set per log.
 type LogConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -210,9 +220,14 @@ type LogConfig struct {
 	// Give the log a chain of its own.
 	Dedicated bool `protobuf:"varint,2,opt,name=dedicated,proto3" json:"dedicated,omitempty"`
 	// Where its writer had better be; empty: anywhere.
-	Zone          string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Zone string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	// How long entries are kept; 0: no limit. If absent, ConfigureLog keeps the present limit.
+	RetentionAgeMicros *int64 `protobuf:"varint,4,opt,name=retention_age_micros,json=retentionAgeMicros,proto3,oneof" json:"retention_age_micros,omitempty"`
+	// How many stored bytes of the newest batches are kept; 0: no limit. If absent,
+	// ConfigureLog keeps the present limit.
+	RetentionBytes *uint64 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LogConfig) Reset() {
@@ -266,6 +281,73 @@ func (x *LogConfig) GetZone() string {
 	return ""
 }
 
+func (x *LogConfig) GetRetentionAgeMicros() int64 {
+	if x != nil && x.RetentionAgeMicros != nil {
+		return *x.RetentionAgeMicros
+	}
+	return 0
+}
+
+func (x *LogConfig) GetRetentionBytes() uint64 {
+	if x != nil && x.RetentionBytes != nil {
+		return *x.RetentionBytes
+	}
+	return 0
+}
+
+// Hold keeps a log's entries from an LSN on from being trimmed, and the log from being deleted.
+type Hold struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	FromLsn       uint64                 `protobuf:"varint,2,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Hold) Reset() {
+	*x = Hold{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Hold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Hold) ProtoMessage() {}
+
+func (x *Hold) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Hold.ProtoReflect.Descriptor instead.
+func (*Hold) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Hold) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Hold) GetFromLsn() uint64 {
+	if x != nil {
+		return x.FromLsn
+	}
+	return 0
+}
+
 // Extent is the range of LSNs of a log that one chain holds.
 type Extent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -279,7 +361,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +373,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +386,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Extent) GetChainEpoch() uint64 {
@@ -360,14 +442,18 @@ type Log struct {
 	// Epoch of the chain that it is attached to; 0: none.
 	ChainEpoch uint64 `protobuf:"varint,13,opt,name=chain_epoch,json=chainEpoch,proto3" json:"chain_epoch,omitempty"`
 	// Where its writer serves, host:port; empty: not known.
-	WriterAddr    string `protobuf:"bytes,14,opt,name=writer_addr,json=writerAddr,proto3" json:"writer_addr,omitempty"`
+	WriterAddr string `protobuf:"bytes,14,opt,name=writer_addr,json=writerAddr,proto3" json:"writer_addr,omitempty"`
+	// By name.
+	Holds []*Hold `protobuf:"bytes,15,rep,name=holds,proto3" json:"holds,omitempty"`
+	// When retention last trimmed the log; 0: never.
+	ExpiredMicros int64 `protobuf:"varint,16,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +465,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +478,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Log) GetName() string {
@@ -493,6 +579,20 @@ func (x *Log) GetWriterAddr() string {
 	return ""
 }
 
+func (x *Log) GetHolds() []*Hold {
+	if x != nil {
+		return x.Holds
+	}
+	return nil
+}
+
+func (x *Log) GetExpiredMicros() int64 {
+	if x != nil {
+		return x.ExpiredMicros
+	}
+	return 0
+}
+
 type CreateLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -503,7 +603,7 @@ type CreateLogRequest struct {
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -515,7 +615,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -528,7 +628,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -554,7 +654,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +666,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +679,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CreateLogResponse) GetLog() *Log {
@@ -605,7 +705,7 @@ type GetLogRequest struct {
 
 func (x *GetLogRequest) Reset() {
 	*x = GetLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +717,7 @@ func (x *GetLogRequest) String() string {
 func (*GetLogRequest) ProtoMessage() {}
 
 func (x *GetLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +730,7 @@ func (x *GetLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLogRequest.ProtoReflect.Descriptor instead.
 func (*GetLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetLogRequest) GetLog() isGetLogRequest_Log {
@@ -690,7 +790,7 @@ type GetLogResponse struct {
 
 func (x *GetLogResponse) Reset() {
 	*x = GetLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +802,7 @@ func (x *GetLogResponse) String() string {
 func (*GetLogResponse) ProtoMessage() {}
 
 func (x *GetLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +815,7 @@ func (x *GetLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLogResponse.ProtoReflect.Descriptor instead.
 func (*GetLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetLogResponse) GetLog() *Log {
@@ -739,7 +839,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -751,7 +851,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -764,7 +864,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -798,7 +898,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -810,7 +910,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -823,7 +923,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListLogsResponse) GetLogs() []*Log {
@@ -844,7 +944,7 @@ type ConfigureLogRequest struct {
 
 func (x *ConfigureLogRequest) Reset() {
 	*x = ConfigureLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +956,7 @@ func (x *ConfigureLogRequest) String() string {
 func (*ConfigureLogRequest) ProtoMessage() {}
 
 func (x *ConfigureLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +969,7 @@ func (x *ConfigureLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLogRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ConfigureLogRequest) GetLogId() uint64 {
@@ -902,7 +1002,7 @@ type ConfigureLogResponse struct {
 
 func (x *ConfigureLogResponse) Reset() {
 	*x = ConfigureLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +1014,7 @@ func (x *ConfigureLogResponse) String() string {
 func (*ConfigureLogResponse) ProtoMessage() {}
 
 func (x *ConfigureLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1027,7 @@ func (x *ConfigureLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLogResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConfigureLogResponse) GetLog() *Log {
@@ -946,7 +1046,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -958,7 +1058,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -971,7 +1071,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteLogRequest) GetLogId() uint64 {
@@ -989,7 +1089,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1101,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1114,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 type TrimLogRequest struct {
@@ -1027,7 +1127,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1139,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1152,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TrimLogRequest) GetLogId() uint64 {
@@ -1077,7 +1177,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1189,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1202,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 type GetWriterRequest struct {
@@ -1114,7 +1214,7 @@ type GetWriterRequest struct {
 
 func (x *GetWriterRequest) Reset() {
 	*x = GetWriterRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1226,7 @@ func (x *GetWriterRequest) String() string {
 func (*GetWriterRequest) ProtoMessage() {}
 
 func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1239,7 @@ func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterRequest.ProtoReflect.Descriptor instead.
 func (*GetWriterRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *GetWriterRequest) GetLogId() uint64 {
@@ -1159,7 +1259,7 @@ type GetWriterResponse struct {
 
 func (x *GetWriterResponse) Reset() {
 	*x = GetWriterResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1171,7 +1271,7 @@ func (x *GetWriterResponse) String() string {
 func (*GetWriterResponse) ProtoMessage() {}
 
 func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1184,7 +1284,7 @@ func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterResponse.ProtoReflect.Descriptor instead.
 func (*GetWriterResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetWriterResponse) GetAddr() string {
@@ -1209,7 +1309,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1321,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1334,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Level) GetAtLeastLsn() uint64 {
@@ -1268,7 +1368,7 @@ type GetTailRequest struct {
 
 func (x *GetTailRequest) Reset() {
 	*x = GetTailRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1380,7 @@ func (x *GetTailRequest) String() string {
 func (*GetTailRequest) ProtoMessage() {}
 
 func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1393,7 @@ func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailRequest.ProtoReflect.Descriptor instead.
 func (*GetTailRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetTailRequest) GetLogId() uint64 {
@@ -1321,7 +1421,7 @@ type GetTailResponse struct {
 
 func (x *GetTailResponse) Reset() {
 	*x = GetTailResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1433,7 @@ func (x *GetTailResponse) String() string {
 func (*GetTailResponse) ProtoMessage() {}
 
 func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1446,7 @@ func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailResponse.ProtoReflect.Descriptor instead.
 func (*GetTailResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetTailResponse) GetTailLsn() uint64 {
@@ -1382,7 +1482,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1394,7 +1494,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1407,7 +1507,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *OpenProducerRequest) GetLogId() uint64 {
@@ -1471,7 +1571,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1583,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1596,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OpenProducerResponse) GetProducerId() uint64 {
@@ -1571,7 +1671,7 @@ type Producer struct {
 
 func (x *Producer) Reset() {
 	*x = Producer{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1683,7 @@ func (x *Producer) String() string {
 func (*Producer) ProtoMessage() {}
 
 func (x *Producer) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1696,7 @@ func (x *Producer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Producer.ProtoReflect.Descriptor instead.
 func (*Producer) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Producer) GetName() string {
@@ -1651,7 +1751,7 @@ type GetProducerRequest struct {
 
 func (x *GetProducerRequest) Reset() {
 	*x = GetProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1663,7 +1763,7 @@ func (x *GetProducerRequest) String() string {
 func (*GetProducerRequest) ProtoMessage() {}
 
 func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1676,7 +1776,7 @@ func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerRequest.ProtoReflect.Descriptor instead.
 func (*GetProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GetProducerRequest) GetLogId() uint64 {
@@ -1702,7 +1802,7 @@ type GetProducerResponse struct {
 
 func (x *GetProducerResponse) Reset() {
 	*x = GetProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1714,7 +1814,7 @@ func (x *GetProducerResponse) String() string {
 func (*GetProducerResponse) ProtoMessage() {}
 
 func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1727,7 +1827,7 @@ func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerResponse.ProtoReflect.Descriptor instead.
 func (*GetProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetProducerResponse) GetProducer() *Producer {
@@ -1750,7 +1850,7 @@ type ListProducersRequest struct {
 
 func (x *ListProducersRequest) Reset() {
 	*x = ListProducersRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1862,7 @@ func (x *ListProducersRequest) String() string {
 func (*ListProducersRequest) ProtoMessage() {}
 
 func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1875,7 @@ func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersRequest.ProtoReflect.Descriptor instead.
 func (*ListProducersRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListProducersRequest) GetLogId() uint64 {
@@ -1809,7 +1909,7 @@ type ListProducersResponse struct {
 
 func (x *ListProducersResponse) Reset() {
 	*x = ListProducersResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +1921,7 @@ func (x *ListProducersResponse) String() string {
 func (*ListProducersResponse) ProtoMessage() {}
 
 func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +1934,7 @@ func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersResponse.ProtoReflect.Descriptor instead.
 func (*ListProducersResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListProducersResponse) GetProducers() []*Producer {
@@ -1855,7 +1955,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1967,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +1980,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AppendRequest) GetParts() []*AppendPart {
@@ -1913,7 +2013,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +2025,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +2038,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AppendPart) GetRequest() uint64 {
@@ -1995,7 +2095,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2107,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2120,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -2049,7 +2149,7 @@ type AppendHint struct {
 
 func (x *AppendHint) Reset() {
 	*x = AppendHint{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2161,7 @@ func (x *AppendHint) String() string {
 func (*AppendHint) ProtoMessage() {}
 
 func (x *AppendHint) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2174,7 @@ func (x *AppendHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendHint.ProtoReflect.Descriptor instead.
 func (*AppendHint) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AppendHint) GetLogId() uint64 {
@@ -2105,7 +2205,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2217,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2230,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AppendResult) GetRequest() uint64 {
@@ -2189,7 +2289,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2201,7 +2301,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2214,7 +2314,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReadRequest) GetLogId() uint64 {
@@ -2298,7 +2398,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2310,7 +2410,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2323,7 +2423,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReadResponse) GetKind() isReadResponse_Kind {
@@ -2409,7 +2509,7 @@ type ReadStart struct {
 
 func (x *ReadStart) Reset() {
 	*x = ReadStart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2521,7 @@ func (x *ReadStart) String() string {
 func (*ReadStart) ProtoMessage() {}
 
 func (x *ReadStart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2534,7 @@ func (x *ReadStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStart.ProtoReflect.Descriptor instead.
 func (*ReadStart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReadStart) GetPosition() uint64 {
@@ -2461,7 +2561,7 @@ type ReadChunk struct {
 
 func (x *ReadChunk) Reset() {
 	*x = ReadChunk{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2473,7 +2573,7 @@ func (x *ReadChunk) String() string {
 func (*ReadChunk) ProtoMessage() {}
 
 func (x *ReadChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2486,7 +2586,7 @@ func (x *ReadChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunk.ProtoReflect.Descriptor instead.
 func (*ReadChunk) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReadChunk) GetFromLsn() uint64 {
@@ -2530,7 +2630,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\x96\x01\n" +
+	"\fHelloRequest\"\xbf\x01\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2538,11 +2638,19 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\aversion\x18\x03 \x01(\tR\aversion\x12\x12\n" +
 	"\x04addr\x18\x04 \x01(\tR\x04addr\x12\x1f\n" +
 	"\vother_addrs\x18\x05 \x03(\tR\n" +
-	"otherAddrs\"e\n" +
+	"otherAddrs\x12'\n" +
+	"\x0fknows_retention\x18\x06 \x01(\bR\x0eknowsRetention\"\xf7\x01\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
-	"\x04zone\x18\x03 \x01(\tR\x04zone\"{\n" +
+	"\x04zone\x18\x03 \x01(\tR\x04zone\x125\n" +
+	"\x14retention_age_micros\x18\x04 \x01(\x03H\x00R\x12retentionAgeMicros\x88\x01\x01\x12,\n" +
+	"\x0fretention_bytes\x18\x05 \x01(\x04H\x01R\x0eretentionBytes\x88\x01\x01B\x17\n" +
+	"\x15_retention_age_microsB\x12\n" +
+	"\x10_retention_bytes\"5\n" +
+	"\x04Hold\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
+	"\bfrom_lsn\x18\x02 \x01(\x04R\afromLsn\"{\n" +
 	"\x06Extent\x12\x1f\n" +
 	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
 	"chainEpoch\x12\x1e\n" +
@@ -2550,7 +2658,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xc1\x03\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x90\x04\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -2570,7 +2678,9 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\vchain_epoch\x18\r \x01(\x04R\n" +
 	"chainEpoch\x12\x1f\n" +
 	"\vwriter_addr\x18\x0e \x01(\tR\n" +
-	"writerAddr\"U\n" +
+	"writerAddr\x12&\n" +
+	"\x05holds\x18\x0f \x03(\v2\x10.wpd.log.v1.HoldR\x05holds\x12%\n" +
+	"\x0eexpired_micros\x18\x10 \x01(\x03R\rexpiredMicros\"U\n" +
 	"\x10CreateLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"6\n" +
@@ -2751,103 +2861,105 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_wpd_log_v1_log_proto_goTypes = []any{
 	(ReadFrom)(0),                 // 0: wpd.log.v1.ReadFrom
 	(*HelloRequest)(nil),          // 1: wpd.log.v1.HelloRequest
 	(*HelloResponse)(nil),         // 2: wpd.log.v1.HelloResponse
 	(*LogConfig)(nil),             // 3: wpd.log.v1.LogConfig
-	(*Extent)(nil),                // 4: wpd.log.v1.Extent
-	(*Log)(nil),                   // 5: wpd.log.v1.Log
-	(*CreateLogRequest)(nil),      // 6: wpd.log.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),     // 7: wpd.log.v1.CreateLogResponse
-	(*GetLogRequest)(nil),         // 8: wpd.log.v1.GetLogRequest
-	(*GetLogResponse)(nil),        // 9: wpd.log.v1.GetLogResponse
-	(*ListLogsRequest)(nil),       // 10: wpd.log.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),      // 11: wpd.log.v1.ListLogsResponse
-	(*ConfigureLogRequest)(nil),   // 12: wpd.log.v1.ConfigureLogRequest
-	(*ConfigureLogResponse)(nil),  // 13: wpd.log.v1.ConfigureLogResponse
-	(*DeleteLogRequest)(nil),      // 14: wpd.log.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),     // 15: wpd.log.v1.DeleteLogResponse
-	(*TrimLogRequest)(nil),        // 16: wpd.log.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),       // 17: wpd.log.v1.TrimLogResponse
-	(*GetWriterRequest)(nil),      // 18: wpd.log.v1.GetWriterRequest
-	(*GetWriterResponse)(nil),     // 19: wpd.log.v1.GetWriterResponse
-	(*Level)(nil),                 // 20: wpd.log.v1.Level
-	(*GetTailRequest)(nil),        // 21: wpd.log.v1.GetTailRequest
-	(*GetTailResponse)(nil),       // 22: wpd.log.v1.GetTailResponse
-	(*OpenProducerRequest)(nil),   // 23: wpd.log.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),  // 24: wpd.log.v1.OpenProducerResponse
-	(*Producer)(nil),              // 25: wpd.log.v1.Producer
-	(*GetProducerRequest)(nil),    // 26: wpd.log.v1.GetProducerRequest
-	(*GetProducerResponse)(nil),   // 27: wpd.log.v1.GetProducerResponse
-	(*ListProducersRequest)(nil),  // 28: wpd.log.v1.ListProducersRequest
-	(*ListProducersResponse)(nil), // 29: wpd.log.v1.ListProducersResponse
-	(*AppendRequest)(nil),         // 30: wpd.log.v1.AppendRequest
-	(*AppendPart)(nil),            // 31: wpd.log.v1.AppendPart
-	(*AppendResponse)(nil),        // 32: wpd.log.v1.AppendResponse
-	(*AppendHint)(nil),            // 33: wpd.log.v1.AppendHint
-	(*AppendResult)(nil),          // 34: wpd.log.v1.AppendResult
-	(*ReadRequest)(nil),           // 35: wpd.log.v1.ReadRequest
-	(*ReadResponse)(nil),          // 36: wpd.log.v1.ReadResponse
-	(*ReadStart)(nil),             // 37: wpd.log.v1.ReadStart
-	(*ReadChunk)(nil),             // 38: wpd.log.v1.ReadChunk
-	(*Error)(nil),                 // 39: wpd.log.v1.Error
+	(*Hold)(nil),                  // 4: wpd.log.v1.Hold
+	(*Extent)(nil),                // 5: wpd.log.v1.Extent
+	(*Log)(nil),                   // 6: wpd.log.v1.Log
+	(*CreateLogRequest)(nil),      // 7: wpd.log.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),     // 8: wpd.log.v1.CreateLogResponse
+	(*GetLogRequest)(nil),         // 9: wpd.log.v1.GetLogRequest
+	(*GetLogResponse)(nil),        // 10: wpd.log.v1.GetLogResponse
+	(*ListLogsRequest)(nil),       // 11: wpd.log.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),      // 12: wpd.log.v1.ListLogsResponse
+	(*ConfigureLogRequest)(nil),   // 13: wpd.log.v1.ConfigureLogRequest
+	(*ConfigureLogResponse)(nil),  // 14: wpd.log.v1.ConfigureLogResponse
+	(*DeleteLogRequest)(nil),      // 15: wpd.log.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),     // 16: wpd.log.v1.DeleteLogResponse
+	(*TrimLogRequest)(nil),        // 17: wpd.log.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),       // 18: wpd.log.v1.TrimLogResponse
+	(*GetWriterRequest)(nil),      // 19: wpd.log.v1.GetWriterRequest
+	(*GetWriterResponse)(nil),     // 20: wpd.log.v1.GetWriterResponse
+	(*Level)(nil),                 // 21: wpd.log.v1.Level
+	(*GetTailRequest)(nil),        // 22: wpd.log.v1.GetTailRequest
+	(*GetTailResponse)(nil),       // 23: wpd.log.v1.GetTailResponse
+	(*OpenProducerRequest)(nil),   // 24: wpd.log.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),  // 25: wpd.log.v1.OpenProducerResponse
+	(*Producer)(nil),              // 26: wpd.log.v1.Producer
+	(*GetProducerRequest)(nil),    // 27: wpd.log.v1.GetProducerRequest
+	(*GetProducerResponse)(nil),   // 28: wpd.log.v1.GetProducerResponse
+	(*ListProducersRequest)(nil),  // 29: wpd.log.v1.ListProducersRequest
+	(*ListProducersResponse)(nil), // 30: wpd.log.v1.ListProducersResponse
+	(*AppendRequest)(nil),         // 31: wpd.log.v1.AppendRequest
+	(*AppendPart)(nil),            // 32: wpd.log.v1.AppendPart
+	(*AppendResponse)(nil),        // 33: wpd.log.v1.AppendResponse
+	(*AppendHint)(nil),            // 34: wpd.log.v1.AppendHint
+	(*AppendResult)(nil),          // 35: wpd.log.v1.AppendResult
+	(*ReadRequest)(nil),           // 36: wpd.log.v1.ReadRequest
+	(*ReadResponse)(nil),          // 37: wpd.log.v1.ReadResponse
+	(*ReadStart)(nil),             // 38: wpd.log.v1.ReadStart
+	(*ReadChunk)(nil),             // 39: wpd.log.v1.ReadChunk
+	(*Error)(nil),                 // 40: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	3,  // 0: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
-	4,  // 1: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
-	3,  // 2: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	5,  // 3: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
-	5,  // 4: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
-	5,  // 5: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
-	3,  // 6: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	5,  // 7: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
-	20, // 8: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
-	25, // 9: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
-	25, // 10: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	31, // 11: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	34, // 12: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	33, // 13: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	39, // 14: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
-	0,  // 15: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
-	20, // 16: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	37, // 17: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	38, // 18: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	39, // 19: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	1,  // 20: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
-	6,  // 21: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
-	8,  // 22: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
-	10, // 23: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
-	12, // 24: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
-	14, // 25: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
-	16, // 26: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
-	18, // 27: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
-	21, // 28: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
-	23, // 29: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	26, // 30: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	28, // 31: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	30, // 32: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	35, // 33: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	2,  // 34: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	7,  // 35: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	9,  // 36: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	11, // 37: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	13, // 38: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	15, // 39: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	17, // 40: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	19, // 41: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	22, // 42: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	24, // 43: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	27, // 44: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	29, // 45: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	32, // 46: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	36, // 47: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	34, // [34:48] is the sub-list for method output_type
-	20, // [20:34] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	5,  // 1: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
+	4,  // 2: wpd.log.v1.Log.holds:type_name -> wpd.log.v1.Hold
+	3,  // 3: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	6,  // 4: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
+	6,  // 5: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
+	6,  // 6: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
+	3,  // 7: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	6,  // 8: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
+	21, // 9: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
+	26, // 10: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
+	26, // 11: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
+	32, // 12: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	35, // 13: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	34, // 14: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	40, // 15: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	0,  // 16: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
+	21, // 17: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
+	38, // 18: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	39, // 19: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	40, // 20: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	1,  // 21: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
+	7,  // 22: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
+	9,  // 23: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
+	11, // 24: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
+	13, // 25: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
+	15, // 26: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
+	17, // 27: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
+	19, // 28: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
+	22, // 29: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
+	24, // 30: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
+	27, // 31: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	29, // 32: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	31, // 33: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	36, // 34: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	2,  // 35: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	8,  // 36: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	10, // 37: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	12, // 38: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	14, // 39: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	16, // 40: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	18, // 41: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	20, // 42: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	23, // 43: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	25, // 44: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	28, // 45: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	30, // 46: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	33, // 47: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	37, // 48: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	35, // [35:49] is the sub-list for method output_type
+	21, // [21:35] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_log_proto_init() }
@@ -2856,11 +2968,12 @@ func file_wpd_log_v1_log_proto_init() {
 		return
 	}
 	file_wpd_log_v1_error_proto_init()
-	file_wpd_log_v1_log_proto_msgTypes[7].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{}
+	file_wpd_log_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*GetLogRequest_Name)(nil),
 		(*GetLogRequest_Id)(nil),
 	}
-	file_wpd_log_v1_log_proto_msgTypes[35].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[36].OneofWrappers = []any{
 		(*ReadResponse_Start)(nil),
 		(*ReadResponse_Chunk)(nil),
 		(*ReadResponse_Data)(nil),
@@ -2872,7 +2985,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,72 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+var _ api.Retention = (*Service)(nil)
+
+func retentionOf(c *conn) logv1.RetentionServiceClient {
+	return logv1.NewRetentionServiceClient(c.ClientConn)
+}
+
+// requireRetention refuses a node whose version has no retention. Such a node knows only
+// feature level 1, so its cluster is at that level.
+func (s *Service) requireRetention(ctx context.Context) error {
+	a, err := askLog(ctx, s.pool, harmless, &logv1.HelloRequest{}, logv1.LogServiceClient.Hello)
+	if err != nil || a.GetKnowsRetention() {
+		return err
+	}
+	return fmt.Errorf("node %s runs version %s, which has no retention: %w", a.GetNodeId(), a.GetVersion(), &api.LevelError{Need: 2, Have: 1})
+}
+
+// withConfig makes a call that sends a configuration. An older node would ignore retention
+// limits in it, so the node is asked first. The answer is checked too, because the client
+// may have changed nodes in between.
+func (s *Service) withConfig(ctx context.Context, c api.LogConfig, call func() (*logv1.Log, error)) (api.LogInfo, error) {
+	if c.RetentionAge == 0 && c.RetentionBytes == 0 {
+		return s.logOf(call())
+	}
+	if err := s.requireRetention(ctx); err != nil {
+		return api.LogInfo{}, err
+	}
+	m, err := call()
+	if config := m.GetConfig(); err == nil && (config == nil || config.RetentionBytes == nil) {
+		err = fmt.Errorf("%w: a node of an older version stored the configuration of log %q without its retention limits", api.ErrUncertain, m.GetName())
+	}
+	return s.logOf(m, err)
+}
+
+// SetHold implements api.Retention.
+func (s *Service) SetHold(ctx context.Context, log fragment.LogID, h api.Hold) (api.Hold, error) {
+	if err := s.requireRetention(ctx); err != nil {
+		return api.Hold{}, err
+	}
+	a, err := ask(ctx, s.pool, harmless, &logv1.SetHoldRequest{LogId: uint64(log), Hold: rpc.HoldTo(h)}, retentionOf, logv1.RetentionServiceClient.SetHold)
+	return rpc.HoldFrom(a.GetHold()), err
+}
+
+// ReleaseHold implements api.Retention.
+func (s *Service) ReleaseHold(ctx context.Context, log fragment.LogID, name string) error {
+	if err := s.requireRetention(ctx); err != nil {
+		return err
+	}
+	_, err := ask(ctx, s.pool, changes, &logv1.ReleaseHoldRequest{LogId: uint64(log), Name: name}, retentionOf, logv1.RetentionServiceClient.ReleaseHold)
+	return err
+}
+
+// TrimBefore implements api.Retention.
+func (s *Service) TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
+	if err := s.requireRetention(ctx); err != nil {
+		return 0, err
+	}
+	q := &logv1.TrimLogByTimeRequest{LogId: uint64(log), BeforeMicros: int64(t)}
+	a, err := ask(ctx, s.pool, harmless, q, retentionOf, logv1.RetentionServiceClient.TrimLogByTime)
+	return fragment.LSN(a.GetFirstLsn()), err
+}

@@ -1,0 +1,57 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// keepRetention returns the requested configuration, with the log's present retention limits
+// where the request has none. A client that does not know the limits must not remove them.
+func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogRequest) (api.LogConfig, error) {
+	m := cmp.Or(r.GetConfig(), &logv1.LogConfig{})
+	config := rpc.ConfigFrom(m)
+	if _, ok := l.logs().(api.Retention); !ok || m.RetentionAgeMicros != nil && m.RetentionBytes != nil {
+		return config, nil
+	}
+	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))
+	if err != nil {
+		return api.LogConfig{}, err
+	}
+	// If this node is behind the client, the limits that it knows may be old ones.
+	if info.ConfigVersion < r.GetConfigVersion() {
+		return api.LogConfig{}, &api.StaleError{What: fmt.Sprintf("config version of log %d", info.ID), Have: r.GetConfigVersion(), Want: info.ConfigVersion}
+	}
+	if m.RetentionAgeMicros == nil {
+		config.RetentionAge = info.Config.RetentionAge
+	}
+	if m.RetentionBytes == nil {
+		config.RetentionBytes = info.Config.RetentionBytes
+	}
+	return config, nil
+}
+
+// retentionService is wpd.log.v1.RetentionService.
+type retentionService struct {
+	logv1.UnimplementedRetentionServiceServer
+	logs api.Retention
+}
+
+func (s *retentionService) TrimLogByTime(ctx context.Context, r *logv1.TrimLogByTimeRequest) (*logv1.TrimLogByTimeResponse, error) {
+	first, err := s.logs.TrimBefore(ctx, fragment.LogID(r.GetLogId()), fragment.Micros(r.GetBeforeMicros()))
+	return &logv1.TrimLogByTimeResponse{FirstLsn: uint64(first)}, err
+}
+
+func (s *retentionService) SetHold(ctx context.Context, r *logv1.SetHoldRequest) (*logv1.SetHoldResponse, error) {
+	h, err := s.logs.SetHold(ctx, fragment.LogID(r.GetLogId()), rpc.HoldFrom(r.GetHold()))
+	return &logv1.SetHoldResponse{Hold: rpc.HoldTo(h)}, err
+}
+
+func (s *retentionService) ReleaseHold(ctx context.Context, r *logv1.ReleaseHoldRequest) (*logv1.ReleaseHoldResponse, error) {
+	return &logv1.ReleaseHoldResponse{}, s.logs.ReleaseHold(ctx, fragment.LogID(r.GetLogId()), r.GetName())
+}

@@ -1,0 +1,26 @@
+package api
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Retention is an optional part of a Service: holds, and trimming by time. A Service that
+// has it also honours the retention limits of a LogConfig.
+type Retention interface {
+	// SetHold creates a hold, or moves the one of that name, and returns it. From 0 means
+	// the first LSN left. Errors: *TrimmedError, *LevelError, ErrDeleted, ErrInvalid.
+	SetHold(ctx context.Context, log fragment.LogID, h Hold) (Hold, error)
+	// ReleaseHold removes a hold. Errors: ErrNotFound, *LevelError, ErrDeleted.
+	ReleaseHold(ctx context.Context, log fragment.LogID, name string) error
+	// TrimBefore drops the entries that were appended before t, and returns the first
+	// LSN left. Errors: *HeldError, ErrDeleted.
+	TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error)
+}
+
+// Hold keeps a log's entries from an LSN on from being trimmed, and the log from being deleted.
+type Hold struct {
+	Name string // follows the rules for a log's name
+	From fragment.LSN
+}
