@@ -28,7 +28,7 @@ func TestProposable(t *testing.T) {
 		require.Equal(t, &LevelError{Need: 2, Have: 1}, s.Proposable(c), "%v", c)
 	}
 	require.NoError(t, s.Proposable(NewCreateLog("a", LogConfig{EntryBytesMax: 1}, 1)))
-	_, err := s.dispatch(s.applied+1, NewSetFeature(1, 2)) // below Apply: this version knows one level
+	_, err := s.dispatch(s.applied+1, NewSetFeature(1, 2))
 	require.NoError(t, err)
 	for _, c := range newer {
 		require.NoError(t, s.Proposable(c))

@@ -120,8 +120,7 @@ func TestCheckAddress(t *testing.T) {
 }
 
 // The cluster's level never rises above what a member knows, nor does a member
-// come in below it. There is no second level yet: so this is below Apply, which
-// would stop.
+// come in below it.
 func TestFeatureLevels(t *testing.T) {
 	s := New()
 	mustApply(t, s, NewInitCluster(fragment.ClusterID{15: 7}, 1))
