@@ -130,7 +130,9 @@ func Newest(ctx context.Context, store Store) (s *fsm.State, skipped, err error)
 			if err == nil {
 				return s, errors.Join(damage...), nil
 			}
-			if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fragment.ErrCorrupt) {
+			// A manifest has no checksum, so an unknown version may be damage too.
+			_, newer := errors.AsType[*fragment.VersionError](err)
+			if !newer && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fragment.ErrCorrupt) {
 				return nil, nil, err
 			}
 			damage = append(damage, err)
