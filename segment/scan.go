@@ -70,6 +70,12 @@ type ScanOptions struct {
 	// Durable is the highest object that something outside of the chain (an
 	// index) says was durable.
 	Durable uint64
+	// From makes ScanChain go on with this object after the opening. It reads none of
+	// the objects between them, which may have been collected. 0: it skips none.
+	From uint64
+	// Seal is where the metadata know the seal to be; 0: they know of none. ScanChain ends
+	// the chain there whatever it finds, and takes a seal before that place for damage.
+	Seal uint64
 	// Visit is called for every object, from several goroutines, before it is
 	// handed out. May be nil.
 	Visit func(x *Scanned)

@@ -26,8 +26,17 @@ const foreignMax = 100
 
 // ListChain lists the objects of a chain.
 func ListChain(ctx context.Context, store Store, e fragment.Epoch) (Listing, error) {
+	return ListChainFrom(ctx, store, e, 0)
+}
+
+// ListChainFrom lists the objects of a chain from object from on.
+func ListChainFrom(ctx context.Context, store Store, e fragment.Epoch, from uint64) (Listing, error) {
 	var l Listing
-	for key, err := range store.List(ctx, fragment.ChainPrefix(e), "") {
+	after := ""
+	if from > 0 {
+		after = fragment.ChainKey(e, from-1)
+	}
+	for key, err := range store.List(ctx, fragment.ChainPrefix(e), after) {
 		if err != nil {
 			return Listing{}, fmt.Errorf("list chain %d: %w", uint64(e), err)
 		}
@@ -86,7 +95,10 @@ func ScanChain(ctx context.Context, store Store, c Chain, l Listing, o ScanOptio
 	return func(yield func(*Scanned, error) bool) {
 		c.Window = windowMax
 		s := &scan{loader: loader{store, c, o}, listed: l, yield: yield}
-		for x, err := range inOrder(ctx, o.ahead(), l.all(), s.load) {
+		if o.From > 1 && !s.skipTo(ctx, o.From) {
+			return
+		}
+		for x, err := range inOrder(ctx, o.ahead(), l.after(s.next), s.load) {
 			if err != nil {
 				yield(nil, err)
 				return
@@ -95,7 +107,7 @@ func ScanChain(ctx context.Context, store Store, c Chain, l Listing, o ScanOptio
 				return
 			}
 		}
-		s.fill(ctx, o.Durable+1, nil)
+		s.fill(ctx, max(o.Durable, o.Seal)+1, nil)
 	}
 }
 
@@ -111,12 +123,27 @@ type scan struct {
 	asked     uint64     // up to which, exclusive
 }
 
+// skipTo hands out the opening, and makes n the place that comes next.
+func (s *scan) skipTo(ctx context.Context, n uint64) bool {
+	x, err := s.load(ctx, 0)
+	if err != nil {
+		return s.yield(nil, err) && false
+	}
+	more := s.take(x)
+	s.next = n
+	return more
+}
+
 // take hands out an object.
 func (s *scan) take(x *Scanned) bool {
 	x.Beyond = s.ended
 	if !s.ended {
 		s.next = x.N + 1
-		s.ended = x.Kind == fragment.KindSeal
+		if x.Kind == fragment.KindSeal && x.N < s.opts.Seal {
+			x.Damage = &MisplacedError{x.Key, x.Kind, s.chain.Epoch, x.N, x.Head.Cluster}
+			x.Kind, x.Head, x.Directory = 0, fragment.Head{}, nil
+		}
+		s.ended = x.Kind == fragment.KindSeal || x.N > 0 && x.N == s.opts.Seal
 		if x.Directory != nil && x.Directory.Opening != nil {
 			s.chain.Window = max(1, uint64(x.Directory.Opening.Window))
 		}
@@ -162,7 +189,7 @@ func (s *scan) fill(ctx context.Context, to uint64, then *Scanned) bool {
 // taken, as sealer.wasDurable does. All that it goes by was there before the
 // place was found empty. An object of another place proves nothing.
 func (s *scan) wasDurable(ctx context.Context, n uint64) (bool, error) {
-	if n <= s.opts.Durable {
+	if n <= max(s.opts.Durable, s.opts.Seal) {
 		return true, nil
 	}
 	proves := func(x *Scanned) bool {

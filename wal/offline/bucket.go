@@ -20,6 +20,7 @@ type Bucket struct {
 	// clusterErr says what is wrong with cluster.json: nil, fs.ErrNotExist,
 	// or what it holds.
 	clusterErr error
+	meta       metadata
 	chains     []*chain // by epoch
 	logs       []*Log   // by id
 	strays     []string // keys that are nobody's, found on the way

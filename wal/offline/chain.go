@@ -11,12 +11,19 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 )
 
 // chain is one chain as it was found.
 type chain struct {
-	epoch   fragment.Epoch
+	epoch fragment.Epoch
+	meta  *fsm.Chain // nil if the metadata do not know the chain
+	// cuts are the chain's cuts up to the last compacted one, which ends at start. Keys
+	// in [1, start) may hold anything, so only the cuts lead to them. start is 0 without such a cut.
+	cuts  []fsm.Cut
+	start uint64
+
 	listed  segment.Listing
 	indexes []indexKey // by where they begin, then end
 	strays  []string   // keys in its places that no object of ours has
@@ -25,7 +32,7 @@ type chain struct {
 	nonce   fragment.Nonce    // of its boot
 	end     uint64            // objects [0, end) are the chain
 	sealed  bool              // object end is its seal
-	lost    uint64            // the first object at its end that is lost, nothing saying what it held; 0: none
+	lost    string            // key of the first object at its end that is lost, nothing saying what it held
 }
 
 // indexKey is the key of an index object, taken apart.
@@ -48,19 +55,24 @@ func parseIndexKey(e fragment.Epoch, key string) (indexKey, bool) {
 	return k, errors.Join(err1, err2, err3) == nil && from <= to && fragment.IndexKey(e, from, to, k.sum) == key
 }
 
-// listChain lists the objects of a chain. Its index objects go first: each was
-// written after the objects that it speaks of.
+// listChain lists all objects of a chain, whatever the metadata say.
 func listChain(ctx context.Context, store segment.Store, e fragment.Epoch) (*chain, error) {
 	c := &chain{epoch: e}
-	var err error
-	if c.indexes, c.strays, err = listIndexes(ctx, store, e); err != nil {
-		return nil, err
+	return c, c.list(ctx, store)
+}
+
+// list lists the objects from c.start on. The index objects go first: each was
+// written after the objects that it speaks of.
+func (c *chain) list(ctx context.Context, store segment.Store) (err error) {
+	if c.indexes, c.strays, err = listIndexes(ctx, store, c.epoch); err != nil {
+		return err
 	}
-	if c.listed, err = segment.ListChain(ctx, store, e); err != nil {
-		return nil, err
+	c.indexes = slices.DeleteFunc(c.indexes, func(k indexKey) bool { return k.from < c.start })
+	if c.listed, err = segment.ListChainFrom(ctx, store, c.epoch, c.start); err != nil {
+		return err
 	}
 	c.strays = append(c.strays, c.listed.Foreign...)
-	return c, nil
+	return nil
 }
 
 func listIndexes(ctx context.Context, store segment.Store, e fragment.Epoch) (all []indexKey, strays []string, err error) {
@@ -78,29 +90,39 @@ func listIndexes(ctx context.Context, store segment.Store, e fragment.Epoch) (al
 	return all, strays, nil
 }
 
-// durable is the highest object that an index says was durable.
+// durable is the highest object that an index, or the metadata, say was durable.
 func (c *chain) durable() uint64 {
 	var to uint64
 	for _, k := range c.indexes {
 		to = max(to, k.to)
 	}
-	return max(to, 1) - 1
+	return max(max(to, 1)-1, c.knownDurable())
 }
 
 // place is where a log stands on a chain.
 type place struct {
 	*stand
 	chain    *chain
-	attached *fragment.Attached // nil if its record is lost
+	attached *fragment.Attached // nil if its record is lost, or lies before chain.start
 	first    fragment.LSN       // 0 if that is lost
 	missing  bool               // something of it may be lost at the chain's end
 }
 
-// survey walks the directories of a chain, and finds the logs on it.
+// isSeal reports whether x stands in the place of the chain's seal.
+func (c *chain) isSeal(x *segment.Scanned) bool {
+	return x.Kind == fragment.KindSeal || x.N > 0 && x.N == c.sealAt()
+}
+
+// survey walks the directories of a chain from c.start on, and finds the logs on it. They
+// include those that the last compacted cut has a state of, deleted ones too. The caller
+// makes the staleness check afterwards.
 func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanned)) ([]*place, error) {
-	s := &surveyor{places: make(map[fragment.Attachment]*place)}
+	s := &surveyor{meta: &b.meta, places: make(map[fragment.Attachment]*place)}
 	g := newLedger(s)
-	o := segment.ScanOptions{Durable: c.durable()}
+	if err := s.seed(ctx, b, c, g); err != nil {
+		return nil, err
+	}
+	o := segment.ScanOptions{Durable: c.durable(), From: c.start, Seal: c.sealAt()}
 	for x, err := range segment.ScanChain(ctx, b.store, b.segment(c.epoch), c.listed, o) {
 		if err != nil {
 			return nil, err
@@ -109,8 +131,8 @@ func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanne
 		if x.Beyond {
 			continue
 		}
-		c.end = x.N + 1
-		if x.Kind == fragment.KindSeal {
+		c.end = max(x.N+1, c.start)
+		if c.isSeal(x) {
 			c.end, c.sealed = x.N, true
 			continue
 		}
@@ -122,6 +144,9 @@ func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanne
 			return nil, err
 		}
 		s.see(g, x)
+	}
+	if s.unseeded != nil {
+		g.losses = slices.Insert(g.losses, 0, s.unseeded)
 	}
 	return s.finish(g, c, c.closing(ctx, b, g)), nil
 }
@@ -179,6 +204,11 @@ func (c *chain) closing(ctx context.Context, b *Bucket, g *ledger) *fragment.Ind
 		return nil
 	}
 	last := g.losses[len(g.losses)-1]
+	if c.sealAt() > 0 {
+		if x, err := namedIndex(ctx, b.store, b.segment(c.epoch), segment.Ref(c.meta.Seal.Index)); err == nil {
+			return x
+		}
+	}
 	for _, k := range slices.Backward(c.indexes) {
 		if k.to < last.n+last.count {
 			continue

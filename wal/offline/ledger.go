@@ -5,6 +5,7 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -30,6 +31,16 @@ type loss struct {
 	err      error
 	settled  bool // it is known what it held
 	named    bool // a lost range was put down to it
+}
+
+// cutLoss is the loss of a compacted cut whose index cannot be read.
+func cutLoss(cut fsm.Cut, err error) *loss {
+	return &loss{n: cut.From, count: cut.To - cut.From, key: cut.Index.Key, err: err}
+}
+
+// isDamage reports whether the store answered, and an object is missing or damaged.
+func isDamage(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
 }
 
 // problem is that of a loss that no lost range was put down to.

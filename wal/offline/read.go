@@ -78,7 +78,7 @@ func (b *Bucket) Read(ctx context.Context, l *Log, o ReadOptions) iter.Seq2[Entr
 		}
 		if p := l.places[len(l.places)-1]; p.missing && r.next == l.End && (o.To == 0 || o.To > l.End) {
 			r.to = l.End + lostUnknown
-			r.lose(l.End, r.to, fragment.ChainKey(p.chain.epoch, p.chain.lost), errUnknownEnd)
+			r.lose(l.End, r.to, p.chain.lost, errUnknownEnd)
 		}
 	}
 }

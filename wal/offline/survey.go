@@ -1,6 +1,8 @@
 package offline
 
 import (
+	"context"
+
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -34,7 +36,32 @@ func (st *stand) touch(n uint64, first fragment.LSN) {
 // surveyor finds out where in a chain which log is. It is the sink of a ledger
 // that is fed with directories.
 type surveyor struct {
+	meta   *metadata
 	places map[fragment.Attachment]*place
+	// unseeded is the last compacted cut, if its index cannot be read. It stays out of
+	// the ledger, because only another index object can tell where all logs stand.
+	unseeded *loss
+}
+
+// seed starts the ledger from the states of the chain's last compacted cut.
+func (s *surveyor) seed(ctx context.Context, b *Bucket, c *chain, g *ledger) error {
+	if len(c.cuts) == 0 {
+		return nil
+	}
+	cut := c.cuts[len(c.cuts)-1]
+	x, err := b.compactedIndex(ctx, c.epoch, cut)
+	if isDamage(err) {
+		s.unseeded = cutLoss(cut, err)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	g.tellStates(x)
+	for _, st := range g.stays {
+		st.attached = true
+	}
+	return nil
 }
 
 // see notes which logs an object holds something of. It comes after the
@@ -61,7 +88,7 @@ func (s *surveyor) place(st *stand) *place {
 	}
 	p := s.places[st.attachment]
 	if p == nil {
-		p = &place{stand: st}
+		p = &place{stand: st, first: s.meta.extents[st.attachment].First}
 		s.places[st.attachment] = p
 	}
 	return p
@@ -95,7 +122,7 @@ func (s *surveyor) finish(g *ledger, c *chain, closing *fragment.Index) []*place
 		g.settle(0)
 	}
 	if len(g.losses) > 0 {
-		c.lost = g.losses[0].n
+		c.lost = g.losses[0].key
 	}
 	var all []*place
 	for _, st := range g.stays {
@@ -103,11 +130,13 @@ func (s *surveyor) finish(g *ledger, c *chain, closing *fragment.Index) []*place
 		p.chain = c
 		for _, l := range g.losses {
 			if l.n+l.count-1 > st.last {
-				st.touchAll(l, st.next)
+				if l != s.unseeded {
+					st.touchAll(l, st.next)
+				}
 				p.missing = true
 			}
 		}
-		if p.attached == nil {
+		if !st.attached {
 			// Where it began is lost, with an object before the first that
 			// is known to hold something of it.
 			to := st.last + 1

@@ -1,0 +1,103 @@
+package offline
+
+import (
+	"context"
+	"math"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// metadata is what a checkpoint, or a node, knows of chains and logs. It never changes.
+// The zero value knows nothing, so that every chain and log counts as newer.
+type metadata struct {
+	id                checkpoint.ID
+	chains            map[fragment.Epoch]*fsm.Chain
+	logs              map[fragment.LogID]*fsm.Log
+	extents           map[fragment.Attachment]fsm.Extent
+	highestLog        fragment.LogID
+	highestAttachment fragment.Attachment
+	collection        fsm.Collection
+}
+
+// metadataOf copies what it needs, so s may change afterwards.
+func metadataOf(s *fsm.State) metadata {
+	m := metadata{
+		id: checkpoint.Of(s), highestLog: s.HighestLog(), highestAttachment: s.HighestAttachment(), collection: s.Collection(),
+		chains:  make(map[fragment.Epoch]*fsm.Chain),
+		logs:    make(map[fragment.LogID]*fsm.Log),
+		extents: make(map[fragment.Attachment]fsm.Extent),
+	}
+	for c := range s.Chains() {
+		m.chains[c.Epoch] = c
+	}
+	for l := range s.Logs("") {
+		m.logs[l.ID] = l
+		for _, x := range l.Extents {
+			m.extents[x.Attachment] = x
+		}
+	}
+	return m
+}
+
+// nothingNeeded is the floor of a deleted log, and of an extent that was dropped.
+const nothingNeeded = fragment.LSN(math.MaxUint64)
+
+// floor returns the lowest LSN that is still needed of what a log stored under an attachment.
+func (m *metadata) floor(log fragment.LogID, a fragment.Attachment) fragment.LSN {
+	l := m.logs[log]
+	if l == nil && log > m.highestLog {
+		return 1
+	}
+	if _, named := m.extents[a]; l == nil || !named && a <= m.highestAttachment {
+		return nothingNeeded
+	}
+	return l.First
+}
+
+// checkFresh is the staleness check for what was seen so far. Errors: checkpoint.ErrStale; the store's.
+func (b *Bucket) checkFresh(ctx context.Context) error {
+	return checkpoint.CheckFresh(ctx, b.store, b.meta.id)
+}
+
+// listChain lists what counts of a chain by b.meta: its opening, and what follows its last
+// compacted cut. The chain must not be retired.
+func (b *Bucket) listChain(ctx context.Context, e fragment.Epoch) (*chain, error) {
+	c := &chain{epoch: e, meta: b.meta.chains[e]}
+	if c.meta != nil {
+		for i, cut := range c.meta.Cuts {
+			if cut.Compacted() {
+				c.start, c.cuts = cut.To, c.meta.Cuts[:i+1]
+			}
+		}
+	}
+	return c, c.list(ctx, b.store)
+}
+
+// sealAt is where the metadata know the chain's seal to be; 0 if they know of none.
+func (c *chain) sealAt() uint64 {
+	if c.meta == nil {
+		return 0
+	}
+	return c.meta.Seal.At
+}
+
+// knownDurable is the highest object that the metadata know to have been durable.
+func (c *chain) knownDurable() uint64 {
+	switch m := c.meta; {
+	case m == nil:
+		return 0
+	case m.State == fsm.ChainSealed:
+		return m.Seal.At
+	case len(m.Cuts) > 0:
+		return max(m.DurableHint, m.Cuts[len(m.Cuts)-1].To-1)
+	}
+	return c.meta.DurableHint
+}
+
+// compactedIndex reads the index of a compacted cut from either copy.
+func (b *Bucket) compactedIndex(ctx context.Context, e fragment.Epoch, cut fsm.Cut) (*fragment.Index, error) {
+	return segment.ReadIndex(ctx, b.store, b.segment(e), []segment.Cut{{From: cut.From, To: cut.To, Index: segment.Ref(cut.Index)}})
+}
