@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/internal/filelock"
 )
 
 // The data directory. Only what is below raft is worth keeping: LOCK and
@@ -129,7 +130,7 @@ func lockDir(path string) (*os.File, error) {
 	if err != nil {
 		return nil, &DataDirError{Dir: path, Reason: "can't be locked", Err: err}
 	}
-	ok, err := lockFile(f)
+	ok, err := filelock.Try(f)
 	if err == nil && !ok {
 		err = &LockedError{Dir: path, PID: readPID(f)}
 	} else if err == nil {
@@ -207,7 +208,7 @@ func openStores(d *dataDir, noSync bool, logger hclog.Logger) (*raftstore.Stores
 	return s, err
 }
 
-func (d *dataDir) close() error { return errors.Join(unlockFile(d.lock), d.lock.Close()) }
+func (d *dataDir) close() error { return errors.Join(filelock.Unlock(d.lock), d.lock.Close()) }
 
 // syncDir makes the names in a directory durable.
 func syncDir(path string) error {

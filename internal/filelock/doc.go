@@ -1,0 +1,2 @@
+// Package filelock takes advisory locks on open files and directories.
+package filelock
