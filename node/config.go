@@ -42,10 +42,17 @@ type Config struct {
 	Store *blobstore.Bucket
 
 	// Log tunes writing and reading. Its Store, Meta, Identity, Peers, Admit,
-	// Logger and Registerer are filled in by Open.
+	// DiskCache, Logger and Registerer are filled in by Open.
 	Log wal.Config
 	// GC tunes retention, compaction and garbage collection.
 	GC GCConfig
+
+	// CacheDir is the directory of a disk cache for what readers fetch from the
+	// bucket. It is made if it is not there, and serves one node at a time. It
+	// must not be inside a file:// bucket. Empty: no disk cache.
+	CacheDir string
+	// CacheDirBytes bounds the files in CacheDir, 1 MiB to 2 TiB; default 10 GiB.
+	CacheDirBytes int64
 
 	// MinFree is how many bytes must be free on the disk of DataDir: with fewer,
 	// the node takes no appends and no logs, and leads no more than it must,
@@ -144,6 +151,9 @@ func (c *Config) validate() error {
 	}
 	if _, ok := c.Registerer.(prometheus.Gatherer); !ok && c.HTTPListen != "" {
 		return fmt.Errorf("metrics can't be served: the registerer is a %T, and no prometheus.Gatherer", c.Registerer)
+	}
+	if err := c.validateDiskCache(); err != nil {
+		return err
 	}
 	return c.validateCluster()
 }

@@ -144,10 +144,10 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := n.openMember(ctx); err != nil {
+	logs := c.Log
+	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
 		return err
 	}
-	logs := c.Log
 	if n.peers != nil {
 		logs.Peers = n.peers
 	}

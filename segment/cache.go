@@ -1,15 +1,19 @@
 package segment
 
 import (
+	"cmp"
 	"container/list"
 	"sync"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
 
 // Cache holds slices of fragments and indexes in memory, up to a number of
-// bytes; the least recently used go first. Logs are read in order and soon
-// after they are written, so nothing cleverer pays. Safe for concurrent use.
+// bytes. The oldest entry is evicted first, except that fragments at the tail of
+// a chain and indexes each have a protected share, so that a catch-up read cannot
+// evict them. A share that is not in use is free for any entry. Safe for
+// concurrent use.
 type Cache struct {
 	bytesMax int64
 
@@ -17,9 +21,35 @@ type Cache struct {
 	closed  bool
 	bytes   int64
 	entries map[cacheKey]*list.Element
-	order   list.List // of *cached, the most recently used first
+	queues  [classes]queue
+	clock   uint64 // orders the entries of different queues
 	hits    uint64
 	misses  uint64
+}
+
+// class says which share of the cache protects an entry.
+type class int
+
+const (
+	classScan  class = iota // read from the store; not protected
+	classTail               // just written, or read at the end of an open chain
+	classIndex              // apart from classTail, because a catch-up read loads many
+	classes
+)
+
+// protectedSixths is each class's share of the cache. With the default size, the tail's
+// holds a full window of fragments. One sixth is always left for catch-up readers to
+// share fragments in.
+var protectedSixths = [classes]int64{classTail: 4, classIndex: 1}
+
+// protectedFor is the age at which an entry loses its protection. A node that has
+// stopped writing then gives the whole cache to catch-up reads.
+const protectedFor = 10 * time.Minute
+
+// queue holds the entries of one class.
+type queue struct {
+	order list.List // of *cached, the newest first
+	bytes int64
 }
 
 // cacheKey names a fragment, a slice of a pack, or (by its key) an index.
@@ -44,6 +74,11 @@ type cached struct {
 	slices map[fragment.LogID][]fragment.Batch
 	whole  bool // all slices are here
 	index  *fragment.Index
+
+	// Guarded by the cache's mutex.
+	class class
+	tick  uint64    // the cache's clock when the entry went to the front of its queue
+	since time.Time // the time of tick
 }
 
 // NewCache makes a cache of up to so many bytes; 0 holds nothing.
@@ -58,18 +93,21 @@ func (c *Cache) Close() {
 	defer c.mu.Unlock()
 	c.closed = true
 	clear(c.entries)
-	c.order.Init()
+	c.queues = [classes]queue{}
 	c.bytes = 0
 }
 
 // put takes in a whole fragment.
-func (c *Cache) put(e fragment.Epoch, f *fragment.Frozen) {
-	x := &cached{key: cacheKey{epoch: e, n: f.Head.N}, bytes: int64(f.Size), whole: true,
-		slices: make(map[fragment.LogID][]fragment.Batch, len(f.Batches))}
+func (c *Cache) put(e fragment.Epoch, f *fragment.Frozen, class class) {
+	c.insert(&cached{key: cacheKey{epoch: e, n: f.Head.N}, bytes: int64(f.Size), whole: true, class: class, slices: slicesOf(f)})
+}
+
+func slicesOf(f *fragment.Frozen) map[fragment.LogID][]fragment.Batch {
+	all := make(map[fragment.LogID][]fragment.Batch, len(f.Batches))
 	for i, s := range f.Directory.Slices {
-		x.slices[s.Log] = f.Batches[i]
+		all[s.Log] = f.Batches[i]
 	}
-	c.insert(x)
+	return all
 }
 
 // putSlice takes in one slice of a fragment or a pack.
@@ -80,7 +118,7 @@ func (c *Cache) putSlice(k cacheKey, log fragment.LogID, batches []fragment.Batc
 
 func (c *Cache) putIndex(key string, x *fragment.Index, bytes int) {
 	// Decoded rows are about four times their encoding.
-	c.insert(&cached{key: cacheKey{index: key}, bytes: 4 * int64(bytes), index: x})
+	c.insert(&cached{key: cacheKey{index: key}, bytes: 4 * int64(bytes), index: x, class: classIndex})
 }
 
 func (c *Cache) insert(x *cached) {
@@ -92,6 +130,9 @@ func (c *Cache) insert(x *cached) {
 			return
 		}
 		c.removeLocked(e)
+		if have.class == classTail {
+			x.class = classTail
+		}
 		if !x.whole && x.index == nil { // slices of one fragment add up
 			for log, batches := range have.slices {
 				if x.slices[log] == nil {
@@ -104,10 +145,61 @@ func (c *Cache) insert(x *cached) {
 	if x.bytes > c.bytesMax || c.closed {
 		return
 	}
-	c.entries[x.key] = c.order.PushFront(x)
-	for c.bytes += x.bytes; c.bytes > c.bytesMax; {
-		c.removeLocked(c.order.Back())
+	c.addLocked(x)
+	for c.bytes > c.bytesMax {
+		c.removeLocked(c.victimLocked(x.since))
 	}
+}
+
+// protect moves a fragment into the tail's share, if it is here.
+func (c *Cache) protect(k cacheKey) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e, ok := c.entries[k]; ok && e.Value.(*cached).class == classScan {
+		x := c.removeLocked(e)
+		x.class = classTail
+		c.addLocked(x)
+	}
+}
+
+// victimLocked returns the oldest entry that is not protected. A class's only entry is
+// protected even if it exceeds the share. If all are protected, it returns the oldest.
+func (c *Cache) victimLocked(now time.Time) *list.Element {
+	var oldest, unprotected *list.Element
+	for class := range classes {
+		q := &c.queues[class]
+		e := q.order.Back()
+		if e == nil {
+			continue
+		}
+		oldest = older(oldest, e)
+		over := q.bytes > c.bytesMax/6*protectedSixths[class] && q.order.Len() > 1
+		if class == classScan || over || now.Sub(e.Value.(*cached).since) > protectedFor {
+			unprotected = older(unprotected, e)
+		}
+	}
+	return cmp.Or(unprotected, oldest)
+}
+
+// older returns the older of two entries; a may be nil.
+func older(a, b *list.Element) *list.Element {
+	if a != nil && a.Value.(*cached).tick < b.Value.(*cached).tick {
+		return a
+	}
+	return b
+}
+
+func (c *Cache) addLocked(x *cached) {
+	q := &c.queues[x.class]
+	c.entries[x.key] = q.order.PushFront(x)
+	q.bytes += x.bytes
+	c.bytes += x.bytes
+	c.stampLocked(x)
+}
+
+func (c *Cache) stampLocked(x *cached) {
+	c.clock++
+	x.tick, x.since = c.clock, time.Now()
 }
 
 func batchBytes(batches []fragment.Batch) int64 {
@@ -118,10 +210,14 @@ func batchBytes(batches []fragment.Batch) int64 {
 	return n
 }
 
-func (c *Cache) removeLocked(e *list.Element) {
-	x := c.order.Remove(e).(*cached)
+func (c *Cache) removeLocked(e *list.Element) *cached {
+	x := e.Value.(*cached)
+	q := &c.queues[x.class]
+	q.order.Remove(e)
 	delete(c.entries, x.key)
+	q.bytes -= x.bytes
 	c.bytes -= x.bytes
+	return x
 }
 
 // Row returns the batches that a row of a stay stands for, nil if they are not here.
@@ -175,8 +271,14 @@ func (c *Cache) get(k cacheKey) *cached {
 		return nil
 	}
 	c.hits++
-	c.order.MoveToFront(e)
-	return e.Value.(*cached)
+	x := e.Value.(*cached)
+	// The tail stays in the order of its arrival. Otherwise a catch-up read that
+	// reaches it would make its old fragments outlast the newest.
+	if x.class != classTail {
+		c.queues[x.class].order.MoveToFront(e)
+		c.stampLocked(x)
+	}
+	return x
 }
 
 // Stats are the numbers of look-ups that found something, and that did not,

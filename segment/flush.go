@@ -209,7 +209,7 @@ func (w *Writer) settle() {
 func (w *Writer) tookPlace(f *filling) {
 	w.segment.add(&f.frozen)
 	if w.opts.Cache != nil {
-		w.opts.Cache.put(w.chain.Epoch, &f.frozen)
+		w.opts.Cache.put(w.chain.Epoch, &f.frozen, classTail)
 	}
 	if w.opts.Durable != nil {
 		w.opts.Durable(&f.frozen)

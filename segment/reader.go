@@ -17,6 +17,7 @@ import (
 type Reader struct {
 	store  Store
 	cache  *Cache
+	disk   DiskCache          // nil: none
 	flight singleflight.Group // one read serves all that wait for it
 	wg     sync.WaitGroup     // reads that somebody waits or waited for
 
@@ -149,7 +150,7 @@ func (r *Reader) index(ctx context.Context, v View, cuts []Cut) (*fragment.Index
 		if x := r.cache.index(ref.Key); x != nil { // it came in between
 			return x, nil
 		}
-		x, _, err := loadIndex(ctx, r.store, v.Chain, cuts, attached)
+		x, _, err := loadIndex(ctx, r.indexStore(ref), v.Chain, cuts, attached)
 		if err == nil {
 			r.cache.putIndex(ref.Key, x, int(ref.Size))
 		}
@@ -230,6 +231,9 @@ func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragme
 	if fits(batches, k, row) {
 		return Slice{Batches: batches}, nil
 	}
+	if batches, err := r.fromDisk(ctx, e, k, row); batches != nil || err != nil {
+		return Slice{Batches: batches}, err
+	}
 	slice := fmt.Sprintf("%s/%d", key, k.Log)
 	if !near && row.Length < wholeBytesMin {
 		v, err := r.once(ctx, slice, func(ctx context.Context) (any, error) {
@@ -248,11 +252,24 @@ func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragme
 	}
 	// Somebody else wants another slice of it, or this one is most of it: it is read
 	// whole, for all.
-	v, err := r.once(ctx, key, func(ctx context.Context) (any, error) { return r.whole(ctx, key, e, row.N) })
+	v, err := r.once(ctx, key, func(ctx context.Context) (any, error) { return r.whole(ctx, key, e, k, row) })
 	if errors.Is(err, errNotWhole) {
 		v, err = r.once(ctx, slice, func(ctx context.Context) (any, error) { return r.part(ctx, key, e, k, row) })
 	}
 	return r.result(v, err, key, k, row)
+}
+
+// SliceIn is Slice for a row that Rows found in v. If the row is within a window of the
+// end of an open chain, its fragment goes into the cache's protected share. That keeps it
+// for the other tailing readers of a node that does not write the chain itself.
+func (r *Reader) SliceIn(ctx context.Context, v View, k Stay, row fragment.Row) (Slice, error) {
+	open, ok := v.Open.(interface{ Durable() uint64 })
+	atTail := ok && row.Job.IsZero() && row.N+v.Chain.Window > open.Durable()
+	s, err := r.Slice(ctx, v.Chain.Epoch, k, row)
+	if atTail {
+		r.cache.protect(keyOf(v.Chain.Epoch, row))
+	}
+	return s, err
 }
 
 // packSlice reads a slice of a pack by its range. A pack is never read whole: it is sorted by
@@ -260,6 +277,9 @@ func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragme
 func (r *Reader) packSlice(ctx context.Context, e fragment.Epoch, k Stay, row fragment.Row) (Slice, error) {
 	if batches := r.cache.Row(e, k, row); batches != nil {
 		return Slice{Batches: batches}, nil
+	}
+	if batches, err := r.fromDisk(ctx, e, k, row); batches != nil || err != nil {
+		return Slice{Batches: batches}, err
 	}
 	key := row.Object().Key(e)
 	v, err := r.once(ctx, fmt.Sprintf("%s@%d", key, row.Offset), func(ctx context.Context) (any, error) { return r.part(ctx, key, e, k, row) })
@@ -310,8 +330,8 @@ func fits(b []fragment.Batch, k Stay, row fragment.Row) bool {
 
 // whole reads a fragment that several logs want something of, and returns its
 // slices.
-func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, n uint64) (map[fragment.LogID][]fragment.Batch, error) {
-	if x := r.cache.peek(e, n); x != nil && x.whole { // it came in between
+func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, k Stay, row fragment.Row) (map[fragment.LogID][]fragment.Batch, error) {
+	if x := r.cache.peek(e, row.N); x != nil && x.whole { // it came in between
 		return x.slices, nil
 	}
 	a := fragment.NewArrival()
@@ -320,14 +340,14 @@ func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, n uint
 		return nil, err
 	}
 	f, err := a.Decode(b)
-	if err != nil || f.Head.Epoch != e || f.Head.N != n {
+	if err != nil || f.Head.Epoch != e || f.Head.N != row.N {
 		return nil, errNotWhole
 	}
-	all := make(map[fragment.LogID][]fragment.Batch, len(f.Batches))
-	for i, s := range f.Directory.Slices {
-		all[s.Log] = f.Batches[i]
+	all := slicesOf(&f)
+	r.cache.put(e, &f, classScan)
+	if r.disk != nil && fits(all[k.Log], k, row) {
+		r.disk.Put(key, b)
 	}
-	r.cache.put(e, &f)
 	return all, nil
 }
 
@@ -344,6 +364,9 @@ func (r *Reader) part(ctx context.Context, key string, e fragment.Epoch, k Stay,
 		batches, err := a.ReadRow(k.Log, k.Attachment, e, row, b)
 		if err == nil {
 			r.cache.putSlice(keyOf(e, row), k.Log, batches, cap(b)) // what was read behind it stays too
+			if r.disk != nil {
+				r.disk.Put(diskSliceKey(e, row), b)
+			}
 			return Slice{Batches: batches}, nil
 		}
 		if _, newer := errors.AsType[*fragment.VersionError](err); newer {

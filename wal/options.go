@@ -47,6 +47,9 @@ type Config struct {
 	// CacheBytes bounds the cache of fragments; default 96 MiB, negative: no
 	// cache.
 	CacheBytes int64
+	// DiskCache keeps what readers fetched from Store, below the cache in memory;
+	// nil: none.
+	DiskCache segment.DiskCache
 	// PrefetchBytes bounds what one reader has fetched ahead; default 64 MiB.
 	PrefetchBytes int64
 	// PrefetchNodeBytes bounds what all readers of the node together have

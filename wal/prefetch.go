@@ -207,7 +207,7 @@ func (p *prefetcher) ask(f *fetch) {
 	}
 	p.wg.Go(func() {
 		defer close(f.done)
-		f.slice, f.err = p.s.reader.Slice(p.ctx, at.view.Chain.Epoch, at.stay, row)
+		f.slice, f.err = p.s.reader.SliceIn(p.ctx, at.view, at.stay, row)
 	})
 }
 

@@ -75,7 +75,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	if err := s.metrics.register(cfg.Registerer, s); err != nil {
 		return nil, err
 	}
-	s.reader = segment.NewReader(cfg.Store, s.cache)
+	s.reader = segment.NewReaderWithDisk(cfg.Store, s.cache, cfg.DiskCache)
 	s.ahead.most = cfg.PrefetchNodeBytes
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	if err := s.begin(ctx); err != nil {

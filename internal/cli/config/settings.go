@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/diskcache"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -129,6 +130,8 @@ func (s *Settings) readGroup() group {
 	w := &s.Node.Log
 	return group{"Reading", "Caching, prefetching and the background scrub.", []*setting{
 		{key: "cache", value: sizeOrNone(&w.CacheBytes, 1<<20, 1024*giB), help: "Size of the in-memory fragment cache. Readers near the tail cause no bucket requests while it holds what was just written. 0: no cache."},
+		{key: "cache_dir", value: text(&s.Node.CacheDir, "dir", "a directory; it is made if it is not there"), help: "Directory of a disk cache for what readers fetch from the bucket. The cache survives restarts. Each node needs its own directory, outside a `file://` bucket. Empty: no disk cache."},
+		{key: "cache_dir_size", value: sizeOrDefault(&s.Node.CacheDirBytes, diskcache.BytesMin, diskcache.BytesMax), unset: "10GiB", help: "Maximum size of the files in the disk cache. It requires cache_dir. 0: the default."},
 		{key: "scrub_rate", value: sizeOrNone(&w.ScrubBytesPerSec, 64<<10, 64*giB), help: "Bytes per second that the scrub reads from the bucket to find damaged or missing objects. The scrub aims to find them before a reader does. A request counts as 256 KiB. At 8MiB, 1 TB takes a day and a half. 0: no scrub."},
 		{key: "scrub_interval", value: duration(&w.ScrubInterval, time.Second, 365*24*time.Hour), help: "Minimum time between the starts of two scrub passes."},
 		{key: "prefetch", value: size(&w.PrefetchBytes, 64<<10, 64*giB), help: "Maximum bytes prefetched for one reader."},

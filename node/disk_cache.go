@@ -1,0 +1,114 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"path/filepath"
+	"slices"
+
+	"github.com/wpd-io/wpd/internal/diskcache"
+	"github.com/wpd-io/wpd/internal/diskspace"
+	"github.com/wpd-io/wpd/segment"
+)
+
+func (c *Config) validateDiskCache() error {
+	switch size := c.CacheDirBytes; {
+	case size != 0 && c.CacheDir == "":
+		return errors.New("CacheDirBytes is set, but the disk cache has no directory: set CacheDir too")
+	case size != 0 && (size < diskcache.BytesMin || size > diskcache.BytesMax):
+		return fmt.Errorf("CacheDirBytes is %d, want 1 MiB to 2 TiB, or 0 for the default", size)
+	case isInside(c.CacheDir, c.bucketDir()):
+		return fmt.Errorf("cache directory %s is inside the bucket %s, where its files would be taken for objects: choose one outside", c.CacheDir, c.bucketDir())
+	}
+	return nil
+}
+
+// bucketDir returns the directory of a file:// bucket, and "" for any other.
+func (c *Config) bucketDir() string {
+	if u, err := url.Parse(c.Bucket); err == nil && u.Scheme == "file" { // opening the bucket reports a bad URL
+		return filepath.FromSlash(u.Path)
+	}
+	return ""
+}
+
+// isInside reports whether path is dir or lies below it. Neither needs to exist yet.
+func isInside(path, dir string) bool {
+	if path == "" || dir == "" {
+		return false
+	}
+	rel, err := filepath.Rel(resolvePath(dir), resolvePath(path))
+	return err == nil && filepath.IsLocal(rel)
+}
+
+// resolvePath makes a path absolute, and follows the symbolic links in the part that exists.
+func resolvePath(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(resolvePath(parent), filepath.Base(path))
+	}
+	return path
+}
+
+// openMemberAndDiskCache opens the metadata, and the disk cache if there is one. The cache
+// comes first, so that a node with a bad cache directory fails before it joins a cluster.
+// Inside the data directory it comes second, because a new data directory must be empty.
+func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, error) {
+	c := &n.cfg
+	if c.CacheDir == "" {
+		return nil, n.openMember(ctx)
+	}
+	inDataDir := isInside(c.CacheDir, c.DataDir)
+	if inDataDir {
+		if err := n.openMember(ctx); err != nil {
+			return nil, err
+		}
+	}
+	cache, err := diskcache.Open(diskcache.Config{
+		Dir: c.CacheDir, Bytes: cmp.Or(c.CacheDirBytes, diskcache.BytesDefault), Spare: c.cacheSpare, Logger: c.Logger,
+	})
+	if err != nil {
+		return nil, err
+	}
+	n.closers = append(n.closers, func(ctx context.Context) error {
+		cache.Close(ctx)
+		return nil
+	})
+	if err := n.register(cache.Collectors()...); err != nil {
+		return nil, err
+	}
+	if !inDataDir {
+		if err := n.openMember(ctx); err != nil {
+			return nil, err
+		}
+	}
+	// Another cluster, or this one before a recovery, may have used the same object keys.
+	return cache.Scope(fmt.Sprintf("%s/%d", n.member.ClusterID(), n.member.Incarnation())), nil
+}
+
+// cacheSpare returns how many more bytes the disk cache may write. On the disk of the data
+// directory or of a file:// bucket it leaves twice MinFree, so that its writes never make
+// the node refuse appends.
+func (c *Config) cacheSpare() int64 {
+	freeSpace := c.FreeSpace
+	if freeSpace == nil {
+		freeSpace = diskspace.Free
+	}
+	free, err := freeSpace(c.CacheDir)
+	if err != nil {
+		return math.MaxInt64 // the write itself reports a disk that fails
+	}
+	spare := int64(min(free, math.MaxInt64))
+	if slices.ContainsFunc([]string{c.DataDir, c.bucketDir()}, func(dir string) bool { return diskspace.Same(c.CacheDir, dir) }) {
+		spare -= 2 * max(cmp.Or(c.MinFree, diskspace.MinFreeDefault), 0)
+	}
+	return spare
+}
