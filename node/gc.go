@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/compact"
 	"github.com/wpd-io/wpd/internal/diskspace"
 	"github.com/wpd-io/wpd/internal/gc"
+	"github.com/wpd-io/wpd/internal/retention"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. Zero fields mean their defaults.
@@ -43,8 +44,10 @@ func (n *Node) openGC() error {
 	if c.CompactionDelay < 0 {
 		return errors.New("the compaction delay is negative")
 	}
+	n.retention = retention.New(n.member, n.logs)
 	n.gc = gc.New(gc.Config{
-		Store: n.store, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
+		Retention: n.retention.Run,
+		Store:     n.store, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: compact.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
 	})
 	n.closers = append(n.closers, n.collector.close)

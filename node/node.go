@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/gc"
+	"github.com/wpd-io/wpd/internal/retention"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -25,18 +26,19 @@ type Node struct {
 	grpcListener, httpListener net.Listener // nil: none
 	grpcAddr                   string       // what others are told; empty: there are none
 
-	store   *blobstore.Bucket
-	member  *cluster.Member
-	logs    *wal.Service
-	gc      *gc.Service
-	service *service // what is served by a node that is one of several; nil: logs
-	peers   *peers   // nil: there are none
-	client  *wpd.Client
-	server  *server.Server // nil without a listener
-	early   error          // why it could not be served before the node was open
-	ready   chan struct{}  // closed once calls can come for what is above
-	job     exclusiveJob
-	check   storeCheck
+	store     *blobstore.Bucket
+	member    *cluster.Member
+	logs      *wal.Service
+	gc        *gc.Service
+	retention *retention.Service
+	service   *service // what is served by a node that is one of several; nil: logs
+	peers     *peers   // nil: there are none
+	client    *wpd.Client
+	server    *server.Server // nil without a listener
+	early     error          // why it could not be served before the node was open
+	ready     chan struct{}  // closed once calls can come for what is above
+	job       exclusiveJob
+	check     storeCheck
 
 	measurements measurements
 	collector    collector

@@ -118,12 +118,13 @@ func (s *Service) atTime(ctx context.Context, l *log, lo, hi fragment.LSN, t fra
 			if err != nil {
 				return 0, unserved(err, "read log %d at LSN %d", l.id, row.First)
 			}
+			// Damage behind the last earlier batch may hold t, so it is not skipped.
 			for _, b := range slice.Batches {
-				if b.Time() >= t {
-					return max(lo, b.From()), nil
+				if b.Time() < t {
+					lo = max(lo, b.To())
 				}
 			}
-			return min(row.End(), hi), nil
+			return min(max(lo, row.First), hi), nil
 		}
 	}
 	return lo, nil

@@ -50,6 +50,25 @@ func (s *Service) TrimBefore(ctx context.Context, id fragment.LogID, t fragment.
 	})
 }
 
+// Rows returns up to most index rows of a log, beginning with the one that holds
+// from. It reads no entries. None means that this node does not know that LSN yet.
+// Errors: *api.TrimmedError, ErrDeleted, ErrUnavailable.
+func (s *Service) Rows(ctx context.Context, id fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error) {
+	l, err := s.log(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	_, rows, err := s.rows(ctx, l, from, most)
+	// After the lookup: trimmed entries may have been collected, and then look lost.
+	switch m, gone := s.meta(id); {
+	case gone != nil:
+		return nil, gone
+	case from < m.First:
+		return nil, &api.TrimmedError{LSN: from, First: m.First}
+	}
+	return rows, err
+}
+
 // proposeAtLevel proposes a command that may need a higher feature level. This node may
 // not have applied an upgrade yet that another node has confirmed, so it catches up before
 // it refuses.

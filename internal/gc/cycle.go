@@ -24,7 +24,7 @@ const (
 // background is this node's share of a cycle. A step that fails does not hold up the others.
 func (s *Service) background(ctx context.Context, r *Report) error {
 	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
-	var errs []error
+	errs := []error{s.expire(ctx, r, false)}
 	if leads {
 		errs = append(errs, s.retire(ctx, r))
 	}
@@ -46,7 +46,7 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 // whole is a cycle over all chains. It writes two checkpoints, so that the first is the
 // collection point and shows all that the cycle has released.
 func (s *Service) whole(ctx context.Context, r *Report) error {
-	errs := []error{s.cutOpenChains(ctx), s.retire(ctx, r), s.compact(ctx, r, true, func(*fsm.Chain) bool { return true })}
+	errs := []error{s.expire(ctx, r, true), s.cutOpenChains(ctx), s.retire(ctx, r), s.compact(ctx, r, true, func(*fsm.Chain) bool { return true })}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -55,6 +55,16 @@ func (s *Service) whole(ctx context.Context, r *Report) error {
 		err = s.collect(ctx, r)
 	}
 	return errors.Join(append(errs, err)...)
+}
+
+// expire applies retention. It goes on while collection is paused.
+func (s *Service) expire(ctx context.Context, r *Report, all bool) error {
+	if s.cfg.Retention == nil {
+		return nil
+	}
+	trims, err := s.cfg.Retention(ctx, all)
+	r.Trimmed += uint64(len(trims))
+	return err
 }
 
 // cutOpenChains has every writer cut what is durable, so that it can be compacted.

@@ -1,9 +1,10 @@
 // Package gc gives space back. It runs retention, compaction and collection on a node, in
 // the background and when an operator asks.
 //
-// In the background each node compacts the chains that it writes. The leader also compacts
-// and retires sealed chains, writes checkpoints and deletes garbage. That division only
-// avoids double work: every step is safe on any node, beside any other.
+// In the background each node trims the logs and compacts the chains that it writes. The
+// leader also trims the logs that nobody writes, compacts and retires sealed chains, writes
+// checkpoints and deletes garbage. That division only avoids double work: every step is
+// safe on any node, beside any other.
 package gc
 
 import (
@@ -44,6 +45,9 @@ type Config struct {
 	Interval time.Duration
 	// DeletesPerSec bounds the deletions; 0: no limit.
 	DeletesPerSec int
+	// Retention trims logs to their limits: all logs, or this node's share. It returns the
+	// trims. nil: nothing is trimmed.
+	Retention func(ctx context.Context, all bool) ([]fsm.Expiry, error)
 	// Compaction is passed on; its Store, Meta and Logger are filled in.
 	Compaction compact.Config
 	Logger     *slog.Logger // nil: silent
@@ -54,6 +58,7 @@ var ErrPaused = errors.New("garbage collection is paused: wpd gc resume lets it 
 
 // Report says what a cycle did.
 type Report struct {
+	Trimmed    uint64 // logs, by retention
 	Compaction compact.Stats
 	Retired    uint64 // chains
 	Deleted    collect.Result

@@ -1,0 +1,233 @@
+package retention
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// rowsAtOnce is how many rows of an index are asked for together.
+const rowsAtOnce = 1024
+
+// known is what a pass has learned about a log. It holds facts about entries, so it stays
+// true when the log's limits, holds or writer change.
+type known struct {
+	// No entry from the LSN oldest on expires by age before one of the time oldestTime does.
+	oldest     fragment.LSN
+	oldestTime fragment.Micros
+	size       span
+}
+
+// span is a run of batches: those that end in (from, to].
+type span struct {
+	from, to fragment.LSN
+	bytes    uint64 // of the readable ones
+	first    uint64 // bytes of the first batch; 0: not known
+}
+
+// trimmer finds the trim point of one log in one pass.
+type trimmer struct {
+	logs   Logs
+	log    *fsm.Log
+	level  api.Level
+	cutoff fragment.Micros // entries before this time expire; 0: none does
+	known
+}
+
+// point returns the first LSN to keep.
+func (t *trimmer) point(ctx context.Context) (fragment.LSN, error) {
+	first, limit := t.log.First, t.log.Config.RetentionBytes
+	aged := t.cutoff > 0 && (first < t.oldest || t.oldestTime < t.cutoff)
+	hold, held := t.log.LowestHold()
+	if !aged && limit == 0 || held && hold.From == first {
+		return first, nil
+	}
+	tail, err := t.logs.Tail(ctx, t.log.ID, t.level)
+	if err != nil || tail <= first {
+		return first, err
+	}
+	end := tail
+	if held {
+		end = min(end, hold.From)
+	}
+	before := first
+	if aged {
+		if before, err = t.byAge(ctx, tail); err != nil {
+			return 0, err
+		}
+		before = min(before, end)
+	}
+	if limit == 0 {
+		return before, nil
+	}
+	return t.bySize(ctx, before, end, tail)
+}
+
+// byAge returns the first entry that has not expired, and notes its time. Lost entries have
+// no time: they expire only with a later entry.
+func (t *trimmer) byAge(ctx context.Context, tail fragment.LSN) (fragment.LSN, error) {
+	stream, err := t.logs.Read(ctx, api.ReadRequest{Log: t.log.ID, From: api.FromTime, Time: t.cutoff, Limit: 1})
+	if err != nil {
+		return 0, err
+	}
+	defer stream.Close()
+	t.oldest, t.oldestTime = stream.Position(), t.cutoff
+	for lsn := t.oldest; lsn < tail; {
+		rows, err := t.rows(ctx, lsn, 1)
+		if err != nil {
+			return 0, err
+		}
+		row := rows[0]
+		if row.Lost {
+			lsn = row.End()
+			continue
+		}
+		t.oldestTime = row.TimeMin
+		if row.TimeMin < t.cutoff { // the index has no time for an entry within a slice
+			chunk, err := stream.Next(ctx)
+			switch {
+			case err == nil:
+				t.oldestTime = chunk.Batches[0].Time()
+			case isLoss(err):
+				t.oldestTime = row.TimeMax
+			default:
+				return 0, err
+			}
+		}
+		break
+	}
+	return t.oldest, nil
+}
+
+// bySize returns the highest LSN in [before, end] that leaves the log at least as large as
+// its limit. It measures only what was appended and what is trimmed since the last pass.
+func (t *trimmer) bySize(ctx context.Context, before, end, tail fragment.LSN) (fragment.LSN, error) {
+	s, limit := &t.size, t.log.Config.RetentionBytes
+	recount := s.from != t.log.First || s.to < before
+	if recount {
+		*s = span{from: before, to: before}
+	}
+	added, err := t.walk(ctx, s.to, tail, math.MaxUint64)
+	if err != nil {
+		return 0, err
+	}
+	s.to, s.bytes = max(s.to, tail), s.bytes+added.bytes
+
+	lost := false
+	drop := func(to fragment.LSN, budget uint64) error {
+		gone, err := t.walk(ctx, s.from, to, budget)
+		s.from, s.bytes, s.first, lost = gone.end, s.bytes-min(gone.bytes, s.bytes), gone.next, lost || gone.lost
+		return err
+	}
+	if before > s.from {
+		if err := drop(before, math.MaxUint64); err != nil {
+			return 0, err
+		}
+	}
+	if s.bytes >= limit && s.bytes-limit >= max(s.first, 1) {
+		if err := drop(end, s.bytes-limit); err != nil {
+			return 0, err
+		}
+	}
+	if lost && !recount { // the lost batches may have been counted, and were not subtracted
+		*s = span{}
+		return t.bySize(ctx, before, end, tail)
+	}
+	return s.from, nil
+}
+
+// walked is the result of a walk.
+type walked struct {
+	end   fragment.LSN // how far it got
+	bytes uint64       // of the batches that end up to there
+	next  uint64       // bytes of the batch that did not fit; 0: all did
+	lost  bool         // it passed lost entries, which count as nothing
+}
+
+// walk passes the batches of [from, to), oldest first, as long as they fit into budget. It
+// reads a slice only if the walk begins or ends inside of it.
+func (t *trimmer) walk(ctx context.Context, from, to fragment.LSN, budget uint64) (walked, error) {
+	w := walked{end: from}
+	for w.end < to {
+		rows, err := t.rows(ctx, w.end, rowsAtOnce)
+		if err != nil {
+			return w, err
+		}
+		for i, row := range rows {
+			if i > 0 && row.First != w.end {
+				break // the next lookup says what lies in between
+			}
+			switch length := uint64(row.Length); {
+			case row.Lost:
+				w.end, w.lost = min(row.End(), to), true
+			case row.First == w.end && row.End() <= to && length <= budget-w.bytes:
+				w.end, w.bytes = row.End(), w.bytes+length
+			case row.Count == 1:
+				w.next = length
+			default:
+				if err := t.walkSlice(ctx, &w, min(row.End(), to), budget); err != nil {
+					return w, err
+				}
+			}
+			if w.next > 0 || w.end == to {
+				return w, nil
+			}
+		}
+	}
+	return w, nil
+}
+
+// walkSlice continues a walk batch by batch, up to an LSN in the same slice.
+func (t *trimmer) walkSlice(ctx context.Context, w *walked, to fragment.LSN, budget uint64) error {
+	stream, err := t.logs.Read(ctx, api.ReadRequest{Log: t.log.ID, From: api.FromLSN, Value: uint64(w.end), To: to})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	for w.end < to {
+		chunk, err := stream.Next(ctx)
+		switch {
+		case isLoss(err):
+			w.end, w.lost = min(stream.Position(), to), true
+		case errors.Is(err, io.EOF):
+			return t.missing(w.end)
+		case err != nil:
+			return err
+		}
+		for _, b := range chunk.Batches {
+			length := uint64(b.Len())
+			if length > budget-w.bytes {
+				w.next = length
+				return nil
+			}
+			if w.end = min(b.To(), to); b.To() <= to {
+				w.bytes += length
+			}
+		}
+	}
+	return nil
+}
+
+// rows returns at least one row, beginning with the one that holds a durable LSN.
+func (t *trimmer) rows(ctx context.Context, from fragment.LSN, most int) ([]fragment.Row, error) {
+	rows, err := t.logs.Rows(ctx, t.log.ID, from, most)
+	if err == nil && len(rows) == 0 {
+		err = t.missing(from)
+	}
+	return rows, err
+}
+
+func (t *trimmer) missing(lsn fragment.LSN) error {
+	return fmt.Errorf("%w: this node does not find LSN %d, which is durable", api.ErrUnavailable, lsn)
+}
+
+func isLoss(err error) bool {
+	_, ok := errors.AsType[*api.DataLossError](err)
+	return ok
+}
