@@ -38,6 +38,7 @@ type Cluster struct {
 
 	t       TB
 	opts    options
+	checked blobstore.Raw // Store, with every delete checked
 	dir     string
 	journal *journal
 	rnd     *rand.Rand
@@ -68,6 +69,7 @@ func New(t TB, n int, opts ...Option) *Cluster {
 		t: t, opts: o, dir: t.TempDir(), journal: newJournal(), rnd: rand.New(rand.NewPCG(o.seed, 2)),
 		faults: make(map[string]int), paused: make(map[int]Counts),
 	}
+	c.checked = c.checkDeletes()
 	c.Net.Normal("", "", o.peers)
 	c.Net.Normal("", StoreHost, o.bucket)
 	c.Net.Normal(StoreHost, "", o.bucket)

@@ -55,6 +55,9 @@
 // node, through a new node with an empty disk, and from the bucket alone. A run fails if too
 // little was acknowledged, or if a requested fault had no effect.
 //
+// Nodes compact and collect in the background. At every delete, a [Cluster] checks that neither
+// the current metadata nor the two newest checkpoints need the object, and fails the test if they do.
+//
 // # Building blocks
 //
 // [Switch] is the in-memory network. It fits any program that accepts dial and listen

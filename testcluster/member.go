@@ -52,7 +52,7 @@ func newNode(c *Cluster, i, expect int) *Node {
 	name := fmt.Sprintf("n%d", i+1)
 	c.Net.Host(name) // has an address from now on, which others may ask for
 	return &Node{
-		Name: name, Dir: filepath.Join(c.dir, name), Faults: blobtest.NewFaults(keepOpen{c.Store}),
+		Name: name, Dir: filepath.Join(c.dir, name), Faults: blobtest.NewFaults(c.checked),
 		Disk: newDisk(), Clock: new(Clock),
 		cluster: c, index: i, expect: expect,
 	}

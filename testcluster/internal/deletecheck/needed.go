@@ -1,0 +1,185 @@
+package deletecheck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+)
+
+// object is what is about to be deleted.
+type object struct {
+	key     string
+	epoch   fragment.Epoch // 0: it belongs to no chain
+	inChain bool           // it lies under chains/
+	n       uint64         // its number there
+	job     fragment.Job   // that wrote it, if it lies under packs/
+	// permanent says that it is not a readable fragment, and the first object under its key.
+	// A slow sealer may put a false seal or gap where a fragment was collected.
+	permanent bool
+	slices    []fragment.Slice
+}
+
+func describe(key string, body []byte, deletedBefore bool) object {
+	o := object{key: key}
+	if f, err := fragment.Decode(body); err == nil {
+		o.slices = f.Directory.Slices
+	}
+	if e, n, err := fragment.ParseChainKey(key); err == nil {
+		head, err := fragment.DecodeHead(body[:min(len(body), fragment.HeadLen)])
+		o.epoch, o.inChain, o.n = e, true, n
+		o.permanent = !deletedBefore && (err != nil || head.Kind != fragment.KindFragment)
+	} else if e, id, err := fragment.ParsePackKey(key); err == nil {
+		o.epoch, o.job = e, id.Job
+	} else if e, _, _, _, err := fragment.ParseIndexKey(key); err == nil {
+		o.epoch = e
+	}
+	return o
+}
+
+// view is what one state of the metadata says about an object. It outlives the state's lock.
+type view struct {
+	name  string
+	id    checkpoint.ID
+	chain *fsm.Chain // nil: unknown
+	live  []span     // the object's entries that are neither trimmed nor deleted
+}
+
+// span is the entries [from, to) of a log.
+type span struct {
+	log      fragment.LogID
+	from, to fragment.LSN
+}
+
+func viewOf(m *fsm.State, name string, o object) view {
+	v := view{name: name, id: checkpoint.Of(m)}
+	v.chain, _ = m.Chain(o.epoch)
+	for _, x := range o.slices {
+		end := x.First + fragment.LSN(x.Count)
+		if l, ok := m.Log(x.Log); ok && end > l.First {
+			v.live = append(v.live, span{x.Log, max(x.First, l.First), end})
+		}
+	}
+	return v
+}
+
+// neededIn returns why a view needs an object, or "".
+func (s *Store) neededIn(ctx context.Context, v view, o object) (string, error) {
+	c := v.chain
+	if c == nil {
+		return "its chain is unknown", nil
+	}
+	cuts := c.Cuts
+	if c.State == fsm.ChainSealed {
+		cuts = c.Compactable()
+	}
+	switch {
+	case o.inChain && c.State == fsm.ChainSealed && o.n > c.Seal.At:
+		return "", nil
+	case o.inChain && (o.n == 0 || o.n == c.Seal.At || o.permanent):
+		return "it is an opening, a gap or a seal", nil
+	case o.inChain && !c.Retired:
+		i := slices.IndexFunc(cuts, func(x fsm.Cut) bool { return x.From <= o.n && o.n < x.To })
+		if i < 0 || !cuts[i].Compacted() {
+			return "it lies in no compacted cut", nil
+		}
+		cuts = cuts[i : i+1]
+	case o.key == c.Seal.Index.Key || slices.ContainsFunc(cuts, func(x fsm.Cut) bool { return slices.Contains(copies(x.Index), o.key) }):
+		return "it is the index of a cut or of the seal", nil
+	case !o.job.IsZero() && (o.job == c.Compaction.Job || o.job.Compare(fragment.Job(v.id)) > 0):
+		return "its compaction has not ended", nil
+	case !o.inChain && o.job.IsZero():
+		return "", nil // an index that nothing names
+	}
+	return s.neededBy(ctx, cuts, v.live, o)
+}
+
+// neededBy returns why the indexes of cuts need an object that holds live, or "".
+func (s *Store) neededBy(ctx context.Context, cuts []fsm.Cut, live []span, o object) (string, error) {
+	live = slices.Clone(live)
+	for _, c := range cuts {
+		if !c.Compacted() && len(live) == 0 {
+			continue
+		}
+		x, err := s.index(ctx, c.Index, o.epoch)
+		if err != nil {
+			return "", err
+		}
+		if x.objects[o.key] {
+			return fmt.Sprintf("index %s points into it", c.Index.Key), nil
+		}
+		for i := range live {
+			for _, has := range x.spans[live[i].log] {
+				if has.from <= live[i].from && live[i].from < has.to {
+					live[i].from = has.to
+				}
+			}
+		}
+		live = slices.DeleteFunc(live, func(x span) bool { return x.from >= x.to })
+	}
+	if len(live) > 0 {
+		return fmt.Sprintf("no index has another place for its entries [%d, %d) of log %d", live[0].from, live[0].to, live[0].log), nil
+	}
+	return "", nil
+}
+
+// index is what the rows of an index object cover.
+type index struct {
+	objects map[string]bool           // by key
+	spans   map[fragment.LogID][]span // in order; adjacent ones are joined
+}
+
+// copies returns the keys under which an index is stored.
+func copies(ref fsm.Ref) []string {
+	e, id, err := fragment.ParsePackKey(ref.Key)
+	if err != nil {
+		return []string{ref.Key}
+	}
+	keys := fragment.CompactedIndexKeys(e, id.Job)
+	return keys[:]
+}
+
+func (s *Store) index(ctx context.Context, ref fsm.Ref, e fragment.Epoch) (*index, error) {
+	if x := s.indexes[ref]; x != nil {
+		return x, nil
+	}
+	var errs []error
+	for _, key := range copies(ref) {
+		var f fragment.Frozen
+		body, err := s.read(ctx, key)
+		if err == nil {
+			f, err = fragment.Decode(body)
+		}
+		if err == nil && f.Directory.Index == nil {
+			err = errors.New("it is no index")
+		}
+		if err == nil {
+			s.indexes[ref] = summarize(f.Directory.Index, e)
+			return s.indexes[ref], nil
+		}
+		errs = append(errs, fmt.Errorf("read %s: %w", key, err))
+	}
+	return nil, errors.Join(errs...)
+}
+
+func summarize(x *fragment.Index, e fragment.Epoch) *index {
+	sum := &index{objects: make(map[string]bool), spans: make(map[fragment.LogID][]span)}
+	for _, l := range x.Logs {
+		spans := sum.spans[l.Log]
+		for _, r := range l.Rows {
+			sum.objects[r.Object().Key(e)] = true
+			end := r.First + fragment.LSN(r.Count)
+			if last := len(spans) - 1; last >= 0 && spans[last].to == r.First {
+				spans[last].to = end
+			} else {
+				spans = append(spans, span{l.Log, r.First, end})
+			}
+		}
+		sum.spans[l.Log] = spans
+	}
+	return sum
+}
