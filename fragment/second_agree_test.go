@@ -45,13 +45,16 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		})
 	}
 	if x := dir.Index; x != nil {
-		o.Index = &second.Index{From: x.From, To: x.To, States: statesInSecond(x.States)}
+		o.Index = &second.Index{From: x.From, To: x.To, States: statesInSecond(x.States), Compacted: x.Compacted}
+		for _, listed := range x.Objects {
+			o.Index.Objects = append(o.Index.Objects, second.Listed{Job: second.Job(listed.ID.Job), N: listed.ID.N, Bytes: uint64(listed.Bytes)})
+		}
 		for _, l := range x.Logs {
 			log := second.IndexLog{Log: uint64(l.Log), Attachment: uint64(l.Attachment)}
 			for _, r := range l.Rows {
 				log.Rows = append(log.Rows, second.Row{
 					N: r.N, Lost: r.Lost, First: uint64(r.First), Count: r.Count, Offset: uint64(r.Offset), Length: uint64(r.Length),
-					TimeMin: int64(r.TimeMin), TimeMax: int64(r.TimeMax),
+					TimeMin: int64(r.TimeMin), TimeMax: int64(r.TimeMax), Job: second.Job(r.Job),
 				})
 			}
 			o.Index.Logs = append(o.Index.Logs, log)

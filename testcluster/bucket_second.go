@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -14,19 +15,7 @@ import (
 // ReadSecond is ReadBucket by a decoder that shares no code with wpd's: package
 // second.
 func ReadSecond(ctx context.Context, store segment.Store, names []string, l *Ledger) ([]Contents, error) {
-	var keys []string
-	for _, prefix := range []string{"index/", "chains/"} { // an index comes after what it speaks of
-		for key, err := range store.List(ctx, prefix, "") {
-			if err != nil {
-				return nil, fmt.Errorf("list the bucket: %w", err)
-			}
-			keys = append(keys, key)
-		}
-	}
-	logs, err := second.Read(keys, func(key string) ([]byte, error) {
-		b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
-		return b, err
-	})
+	logs, err := readSecond(ctx, store)
 	if err != nil {
 		return nil, fmt.Errorf("read the bucket by the second decoder: %w", err)
 	}
@@ -45,6 +34,43 @@ func ReadSecond(ctx context.Context, store segment.Store, names []string, l *Led
 		all = append(all, c)
 	}
 	return all, nil
+}
+
+// readSecond reads all logs, again and again until the collector has not overtaken it.
+func readSecond(ctx context.Context, store segment.Store) ([]*second.Log, error) {
+	for {
+		checkpoints, err := listKeys(ctx, store, "", "checkpoints/")
+		if err != nil {
+			return nil, err
+		}
+		keys, err := listKeys(ctx, store, "", "index/", "chains/") // an index comes after what it speaks of
+		if err != nil {
+			return nil, err
+		}
+		logs, readErr := second.Read(append(keys, checkpoints...), func(key string) ([]byte, error) {
+			b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
+			return b, err
+		})
+		newer, err := listKeys(ctx, store, slices.Max(append(checkpoints, "")), "checkpoints/")
+		if err != nil {
+			return nil, err
+		}
+		if len(newer) < 2 {
+			return logs, readErr
+		}
+	}
+}
+
+func listKeys(ctx context.Context, store segment.Store, after string, prefixes ...string) (keys []string, err error) {
+	for _, prefix := range prefixes {
+		for key, err := range store.List(ctx, prefix, after) {
+			if err != nil {
+				return nil, fmt.Errorf("list the bucket: %w", err)
+			}
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
 }
 
 // CheckBucket reads logs back from the bucket alone, once by [ReadBucket] and once by

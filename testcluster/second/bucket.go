@@ -21,10 +21,13 @@ type Log struct {
 // Range is a range of LSNs, half-open.
 type Range struct{ From, To uint64 }
 
-// Read reads all logs of a bucket, by id: deleted ones, too, since nothing in a bucket
-// tells of that. keys are those of its objects, in any order, and get returns one. Where
-// somebody writes meanwhile, indexes must have been listed before chains. What a gap
-// stands for is lost; any other damage is an error that names the object.
+// Read reads all logs of a bucket, by id. A deleted log is left out if the newest checkpoint
+// knows of the deletion. keys are those of the bucket's objects, in any order, and get returns
+// one. What a gap stands for is lost. Any other damage is an error that names the object, unless
+// the other checkpoint or the other copy of an index makes up for it.
+//
+// If nodes run meanwhile, the caller must list checkpoints first, then indexes, then chains. It
+// must also make the staleness check afterwards, whatever the result.
 func Read(keys []string, get func(key string) ([]byte, error)) ([]*Log, error) {
 	b := &bucket{get: get, chains: make(map[uint64]*chain), stays: make(map[uint64]*stay)}
 	if err := b.cluster(); err != nil {
@@ -35,13 +38,20 @@ func Read(keys []string, get func(key string) ([]byte, error)) ([]*Log, error) {
 			return nil, fmt.Errorf("key %q: %w", key, err)
 		}
 	}
+	var err error
+	if b.base, err = b.loadCheckpoint(); err != nil {
+		return nil, err
+	}
+	for epoch, record := range b.base.chains {
+		b.chain(epoch).chainRecord = *record
+	}
 	for _, epoch := range sorted(b.chains) {
 		if err := b.chains[epoch].read(b); err != nil {
 			return nil, err
 		}
 	}
 	var logs []*Log
-	err := attempt(func() { logs = b.logs() })
+	err = attempt(func() { logs = b.logs() })
 	return logs, err
 }
 
@@ -50,6 +60,9 @@ type bucket struct {
 	id     [16]byte
 	chains map[uint64]*chain // by epoch
 	stays  map[uint64]*stay  // by attachment
+
+	manifests []string    // keys
+	base      *checkpoint // that reading starts from
 }
 
 // cluster finds out whose the bucket is.
@@ -74,20 +87,20 @@ func (b *bucket) cluster() error {
 	return nil
 }
 
-// sort puts a key where it belongs. Others than those of chains and their indexes
-// tell nothing of logs.
+// sort puts a key where it belongs. Packs and the parts of checkpoints are found through
+// what names them, and other keys tell nothing of logs.
 func (b *bucket) sort(key string) {
 	part := strings.Split(key, "/")
+	if part[0] == "checkpoints" {
+		incarnation, index, _ := strings.Cut(strings.TrimPrefix(key, "checkpoints/"), "-")
+		must(number(incarnation) > 0 && number(index) > 0, "a checkpoint of nothing")
+		b.manifests = append(b.manifests, key)
+	}
 	if part[0] != "chains" && part[0] != "index" {
 		return
 	}
 	must(len(part) == 3, "%d parts", len(part))
-	epoch := number(part[1])
-	c := b.chains[epoch]
-	if c == nil {
-		c = &chain{epoch: epoch, keys: make(map[uint64]string), gaps: make(map[uint64]bool), held: make(map[uint64]map[uint64]Row)}
-		b.chains[epoch] = c
-	}
+	c := b.chain(number(part[1]))
 	if part[0] == "chains" {
 		c.keys[number(part[2])] = key
 		return
@@ -95,6 +108,13 @@ func (b *bucket) sort(key string) {
 	x := strings.Split(part[2], "-")
 	must(len(x) == 3, "%d parts of an index's", len(x))
 	c.indexes = append(c.indexes, indexKey{key: key, from: number(x[0]), to: number(x[1]), sum: x[2]})
+}
+
+func (b *bucket) chain(epoch uint64) *chain {
+	if b.chains[epoch] == nil {
+		b.chains[epoch] = &chain{epoch: epoch, keys: make(map[uint64]string), gaps: make(map[uint64]bool), held: make(map[uint64]map[uint64]Row)}
+	}
+	return b.chains[epoch]
 }
 
 // number reads one as keys have them.

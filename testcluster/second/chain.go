@@ -8,6 +8,8 @@ import (
 
 // chain is the objects of one chain epoch.
 type chain struct {
+	chainRecord // zero if the checkpoint does not know the chain
+
 	epoch   uint64
 	keys    map[uint64]string // of its objects
 	indexes []indexKey
@@ -21,15 +23,29 @@ type indexKey struct {
 	from, to uint64
 }
 
-// read takes in the chain, object by object, up to its seal or its open end.
+// read takes in the chain up to its seal or its open end: compacted cuts by their indexes, and
+// the rest object by object.
 func (c *chain) read(b *bucket) error {
+	if c.retired {
+		return nil
+	}
 	if key, ok := c.keys[0]; ok {
 		if err := b.use(key, c.epoch, 0, func(o *Object, _ []byte) { must(o.Kind == Opening, "no opening") }); err != nil {
 			return err
 		}
 	}
 	sealed := false
-	for c.end = 1; !sealed && c.keys[c.end] != ""; {
+	for c.end = 1; !sealed; {
+		if k, ok := c.compactedCut(c.end, c.end+1); ok {
+			if err := c.readCompacted(b, k); err != nil {
+				return err
+			}
+			c.end = k.to
+			continue
+		}
+		if c.keys[c.end] == "" {
+			break
+		}
 		if err := b.use(c.keys[c.end], c.epoch, c.end, func(o *Object, _ []byte) { sealed = c.take(b, o) }); err != nil {
 			return err
 		}
@@ -37,12 +53,25 @@ func (c *chain) read(b *bucket) error {
 			c.end++
 		}
 	}
+	if c.end < c.cutEnd() || c.end <= c.durable || c.sealAt > 0 && (c.end != c.sealAt || !sealed) {
+		return fmt.Errorf("chains/%016x/%016x: %w: the checkpoint says that the chain does not end here", c.epoch, c.end, ErrDamaged)
+	}
 	if !sealed {
 		if err := c.open(b); err != nil {
 			return err
 		}
 	}
 	return c.close(b)
+}
+
+// compactedCut returns the first compacted cut that holds any of the objects [from, to).
+func (c *chain) compactedCut(from, to uint64) (cut, bool) {
+	for _, k := range c.cuts {
+		if k.compacted() && k.from < to && from < k.to {
+			return k, true
+		}
+	}
+	return cut{}, false
 }
 
 // take adds what an object tells of logs, and says whether it is the seal.
@@ -64,9 +93,7 @@ func (c *chain) take(b *bucket, o *Object) (sealed bool) {
 	held := make(map[uint64]Row)
 	for _, s := range o.Slices {
 		b.stay(c, s.Log, s.Attachment).add(s)
-		held[s.Attachment] = Row{
-			N: o.N, First: s.First, Count: s.Count, Offset: s.Offset, Length: s.Length, TimeMin: s.TimeMin, TimeMax: s.TimeMax,
-		}
+		held[s.Attachment] = s.row(Job{}, o.N)
 	}
 	c.held[o.N] = held
 	if o.Index != nil {
@@ -96,8 +123,11 @@ func (c *chain) open(b *bucket) error {
 func (c *chain) close(b *bucket) error {
 	slices.SortFunc(c.indexes, func(x, y indexKey) int { return cmp.Compare(x.to, y.to) })
 	for _, k := range c.indexes {
+		if _, replaced := c.compactedCut(k.from, max(k.to, k.from+1)); replaced {
+			continue
+		}
 		if err := b.use(k.key, c.epoch, k.to, func(o *Object, body []byte) {
-			must(o.Kind == IndexObject && o.Index.From == k.from && fmt.Sprintf("%08x", crc(body)) == k.sum, "the index of another range")
+			must(o.Kind == IndexObject && !o.Index.Compacted && o.Index.From == k.from && fmt.Sprintf("%08x", crc(body)) == k.sum, "the index of another range")
 			must(k.to <= c.end, "it speaks of object %d, and the chain ends at %d", k.to-1, c.end)
 			c.compare(o.Index)
 			for _, s := range o.Index.States {
@@ -112,8 +142,8 @@ func (c *chain) close(b *bucket) error {
 	return nil
 }
 
-// compare holds an index against the slices that it speaks of. What it says of a gap
-// nothing else tells.
+// compare holds an index against the slices that it speaks of. What it says of a gap, or
+// of an object that was compacted since, nothing else tells.
 func (c *chain) compare(x *Index) {
 	left := 0
 	for n := x.From; n < x.To; n++ {
@@ -121,7 +151,7 @@ func (c *chain) compare(x *Index) {
 	}
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
-			if !r.Lost && !c.gaps[r.N] {
+			if _, gone := c.compactedCut(r.N, r.N+1); !gone && !r.Lost && !c.gaps[r.N] {
 				must(c.held[r.N][l.Attachment] == r, "the index says %+v of log %d, object %d says %+v", r, l.Log, r.N, c.held[r.N][l.Attachment])
 				left--
 			}

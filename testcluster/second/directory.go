@@ -11,7 +11,7 @@ type (
 		Node   string
 		Number uint64
 	}
-	// Slice is where the batches of one log are in a fragment, and they.
+	// Slice is where the batches of one log are in a fragment or a pack, and they.
 	Slice struct {
 		Log, Attachment, First, Count uint64
 		TimeMin, TimeMax              int64
@@ -58,6 +58,9 @@ func (o *Object) directory(b []byte) {
 			o.States = list(s, s.state)
 		case 0x87:
 			o.Index = s.index()
+		case 0x88:
+			must(o.Index == nil, "two indexes")
+			o.Index = s.compactedIndex()
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

@@ -48,35 +48,65 @@ func (s *stay) add(x Slice) {
 	s.next = x.First + x.Count
 }
 
-// logs puts the stays of each log together. Attachments ascend, and an extent ends
-// where the next begins.
+// logs puts the stays of each log together: first the extents that the checkpoint names, then
+// later attachments, which ascend. An extent ends where the next begins.
 func (b *bucket) logs() (logs []*Log) {
 	all := make(map[uint64]*Log)
+	for id, r := range b.base.logs {
+		l := &Log{ID: id, Name: r.name, First: r.trim, Next: 1}
+		for _, x := range r.extents {
+			l.reach(x.first, x.epoch)
+			if s := b.stays[x.attachment]; s != nil {
+				must(s.log == id && s.epoch == x.epoch, "attachment %d is not where the checkpoint says", x.attachment)
+				l.add(s)
+			}
+			if x.end != 0 {
+				l.reach(x.end, x.epoch)
+			}
+		}
+		all[id] = l
+	}
 	for _, attachment := range sorted(b.stays) {
 		s := b.stays[attachment]
-		if all[s.log] == nil {
+		if all[s.log] == nil && s.log > b.base.highestLog {
 			all[s.log] = &Log{ID: s.log, First: 1, Next: 1}
 		}
-		all[s.log].add(s)
+		if l := all[s.log]; l != nil && attachment > b.base.highestAttachment {
+			l.add(s)
+			if a := s.attached; a != nil {
+				l.Name, l.First = a.Name, max(l.First, a.Trim)
+			}
+		}
 	}
 	for _, id := range sorted(all) {
-		l := all[id]
-		l.Entries = slices.DeleteFunc(l.Entries, func(e Entry) bool { return e.LSN < l.First })
-		l.Lost = slices.DeleteFunc(l.Lost, func(r Range) bool { return r.To <= l.First })
-		logs = append(logs, l)
+		all[id].trim()
+		logs = append(logs, all[id])
 	}
 	return logs
 }
 
-func (l *Log) add(s *stay) {
-	must(s.first >= l.Next, "log %d goes on at %d in chain %d, and was at %d before", l.ID, s.first, s.epoch, l.Next)
-	if s.first > l.Next {
-		l.Lost = append(l.Lost, Range{l.Next, s.first})
+// reach notes that the log was at an LSN on a chain: what is missing before it is lost.
+func (l *Log) reach(lsn, epoch uint64) {
+	must(lsn >= l.Next, "log %d goes on at %d in chain %d, and was at %d before", l.ID, lsn, epoch, l.Next)
+	if lsn > l.Next {
+		l.Lost = append(l.Lost, Range{l.Next, lsn})
 	}
+	l.Next = lsn
+}
+
+func (l *Log) add(s *stay) {
+	l.reach(s.first, s.epoch)
 	l.Entries = append(l.Entries, s.entries...)
 	l.Lost = append(l.Lost, s.lost...)
 	l.Next = s.next
-	if a := s.attached; a != nil {
-		l.Name, l.First = a.Name, max(l.First, a.Trim)
+}
+
+// trim drops all that lies below the trim point.
+func (l *Log) trim() {
+	l.Entries = slices.DeleteFunc(l.Entries, func(e Entry) bool { return e.LSN < l.First })
+	l.Lost = slices.DeleteFunc(l.Lost, func(r Range) bool { return r.To <= l.First })
+	if len(l.Lost) > 0 {
+		l.Lost[0].From = max(l.Lost[0].From, l.First)
 	}
+	l.Next = max(l.Next, l.First)
 }

@@ -16,9 +16,10 @@ const (
 	Seal
 	Gap
 	IndexObject
+	Pack
 )
 
-// Object is one object of a chain, or an index object. Its fields have the names,
+// Object is one object of a chain, an index object or a pack. Its fields have the names,
 // and the order, of the document.
 type Object struct {
 	Kind                 byte
@@ -107,12 +108,12 @@ func (o *Object) decode(b []byte) {
 	}
 	o.directory(dir)
 	o.checkKind()
-	end, log := uint64(headLen), uint64(0)
+	end, last := uint64(headLen), new(Slice)
 	for i := range o.Slices {
 		s := &o.Slices[i]
 		must(s.Offset == end, "a hole between slices")
-		must(s.Log > log, "slices out of order")
-		log = s.Log
+		must(s.Log > last.Log || o.Kind == Pack && s.Log == last.Log && s.First >= last.First+last.Count, "slices out of order")
+		last = s
 		end += s.Length
 		s.batches(b[s.Offset:end], o.Epoch)
 	}
@@ -121,10 +122,11 @@ func (o *Object) decode(b []byte) {
 
 // checkKind holds an object against the table of kinds.
 func (o *Object) checkKind() {
-	must(o.Kind >= Fragment && o.Kind <= IndexObject, "kind %d", o.Kind)
+	must(o.Kind >= Fragment && o.Kind <= Pack, "kind %d", o.Kind)
 	must((o.Kind == Opening) == (o.Opening != nil), "a section for openings")
 	must((o.Kind == Seal || o.Kind == Gap) == (o.Seal != nil), "a section for seals")
-	must(o.Kind == Fragment || o.Slices == nil, "slices")
+	must(o.Kind == Fragment || (o.Kind == Pack) == (o.Slices != nil), "slices")
+	must(o.Index == nil || o.Kind == IndexObject || o.Kind != Pack && !o.Index.Compacted, "an index in kind %d", o.Kind)
 	must((o.Kind == Opening) == (o.N == 0), "number %d", o.N)
 	must(o.Kind != IndexObject || o.Index != nil && o.Index.To == o.N, "index")
 }

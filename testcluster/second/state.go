@@ -27,6 +27,9 @@ type (
 		From, To uint64
 		Logs     []IndexLog
 		States   []State
+		// Compacted says that it is a compacted index. Its rows then point into Objects.
+		Compacted bool
+		Objects   []Listed
 	}
 	// IndexLog is one stay of a log on a chain.
 	IndexLog struct {
@@ -39,6 +42,7 @@ type (
 		Lost                         bool
 		First, Count, Offset, Length uint64
 		TimeMin, TimeMax             int64
+		Job                          Job // not zero: N is a pack of this job
 	}
 )
 
@@ -66,21 +70,32 @@ func (c *cursor) producer() Producer {
 func (c *cursor) index() *Index {
 	x := &Index{From: c.uvarint()}
 	x.To = x.From + c.uvarint()
-	x.Logs = list(c, func() IndexLog {
+	x.Logs = c.indexLogs(func(r *Row, step uint64) { r.N += step }, x)
+	x.States = list(c, c.state)
+	return x
+}
+
+// indexLogs reads the logs of an index. locate sets a row's object from its first field.
+func (c *cursor) indexLogs(locate func(r *Row, field uint64), x *Index) []IndexLog {
+	return list(c, func() IndexLog {
 		l := IndexLog{Log: c.uvarint(), Attachment: c.uvarint()}
 		r := Row{N: x.From}
 		l.Rows = list(c, func() Row {
 			n := c.uvarint()
-			r.N, r.Lost = r.N+n>>1, n&1 == 1
+			r.Lost = n&1 == 1
+			locate(&r, n>>1)
 			r.First += r.Count + c.uvarint()
 			r.Count, r.Offset, r.Length = c.uvarint(), c.uvarint(), c.uvarint()
 			r.TimeMin = r.TimeMax + c.zigzag()
 			r.TimeMax = r.TimeMin + c.zigzag()
-			must(r.N >= x.From && r.N < x.To, "a row of object %d", r.N)
+			must(r.Job != Job{} || r.N >= x.From && r.N < x.To, "a row of object %d", r.N)
 			return r
 		})
 		return l
 	})
-	x.States = list(c, c.state)
-	return x
+}
+
+// row is the row of a slice in object n.
+func (s *Slice) row(job Job, n uint64) Row {
+	return Row{Job: job, N: n, First: s.First, Count: s.Count, Offset: s.Offset, Length: s.Length, TimeMin: s.TimeMin, TimeMax: s.TimeMax}
 }
