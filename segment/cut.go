@@ -212,8 +212,15 @@ func loadIndex(ctx context.Context, store Store, c Chain, cuts []Cut, attached f
 	f := newFindings(c.Epoch, last.From, base, stays)
 	if remade != nil {
 		f.carry(remade)
+		f.lost = remade.lost // the states that this index starts from may lack something
 	}
-	if err := readSure(ctx, store, c, last.From, last.To, isLost, f.add); err != nil {
+	err = readSure(ctx, store, c, last.From, last.To, isLost, func(l link) {
+		if l.head.Kind == fragment.KindSeal { // a stale sealer put it where a fragment was collected
+			l.damage = fs.ErrNotExist
+		}
+		f.add(l)
+	})
+	if err != nil {
 		return nil, nil, err
 	}
 	if attached != nil {

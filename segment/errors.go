@@ -14,6 +14,9 @@ var (
 	ErrSealed = errors.New("chain is sealed")
 	// ErrClosed: the writer, or the reader, was closed.
 	ErrClosed = errors.New("closed")
+	// ErrStale: the metadata behind a View are too old to explain what is in the
+	// bucket. The caller repeats with newer ones.
+	ErrStale = errors.New("this node's metadata are behind the bucket")
 )
 
 // ForeignError: an object stands where only this chain's writer may put one.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -14,6 +15,9 @@ import (
 // nodes and reach no disk, so their version is that of the whole feed.
 const (
 	feedVersion = 1
+	// feedVersionCompacted follows each cut of the opening with the job that compacted it,
+	// or two zeros. Only a chain with a compacted cut uses it, and all nodes know it by then.
+	feedVersionCompacted = 2
 	// FeedFrameMax bounds a frame, in bytes.
 	FeedFrameMax = 1 << 20
 
@@ -61,9 +65,17 @@ func appendCut(dst []byte, c Cut) []byte {
 }
 
 func openingMessage(at uint64, e fragment.Epoch, cuts []Cut) [][]byte {
-	body := appendNumbers(nil, at, feedVersion, uint64(e), uint64(len(cuts)))
+	version := uint64(feedVersion)
+	if slices.ContainsFunc(cuts, Cut.Compacted) {
+		version = feedVersionCompacted
+	}
+	body := appendNumbers(nil, at, version, uint64(e), uint64(len(cuts)))
 	for _, c := range cuts {
 		body = appendCut(body, c)
+		if version == feedVersionCompacted {
+			_, id, _ := fragment.ParsePackKey(c.Index.Key) // zero if it is not compacted
+			body = appendNumbers(body, id.Job.Incarnation, id.Job.Index)
+		}
 	}
 	return frames(feedOpening, body)
 }

@@ -22,6 +22,7 @@ type filling struct {
 	since    time.Time // when the first thing came in
 	lone     bool      // nothing else was on its way then, to the store or to us
 	kept     bool      // for what is said to come, see lingerPolicy
+	forced   bool      // it is sent even if it holds nothing
 	builder  fragment.Builder
 	attached []fragment.Attached
 	logs     map[fragment.LogID]*touched
@@ -56,7 +57,7 @@ func newFilling(n uint64) *filling {
 	return &filling{n: n, logs: make(map[fragment.LogID]*touched), carryOver: &carryOver{ready: make(chan struct{})}}
 }
 
-func (f *filling) empty() bool { return len(f.logs) == 0 }
+func (f *filling) empty() bool { return len(f.logs) == 0 && !f.forced }
 
 func (f *filling) size() int { return f.builder.Len() + f.extra }
 

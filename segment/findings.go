@@ -170,6 +170,9 @@ func (f *findings) carry(earlier *findings) {
 	f.run, f.last, f.untold, f.told = earlier.run, earlier.last, earlier.untold, earlier.told
 }
 
+// incomplete reports whether any object was lost.
+func (f *findings) incomplete() bool { return len(f.lost) > 0 || f.untold || f.run > 0 }
+
 // index is what the chain held up to at.
 func (f *findings) index(at uint64) *fragment.Index {
 	f.settle()

@@ -101,8 +101,9 @@ func (f *Follower) message(kind byte, b *feedBody, came time.Time) error {
 }
 
 func (f *Follower) opening(b *feedBody) error {
-	if v := b.number(); v != feedVersion {
-		b.fail("version %d, want %d", v, feedVersion)
+	version := b.number()
+	if version != feedVersion && version != feedVersionCompacted {
+		b.fail("version %d, want %d or %d", version, feedVersion, feedVersionCompacted)
 	}
 	if e := fragment.Epoch(b.number()); e != f.chain.Epoch {
 		b.fail("of chain %d, want %d", uint64(e), uint64(f.chain.Epoch))
@@ -111,6 +112,11 @@ func (f *Follower) opening(b *feedBody) error {
 	var cuts []Cut
 	for from := uint64(1); n > 0 && b.err == nil; n-- {
 		c := b.cut(f.chain.Epoch, from)
+		if version == feedVersionCompacted {
+			if job := (fragment.Job{Incarnation: b.number(), Index: b.number()}); !job.IsZero() {
+				c.Index.Key = fragment.CompactedIndexKeys(f.chain.Epoch, job)[0]
+			}
+		}
 		cuts, from = append(cuts, c), c.To
 	}
 	if err := b.end(); err != nil {

@@ -89,7 +89,7 @@ func TestTakeChecks(t *testing.T) {
 		"an empty message":     {testChain, change(first, []byte{feedAlive, 0}), "cut off"},
 		"a time out of range":  {testChain, change(first, append([]byte{feedAlive, 0}, appendNumbers(nil, 1<<63, 15)...)), "a time of"},
 		"a message breaks off": {testChain, change(first, []byte{feedFragment, frameMore, 1}, all[len(all)-1]), "breaks off"},
-		"another version":      {testChain, change(0, append([]byte{feedOpening, 0}, appendNumbers(nil, 1, 2, 7, 0)...)), "version 2, want 1"},
+		"another version":      {testChain, change(0, append([]byte{feedOpening, 0}, appendNumbers(nil, 1, 3, 7, 0)...)), "version 3, want 1 or 2"},
 		"cuts are cut off":     {testChain, change(0, append([]byte{feedOpening, 0}, appendNumbers(nil, 1, 1, 7, 1<<40)...)), "cut off"},
 		"an empty cut":         {testChain, change(0, append([]byte{feedOpening, 0}, appendNumbers(nil, 1, 1, 7, 1, 1, 1, 0, 0, 0, 0)...)), "cut [1, 1)"},
 		"bytes behind it":      {testChain, change(2, append(slices.Clone(all[2]), 1)), "1 bytes are left over"},

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -18,7 +19,17 @@ import (
 // Errors: the context's; whatever keeps the store from answering; one that Is
 // fragment.ErrCorrupt where an object is damaged: what lies before it is known
 // then, and only a sealer says what becomes of the rest.
+//
+// Walk is right only if nothing of the chain is ever collected: see WalkChecked.
 func (f *Follower) Walk(ctx context.Context, store Store) error {
+	return f.WalkChecked(ctx, store, func(context.Context) error { return nil })
+}
+
+// WalkChecked is Walk for a chain whose objects may be collected. A hole, a seal or a gap
+// may then stand where a fragment was. So it calls fresh after it has read anything but a
+// fragment, and takes that in only if fresh returns nil. fresh is the staleness check of the
+// metadata whose cuts the caller has passed to Committed.
+func (f *Follower) WalkChecked(ctx context.Context, store Store, fresh func(context.Context) error) error {
 	select {
 	case f.walking <- struct{}{}:
 		defer func() { <-f.walking }()
@@ -26,7 +37,7 @@ func (f *Follower) Walk(ctx context.Context, store Store) error {
 		return ctx.Err()
 	}
 	if _, _, known := f.Current(); !known {
-		if err := f.leap(ctx, store); err != nil {
+		if err := f.leap(ctx, store, fresh); err != nil {
 			return fmt.Errorf("walk chain %d: %w", uint64(f.chain.Epoch), err)
 		}
 	}
@@ -41,6 +52,12 @@ func (f *Follower) Walk(ctx context.Context, store Store) error {
 		})
 		if err != nil {
 			return fmt.Errorf("walk chain %d: %w", uint64(f.chain.Epoch), err)
+		}
+		if i := slices.IndexFunc(links, link.needsCheck); i >= 0 {
+			if err := fresh(ctx); err != nil {
+				_, _ = f.takeLinks(links[:i], began) // fragments only, which cannot fail
+				return fmt.Errorf("walk chain %d: %w", uint64(f.chain.Epoch), err)
+			}
 		}
 		if hole, err := f.takeLinks(links, began); hole || err != nil {
 			return err
@@ -80,7 +97,7 @@ func (f *Follower) takeLinkLocked(l link) {
 
 // leap takes in what was surely durable: by sums, where there are any. If
 // something is in the way, it does nothing, and the walk gets there.
-func (f *Follower) leap(ctx context.Context, store Store) error {
+func (f *Follower) leap(ctx context.Context, store Store, fresh func(context.Context) error) error {
 	from := f.Durable() + 1
 	sure, err := gallop(ctx, store, f.chain, from)
 	if err != nil {
@@ -100,6 +117,11 @@ func (f *Follower) leap(ctx context.Context, store Store) error {
 			return nil
 		}
 	}
+	if slices.ContainsFunc(links, link.needsCheck) {
+		if err := fresh(ctx); err != nil {
+			return err
+		}
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.have.next() == from {
@@ -109,5 +131,8 @@ func (f *Follower) leap(ctx context.Context, store Store) error {
 	}
 	return nil
 }
+
+// needsCheck reports whether the link is anything but a fragment of the chain's writer.
+func (l link) needsCheck() bool { return l.damage != nil || l.head.Kind != fragment.KindFragment }
 
 var errInTheWay = errors.New("an object is missing that was durable once")

@@ -22,7 +22,7 @@ func (c Cut) Compacted() bool {
 // Errors: fs.ErrNotExist and fragment.ErrCorrupt if that fails too; the store's.
 func ReadIndex(ctx context.Context, store Store, c Chain, cuts []Cut) (*fragment.Index, error) {
 	x, rebuilt, err := loadIndex(ctx, store, c.valid(), cuts, nil)
-	if err == nil && rebuilt != nil && (len(rebuilt.lost) > 0 || rebuilt.untold || rebuilt.run > 0) {
+	if err == nil && rebuilt != nil && rebuilt.incomplete() {
 		return nil, &fragment.CorruptError{Object: cuts[len(cuts)-1].Index.Key,
 			Reason: "it is damaged or missing, and so are fragments that it would be rebuilt from"}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -34,6 +36,8 @@ const (
 	mergeRead = 4
 	// rankFull is that of a cut that is as large as it may be.
 	rankFull = 255
+	// rankNext asks replace for one rank more than the replaced cuts have.
+	rankNext = 0
 )
 
 // mergeCuts merges cuts as long as there are any to merge. Nothing waits for it,
@@ -51,6 +55,14 @@ func (w *Writer) mergeCuts(ctx context.Context) {
 		err := w.merge(ctx, cuts, i, j)
 		switch {
 		case err == nil:
+			continue
+		case errors.Is(err, ErrStale):
+			w.segment.full(cuts[i:j]) // compaction takes these
+			continue
+		case errors.Is(err, fragment.ErrCorrupt), errors.Is(err, fs.ErrNotExist):
+			// A merge would make a loss permanent. If the objects were collected, it is no loss.
+			w.opts.Logger.Debug("cuts are not merged", "chain", w.chain.Epoch, "from", cuts[i].From, "to", cuts[j-1].To, "err", err)
+			w.segment.full(cuts[i : i+1])
 			continue
 		case ctx.Err() == nil:
 			w.opts.Metrics.mergeErrors.Inc()
@@ -91,9 +103,14 @@ func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
 			return fmt.Errorf("commit: %w", err)
 		}
 		w.opts.Metrics.merges.Inc()
-		return w.segment.merged(c, len(all))
+		rank := uint8(rankFull)
+		if len(all) == mergeRun {
+			rank = rankNext
+		}
+		w.segment.replace(c, rank)
+		return nil
 	}
-	w.segment.full(i)
+	w.segment.full(cuts[i : i+1])
 	return nil
 }
 
@@ -104,8 +121,7 @@ func (w *Writer) committedIndex(ctx context.Context, cuts []Cut) (*fragment.Inde
 			return x, nil
 		}
 	}
-	x, _, err := loadIndex(ctx, w.store, w.chain, cuts, nil)
-	return x, err
+	return ReadIndex(ctx, w.store, w.chain, cuts)
 }
 
 // joined is the index of a run of cuts, of which each begins where the one
@@ -145,29 +161,38 @@ func nextRun(ranks []uint8) (i, j int) {
 	return 0, 0
 }
 
-// merged takes in that one cut is in the place of so many. Readers that have the
-// others yet may go on with them.
-func (s *openSegment) merged(c Cut, n int) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := range s.cuts {
-		if j := i + n; s.cuts[i].From == c.From && j <= len(s.cuts) && s.cuts[j-1].To == c.To {
-			rank := uint8(rankFull)
-			if n == mergeRun {
-				rank = s.ranks[i] + 1
-			}
-			cuts, ranks := append([]Cut(nil), s.cuts[:i]...), append([]uint8(nil), s.ranks[:i]...)
-			s.cuts = append(append(cuts, c), s.cuts[j:]...)
-			s.ranks = append(append(ranks, rank), s.ranks[j:]...)
-			return nil
+// Compacted tells the writer the chain's cuts as the metadata have them. The writer adopts
+// the compacted ones, so that its own list stays short and it does not try to merge them.
+func (w *Writer) Compacted(cuts []Cut) {
+	for _, c := range cuts {
+		if c.Compacted() {
+			w.segment.replace(c, rankFull)
 		}
 	}
-	return errors.New("the cuts that were merged are not there any more")
 }
 
-// full takes in that no other fits to a cut.
-func (s *openSegment) full(i int) {
+// replace puts a cut in the place of those that cover its range exactly. If there are none,
+// a compaction has replaced them first. Readers may go on with the old list.
+func (s *openSegment) replace(c Cut, rank uint8) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.ranks[i] = rankFull
+	i, j := cutAt(s.cuts, c.From), cutAt(s.cuts, c.To)
+	if i >= j || s.cuts[i] == c || s.cuts[i].From != c.From || s.cuts[j-1].To != c.To ||
+		!c.Compacted() && slices.ContainsFunc(s.cuts[i:j], Cut.Compacted) {
+		return
+	}
+	if rank == rankNext {
+		rank = min(s.ranks[i], rankFull-1) + 1
+	}
+	s.cuts = slices.Concat(s.cuts[:i], []Cut{c}, s.cuts[j:])
+	s.ranks = slices.Replace(s.ranks, i, j, rank)
+}
+
+// full excludes cuts from further merges.
+func (s *openSegment) full(cuts []Cut) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range cuts {
+		s.ranks[cutAt(s.cuts, c.From)] = rankFull
+	}
 }

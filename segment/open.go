@@ -48,9 +48,11 @@ type openSegment struct {
 	after   map[fragment.LogID]fragment.LogState // states of all logs behind it; set with planned
 	working chan struct{}                        // closed when the one who works on the cut stops; nil if nobody does
 	base    map[fragment.LogID]fragment.LogState // states of all logs at the last cut
-	cuts    []Cut                                // committed by this writer
+	cuts    []Cut                                // committed; see Writer.Compacted
 	ranks   []uint8                              // how often each of cuts was merged; see mergeRun
 	begun   time.Time                            // when fresh began
+
+	lastSlices int // how many slices the last cut holds
 
 	opened time.Time          // when the chain was
 	feeds  map[*feed]struct{} // get what changes from now on
@@ -151,6 +153,7 @@ func mergeStates(base, later map[fragment.LogID]fragment.LogState) map[fragment.
 func (s *openSegment) committed(c Cut, states map[fragment.LogID]fragment.LogState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.lastSlices = s.cutting.slices
 	s.cutting, s.planned, s.after, s.base = nil, nil, nil, states
 	s.cuts, s.ranks = append(s.cuts, c), append(s.ranks, 0)
 	s.tellLocked(func(at uint64) [][]byte { return frames(feedCut, appendCut(appendNumbers(nil, at), c)) })

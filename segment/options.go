@@ -65,7 +65,8 @@ type Options struct {
 	// Commit makes a cut part of the metadata. nil: no cuts are made.
 	Commit func(ctx context.Context, c Cut) error
 	// Merge puts a cut in the place of those in the metadata that cover its
-	// range exactly. The same again must do no harm. nil: cuts are not merged.
+	// range exactly. The same again must do no harm. ErrStale means that
+	// compaction has taken some of them. nil: cuts are not merged.
 	Merge func(ctx context.Context, c Cut) error
 	// MergeBytes bounds the index object of a merged cut; default 2 MiB.
 	MergeBytes int

@@ -42,126 +42,6 @@ func (r *Reader) Close() {
 	r.wg.Wait()
 }
 
-// View is a chain as far as it can be read: either what is open, or its cuts
-// and its seal.
-type View struct {
-	Chain  Chain
-	Cuts   []Cut
-	Sealed *Cut // [last cut, seal), once the chain is sealed
-	Open   Open // before that; it knows its own cuts
-	// Attached lists, of a sealed chain, the logs that are on no later one.
-	// It is asked if the last index must be made again.
-	Attached func() []Stay
-}
-
-// Rows returns up to most rows of a log's stay, from the one that holds from
-// on, of one segment: the next call goes on behind the last. None means that
-// the chain holds no such LSN (yet).
-func (r *Reader) Rows(ctx context.Context, v View, k Stay, from fragment.LSN, most int) ([]fragment.Row, error) {
-	cuts := v.Cuts
-	if v.Open != nil {
-		if rows := v.Open.Rows(k, from, most); len(rows) > 0 {
-			return rows, nil
-		}
-		cuts = v.Open.Cuts() // after the rows: what is in neither was never there
-	} else if v.Sealed != nil {
-		cuts = append(cuts[:len(cuts):len(cuts)], *v.Sealed)
-	}
-	lo, hi := 0, len(cuts)
-	for lo < hi {
-		mid := (lo + hi) / 2
-		x, err := r.index(ctx, v, cuts[:mid+1])
-		if err != nil {
-			return nil, err
-		}
-		if st, ok := x.State(k.Log); ok && st.Attachment >= k.Attachment && st.End > from {
-			hi = mid
-		} else {
-			lo = mid + 1
-		}
-	}
-	if lo == len(cuts) {
-		return nil, nil
-	}
-	x, err := r.index(ctx, v, cuts[:lo+1])
-	if err != nil {
-		return nil, err
-	}
-	rows := rowsFrom(x.Find(k.Log, k.Attachment), from, most)
-	if st, _ := x.State(k.Log); len(rows) == 0 || rows[0].First > from {
-		// The chain held it, but its index does not say where.
-		hole := fragment.Row{N: x.From, First: from, Count: uint64(st.End - from), Lost: true}
-		if len(rows) > 0 {
-			hole.Count = uint64(rows[0].First - from)
-		}
-		return []fragment.Row{hole}, nil
-	}
-	return rows, nil
-}
-
-// Final returns the index at the end of a sealed chain, which knows where all
-// its logs ended.
-func (r *Reader) Final(ctx context.Context, v View) (*fragment.Index, error) {
-	return r.index(ctx, v, append(v.Cuts[:len(v.Cuts):len(v.Cuts)], *v.Sealed))
-}
-
-// State returns where a log stands at the end of a chain, as far as that is
-// known. False: the chain holds nothing of it.
-func (r *Reader) State(ctx context.Context, v View, log fragment.LogID) (fragment.LogState, bool, error) {
-	if v.Sealed != nil {
-		x, err := r.Final(ctx, v)
-		if err != nil {
-			return fragment.LogState{}, false, err
-		}
-		s, ok := x.State(log)
-		return s, ok, nil
-	}
-	s, ok := v.Open.State(log)
-	cuts := v.Open.Cuts() // after the state: what is not in it is in one of these
-	if len(cuts) == 0 {
-		return s, ok, nil
-	}
-	x, err := r.index(ctx, v, cuts)
-	if err != nil {
-		return fragment.LogState{}, false, err
-	}
-	before, found := x.State(log)
-	switch {
-	case !found:
-		return s, ok, nil
-	case ok && s.Attachment >= before.Attachment:
-		return before.Merge(s), true, nil
-	}
-	return before, true, nil
-}
-
-// index returns the index of the last of cuts, of which there must be one. If
-// its object is damaged or missing, the index is made again from the chain.
-func (r *Reader) index(ctx context.Context, v View, cuts []Cut) (*fragment.Index, error) {
-	ref := cuts[len(cuts)-1].Index
-	if x := r.cache.index(ref.Key); x != nil {
-		return x, nil
-	}
-	var attached func() []Stay
-	if v.Sealed != nil && len(cuts) > len(v.Cuts) {
-		attached = v.Attached
-	}
-	got, err := r.once(ctx, ref.Key, func(ctx context.Context) (any, error) {
-		if x := r.cache.index(ref.Key); x != nil { // it came in between
-			return x, nil
-		}
-		x, _, err := loadIndex(ctx, r.indexStore(ref), v.Chain, cuts, attached)
-		if err == nil {
-			r.cache.putIndex(ref.Key, x, int(ref.Size))
-		}
-		return x, err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return got.(*fragment.Index), nil
-}
-
 // once runs f for all that ask for key at the same time. A caller whose ctx
 // ends stops waiting; the read goes on for the others.
 func (r *Reader) once(ctx context.Context, key string, f func(ctx context.Context) (any, error)) (any, error) {
@@ -221,6 +101,10 @@ type Slice struct {
 // result; an error means that the store did not answer.
 func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragment.Row) (Slice, error) {
 	key := fragment.ChainKey(e, row.N)
+	if row.Lost && !row.Job.IsZero() {
+		key = fragment.CompactedIndexKeys(e, row.Job)[0]
+		return lostRow(key, row, &fragment.CorruptError{Object: key, Reason: "both copies of this index are damaged or missing"}), nil
+	}
 	if row.Lost {
 		return lostRow(key, row, &LostError{Object: key, Epoch: e, N: row.N}), nil
 	}

@@ -108,7 +108,15 @@ func (s *Service) Info(ctx context.Context, id fragment.LogID) (api.LogInfo, err
 
 // info tells of a log by this node's metadata. It looks at every index that
 // holds a part of the log.
-func (s *Service) info(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
+func (s *Service) info(ctx context.Context, id fragment.LogID) (info api.LogInfo, err error) {
+	err = s.retryStale(ctx, func() error {
+		info, err = s.tryInfo(ctx, id)
+		return err
+	})
+	return info, err
+}
+
+func (s *Service) tryInfo(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
 	l, err := s.log(ctx, id)
 	if err != nil {
 		return api.LogInfo{}, err
@@ -149,7 +157,7 @@ func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, 
 	}
 	k := segment.Stay{Log: info.ID, Attachment: x.Attachment, First: x.First}
 	for lsn := x.First; lsn < to; {
-		rows, err := s.reader.Rows(ctx, v, k, lsn, 1<<20)
+		rows, err := s.reader.Rows(ctx, v.View, k, lsn, 1<<20)
 		if err != nil {
 			return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
 		}

@@ -70,7 +70,9 @@ func (s *Service) attachGated(ctx context.Context, l *log) (*chain, error) {
 		default:
 			err = s.attach(ctx, l, st)
 		}
-		if err != nil {
+		if errors.Is(err, segment.ErrStale) && n < staleTries {
+			s.catchUp(ctx)
+		} else if err != nil {
 			return nil, err
 		}
 		if err := ctx.Err(); err != nil {

@@ -27,6 +27,10 @@ type chain struct {
 	taken   atomic.Uint64 // bytes of batches, since it was opened
 	retired bool          // nobody needs it any more; guarded by Service.mu
 	idle    idleness
+
+	cutsChanged chan struct{} // wakes tendCuts
+	watched     *fsm.Chain    // what lookAtChains saw last; only it uses this
+	converted   atomic.Pointer[convertedCuts]
 }
 
 // alive says whether a chain takes batches.
@@ -155,7 +159,7 @@ func (s *Service) open(ctx context.Context, b *chainSlot) error {
 	if err != nil {
 		return fmt.Errorf("get a chain epoch: %w", err)
 	}
-	c := &chain{epoch: epoch, log: b.log, over: make(chan struct{}), settled: make(chan struct{})}
+	c := &chain{epoch: epoch, log: b.log, over: make(chan struct{}), settled: make(chan struct{}), cutsChanged: make(chan struct{}, 1)}
 	if c.writer, err = segment.Create(ctx, s.cfg.Store, s.identity(epoch), s.segmentOptions(c)); err != nil {
 		return fmt.Errorf("open chain %d: %w", uint64(epoch), err)
 	}
@@ -177,6 +181,7 @@ func (s *Service) open(ctx context.Context, b *chainSlot) error {
 	b.chain = c
 	close(b.ready)
 	s.wg.Go(func() { s.keep(c) })
+	s.wg.Go(func() { s.tendCuts(c) })
 	return nil
 }
 

@@ -208,17 +208,13 @@ func (f *follow) sync(ctx context.Context) error {
 
 // readable returns a chain as far as it can be read; one that this node does not
 // write is followed for that, until it is sealed.
-func (s *Service) readable(ctx context.Context, e fragment.Epoch) (segment.View, *follow, error) {
+func (s *Service) readable(ctx context.Context, e fragment.Epoch) (chainView, *follow, error) {
 	for {
 		v, err := s.view(e)
 		if err != nil || v.Sealed != nil || v.Open != nil {
 			return v, nil, err
 		}
-		c, ok := s.chainMeta(e)
-		if !ok || c.State == fsm.ChainSealed {
-			continue
-		}
-		f, err := s.follow(c)
+		f, err := s.follow(v.meta.Chain)
 		if err == nil {
 			err = f.await(ctx)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 
@@ -103,10 +104,15 @@ func (f *follow) walk() error {
 	ctx, cancel := context.WithTimeout(f.ctx, walkTimeout)
 	defer cancel()
 	f.s.metrics.walks.Add(1)
-	if c, ok := f.s.chainMeta(f.epoch); ok {
-		f.chain.Committed(cutsOf(c))
-	}
-	err := f.chain.Walk(ctx, f.s.cfg.Store)
+	err := f.s.retryStale(ctx, func() error {
+		c := f.s.note(f.epoch)
+		if c.Chain == nil || c.State == fsm.ChainSealed { // what lies behind its cuts may be collected
+			f.cancel()
+			return errOver
+		}
+		f.chain.Committed(cutsOf(c.Chain))
+		return f.chain.WalkChecked(ctx, f.s.cfg.Store, func(ctx context.Context) error { return f.s.checkFresh(ctx, c) })
+	})
 	if _, _, known := f.chain.Current(); known {
 		f.fill()
 	}

@@ -53,8 +53,12 @@ func (s *Service) loadFollowed(ctx context.Context, l *log, st stand) (done bool
 	if !ok {
 		return false, nil
 	}
-	v := segment.View{Chain: chainOf(s.cfg.Identity.Cluster, st.chain), Open: f.chain}
-	state, _, err := s.reader.State(ctx, v, l.id)
+	v, err := s.view(f.epoch)
+	if err != nil || v.Sealed != nil {
+		return false, err
+	}
+	v.Open = f.chain
+	state, _, err := s.reader.State(ctx, v.View, l.id)
 	if err != nil {
 		return false, fmt.Errorf("%w: look up where log %q stands on chain %d: %w", api.ErrUnavailable, l.name, uint64(f.epoch), err)
 	}

@@ -14,6 +14,10 @@ import (
 // is; of one on another node's, that chain is followed for it; of one that
 // nobody writes, the chains that held it last tell. It takes the gate.
 func (s *Service) load(ctx context.Context, l *log) error {
+	return s.retryStale(ctx, func() error { return s.tryLoad(ctx, l) })
+}
+
+func (s *Service) tryLoad(ctx context.Context, l *log) error {
 	for {
 		if l.home() != nil {
 			return nil // also while that is being sealed, and after a failure
@@ -119,7 +123,7 @@ func (s *Service) stateOn(ctx context.Context, m *fsm.Log, x fsm.Extent) (fragme
 	if err != nil {
 		return fragment.LogState{}, false, err
 	}
-	st, ok, err := s.reader.State(ctx, v, m.ID)
+	st, ok, err := s.reader.State(ctx, v.View, m.ID)
 	if err != nil {
 		return fragment.LogState{}, false, unserved(err, "read where log %q ends", m.Name)
 	}

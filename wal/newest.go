@@ -52,7 +52,7 @@ func (s *Service) newestBy(ctx context.Context, l *log, writer bool) (fragment.L
 			continue
 		}
 		began := time.Now()
-		switch err := s.current(ctx, l); {
+		switch err := s.retryStale(ctx, func() error { return s.current(ctx, l) }); {
 		case err == nil:
 			l.surely(began)
 			return l.tail()

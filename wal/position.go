@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -86,7 +87,22 @@ func (s *Service) land(ctx context.Context, l *log, lsn fragment.LSN) error {
 // atTime finds the first entry of [lo, hi) that was appended at t or later; hi
 // if there is none. Times never decrease within a log, so it halves the range,
 // by what the indexes say, and reads one slice at the end.
-func (s *Service) atTime(ctx context.Context, l *log, lo, hi fragment.LSN, t fragment.Micros) (fragment.LSN, error) {
+// If the log is trimmed meanwhile, it searches what is left.
+func (s *Service) atTime(ctx context.Context, l *log, lo, hi fragment.LSN, t fragment.Micros) (lsn fragment.LSN, err error) {
+	for {
+		err = s.retryStale(ctx, func() error {
+			lsn, err = s.searchTime(ctx, l, lo, hi, t)
+			return err
+		})
+		trimmed, ok := errors.AsType[*api.TrimmedError](err)
+		if !ok {
+			return lsn, err
+		}
+		lo = trimmed.First
+	}
+}
+
+func (s *Service) searchTime(ctx context.Context, l *log, lo, hi fragment.LSN, t fragment.Micros) (fragment.LSN, error) {
 	for lo < hi {
 		mid := lo + (hi-lo)/2
 		at, rows, err := s.rows(ctx, l, mid, 1)
@@ -114,7 +130,7 @@ func (s *Service) atTime(ctx context.Context, l *log, lo, hi fragment.LSN, t fra
 		case row.TimeMin >= t:
 			hi = max(lo, row.First)
 		default:
-			slice, err := s.reader.Slice(ctx, at.view.Chain.Epoch, at.stay, row)
+			slice, err := s.readSlice(ctx, at, row)
 			if err != nil {
 				return 0, unserved(err, "read log %d at LSN %d", l.id, row.First)
 			}

@@ -40,7 +40,7 @@ type prefetcher struct {
 
 // place is a stay of a log on a chain.
 type place struct {
-	view segment.View
+	view chainView
 	stay segment.Stay
 	to   fragment.LSN // where the next extent begins; 0 for the last
 }
@@ -96,7 +96,16 @@ func (p *prefetcher) close() {
 }
 
 // slice returns the slice that holds lsn; end is how far it is worth reading.
-func (p *prefetcher) slice(ctx context.Context, lsn, end fragment.LSN) (*fetch, error) {
+// A slow reader may hold rows of objects that are collected by now: it looks them up again.
+func (p *prefetcher) slice(ctx context.Context, lsn, end fragment.LSN) (f *fetch, err error) {
+	err = p.s.retryStale(ctx, func() error {
+		f, err = p.trySlice(ctx, lsn, end)
+		return err
+	})
+	return f, err
+}
+
+func (p *prefetcher) trySlice(ctx context.Context, lsn, end fragment.LSN) (*fetch, error) {
 	for len(p.queue) > 0 && p.queue[0].row.End() <= lsn {
 		p.pop()
 	}
@@ -207,12 +216,12 @@ func (p *prefetcher) ask(f *fetch) {
 	}
 	p.wg.Go(func() {
 		defer close(f.done)
-		f.slice, f.err = p.s.reader.SliceIn(p.ctx, at.view, at.stay, row)
+		f.slice, f.err = p.s.readSlice(p.ctx, at, row)
 	})
 }
 
 // rows looks up up to most slices of a log from the one that holds lsn on; all
-// of one stay.
+// of one stay. Errors: *api.TrimmedError, api.ErrDeleted, errStale.
 func (s *Service) rows(ctx context.Context, l *log, lsn fragment.LSN, most int) (place, []fragment.Row, error) {
 	m, err := s.meta(l.id)
 	if err != nil {
@@ -220,18 +229,38 @@ func (s *Service) rows(ctx context.Context, l *log, lsn fragment.LSN, most int) 
 	}
 	x, to, ok := extentOf(m, lsn)
 	if !ok {
-		return place{}, nil, nil
+		return place{}, nil, s.unlessTrimmed(l, lsn)
 	}
 	at := place{stay: segment.Stay{Log: l.id, Attachment: x.Attachment, First: x.First}, to: to}
 	rows, err := s.rowsAt(ctx, &at, x.Epoch, lsn, most)
-	if err != nil {
-		return place{}, nil, unserved(err, "look up LSN %d of log %d", lsn, l.id)
+	if len(rows) == 0 || rows[0].Lost {
+		// Compaction drops trimmed rows. The log must be no older here than the chain was.
+		if err := s.unlessTrimmed(l, lsn); err != nil {
+			return place{}, nil, err
+		}
 	}
-	if len(rows) == 0 && to > lsn {
+	switch {
+	case err != nil:
+		return place{}, nil, unserved(err, "look up LSN %d of log %d", lsn, l.id)
+	case len(rows) == 0 && to > lsn:
 		// The chain is sealed, and the log went on behind these LSNs.
 		rows = []fragment.Row{{First: lsn, Count: uint64(to - lsn), Lost: true}}
+	case len(rows) > 0 && rows[0].Lost && to > lsn && rows[0].End() > to:
+		// The states that bound a hole may be those of a later stay on the same chain.
+		hole := rows[0]
+		hole.Count = uint64(to - hole.First)
+		rows = []fragment.Row{hole}
 	}
 	return at, rows, nil
+}
+
+// unlessTrimmed returns *api.TrimmedError or api.ErrDeleted if an LSN is no longer kept.
+func (s *Service) unlessTrimmed(l *log, lsn fragment.LSN) error {
+	m, err := s.meta(l.id)
+	if err == nil && lsn < m.First {
+		return &api.TrimmedError{LSN: lsn, First: m.First}
+	}
+	return err
 }
 
 // rowsAt looks up slices in one chain. What was durable once is in the bucket,
@@ -242,7 +271,7 @@ func (s *Service) rowsAt(ctx context.Context, at *place, e fragment.Epoch, lsn f
 		if at.view, f, err = s.readable(ctx, e); err != nil {
 			return nil, err
 		}
-		rows, err = s.reader.Rows(ctx, at.view, at.stay, lsn, most)
+		rows, err = s.reader.Rows(ctx, at.view.View, at.stay, lsn, most)
 		if err != nil || len(rows) > 0 || f == nil || synced {
 			return rows, err
 		}

@@ -58,13 +58,13 @@ func (s *Service) Rows(ctx context.Context, id fragment.LogID, from fragment.LSN
 	if err != nil {
 		return nil, err
 	}
-	_, rows, err := s.rows(ctx, l, from, most)
-	// After the lookup: trimmed entries may have been collected, and then look lost.
-	switch m, gone := s.meta(id); {
-	case gone != nil:
-		return nil, gone
-	case from < m.First:
-		return nil, &api.TrimmedError{LSN: from, First: m.First}
+	var rows []fragment.Row
+	err = s.retryStale(ctx, func() (err error) {
+		_, rows, err = s.rows(ctx, l, from, most)
+		return err
+	})
+	if err := s.unlessTrimmed(l, from); err != nil {
+		return nil, err
 	}
 	return rows, err
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -51,6 +53,9 @@ func (s *Service) reserve(ctx context.Context, c *chain, n int) error {
 // unserved is the error of a call for which something had to be read that the
 // object store did not give.
 func unserved(err error, format string, args ...any) error {
+	if errors.Is(err, segment.ErrStale) || errors.Is(err, fragment.ErrCorrupt) { // the store did answer
+		return fmt.Errorf("%w: %s: %w", api.ErrUnavailable, fmt.Sprintf(format, args...), err)
+	}
 	busy := &api.BusyError{What: "the object store does not answer, or refuses", RetryAfter: storeRetry}
 	return fmt.Errorf("%w: %s: %w", busy, fmt.Sprintf(format, args...), err)
 }

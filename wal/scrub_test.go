@@ -235,7 +235,7 @@ func TestScrubEnds(t *testing.T) {
 			require.NoError(g, fault.Wait(g.Context(), 1))
 		},
 		"it lists": func(g *group, m *member) {
-			fault := m.faults.Add(blobtest.Fault{Kind: blobtest.List, Hang: true})
+			fault := m.faults.Add(blobtest.Fault{Kind: blobtest.List, Prefix: fragment.ChainsPrefix(), Hang: true})
 			require.NoError(g, fault.Wait(g.Context(), 1))
 		},
 		"it waits for bytes": func(g *group, _ *member) { time.Sleep(70 * time.Second) },

@@ -1,8 +1,11 @@
 package wal
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -16,10 +19,16 @@ func (s *Service) seal(ctx context.Context, c *fsm.Chain) error {
 	if err := s.beginSeal(ctx, c); err != nil {
 		return err
 	}
+	return s.retryStale(ctx, func() error { return s.trySeal(ctx, c.Epoch) })
+}
+
+// trySeal walks a chain that is being sealed, and commits its seal. Another sealer may finish
+// first, and the chain may then be collected under this one. The walk would find a different
+// seal, so it is proposed only after the staleness check.
+func (s *Service) trySeal(ctx context.Context, e fragment.Epoch) error {
 	request := segment.SealRequest{
-		Sealer:  s.identity(0),
-		Applied: s.cfg.Meta.Applied(),
-		Logger:  s.cfg.Logger,
+		Sealer: s.identity(0),
+		Logger: s.cfg.Logger,
 		Check: func(key string, h fragment.Head) error {
 			if h.Incarnation == 0 {
 				return nil
@@ -27,16 +36,26 @@ func (s *Service) seal(ctx context.Context, c *fsm.Chain) error {
 			return s.cfg.Meta.CheckRaftIndex(ctx, key, h.Nonce, h.Incarnation, h.Applied)
 		},
 	}
-	s.cfg.Meta.View(func(m *fsm.State) { c, _ = m.Chain(c.Epoch) }) // its cuts are final now
-	request.Attached = s.attachedTo(c.Epoch)
-	request.Chain = chainOf(s.cfg.Identity.Cluster, c)
-	request.Cuts = cutsOf(c)
+	var c notedChain
+	s.cfg.Meta.View(func(m *fsm.State) { c, request.Attached = noteIn(m, e), staysOn(m, e) })
+	if c.State == fsm.ChainSealed {
+		return nil
+	}
+	request.Applied = c.at.Index
+	request.Chain = chainOf(s.cfg.Identity.Cluster, c.Chain)
+	request.Cuts = cutsOf(c.Chain)
 	request.Durable = c.DurableHint
 	sealed, err := segment.Seal(ctx, s.cfg.Store, request)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = cmp.Or(s.checkFresh(ctx, c), err)
+	}
 	if err != nil {
 		return err
 	}
 	_, err = s.cfg.Meta.Propose(ctx, fsm.NewSeal(c.Epoch, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
+	if typed[*fsm.StaleSealError](err) {
+		return nil // it is sealed
+	}
 	if err != nil {
 		return fmt.Errorf("commit the seal of chain %d: %w", uint64(c.Epoch), err)
 	}
@@ -63,14 +82,16 @@ func (s *Service) beginSeal(ctx context.Context, c *fsm.Chain) error {
 }
 
 // attachedTo lists the logs whose last extent is on a chain.
-func (s *Service) attachedTo(e fragment.Epoch) []segment.Stay {
-	var stays []segment.Stay
-	s.cfg.Meta.View(func(m *fsm.State) {
-		for l := range m.LogsOn(e) {
-			x, _ := l.Last()
-			stays = append(stays, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
-		}
-	})
+func (s *Service) attachedTo(e fragment.Epoch) (stays []segment.Stay) {
+	s.cfg.Meta.View(func(m *fsm.State) { stays = staysOn(m, e) })
+	return stays
+}
+
+func staysOn(m *fsm.State, e fragment.Epoch) (stays []segment.Stay) {
+	for l := range m.LogsOn(e) {
+		x, _ := l.Last()
+		stays = append(stays, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
+	}
 	return stays
 }
 
@@ -84,6 +105,10 @@ func (s *Service) commitCut(ctx context.Context, e fragment.Epoch, c segment.Cut
 // the chain ends stays so; that is little.
 func (s *Service) commitMerge(ctx context.Context, e fragment.Epoch, c segment.Cut) error {
 	_, err := s.cfg.Meta.Propose(ctx, fsm.NewMergeCuts(e, c.From, c.To, fsm.Ref(c.Index)))
+	// Compaction is at work on the cuts, or has removed their bounds.
+	if typed[*fsm.CompactionError](err) || typed[*fsm.CutsError](err) && s.note(e).Compaction.Version > 0 {
+		return fmt.Errorf("%w: %w", segment.ErrStale, err)
+	}
 	return err
 }
 

@@ -131,12 +131,8 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 		st.ended = true
 		return 0, 0, io.EOF
 	}
-	m, err := s.meta(l.id)
-	if err != nil {
+	if err := s.unlessTrimmed(l, st.next); err != nil {
 		return 0, 0, err
-	}
-	if st.next < m.First {
-		return 0, 0, &api.TrimmedError{LSN: st.next, First: m.First}
 	}
 	return tail, age, nil
 }

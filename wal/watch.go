@@ -64,8 +64,13 @@ func (s *Service) lookAtChains() {
 			}
 		}
 		for _, c := range mine {
-			if x, ok := m.Chain(c.epoch); ok && x.State != fsm.ChainOpen {
+			switch x, ok := m.Chain(c.epoch); {
+			case !ok:
+			case x.State != fsm.ChainOpen:
 				ending = append(ending, c)
+			case x != c.watched || m.Collection().CutsRequested > x.CutsDone:
+				c.watched = x
+				c.wakeCuts()
 			}
 		}
 	})

@@ -1,0 +1,87 @@
+package segment
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// The last cut of an open chain is never compacted, because sealers start from it. So
+// entries become compactable only when another cut follows theirs. A cut needs an object:
+// where no append supplies one, the writer creates an empty fragment.
+
+// MakeCompactable puts all entries that are durable now before the chain's last cut. It
+// writes nothing if they are there already. Errors: those of CutNow.
+func (w *Writer) MakeCompactable(ctx context.Context) error {
+	if w.opts.Commit == nil {
+		return nil
+	}
+	goal := w.segment.to()
+	if err := w.CutNow(ctx); err != nil {
+		return err
+	}
+	if w.segment.lastCutHoldsSlicesBefore(goal) {
+		if err := w.flushOne(ctx); err != nil {
+			return err
+		}
+		if err := w.CutNow(ctx); err != nil {
+			return err
+		}
+	}
+	w.mergeCuts(ctx)
+	return nil
+}
+
+// CutIdle makes the cuts that no append triggers; call it periodically. It cuts what has
+// been uncut for Options.CutAge. If nothing more was written for another CutAge, it calls
+// MakeCompactable. After that it writes nothing. Errors: those of CutNow.
+func (w *Writer) CutIdle(ctx context.Context) error {
+	s := &w.segment
+	s.mu.RLock()
+	recent, uncut := time.Since(s.begun) < w.opts.CutAge, s.cutting != nil || s.fresh.to > s.fresh.from
+	s.mu.RUnlock()
+	switch {
+	case recent:
+		return nil
+	case !uncut:
+		return w.MakeCompactable(ctx)
+	}
+	if err := w.CutNow(ctx); err != nil {
+		return err
+	}
+	w.mergeCuts(ctx)
+	return nil
+}
+
+// flushOne makes sure that a durable fragment follows the last cut.
+func (w *Writer) flushOne(ctx context.Context) error {
+	w.mu.Lock()
+	if w.err == nil && w.open.n == w.segment.from() {
+		w.touchLocked().forced = true
+	}
+	w.mu.Unlock()
+	return w.Flush(ctx)
+}
+
+// lastCutHoldsSlicesBefore reports whether the last cut has slices and begins before object n.
+func (s *openSegment) lastCutHoldsSlicesBefore(n uint64) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.lastSlices > 0 && s.cuts[len(s.cuts)-1].From < n
+}
+
+// StateBytes returns how many bytes the states of some logs take in the index of the last
+// cut. Every later index repeats the state of every log that the chain ever held.
+func (w *Writer) StateBytes(of func(fragment.LogID) bool) int {
+	w.segment.mu.RLock()
+	states := w.segment.base // a cut replaces the map and does not change it
+	w.segment.mu.RUnlock()
+	t := newTally(1)
+	for id, s := range states {
+		if of(id) {
+			t.states[id] = s
+		}
+	}
+	return encodeIndex(w.chain.Cluster, w.chain.Epoch, t.index(), fragment.ObjectBytesMax).Size
+}

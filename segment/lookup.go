@@ -1,0 +1,208 @@
+package segment
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sort"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// View is a chain as far as it can be read: its cuts, and either its seal or what is open.
+type View struct {
+	Chain  Chain
+	Cuts   []Cut // as the metadata have them
+	Sealed *Cut  // [last cut, seal), once the chain is sealed
+	Open   Open  // before that; it may know later cuts
+	// Attached lists, of a sealed chain, the logs that are on no later one.
+	// It is asked if the last index must be made again.
+	Attached func() []Stay
+	// Fresh is the staleness check of the metadata that Cuts come from. The Reader calls it
+	// after it has found an index missing or damaged. nil: nothing is ever collected.
+	Fresh func(ctx context.Context) error
+}
+
+// cuts returns all ranges that have an index. The metadata's cuts come first: compaction
+// replaces cuts without telling v.Open.
+func (v View) cuts() []Cut {
+	switch {
+	case v.Open != nil:
+		return extend(v.Cuts, v.Open.Cuts())
+	case v.Sealed != nil:
+		return append(slices.Clip(v.Cuts), *v.Sealed)
+	}
+	return v.Cuts
+}
+
+// extend returns cuts, continued by those of other that reach further. Merges and
+// compactions only remove bounds, so one that overlaps the end of cuts starts at a bound.
+func extend(cuts, other []Cut) []Cut {
+	j := cutAt(other, cutsEnd(cuts))
+	if j == len(other) {
+		return cuts
+	}
+	return slices.Concat(cuts[:cutAt(cuts, other[j].From)], other[j:])
+}
+
+// cutAt returns the place of the cut that holds object n, or len(cuts).
+func cutAt(cuts []Cut, n uint64) int {
+	return sort.Search(len(cuts), func(i int) bool { return cuts[i].To > n })
+}
+
+// Rows returns up to most rows of a log's stay, from the one that holds from
+// on, of one segment: the next call goes on behind the last. None means that
+// the chain holds no such LSN (yet).
+//
+// Compaction drops the rows of trimmed entries, and Rows returns a lost row for those too.
+// Errors: ErrStale; fragment.ErrCorrupt if nothing bounds what a lost index held; the store's.
+func (r *Reader) Rows(ctx context.Context, v View, k Stay, from fragment.LSN, most int) ([]fragment.Row, error) {
+	if v.Open != nil {
+		if rows := v.Open.Rows(k, from, most); len(rows) > 0 && rows[0].N >= cutsEnd(v.Cuts) {
+			return rows, nil
+		}
+	}
+	cuts := v.cuts() // after the rows: what is in neither was never there
+	x, i, j, err := r.search(ctx, v, cuts, k, from)
+	if x == nil || err != nil {
+		return nil, err
+	}
+	rows := rowsFrom(x.Find(k.Log, k.Attachment), from, most)
+	if len(rows) > 0 && rows[0].First <= from {
+		return rows, nil
+	}
+	// The chain held it, but no index says where.
+	if v.Fresh != nil && cuts[i].Compacted() && !slices.Contains(v.Cuts, cuts[i]) {
+		return nil, fmt.Errorf("%w: they do not have %s yet, which may reflect a trim", ErrStale, cuts[i].Index.Key)
+	}
+	st, _ := x.State(k.Log)
+	hole := fragment.Row{N: cuts[i].From, First: from, Count: uint64(st.End - from), Lost: true}
+	if len(rows) > 0 {
+		hole.Count = uint64(rows[0].First - from)
+	}
+	if _, index, err := fragment.ParsePackKey(cuts[i].Index.Key); err == nil && i < j {
+		hole.Job, hole.N = index.Job, index.N
+	}
+	return []fragment.Row{hole}, nil
+}
+
+// search returns the first readable index at whose end a stay is past lsn, that of cuts[j];
+// nil if there is none. The indexes of cuts[i:j] are lost, so lsn may lie in those too.
+func (r *Reader) search(ctx context.Context, v View, cuts []Cut, k Stay, lsn fragment.LSN) (found *fragment.Index, i, j int, err error) {
+	var lost error
+	j = len(cuts)
+	for hi := j; i < hi; {
+		mid := (i + hi) / 2
+		at, x := mid, (*fragment.Index)(nil)
+		for ; at < hi; at++ {
+			if x, err = r.index(ctx, v, cuts[:at+1]); !errors.Is(err, fragment.ErrCorrupt) {
+				break
+			}
+			lost = err
+		}
+		if at == hi {
+			hi = mid
+			continue
+		}
+		if err != nil {
+			return nil, 0, 0, err
+		}
+		if st, ok := x.State(k.Log); ok && st.Attachment >= k.Attachment && st.End > lsn {
+			found, j, hi = x, at, mid
+		} else {
+			i = at + 1
+		}
+	}
+	if found == nil && i < j {
+		return nil, 0, 0, lost
+	}
+	return found, i, j, nil
+}
+
+// Final returns the index at the end of a sealed chain, which knows where all
+// its logs ended.
+func (r *Reader) Final(ctx context.Context, v View) (*fragment.Index, error) {
+	return r.index(ctx, v, append(slices.Clip(v.Cuts), *v.Sealed))
+}
+
+// State returns where a log stands at the end of a chain, as far as that is
+// known. False: the chain holds nothing of it.
+func (r *Reader) State(ctx context.Context, v View, log fragment.LogID) (fragment.LogState, bool, error) {
+	if v.Sealed != nil {
+		x, err := r.Final(ctx, v)
+		if err != nil {
+			return fragment.LogState{}, false, err
+		}
+		s, ok := x.State(log)
+		return s, ok, nil
+	}
+	s, ok := v.Open.State(log)
+	cuts := v.cuts() // after the state: what is not in it is in one of these
+	if len(cuts) == 0 {
+		return s, ok, nil
+	}
+	x, err := r.index(ctx, v, cuts)
+	if err != nil {
+		return fragment.LogState{}, false, err
+	}
+	before, found := x.State(log)
+	switch {
+	case !found:
+		return s, ok, nil
+	case ok && s.Attachment >= before.Attachment:
+		return before.Merge(s), true, nil
+	}
+	return before, true, nil
+}
+
+// index returns the index of the last of cuts, of which there must be one. If its object is
+// damaged or missing, the index is rebuilt from the chain. An error that Is
+// fragment.ErrCorrupt means that it is lost and cannot be rebuilt.
+func (r *Reader) index(ctx context.Context, v View, cuts []Cut) (*fragment.Index, error) {
+	cut := cuts[len(cuts)-1]
+	if x := r.cache.index(cut.Index.Key); x != nil {
+		return x, nil
+	}
+	// From is part of the name: the range of a seal's index shrinks when it is compacted.
+	got, err := r.once(ctx, fmt.Sprintf("%s@%d", cut.Index.Key, cut.From), func(ctx context.Context) (any, error) {
+		if x := r.cache.index(cut.Index.Key); x != nil { // it came in between
+			return x, nil
+		}
+		return r.load(ctx, v, cuts)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return got.(*fragment.Index), nil
+}
+
+// load is index without the cache. The staleness check is made here, with the view that led
+// the rebuild, because callers with other views share the result.
+func (r *Reader) load(ctx context.Context, v View, cuts []Cut) (*fragment.Index, error) {
+	cut := cuts[len(cuts)-1]
+	var attached func() []Stay
+	if v.Sealed != nil && len(cuts) > len(v.Cuts) {
+		attached = v.Attached
+	}
+	x, rebuilt, err := loadIndex(ctx, r.indexStore(cut.Index), v.Chain, cuts, attached)
+	lost := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
+	if (lost || rebuilt != nil) && v.Fresh != nil {
+		if err := v.Fresh(ctx); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case lost: // not wrapped: callers take fs.ErrNotExist for a log that does not exist
+		return nil, &fragment.CorruptError{Object: cut.Index.Key, Reason: err.Error()}
+	case err != nil:
+		return nil, err
+	}
+	// An incomplete index is not cached, so that objects which are put back can be read at
+	// once. Neither is a seal's index that was rebuilt without its compacted range.
+	if rebuilt == nil || !rebuilt.incomplete() && cut.From < cut.To {
+		r.cache.putIndex(cut.Index.Key, x, int(cut.Index.Size))
+	}
+	return x, nil
+}
