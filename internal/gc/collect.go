@@ -75,20 +75,25 @@ func (s *Service) collect(ctx context.Context, r *Report) error {
 //
 // The order matters. The collector lists the checkpoints and then looks for a later
 // incarnation; a recovery claims its incarnation and then lists. So either the collector
-// stops, or the recovery starts from this point or a newer checkpoint.
+// stops, or the recovery starts from this point or a newer checkpoint. For the same reason
+// the guard is written before that check.
 func (s *Service) collectionPoint(ctx context.Context) (*fsm.State, error) {
 	all, err := checkpoint.List(ctx, s.cfg.Store)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.cfg.Meta.CheckIncarnation(ctx); err != nil {
-		return nil, err
-	}
 	var mine fsm.Cluster
 	s.cfg.Meta.View(func(m *fsm.State) { mine = m.Cluster() })
 	i, _ := slices.BinarySearchFunc(all, s.recorded, checkpoint.ID.Compare)
-	if i == 0 || all[i-1].Incarnation != mine.Incarnation {
-		return nil, nil
+	found := i > 0 && all[i-1].Incarnation == mine.Incarnation
+	if found && !s.guarded {
+		if err := checkpoint.WriteGuard(ctx, s.cfg.Store, mine.ID); err != nil {
+			return nil, err
+		}
+		s.guarded = true
+	}
+	if err := s.cfg.Meta.CheckIncarnation(ctx); err != nil || !found {
+		return nil, err
 	}
 	id := all[i-1]
 	point, err := checkpoint.Read(ctx, s.cfg.Store, id)

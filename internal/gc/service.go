@@ -77,6 +77,7 @@ type Service struct {
 	turn      chan struct{}      // holds one while a cycle runs
 	compactor *compact.Compactor // belongs to that cycle
 	recorded  checkpoint.ID      // as does this: the last checkpoint written here
+	guarded   bool               // and this: the guard is in the bucket
 
 	mu      sync.Mutex
 	lastErr error

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -118,7 +119,9 @@ func (b *Bucket) epochs(ctx context.Context) ([]fragment.Epoch, error) {
 					after = key
 					break
 				}
-				all = append(all, e)
+				if e != checkpoint.GuardEpoch || prefix == fragment.ChainsPrefix() {
+					all = append(all, e)
+				}
 				after = prefix + dir + "0" // right behind all that lies below it: '0' follows '/'
 				break
 			}
