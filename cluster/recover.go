@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 )
 
 // RecoveryConfig says what the next incarnation of a cluster begins with.
@@ -26,7 +27,8 @@ type RecoveryConfig struct {
 	// BucketURL is only told in messages, and remembered for them.
 	BucketURL string
 	// Snapshot is metadata that Member.Snapshot wrote. nil: those of Dir, with
-	// all of its raft log; and if Dir is new, none.
+	// all of its raft log; and if Dir is new, none. The bucket's newest checkpoint
+	// replaces either, unless they continue it.
 	Snapshot io.Reader
 
 	// wrap, in tests, puts faults under the writes.
@@ -43,23 +45,30 @@ type RecoveryConfig struct {
 // opens a chain any more, and none starts; Finish, or another Recovery, must
 // follow. It may be interrupted anywhere. Not safe for concurrent use.
 type Recovery struct {
-	config  RecoveryConfig
-	dir     *dataDir
-	stores  *raftstore.Stores
-	me      self // the new one
-	boot    boot
-	state   *fsm.State // that it begins with
-	local   *fsm.State // of Dir; nil: none
-	suspect []fragment.Epoch
-	index   uint64 // the last raft index in Dir or state
-	term    uint64 // the last raft term in Dir
-	begun   uint64 // the highest incarnation that the bucket says was begun; 0: none but the first
-	target  uint64 // the incarnation, once Begin has claimed it
+	config RecoveryConfig
+	dir    *dataDir
+	stores *raftstore.Stores
+	me     self // the new one
+	boot   boot
+
+	state     *fsm.State // that it begins with: see chooseBase
+	base, why string     // where state is from, and the reason
+	level     uint64     // the feature level that the bucket proves
+
+	saved          *fsm.State    // of Snapshot; nil: none
+	local          *fsm.State    // of Dir; nil: none
+	localCommitted checkpoint.ID // of the raft snapshot in Dir
+	suspect        []fragment.Epoch
+
+	index  uint64 // the last raft index in Dir
+	term   uint64 // the last raft term in Dir
+	begun  uint64 // the highest incarnation that the bucket says was begun; 0: none but the first
+	target uint64 // the incarnation, once Begin has claimed it
 }
 
 // OpenRecovery takes the data directory and reads the metadata. Errors are those
 // of Open about them and the bucket, and of fsm.Restore about the snapshot;
-// *BucketError where there is no cluster to recover.
+// *BucketError where there is no cluster to recover; *BaseError.
 func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error) {
 	r := &Recovery{config: c}
 	defer func() {
@@ -84,10 +93,10 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 	}
 	// The snapshot first: a damaged one leaves no new directory behind.
 	if c.Snapshot != nil {
-		if r.state, err = fsm.Restore(c.Snapshot); err != nil {
+		if r.saved, err = fsm.Restore(c.Snapshot); err != nil {
 			return nil, fmt.Errorf("read the saved metadata: %w", err)
 		}
-		if id := r.state.Cluster().ID; id != there {
+		if id := r.saved.Cluster().ID; id != there {
 			return nil, &SnapshotError{Cluster: id, Bucket: there, BucketURL: checked.BucketURL}
 		}
 	}
@@ -100,7 +109,10 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 	if c.wrap != nil {
 		c.wrap(r.stores)
 	}
-	return r, raftstore.Guard(func() error { return r.load(there) })
+	if err := raftstore.Guard(func() error { return r.load(there) }); err != nil {
+		return nil, err
+	}
+	return r, raftstore.Guard(func() error { return r.chooseBase(ctx) })
 }
 
 // load reads what the data directory holds, and makes up who its node will be.
@@ -121,18 +133,8 @@ func (r *Recovery) load(there fragment.ClusterID) error {
 			return fmt.Errorf("read the metadata of data directory %s: %w", r.config.Dir, err)
 		}
 	}
-	if r.state == nil {
-		r.state = r.local
-	}
-	if r.state == nil {
-		r.state = fsm.New()
-		if res, err := r.state.Apply(1, fsm.NewInitCluster(there, fsm.FeatureLevel)); cmp.Or(err, res.Err) != nil {
-			return cmp.Or(err, res.Err)
-		}
-	}
-	r.index = max(r.index, r.state.AppliedIndex())
-	if r.state.Cluster().ID != there {
-		return &OtherClusterError{Dir: r.config.Dir, BucketURL: r.config.BucketURL, Mine: r.state.Cluster().ID, Bucket: there, WasURL: was.BucketURL}
+	if r.saved == nil && r.local != nil && r.local.Cluster().ID != there {
+		return &OtherClusterError{Dir: r.config.Dir, BucketURL: r.config.BucketURL, Mine: r.local.Cluster().ID, Bucket: there, WasURL: was.BucketURL}
 	}
 	r.me = self{
 		Version: recordVersion, Name: cmp.Or(r.config.Name, was.Name, nameDefault), Joined: true,
@@ -143,15 +145,21 @@ func (r *Recovery) load(there fragment.ClusterID) error {
 	return nil
 }
 
-// Fresh says that there are no metadata to begin with, but those of the bucket.
-func (r *Recovery) Fresh() bool { return r.local == nil && r.config.Snapshot == nil }
+// Fresh says that there are no metadata to begin with, not even a checkpoint.
+func (r *Recovery) Fresh() bool { return r.base == baseNone }
 
-// State is the metadata that it begins with. It must not be changed.
+// State is the metadata that it begins with. It must not be changed. Begin may
+// replace it with a newer checkpoint.
 func (r *Recovery) State() *fsm.State { return r.state }
 
 // Suspects are chains of which the metadata may tell what was never committed:
 // a raft log alone does not say how much of it was. The bucket decides.
-func (r *Recovery) Suspects() []fragment.Epoch { return r.suspect }
+func (r *Recovery) Suspects() []fragment.Epoch {
+	if r.base == baseCheckpoint {
+		return nil
+	}
+	return r.suspect
+}
 
 // Identity is that of the node that will be the only member.
 func (r *Recovery) Identity() string { return r.me.Identity }
@@ -175,7 +183,7 @@ func (r *Recovery) Incarnation() uint64 { return r.target }
 // included: none of them may run.
 func (r *Recovery) Nodes() (all []*fsm.Node) {
 	seen := make(map[string]bool)
-	for _, s := range []*fsm.State{r.local, r.state} {
+	for _, s := range []*fsm.State{r.local, r.saved, r.state} {
 		if s == nil {
 			continue
 		}

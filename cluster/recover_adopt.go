@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -64,7 +65,7 @@ func (r *Recovery) Preview(ctx context.Context, f Found) (*RecoveryReport, error
 }
 
 // Finish puts what was found, after Begin, into the metadata, and writes them to
-// the data directory.
+// the data directory. From feature level 2 on, it also writes them as a checkpoint.
 func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error) {
 	if goal := r.goal(f); goal != r.target {
 		return nil, fmt.Errorf("recover: incarnation %d was begun by somebody else while this one, %d, was being made: run it again", goal-1, r.target)
@@ -72,6 +73,11 @@ func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error)
 	a, err := r.adopt(ctx, f, false)
 	if err != nil {
 		return nil, err
+	}
+	if a.Require(fsm.LevelCollection) == nil {
+		if _, err := checkpoint.Write(ctx, r.config.Bucket, a.State); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
 	}
 	if err := raftstore.Guard(func() error { return r.write(a.State, a.index) }); err != nil {
 		return nil, fmt.Errorf("recover: write to data directory %s: %w", r.config.Dir, err)
@@ -85,7 +91,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*adoption,
 		return nil, err
 	}
 	a := &adoption{
-		State: fork, r: r, found: f, index: r.index, preview: preview, highest: r.state.HighestLog(),
+		State: fork, r: r, found: f, index: max(r.index, r.Applied()), preview: preview, highest: r.state.HighestLog(),
 		stays: make(map[fragment.LogID][]offline.FoundStay), where: make(map[fragment.Attachment]offline.FoundStay),
 		opened: make(map[fragment.Epoch]fragment.Micros), report: newReport(r, f),
 	}
@@ -94,7 +100,10 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*adoption,
 		return nil, err
 	}
 	a.sort()
-	for _, step := range []func() error{a.cuts, a.begin, func() error { return a.bury(nodes) }, a.chains, a.logs, a.Check} {
+	for _, step := range []func() error{
+		a.cuts, a.begin, func() error { return a.bury(nodes) }, a.chains, a.logs, a.pause, a.Check,
+		func() error { return a.losses(ctx) },
+	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
@@ -181,8 +190,22 @@ func (a *adoption) begin() error {
 	if err := a.do(fsm.NewRegisterBoot(fsm.Node{Identity: me, Name: a.r.me.Name, Boot: b.Number, Nonce: b.nonce, Feature: fsm.FeatureLevel})); err != nil {
 		return fmt.Errorf("register node %s: %w", me, err)
 	}
+	if have := a.Cluster().Feature; have < a.r.level {
+		if err := a.do(fsm.NewSetFeature(have, a.r.level)); err != nil {
+			return fmt.Errorf("go on at feature level %d: %w", a.r.level, err)
+		}
+	}
 	a.report.Incarnation = a.Cluster().Incarnation
 	return nil
+}
+
+// pause stops garbage collection after a conflict. A log that could not be adopted looks
+// deleted, and the collector would delete its entries.
+func (a *adoption) pause() error {
+	if len(a.report.Conflicts) == 0 || a.Require(fsm.LevelCollection) != nil {
+		return nil
+	}
+	return a.do(fsm.NewPauseCollection(true))
 }
 
 // goal is the incarnation that is claimed, or, in a preview, would be: above all
@@ -247,14 +270,19 @@ func (a *adoption) chains() error {
 	return a.seals()
 }
 
-// seals puts in the seals. In a preview, any will do.
+// seals puts in the seals. A preview puts each where a sealer would, with an index that
+// does not exist: a reader rebuilds it from the chain.
 func (a *adoption) seals() error {
+	ends := make(map[fragment.Epoch]uint64)
+	for _, x := range a.found.Chains {
+		ends[x.Epoch] = max(x.End, x.Durable+1)
+	}
 	for _, c := range slices.Collect(a.Unsealed()) {
 		s, ok := a.found.Seals[c.Epoch]
 		if a.preview {
-			s, ok = fsm.Seal{At: 1, Index: fsm.Ref{Key: "preview", Size: 1}}, true
+			s, ok = fsm.Seal{At: max(ends[c.Epoch], c.DurableHint+1), Index: fsm.Ref{Key: "preview", Size: 1}}, true
 			if n := len(c.Cuts); n > 0 {
-				s.At = c.Cuts[n-1].To
+				s.At = max(s.At, c.Cuts[n-1].To)
 			}
 		}
 		if !ok {

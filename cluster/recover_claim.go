@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"strings"
 
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 )
 
@@ -66,6 +67,9 @@ func (m *Member) checkIncarnation(ctx context.Context) error {
 // Begin claims the next incarnation, for a first boot of the new node, which it
 // claims too. f is what was found so far. From now on, no chain is opened by
 // anybody else: all that count were opened before.
+//
+// It then chooses State again. A collector lists the checkpoints and then looks for
+// a later incarnation. So it either stops, or deletes by a checkpoint that is seen here.
 func (r *Recovery) Begin(ctx context.Context, f Found) error {
 	c := Config{Dir: r.config.Dir, Bucket: r.config.Bucket}
 	r.target = r.goal(f)
@@ -86,7 +90,7 @@ func (r *Recovery) Begin(ctx context.Context, f Found) error {
 	if err != nil {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
-	return nil
+	return raftstore.Guard(func() error { return r.chooseBase(ctx) })
 }
 
 // claimants returns all nodes that ever claimed a boot, or tried the bucket,

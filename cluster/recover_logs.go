@@ -48,6 +48,13 @@ func leapt(g fragment.Generation) fragment.Generation {
 func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
 	known, ok := a.Log(id)
 	facts := factsOf(id, stays)
+	if ok {
+		// The hold was moved or released if the log was trimmed beyond it. The metadata
+		// do not say which, so the hold stays and keeps its entries.
+		if h, held := known.LowestHold(); held {
+			facts.First = min(facts.First, h.From)
+		}
+	}
 	switch {
 	case !ok && id <= a.highest:
 		if _, was := a.r.state.Log(id); !was { // else it was told, with who has its name
@@ -95,13 +102,36 @@ func (a *adoption) strip(l *fsm.Log) error {
 	if next.Extents = l.Extents[:i]; i == 0 {
 		next.First, next.Generation = 1, 0 // of a log that was never attached
 	}
-	if err := a.do(fsm.NewDeleteLog(l.ID)); err != nil {
+	if err := a.remove(l); err != nil {
 		return err
 	}
-	if err := a.do(fsm.NewAdoptLog(next)); err != nil {
+	if err := a.put(next); err != nil {
 		return err
 	}
 	a.report.conflict("log %s (%d): attachment %d is not its own, as the bucket tells: it is taken away", l.Name, l.ID, l.Extents[i].Attachment)
+	return nil
+}
+
+// remove deletes a log, whatever holds it has.
+func (a *adoption) remove(l *fsm.Log) error {
+	for _, h := range l.Holds {
+		if err := a.do(fsm.NewReleaseHold(l.ID, h.Name)); err != nil {
+			return err
+		}
+	}
+	return a.do(fsm.NewDeleteLog(l.ID))
+}
+
+// put adopts a log with its holds.
+func (a *adoption) put(l fsm.Log) error {
+	if err := a.do(fsm.NewAdoptLog(l)); err != nil {
+		return err
+	}
+	for _, h := range l.Holds {
+		if err := a.do(fsm.NewSetHold(l.ID, h.Name, h.From)); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -161,7 +191,7 @@ func (a *adoption) adoptLog(f facts, stays []offline.FoundStay) error {
 			a.report.drop(f, fmt.Sprintf("was deleted: log %d has its name", other.ID))
 			return nil
 		}
-		if err := a.do(fsm.NewDeleteLog(other.ID)); err != nil {
+		if err := a.remove(other); err != nil {
 			return err
 		}
 		a.report.drop(facts{Log: *other}, fmt.Sprintf("was deleted since: log %d has its name", f.ID))
@@ -208,12 +238,12 @@ func (a *adoption) rebuild(known *fsm.Log, f facts, stays []offline.FoundStay) e
 	again.First = max(f.First, known.First)
 	again.Generation = leapt(max(f.Generation, known.Generation))
 	again.Extents = keptExtents(extentsOf(all, fsm.Extent{}), again.First)
-	if err := a.do(fsm.NewDeleteLog(known.ID)); err != nil {
+	if err := a.remove(known); err != nil {
 		return err
 	}
-	if err := a.do(fsm.NewAdoptLog(again)); err != nil {
+	if err := a.put(again); err != nil {
 		a.report.conflict("log %s (%d): the bucket contradicts the metadata, and what both say can't be put together: %v; it stays as the metadata have it", known.Name, known.ID, err)
-		return a.do(fsm.NewAdoptLog(*known))
+		return a.put(*known)
 	}
 	a.report.conflict("log %s (%d): the bucket contradicts the metadata, and counts", again.Name, again.ID)
 	a.tell(f, logWentOn)

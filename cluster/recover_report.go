@@ -15,6 +15,10 @@ type RecoveryReport struct {
 	Incarnation uint64 `json:"incarnation"` // that begins
 	Node        string `json:"node_id"`
 	Identity    string `json:"identity"` // of the only member
+	// Base says which metadata the recovery starts from: "checkpoint", "snapshot",
+	// "data directory" or "none". BaseReason says why.
+	Base       string `json:"base"`
+	BaseReason string `json:"base_reason"`
 	// RaftIndex is that of the metadata, and BucketRaftIndex the highest one that
 	// the bucket tells of in the same incarnation, 0 if none does: as far as
 	// that is above, the metadata were behind.
@@ -33,6 +37,23 @@ type RecoveryReport struct {
 	Dropped   []DroppedLog   `json:"logs_dropped"`
 	Removed   []string       `json:"nodes_removed"` // identities
 	Conflicts []string       `json:"conflicts"`
+	// Lost are the entries that the metadata know of and the bucket lacks, by log name
+	// and LSN. A recovery succeeds in spite of them, and their LSNs are not used again.
+	Lost []LostRange `json:"lost"`
+	// FeatureLevel is the level that the cluster goes on with.
+	FeatureLevel uint64 `json:"feature_level"`
+	// CollectionPaused says that garbage collection is paused: it was before, or there
+	// are conflicts.
+	CollectionPaused bool `json:"collection_paused"`
+}
+
+// LostRange is the LSNs [From, To) of a log. To is 0 if nothing says how many entries
+// there were; there may have been none.
+type LostRange struct {
+	Name string         `json:"name"`
+	ID   fragment.LogID `json:"log_id"`
+	From fragment.LSN   `json:"from"`
+	To   fragment.LSN   `json:"to"`
 }
 
 // The states of a RecoveredLog.
@@ -64,6 +85,7 @@ func newReport(r *Recovery, f Found) *RecoveryReport {
 	rep := &RecoveryReport{
 		Cluster: r.me.Cluster, Node: r.me.Name, Identity: r.me.Identity, RaftIndex: r.state.AppliedIndex(),
 		Logs: []RecoveredLog{}, Dropped: []DroppedLog{}, Removed: []string{}, Conflicts: []string{},
+		Base: r.base, BaseReason: r.why, Lost: []LostRange{},
 	}
 	if r.Fresh() {
 		rep.RaftIndex = 0
@@ -89,6 +111,15 @@ func (r *RecoveryReport) drop(f facts, reason string) {
 	r.Dropped = append(r.Dropped, DroppedLog{Name: f.Name, ID: f.ID, Reason: reason})
 }
 
+// lose adds a lost range, or extends the last one.
+func (r *RecoveryReport) lose(l *fsm.Log, from, to fragment.LSN) {
+	if n := len(r.Lost); n > 0 && r.Lost[n-1].ID == l.ID && r.Lost[n-1].To == from {
+		r.Lost[n-1].To = to
+		return
+	}
+	r.Lost = append(r.Lost, LostRange{Name: l.Name, ID: l.ID, From: from, To: to})
+}
+
 func (r *RecoveryReport) removed(identity string) { r.Removed = append(r.Removed, identity) }
 
 // count takes in what there is afterwards.
@@ -96,4 +127,6 @@ func (r *RecoveryReport) count(s *fsm.State) {
 	r.Chains, r.LogsTotal = s.ChainCount(), s.LogCount()
 	slices.SortFunc(r.Logs, func(a, b RecoveredLog) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	slices.Sort(r.Removed)
+	slices.SortFunc(r.Lost, func(a, b LostRange) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From)) })
+	r.FeatureLevel, r.CollectionPaused = s.Cluster().Feature, s.Collection().Paused
 }

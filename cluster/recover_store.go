@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 )
 
 // keyRecovery is where the stable store says that the directory is being made
@@ -38,29 +39,24 @@ func checkRecovered(s raft.StableStore, dir string) error {
 // loadMetadata reads the state that the newest snapshot and all of the raft log
 // of the data directory make, and how far both go.
 func (r *Recovery) loadMetadata() error {
-	s := r.stores
-	snaps, err := s.Snapshots.List()
+	state, meta, err := r.raftSnapshot()
 	if err != nil {
-		return fmt.Errorf("list snapshots: %w", err)
+		return err
 	}
-	state := fsm.New()
-	if len(snaps) > 0 {
-		r.index, r.term = snaps[0].Index, snaps[0].Term
-		_, in, err := s.Snapshots.Open(snaps[0].ID)
-		if err != nil {
-			return fmt.Errorf("open snapshot %s: %w", snaps[0].ID, err)
-		}
-		if state, err = restoreFrom(in); err != nil {
-			return fmt.Errorf("read snapshot %s: %w", snaps[0].ID, err)
-		}
-	}
+	r.localCommitted = checkpoint.Of(state)
 	before := make(map[fragment.LogID]*fsm.Log)
 	for l := range state.Logs("") {
 		before[l.ID] = l
 	}
-	if err := r.replay(state); err != nil {
+	last, err := r.stores.Logs.LastIndex()
+	if err != nil {
+		return fmt.Errorf("read the last index: %w", err)
+	}
+	term, err := r.replay(state, meta.Index+1, last)
+	if err != nil {
 		return err
 	}
+	r.index, r.term = max(meta.Index, last), max(meta.Term, term)
 	if state.Cluster().ID.IsZero() {
 		return nil // it never got a command: there is nothing to begin with
 	}
@@ -78,35 +74,51 @@ func (r *Recovery) loadMetadata() error {
 	return nil
 }
 
+// raftSnapshot reads the newest snapshot of the data directory. Without one, the state is empty.
+func (r *Recovery) raftSnapshot() (*fsm.State, *raft.SnapshotMeta, error) {
+	snaps, err := r.stores.Snapshots.List()
+	if err != nil {
+		return nil, nil, fmt.Errorf("list snapshots: %w", err)
+	}
+	if len(snaps) == 0 {
+		return fsm.New(), &raft.SnapshotMeta{}, nil
+	}
+	_, in, err := r.stores.Snapshots.Open(snaps[0].ID)
+	if err != nil {
+		return nil, nil, fmt.Errorf("open snapshot %s: %w", snaps[0].ID, err)
+	}
+	state, err := restoreFrom(in)
+	if err != nil {
+		return nil, nil, fmt.Errorf("read snapshot %s: %w", snaps[0].ID, err)
+	}
+	return state, snaps[0], nil
+}
+
 func restoreFrom(in io.ReadCloser) (*fsm.State, error) {
 	state, err := fsm.Restore(in)
 	return state, errors.Join(err, in.Close())
 }
 
-// replay applies what the raft log holds behind the snapshot.
-func (r *Recovery) replay(state *fsm.State) error {
-	last, err := r.stores.Logs.LastIndex()
-	if err != nil {
-		return fmt.Errorf("read the last index: %w", err)
-	}
-	for i := r.index + 1; i <= last; i++ {
+// replay applies the raft log's entries from first to last, and returns their highest term.
+func (r *Recovery) replay(state *fsm.State, first, last uint64) (term uint64, err error) {
+	for i := first; i <= last; i++ {
 		var entry raft.Log
 		if err := r.stores.Logs.GetLog(i, &entry); err != nil {
-			return fmt.Errorf("read raft log entry %d: %w", i, err)
+			return 0, fmt.Errorf("read raft log entry %d: %w", i, err)
 		}
-		r.index, r.term = i, max(r.term, entry.Term)
+		term = max(term, entry.Term)
 		if entry.Type != raft.LogCommand {
 			continue
 		}
 		c, err := openEnvelope(i, entry.Data)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		if _, err := state.Apply(i, c); err != nil {
-			return fmt.Errorf("apply raft log entry %d: %w", i, err)
+			return 0, fmt.Errorf("apply raft log entry %d: %w", i, err)
 		}
 	}
-	return nil
+	return term, nil
 }
 
 // write makes the directory that of a group of one node, with a state that was

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 )
 
 // register makes this cluster and this boot known in the metadata, and compares
@@ -39,7 +40,48 @@ func (m *Member) register(ctx context.Context) error {
 	if err := m.checkIncarnation(ctx); err != nil {
 		return err
 	}
-	return m.checkEpochs(ctx)
+	if err := m.checkEpochs(ctx); err != nil {
+		return err
+	}
+	return m.checkCheckpoints(ctx)
+}
+
+// checkCheckpoints refuses metadata that are older than the bucket's checkpoints. With
+// them, the node would seal a chain inside a range that was collected.
+func (m *Member) checkCheckpoints(ctx context.Context) error {
+	all, err := checkpoint.List(ctx, m.config.Bucket)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+	newest := all[len(all)-1]
+	if err := m.CheckRaftIndex(ctx, newest.Key(), fragment.Nonce{}, newest.Incarnation, newest.Index); err != nil {
+		return err
+	}
+	// Every refused start adds raft entries, so a node that is restarted again and again
+	// would pass that check in the end. Collection.Changed does not move meanwhile.
+	point, ok := checkpoint.Point(all)
+	if !ok || point.Incarnation != m.Incarnation() || m.collection().Point >= point.Index {
+		return nil
+	}
+	recorded, err := checkpoint.Read(ctx, m.config.Bucket, point)
+	if unreadable(err) { // replaced since the listing, or damaged: it proves nothing
+		return nil
+	}
+	if err == nil {
+		err = m.Confirm(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if found, have := recorded.Collection().Changed, m.collection().Changed; found > have {
+		return &RolledBackError{What: "a change at raft index", Where: point.Key(), Found: found, Have: have}
+	}
+	return nil
+}
+
+func (m *Member) collection() (c fsm.Collection) {
+	m.View(func(s *fsm.State) { c = s.Collection() })
+	return c
 }
 
 // insist proposes a command that changes nothing when it comes again, until its

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
@@ -181,10 +182,24 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 	return c.GetLeaderNodeId(), err
 }
 
-// SaveSnapshot writes the metadata.
+// SaveSnapshot writes the metadata. From feature level 2 on, it first has the writers cut
+// their chains. The metadata then know how far each chain reaches, and a restore notices
+// a bucket that holds less. A writer that does not answer in time is not waited for.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	cutting, cancel := context.WithTimeout(ctx, snapshotCutsWait)
+	defer cancel()
+	_, err := n.here(cutting)
+	if err == nil {
+		err = n.gc.CutOpenChains(cutting)
+	}
+	if _, tooLow := errors.AsType[*fsm.LevelError](err); err != nil && !tooLow {
+		n.cfg.Logger.Warn("the saved metadata may not know the newest fragments", "err", err)
+	}
 	return refusal("save the metadata", n.member.Snapshot(ctx, w))
 }
+
+// snapshotCutsWait is short, because a snapshot is most wanted when a cluster is in trouble.
+const snapshotCutsWait = 3 * time.Second
 
 // UpgradeCluster raises the feature level as far as all nodes know it.
 func (n *Node) UpgradeCluster(ctx context.Context) (from, level uint64, err error) {

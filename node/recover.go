@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,7 +31,8 @@ type RecoverConfig struct {
 	Name string
 	// Snapshot is metadata that were saved (wpd cluster snapshot save), to be
 	// taken in place of those of the data directory. nil: those, and with a new
-	// data directory, what the bucket alone tells.
+	// data directory, what the bucket alone tells. The bucket's newest checkpoint
+	// replaces either, unless they continue it.
 	Snapshot io.Reader
 	// Alive tells whether a node of the cluster answers at a gRPC address. nil:
 	// nobody is asked.
@@ -136,7 +138,8 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 // way back to an earlier one. It seals all chains that are not sealed, takes in
 // what the bucket holds, and leaves a data directory that a node starts on, as
 // the only member. It may be interrupted anywhere, and another Recovery on the same
-// data directory, or on another, be run then.
+// data directory, or on another, be run then. Entries that the bucket lacks are no
+// error: the report lists them under Lost.
 func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.alone(ctx); err != nil {
 		return nil, err
@@ -170,6 +173,15 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 		return f, err
 	}
 	s := r.State()
+	r.finder.SetBase(s)
+	for c := range s.Unsealed() { // the bucket may lack all of it
+		there = append(there, c.Epoch)
+	}
+	slices.Sort(there)
+	there = slices.DeleteFunc(slices.Compact(there), func(e fragment.Epoch) bool {
+		c, ok := s.Chain(e)
+		return ok && c.Retired
+	})
 	wanted := func(e fragment.Epoch) bool {
 		c, ok := s.Chain(e)
 		return !ok || c.State != fsm.ChainSealed || slices.Contains(r.Suspects(), e)
@@ -194,6 +206,7 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 	if f.Chains, err = r.finder.Find(ctx, slices.Compact(more)); err != nil {
 		return f, err
 	}
+	markShortChains(s, f.Chains)
 	f.Cuts = make(map[fragment.Epoch][]fsm.Cut)
 	for _, x := range f.Chains {
 		from := uint64(1)
@@ -216,6 +229,46 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 	return f, nil
 }
 
+// markShortChains raises Durable of each unsealed chain that ends before the metadata say
+// that it can. Its sealer then puts a gap at the end. That records the loss in the bucket,
+// and makes the logs on the chain skip the LSNs that the missing objects may have held.
+func markShortChains(s *fsm.State, found []*offline.FoundChain) {
+	unsealed := make(map[fragment.Epoch]*offline.FoundChain)
+	ends := make(map[fragment.Attachment]fragment.LSN)
+	for _, x := range found {
+		if c, ok := s.Chain(x.Epoch); ok && c.State != fsm.ChainSealed && !x.Sealed {
+			unsealed[x.Epoch] = x
+		}
+		for _, stay := range x.Stays {
+			ends[stay.Attachment] = stay.End
+		}
+	}
+	for l := range s.Logs("") {
+		for _, e := range l.Extents {
+			x := unsealed[e.Epoch]
+			if x == nil {
+				continue
+			}
+			// A log is attached only after the opening is durable, and is detached or
+			// trimmed only at an LSN that is.
+			if !x.Written() || cmp.Or(e.End, l.First) > max(e.First, ends[e.Attachment]) {
+				x.Durable = max(x.Durable, x.End, 1)
+			}
+		}
+	}
+}
+
+// ended reports whether the metadata know that a stay is over. Its log needs no LSNs skipped
+// for objects that are lost at the end of the chain.
+func ended(s *fsm.State, stay offline.FoundStay) bool {
+	l, ok := s.Log(stay.Log)
+	if !ok {
+		return false
+	}
+	last, _ := l.Last()
+	return stay.Attachment < last.Attachment || stay.Attachment == last.Attachment && last.End != 0 && stay.End <= last.End
+}
+
 // seal seals the chains that are not known to be, as a node would that takes
 // over.
 func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoch]fsm.Seal, error) {
@@ -229,6 +282,9 @@ func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoc
 		if x != nil {
 			q.Durable = max(q.Durable, x.Durable)
 			for _, stay := range x.Stays {
+				if ended(r.State(), stay) {
+					continue
+				}
 				q.Attached = append(q.Attached, segment.Stay{Log: stay.Log, Attachment: stay.Attachment, First: max(stay.First, 1)})
 			}
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,9 +27,13 @@ const recoverLong = `The command works offline, on one node's data directory. It
 the metadata with that node as the only member. All other nodes are removed permanently,
 whatever their state, and must rejoin as new nodes with empty data directories.
 
-The command searches the bucket for data that the metadata lacks, seals every chain, and
+The bucket's newest checkpoint replaces the given metadata unless that is newer. The
+command searches the bucket for data that the metadata lacks, seals every chain, and
 recovers every log and every acknowledged entry. Before it does so, it prints its findings
 and asks for confirmation; --dry-run stops after the findings.
+
+If the metadata knows of entries that the bucket lacks, the command lists them and exits
+with 7, also with --dry-run. The recovery is still complete, and their LSNs are not reused.
 
 It cannot recover facts that only the lost metadata held. Its report lists them under
 "it can't know". You can interrupt it at any point and run it again.`
@@ -119,7 +124,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 		return err
 	}
 	if dry {
-		return tellRecovery(cmd, found, c, false)
+		return cmp.Or(tellRecovery(cmd, found, c, false), lossError(found, "nothing was changed; if this bucket is a copy, complete it first"))
 	}
 	if !output.WantsObjects(cmd) {
 		if err := tellRecovery(cmd, found, c, false); err != nil {
@@ -127,6 +132,9 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 		}
 	}
 	what := fmt.Sprintf("This begins incarnation %d of the cluster, with node %s alone; no node of an earlier one starts again", found.Incarnation, found.Node)
+	if len(found.Lost) > 0 {
+		what += ". It gives up the entries that the bucket lacks"
+	}
 	if err := cmdline.Confirm(ctx, cmd, what, found.Node); err != nil {
 		return err
 	}
@@ -135,15 +143,28 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if err != nil {
 		return runAdvice(err)
 	}
+	lost := lossError(done, "the recovery is complete, so do not run it again; start the node, and wpd verify names the missing objects")
 	if output.WantsObjects(cmd) {
-		return tellRecovery(cmd, done, c, true)
+		return cmp.Or(tellRecovery(cmd, done, c, true), lost)
 	}
 	if !sameFindings(found, done) { // somebody wrote meanwhile
 		if err := tellRecovery(cmd, done, c, true); err != nil {
 			return err
 		}
 	}
-	return sayGoOn(cmd, done, c)
+	return cmp.Or(sayGoOn(cmd, done, c), lost)
+}
+
+// lossError is the error for the entries that a report lists as lost; nil if there are none.
+func lossError(r *cluster.RecoveryReport, advice string) error {
+	if len(r.Lost) == 0 {
+		return nil
+	}
+	text := "data loss: the metadata know of more than the bucket holds: " + lostText(r.Lost[0])
+	if more := len(r.Lost) - 1; more > 0 {
+		text += ", and " + output.Plural(more, "more range")
+	}
+	return exit.Advise(exit.WithCode(exit.DataLoss, errors.New(text)), advice)
 }
 
 // answers tells whether a node of a cluster serves at an address.
@@ -175,6 +196,8 @@ func recoverAdvice(err error) error {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; if they can't be stopped, restore or recover is not what is needed")
 	case exit.IsType[*cluster.SnapshotError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
+	case exit.IsType[*cluster.BaseError](err):
+		return exit.WithCode(exit.DataLoss, err)
 	case exit.IsType[*cluster.DataDirError](err):
 		return exit.Advise(err, "use a new --data-dir, with a saved snapshot if there is one")
 	}

@@ -29,13 +29,12 @@ func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverC
 }
 
 func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {
-	from := "of data directory " + c.DataDir
-	switch {
-	case c.Snapshot != nil:
-		from = "saved"
-	case r.RaftIndex == 0:
-		from = "none, but what the bucket tells"
-	}
+	from := map[string]string{
+		"none":           "none, but what the bucket tells",
+		"snapshot":       "saved",
+		"data directory": "of data directory " + c.DataDir,
+		"checkpoint":     "the bucket's checkpoint",
+	}[r.Base]
 	behind := "as far as the bucket tells, these are the latest"
 	if r.BucketRaftIndex > r.RaftIndex {
 		behind = fmt.Sprintf("the bucket tells of raft index %d: they are behind", r.BucketRaftIndex)
@@ -46,6 +45,8 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	err := output.Fields(w, ink, [][2]string{
 		{"cluster", r.Cluster},
 		{"metadata", from},
+		{"because", r.BaseReason},
+		{"feature level", output.Count(r.FeatureLevel)},
 		{"incarnation", fmt.Sprintf("%d is begun by node %s", r.Incarnation, r.Node)},
 		{"chains", fmt.Sprintf("%s; %s not in the metadata, %s to seal", output.Count(r.Chains), output.Count(r.ChainsAdopted), output.Count(r.ChainsSealed))},
 		{"logs", fmt.Sprintf("%s; %s", output.Count(r.LogsTotal), logsText(r))},
@@ -63,8 +64,27 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	for _, text := range r.Conflicts {
 		fmt.Fprintln(w, ink.Red("conflict: ")+text)
 	}
-	_, err = fmt.Fprint(w, cantKnow(r, c))
+	for _, l := range r.Lost[:min(len(r.Lost), recoverLogsShown)] {
+		fmt.Fprintln(w, ink.Red("lost: ")+lostText(l))
+	}
+	if left := len(r.Lost) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more lost range"))
+	}
+	switch {
+	case r.CollectionPaused && len(r.Conflicts) > 0:
+		fmt.Fprintln(w, "garbage collection is paused because of the conflicts: check these logs, then run wpd gc resume")
+	case r.CollectionPaused:
+		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
+	}
+	_, err = fmt.Fprint(w, cantKnow(r))
 	return err
+}
+
+func lostText(l cluster.LostRange) string {
+	if l.To == 0 {
+		return fmt.Sprintf("log %s (%d), an unknown number of entries from LSN %d on", l.Name, l.ID, l.From)
+	}
+	return fmt.Sprintf("log %s (%d), LSNs %d to %d", l.Name, l.ID, l.From, l.To-1)
 }
 
 // logsText counts the logs by what became of them.
@@ -104,18 +124,19 @@ func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) 
 }
 
 // cantKnow says what is lost with the metadata.
-func cantKnow(r *cluster.RecoveryReport, c node.RecoverConfig) string {
-	if c.Snapshot == nil && r.RaftIndex == 0 {
+func cantKnow(r *cluster.RecoveryReport) string {
+	if r.RaftIndex == 0 {
 		return `it can't know, as there are no metadata:
   - which logs were deleted: all that have entries are back, but for those whose name another log got
   - how far logs were trimmed since a node took them last: that is readable again
-  - logs without any entry, and which logs had a chain of their own or a zone
+  - logs without any entry, and which logs had a chain of their own, a zone, retention or holds
 `
 	}
 	return `it can't know, of what came after these metadata:
   - which logs were deleted: they are back
   - how far logs were trimmed since a node took them last: that is readable again
-  - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own and no zone
+  - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own, no zone and no retention
+  - new holds and longer retention: set them again at once, before the old retention trims those entries
 `
 }
 

@@ -33,7 +33,10 @@ func newSnapshotSaveCommand() *cobra.Command {
 		Short: "Save a cluster's metadata to a file",
 		Long: `Save the cluster's current metadata to a file: its logs, its chains and how they
 relate. The file has no entries; those are in the bucket. An existing file is not
-overwritten.`,
+overwritten.
+
+From feature level 2 on, the writers first record how far their chains reach, so that a
+restore notices a bucket that holds less. If you also copy the bucket, save the file first.`,
 		Example: "  wpd cluster snapshot save wpd-metadata.snap",
 		Args:    cobra.ExactArgs(1),
 	}

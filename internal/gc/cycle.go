@@ -46,7 +46,7 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 // whole is a cycle over all chains. It writes two checkpoints, so that the first is the
 // collection point and shows all that the cycle has released.
 func (s *Service) whole(ctx context.Context, r *Report) error {
-	errs := []error{s.expire(ctx, r, true), s.cutOpenChains(ctx), s.retire(ctx, r), s.compact(ctx, r, true, func(*fsm.Chain) bool { return true })}
+	errs := []error{s.expire(ctx, r, true), s.CutOpenChains(ctx), s.retire(ctx, r), s.compact(ctx, r, true, func(*fsm.Chain) bool { return true })}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -67,8 +67,8 @@ func (s *Service) expire(ctx context.Context, r *Report, all bool) error {
 	return err
 }
 
-// cutOpenChains has every writer cut what is durable, so that it can be compacted.
-func (s *Service) cutOpenChains(ctx context.Context) error {
+// CutOpenChains has every writer cut what is durable, so that it can be compacted.
+func (s *Service) CutOpenChains(ctx context.Context) error {
 	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewRequestCuts()); err != nil {
 		return fmt.Errorf("ask the writers to cut their chains: %w", err)
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -36,7 +38,8 @@ type FoundChain struct {
 	Objects          uint64      // that were listed, also those beyond its end
 	End              uint64      // objects [0, End) are the chain
 	Sealed           bool        // object End is its seal
-	Durable          uint64      // objects up to this one were durable, an index says; 0: none does
+	Damaged          bool        // an object that was looked at is missing, damaged or a gap
+	Durable          uint64      // objects up to this one were durable, an index or the base says; 0: none does
 	Stays            []FoundStay // by attachment
 
 	indexes []indexKey
@@ -50,7 +53,7 @@ type FoundStay struct {
 	Log        fragment.LogID
 	Attachment fragment.Attachment
 	Epoch      fragment.Epoch
-	Attached   *fragment.Attached // nil if its record is lost
+	Attached   *fragment.Attached // nil if its record is lost, or lies in a compacted cut
 	First      fragment.LSN       // where it begins; 0 if that is lost
 	End        fragment.LSN       // after the last entry that is known
 	Generation fragment.Generation
@@ -67,6 +70,17 @@ func NewFinder(ctx context.Context, store segment.Store, o Options) (*Finder, er
 	return &Finder{bucket: b, opts: o, known: make(map[fragment.Epoch]*FoundChain)}, nil
 }
 
+// SetBase tells the Finder which metadata the caller starts from. It then reads no key
+// before a chain's last compacted cut, and takes the stays there from that cut's index.
+// The metadata must not be older than the bucket's collection point, and the caller must
+// not ask for a chain that they show retired.
+func (f *Finder) SetBase(s *fsm.State) {
+	if checkpoint.Of(s) != f.bucket.meta.id {
+		clear(f.known)
+	}
+	f.bucket.meta = metadataOf(s)
+}
+
 // Epochs lists the chains of which there is any object, the lowest first.
 func (f *Finder) Epochs(ctx context.Context) ([]fragment.Epoch, error) { return f.bucket.epochs(ctx) }
 
@@ -79,7 +93,7 @@ func (f *Finder) Find(ctx context.Context, epochs []fragment.Epoch) (all []*Foun
 		if f.known[e] != nil {
 			continue
 		}
-		if todo[e], err = listChain(ctx, f.bucket.store, e); err != nil {
+		if todo[e], err = f.bucket.listChain(ctx, e); err != nil {
 			return nil, err
 		}
 		p.Of += todo[e].listed.Len()
@@ -107,6 +121,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		if p.Objects++; p.Objects%progressEvery == 0 {
 			f.opts.tell(*p)
 		}
+		x.Damaged = x.Damaged || !o.Beyond && (o.Damage != nil || o.Kind == fragment.KindGap)
 		if o.Damage != nil || o.Kind != fragment.KindOpening && o.Kind != fragment.KindFragment {
 			return // a seal or a gap tells of who put it there
 		}
@@ -131,6 +146,9 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 	}
 	x.Opening, x.Nonce, x.End, x.Sealed, x.indexes = c.opening, c.nonce, c.end, c.sealed, c.indexes
 	for _, at := range places {
+		if c.start > 0 && at.attached == nil && f.bucket.meta.floor(at.log, at.attachment) == nothingNeeded {
+			continue // a compacted index keeps the states of deleted logs and dropped extents
+		}
 		s := FoundStay{
 			Log: at.log, Attachment: at.attachment, Epoch: c.epoch, Attached: at.attached,
 			First: at.first, End: max(at.first, at.next), Missing: at.missing,

@@ -1,0 +1,196 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// The values of RecoveryReport.Base.
+const (
+	baseNone       = "none"
+	baseSnapshot   = "snapshot"
+	baseDirectory  = "data directory"
+	baseCheckpoint = "checkpoint"
+)
+
+// BaseError means that no metadata at hand fit the bucket, so a recovery would lose entries.
+type BaseError struct{ Reason string }
+
+func (e *BaseError) Error() string { return e.Reason }
+
+// chooseBase sets the metadata that the recovery starts from. They are never older than the
+// collection point, because older ones lead to deleted objects.
+func (r *Recovery) chooseBase(ctx context.Context) error {
+	bucket := r.config.Bucket
+	// The guard is written after two checkpoints, so it is looked for before them.
+	collected, err := checkpoint.Guarded(ctx, bucket)
+	if err != nil {
+		return err
+	}
+	if r.level, err = checkpoint.Level(ctx, bucket); err != nil {
+		return err
+	}
+	newest, damage, err := checkpoint.Newest(ctx, bucket)
+	if unreadable(err) {
+		damage = err
+	} else if err != nil {
+		return err
+	}
+	switch {
+	case r.saved != nil:
+		r.state, r.base = r.saved, baseSnapshot
+	case r.local != nil:
+		r.state, r.base = r.local, baseDirectory
+	default:
+		r.state, r.base = fsm.New(), baseNone
+		if res, err := r.state.Apply(1, fsm.NewInitCluster(r.me.cluster, 1)); err != nil || res.Err != nil {
+			return errors.Join(err, res.Err)
+		}
+	}
+	switch {
+	case newest != nil:
+		err = r.weigh(newest)
+	case collected:
+		err = r.checkPastPoint(ctx, damage)
+	case damage != nil:
+		r.why = "nothing was collected yet, so no checkpoint is needed"
+	default:
+		r.why = "the bucket has no checkpoint"
+	}
+	if err != nil {
+		return err
+	}
+	if damage != nil {
+		r.why += fmt.Sprintf(" (skipped: %v)", damage)
+	}
+	return r.checkCompactions(ctx, newest)
+}
+
+func unreadable(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
+}
+
+// committed is how far the base is known to be committed. A raft log does not say that.
+func (r *Recovery) committed() checkpoint.ID {
+	if r.base == baseDirectory {
+		return r.localCommitted
+	}
+	return checkpoint.Of(r.state)
+}
+
+// weigh puts a checkpoint in the place of the base, unless the base continues it.
+func (r *Recovery) weigh(newest *fsm.State) error {
+	id := checkpoint.Of(newest)
+	if other := newest.Cluster().ID; other != r.me.cluster {
+		return &BucketError{Key: id.Key(), Reason: fmt.Sprintf("belongs to cluster %s, and the bucket to cluster %s", other, r.me.cluster)}
+	}
+	own := checkpoint.Of(r.state)
+	older := fmt.Sprintf("it replaces the %s, which is not newer (incarnation %d, raft index %d)", r.base, own.Incarnation, own.Index)
+	switch {
+	case r.base == baseNone:
+		r.why = "there are no other metadata"
+	case own.Compare(id) < 0, own == id && r.base == baseSnapshot:
+		r.why = older
+	case r.committed().Compare(id) >= 0:
+		r.why = "it continues " + id.Key()
+		return nil
+	default:
+		same, err := r.leadsTo(newest)
+		if same || err != nil {
+			r.why = "it continues " + id.Key()
+			return err
+		}
+		r.why = "it replaces the data directory, whose raft log holds entries that were never committed"
+	}
+	r.state, r.base = newest, baseCheckpoint
+	return nil
+}
+
+// leadsTo reports whether the data directory's raft log passes through a state.
+func (r *Recovery) leadsTo(want *fsm.State) (bool, error) {
+	state, meta, err := r.raftSnapshot()
+	if err != nil {
+		return false, err
+	}
+	last, err := r.stores.Logs.LastIndex()
+	if err != nil {
+		return false, fmt.Errorf("read the last index: %w", err)
+	}
+	if _, err := r.replay(state, meta.Index+1, min(last, want.AppliedIndex())); err != nil {
+		return false, err
+	}
+	var a, b bytes.Buffer
+	if err := errors.Join(state.Snapshot(&a), want.Snapshot(&b)); err != nil {
+		return false, err
+	}
+	return bytes.Equal(a.Bytes(), b.Bytes()), nil
+}
+
+// checkPastPoint judges the base in a bucket that was collected, and whose checkpoints cannot
+// be read. Their keys may still say where the collection point is.
+func (r *Recovery) checkPastPoint(ctx context.Context, damage error) error {
+	all, err := checkpoint.List(ctx, r.config.Bucket)
+	if err != nil {
+		return err
+	}
+	point, known := checkpoint.Point(all)
+	if known && r.base != baseNone && r.committed().Compare(point) >= 0 {
+		r.why = "it is not older than the collection point " + point.Key()
+		return nil
+	}
+	if damage == nil {
+		damage = errors.New("it has no checkpoint")
+	}
+	reason := fmt.Sprintf("garbage was collected from %s, but %v. Without a checkpoint, collected objects cannot be told from lost ones: put back %s and %s from a copy",
+		r.config.BucketURL, damage, checkpoint.Prefix, checkpoint.PartsPrefix)
+	if known {
+		reason += fmt.Sprintf(", or restore a snapshot of incarnation %d, raft index %d or later", point.Incarnation, point.Index)
+	}
+	return &BaseError{Reason: reason}
+}
+
+// checkCompactions refuses a base that knows a compaction which the bucket does not. The
+// bucket is then a copy from before it. The base cannot read the fragments of that copy,
+// while the copy's own checkpoint, if any, can.
+func (r *Recovery) checkCompactions(ctx context.Context, newest *fsm.State) error {
+	if r.base == baseCheckpoint {
+		return nil
+	}
+	for c := range r.state.Chains() {
+		var recorded []fsm.Cut
+		if newest != nil {
+			if old, ok := newest.Chain(c.Epoch); ok {
+				recorded = old.Cuts
+			}
+		}
+		for _, cut := range c.Cuts {
+			if !cut.Compacted() || slices.Contains(recorded, cut) {
+				continue
+			}
+			if _, err := r.compactedIndex(ctx, c.Epoch, cut); unreadable(err) {
+				return &BaseError{Reason: fmt.Sprintf("the %s knows of more than %s holds: %v. Copy the missing objects, or recover from the bucket alone, "+
+					"with wpd cluster recover and a new data directory", r.base, r.config.BucketURL, err)}
+			} else if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *Recovery) compactedIndex(ctx context.Context, e fragment.Epoch, cut fsm.Cut) (*fragment.Index, error) {
+	return segment.ReadIndex(ctx, r.config.Bucket, segment.Chain{Cluster: r.me.cluster, Epoch: e}, []segment.Cut{segmentCut(cut)})
+}
+
+func segmentCut(c fsm.Cut) segment.Cut {
+	return segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)}
+}

@@ -1,0 +1,206 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/segment"
+)
+
+const (
+	// skippedLSNs is how many LSNs a sealer skips where nothing says how many were lost.
+	skippedLSNs = 1 << 32
+	// The search for losses caches so many bytes of indexes, and asks for so many rows at a time.
+	lossCacheBytes = 64 << 20
+	lossRows       = 4096
+)
+
+// inventory is which fragments and packs of a chain the bucket lists.
+type inventory struct {
+	runs  []segment.Run
+	packs map[fragment.ObjectID]bool
+}
+
+func listInventory(ctx context.Context, bucket Objects, c *fsm.Chain) (inventory, error) {
+	listed, err := segment.ListChain(ctx, bucket, c.Epoch)
+	v := inventory{runs: listed.Runs, packs: make(map[fragment.ObjectID]bool)}
+	if err != nil || !slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted) {
+		return v, err
+	}
+	for key, err := range bucket.List(ctx, fragment.PackPrefix(c.Epoch), "") {
+		if err != nil {
+			return v, fmt.Errorf("list the packs of chain %d: %w", uint64(c.Epoch), err)
+		}
+		if _, id, err := fragment.ParsePackKey(key); err == nil {
+			v.packs[id] = true
+		}
+	}
+	return v, nil
+}
+
+// covers reports whether the chain's objects [from, to) are all there.
+func (v inventory) covers(from, to uint64) bool {
+	i := sort.Search(len(v.runs), func(i int) bool { return v.runs[i].To > from })
+	return i < len(v.runs) && v.runs[i].From <= from && to <= v.runs[i].To
+}
+
+func (v inventory) has(id fragment.ObjectID) bool {
+	return v.packs[id] || id.Job.IsZero() && v.covers(id.N, id.N+1)
+}
+
+// losses reports the entries that the base knows of and the bucket lacks. It comes last, when
+// all chains are sealed, and finds entries as a node will.
+func (a *adoption) losses(ctx context.Context) error {
+	logs := make(map[fragment.Epoch][]*fsm.Log)
+	for l := range a.Logs("") {
+		for _, x := range l.Extents {
+			if n := len(logs[x.Epoch]); n == 0 || logs[x.Epoch][n-1] != l {
+				logs[x.Epoch] = append(logs[x.Epoch], l)
+			}
+		}
+	}
+	damaged := make(map[fragment.Epoch]bool)
+	for _, x := range a.found.Chains {
+		damaged[x.Epoch] = x.Damaged
+	}
+	for known := range a.r.state.Chains() {
+		c, _ := a.Chain(known.Epoch)
+		if len(logs[c.Epoch]) == 0 {
+			continue
+		}
+		// A sealer fills holes with gaps, which a listing does not show.
+		gaps := known.State != fsm.ChainSealed && damaged[c.Epoch]
+		if err := a.chainLosses(ctx, c, logs[c.Epoch], gaps); err != nil {
+			return fmt.Errorf("compare chain %d with the metadata: %w", uint64(c.Epoch), err)
+		}
+	}
+	if !a.preview || len(a.report.Lost) == 0 {
+		return nil
+	}
+	// Before Begin, a node that still runs may have collected what seems lost.
+	if collected, err := checkpoint.Guarded(ctx, a.r.config.Bucket); err != nil || !collected {
+		return err
+	}
+	if err := checkpoint.CheckFresh(ctx, a.r.config.Bucket, checkpoint.Of(a.r.state)); err != nil {
+		return fmt.Errorf("look for a node that still collects garbage: %w", err)
+	}
+	return nil
+}
+
+func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, logs []*fsm.Log, gaps bool) error {
+	there, err := listInventory(ctx, a.r.config.Bucket, c)
+	if err != nil {
+		return err
+	}
+	if whole, err := a.whole(ctx, c, there); err != nil || whole && !gaps {
+		return err
+	}
+	reader := segment.NewReader(a.r.config.Bucket, segment.NewCache(lossCacheBytes))
+	defer reader.Close()
+	view, before := a.view(c), len(a.report.Lost)
+	for _, l := range logs {
+		for _, x := range l.Extents {
+			if x.Epoch != c.Epoch {
+				continue
+			}
+			if err := a.extentLosses(ctx, reader, view, there, l, x); err != nil {
+				return err
+			}
+		}
+	}
+	if a.preview || len(a.report.Lost) == before || there.covers(c.Seal.At, c.Seal.At+1) {
+		return nil
+	}
+	return a.restoreSeal(ctx, c)
+}
+
+// whole reports whether the bucket lists every object that holds entries of a sealed chain.
+func (a *adoption) whole(ctx context.Context, c *fsm.Chain, there inventory) (bool, error) {
+	for _, cut := range c.Compactable() {
+		if !cut.Compacted() {
+			if !there.covers(cut.From, cut.To) {
+				return false, nil
+			}
+			continue
+		}
+		x, err := a.r.compactedIndex(ctx, c.Epoch, cut)
+		if unreadable(err) {
+			return false, nil
+		}
+		if err != nil || slices.ContainsFunc(x.Objects, func(o fragment.IndexObject) bool { return !there.has(o.ID) }) {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (a *adoption) view(c *fsm.Chain) segment.View {
+	v := segment.View{
+		Chain:  segment.Chain{Cluster: a.r.me.cluster, Epoch: c.Epoch, Window: uint64(c.Window)},
+		Sealed: &segment.Cut{From: 1, To: c.Seal.At, Index: segment.Ref(c.Seal.Index)},
+	}
+	for _, cut := range c.Cuts {
+		v.Cuts, v.Sealed.From = append(v.Cuts, segmentCut(cut)), cut.To
+	}
+	var attached []segment.Stay
+	for l := range a.LogsOn(c.Epoch) {
+		x, _ := l.Last()
+		attached = append(attached, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
+	}
+	v.Attached = func() []segment.Stay { return attached }
+	return v
+}
+
+func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, l *fsm.Log, x fsm.Extent) error {
+	stay := segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First}
+	for from := max(x.First, l.First); x.End == 0 || from < x.End; {
+		rows, err := reader.Rows(ctx, v, stay, from, lossRows)
+		switch {
+		case err != nil && !unreadable(err):
+			return err
+		case err != nil, len(rows) == 0 && x.End != 0:
+			a.report.lose(l, from, x.End)
+			return nil
+		case len(rows) == 0:
+			return nil
+		}
+		for _, row := range rows {
+			to := row.End()
+			if x.End != 0 {
+				to = min(to, x.End)
+			}
+			switch {
+			case to <= from:
+			case row.Count >= skippedLSNs && x.End == 0:
+				a.report.lose(l, from, 0)
+			case row.Lost || !there.has(row.Object()):
+				a.report.lose(l, from, to)
+			}
+			from = max(from, to)
+		}
+	}
+	return nil
+}
+
+// restoreSeal puts back a seal that only the metadata know. Without it, the bucket would look
+// as if the chain ended at its first missing object. The missing keys stay free, so that the
+// objects can still be copied there.
+func (a *adoption) restoreSeal(ctx context.Context, c *fsm.Chain) error {
+	o := fragment.Encode(fragment.Head{
+		Kind: fragment.KindSeal, Epoch: c.Epoch, N: c.Seal.At, Nonce: a.r.boot.nonce, Cluster: a.r.me.cluster,
+		Incarnation: a.r.target, Applied: a.r.Applied(), Time: fragment.Micros(time.Now().UnixMicro()),
+	}, &fragment.Directory{Seal: &fragment.Seal{Node: a.r.me.Identity, Boot: a.r.boot.Number}})
+	key := fragment.ChainKey(c.Epoch, c.Seal.At)
+	if err := a.r.config.Bucket.Create(ctx, key, o.Parts...); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("create %s: %w", key, err)
+	}
+	return nil
+}
