@@ -44,8 +44,9 @@ func main() {
 // apidiff compares the names that start with a capital, and all types they refer to.
 const exported = "Exported:"
 
-// newRPC matches a method that was added to a generated gRPC client interface.
-var newRPC = regexp.MustCompile(`^rpc/wpdpb/\w+\.\w+Client\.\w+: added$`)
+// allowed matches the two changes that are no break: a method added to a generated gRPC
+// client interface, and a new value of the constant that names the highest feature level.
+var allowed = regexp.MustCompile(`^(rpc/wpdpb/\w+\.\w+Client\.\w+: added|fsm\.FeatureLevel: value changed from 1 to \d+)$`)
 
 // compare returns the incompatible changes, sorted.
 func compare(oldDir, newDir string) ([]string, error) {
@@ -67,7 +68,7 @@ func compare(oldDir, newDir string) ([]string, error) {
 	noise := regexp.MustCompile(`^\./[\w/]+\.|` + regexp.QuoteMeta(before.Path()+".") + `|` + exported)
 	for _, change := range apidiff.Changes(before, after).Changes {
 		message := noise.ReplaceAllString(change.Message, "")
-		if !change.Compatible && !newRPC.MatchString(message) {
+		if !change.Compatible && !allowed.MatchString(message) {
 			breaks = append(breaks, message)
 		}
 	}
