@@ -18,8 +18,9 @@ func PacksPrefix() string { return packsPrefix }
 // PackPrefix is what the keys of a chain's packs and compacted indexes start with.
 func PackPrefix(e Epoch) string { return packsPrefix + e.String() + "/" }
 
+// jobPrefix does not end in a slash: a file system would keep an empty directory of every job.
 func jobPrefix(e Epoch, j Job) string {
-	return fmt.Sprintf("%s%016x-%016x/", PackPrefix(e), j.Incarnation, j.Index)
+	return fmt.Sprintf("%s%016x-%016x-", PackPrefix(e), j.Incarnation, j.Index)
 }
 
 // PackKey is the key of pack n of a compaction. The first pack is 1.
@@ -36,10 +37,10 @@ func ParsePackKey(key string) (Epoch, ObjectID, error) {
 	fail := func(err error) (Epoch, ObjectID, error) { return 0, ObjectID{}, fmt.Errorf("key %q: %w", key, err) }
 	rest, ok := strings.CutPrefix(key, packsPrefix)
 	epoch, rest, ok2 := strings.Cut(rest, "/")
-	job, last, ok3 := strings.Cut(rest, "/")
-	incarnation, index, ok4 := strings.Cut(job, "-")
+	incarnation, rest, ok3 := strings.Cut(rest, "-")
+	index, last, ok4 := strings.Cut(rest, "-")
 	if !ok || !ok2 || !ok3 || !ok4 {
-		return fail(fmt.Errorf("want %sEPOCH/INCARNATION-INDEX/N", packsPrefix))
+		return fail(fmt.Errorf("want %sEPOCH/INCARNATION-INDEX-N", packsPrefix))
 	}
 	e, err := ParseEpoch(epoch)
 	if err != nil {

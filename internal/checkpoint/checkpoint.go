@@ -53,13 +53,13 @@ func (id ID) String() string { return fmt.Sprintf("%016x-%016x", id.Incarnation,
 func (id ID) Key() string { return Prefix + id.String() }
 
 // PartKey is the key of part n, counted from 0.
-func (id ID) PartKey(n int) string { return fmt.Sprintf("%s%s/%016x", PartsPrefix, id, n) }
+func (id ID) PartKey(n int) string { return fmt.Sprintf("%s%s-%016x", PartsPrefix, id, n) }
 
 // ParseKey returns the checkpoint that a manifest or a part belongs to.
 func ParseKey(key string) (id ID, ok bool) {
 	if rest, isPart := strings.CutPrefix(key, PartsPrefix); isPart {
 		var n int
-		_, err := fmt.Sscanf(rest, "%16x-%16x/%16x", &id.Incarnation, &id.Index, &n)
+		_, err := fmt.Sscanf(rest, "%16x-%16x-%16x", &id.Incarnation, &id.Index, &n)
 		return id, err == nil && id.PartKey(n) == key
 	}
 	_, err := fmt.Sscanf(key, Prefix+"%16x-%16x", &id.Incarnation, &id.Index)

@@ -66,7 +66,7 @@ func TestGolden(t *testing.T) {
 	store := blobstore.New(mem, blobstore.Options{})
 	id, err := checkpoint.Write(t.Context(), store, s)
 	require.NoError(t, err)
-	require.Equal(t, []string{"checkpoint-parts/0000000000000001-0000000000000014/0000000000000000", "checkpoints/0000000000000001-0000000000000014"}, mem.Keys(""))
+	require.Equal(t, []string{"checkpoint-parts/0000000000000001-0000000000000014-0000000000000000", "checkpoints/0000000000000001-0000000000000014"}, mem.Keys(""))
 	for file, key := range map[string]string{"testdata/manifest.json": id.Key(), "testdata/part.bin": id.PartKey(0)} {
 		got, _ := mem.Object(key)
 		if *update {

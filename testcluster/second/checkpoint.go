@@ -75,7 +75,7 @@ func (b *bucket) readCheckpoint(key string) *checkpoint {
 	must(manifest.Version == 1 && manifest.Cluster == hex.EncodeToString(b.id[:]) && key == "checkpoints/"+name, "the manifest of another checkpoint")
 	var snapshot []byte
 	for n, p := range manifest.Parts {
-		part, err := b.get(fmt.Sprintf("checkpoint-parts/%s/%016x", name, n))
+		part, err := b.get(fmt.Sprintf("checkpoint-parts/%s-%016x", name, n))
 		must(err == nil, "part %d: %v", n, err)
 		must(len(part) == p.Size && len(part) <= 8<<20 && crc(part) == p.Checksum, "size or checksum of part %d", n)
 		snapshot = append(snapshot, part...)

@@ -53,7 +53,7 @@ func (c *chain) readCompacted(b *bucket, k cut) error {
 	for _, l := range x.Objects {
 		key := fmt.Sprintf("chains/%016x/%016x", c.epoch, l.N)
 		if l.Job != (Job{}) {
-			key = fmt.Sprintf("packs/%016x/%s/%016x", c.epoch, l.Job.name(), l.N)
+			key = fmt.Sprintf("packs/%016x/%s-%016x", c.epoch, l.Job.name(), l.N)
 		}
 		if err := b.use(key, c.epoch, l.N, func(o *Object, _ []byte) {
 			must(o.Kind == Fragment && l.Job == Job{} || o.Kind == Pack && l.Job == Job{o.Incarnation, o.Applied}, "another kind, or another job")
