@@ -1,0 +1,174 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// CompactedPart is a compacted cut. Only the fragments and packs that its index lists must be
+// there, and only the slices that the index has rows of hold entries.
+type CompactedPart struct {
+	Chain segment.Chain // Cluster and Epoch
+	Cut   segment.Cut
+	Sure  func(ctx context.Context) (bool, error) // as in Part; nil: all must be there
+}
+
+// CheckIndex reads both copies of the cut's index, and returns a problem for each that is
+// damaged or missing. The index is nil if neither can be read. Errors: those of Sure; the store's.
+func (p CompactedPart) CheckIndex(ctx context.Context, store segment.Store) (x *fragment.Index, found []Problem, err error) {
+	_, id, err := fragment.ParsePackKey(p.Cut.Index.Key)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, key := range fragment.CompactedIndexKeys(p.Chain.Epoch, id.Job) {
+		problems, err := p.confirmed(ctx, func() ([]Problem, error) {
+			good, err := p.readCopy(ctx, store, key)
+			if err == nil {
+				x = good
+			}
+			return objectProblem(key, err)
+		})
+		if err != nil {
+			return nil, nil, err
+		}
+		found = append(found, problems...)
+	}
+	detail := "; it is one of two copies of a compacted index: copy the other one to this key"
+	if len(found) == 2 {
+		detail = fmt.Sprintf("; both copies of the index of objects [%d, %d) are lost: no entry of these can be read", p.Cut.From, p.Cut.To)
+	}
+	for i := range found {
+		found[i].Detail += detail
+	}
+	return x, found, nil
+}
+
+func (p CompactedPart) readCopy(ctx context.Context, store segment.Store, key string) (*fragment.Index, error) {
+	b, size, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", key, err)
+	}
+	if ref, sum := p.Cut.Index, fragment.Checksum(b); uint64(size) != ref.Size || sum != ref.Checksum {
+		return nil, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(
+			"%d bytes with checksum %08x, the metadata say %d with %08x", size, sum, ref.Size, ref.Checksum)}
+	}
+	f, err := p.decode(key, b, fragment.KindIndex, fragment.ObjectID{N: p.Cut.To})
+	if err != nil {
+		return nil, err
+	}
+	if x := f.Directory.Index; x.Compacted && x.From == p.Cut.From {
+		return x, nil
+	}
+	return nil, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("is not a compacted index of objects [%d, %d)", p.Cut.From, p.Cut.To)}
+}
+
+// Check reads every byte of x.Objects[from:], one object at a time, and checks them against
+// the rows of x, the cut's index. It returns one problem for each range of a log that cannot
+// be read, and one for each damaged object that loses no entry. If from is 0, it also reports
+// what was lost before the compaction. Problems have no names of logs.
+//
+// next is len(x.Objects), unless there is an error: one of Sure, or whatever kept the store
+// from giving object next.
+func (p CompactedPart) Check(ctx context.Context, store segment.Store, x *fragment.Index, from int) (found []Problem, next int, err error) {
+	rows := make(map[fragment.ObjectID][]stayRow, len(x.Objects))
+	for i := range x.Logs {
+		l := &x.Logs[i]
+		for j, r := range l.Rows {
+			switch {
+			case !r.Lost:
+				rows[r.Object()] = append(rows[r.Object()], stayRow{l, &l.Rows[j]})
+			case from == 0:
+				found = append(found, Problem{
+					Kind: KindGap, Object: fragment.ChainKey(p.Chain.Epoch, r.N), Log: l.Log, From: r.First, To: r.End(),
+					Detail: "was lost before it was compacted",
+				})
+			}
+		}
+	}
+	for next = from; next < len(x.Objects); next++ {
+		id := x.Objects[next].ID
+		problems, err := p.confirmed(ctx, func() ([]Problem, error) { return p.checkObject(ctx, store, id, rows[id]) })
+		if err != nil {
+			return found, next, fmt.Errorf("check %s: %w", id.Key(p.Chain.Epoch), err)
+		}
+		found = append(found, problems...)
+	}
+	return found, next, nil
+}
+
+// stayRow is a row of an index, and the stay that it belongs to.
+type stayRow struct {
+	stay *fragment.IndexLog
+	*fragment.Row
+}
+
+func (p CompactedPart) checkObject(ctx context.Context, store segment.Store, id fragment.ObjectID, rows []stayRow) (found []Problem, err error) {
+	key := id.Key(p.Chain.Epoch)
+	b, _, damage := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
+	if damage == nil {
+		kind := fragment.KindPack
+		if id.Job.IsZero() {
+			kind = fragment.KindFragment
+		}
+		_, damage = p.decode(key, b, kind, id)
+	}
+	whole, err := objectProblem(key, damage)
+	if err != nil || isNewer(damage) {
+		return whole, err
+	}
+	for _, r := range rows {
+		start := min(int(r.Offset), len(b))
+		_, err := fragment.ReadRow(r.stay.Log, r.stay.Attachment, p.Chain.Epoch, *r.Row, b[start:min(start+int(r.Length), len(b))])
+		switch n := len(found); {
+		case err == nil:
+		case n > 0 && found[n-1].Log == r.stay.Log && found[n-1].To == r.First:
+			found[n-1].To = r.End()
+		case damage == nil:
+			found = append(found, Problem{Kind: KindMismatch, Object: key, Log: r.stay.Log, From: r.First, To: r.End(), Detail: "does not hold what its index says: " + reason(err)})
+		default:
+			found = append(found, Problem{Kind: kindOf(damage), Object: key, Log: r.stay.Log, From: r.First, To: r.End(), Detail: reason(damage)})
+		}
+	}
+	if found == nil {
+		return whole, nil
+	}
+	return found, nil
+}
+
+// decode checks all bytes of an object, and that it is the one that belongs at its key.
+func (p CompactedPart) decode(key string, b []byte, kind fragment.Kind, id fragment.ObjectID) (fragment.Frozen, error) {
+	f, err := fragment.Decode(b)
+	if err != nil {
+		return f, fragment.At(err, key, 0)
+	}
+	if h := f.Head; h.Kind != kind || h.Epoch != p.Chain.Epoch || h.N != id.N || h.Job() != id.Job || !p.Chain.Cluster.IsZero() && h.Cluster != p.Chain.Cluster {
+		return f, &segment.MisplacedError{Object: key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
+	}
+	return f, nil
+}
+
+// confirmed returns the problems of an object only if it must still be there, and a second
+// read finds them too.
+func (p CompactedPart) confirmed(ctx context.Context, check func() ([]Problem, error)) ([]Problem, error) {
+	found, err := check()
+	if found == nil || err != nil || p.Sure == nil {
+		return found, err
+	}
+	if must, err := p.Sure(ctx); !must || err != nil {
+		return nil, err
+	}
+	return check()
+}
+
+// objectProblem turns damage into a problem. Any other error is the store's, and stays one.
+func objectProblem(key string, err error) ([]Problem, error) {
+	if errors.Is(err, fragment.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) || isNewer(err) {
+		return []Problem{{Kind: kindOf(err), Object: key, Detail: reason(err)}}, nil
+	}
+	return nil, err
+}
