@@ -335,6 +335,7 @@ func TestServeRefuses(t *testing.T) {
 	}{
 		{[]string{"serve"}, exit.Usage, "no bucket", "wpd serve --help"},
 		{[]string{"serve", "--bucket", "file:///x"}, exit.Usage, "no data directory", ""},
+		{[]string{"serve", "--bucket", "mem://", "--cache-dir-size", "1GiB"}, exit.Usage, "the disk cache has no directory", ""},
 		{onDir(dir, "--listen", "0.0.0.0:0"), exit.Usage, "no TLS yet", "--insecure"},
 		{onDir(dir, "--http-listen", ":0"), exit.Usage, "no TLS yet", "--http-listen"},
 		{onDir(dir, "--listen", "192.0.2.1:7070", "--insecure"), exit.Usage, "192.0.2.1:7070", "an address of this machine"},

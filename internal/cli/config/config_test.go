@@ -130,6 +130,7 @@ func TestConfigErrors(t *testing.T) {
 		{inFile, "", "window: 1.5", []string{"want 1 to 64"}},
 		{inFile, "", "window: 4294967297", []string{"want 1 to 64"}},
 		{inFile, "", "cache: lots", []string{"no number of bytes"}},
+		{inFile, "", "cache_dir_size: 10", []string{"want 0, or 1MiB to 2048GiB"}},
 		{inFile, "", "cache: 1", []string{"want 0, or 1MiB to 1024GiB"}},
 		{inFile, "", "buffer: 1MiB", []string{"want 0, or 24MiB to 64GiB"}},
 		{inFile, "", "fragment_size: 9MiB", []string{"want 64KiB to 8MiB"}},
