@@ -95,6 +95,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	epoch := fragment.Epoch(num("epoch"))
 	ref := Ref{Key: str("key"), Size: 9, Checksum: 0xc0ffee}
 	config := LogConfig{EntryBytesMax: uint32(num("max")), Dedicated: num("dedicated") == 1, Zone: str("zone")}
+	config.RetentionAge, config.RetentionBytes = fragment.Micros(num("age")), num("bytes")
 	extents := scriptedExtents(t, d)
 	switch d.Cmd {
 	case "init":
@@ -137,6 +138,19 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 		return NewOpenExclusive(log, fragment.Attachment(num("a")), fragment.Generation(num("g")))
 	case "trim":
 		return NewTrim(log, fragment.LSN(num("before")), fragment.LSN(num("tail")))
+	case "hold":
+		return NewSetHold(log, str("name"), fragment.LSN(num("from")))
+	case "release":
+		return NewReleaseHold(log, str("name"))
+	case "expire": // logs=(id:version:before,...)
+		var logs []Expiry
+		for _, val := range list("logs") {
+			var x Expiry
+			_, err := fmt.Sscanf(val, "%d:%d:%d", (*uint64)(&x.Log), &x.Version, (*uint64)(&x.Before))
+			require.NoError(t, err, d.Pos)
+			logs = append(logs, x)
+		}
+		return NewExpire(fragment.Micros(num("now")), logs)
 	case "incarnation":
 		return NewNextIncarnation(num("from"), epoch, log, fragment.Attachment(num("a")), list("members"), str("sealer"))
 	case "adopt-chain":
@@ -236,6 +250,12 @@ func dump(s *State) string {
 		}
 		if l.Config.Zone != "" {
 			fmt.Fprintf(&b, " zone=%s", l.Config.Zone)
+		}
+		if c := l.Config; c.RetentionAge != 0 || c.RetentionBytes != 0 {
+			fmt.Fprintf(&b, " age=%d bytes=%d expired=%d", c.RetentionAge, c.RetentionBytes, l.Expired)
+		}
+		for _, h := range l.Holds {
+			fmt.Fprintf(&b, " hold(%s)=%d", h.Name, h.From)
 		}
 		for _, x := range l.Extents {
 			fmt.Fprintf(&b, " %d:%d(after %d)[%d,%d)", x.Epoch, x.Attachment, x.Previous, x.First, x.End)

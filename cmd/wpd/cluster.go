@@ -32,6 +32,12 @@ You can ask any node. It forwards requests that need the leader or another node.
 
 // clusterCommand makes cmd ask a server; do gets its arguments.
 func clusterCommand(cmd *cobra.Command, do func(ctx context.Context, a *client.Admin, args []string) error) *cobra.Command {
+	connect.AddServerFlags(cmd)
+	return withAdmin(cmd, do)
+}
+
+// withAdmin makes cmd run do on the admin service that its flags name.
+func withAdmin(cmd *cobra.Command, do func(ctx context.Context, a *client.Admin, args []string) error) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		ctx, a, done, err := connect.Admin(cmd)
 		if err != nil {
@@ -40,7 +46,6 @@ func clusterCommand(cmd *cobra.Command, do func(ctx context.Context, a *client.A
 		defer func() { err = connect.JoinDone(err, done) }()
 		return do(ctx, a, args)
 	}
-	connect.AddServerFlags(cmd)
 	return cmd
 }
 
@@ -125,10 +130,12 @@ func newClusterUpgradeCommand() *cobra.Command {
 then the cluster uses no new kinds of metadata, so two versions can run side by side
 during a rolling restart. This cannot be undone: older versions refuse to start
 afterwards.`,
-		Example: "  wpd cluster upgrade",
-		Args:    cobra.NoArgs,
+		Example: `  wpd cluster upgrade
+  wpd cluster upgrade --bucket file:///srv/wpd/bucket --data-dir /srv/wpd/node`,
+		Args: cobra.NoArgs,
 	}
-	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, _ []string) error {
+	connect.AddFlags(cmd)
+	return withAdmin(cmd, func(ctx context.Context, a *client.Admin, _ []string) error {
 		from, level, err := a.UpgradeCluster(ctx)
 		if err != nil {
 			return err

@@ -32,7 +32,7 @@ of the next entry.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newLogCreateCommand(), newLogListCommand(), newLogShowCommand(), newLogSetCommand(),
-		newLogTrimCommand(), newLogDeleteCommand(), newLogProducersCommand())
+		newLogTrimCommand(), newLogHoldCommand(), newLogReleaseCommand(), newLogDeleteCommand(), newLogProducersCommand())
 	return cmd
 }
 
@@ -88,6 +88,16 @@ type logJSON struct {
 	Writer        string              `json:"writer"`    // name of the node that writes it; "": nobody does now
 	Epoch         fragment.Epoch      `json:"epoch"`     // of the chain that it is attached to; 0: none
 	Extents       []extentJSON        `json:"extents"`
+
+	RetentionAgeSeconds float64    `json:"retention_age_seconds"` // 0: no limit
+	RetentionBytes      uint64     `json:"retention_bytes"`       // 0: no limit
+	Holds               []holdJSON `json:"holds"`
+	Expired             time.Time  `json:"expired,omitzero"` // when retention last trimmed the log
+}
+
+type holdJSON struct {
+	Name    string  `json:"name"`
+	FromLSN wpd.LSN `json:"from_lsn"`
 }
 
 // extentJSON is the range of LSNs that one chain of objects holds.
@@ -103,6 +113,10 @@ func makeLogJSON(info wpd.LogInfo) logJSON {
 		Name: info.Name, ID: info.ID, FirstLSN: info.First, TailLSN: info.Tail, Bytes: info.Bytes, TrimmedBytes: info.TrimmedBytes,
 		EntryBytesMax: entryBytesMax(info), ConfigVersion: info.ConfigVersion, Generation: info.Generation, Created: info.Created.UTC(),
 		Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
+		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []holdJSON{}, Expired: info.Expired.UTC(),
+	}
+	for _, h := range info.Holds {
+		j.Holds = append(j.Holds, holdJSON{h.Name, h.From})
 	}
 	for _, x := range info.Extents {
 		j.Extents = append(j.Extents, extentJSON{x.Chain, x.Attachment, x.From, x.To})

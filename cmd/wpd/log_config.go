@@ -1,6 +1,9 @@
 package main
 
 import (
+	"slices"
+	"time"
+
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
@@ -10,9 +13,11 @@ import (
 
 // logConfigFlags are the flags for what can be set per log.
 type logConfigFlags struct {
-	entryBytesMax cmdline.ByteSize
-	dedicated     bool
-	zone          string
+	entryBytesMax  cmdline.ByteSize
+	dedicated      bool
+	zone           string
+	retentionAge   cmdline.Duration
+	retentionBytes cmdline.ByteSize
 }
 
 func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
@@ -21,12 +26,14 @@ func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 	flags.Var(&f.entryBytesMax, "entry-bytes-max", "maximum size of an entry including its headers, up to 8MiB (0: 1MiB)")
 	flags.BoolVar(&f.dedicated, "dedicated", false, "give a busy log its own chain, so that it shares no objects with other logs and never waits for them")
 	flags.StringVar(&f.zone, "zone", "", "preferred zone of the log's writer (\"\": any)")
+	flags.Var(&f.retentionAge, "retention-age", "trim entries older than this, for example 12h, 7d or 2w (0: no limit)")
+	flags.Var(&f.retentionBytes, "retention-bytes", "trim the oldest entries beyond this stored size, for example 10GiB (0: no limit)")
 	return f
 }
 
 // given says whether any of the flags was.
 func (f *logConfigFlags) given(cmd *cobra.Command) bool {
-	return cmd.Flags().Changed("entry-bytes-max") || cmd.Flags().Changed("dedicated") || cmd.Flags().Changed("zone")
+	return slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "retention-age", "retention-bytes"}, cmd.Flags().Changed)
 }
 
 // check refuses what no log can have.
@@ -47,5 +54,11 @@ func (f *logConfigFlags) apply(cmd *cobra.Command, c *wpd.LogConfig) {
 	}
 	if cmd.Flags().Changed("zone") {
 		c.Zone = f.zone
+	}
+	if cmd.Flags().Changed("retention-age") {
+		c.RetentionAge = time.Duration(f.retentionAge)
+	}
+	if cmd.Flags().Changed("retention-bytes") {
+		c.RetentionBytes = uint64(f.retentionBytes)
 	}
 }

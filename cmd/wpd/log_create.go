@@ -15,10 +15,10 @@ func newLogCreateCommand() *cobra.Command {
 		Use:   "create LOG",
 		Short: "Create an empty log",
 		Long: `Create an empty log. If the name is taken, the command fails with exit code 4.
--o json prints the new log.`,
+Without a retention limit the log keeps every entry. -o json prints the new log.`,
 		Example: `  wpd log create orders
   wpd log create photos --entry-bytes-max 8MiB -o json
-  wpd log create clicks --dedicated`,
+  wpd log create clicks --dedicated --retention-age 7d --retention-bytes 10GiB`,
 	}
 	flags := addLogConfigFlags(cmd)
 	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
@@ -42,14 +42,16 @@ func newLogSetCommand() *cobra.Command {
 		Use:   "set LOG",
 		Short: "Change a log's configuration",
 		Long: `Change a log's configuration. Settings without a flag stay as they are. Open writers
-keep the limits they were opened with. -o json prints the changed log.`,
+keep the limits they were opened with. A retention limit takes effect with the next
+garbage collection cycle, and 0 removes it. -o json prints the changed log.`,
 		Example: `  wpd log set orders --entry-bytes-max 4MiB
-  wpd log set orders --dedicated=false`,
+  wpd log set orders --dedicated=false
+  wpd log set orders --retention-age 30d --retention-bytes 0`,
 	}
 	flags := addLogConfigFlags(cmd)
 	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		if !flags.given(cmd) {
-			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated or --zone")
+			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated, --zone, --retention-age or --retention-bytes")
 		}
 		if err := flags.check(); err != nil {
 			return err

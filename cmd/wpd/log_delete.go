@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,33 +14,48 @@ import (
 )
 
 func newLogTrimCommand() *cobra.Command {
-	var before uint64
+	var before lsnFlag
+	var beforeTime string
 	cmd := &cobra.Command{
-		Use:   "trim LOG --before LSN",
-		Short: "Drop the entries before an LSN",
-		Long: `Permanently drop the entries of a log before an LSN. The command asks for
-confirmation. Without a terminal it requires --yes.`,
+		Use:   "trim LOG {--before LSN | --before-time TIME}",
+		Short: "Drop the entries before an LSN or a time",
+		Long: `Permanently drop the entries of a log before an LSN, or those appended before a time.
+A trim past a hold fails with exit code 4. The command asks for confirmation. Without
+a terminal it requires --yes.`,
 		Example: `  wpd log trim orders --before 1000
-  wpd log trim orders --before 1000 --yes`,
+  wpd log trim orders --before-time 2026-01-31T15:04:05Z
+  wpd log trim orders --before-time -30d --yes`,
 	}
 	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
-		if before == 0 {
-			return exit.Usagef(cmd, "--before is 0; the first LSN is 1")
+		byTime := cmd.Flags().Changed("before-time")
+		t, err := parseTime(beforeTime, time.Now())
+		switch {
+		case byTime == (before != 0):
+			return exit.Usagef(cmd, "want either --before or --before-time")
+		case byTime && (err != nil || t.Unix() < 0):
+			return exit.Usagef(cmd, "--before-time is %q; want a time after 1970 such as 2026-01-31T15:04:05Z, or -30d for thirty days ago", beforeTime)
 		}
 		log, err := findLog(ctx, c, name)
 		if err != nil {
 			return err
 		}
+		lsn := wpd.LSN(before)
+		if byTime { // as an LSN, so that exactly what is confirmed goes
+			if lsn, err = lsnAt(ctx, log, t); err != nil {
+				return err
+			}
+		}
 		info, err := log.Info(ctx)
 		if err != nil {
 			return err
 		}
-		lsn := wpd.LSN(before)
-		switch {
+		switch held := lowestHold(info); {
 		case lsn > info.Tail:
 			return &wpd.BeyondTailError{LSN: lsn, Tail: info.Tail}
 		case lsn <= info.First:
 			return tellLog(ctx, cmd, log, fmt.Sprintf("nothing to trim: log %s starts at LSN %d", name, info.First))
+		case held != nil && lsn > held.Hold.From:
+			return held
 		}
 		gone := fmt.Sprintf("%s of log %s, LSNs [%d, %d)", output.Entries(uint64(lsn-info.First)), name, info.First, lsn)
 		if err := cmdline.Confirm(ctx, cmd, "This drops "+gone+", for ever", "yes"); err != nil {
@@ -50,10 +66,19 @@ confirmation. Without a terminal it requires --yes.`,
 		}
 		return tellLog(ctx, cmd, log, "trimmed "+gone)
 	})
-	cmd.Flags().Uint64Var(&before, "before", 0, "the first LSN to keep")
-	_ = cmd.MarkFlagRequired("before")
+	cmd.Flags().Var(&before, "before", "the first LSN to keep")
+	cmd.Flags().StringVar(&beforeTime, "before-time", "", "the earliest append time to keep: RFC 3339, or for example -30d for thirty days ago")
 	cmdline.AddYesFlag(cmd)
 	return cmd
+}
+
+// lsnAt returns the LSN of the first entry appended at t or later, or else the tail.
+func lsnAt(ctx context.Context, log *wpd.Log, t time.Time) (wpd.LSN, error) {
+	r, err := log.Reader(ctx, wpd.At(t), wpd.Linearizable())
+	if err != nil {
+		return 0, err
+	}
+	return r.Position(), r.Close()
 }
 
 func newLogDeleteCommand() *cobra.Command {
@@ -62,7 +87,7 @@ func newLogDeleteCommand() *cobra.Command {
 		Aliases: []string{"rm"},
 		Short:   "Delete a log and all its entries",
 		Long: `Permanently delete a log and all its entries. The command asks you to type the log's
-name again. Without a terminal it requires --yes.`,
+name again. Without a terminal it requires --yes. A log that has a hold can't be deleted.`,
 		Example: `  wpd log delete orders
   wpd log delete orders --yes`,
 	}
@@ -74,6 +99,9 @@ name again. Without a terminal it requires --yes.`,
 		info, err := log.Info(ctx)
 		if err != nil {
 			return err
+		}
+		if held := lowestHold(info); held != nil {
+			return held
 		}
 		what := fmt.Sprintf("This removes log %s with %s, for ever", name, output.Entries(uint64(info.Tail-info.First)))
 		if err := cmdline.Confirm(ctx, cmd, what, name); err != nil {

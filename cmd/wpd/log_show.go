@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"strconv"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -72,8 +74,8 @@ func newLogShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show LOG",
 		Short: "Show one log",
-		Long: `Show a log's LSNs, stored size, configuration and extents. An extent is a range of
-LSNs that one chain of objects holds.`,
+		Long: `Show a log's LSNs, stored size, configuration, holds and extents. An extent is a range
+of LSNs that one chain of objects holds.`,
 		Example: `  wpd log show orders
   wpd log show orders -o json | jq .tail_lsn`,
 	}
@@ -107,7 +109,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 	if info.Writer != "" {
 		writer = fmt.Sprintf("%s, chain epoch %d", info.Writer, uint64(info.Epoch))
 	}
-	err := output.Fields(w, ink, [][2]string{
+	fields := [][2]string{
 		{"name", ink.Bold(info.Name)},
 		{"id", strconv.FormatUint(uint64(info.ID), 10)},
 		{"LSNs", fmt.Sprintf("[%s, %s)", lsnText(info.First), lsnText(info.Tail))},
@@ -119,8 +121,8 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"zone", cmp.Or(info.Config.Zone, "any")},
 		{"generation", strconv.FormatUint(uint64(info.Generation), 10)},
 		{"created", momentText(info.Created)},
-	})
-	if err != nil || len(info.Extents) == 0 {
+	}
+	if err := output.Fields(w, ink, append(fields, retentionFields(info)...)); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -131,6 +133,25 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		return err
 	}
 	return output.Table(w, ink, []output.Column{{Title: "chain"}, {Title: "attachment"}, {Title: "from"}, {Title: "to"}}, rows)
+}
+
+// retentionFields are the lines of wpd log show about retention limits and holds.
+func retentionFields(info wpd.LogInfo) [][2]string {
+	age, size := "no limit", "no limit"
+	if d := cmdline.Duration(info.Config.RetentionAge); d > 0 {
+		age = d.String()
+	}
+	if n := info.Config.RetentionBytes; n > 0 {
+		size = output.Size(int64(min(n, math.MaxInt64)))
+	}
+	fields := [][2]string{{"retention age", age}, {"retention bytes", size}}
+	if !info.Expired.IsZero() {
+		fields = append(fields, [2]string{"last expiry", momentText(info.Expired)})
+	}
+	for _, h := range info.Holds {
+		fields = append(fields, [2]string{"hold", fmt.Sprintf("%s, from LSN %d", h.Name, h.From)})
+	}
+	return fields
 }
 
 func newLogProducersCommand() *cobra.Command {

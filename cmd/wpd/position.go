@@ -1,12 +1,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 )
 
 // place says where a read starts.
@@ -58,7 +60,7 @@ func parsePlace(s string, now time.Time) (place, error) {
 // parseTime reads a time: RFC 3339, or -D for a duration ago.
 func parseTime(s string, now time.Time) (time.Time, error) {
 	if ago, ok := strings.CutPrefix(s, "-"); ok {
-		d, err := time.ParseDuration(ago)
+		d, err := cmdline.ParseDuration(ago)
 		if err != nil || d < 0 {
 			return time.Time{}, fmt.Errorf("%q is no duration", ago)
 		}
@@ -81,3 +83,22 @@ func (p place) position() wpd.Position {
 	}
 	return wpd.Earliest
 }
+
+// lsnFlag is a flag's LSN. It is always decimal, so 010 is ten. 0 means that it was not given.
+type lsnFlag wpd.LSN
+
+// Set implements pflag.Value.
+func (f *lsnFlag) Set(s string) error {
+	n, err := strconv.ParseUint(s, 10, 64)
+	if err != nil || n == 0 {
+		return errors.New("want a decimal LSN; the first is 1")
+	}
+	*f = lsnFlag(n)
+	return nil
+}
+
+// String implements pflag.Value.
+func (f *lsnFlag) String() string { return strconv.FormatUint(uint64(*f), 10) }
+
+// Type implements pflag.Value.
+func (f *lsnFlag) Type() string { return "LSN" }

@@ -184,7 +184,7 @@ func duration(p *time.Duration, from, to time.Duration) value {
 }
 
 func (v timeValue) Set(s string) error {
-	d, err := time.ParseDuration(s)
+	d, err := cmdline.ParseDuration(s)
 	if err != nil {
 		return errors.New("want a time, for example 10ms, 1.5s or 10m")
 	}

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+func newLogHoldCommand() *cobra.Command {
+	var from lsnFlag
+	cmd := &cobra.Command{
+		Use:   "hold LOG NAME [--from LSN]",
+		Short: "Keep entries from being trimmed",
+		Long: `Create a named hold, or move the one of that name. Until it is released, neither
+retention nor wpd log trim drops the entries from that LSN on, and the log can't be
+deleted. wpd log show lists the holds. -o json prints the changed log.`,
+		Example: `  wpd log hold orders audit --from 1000
+  wpd log hold orders migration`,
+	}
+	cmd.Flags().Var(&from, "from", "the first LSN to keep (default: the first LSN left)")
+	return holdCommand(cmd, func(ctx context.Context, log *wpd.Log, name string) (string, error) {
+		h, err := log.Hold(ctx, name, wpd.LSN(from))
+		if trimmed, ok := errors.AsType[*wpd.TrimmedError](err); ok {
+			err = exit.Advise(err, fmt.Sprintf("--from %d holds all that is left", trimmed.First))
+		}
+		return fmt.Sprintf("hold %s keeps log %s from LSN %d on", name, log.Name(), h.From), err
+	})
+}
+
+func newLogReleaseCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "release LOG NAME",
+		Short: "Remove a hold",
+		Long: `Remove a hold. The log's retention limits then apply to the entries that it kept.
+-o json prints the changed log.`,
+		Example: `  wpd log release orders audit`,
+	}
+	return holdCommand(cmd, func(ctx context.Context, log *wpd.Log, name string) (string, error) {
+		err := log.Release(ctx, name)
+		if errors.Is(err, wpd.ErrNotFound) {
+			err = exit.Advise(err, "wpd log show "+log.Name()+" lists its holds")
+		}
+		return fmt.Sprintf("released hold %s of log %s", name, log.Name()), err
+	})
+}
+
+// holdCommand is a command whose arguments name a log and a hold. run returns what to tell the user.
+func holdCommand(cmd *cobra.Command, run func(ctx context.Context, log *wpd.Log, name string) (string, error)) *cobra.Command {
+	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
+		log, err := findLog(ctx, c, name)
+		if err != nil {
+			return err
+		}
+		said, err := run(ctx, log, cmd.Flags().Arg(1))
+		if err != nil {
+			return err
+		}
+		return tellLog(ctx, cmd, log, said)
+	})
+	cmd.Args = cobra.ExactArgs(2)
+	return cmd
+}
+
+// lowestHold returns the error of the hold that keeps the most of a log, or nil. Commands use
+// it to refuse before they ask for confirmation; the service checks again.
+func lowestHold(info wpd.LogInfo) *wpd.HeldError {
+	if len(info.Holds) == 0 {
+		return nil
+	}
+	return &wpd.HeldError{Log: info.Name, Hold: slices.MinFunc(info.Holds, func(a, b wpd.Hold) int { return cmp.Compare(a.From, b.From) })}
+}
