@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -52,21 +53,17 @@ func (s *Service) TrimBefore(ctx context.Context, id fragment.LogID, t fragment.
 
 // Rows returns up to most index rows of a log, beginning with the one that holds
 // from. It reads no entries. None means that this node does not know that LSN yet.
-// Errors: *api.TrimmedError, ErrDeleted, ErrUnavailable.
-func (s *Service) Rows(ctx context.Context, id fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error) {
+// Errors: *api.TrimmedError (the row is gone), ErrDeleted, ErrUnavailable.
+func (s *Service) Rows(ctx context.Context, id fragment.LogID, from fragment.LSN, most int) (rows []fragment.Row, err error) {
 	l, err := s.log(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	var rows []fragment.Row
-	err = s.retryStale(ctx, func() (err error) {
-		_, rows, err = s.rows(ctx, l, from, most)
+	err = s.retryStale(ctx, func() error {
+		_, rows, err = s.rows(ctx, l, from, max(most, 1))
 		return err
 	})
-	if err := s.unlessTrimmed(l, from); err != nil {
-		return nil, err
-	}
-	return rows, err
+	return slices.Clone(rows), err // the index is shared
 }
 
 // proposeAtLevel proposes a command that may need a higher feature level. This node may

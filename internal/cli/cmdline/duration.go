@@ -66,4 +66,4 @@ func (d *Duration) String() string {
 }
 
 // Type implements pflag.Value.
-func (d *Duration) Type() string { return "duration" }
+func (d *Duration) Type() string { return "time" }
