@@ -3,6 +3,7 @@ package scrub
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -13,7 +14,7 @@ import (
 
 // visit is a look at a chain, or at a part of it, segment by segment. Each is
 // looked up in the metadata when its turn comes: meanwhile cuts may have been
-// merged, and the chain been sealed.
+// merged or compacted, and the chain been sealed or retired.
 type visit struct {
 	x      *Scrubber
 	epoch  fragment.Epoch
@@ -22,6 +23,8 @@ type visit struct {
 	after  *fragment.Index // of the segment that at lies in; nil: not known
 	seen   segment.Ref     // the index that was read last, or can't be
 	listed bool            // the chain was listed, or can't be
+
+	checked map[fragment.ObjectID]bool // objects of compacted cuts that were read, or can't be
 }
 
 // stretch is a segment, or what is open of a chain: what the metadata, and the
@@ -30,6 +33,8 @@ type stretch struct {
 	from, to uint64 // objects [from, to), the seal included
 	sealed   bool
 	index    *segment.Ref // nil: it has none yet
+	// compacted is the whole cut if it is compacted: its objects have no order.
+	compacted *segment.Cut
 }
 
 // left says whether there is anything left to look at.
@@ -39,10 +44,21 @@ func (v *visit) left() bool { return v.at < v.to || !v.listed }
 // After an error it may be called again.
 func (v *visit) step(ctx context.Context) error {
 	c, t, ok := v.next()
-	if !ok {
+	var err error
+	switch {
+	case !ok:
+		v.before, v.after, v.checked = nil, nil, nil // the pass keeps all visits
 		return v.strays(ctx)
+	case t.compacted != nil:
+		err = v.checkCompacted(ctx, c, *t.compacted)
+	default:
+		err = v.check(ctx, c, t)
 	}
-	return v.check(ctx, c, t)
+	if errors.Is(err, errReplaced) {
+		v.seen, v.after = segment.Ref{}, nil
+		return nil
+	}
+	return err
 }
 
 // skip leaves out what step can't read.
@@ -53,6 +69,10 @@ func (v *visit) skip() {
 		v.listed = true
 	case t.index != nil && v.seen != *t.index:
 		v.seen, v.after = *t.index, nil
+	case t.compacted != nil && v.after != nil && len(v.unchecked()) > 0:
+		v.markChecked(v.unchecked()[:1])
+	case t.compacted != nil:
+		v.at, v.before, v.after = t.to, nil, nil
 	default:
 		v.at, v.before = v.at+1, nil
 	}
@@ -61,7 +81,7 @@ func (v *visit) skip() {
 // next is the segment that comes next; false: there is none.
 func (v *visit) next() (*fsm.Chain, stretch, bool) {
 	c, ok := v.x.chainMeta(v.epoch)
-	if ok && v.at < v.to {
+	if ok && !c.Retired && v.at < v.to {
 		if t, ok := v.x.stretch(c, v.at); ok {
 			if t.index == nil {
 				t.to = min(t.to, v.to)
@@ -94,25 +114,28 @@ func (v *visit) check(ctx context.Context, c *fsm.Chain, t stretch) (err error) 
 	x := v.x
 	chain := x.cfg.Chain(c)
 	if t.index != nil && v.seen != *t.index {
-		index, problem, err := offline.CheckIndex(ctx, x.store, chain, *t.index, v.sure(func(c *fsm.Chain) bool { return names(c, *t.index) }))
+		named := func(c *fsm.Chain) bool { return names(c, *t.index) }
+		index, problem, err := offline.CheckIndex(ctx, x.store, chain, *t.index, v.sure(named))
+		if problem != nil {
+			err = v.report(ctx, named, *problem)
+		}
 		if err != nil {
 			return err
-		}
-		if problem != nil {
-			x.found(*problem)
 		}
 		v.seen, v.after = *t.index, index
 		x.progress.looked(1)
 	}
 	p := offline.Part{
 		Chain: chain, From: t.from, To: t.to, Sealed: t.sealed, Nonce: x.nonce(c), After: v.after,
-		Sure: v.sure(func(*fsm.Chain) bool { return true }),
+		Sure: v.unlessReplaced(t.uncompacted),
 	}
 	if p.Before, err = v.earlier(ctx, c, t.from); err != nil {
 		return err
 	}
 	problems, next, err := p.Check(ctx, x.store)
-	x.found(problems...)
+	if unsure := v.report(ctx, t.uncompacted, problems...); unsure != nil {
+		return errors.Join(unsure, err)
+	}
 	x.progress.looked(next - v.at)
 	v.at, v.before = next, nil
 	if err == nil {
@@ -128,25 +151,18 @@ func (v *visit) earlier(ctx context.Context, c *fsm.Chain, from uint64) (*fragme
 		return v.before, nil
 	}
 	for _, x := range c.Cuts {
-		if x.To == from {
-			chain := v.x.cfg.Chain(c)
-			index, _, err := offline.CheckIndex(ctx, v.x.store, chain, segment.Ref(x.Index), v.sure(func(*fsm.Chain) bool { return true }))
+		if x.To != from {
+			continue
+		}
+		chain, ref := v.x.cfg.Chain(c), segment.Ref(x.Index)
+		if x.Compacted() {
+			index, _, err := offline.CompactedPart{Chain: chain, Cut: segment.Cut{From: x.From, To: x.To, Index: ref}}.CheckIndex(ctx, v.x.store)
 			return index, err
 		}
+		index, _, err := offline.CheckIndex(ctx, v.x.store, chain, ref, v.sure(func(c *fsm.Chain) bool { return names(c, ref) }))
+		return index, err
 	}
 	return nil, nil
-}
-
-// sure asks the metadata, of now, whether something of the chain must be there
-// still: what is collected, or replaced, while it is read, is not missing.
-func (v *visit) sure(still func(*fsm.Chain) bool) func(ctx context.Context) (bool, error) {
-	return func(ctx context.Context) (bool, error) {
-		if err := v.x.confirm(ctx); err != nil {
-			return false, err
-		}
-		c, ok := v.x.chainMeta(v.epoch)
-		return ok && still(c), nil
-	}
 }
 
 // stretch returns what is there of a chain from object n to the end of its
@@ -154,6 +170,11 @@ func (v *visit) sure(still func(*fsm.Chain) bool) func(ctx context.Context) (boo
 func (x *Scrubber) stretch(c *fsm.Chain, n uint64) (stretch, bool) {
 	i, _ := slices.BinarySearchFunc(c.Cuts, n, func(cut fsm.Cut, n uint64) int { return cmp.Compare(cut.To, n+1) })
 	switch {
+	case i < len(c.Cuts) && c.Cuts[i].Compacted() && n == 0: // the opening is in no index
+		return stretch{from: 0, to: 1}, true
+	case i < len(c.Cuts) && c.Cuts[i].Compacted():
+		cut := segment.Cut{From: c.Cuts[i].From, To: c.Cuts[i].To, Index: segment.Ref(c.Cuts[i].Index)}
+		return stretch{from: n, to: cut.To, index: &cut.Index, compacted: &cut}, true
 	case i < len(c.Cuts):
 		ref := segment.Ref(c.Cuts[i].Index)
 		return stretch{from: n, to: c.Cuts[i].To, index: &ref}, true
@@ -172,12 +193,6 @@ func (x *Scrubber) there(c *fsm.Chain) uint64 {
 		return c.Seal.At + 1
 	}
 	return x.cfg.Written(c.Epoch)
-}
-
-// names says whether the metadata name an index object.
-func names(c *fsm.Chain, ref segment.Ref) bool {
-	return c.State == fsm.ChainSealed && segment.Ref(c.Seal.Index) == ref ||
-		slices.ContainsFunc(c.Cuts, func(x fsm.Cut) bool { return segment.Ref(x.Index) == ref })
 }
 
 // nonce is that of the boot that wrote a chain; zero if it is not the latest of

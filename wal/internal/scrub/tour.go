@@ -17,7 +17,7 @@ func (x *Scrubber) tour() (turn []*visit, objects uint64) {
 	x.cfg.Meta.View(func(m *fsm.State) {
 		nodes := scrubbers(m, x.cfg.Node)
 		for c := range m.Chains() {
-			if scrubbedBy(c, nodes) == x.cfg.Node {
+			if !c.Retired && scrubbedBy(c, nodes) == x.cfg.Node {
 				chains = append(chains, c)
 			}
 		}
