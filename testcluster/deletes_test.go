@@ -133,6 +133,7 @@ func TestSecondReadsCollected(t *testing.T) {
 		require.ErrorContains(t, read(lose(packs[0])), packs[0])
 		require.ErrorContains(t, read(lose(packs[1:]...)), packs[2])
 		require.ErrorIs(t, read(lose(parts...)), second.ErrDamaged)
+		require.ErrorContains(t, read(lose(mem.Keys("checkpoints/")...)), "the guard")
 		require.ErrorIs(t, read(lose(mem.Keys(fragment.ChainPrefix(1))[1])), second.ErrDamaged, "the seal")
 	})
 }

@@ -42,6 +42,10 @@ func Read(keys []string, get func(key string) ([]byte, error)) ([]*Log, error) {
 	if b.base, err = b.loadCheckpoint(); err != nil {
 		return nil, err
 	}
+	if b.chains[guardEpoch] != nil && len(b.manifests) == 0 {
+		return nil, fmt.Errorf("checkpoints/: %w: the bucket has the guard, and no checkpoint", ErrDamaged)
+	}
+	delete(b.chains, guardEpoch)
 	for epoch, record := range b.base.chains {
 		b.chain(epoch).chainRecord = *record
 	}
@@ -54,6 +58,9 @@ func Read(keys []string, get func(key string) ([]byte, error)) ([]*Log, error) {
 	err = attempt(func() { logs = b.logs() })
 	return logs, err
 }
+
+// guardEpoch is that of the guard. No chain has it.
+const guardEpoch = 0
 
 type bucket struct {
 	get    func(key string) ([]byte, error)
