@@ -10,7 +10,7 @@ import (
 )
 
 // Verify reads the whole bucket, and returns its report as "wpd verify -o json"
-// prints it. progress is called now and then. Errors: *api.BusyError, and
+// prints it. The bucket must hold all that the node's metadata know of. progress is called now and then. Errors: *api.BusyError, and
 // api.ErrUnavailable if the store does not answer.
 func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64)) ([]byte, error) {
 	ctx, done, err := n.beginJob(ctx, "somebody verifies the bucket")
@@ -20,6 +20,7 @@ func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64))
 	defer done()
 	start := time.Now()
 	r, err := offline.Verify(ctx, n.store, offline.VerifyOptions{Options: offline.Options{
+		Metadata: n.member.View,
 		Progress: func(p offline.Progress) { progress(p.Objects, p.Bytes) },
 	}})
 	if err != nil {

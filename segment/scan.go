@@ -96,7 +96,7 @@ func (o ScanOptions) ahead() int {
 // not answer, and ends the scan. Only Cluster (zero: any) and Epoch of the
 // chain are looked at.
 func ScanRange(ctx context.Context, store Store, c Chain, from, to uint64, o ScanOptions) iter.Seq2[*Scanned, error] {
-	return inOrder(ctx, o.ahead(), Listing{Runs: []Run{{from, to}}}.all(), loader{store, c, o}.load)
+	return inOrder(ctx, o.ahead(), Listing{Runs: []Run{{from, to}}}.all(), loader{store: store, chain: c, opts: o}.load)
 }
 
 // inOrder runs f for numbers, up to ahead of them at the same time, and yields
@@ -146,6 +146,7 @@ type loader struct {
 	store Store
 	chain Chain
 	opts  ScanOptions
+	job   fragment.Job // not zero: it reads packs of this job instead
 }
 
 // load reads an object. What does not check is read once more, in case it was
@@ -153,7 +154,7 @@ type loader struct {
 func (l loader) load(ctx context.Context, n uint64) (*Scanned, error) {
 	var x *Scanned
 	for range 2 {
-		x = &Scanned{N: n, Key: fragment.ChainKey(l.chain.Epoch, n)}
+		x = &Scanned{N: n, Key: fragment.ObjectID{Job: l.job, N: n}.Key(l.chain.Epoch)}
 		err := l.read(ctx, x)
 		var version *fragment.VersionError
 		switch {
@@ -199,7 +200,8 @@ func (l loader) read(ctx context.Context, x *Scanned) error {
 	if err != nil {
 		return errors.Join(err, l.footKind(ctx, x))
 	}
-	if head.Epoch != l.chain.Epoch || head.N != x.N || head.Kind == fragment.KindIndex || head.Kind == fragment.KindPack ||
+	if head.Epoch != l.chain.Epoch || head.N != x.N || head.Kind == fragment.KindIndex ||
+		(head.Kind == fragment.KindPack) == l.job.IsZero() || head.Job() != l.job ||
 		!l.chain.Cluster.IsZero() && head.Cluster != l.chain.Cluster {
 		return &MisplacedError{x.Key, head.Kind, head.Epoch, head.N, head.Cluster}
 	}

@@ -94,7 +94,7 @@ const windowMax = 1024
 func ScanChain(ctx context.Context, store Store, c Chain, l Listing, o ScanOptions) iter.Seq2[*Scanned, error] {
 	return func(yield func(*Scanned, error) bool) {
 		c.Window = windowMax
-		s := &scan{loader: loader{store, c, o}, listed: l, yield: yield}
+		s := &scan{loader: loader{store: store, chain: c, opts: o}, listed: l, yield: yield}
 		if o.From > 1 && !s.skipTo(ctx, o.From) {
 			return
 		}

@@ -8,8 +8,10 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -21,16 +23,25 @@ type Bucket struct {
 	// clusterErr says what is wrong with cluster.json: nil, fs.ErrNotExist,
 	// or what it holds.
 	clusterErr error
+	opts       Options
+	noSpans    bool // nothing will be read by log, so a survey need not remember where logs are
+	checkpoint Checkpoint
 	meta       metadata
 	chains     []*chain // by epoch
 	logs       []*Log   // by id
 	strays     []string // keys that are nobody's, found on the way
+
+	mu    sync.Mutex
+	newer *Bucket // what reads go on with after a collection; see reopen
 }
 
 // Options tune Open and Verify.
 type Options struct {
 	// Progress is called now and then, never from two goroutines. May be nil.
 	Progress func(Progress)
+	// Metadata shows metadata of the bucket's cluster, such as a running node's. They are
+	// used in place of the newest checkpoint unless they are older. May be nil.
+	Metadata func(view func(*fsm.State))
 }
 
 // Progress is how far a walk over a bucket got.
@@ -48,33 +59,53 @@ func (o Options) tell(p Progress) {
 // progressEvery is how often Progress is called, in objects.
 const progressEvery = 64
 
-// Open finds out which chains and logs a bucket holds. It reads the directory
-// of every fragment, but no entries. Damage is no error: what can't be read
-// shows when it is read, or in Verify. Errors: whatever keeps the store from
-// answering.
+// Open finds out which chains and logs a bucket holds. It starts from the newest readable
+// checkpoint, if there is one. It reads the directory of every fragment that is not
+// compacted, but no entries. Damage is no error: what can't be read shows when it is
+// read, or in Verify. Errors: ErrNoCheckpoint; whatever keeps the store from answering.
 func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) {
-	b := &Bucket{store: store}
-	if err := b.open(ctx, o); err != nil {
+	b := &Bucket{store: store, opts: o}
+	if err := b.open(ctx); err != nil {
 		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}
 	return b, nil
 }
 
-func (b *Bucket) open(ctx context.Context, o Options) error {
+func (b *Bucket) open(ctx context.Context) error {
 	b.cluster, b.clusterErr = findCluster(ctx, b.store)
 	if _, damaged := errors.AsType[*jsonError](b.clusterErr); b.clusterErr != nil && !damaged && !errors.Is(b.clusterErr, fs.ErrNotExist) {
 		return b.clusterErr
 	}
+	for {
+		if err := b.loadMetadata(ctx); err != nil {
+			return err
+		}
+		if err := b.surveyChains(ctx); err != nil {
+			return err
+		}
+		switch err := b.checkFresh(ctx); {
+		case err == nil:
+			return b.checkDescribed(ctx)
+		case !isStale(err):
+			return err
+		}
+	}
+}
+
+// surveyChains finds the chains that are not retired, and the logs on them.
+func (b *Bucket) surveyChains(ctx context.Context) error {
+	b.chains, b.strays = nil, nil
 	epochs, err := b.epochs(ctx)
 	if err != nil {
 		return err
 	}
+	epochs = b.meta.liveEpochs(epochs)
 	// The newest first: so whatever a chain says of where an older one ended
 	// was true before the older one is looked at.
 	slices.Reverse(epochs)
 	var p Progress
 	for _, e := range epochs {
-		c, err := listChain(ctx, b.store, e)
+		c, err := b.listChain(ctx, e)
 		if err != nil {
 			return err
 		}
@@ -86,7 +117,7 @@ func (b *Bucket) open(ctx context.Context, o Options) error {
 	for _, c := range b.chains {
 		found, err := c.survey(ctx, b, func(x *segment.Scanned) {
 			if p.Objects++; p.Objects%progressEvery == 0 {
-				o.tell(p)
+				b.opts.tell(p)
 			}
 		})
 		if err != nil {
@@ -95,8 +126,8 @@ func (b *Bucket) open(ctx context.Context, o Options) error {
 		stands = append(stands, found...)
 	}
 	slices.Reverse(b.chains)
-	b.logs = assemble(stands)
-	o.tell(p)
+	b.logs = b.assemble(stands)
+	b.opts.tell(p)
 	return nil
 }
 

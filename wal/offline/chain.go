@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -24,14 +25,16 @@ type chain struct {
 	cuts  []fsm.Cut
 	start uint64
 
-	listed  segment.Listing
-	indexes []indexKey // by where they begin, then end
-	strays  []string   // keys in its places that no object of ours has
+	listedBy checkpoint.ID // the metadata that meta is from
+	listed   segment.Listing
+	indexes  []indexKey // by where they begin, then end
+	strays   []string   // keys in its places that no object of ours has
 
 	opening *fragment.Opening // nil if it can't be read
 	nonce   fragment.Nonce    // of its boot
 	end     uint64            // objects [0, end) are the chain
 	sealed  bool              // object end is its seal
+	holes   bool              // an object before its end is missing
 	lost    string            // key of the first object at its end that is lost, nothing saying what it held
 }
 
@@ -108,6 +111,9 @@ type place struct {
 	missing  bool               // something of it may be lost at the chain's end
 }
 
+// gone reports whether the metadata know a chain of which no object is left.
+func (c *chain) gone() bool { return c.meta != nil && c.start == 0 && c.listed.Len() == 0 }
+
 // isSeal reports whether x stands in the place of the chain's seal.
 func (c *chain) isSeal(x *segment.Scanned) bool {
 	return x.Kind == fragment.KindSeal || x.N > 0 && x.N == c.sealAt()
@@ -117,7 +123,7 @@ func (c *chain) isSeal(x *segment.Scanned) bool {
 // include those that the last compacted cut has a state of, deleted ones too. The caller
 // makes the staleness check afterwards.
 func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanned)) ([]*place, error) {
-	s := &surveyor{meta: &b.meta, places: make(map[fragment.Attachment]*place)}
+	s := &surveyor{meta: &b.meta, noSpans: b.noSpans, places: make(map[fragment.Attachment]*place)}
 	g := newLedger(s)
 	if err := s.seed(ctx, b, c, g); err != nil {
 		return nil, err
@@ -131,7 +137,7 @@ func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanne
 		if x.Beyond {
 			continue
 		}
-		c.end = max(x.N+1, c.start)
+		c.end, c.holes = max(x.N+1, c.start), c.holes || isMissing(x.Damage)
 		if c.isSeal(x) {
 			c.end, c.sealed = x.N, true
 			continue

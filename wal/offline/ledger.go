@@ -40,8 +40,10 @@ func cutLoss(cut fsm.Cut, err error) *loss {
 
 // isDamage reports whether the store answered, and an object is missing or damaged.
 func isDamage(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
+	return isMissing(err) || errors.Is(err, fragment.ErrCorrupt)
 }
+
+func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
 // problem is that of a loss that no lost range was put down to.
 func (l *loss) problem() Problem {

@@ -3,24 +3,29 @@ package offline
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Log is a log as its chains tell of it.
+// Log is a log as the checkpoint and the chains describe it.
 type Log struct {
 	ID            fragment.LogID
 	Name          string // "" if every record of it is lost
 	EntryBytesMax uint32
 	Generation    fragment.Generation
-	First         fragment.LSN // the first LSN left when the log was attached last
+	First         fragment.LSN // the first LSN left, as of the checkpoint or a later attachment
 	End           fragment.LSN // the LSN after the last that is known
 	Extents       []Extent     // in order; each ends where the next begins
-	places        []*place     // of the extents
+	// Metadata is the log as of the checkpoint, with its settings and holds. It is nil if
+	// the log was created later, or if there is no checkpoint.
+	Metadata *fsm.Log
+	places   []*place // of the extents
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
@@ -33,40 +38,67 @@ type Extent struct {
 // Ref names the log so that Find finds it, whatever other logs there are.
 func (l *Log) Ref() string { return fmt.Sprintf("%s@%d", l.Name, l.ID) }
 
-// assemble makes logs of the places that the chains told of. Attachments are
-// given out in ascending order, so theirs is the order of a log's extents.
-func assemble(all []*place) []*Log {
-	slices.SortFunc(all, func(a, b *place) int {
-		return cmp.Or(cmp.Compare(a.log, b.log), cmp.Compare(a.attachment, b.attachment))
-	})
-	var logs []*Log
-	for len(all) > 0 {
-		n := 1
-		for n < len(all) && all[n].log == all[0].log {
-			n++
+// assemble makes logs of the metadata and of the places that the chains told of.
+func (b *Bucket) assemble(found []*place) []*Log {
+	places := make(map[fragment.LogID][]*place)
+	for _, p := range found {
+		if b.meta.floor(p.log, p.attachment) != nothingNeeded {
+			places[p.log] = append(places[p.log], p)
 		}
-		logs = append(logs, assembleLog(all[:n:n]))
-		all = all[n:]
+	}
+	for id, l := range b.meta.logs {
+		places[id] = b.withExtents(l, places[id])
+	}
+	var logs []*Log
+	for _, id := range slices.Sorted(maps.Keys(places)) {
+		// Attachments are given out in ascending order, so theirs is the order of the extents.
+		slices.SortFunc(places[id], func(a, b *place) int { return cmp.Compare(a.attachment, b.attachment) })
+		logs = append(logs, b.assembleLog(id, places[id]))
 	}
 	return logs
 }
 
-func assembleLog(places []*place) *Log {
-	l := &Log{ID: places[0].log, First: 1, places: places}
+// withExtents adds to a log's places what the metadata know of its extents. No object may
+// speak of an extent: nothing was written to it yet, or all of it is lost.
+func (b *Bucket) withExtents(l *fsm.Log, places []*place) []*place {
+	found := make(map[fragment.Attachment]*place, len(places))
+	for _, p := range places {
+		found[p.attachment] = p
+	}
+	for _, x := range l.Extents {
+		p := found[x.Attachment]
+		if p == nil {
+			i, _ := slices.BinarySearchFunc(b.chains, x.Epoch, func(c *chain, e fragment.Epoch) int { return cmp.Compare(c.epoch, e) })
+			c := b.chains[i] // see liveEpochs
+			p = &place{stand: &stand{log: l.ID, attachment: x.Attachment, next: x.First}, chain: c, first: x.First, missing: c.lost != ""}
+			places = append(places, p)
+		}
+		if x.End != 0 {
+			p.limit, p.missing = x.End, false
+		}
+	}
+	return places
+}
+
+func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
+	l := &Log{ID: id, First: 1, Metadata: b.meta.logs[id], places: places}
+	if m := l.Metadata; m != nil {
+		l.Name, l.EntryBytesMax, l.Generation, l.First = m.Name, m.Config.EntryBytesMax, m.Generation, m.First
+	}
 	end := fragment.LSN(1)
 	for i, p := range places {
-		if a := p.attached; a != nil {
+		if a := p.attached; a != nil && a.Attachment > b.meta.highestAttachment {
 			l.Name, l.EntryBytesMax, l.Generation, l.First = a.Name, a.EntryBytesMax, a.Generation, max(l.First, a.Trim)
 		}
 		if p.first == 0 {
 			p.first = end
 		}
-		end = max(p.first, p.next)
+		end = cmp.Or(p.limit, max(p.first, p.next))
 		if i > 0 {
 			places[i-1].limit = p.first
 		}
 	}
-	l.End = end
+	l.End = max(end, l.First)
 	for i, p := range places {
 		to := end
 		if i+1 < len(places) {

@@ -3,6 +3,7 @@ package offline
 import (
 	"context"
 	"math"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -57,6 +58,23 @@ func (m *metadata) floor(log fragment.LogID, a fragment.Attachment) fragment.LSN
 	return l.First
 }
 
+// liveEpochs adds to the listed chains those that must have objects, and drops the retired
+// ones. A chain that was only granted may have none yet.
+func (m *metadata) liveEpochs(listed []fragment.Epoch) []fragment.Epoch {
+	for e, c := range m.chains {
+		if (&chain{meta: c}).knownDurable() > 0 {
+			listed = append(listed, e)
+		}
+	}
+	for _, x := range m.extents {
+		listed = append(listed, x.Epoch)
+	}
+	slices.Sort(listed)
+	return slices.DeleteFunc(slices.Compact(listed), m.retired)
+}
+
+func (m *metadata) retired(e fragment.Epoch) bool { return m.chains[e] != nil && m.chains[e].Retired }
+
 // checkFresh is the staleness check for what was seen so far. Errors: checkpoint.ErrStale; the store's.
 func (b *Bucket) checkFresh(ctx context.Context) error {
 	return checkpoint.CheckFresh(ctx, b.store, b.meta.id)
@@ -65,7 +83,7 @@ func (b *Bucket) checkFresh(ctx context.Context) error {
 // listChain lists what counts of a chain by b.meta: its opening, and what follows its last
 // compacted cut. The chain must not be retired.
 func (b *Bucket) listChain(ctx context.Context, e fragment.Epoch) (*chain, error) {
-	c := &chain{epoch: e, meta: b.meta.chains[e]}
+	c := &chain{epoch: e, meta: b.meta.chains[e], listedBy: b.meta.id}
 	if c.meta != nil {
 		for i, cut := range c.meta.Cuts {
 			if cut.Compacted() {
@@ -99,5 +117,9 @@ func (c *chain) knownDurable() uint64 {
 
 // compactedIndex reads the index of a compacted cut from either copy.
 func (b *Bucket) compactedIndex(ctx context.Context, e fragment.Epoch, cut fsm.Cut) (*fragment.Index, error) {
-	return segment.ReadIndex(ctx, b.store, b.segment(e), []segment.Cut{{From: cut.From, To: cut.To, Index: segment.Ref(cut.Index)}})
+	return segment.ReadIndex(ctx, b.store, b.segment(e), []segment.Cut{segmentCut(cut)})
+}
+
+func segmentCut(c fsm.Cut) segment.Cut {
+	return segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)}
 }

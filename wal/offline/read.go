@@ -1,11 +1,13 @@
 package offline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -49,6 +51,9 @@ func (l *Log) start(o ReadOptions) (fragment.LSN, error) {
 // log, To is only known not to be exceeded. Other errors: *api.TrimmedError,
 // *api.BeyondTailError; a *fragment.VersionError; whatever keeps the store
 // from answering.
+//
+// If a collection deletes objects meanwhile, Read goes on from a newer checkpoint. It ends
+// with *api.TrimmedError or api.ErrNotFound if that shows the rest to be trimmed or deleted.
 func (b *Bucket) Read(ctx context.Context, l *Log, o ReadOptions) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		from, err := l.start(o)
@@ -56,31 +61,60 @@ func (b *Bucket) Read(ctx context.Context, l *Log, o ReadOptions) iter.Seq2[Entr
 			yield(Entry{}, err)
 			return
 		}
-		r := &reading{log: l, next: from, to: l.End, left: o.Limit, yield: yield}
+		r := &reading{ctx: ctx, bucket: b, log: l, next: from, to: l.End, left: cmp.Or(o.Limit, 1<<64-1), yield: yield}
 		if o.To != 0 {
 			r.to = min(r.to, o.To)
 		}
-		if o.Limit == 0 {
-			r.left = 1<<64 - 1
-		}
-		for i, p := range l.places {
-			x := l.Extents[i]
-			if x.To <= r.next || r.over() {
-				continue
+		for err = r.run(o); isStale(err); err = r.run(o) {
+			if err = r.reload(b, o.From == 0 && r.next == from); err != nil {
+				break
 			}
-			if x.From > r.next { // only the first extent does not begin where another ends
-				r.lose(r.next, x.From, fragment.ChainsPrefix(), errNoChain)
-			}
-			if err := r.place(ctx, b, p, x.To); err != nil {
-				r.fail(fmt.Errorf("read log %s: %w", l.Ref(), err))
-				return
+			if r.next < r.log.First {
+				from, r.next = r.log.First, r.log.First
 			}
 		}
-		if p := l.places[len(l.places)-1]; p.missing && r.next == l.End && (o.To == 0 || o.To > l.End) {
-			r.to = l.End + lostUnknown
-			r.lose(l.End, r.to, p.chain.lost, errUnknownEnd)
+		if err != nil {
+			r.fail(fmt.Errorf("read log %s: %w", l.Ref(), err))
 		}
 	}
+}
+
+// run reads from r.next on, by r.bucket. checkpoint.ErrStale means that it needs a newer one.
+func (r *reading) run(o ReadOptions) error {
+	l := r.log
+	r.halted = nil
+	for i, p := range l.places {
+		x := l.Extents[i]
+		if x.To <= r.next || r.over() {
+			continue
+		}
+		if x.From > r.next { // only the first extent does not begin where another ends
+			r.lose(r.next, x.From, fragment.ChainsPrefix(), errNoChain)
+		}
+		if err := r.place(r.ctx, p, x.To); err != nil {
+			return err
+		}
+	}
+	if n := len(l.places); n > 0 && l.places[n-1].missing && r.next == l.End && (o.To == 0 || o.To > l.End) {
+		r.report(l.End, l.End+lostUnknown, l.places[n-1].chain.lost, errUnknownEnd)
+	}
+	return r.halted
+}
+
+// reload goes on with a newer view of the bucket b. maySkip says that the read has not begun,
+// and may begin at a later trim point.
+func (r *reading) reload(b *Bucket, maySkip bool) (err error) {
+	if r.bucket, err = b.reopen(r.ctx, r.bucket); err != nil {
+		return err
+	}
+	i, found := slices.BinarySearchFunc(r.bucket.logs, r.log.ID, func(l *Log, id fragment.LogID) int { return cmp.Compare(l.ID, id) })
+	if !found {
+		return fmt.Errorf("%w: it was deleted meanwhile", api.ErrNotFound)
+	}
+	if r.log = r.bucket.logs[i]; r.next < r.log.First && !maySkip {
+		return &api.TrimmedError{LSN: r.next, First: r.log.First}
+	}
+	return nil
 }
 
 // Why entries are lost that no damaged object held.
@@ -93,64 +127,83 @@ var (
 
 // reading is one read. It is the sink of a ledger.
 type reading struct {
-	log   *Log
-	next  fragment.LSN // that comes next
-	to    fragment.LSN // the end
-	left  uint64       // entries until the limit
-	yield func(Entry, error) bool
-	ended bool // nothing more is wanted
-	chain *chain
+	ctx    context.Context // of the read; the methods of a sink have none
+	bucket *Bucket
+	log    *Log
+	next   fragment.LSN // that comes next
+	to     fragment.LSN // the end
+	left   uint64       // entries until the limit
+	yield  func(Entry, error) bool
+	ended  bool // nothing more is wanted
+	chain  *chain
+	halted error // of the staleness check; nothing is yielded until the next run
 }
 
-func (r *reading) over() bool { return r.ended || r.next >= r.to }
+func (r *reading) over() bool { return r.ended || r.halted != nil || r.next >= r.to }
 
 // place reads what one chain holds of the log, up to to.
-func (r *reading) place(ctx context.Context, b *Bucket, p *place, to fragment.LSN) error {
+func (r *reading) place(ctx context.Context, p *place, to fragment.LSN) error {
 	r.chain = p.chain
+	g := newLedger(r)
+	g.only = p.attachment
+	st := &stand{log: p.log, attachment: p.attachment, next: p.first, limit: to}
+	g.stays[p.attachment] = st
 	spans := p.spans
 	for len(spans) > 1 && spans[1].first <= r.next {
 		spans = spans[1:]
 	}
-	g := newLedger(r)
-	g.only = p.attachment
-	st := &stand{log: p.log, attachment: p.attachment, next: p.first, limit: to}
-	if len(spans) > 0 {
-		st.next = max(p.first, spans[0].first)
-	}
-	g.stays[p.attachment] = st
-	o := segment.ScanOptions{Only: segment.Stay{Log: p.log, Attachment: p.attachment}}
-	for _, s := range spans {
-		if s.first >= r.to && s.first > p.first {
-			break
+	if len(p.chain.cuts) > 0 && p.attached == nil {
+		if err := r.cuts(ctx, g, st); err != nil {
+			return err
 		}
-		for x, err := range segment.ScanRange(ctx, b.store, b.segment(p.chain.epoch), s.from, s.to, o) {
-			if err != nil {
-				return err
-			}
-			if err := enter(ctx, b.store, g, x); err != nil {
-				return err
-			}
-			if _, newer := errors.AsType[*fragment.VersionError](x.Damage); newer && !r.over() {
-				return x.Damage
-			}
-			if r.over() {
-				return nil
-			}
+	}
+	for _, s := range spans {
+		if r.over() {
+			return nil
+		}
+		if err := r.objects(ctx, g, st, s.from, s.to); err != nil {
+			return err
 		}
 	}
 	g.tellStand(st, to, p.chain.end)
 	return nil
 }
 
+// objects reads a stay's slices of the chain's objects [from, to).
+func (r *reading) objects(ctx context.Context, g *ledger, st *stand, from, to uint64) error {
+	b, o := r.bucket, segment.ScanOptions{Only: segment.Stay{Log: st.log, Attachment: st.attachment}}
+	for x, err := range segment.ScanRange(ctx, b.store, b.segment(r.chain.epoch), from, to, o) {
+		if err != nil {
+			return err
+		}
+		if err := enter(ctx, b.store, g, x); err != nil {
+			return err
+		}
+		if r.over() {
+			break
+		}
+		if isNewer(x.Damage) {
+			return cmp.Or(b.checkFresh(ctx), x.Damage)
+		}
+	}
+	return nil
+}
+
 // batches implements sink.
 func (r *reading) batches(_ *stand, n uint64, all []fragment.Batch) {
+	key := fragment.ChainKey(r.chain.epoch, n)
 	for _, b := range all {
-		if b.To() <= r.next || r.over() {
-			continue
-		}
-		if lsn, err := r.batch(b); err != nil {
-			r.lose(lsn, b.To(), fragment.ChainKey(b.Epoch(), n), err)
-		}
+		r.stored(key, b)
+	}
+}
+
+// stored yields what is wanted of a batch in the object with that key.
+func (r *reading) stored(key string, b fragment.Batch) {
+	if b.To() <= r.next || r.over() {
+		return
+	}
+	if lsn, err := r.batch(b); err != nil {
+		r.lose(lsn, b.To(), key, err)
 	}
 }
 
@@ -193,8 +246,15 @@ func (r *reading) lost(st *stand, from, to fragment.LSN, at []*loss) {
 func (r *reading) double(*stand, uint64, fragment.LSN, fragment.LSN) {}
 
 func (r *reading) lose(from, to fragment.LSN, key string, err error) {
-	from, to = max(from, r.next), min(to, r.to)
-	if from >= to || r.ended {
+	r.report(max(from, r.next), min(to, r.to), key, err)
+}
+
+// report yields a loss, unless a collection may explain it.
+func (r *reading) report(from, to fragment.LSN, key string, err error) {
+	if from >= to || r.ended || r.halted != nil {
+		return
+	}
+	if r.halted = r.bucket.checkFresh(r.ctx); r.halted != nil {
 		return
 	}
 	r.next = to

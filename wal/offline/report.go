@@ -67,14 +67,16 @@ func (p Problem) String() string {
 // Report is what Verify found.
 type Report struct {
 	Cluster string `json:"cluster"`
-	Objects uint64 `json:"objects"`
-	Bytes   uint64 `json:"bytes"`
-	Chains  uint64 `json:"chains"`
-	Sealed  uint64 `json:"sealed"` // chains with a seal
-	Logs    uint64 `json:"logs"`
-	Batches uint64 `json:"batches"`
-	Entries uint64 `json:"entries"`
-	Lost    uint64 `json:"lost"` // entries; of an unknown number, none are counted
+	// Checkpoint is the key of the newest checkpoint that could be read; "" if there is none.
+	Checkpoint string `json:"checkpoint,omitempty"`
+	Objects    uint64 `json:"objects"`
+	Bytes      uint64 `json:"bytes"`
+	Chains     uint64 `json:"chains"`
+	Sealed     uint64 `json:"sealed"` // chains with a seal
+	Logs       uint64 `json:"logs"`
+	Batches    uint64 `json:"batches"`
+	Entries    uint64 `json:"entries"`
+	Lost       uint64 `json:"lost"` // entries; of an unknown number, none are counted
 
 	// Problems and Notes are kept up to a number, by object, log and LSN;
 	// the totals count all.

@@ -19,14 +19,17 @@ type span struct {
 const spanObjects = 64
 
 // touch adds an object to the spans.
-func (st *stand) touch(n uint64, first fragment.LSN) {
+func (s *surveyor) touch(st *stand, n uint64, first fragment.LSN) {
+	if s.noSpans {
+		return
+	}
 	if k := len(st.spans) - 1; k >= 0 {
-		s := &st.spans[k]
-		if n < s.to {
+		last := &st.spans[k]
+		if n < last.to {
 			return
 		}
-		if n < s.to+spanObjects && n < s.from+spanObjects {
-			s.to = n + 1
+		if n < last.to+spanObjects && n < last.from+spanObjects {
+			last.to = n + 1
 			return
 		}
 	}
@@ -36,8 +39,9 @@ func (st *stand) touch(n uint64, first fragment.LSN) {
 // surveyor finds out where in a chain which log is. It is the sink of a ledger
 // that is fed with directories.
 type surveyor struct {
-	meta   *metadata
-	places map[fragment.Attachment]*place
+	meta    *metadata
+	noSpans bool
+	places  map[fragment.Attachment]*place
 	// unseeded is the last compacted cut, if its index cannot be read. It stays out of
 	// the ledger, because only another index object can tell where all logs stand.
 	unseeded *loss
@@ -77,7 +81,7 @@ func (s *surveyor) see(g *ledger, x *segment.Scanned) {
 	}
 	for _, c := range x.Directory.Slices {
 		if st := g.stays[c.Attachment]; st != nil {
-			st.touch(x.N, c.First)
+			s.touch(st, x.N, c.First)
 		}
 	}
 }
@@ -96,22 +100,22 @@ func (s *surveyor) place(st *stand) *place {
 
 func (s *surveyor) batches(st *stand, n uint64, all []fragment.Batch) {
 	if len(all) > 0 { // salvaged
-		st.touch(n, all[0].From())
+		s.touch(st, n, all[0].From())
 	}
 }
 
 func (s *surveyor) lost(st *stand, from, _ fragment.LSN, at []*loss) {
 	for _, l := range at {
-		st.touchAll(l, from)
+		s.touchAll(st, l, from)
 	}
 }
 
 func (s *surveyor) double(*stand, uint64, fragment.LSN, fragment.LSN) {}
 
 // touchAll adds places whose content is lost.
-func (st *stand) touchAll(l *loss, first fragment.LSN) {
-	for n := l.n; n < l.n+l.count; n++ {
-		st.touch(n, first)
+func (s *surveyor) touchAll(st *stand, l *loss, first fragment.LSN) {
+	for n := l.n; n < l.n+l.count && l != s.unseeded; n++ {
+		s.touch(st, n, first)
 	}
 }
 
@@ -123,6 +127,8 @@ func (s *surveyor) finish(g *ledger, c *chain, closing *fragment.Index) []*place
 	}
 	if len(g.losses) > 0 {
 		c.lost = g.losses[0].key
+	} else if c.gone() && !c.sealed {
+		c.lost = fragment.ChainPrefix(c.epoch)
 	}
 	var all []*place
 	for _, st := range g.stays {
@@ -130,9 +136,7 @@ func (s *surveyor) finish(g *ledger, c *chain, closing *fragment.Index) []*place
 		p.chain = c
 		for _, l := range g.losses {
 			if l.n+l.count-1 > st.last {
-				if l != s.unseeded {
-					st.touchAll(l, st.next)
-				}
+				s.touchAll(st, l, st.next)
 				p.missing = true
 			}
 		}

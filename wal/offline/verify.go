@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -24,20 +25,26 @@ type VerifyOptions struct {
 // every object decodes, down to the entries, and stands under its own key;
 // every chain is whole up to its seal or end, was written by one boot, and is
 // what its sums and indexes say; every LSN of every log is there once, in
-// order of append times and of its producers' sequences. It may run while
-// nodes write. Errors: whatever keeps the store from answering; what is wrong
+// order of append times and of its producers' sequences. With a checkpoint, or
+// Options.Metadata, the bucket must hold all that those know of. Garbage is not
+// read. It may run while nodes write, compact and collect. Errors: whatever keeps the store from answering; what is wrong
 // with the bucket is in the report.
 func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report, error) {
 	if o.Keep <= 0 {
 		o.Keep = 1000
 	}
-	b, err := Open(ctx, store, o.Options)
-	if err != nil {
-		return nil, err
+	b := &Bucket{store: store, opts: o.Options, noSpans: true}
+	undescribed := b.open(ctx)
+	if undescribed != nil && !errors.Is(undescribed, ErrNoCheckpoint) {
+		return nil, fmt.Errorf("open bucket offline: %w", undescribed)
 	}
 	v := &verifier{
 		Bucket: b, opts: o, logs: make(map[fragment.LogID]*logCheck),
 		r: &Report{Chains: uint64(len(b.chains)), Logs: uint64(len(b.logs)), keep: o.Keep, Problems: []Problem{}, Notes: []Problem{}},
+	}
+	if undescribed != nil {
+		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: undescribed.Error() + "; no chain was checked"})
+		b.chains, b.logs = nil, nil
 	}
 	if err := v.run(ctx); err != nil {
 		return nil, fmt.Errorf("verify: %w", err)
@@ -62,20 +69,19 @@ func (v *verifier) run(ctx context.Context) error {
 	if !v.cluster.IsZero() {
 		v.r.Cluster = v.cluster.String()
 	}
+	v.r.Checkpoint = v.checkpoint.Key
 	for _, c := range v.chains {
 		v.progress.Of += c.listed.Len() + uint64(len(c.indexes))
 	}
 	if err := v.own(ctx); err != nil {
 		return err
 	}
+	if err := v.checkpoints(ctx); err != nil {
+		return err
+	}
 	for _, l := range v.Bucket.logs {
 		v.logs[l.ID] = newLogCheck(l)
-		if p := l.places[0]; p.attached != nil && p.first > max(p.attached.Trim, 1) {
-			v.lost(Problem{
-				Kind: KindMissing, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name,
-				From: max(p.attached.Trim, 1), To: p.first, Detail: "the chain that held these entries is gone",
-			})
-		}
+		v.bounds(l)
 	}
 	for _, c := range v.chains {
 		if err := v.chain(ctx, c); err != nil {
@@ -87,6 +93,29 @@ func (v *verifier) run(ctx context.Context) error {
 	}
 	v.opts.tell(v.progress)
 	return nil
+}
+
+// bounds checks that a log's extents reach its trim point from both sides.
+func (v *verifier) bounds(l *Log) {
+	if len(l.places) == 0 {
+		return
+	}
+	if p := l.places[0]; p.attached != nil {
+		from := max(p.attached.Trim, 1)
+		if l.Metadata != nil {
+			from = l.First
+		}
+		if p.first > from {
+			v.lost(Problem{
+				Kind: KindMissing, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name,
+				From: from, To: p.first, Detail: "the chain that held these entries is gone",
+			})
+		}
+	}
+	if x := l.Extents[len(l.Extents)-1]; x.To < l.First {
+		v.r.problem(Problem{Kind: KindMissing, Object: fragment.ChainPrefix(x.Chain), Log: l.ID, Name: l.Name, Detail: fmt.Sprintf(
+			"holds the log up to LSN %d, but the metadata know that it reached its trim point, %d: the newest objects are missing", x.To, l.First)})
+	}
 }
 
 // own checks the objects of the cluster's own, and looks for keys that are
@@ -117,7 +146,7 @@ func (v *verifier) own(ctx context.Context) error {
 				if err := v.incarnation(ctx, key); err != nil {
 					return err
 				}
-			case key != fragment.ClusterKey:
+			case key != fragment.ClusterKey && !isPackOrCheckpoint(key):
 				v.foreign(key)
 			}
 		}
@@ -134,6 +163,14 @@ func (v *verifier) own(ctx context.Context) error {
 		v.object(fragment.ClusterKey, v.clusterErr)
 	}
 	return nil
+}
+
+// isPackOrCheckpoint reports whether a key is one that is verified if the metadata lead to it,
+// and is otherwise garbage or newer than they are.
+func isPackOrCheckpoint(key string) bool {
+	_, _, err := fragment.ParsePackKey(key)
+	_, isCheckpoint := checkpoint.ParseKey(key)
+	return err == nil || isCheckpoint
 }
 
 // boot checks nodes/<identity>/<boot>.
@@ -255,6 +292,7 @@ func (v *verifier) count(size int64) {
 	v.r.Objects++
 	v.r.Bytes += uint64(size)
 	v.progress.Objects, v.progress.Bytes = v.r.Objects, v.r.Bytes
+	v.progress.Of = max(v.progress.Of, v.r.Objects) // only their indexes say how many packs there are
 	if v.r.Objects%progressEvery == 0 {
 		v.opts.tell(v.progress)
 	}

@@ -19,6 +19,8 @@ type chainCheck struct {
 	g       *ledger
 	sums    segment.SumCheck
 	indexes *indexChecks
+	next    uint64         // the first object after the opening that is not verified yet
+	opened  bool           // the opening is verified
 	at      string         // key of the object that is being looked at
 	atEnd   bool           // behind the last
 	ends    []fragment.End // what the next fragment must repeat of the last
@@ -30,47 +32,115 @@ type chainCheck struct {
 
 // chain verifies a chain.
 func (v *verifier) chain(ctx context.Context, c *chain) error {
-	cc := &chainCheck{verifier: v, c: c}
+	cc := &chainCheck{verifier: v, c: c, next: 1}
 	cc.g = newLedger(cc)
 	for _, l := range v.Bucket.logs {
-		for i, p := range l.places {
+		for _, p := range l.places {
 			if p.chain != c {
 				continue
 			}
-			st := &stand{log: p.log, attachment: p.attachment, next: p.first}
-			if i+1 < len(l.places) {
-				st.limit = p.limit
-			}
-			cc.g.stays[p.attachment] = st
+			cc.g.stays[p.attachment] = &stand{log: p.log, attachment: p.attachment, next: p.first, limit: p.limit}
 		}
 	}
-	cc.indexes = newIndexChecks(cc)
-	o := segment.ScanOptions{Whole: true, Durable: c.durable(), Visit: checkEntries}
-	sealed := false
-	for x, err := range segment.ScanChain(ctx, v.store, v.segment(c.epoch), c.listed, o) {
+	for !v.meta.retired(c.epoch) {
+		err := cc.relist(ctx)
+		if err == nil {
+			err = cc.walk(ctx)
+		}
+		if !isStale(err) {
+			return err
+		}
+		if err := v.loadMetadata(ctx); err != nil {
+			return err
+		}
+		if v.meta.chains == nil {
+			return fmt.Errorf("objects were collected meanwhile: %w", ErrNoCheckpoint)
+		}
+	}
+	return nil
+}
+
+// relist lists the chain again if the metadata have changed since it was listed.
+func (cc *chainCheck) relist(ctx context.Context) error {
+	old := cc.c
+	if old.listedBy == cc.meta.id {
+		return nil
+	}
+	c, err := cc.listChain(ctx, old.epoch)
+	if err != nil {
+		return err
+	}
+	c.opening, c.nonce, cc.c = old.opening, old.nonce, c
+	return cc.checkFresh(ctx)
+}
+
+// walk verifies the chain from cc.next on. Whatever a collection could explain passes the
+// staleness check before it is reported or enters the ledger. So after checkpoint.ErrStale
+// all that was found is still true, and a walk with newer metadata can go on from there.
+func (cc *chainCheck) walk(ctx context.Context) error {
+	c := cc.c
+	cc.indexes, cc.beyond, c.sealed = newIndexChecks(cc), Problem{}, false
+	if err := cc.cuts(ctx); err != nil {
+		return err
+	}
+	o := wholeObjects
+	o.Durable, o.From, o.Seal = c.durable(), cc.next, c.sealAt()
+	for x, err := range segment.ScanChain(ctx, cc.store, cc.segment(c.epoch), c.listed, o) {
+		if err == nil {
+			err = cc.take(ctx, x)
+		}
 		if err != nil {
 			return err
 		}
-		if !errors.Is(x.Damage, fs.ErrNotExist) {
-			v.count(x.Size)
-		}
-		if x.Beyond {
-			cc.stray(x, sealed)
-			continue
-		}
-		c.end, cc.tail, cc.at = x.N+1, x.Damage, x.Key
-		if err := cc.indexes.begin(ctx, x.N); err != nil {
-			return err
-		}
-		if x.Kind == fragment.KindSeal {
-			c.end, sealed = x.N, true
-		}
-		if err := cc.object(ctx, x); err != nil {
+	}
+	return cc.finish(ctx)
+}
+
+// take verifies the object that a scan yields next.
+func (cc *chainCheck) take(ctx context.Context, x *segment.Scanned) error {
+	c := cc.c
+	if x.N == 0 && cc.opened {
+		c.end = cc.next
+		return nil
+	}
+	if cc.unexpected(x) {
+		if err := cc.checkFresh(ctx); err != nil {
 			return err
 		}
 	}
-	c.sealed = sealed
-	return cc.finish(ctx)
+	if !x.Beyond {
+		if err := cc.indexes.begin(ctx, x.N); err != nil {
+			return err
+		}
+	}
+	if !isMissing(x.Damage) {
+		cc.count(x.Size)
+	}
+	if x.Beyond {
+		cc.stray(x, c.sealed)
+		return nil
+	}
+	cc.opened, cc.tail, cc.at = cc.opened || x.N == 0, x.Damage, x.Key
+	if c.sealed = c.isSeal(x) && x.N >= c.start; !c.sealed {
+		cc.next = max(cc.next, x.N+1)
+	}
+	c.end = cc.next
+	return cc.object(ctx, x)
+}
+
+// unexpected reports whether x could be what a collection has left.
+func (cc *chainCheck) unexpected(x *segment.Scanned) bool {
+	c := cc.c
+	switch {
+	case x.N == 0 || x.N == c.sealAt():
+		return false // never collected
+	case x.Beyond:
+		return !c.sealed && cc.beyond.Objects == 0
+	case isMissing(x.Damage) && x.N >= c.start && x.N <= c.durable():
+		// If the listing lacked it too, the check after the listing covers it.
+		return slices.ContainsFunc(c.listed.Runs, func(r segment.Run) bool { return r.From <= x.N && x.N < r.To })
+	}
+	return x.Damage != nil || x.Kind != fragment.KindFragment
 }
 
 // object checks one object of the chain.
@@ -78,9 +148,13 @@ func (cc *chainCheck) object(ctx context.Context, x *segment.Scanned) error {
 	if err := cc.sums.Next(x); err != nil {
 		cc.mismatch(x.Key, err.Error())
 	}
-	if x.Kind == fragment.KindSeal {
+	if cc.c.isSeal(x) {
 		if x.Damage != nil {
 			cc.verifier.object(x.Key, x.Damage)
+			return nil
+		}
+		if x.Kind != fragment.KindSeal {
+			cc.mismatch(x.Key, fmt.Sprintf("is a %s, but the metadata know the chain's seal to be here", x.Kind))
 			return nil
 		}
 		return cc.written(ctx, x.Key, x.Directory.Seal.Node, x.Directory.Seal.Boot, x.Head.Nonce)
@@ -185,10 +259,15 @@ func (cc *chainCheck) stray(x *segment.Scanned, sealed bool) {
 // finish checks what can be said only at the end of the chain.
 func (cc *chainCheck) finish(ctx context.Context) error {
 	c := cc.c
-	cc.atEnd, cc.at = true, fragment.ChainKey(c.epoch, c.end)
 	short := cc.r.ProblemsTotal
 	if err := cc.indexes.finish(ctx); err != nil {
 		return err
+	}
+	switch known := c.knownDurable(); {
+	case c.gone():
+		cc.r.problem(Problem{Kind: KindMissing, Object: fragment.ChainPrefix(c.epoch), Detail: "the metadata know this chain, but the bucket has none of its objects"})
+	case c.sealAt() == 0 && c.end <= known && known > 0:
+		cc.mismatch(cc.at, fmt.Sprintf("the chain ends here, but the metadata know that objects up to %d were durable", known))
 	}
 	for _, a := range sorted(cc.g.stays) {
 		if st := cc.g.stays[a]; st.limit != 0 {

@@ -14,6 +14,9 @@ type badEntries struct {
 	err      error
 }
 
+// wholeObjects makes a scan check every byte and every entry.
+var wholeObjects = segment.ScanOptions{Whole: true, Visit: checkEntries}
+
 // checkEntries decodes every entry of an object. It runs in parallel.
 func checkEntries(x *segment.Scanned) {
 	var bad []badEntries

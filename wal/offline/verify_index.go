@@ -2,11 +2,11 @@ package offline
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -16,7 +16,8 @@ type indexChecks struct {
 	cc      *chainCheck
 	waiting []indexKey // by where they begin
 	active  []*indexCheck
-	broken  bool // one could not be read
+	broken  bool            // one could not be read
+	read    map[string]bool // keys
 }
 
 // indexCheck is one index under way.
@@ -33,7 +34,9 @@ type indexRows struct {
 }
 
 func newIndexChecks(cc *chainCheck) *indexChecks {
-	return &indexChecks{cc: cc, waiting: cc.c.indexes}
+	// The ledger can check an index only if it sees all the objects that the index covers.
+	done := func(k indexKey) bool { return k.from < cc.next }
+	return &indexChecks{cc: cc, waiting: slices.DeleteFunc(slices.Clone(cc.c.indexes), done), read: make(map[string]bool)}
 }
 
 // begin reads the indexes that begin with object n, or before.
@@ -42,16 +45,15 @@ func (k *indexChecks) begin(ctx context.Context, n uint64) error {
 		key := k.waiting[0]
 		k.waiting = k.waiting[1:]
 		x, size, err := readIndex(ctx, k.cc.store, k.cc.segment(k.cc.c.epoch), key)
-		var version *fragment.VersionError
-		if err != nil && !errors.Is(err, fragment.ErrCorrupt) && !errors.Is(err, fs.ErrNotExist) && !errors.As(err, &version) {
-			return err
-		}
-		k.cc.count(size)
+		k.read[key.key] = true
 		if err != nil {
-			k.broken = true
-			k.cc.verifier.object(key.key, err)
+			if err := k.unreadable(ctx, key.key, err); err != nil {
+				return err
+			}
+			k.cc.count(size)
 			continue
 		}
+		k.cc.count(size)
 		c := &indexCheck{key: key, x: x, rows: make(map[fragment.Attachment]*indexRows)}
 		for _, l := range x.Logs {
 			c.rows[l.Attachment] = &indexRows{l.Log, l.Rows}
@@ -63,6 +65,39 @@ func (k *indexChecks) begin(ctx context.Context, n uint64) error {
 		k.active = append(k.active, c)
 	}
 	return nil
+}
+
+// unreadable reports an index that could not be read, unless the store or a collection is the cause.
+func (k *indexChecks) unreadable(ctx context.Context, key string, err error) error {
+	if !isDamage(err) && !isNewer(err) {
+		return err
+	}
+	if err := k.cc.checkFresh(ctx); err != nil {
+		return err
+	}
+	k.broken = true
+	k.cc.verifier.object(key, err)
+	return nil
+}
+
+// named reads the indexes that the metadata name and that the walk has not read. It returns
+// the seal's, if that is one of them.
+func (k *indexChecks) named(ctx context.Context) (final *fragment.Index, err error) {
+	c := k.cc.c
+	if c.meta == nil {
+		return nil, nil
+	}
+	for _, cut := range append(slices.Clip(c.meta.Cuts), fsm.Cut{Index: c.meta.Seal.Index}) {
+		if final = nil; cut.Index.Key == "" || cut.Compacted() || k.read[cut.Index.Key] {
+			continue
+		}
+		if final, err = namedIndex(ctx, k.cc.store, k.cc.segment(c.epoch), segment.Ref(cut.Index)); err == nil {
+			k.cc.count(int64(cut.Index.Size))
+		} else if err := k.unreadable(ctx, cut.Index.Key, err); err != nil {
+			return nil, err
+		}
+	}
+	return final, nil
 }
 
 // object holds the next object of the chain against the indexes that speak of
@@ -162,6 +197,23 @@ func (k *indexChecks) finish(ctx context.Context) error {
 	if err := k.begin(ctx, c.end); err != nil {
 		return err
 	}
+	final, err := k.named(ctx)
+	if err != nil {
+		return err
+	}
+	now, _, err := listIndexes(ctx, cc.store, c.epoch) // more may have come
+	if err != nil {
+		return err
+	}
+	// The end of the chain and the listing count only with fresh metadata.
+	if err := cc.checkFresh(ctx); err != nil {
+		return err
+	}
+	cc.atEnd, cc.at = true, fragment.ChainKey(c.epoch, c.end)
+	if final != nil && len(cc.g.losses) > 0 {
+		cc.g.tellStates(final)
+		cc.g.settle(0)
+	}
 	for _, x := range k.active {
 		if x.key.to > c.end {
 			x.mismatch(cc, fmt.Sprintf("speaks of objects up to %d, the chain ends at %d", x.key.to, c.end))
@@ -176,11 +228,8 @@ func (k *indexChecks) finish(ctx context.Context) error {
 	if k.broken {
 		return nil // one of them may be what is looked for
 	}
-	now, _, err := listIndexes(ctx, cc.store, c.epoch) // more may have come
-	if err != nil {
-		return err
-	}
-	ends := map[uint64]bool{1: true}
+	now = slices.DeleteFunc(now, func(key indexKey) bool { return key.from < c.start })
+	ends := map[uint64]bool{max(c.start, 1): true}
 	for _, key := range now {
 		ends[key.to] = true
 	}

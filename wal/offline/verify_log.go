@@ -17,6 +17,7 @@ type logCheck struct {
 	log        *Log
 	name       string
 	attachment fragment.Attachment // of the last batch
+	end        fragment.LSN        // after the last batch
 	time       fragment.Micros
 	producers  map[fragment.ProducerID]*producerCheck
 	// losses counts what broke the sequence of batches. What is known from
@@ -32,8 +33,8 @@ type producerCheck struct {
 }
 
 func newLogCheck(l *Log) *logCheck {
-	c := &logCheck{log: l, name: l.Name, producers: make(map[fragment.ProducerID]*producerCheck)}
-	if l.places[0].first > 1 || l.places[0].attached == nil {
+	c := &logCheck{log: l, name: l.Name, end: 1, producers: make(map[fragment.ProducerID]*producerCheck)}
+	if len(l.places) == 0 || l.places[0].first > 1 || l.places[0].attached == nil {
 		c.skip()
 	}
 	return c
@@ -47,6 +48,13 @@ func (c *logCheck) next(b fragment.Batch) (wrong []string) {
 	if b.Attachment() != c.attachment {
 		c.enter(b.Attachment())
 	}
+	// A compacted cut lacks trimmed batches, and is read by object, not by LSN.
+	if b.From() < c.end {
+		c.restart()
+	} else if b.From() > c.end {
+		c.skip()
+	}
+	c.end = b.To()
 	if c.timeAt == c.losses && b.Time() < c.time {
 		wrong = append(wrong, fmt.Sprintf("was appended %d µs before the batch that precedes it", c.time-b.Time()))
 	}
@@ -84,11 +92,15 @@ func (c *logCheck) enter(a fragment.Attachment) {
 		}
 	}
 	if seen != c.attachment {
-		c.skip()
-		c.producers = make(map[fragment.ProducerID]*producerCheck)
-		c.time = 0 // what was seen last may have come later
+		c.restart()
 	}
 	c.attachment = a
+}
+
+// restart forgets what was seen, because it may have come later than the next batch.
+func (c *logCheck) restart() {
+	c.skip()
+	c.producers, c.time = make(map[fragment.ProducerID]*producerCheck), 0
 }
 
 // evictProducers forgets the producers that were seen longest ago, if there are too

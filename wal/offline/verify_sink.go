@@ -9,23 +9,31 @@ import (
 
 // batches implements sink.
 func (cc *chainCheck) batches(st *stand, n uint64, all []fragment.Batch) {
+	cc.ordered(st, fragment.ChainKey(cc.c.epoch, n), all)
+}
+
+// ordered counts batches of the object with that key, and checks their order.
+func (cc *chainCheck) ordered(st *stand, key string, all []fragment.Batch) {
 	l := cc.logs[st.log]
 	for _, b := range all {
 		cc.r.Batches++
 		cc.r.Entries += uint64(b.Count())
 		if l == nil {
-			continue // attached since the logs were looked up
+			continue // deleted, or attached since the logs were looked up
 		}
 		for _, wrong := range l.next(b) {
-			cc.r.problem(Problem{Kind: KindOrder, Object: fragment.ChainKey(cc.c.epoch, n), Log: st.log, Name: l.name, From: b.From(), To: b.To(), Detail: wrong})
+			cc.r.problem(Problem{Kind: KindOrder, Object: key, Log: st.log, Name: l.name, From: b.From(), To: b.To(), Detail: wrong})
 		}
 	}
 }
 
-// lost implements sink.
+// lost implements sink. Entries below the floor are not lost: nothing needs them.
 func (cc *chainCheck) lost(st *stand, from, to fragment.LSN, at []*loss) {
-	p := Problem{Object: cc.at, Log: st.log, Name: cc.name(st.log), From: from, To: to}
+	floor := cc.meta.floor(st.log, st.attachment)
+	p := Problem{Object: cc.at, Log: st.log, Name: cc.name(st.log), From: max(from, floor), To: to}
 	switch {
+	case len(at) > 0 && p.From >= to:
+		return // the damaged objects are reported by themselves
 	case len(at) > 0:
 		p.Kind, p.Object, p.Detail = kindOf(at[0].err), at[0].key, reason(at[0].err)
 		for i, l := range at {
@@ -39,6 +47,10 @@ func (cc *chainCheck) lost(st *stand, from, to fragment.LSN, at []*loss) {
 		p.Kind, p.Detail = KindMissing, "is not there, though the log went on"
 	default:
 		p.Kind, p.Detail = KindHole, "goes on behind these entries, which are nowhere"
+	}
+	if p.From >= to {
+		p.From, p.To = 0, 0
+		p.Detail += fmt.Sprintf("; LSNs [%d, %d) are trimmed or deleted, so no entry is lost", from, to)
 	}
 	cc.verifier.lost(p)
 }

@@ -38,6 +38,7 @@ type model struct {
 	name       string
 	attachment fragment.Attachment
 	entries    []string // LSN 1 first
+	padding    int      // zero bytes behind the text of the next entries
 	seq        uint64
 	time       fragment.Micros
 	where      map[fragment.LSN]string // key of the fragment of each entry
@@ -101,7 +102,7 @@ func (m *model) batch(t *testing.T, n int) fragment.Batch {
 	var bb fragment.BatchBuilder
 	for i := range n {
 		text := fmt.Sprintf("%s/%d", m.name, len(m.entries)+1+i)
-		require.NoError(t, bb.Add([]fragment.Header{{Key: "k", Value: []byte("v")}}, []byte(text)))
+		require.NoError(t, bb.Add([]fragment.Header{{Key: "k", Value: []byte("v")}}, append([]byte(text), make([]byte, m.padding)...)))
 	}
 	b := bb.Finish(fragment.BatchMeta{Producer: fragment.ProducerID(m.id), ProducerEpoch: 1, FirstSeq: m.seq + 1, LowestSeq: m.seq + 1})
 	m.seq += uint64(n)

@@ -1,0 +1,142 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+)
+
+// Checkpoint says which checkpoint of the metadata a Bucket started from.
+type Checkpoint struct {
+	Key string // of its manifest; "" if the bucket has none that can be read
+	// Damage says why a newer checkpoint was not used; nil if there is no newer one.
+	Damage error
+}
+
+// Checkpoint returns the checkpoint that b knows deletions, trims and settings from.
+func (b *Bucket) Checkpoint() Checkpoint { return b.checkpoint }
+
+// ErrNoCheckpoint means that objects are missing from a bucket that may have been collected,
+// and that no checkpoint says which of them were garbage. It Is fragment.ErrCorrupt.
+var ErrNoCheckpoint = fmt.Errorf("%w: no checkpoint can be read, so collected objects cannot be told from lost ones; "+
+	"restore %s and %s from a copy, or run wpd gc run on the cluster", fragment.ErrCorrupt, checkpoint.Prefix, checkpoint.PartsPrefix)
+
+// loadMetadata sets b.meta from the newest readable checkpoint, or from Options.Metadata if
+// those are at least as new.
+func (b *Bucket) loadMetadata(ctx context.Context) error {
+	b.meta, b.checkpoint = metadata{}, Checkpoint{}
+	listed, err := checkpoint.List(ctx, b.store)
+	if err == nil && len(listed) > 0 {
+		err = b.loadCheckpoint(ctx)
+		if isDamage(err) {
+			// The staleness check must not wait for checkpoints that cannot be read.
+			b.meta.id, b.checkpoint.Damage, err = listed[len(listed)-1], err, nil
+		}
+	}
+	if err == nil && b.opts.Metadata != nil {
+		b.opts.Metadata(func(s *fsm.State) {
+			if checkpoint.Of(s).Compare(b.meta.id) >= 0 {
+				b.meta = metadataOf(s)
+			}
+		})
+	}
+	return err
+}
+
+func (b *Bucket) loadCheckpoint(ctx context.Context) error {
+	s, skipped, err := checkpoint.Newest(ctx, b.store)
+	if s == nil {
+		return err
+	}
+	if err := b.ownCheckpoint(s); err != nil {
+		return err
+	}
+	b.cluster, b.meta = s.Cluster().ID, metadataOf(s)
+	b.checkpoint = Checkpoint{Key: b.meta.id.Key(), Damage: skipped}
+	return nil
+}
+
+// ownCheckpoint refuses a checkpoint of another cluster.
+func (b *Bucket) ownCheckpoint(s *fsm.State) error {
+	if id := s.Cluster().ID; !b.cluster.IsZero() && id != b.cluster {
+		return &fragment.CorruptError{Object: checkpoint.Of(s).Key(), Reason: fmt.Sprintf("it is of cluster %s, the bucket is of cluster %s", id, b.cluster)}
+	}
+	return nil
+}
+
+// checkDescribed returns ErrNoCheckpoint if there are no metadata, a chain has holes, and
+// packs or damaged checkpoints show that a collector may have made them.
+func (b *Bucket) checkDescribed(ctx context.Context) error {
+	i := slices.IndexFunc(b.chains, func(c *chain) bool { return c.holes || c.end <= c.durable() })
+	if b.meta.chains != nil || i < 0 {
+		return nil
+	}
+	holes := fmt.Errorf("%w (objects of chain %d are missing", ErrNoCheckpoint, uint64(b.chains[i].epoch))
+	if b.checkpoint.Damage != nil {
+		return fmt.Errorf("%w; %v)", holes, b.checkpoint.Damage)
+	}
+	for _, err := range b.store.List(ctx, fragment.PacksPrefix(), "") {
+		if err != nil {
+			return fmt.Errorf("list %s: %w", fragment.PacksPrefix(), err)
+		}
+		return fmt.Errorf("%w, and the bucket has packs)", holes)
+	}
+	return nil
+}
+
+// reopen returns a newer view of the bucket than stale, which is b or came from here.
+func (b *Bucket) reopen(ctx context.Context, stale *Bucket) (*Bucket, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.newer == nil || b.newer == stale {
+		newer, err := Open(ctx, b.store, Options{Metadata: b.opts.Metadata})
+		if err != nil {
+			return nil, err
+		}
+		b.newer = newer
+	}
+	return b.newer, nil
+}
+
+// checkpoints verifies the two checkpoints that a recovery may start from.
+func (v *verifier) checkpoints(ctx context.Context) error {
+	var listed []checkpoint.ID
+	var problems []Problem
+	for first := true; first || len(problems) > 0; first = false {
+		all, err := checkpoint.List(ctx, v.store)
+		if err != nil {
+			return err
+		}
+		usable := all[max(len(all)-2, 0):]
+		if !first && slices.Equal(usable, listed) {
+			break // no collector has replaced what could not be read
+		}
+		listed, problems = usable, nil
+		for _, id := range listed {
+			s, err := checkpoint.Read(ctx, v.store, id)
+			if err == nil {
+				err = v.ownCheckpoint(s)
+			}
+			switch {
+			case isDamage(err) || isNewer(err):
+				problems = append(problems, Problem{Kind: kindOf(err), Object: id.Key(), Detail: "the checkpoint cannot be read: " + err.Error()})
+			case err != nil:
+				return err
+			}
+		}
+	}
+	if len(listed) == 0 && v.meta.collection.Point > 0 {
+		problems = append(problems, Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: "holds no checkpoint, though garbage was collected: the bucket alone cannot be read or recovered"})
+	}
+	for _, p := range problems {
+		v.r.problem(p)
+	}
+	return nil
+}
+
+func isStale(err error) bool { return errors.Is(err, checkpoint.ErrStale) }
