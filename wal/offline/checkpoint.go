@@ -23,8 +23,7 @@ func (b *Bucket) Checkpoint() Checkpoint { return b.checkpoint }
 
 // ErrNoCheckpoint means that objects are missing from a bucket that may have been collected,
 // and that no checkpoint says which of them were garbage. It Is fragment.ErrCorrupt.
-var ErrNoCheckpoint = fmt.Errorf("%w: no checkpoint can be read, so collected objects cannot be told from lost ones; "+
-	"restore %s and %s from a copy, or run wpd gc run on the cluster", fragment.ErrCorrupt, checkpoint.Prefix, checkpoint.PartsPrefix)
+var ErrNoCheckpoint = fmt.Errorf("%w: no checkpoint can be read, so collected objects cannot be told from lost ones", fragment.ErrCorrupt)
 
 // loadMetadata sets b.meta from the newest readable checkpoint, or from Options.Metadata if
 // those are at least as new.
@@ -70,23 +69,22 @@ func (b *Bucket) ownCheckpoint(s *fsm.State) error {
 }
 
 // checkDescribed returns ErrNoCheckpoint if there are no metadata, a chain has holes, and
-// packs or damaged checkpoints show that a collector may have made them.
+// the guard, packs or parts of checkpoints show that a collector may have made them.
 func (b *Bucket) checkDescribed(ctx context.Context) error {
 	i := slices.IndexFunc(b.chains, func(c *chain) bool { return c.holes || c.end <= c.durable() })
 	if b.meta.chains != nil || i < 0 {
 		return nil
 	}
-	holes := fmt.Errorf("%w (objects of chain %d are missing", ErrNoCheckpoint, uint64(b.chains[i].epoch))
-	if b.checkpoint.Damage != nil {
-		return fmt.Errorf("%w; %v)", holes, b.checkpoint.Damage)
+	guarded, err := checkpoint.Guarded(ctx, b.store)
+	if err != nil {
+		return err
 	}
-	for _, err := range b.store.List(ctx, fragment.PacksPrefix(), "") {
-		if err != nil {
-			return fmt.Errorf("list %s: %w", fragment.PacksPrefix(), err)
-		}
-		return fmt.Errorf("%w, and the bucket has packs)", holes)
+	level, err := checkpoint.Level(ctx, b.store)
+	if err != nil || !guarded && level < fsm.LevelCollection {
+		return err
 	}
-	return nil
+	return fmt.Errorf("objects of chain %d are missing: %w; write a new checkpoint with wpd gc run, or restore %s and %s from a copy",
+		uint64(b.chains[i].epoch), ErrNoCheckpoint, checkpoint.Prefix, checkpoint.PartsPrefix)
 }
 
 // reopen returns a newer view of the bucket than stale, which is b or came from here.

@@ -307,7 +307,6 @@ func TestCollectedBucketWithoutReadableCheckpoint(t *testing.T) {
 			damage(w)
 			_, err := offline.Open(t.Context(), w.store, offline.Options{})
 			require.ErrorIs(t, err, offline.ErrNoCheckpoint)
-			t.Log(err)
 			require.Contains(t, w.verify(), "missing checkpoints/")
 			require.Zero(t, w.report().Lost)
 

@@ -38,7 +38,9 @@ func (cc *chainCheck) lost(st *stand, from, to fragment.LSN, at []*loss) {
 		p.Kind, p.Object, p.Detail = kindOf(at[0].err), at[0].key, reason(at[0].err)
 		for i, l := range at {
 			l.named = true
-			p.Objects += l.count
+			if p.Objects++; l.err != errIndexLost { // whose count is that of the collected objects
+				p.Objects += l.count - 1
+			}
 			if i > 0 {
 				p.Detail += fmt.Sprintf("; %s: %s", l.key, reason(l.err))
 			}
