@@ -133,8 +133,8 @@ func TestDiskCacheSurvivesRestartAndDamage(t *testing.T) {
 	}
 }
 
-// In fake time, two clusters get the same object keys, LSNs and times, so the check against
-// the row cannot tell their slices apart. The second still gets only its own entries.
+// Two clusters with the same object keys and LSNs use one directory in turn. The second does
+// not even open the files of the first.
 func TestDiskCacheOfAnotherCluster(t *testing.T) {
 	dir := t.TempDir()
 	for _, text := range []string{"first", "other"} {
