@@ -113,15 +113,16 @@ func (t *trimmer) bySize(ctx context.Context, before, end, tail fragment.LSN) (f
 	if recount {
 		*s = span{from: before, to: before}
 	}
-	added, err := t.walk(ctx, s.to, tail, math.MaxUint64)
-	if err != nil {
+	added := walk{end: s.to, budget: math.MaxUint64}
+	if err := t.advance(ctx, &added, tail); err != nil {
 		return 0, err
 	}
-	s.to, s.bytes = max(s.to, tail), s.bytes+added.bytes
+	s.to, s.bytes = added.end, s.bytes+added.bytes
 
 	lost := false
 	drop := func(to fragment.LSN, budget uint64) error {
-		gone, err := t.walk(ctx, s.from, to, budget)
+		gone := walk{end: s.from, budget: budget, dropping: true}
+		err := t.advance(ctx, &gone, to)
 		s.from, s.bytes, s.first, lost = gone.end, s.bytes-min(gone.bytes, s.bytes), gone.next, lost || gone.lost
 		return err
 	}
@@ -135,29 +136,43 @@ func (t *trimmer) bySize(ctx context.Context, before, end, tail fragment.LSN) (f
 			return 0, err
 		}
 	}
-	if lost && !recount { // the lost batches may have been counted, and were not subtracted
+	point := s.from
+	if lost { // the sum is no longer exact
 		*s = span{}
-		return t.bySize(ctx, before, end, tail)
+		if !recount { // it may even be too high: an earlier pass counted rows that are lost now
+			return t.bySize(ctx, before, end, tail)
+		}
 	}
-	return s.from, nil
+	return point, nil
 }
 
-// walked is the result of a walk.
-type walked struct {
+// walk passes a log's batches, oldest first, as long as they fit into a budget of bytes.
+type walk struct {
+	budget uint64
+	// dropping says that the batches are to be trimmed. Damage within a slice has no known
+	// size: it then counts as the whole slice, and otherwise as nothing. Both keep more.
+	dropping bool
+
 	end   fragment.LSN // how far it got
 	bytes uint64       // of the batches that end up to there
 	next  uint64       // bytes of the batch that did not fit; 0: all did
-	lost  bool         // it passed lost entries, which count as nothing
+	lost  bool         // it passed lost entries
 }
 
-// walk passes the batches of [from, to), oldest first, as long as they fit into budget. It
-// reads a slice only if the walk begins or ends inside of it.
-func (t *trimmer) walk(ctx context.Context, from, to fragment.LSN, budget uint64) (walked, error) {
-	w := walked{end: from}
+// fits reports whether the budget allows so many more bytes, and stops the walk if not.
+func (w *walk) fits(bytes uint64) bool {
+	if bytes > w.budget-w.bytes {
+		w.next = bytes
+	}
+	return w.next == 0
+}
+
+// advance continues a walk up to an LSN. It reads a slice only if the walk begins or ends inside of it.
+func (t *trimmer) advance(ctx context.Context, w *walk, to fragment.LSN) error {
 	for w.end < to {
 		rows, err := t.rows(ctx, w.end, rowsAtOnce)
 		if err != nil {
-			return w, err
+			return err
 		}
 		for i, row := range rows {
 			if i > 0 && row.First != w.end {
@@ -166,25 +181,25 @@ func (t *trimmer) walk(ctx context.Context, from, to fragment.LSN, budget uint64
 			switch length := uint64(row.Length); {
 			case row.Lost:
 				w.end, w.lost = min(row.End(), to), true
-			case row.First == w.end && row.End() <= to && length <= budget-w.bytes:
+			case row.First == w.end && row.End() <= to && length <= w.budget-w.bytes:
 				w.end, w.bytes = row.End(), w.bytes+length
 			case row.Count == 1:
 				w.next = length
 			default:
-				if err := t.walkSlice(ctx, &w, min(row.End(), to), budget); err != nil {
-					return w, err
+				if err := t.advanceInSlice(ctx, w, min(row.End(), to), length); err != nil {
+					return err
 				}
 			}
 			if w.next > 0 || w.end == to {
-				return w, nil
+				return nil
 			}
 		}
 	}
-	return w, nil
+	return nil
 }
 
-// walkSlice continues a walk batch by batch, up to an LSN in the same slice.
-func (t *trimmer) walkSlice(ctx context.Context, w *walked, to fragment.LSN, budget uint64) error {
+// advanceInSlice continues a walk batch by batch, up to an LSN in the same slice.
+func (t *trimmer) advanceInSlice(ctx context.Context, w *walk, to fragment.LSN, sliceBytes uint64) error {
 	stream, err := t.logs.Read(ctx, api.ReadRequest{Log: t.log.ID, From: api.FromLSN, Value: uint64(w.end), To: to})
 	if err != nil {
 		return err
@@ -194,6 +209,12 @@ func (t *trimmer) walkSlice(ctx context.Context, w *walked, to fragment.LSN, bud
 		chunk, err := stream.Next(ctx)
 		switch {
 		case isLoss(err):
+			if w.dropping {
+				if !w.fits(sliceBytes) {
+					return nil
+				}
+				w.bytes += sliceBytes
+			}
 			w.end, w.lost = min(stream.Position(), to), true
 		case errors.Is(err, io.EOF):
 			return t.missing(w.end)
@@ -201,13 +222,11 @@ func (t *trimmer) walkSlice(ctx context.Context, w *walked, to fragment.LSN, bud
 			return err
 		}
 		for _, b := range chunk.Batches {
-			length := uint64(b.Len())
-			if length > budget-w.bytes {
-				w.next = length
+			if !w.fits(uint64(b.Len())) {
 				return nil
 			}
 			if w.end = min(b.To(), to); b.To() <= to {
-				w.bytes += length
+				w.bytes += uint64(b.Len())
 			}
 		}
 	}
