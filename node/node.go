@@ -141,6 +141,9 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	}
 	n.store = store
 	n.closers = append(n.closers, func(context.Context) error { return closeStore() })
+	if err := refuseCopy(ctx, store); err != nil {
+		return err
+	}
 	if c.Store == nil {
 		if err := c.probe(ctx, store); err != nil {
 			return err

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -58,6 +59,7 @@ type Recovery struct {
 	*cluster.Recovery
 	cfg    RecoverConfig
 	store  *blobstore.Bucket
+	view   segment.Store // store or, if that is a backup copy, its last committed backup
 	close  func() error
 	finder *offline.Finder
 	found  cluster.Found // by Look
@@ -81,8 +83,11 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error)
 	if r.store, r.close, err = conf.openStore(ctx); err != nil {
 		return nil, err
 	}
+	if r.view, err = backup.Open(ctx, r.store); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
-		Dir: c.DataDir, Name: c.Name, Bucket: r.store, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
+		Dir: c.DataDir, Name: c.Name, Bucket: r.view, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
 	})
 	if err != nil {
 		return nil, err
@@ -90,7 +95,7 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error)
 	if err := r.alone(ctx); err != nil {
 		return nil, err
 	}
-	r.finder, err = offline.NewFinder(ctx, r.store, offline.Options{Progress: c.Progress})
+	r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: c.Progress})
 	return r, err
 }
 
@@ -143,6 +148,11 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.alone(ctx); err != nil {
 		return nil, err
+	}
+	if v, isCopy := r.view.(*backup.View); isCopy {
+		if err := v.TakeOver(ctx, r.store); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
 	}
 	if err := r.Begin(ctx, r.found); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)

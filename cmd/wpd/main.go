@@ -55,7 +55,7 @@ Exit codes:
 	addGroup(root, "Logs and entries", newLogCommand(), newAppendCommand(), newReadCommand(), newTailCommand())
 	addGroup(root, "Servers", newDevCommand(), newServeCommand(), newConfigCommand(),
 		newStatusCommand(), newHealthCommand(), newStatCommand())
-	addGroup(root, "Clusters", newClusterCommand())
+	addGroup(root, "Clusters", newClusterCommand(), newBackupCommand())
 	addGroup(root, "Trying and checking", demo.NewCommand(), bench.NewCommand(), newDoctorCommand(), newVerifyCommand(), newInspectCommand())
 	root.AddCommand(newVersionCommand(), newManCommand(), demo.NewIngestCommand(), newDoctorRacerCommand())
 	return root

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -62,8 +63,13 @@ const progressEvery = 64
 // Open finds out which chains and logs a bucket holds. It starts from the newest readable
 // checkpoint, if there is one. It reads the directory of every fragment that is not
 // compacted, but no entries. Damage is no error: what can't be read shows when it is
-// read, or in Verify. Errors: ErrNoCheckpoint; whatever keeps the store from answering.
+// read, or in Verify. Of a backup copy it shows the last committed backup.
+// Errors: ErrNoCheckpoint; whatever keeps the store from answering.
 func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) {
+	store, err := backup.Open(ctx, store)
+	if err != nil {
+		return nil, fmt.Errorf("open bucket offline: %w", err)
+	}
 	b := &Bucket{store: store, opts: o}
 	if err := b.open(ctx); err != nil {
 		return nil, fmt.Errorf("open bucket offline: %w", err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -32,6 +33,10 @@ type VerifyOptions struct {
 func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report, error) {
 	if o.Keep <= 0 {
 		o.Keep = 1000
+	}
+	store, err := backup.Open(ctx, store)
+	if err != nil {
+		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}
 	b := &Bucket{store: store, opts: o.Options, noSpans: true}
 	undescribed := b.open(ctx)
@@ -259,6 +264,8 @@ func (v *verifier) written(ctx context.Context, object, node string, boot uint64
 func (v *verifier) foreign(key string) {
 	detail := "is none of wpd's keys"
 	switch {
+	case strings.HasPrefix(key, backup.Prefix):
+		return
 	case strings.HasPrefix(key, "probe/"):
 		detail = "was left by a check of the bucket that was cut short; it may be deleted"
 	case strings.HasPrefix(key, "scratch/"):

@@ -93,6 +93,7 @@ var kinds = []kind{
 	{IsType[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
 	{IsType[*UnsafeError], DataLoss, "use another store; docs/stores.md says which are known, and what to set"},
 	{IsType[*node.UnsafeBucketError], DataLoss, "wpd doctor --bucket URL tells more; use another store, or accept the loss of data: " + UnsafeFlag},
+	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR"},
 	{IsType[*node.BucketError], Unavailable, CheckAccess},
 	{IsType[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{IsType[*wpd.LimitError], Limit, ""},

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/node"
+)
+
+// backupProgressEvery keeps the terminal from slowing a backup of small objects.
+const backupProgressEvery = 100 * time.Millisecond
+
+func newBackupCommand() *cobra.Command {
+	var c node.BackupConfig
+	cmd := &cobra.Command{
+		Use:   "backup --to URL",
+		Short: "Copy a running cluster to another bucket",
+		Long: `Make a consistent copy of the cluster in another bucket, and print up to where each
+log is in it. The copy holds every entry that was acknowledged before the command began.
+wpd cluster recover, wpd read --bucket and wpd verify --bucket open it.
+
+The target must be empty, or hold an earlier backup of this cluster. Then only new
+objects are copied, and what the cluster has trimmed or deleted leaves the copy too. An
+interrupted run leaves the previous backup whole, and the next run resumes it.
+
+This process does the copying, so it needs access to both buckets. It checks every object
+before it stores it, and reads it back afterwards. The exit code is 7 if objects of the
+cluster's bucket are damaged or missing; the backup then holds everything else.`,
+		Example: `  wpd backup --to s3://our-wal-backup
+  wpd backup --to file:///mnt/backup/wpd -o json | jq '.logs[]'
+  wpd backup --to gs://our-wal-backup --from file:///mnt/wpd/objects`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return runBackup(cmd, c) },
+	}
+	connect.AddFlags(cmd)
+	cmd.Flags().StringVar(&c.To, "to", "", "URL of the copy: file:///path, s3://, gs://, azblob://")
+	cmd.Flags().StringVar(&c.From, "from", "", "URL under which this machine reaches the cluster's bucket (default: the server's URL)")
+	return cmd
+}
+
+func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
+	if c.To == "" {
+		return exit.Usagef(cmd, "--to is missing; want the URL of an empty bucket or of an earlier backup")
+	}
+	ctx, a, done, err := connect.Admin(cmd)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	if c.From == "" {
+		// The URL that a node reports has no secrets in it.
+		c.From, _ = cmd.Flags().GetString("bucket")
+	}
+	say := output.NewProgress(cmd)
+	var said time.Time
+	c.Progress = func(p node.BackupProgress) {
+		if time.Since(said) >= backupProgressEvery {
+			said = time.Now()
+			say.Say("backing up: %s of %s cuts; copied %s objects, %s", output.Count(p.Cuts), output.Count(p.Of), output.Count(p.Objects), output.Size(int64(p.Bytes)))
+		}
+	}
+	c.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	r, err := node.Backup(ctx, a, c)
+	say.Clear()
+	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
+		err = exit.Advise(err, "this process reads the cluster's bucket itself: say with --from URL how it reaches it")
+	}
+	if exit.IsType[*node.BackupDamageError](err) {
+		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again")
+	}
+	if r == nil {
+		return err
+	}
+	return errors.Join(err, output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printBackup(w, ink, r) }))
+}
+
+func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport) error {
+	var rows [][]string
+	for _, l := range r.Logs {
+		first, last := "-", "-"
+		if l.End > l.First {
+			first, last = fmt.Sprint(uint64(l.First)), fmt.Sprint(uint64(l.End-1))
+		}
+		rows = append(rows, []string{l.Log, first, last})
+	}
+	if err := output.Table(w, ink, []output.Column{{Title: "LOG", Left: true}, {Title: "FIRST"}, {Title: "LAST"}}, rows); err != nil {
+		return err
+	}
+	fmt.Fprintln(w)
+	for _, d := range r.Damaged {
+		fmt.Fprintln(w, ink.Red("damaged"), d)
+	}
+	if left := int(r.DamagedTotal) - len(r.Damaged); left > 0 {
+		fmt.Fprintf(w, "… and %s\n", output.Plural(left, "more damaged object"))
+	}
+	return output.Fields(w, ink, [][2]string{
+		{"backup", fmt.Sprintf("as of %s, raft index %d", r.Began.Format(time.RFC3339), r.RaftIndex)},
+		{"copied", output.Plural(int(r.CopiedObjects), "object") + ", " + output.Size(int64(r.CopiedBytes))},
+		{"deleted", output.Plural(int(r.DeletedObjects), "object") + ", " + output.Size(int64(r.DeletedBytes))},
+	})
+}

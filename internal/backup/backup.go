@@ -1,0 +1,171 @@
+// Package backup copies a running cluster into another bucket, and opens such a copy.
+//
+// A backup is a snapshot of the metadata and the objects that it needs. For each unsealed
+// chain it also holds the tail: the fragments behind the last cut. So it does not depend on
+// a writer that cuts in time. It pauses nothing, and a killed one leaves nothing to undo.
+//
+// Readers of a bucket look beyond its checkpoint, so a checkpoint alone cannot commit a
+// backup. A record in the copy does: it names the checkpoint and the end of each tail, and a
+// [View] hides everything beyond them. docs/format.md specifies the records.
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/collect"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// snapshotsMax is how often a backup starts over because collection has overtaken it.
+	snapshotsMax = 100
+	// snapshotAttempts covers an election, and another client that saves a snapshot.
+	snapshotAttempts = 8
+)
+
+// Target is the bucket that holds the copy.
+type Target interface {
+	collect.Store
+	// Probe checks that the bucket can be written, and honours conditional creates.
+	Probe(ctx context.Context) error
+}
+
+// Config says what is copied, and where to.
+type Config struct {
+	// Snapshot writes the metadata, with every command that was committed before the call.
+	Snapshot func(ctx context.Context, w io.Writer) error
+	Source   segment.Store
+	Target   Target
+	Progress func(Progress) // may be nil; calls do not overlap
+	Logger   *slog.Logger
+}
+
+// Run makes a backup. If objects of the source are damaged, it commits the rest and returns
+// the report with a *DamageError. A target that it refuses is unchanged, and the error is an
+// api.ErrInvalid.
+func Run(ctx context.Context, c Config) (*Report, error) {
+	report := &Report{Began: time.Now().UTC()}
+	state, err := c.state(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if state.Require(fsm.LevelCollection) != nil {
+		return nil, &api.LevelError{Need: fsm.LevelCollection, Have: state.Cluster().Feature}
+	}
+	last, err := c.admit(ctx, state)
+	if err != nil {
+		return nil, err
+	}
+	begun, err := last.append(ctx, c.Target, stateCopying, last.Backup)
+	if err != nil {
+		return nil, err
+	}
+	// A copy lacks collected objects even if nothing was ever deleted from it.
+	if err := checkpoint.WriteGuard(ctx, c.Target, state.Cluster().ID); err != nil {
+		return nil, err
+	}
+	p, err := c.copy(ctx, state, begun, report)
+	if err != nil {
+		return nil, err
+	}
+	if err := p.commit(ctx); err != nil {
+		return nil, err
+	}
+	p.fill(report)
+	if report.DamagedTotal > 0 {
+		// An earlier backup may hold the only intact copy of those entries, so nothing is deleted.
+		return report, &DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}
+	}
+	if err := p.sweep(ctx); err != nil {
+		return report, fmt.Errorf("the backup is complete, but its garbage was not all deleted: %w", err)
+	}
+	return report, nil
+}
+
+func (c *Config) state(ctx context.Context) (*fsm.State, error) {
+	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
+	for attempt := 1; ; attempt++ {
+		var snapshot bytes.Buffer
+		err := c.Snapshot(ctx, &snapshot)
+		if err == nil {
+			return fsm.Restore(&snapshot)
+		}
+		_, busy := errors.AsType[*api.BusyError](err)
+		if !busy && !errors.Is(err, api.ErrUnavailable) || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
+			return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
+		}
+	}
+}
+
+// copy runs passes until one is not overtaken by collection. Each keeps what the earlier ones stored.
+func (c *Config) copy(ctx context.Context, state *fsm.State, begun *record, report *Report) (*pass, error) {
+	for {
+		report.Snapshots++
+		p := &pass{Config: c, state: state, begun: begun, report: report}
+		err := p.run(ctx)
+		switch {
+		case !errors.Is(err, checkpoint.ErrStale):
+			return p, err
+		case report.Snapshots == snapshotsMax:
+			return nil, fmt.Errorf("collection overtook the backup %d times; run it again after wpd gc pause: %w", snapshotsMax, err)
+		}
+		c.Logger.Info("collection overtook the backup, which goes on with newer metadata", "err", err)
+		if state, err = c.state(ctx); err != nil {
+			return nil, err
+		}
+		if err := begun.fits(state); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// commit writes the checkpoint, reads it back, and writes the record that makes it the backup.
+func (p *pass) commit(ctx context.Context) error {
+	if err := p.begun.checkNewest(ctx, p.Target); err != nil {
+		return err
+	}
+	id, err := checkpoint.Write(ctx, p.Target, p.state)
+	if err != nil {
+		return err
+	}
+	if _, err := checkpoint.Read(ctx, p.Target, id); err != nil {
+		return fmt.Errorf("read back from the target: %w", err)
+	}
+	_, err = p.begun.append(ctx, p.Target, stateComplete, &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails})
+	return err
+}
+
+// sweep deletes from the copy what is dead at its own collection point, as a cluster would.
+func (p *pass) sweep(ctx context.Context) error {
+	all, err := checkpoint.List(ctx, p.Target)
+	if err != nil {
+		return err
+	}
+	if id, ok := checkpoint.Point(all); ok {
+		point, err := checkpoint.Read(ctx, p.Target, id)
+		if err != nil {
+			return err
+		}
+		deleted, err := collect.Sweep(ctx, p.Target, point, func(context.Context) error { return nil })
+		p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
+		if err != nil {
+			return err
+		}
+	}
+	for key := range p.suspect {
+		if err := p.Target.Delete(ctx, damagedPrefix+key); err != nil {
+			return err
+		}
+	}
+	return deleteWhere(ctx, p.Target, recordsPrefix, func(key string) bool { return key < p.begun.key() })
+}

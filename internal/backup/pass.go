@@ -1,0 +1,197 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+)
+
+const (
+	// requestsAtOnce bounds the objects that are copied or deleted at the same time.
+	requestsAtOnce = 32
+	// bytesAtOnce bounds their size. Each is in memory twice while it is read back.
+	bytesAtOnce = 64 << 20
+)
+
+// pass copies what one snapshot of the metadata needs. One goroutine walks the chains, and
+// hands the objects to workers.
+type pass struct {
+	*Config
+	state *fsm.State
+	begun *record
+
+	workers *errgroup.Group
+	memory  *semaphore.Weighted
+	suspect map[string]bool // objects that an earlier pass stored damaged; read-only
+
+	// These belong to the goroutine that walks.
+	tails map[uint64]uint64                    // see contents.Tails
+	ends  map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
+
+	mu           sync.Mutex // guards what follows
+	report       *Report
+	cuts, ofCuts uint64
+	damaged      []Damage
+	damagedTotal uint64
+}
+
+// run returns checkpoint.ErrStale if collection has deleted something that the pass needs.
+func (p *pass) run(ctx context.Context) error {
+	p.memory = semaphore.NewWeighted(bytesAtOnce)
+	p.suspect, p.tails, p.ends = make(map[string]bool), make(map[uint64]uint64), make(map[fragment.Attachment]fragment.LSN)
+	for c := range p.state.Chains() {
+		p.ofCuts += uint64(len(cutsOf(c)))
+	}
+	err := eachKey(ctx, p.Target, damagedPrefix, func(key string) { p.suspect[strings.TrimPrefix(key, damagedPrefix)] = true })
+	if err != nil {
+		return err
+	}
+	p.workers, ctx = errgroup.WithContext(ctx)
+	p.workers.SetLimit(requestsAtOnce + 1)
+	p.workers.Go(func() error { return p.walk(ctx) })
+	return p.workers.Wait()
+}
+
+func (p *pass) walk(ctx context.Context) error {
+	// The tails come first. Their ends count only if the snapshot is still fresh afterwards,
+	// which a long copy of the cuts would make unlikely.
+	for c := range p.state.Unsealed() {
+		if err := p.copyTail(ctx, c); err != nil {
+			return err
+		}
+	}
+	if err := p.checkFresh(ctx); err != nil {
+		return err
+	}
+	// The newest chains are the next to be compacted.
+	for _, c := range slices.Backward(slices.Collect(p.state.Chains())) {
+		if err := p.copyChain(ctx, c); err != nil {
+			return err
+		}
+	}
+	p.checkEnds()
+	return p.copyHistory(ctx)
+}
+
+func (p *pass) checkFresh(ctx context.Context) error {
+	return checkpoint.CheckFresh(ctx, p.Source, checkpoint.Of(p.state))
+}
+
+// spawn has a worker run f, which holds an object of about so many bytes.
+func (p *pass) spawn(ctx context.Context, bytes int, f func() error) error {
+	weight := int64(min(bytes, bytesAtOnce))
+	if err := p.memory.Acquire(ctx, weight); err != nil {
+		return context.Cause(ctx)
+	}
+	p.workers.Go(func() error {
+		defer p.memory.Release(weight)
+		return f()
+	})
+	return nil
+}
+
+// copyHistory copies cluster.json, the boots and the incarnations.
+func (p *pass) copyHistory(ctx context.Context) error {
+	have, err := historyKeys(ctx, p.Target)
+	if err != nil {
+		return err
+	}
+	need, err := historyKeys(ctx, p.Source)
+	if err != nil {
+		return err
+	}
+	there, err := owner(ctx, p.Target)
+	if err != nil {
+		return err
+	}
+	need[fragment.ClusterKey], have[fragment.ClusterKey] = true, there == p.state.Cluster().ID.String()
+	for key := range need {
+		if n, err := fragment.ParseIncarnationKey(key); err == nil && n > p.state.Cluster().Incarnation {
+			return fmt.Errorf("the cluster is being restored or recovered (%s): run the backup when that is done", key)
+		}
+		if have[key] && !p.suspect[key] {
+			continue
+		}
+		err := p.spawn(ctx, 0, func() error {
+			b, err := read(ctx, p.Source, key)
+			switch {
+			case err != nil:
+				return err
+			case !json.Valid(b):
+				return p.salvage(ctx, key, b, errors.New("it is not JSON"), nil)
+			}
+			return p.store(ctx, key, b, p.suspect[key] || key == fragment.ClusterKey)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reach notes that the copy of an extent reaches an LSN.
+func (p *pass) reach(log fragment.LogID, a fragment.Attachment, end fragment.LSN) {
+	if _, live := p.state.Floor(log, a); live {
+		p.ends[a] = max(p.ends[a], end)
+	}
+}
+
+// checkEnds reports entries that the metadata know of and a tail does not hold. Nothing
+// else shows that the newest fragments of a chain are lost.
+func (p *pass) checkEnds() {
+	for l := range p.state.Logs("") {
+		for _, x := range l.Extents {
+			n, unsealed := p.tails[uint64(x.Epoch)]
+			have, want := max(p.ends[x.Attachment], x.First), cmp.Or(x.End, l.First)
+			if unsealed && have < want {
+				p.addDamage(Damage{
+					Object: fragment.ChainKey(x.Epoch, n), Reason: "the chain ends here, but the metadata know of later entries",
+					Ranges: p.appendLive([]Range{}, l.ID, x.Attachment, have, want),
+				})
+			}
+		}
+	}
+}
+
+// appendLive adds the untrimmed part of a range of an extent, if there is one.
+func (p *pass) appendLive(all []Range, log fragment.LogID, a fragment.Attachment, first, end fragment.LSN) []Range {
+	floor, live := p.state.Floor(log, a)
+	if !live || end <= floor {
+		return all
+	}
+	l, _ := p.state.Log(log)
+	return append(all, Range{Log: l.Name, First: max(first, floor), End: end})
+}
+
+func (p *pass) addDamage(d Damage) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.damagedTotal++; len(p.damaged) < damagedKept {
+		p.damaged = append(p.damaged, d)
+	}
+}
+
+// count adds to the progress, and returns how many objects the run has stored.
+func (p *pass) count(objects, bytes, cuts uint64) uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.report.CopiedObjects += objects
+	p.report.CopiedBytes += bytes
+	p.cuts += cuts
+	if p.Progress != nil {
+		p.Progress(Progress{Objects: p.report.CopiedObjects, Bytes: p.report.CopiedBytes, Cuts: p.cuts, Of: p.ofCuts})
+	}
+	return p.report.CopiedObjects
+}

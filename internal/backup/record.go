@@ -1,0 +1,155 @@
+package backup
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/collect"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// Prefixes of the keys that only a copy has.
+const (
+	Prefix        = "backup/"
+	recordsPrefix = Prefix + "records/"
+	// damagedPrefix + key marks an object that was stored although it is damaged.
+	damagedPrefix = Prefix + "damaged/"
+)
+
+const recordVersion = 1
+
+// The states of a copy.
+const (
+	stateCopying   = "copying"   // a run has begun, and may have stored more than Backup covers
+	stateComplete  = "complete"  // the last run has committed
+	stateRecovered = "recovered" // the bucket is a cluster's own now
+)
+
+// record is the state of a copy. Records are numbered, and only the newest counts. Each is
+// created under the next number, so of two runs on one copy only the later can commit.
+type record struct {
+	Version     int       `json:"version"`
+	Cluster     string    `json:"cluster"`
+	Incarnation uint64    `json:"incarnation"`
+	State       string    `json:"state"`
+	Backup      *contents `json:"backup,omitempty"` // nil: no run has committed yet
+	// Nonce comes last, because a store tells its own object from another's by both ends.
+	Nonce string `json:"nonce"`
+
+	n uint64
+}
+
+// contents says what belongs to a committed backup.
+type contents struct {
+	Index        uint64 `json:"index"` // raft index of its checkpoint
+	HighestEpoch uint64 `json:"highest_epoch"`
+	// Tails has, for the epoch of each unsealed chain, the first object that does not belong.
+	Tails map[uint64]uint64 `json:"tails"`
+}
+
+// sealed reports whether the backup holds a chain up to its seal.
+func (c *contents) sealed(e fragment.Epoch) bool {
+	_, unsealed := c.Tails[uint64(e)]
+	return !unsealed && uint64(e) <= c.HighestEpoch
+}
+
+// errOvertaken means that a record was written after ours.
+var errOvertaken = fmt.Errorf("another backup or a recovery has begun on the copy: %w", fs.ErrExist)
+
+func (r *record) key() string { return fmt.Sprintf("%s%016x", recordsPrefix, r.n) }
+
+// isCopy reports whether the bucket is a backup copy. r may be nil.
+func (r *record) isCopy() bool { return r != nil && r.State != stateRecovered }
+
+// newestRecord returns nil if the bucket has none.
+func newestRecord(ctx context.Context, store segment.Store) (*record, error) {
+	for gone := ""; ; {
+		key := ""
+		if err := eachKey(ctx, store, recordsPrefix, func(k string) { key = k }); err != nil || key == "" {
+			return nil, err
+		}
+		b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
+		if errors.Is(err, fs.ErrNotExist) && key != gone {
+			gone = key // a run has replaced it since the listing
+			continue
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", key, err)
+		}
+		return decodeRecord(key, b)
+	}
+}
+
+func decodeRecord(key string, b []byte) (*record, error) {
+	r := &record{}
+	_, err := fmt.Sscanf(key, recordsPrefix+"%16x", &r.n)
+	if err == nil {
+		err = json.Unmarshal(b, r)
+	}
+	switch {
+	case err != nil:
+		return nil, &fragment.CorruptError{Object: key, Reason: "it is not a backup record: " + err.Error()}
+	case r.Version > recordVersion:
+		return nil, fragment.At(&fragment.VersionError{What: "backup record", Have: uint64(r.Version), Know: recordVersion}, key, 0)
+	case r.Version != recordVersion || r.key() != key || r.State != stateCopying && r.State != stateComplete && r.State != stateRecovered:
+		return nil, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("it is not a backup record: version %d, state %.32q", r.Version, r.State)}
+	}
+	return r, nil
+}
+
+// append writes the record that follows r.
+func (r *record) append(ctx context.Context, store segment.Store, state string, backup *contents) (*record, error) {
+	next := &record{Version: recordVersion, Cluster: r.Cluster, Incarnation: r.Incarnation, State: state, Backup: backup, Nonce: rand.Text(), n: r.n + 1}
+	b, err := json.Marshal(next)
+	if err == nil {
+		err = store.Create(ctx, next.key(), append(b, '\n'))
+	}
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return nil, errOvertaken
+	case err != nil:
+		return nil, fmt.Errorf("create %s: %w", next.key(), err)
+	}
+	// Old records are deleted, so the number may have been used before.
+	return next, next.checkNewest(ctx, store)
+}
+
+func (r *record) checkNewest(ctx context.Context, store segment.Store) error {
+	for _, err := range store.List(ctx, recordsPrefix, r.key()) {
+		if err != nil {
+			return fmt.Errorf("list %s: %w", recordsPrefix, err)
+		}
+		return errOvertaken
+	}
+	return nil
+}
+
+// eachKey calls f with the keys below a prefix, in order.
+func eachKey(ctx context.Context, store segment.Store, prefix string, f func(key string)) error {
+	for key, err := range store.List(ctx, prefix, "") {
+		if err != nil {
+			return fmt.Errorf("list %s: %w", prefix, err)
+		}
+		f(key)
+	}
+	return nil
+}
+
+// deleteWhere deletes the chosen keys below a prefix.
+func deleteWhere(ctx context.Context, store collect.Store, prefix string, chosen func(key string) bool) error {
+	g, deleting := errgroup.WithContext(ctx)
+	g.SetLimit(requestsAtOnce)
+	err := eachKey(deleting, store, prefix, func(key string) {
+		if chosen(key) {
+			g.Go(func() error { return store.Delete(deleting, key) })
+		}
+	})
+	return errors.Join(g.Wait(), err)
+}

@@ -1,0 +1,82 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// damagedKept bounds the memory of a report.
+const damagedKept = 1000
+
+// Progress is how far a backup has got.
+type Progress struct {
+	Objects, Bytes uint64 // stored by this run
+	Cuts, Of       uint64 // cuts looked at, of so many; they start over with a newer snapshot
+}
+
+// Report says what a backup holds, and what the run did.
+type Report struct {
+	Cluster     string    `json:"cluster"`
+	Incarnation uint64    `json:"incarnation"`
+	RaftIndex   uint64    `json:"raft_index"` // of the metadata in the backup
+	Began       time.Time `json:"began"`      // the backup holds all that was acknowledged before
+	Logs        []Range   `json:"logs"`       // every log, by name
+
+	CopiedObjects  uint64 `json:"copied_objects"`
+	CopiedBytes    uint64 `json:"copied_bytes"`
+	DeletedObjects uint64 `json:"deleted_objects"` // garbage of the copy
+	DeletedBytes   uint64 `json:"deleted_bytes"`
+	Snapshots      uint64 `json:"snapshots"` // more than 1: collection overtook the backup
+
+	Damaged      []Damage `json:"damaged"` // at most 1,000
+	DamagedTotal uint64   `json:"damaged_total"`
+}
+
+// Range is the entries of a log from LSN First up to, but not including, End.
+type Range struct {
+	Log   string       `json:"log"`
+	First fragment.LSN `json:"first"`
+	End   fragment.LSN `json:"end"`
+}
+
+// Damage is an object that is damaged or missing in the source.
+type Damage struct {
+	Object string  `json:"object"`
+	Reason string  `json:"reason"`
+	Ranges []Range `json:"ranges"` // the untrimmed entries that are known to be affected
+}
+
+func (d Damage) String() string {
+	var s strings.Builder
+	fmt.Fprintf(&s, "%s: %s", d.Object, d.Reason)
+	for _, r := range d.Ranges {
+		fmt.Fprintf(&s, "; log %s, LSN %d to %d", r.Log, r.First, r.End-1)
+	}
+	return s.String()
+}
+
+// DamageError means that the backup was committed with all but the damaged objects.
+type DamageError struct {
+	Total uint64
+	First Damage
+}
+
+func (e *DamageError) Error() string {
+	return fmt.Sprintf("damaged or missing objects in the cluster's bucket: %d; the backup holds the rest; the first is %s", e.Total, e.First)
+}
+
+func (p *pass) fill(r *Report) {
+	r.Cluster, r.Incarnation, r.RaftIndex = p.state.Cluster().ID.String(), p.state.Cluster().Incarnation, p.state.AppliedIndex()
+	r.Logs = make([]Range, 0, p.state.LogCount())
+	for l := range p.state.Logs("") {
+		x, _ := l.Last()
+		r.Logs = append(r.Logs, Range{Log: l.Name, First: l.First, End: max(l.First, x.First, x.End, p.ends[x.Attachment])})
+	}
+	r.Damaged, r.DamagedTotal = append([]Damage{}, p.damaged...), p.damagedTotal
+	slices.SortFunc(r.Damaged, func(a, b Damage) int { return cmp.Compare(a.Object, b.Object) })
+}

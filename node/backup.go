@@ -1,0 +1,160 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// These describe a backup.
+type (
+	// BackupReport says up to where each log is in a backup, and what the run did.
+	BackupReport = backup.Report
+	// BackupRange is the entries of a log from LSN First up to, but not including, End.
+	BackupRange = backup.Range
+	// BackupDamage is an object that is damaged or missing in the cluster's bucket.
+	BackupDamage = backup.Damage
+	// BackupProgress is how far a backup has got.
+	BackupProgress = backup.Progress
+	// BackupDamageError means that a backup was committed with all but the damaged objects.
+	BackupDamageError = backup.DamageError
+)
+
+// ErrBackupCopy means that a node was to start on a bucket that holds a backup.
+var ErrBackupCopy = errors.New("the bucket is a backup copy: a node starts on it only after wpd cluster recover with a new data directory")
+
+// BackupSource is a node of the cluster to back up: a *Node, or an *Admin of package
+// rpc/client for one that is reached by gRPC.
+type BackupSource interface {
+	Status(ctx context.Context) (*adminv1.GetStatusResponse, error)
+	SaveSnapshot(ctx context.Context, w io.Writer) error
+}
+
+// BackupConfig says where a backup goes.
+type BackupConfig struct {
+	// To is the URL of the copy: an empty bucket or prefix, or an earlier backup. Required.
+	To string
+	// From is the URL under which this process reaches the cluster's bucket; default the node's.
+	From string
+	// ToStore is used in place of To, for tests; the caller closes it.
+	ToStore *blobstore.Bucket
+	// Progress is called after every object, never from two goroutines. May be nil.
+	Progress func(BackupProgress)
+	Logger   *slog.Logger // nil: silent
+}
+
+// Backup makes a consistent, incremental, verified copy of a running cluster in another
+// bucket. It holds every entry that was acknowledged before the call; [OpenRecovery] opens it.
+// The calling process copies, with its own credentials. The node supplies only the metadata.
+//
+// The report is not nil if the backup was committed, which it can be with an error too.
+// Errors: *BackupDamageError; api.ErrInvalid for a bucket that is refused; *api.LevelError;
+// *BucketError; those of the node.
+func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("back up: %w", err)
+		}
+	}()
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	source := Config{Bucket: c.From, Logger: c.Logger}
+	if n, embedded := from.(*Node); embedded && c.From == "" {
+		source.Bucket, source.Store = n.store.URL(), n.store
+	} else if c.From == "" {
+		status, err := from.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		source.Bucket = status.GetBucket()
+	}
+	if err := c.checkURLs(source); err != nil {
+		return nil, err
+	}
+	sourceStore, closeSource, err := source.openStore(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, closeSource()) }()
+	target := Config{Bucket: c.To, Store: c.ToStore, Logger: c.Logger}
+	targetStore, closeTarget, err := target.openStore(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, closeTarget()) }()
+	return backup.Run(ctx, backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: targetStore, Progress: c.Progress, Logger: c.Logger})
+}
+
+// checkURLs refuses what the URLs alone show to be wrong. It comes before the buckets are
+// opened, because opening a file:// bucket makes its directory.
+func (c BackupConfig) checkURLs(source Config) error {
+	from, to := placeOf(source.Bucket), placeOf(c.To)
+	if u, err := url.Parse(source.Bucket); err == nil && u.Scheme == "file" && source.Store == nil {
+		if _, err := os.Stat(filepath.FromSlash(u.Path)); err != nil {
+			return &BucketError{URL: blobstore.Redact(source.Bucket), Err: err}
+		}
+	}
+	switch {
+	case c.ToStore != nil:
+	case c.To == "":
+		return fmt.Errorf("%w: no URL to back up to", api.ErrInvalid)
+	case strings.HasPrefix(to, "mem:"):
+		return fmt.Errorf("%w: a backup into mem:// would be gone at once; want file:///path, s3://, gs:// or azblob://", api.ErrInvalid)
+	case from != "" && to != "" && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)):
+		return backup.ErrOverlap
+	}
+	return nil
+}
+
+// placeOf returns a name of a bucket that starts the names of all prefixes inside it; "" for
+// a bad URL. One store can have several names, so different ones prove nothing.
+func placeOf(rawURL string) string {
+	u, err := url.Parse(rawURL)
+	if err != nil || u.Scheme == "" {
+		return ""
+	}
+	q := u.Query()
+	prefix := q.Get("prefix")
+	if u.Scheme != "file" {
+		q.Del("prefix")
+		return u.Scheme + "://" + u.Host + "?" + q.Encode() + "/" + prefix
+	}
+	if !filepath.IsAbs(filepath.FromSlash(u.Path)) {
+		return ""
+	}
+	// Links are resolved in the part of the path that exists.
+	dir, rest := filepath.Join(filepath.FromSlash(u.Path), filepath.FromSlash(prefix)), ""
+	for dir != filepath.Dir(dir) {
+		if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+			dir = resolved
+			break
+		}
+		dir, rest = filepath.Dir(dir), filepath.Join(filepath.Base(dir), rest)
+	}
+	return "file://" + strings.TrimSuffix(filepath.ToSlash(filepath.Join(dir, rest)), "/") + "/"
+}
+
+// refuseCopy keeps a node off a backup. A data directory knows of later entries than a copy
+// holds, and the node would give their LSNs out again.
+func refuseCopy(ctx context.Context, b *blobstore.Bucket) error {
+	isCopy, err := backup.IsCopy(ctx, b)
+	if isCopy {
+		err = ErrBackupCopy
+	}
+	if err != nil {
+		return &BucketError{URL: b.URL(), Err: err}
+	}
+	return nil
+}
