@@ -62,6 +62,7 @@ func TestBackgroundFreesSpaceAndThenRests(t *testing.T) {
 		w.Must(fsm.NewDeleteLog(a))
 		time.Sleep(2 * interval)
 		require.True(t, w.Chain().Retired)
+		require.Empty(t, w.Mem.Keys("packs/"))
 		require.Len(t, w.Mem.Keys(fragment.IndexPrefix(checkpoint.GuardEpoch)), 2)
 		require.Len(t, w.Mem.Keys("index/"), 2, "only the guard is left")
 		require.Len(t, w.Mem.Keys(checkpoint.Prefix), 2)
