@@ -201,12 +201,25 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 // snapshotCutsWait is short, because a snapshot is most wanted when a cluster is in trouble.
 const snapshotCutsWait = 3 * time.Second
 
-// UpgradeCluster raises the feature level as far as all nodes know it.
+// UpgradeCluster raises the feature level as far as all nodes know it. If it cannot, because
+// some nodes run an older version than this one, the error Is api.ErrForbidden and names them.
 func (n *Node) UpgradeCluster(ctx context.Context) (from, level uint64, err error) {
 	if err := n.member.Confirm(ctx); err != nil {
 		return 0, 0, notNow("find out what all nodes know", err)
 	}
-	n.member.View(func(s *fsm.State) { from, level = s.Cluster().Feature, featureMax(s) })
+	var older []string
+	n.member.View(func(s *fsm.State) {
+		from, level = s.Cluster().Feature, featureMax(s)
+		for x := range s.Nodes() {
+			if !x.Removed && x.Feature < fsm.FeatureLevel {
+				older = append(older, x.Name)
+			}
+		}
+	})
+	if level <= from && len(older) > 0 {
+		return from, from, fmt.Errorf("%w: the cluster stays at feature level %d, because these nodes run an older version: %s; restart them with this version, or remove them",
+			api.ErrForbidden, from, strings.Join(older, ", "))
+	}
 	if level <= from {
 		return from, from, nil
 	}

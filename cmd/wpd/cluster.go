@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -9,8 +10,10 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func newClusterCommand() *cobra.Command {
@@ -137,6 +140,9 @@ afterwards.`,
 	connect.AddFlags(cmd)
 	return withAdmin(cmd, func(ctx context.Context, a *client.Admin, _ []string) error {
 		from, level, err := a.UpgradeCluster(ctx)
+		if errors.Is(err, api.ErrForbidden) {
+			return exit.Advise(exit.WithCode(exit.Conflict, err), "wpd cluster nodes shows the version of each node")
+		}
 		if err != nil {
 			return err
 		}

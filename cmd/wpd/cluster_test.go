@@ -125,7 +125,7 @@ func TestClusterCommands(t *testing.T) {
 	require.Equal(t, object{"node": writer}, objectOf[object](w, "cluster", "fill", writer))
 
 	require.NotEmpty(t, objectOf[object](w, "cluster", "transfer-leader")["leader"])
-	require.EqualValues(t, 1, objectOf[object](w, "cluster", "upgrade")["feature_level"])
+	require.EqualValues(t, 2, objectOf[object](w, "cluster", "upgrade")["feature_level"])
 
 	file := filepath.Join(t.TempDir(), "metadata")
 	saved := objectOf[object](w, "cluster", "snapshot", "save", file)
