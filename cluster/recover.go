@@ -179,11 +179,12 @@ func (r *Recovery) Applied() uint64 { return r.state.AppliedIndex() }
 // Incarnation is the one that Begin has claimed; 0 before.
 func (r *Recovery) Incarnation() uint64 { return r.target }
 
-// Nodes are the members that the metadata knows, those of the data directory
-// included: none of them may run.
+// Nodes are the members that the snapshot and the data directory know: none of them
+// may run. A checkpoint's members are left out. The bucket may be a copy, and those
+// nodes may still serve the original.
 func (r *Recovery) Nodes() (all []*fsm.Node) {
 	seen := make(map[string]bool)
-	for _, s := range []*fsm.State{r.local, r.saved, r.state} {
+	for _, s := range []*fsm.State{r.local, r.saved} {
 		if s == nil {
 			continue
 		}
