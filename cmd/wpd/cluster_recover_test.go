@@ -183,6 +183,30 @@ func TestRestoreErrors(t *testing.T) {
 	require.Contains(t, w.Fails(exit.Conflict, "log", "list"), "goes on as incarnation 2")
 }
 
+// TestRestoreOntoIncompleteCopy: the bucket is copied after 5 entries, and the metadata are
+// saved after 15. The preview, the restore and verify all exit with the code for data loss.
+func TestRestoreOntoIncompleteCopy(t *testing.T) {
+	t.Parallel()
+	w := embeddedWorld(t, t.TempDir())
+	appended(w, "a", 1, 5)
+	copied := filepath.Join(t.TempDir(), "copy")
+	require.NoError(t, os.CopyFS(copied, os.DirFS(strings.TrimPrefix(w.Bucket, "file://"))))
+	appended(w, "a", 6, 10)
+	bucket := connect.FileURL(copied)
+	restore := []string{"cluster", "snapshot", "restore", clitest.InputFile(t, metadataOf(w)), "--bucket", bucket, "--data-dir", filepath.Join(t.TempDir(), "node")}
+	const lost = "log a (1), an unknown number of entries from LSN 6 on"
+	for _, x := range [][2]string{{"--dry-run", "nothing was changed"}, {"--yes", "the recovery is complete"}} {
+		code, stdout, stderr := clitest.Run(append(restore, x[0])...)
+		require.Equal(t, exit.DataLoss, code, stderr)
+		require.Contains(t, stdout, "lost: "+lost)
+		require.Contains(t, stdout, "the bucket has no checkpoint")
+		require.Contains(t, stderr, lost)
+		require.Contains(t, stderr, x[1])
+	}
+	code, stdout, _ := clitest.Run("verify", "--bucket", bucket)
+	require.Equal(t, exit.DataLoss, code, stdout)
+}
+
 // TestPublish: a name appears for bytes that are durable, or not at all.
 func TestPublish(t *testing.T) {
 	dir := t.TempDir()
