@@ -128,6 +128,7 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 		Name: n.Name, DataDir: n.Dir, Logger: logger,
 		Store: blobstore.New(&line{raw: n.Faults, host: l.host, dead: l.dead}, blobstore.Options{
 			RequestTimeout: 2 * time.Second, BackoffMin: 5 * time.Millisecond, BackoffMax: c.opts.backoff, Logger: logger,
+			HedgePercent: c.opts.hedgePercent,
 		}),
 		CloseTimeout: 10 * time.Second,
 		// A bubble's time stands still while a disk writes: a year of commands

@@ -16,6 +16,7 @@ type options struct {
 	logger        *slog.Logger
 	peers, bucket Link
 	backoff       time.Duration
+	hedgePercent  int
 }
 
 // An Option changes how New makes a cluster.

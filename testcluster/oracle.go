@@ -234,6 +234,9 @@ func (c *checker) append(a *Append) {
 			if !gone(lsn) && !slices.Contains(at, place{i, lsn}) {
 				c.violated(RuleLost, "%s, entry %d: should be at %d; found at %v", a, i, lsn, at)
 			}
+			if sum, read := c.seen[a.Log][lsn]; read && lsn < log.First && sum != checksum(a.Entry(c.Run, i).Data()) {
+				c.violated(RuleLost, "%s, entry %d: another entry was read at %d before it was trimmed", a, i, lsn)
+			}
 		}
 	case Stored:
 		c.report.Stored += a.Count

@@ -172,6 +172,11 @@ func TestCheckCatches(t *testing.T) {
 		{"tail went back", RuleTail, func(s *story) { s.l.Tail("a", s.l.Now(), 8) }},
 		{"tail hides", RuleTail, func(s *story) { s.l.Tail("a", s.l.Now(), 4) }},
 		{"trimmed by itself", RuleTrimmed, func(s *story) { s.log.First, s.log.Entries = 2, s.log.Entries[1:] }},
+		{"another entry was read where one was acknowledged and trimmed", RuleLost, func(s *story) {
+			require.NoError(t, s.l.Saw("a", wpd.Entry{LSN: 1, Data: s.log.Entries[1].Data}))
+			s.l.Trimmed("a", 2)
+			s.log.First, s.log.Entries = 2, s.log.Entries[1:]
+		}},
 		{"data loss", RuleDataLoss, func(s *story) { s.drop(2); s.log.Lost = []Range{{2, 3}} }},
 		{"too few acknowledged", RuleVacuous, func(s *story) { s.expect.AcknowledgedMin = 6 }},
 		{"a fault that did not strike", RuleVacuous, func(s *story) { s.expect.Faults["kill"] = 4 }},
