@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
@@ -151,6 +152,8 @@ func (p *pass) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// A later run may have written checkpoints that it has not committed.
+	all = slices.DeleteFunc(all, func(id checkpoint.ID) bool { return id.Compare(checkpoint.Of(p.state)) > 0 })
 	if id, ok := checkpoint.Point(all); ok {
 		point, err := checkpoint.Read(ctx, p.Target, id)
 		if err != nil {

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sort"
 
@@ -90,7 +89,7 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	seal := object{epoch: c.Epoch, id: fragment.ObjectID{N: c.Seal.At}, kinds: []fragment.Kind{fragment.KindSeal}}
 	// If the source lost the end of the chain before it was sealed, an earlier tail has taken the seal's key.
 	if last := p.begun.Backup; have.has(seal.id) && (last == nil || !last.sealed(c.Epoch)) {
-		l, err := p.load(ctx, p.Target, dataObject(c.Epoch, seal.id, nil, false))
+		l, err := p.load(ctx, p.Target, dataObject(c.Epoch, seal.id, nil))
 		if err != nil {
 			return err
 		}
@@ -122,9 +121,19 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 		}
 	}
 	if cut.Compacted() {
-		for _, id := range slices.SortedFunc(maps.Keys(rows), fragment.ObjectID.Compare) {
-			// An object that the index does not keep is a gap, or was lost before the compaction.
-			if err := p.need(ctx, have, dataObject(have.epoch, id, rows[id], !x.Keeps(id))); err != nil {
+		for _, kept := range x.Objects {
+			o := dataObject(have.epoch, kept.ID, rows[kept.ID])
+			o.size = int(kept.Bytes)
+			if err := p.need(ctx, have, o); err != nil {
+				return err
+			}
+			delete(rows, kept.ID)
+		}
+		// The other rows name gaps, or fragments that were lost before the compaction.
+		for id := range rows {
+			o := dataObject(have.epoch, id, nil)
+			o.optional = true
+			if err := p.need(ctx, have, o); err != nil {
 				return err
 			}
 		}
@@ -132,8 +141,13 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 	}
 	for n := cut.From; n < cut.To; n++ {
 		id := fragment.ObjectID{N: n}
-		o := dataObject(have.epoch, id, rows[id], false)
-		o.unsized = x.To == 0
+		o := dataObject(have.epoch, id, rows[id])
+		for _, r := range o.rows {
+			o.size += int(r.Length)
+		}
+		if x.To == 0 { // the index is lost
+			o.size = fragment.ObjectBytesMax
+		}
 		if err := p.need(ctx, have, o); err != nil {
 			return err
 		}

@@ -21,7 +21,7 @@ type object struct {
 	id       fragment.ObjectID
 	kinds    []fragment.Kind // what it may be
 	rows     []row
-	unsized  bool // its index is lost, so the rows do not tell its size
+	size     int  // about, in bytes
 	optional bool // the source need not have it intact
 }
 
@@ -31,28 +31,15 @@ type row struct {
 	fragment.Row
 }
 
-func dataObject(e fragment.Epoch, id fragment.ObjectID, rows []row, optional bool) object {
+func dataObject(e fragment.Epoch, id fragment.ObjectID, rows []row) object {
 	kinds := []fragment.Kind{fragment.KindFragment, fragment.KindGap}
 	if !id.Job.IsZero() {
 		kinds = []fragment.Kind{fragment.KindPack}
 	}
-	return object{epoch: e, id: id, kinds: kinds, rows: rows, optional: optional}
+	return object{epoch: e, id: id, kinds: kinds, rows: rows}
 }
 
 func (o object) key() string { return o.id.Key(o.epoch) }
-
-// size estimates the object's size. A compacted index has no rows of trimmed slices, so it
-// assumes the worst where the rows leave bytes out.
-func (o object) size() int {
-	var end, sum uint32
-	for _, r := range o.rows {
-		end, sum = max(end, r.Offset+r.Length), sum+r.Length
-	}
-	if o.unsized || end > sum+fragment.HeadLen {
-		return fragment.ObjectBytesMax / 2
-	}
-	return int(end)
-}
 
 // loaded is an object as it was read.
 type loaded struct {
@@ -82,7 +69,7 @@ func (p *pass) need(ctx context.Context, have *inventory, o object) error {
 	if have.has(o.id) {
 		return nil
 	}
-	return p.spawn(ctx, o.size(), func() error {
+	return p.spawn(ctx, o.size, func() error {
 		l, err := p.load(ctx, p.Source, o)
 		if err != nil {
 			return err

@@ -39,7 +39,7 @@ func (p *pass) copyTail(ctx context.Context, c *fsm.Chain) error {
 		batch := make([]loaded, min(last-n+1, tailReadsAtOnce))
 		g, reading := errgroup.WithContext(ctx)
 		for i := range batch {
-			o := dataObject(c.Epoch, fragment.ObjectID{N: n + uint64(i)}, nil, false)
+			o := dataObject(c.Epoch, fragment.ObjectID{N: n + uint64(i)}, nil)
 			o.kinds = append(o.kinds, fragment.KindSeal)
 			g.Go(func() (err error) {
 				batch[i], err = p.loadTail(reading, have, o)
@@ -125,7 +125,7 @@ func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row
 	if err := p.checkFresh(ctx); err != nil {
 		return nil, err
 	}
-	next, err := p.load(ctx, p.Source, dataObject(c.Epoch, fragment.ObjectID{N: n + 1}, nil, false))
+	next, err := p.load(ctx, p.Source, dataObject(c.Epoch, fragment.ObjectID{N: n + 1}, nil))
 	if err != nil || next.directory == nil {
 		return nil, err
 	}
