@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -91,6 +92,16 @@ func (w *wreck) lose(nodes ...int) {
 	}
 }
 
+// loseCheckpoint takes away the checkpoint that a recovery wrote, so that the next one has
+// to find everything in the chains. Nothing was collected yet.
+func (w *wreck) loseCheckpoint() {
+	w.Helper()
+	all, err := checkpoint.List(w.Context(), blobstore.New(keepOpen{w.Store}, blobstore.Options{}))
+	require.NoError(w, err)
+	require.Len(w, all, 1)
+	require.NoError(w, w.Store.Delete(w.Context(), all[0].Key()))
+}
+
 // open opens a recovery on the data directory of a node that does not run.
 func (w *wreck) open(i int, snapshot []byte) *node.Recovery {
 	w.Helper()
@@ -121,6 +132,7 @@ func (w *wreck) recover(i int, snapshot []byte) *cluster.RecoveryReport {
 	require.NoError(w, err)
 	require.NoError(w, r.Close())
 	require.Equal(w, said, done)
+	require.Empty(w, done.Lost)
 	w.note("recovered: %+v", *done)
 	return done
 }
@@ -179,6 +191,9 @@ func TestRestore(t *testing.T) {
 			w.killAndGoOn("a", w.Writer("a"))
 			w.rest()
 			w.lose(w.All()...)
+			if round > 0 {
+				w.loseCheckpoint()
+			}
 			r := w.recover(0, saved)
 			require.Equal(w, 2+round, r.Incarnation)
 			require.Greater(w, r.BucketRaftIndex, r.RaftIndex)
@@ -218,7 +233,9 @@ func TestRecover(t *testing.T) {
 		w.rest()
 
 		w.lose(w.All()...)
+		w.loseCheckpoint()
 		r = w.recover(1, nil)
+		require.EqualValues(w, 2, r.FeatureLevel, "the checkpoint's part shows the level")
 		require.Equal(w, uint64(3), r.Incarnation)
 		require.Zero(w, r.RaftIndex)
 		require.Equal(w, r.LogsTotal, len(states(r)["adopted"]))
