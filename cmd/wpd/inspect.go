@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -32,9 +35,10 @@ func newInspectCommand() *cobra.Command {
 		Use:   "inspect FILE | inspect --bucket URL KEY | inspect --addr HOST:PORT KEY",
 		Short: "Decode a stored object",
 		Long: `Decode an object from a file, a bucket or a server's bucket: a fragment, an opening,
-a seal, a gap, an index, cluster.json or a boot record. The output shows every
-checksum and whether it matches. For a damaged object, the command reports the place
-and kind of damage, shows what it could decode, and exits with code 7.`,
+a seal, a gap, a pack, an index, cluster.json or a boot record. The output shows every
+checksum and whether it matches. For the manifest or a part of a checkpoint, it shows the
+whole checkpoint. For a damaged object, the command reports the place and kind of damage,
+shows what it could decode, and exits with code 7.`,
 		Example: `  wpd inspect --bucket file:///var/lib/wpd/objects chains/0000000000000001/0000000000000001
   wpd inspect --addr 127.0.0.1:7070 cluster.json
   wpd inspect 0000000000000001 --entries`,
@@ -61,7 +65,7 @@ func (c inspectCommand) run(cmd *cobra.Command, name string) (err error) {
 	case cmd.Flags().Changed("addr"):
 		err = in.readServer(cmd, name)
 	default:
-		err = in.readFile(name)
+		err = in.readFile(cmd.Context(), name)
 	}
 	if err != nil {
 		return err
@@ -96,7 +100,10 @@ func (in *inspection) readServer(cmd *cobra.Command, key string) error {
 	defer done() //nolint:errcheck // nothing is under way
 	b, err := a.ReadObject(ctx, key)
 	in.bytes, in.Size, in.key = b[:min(len(b), objectBytesMax)], int64(len(b)), key
-	return err
+	if err != nil {
+		return err
+	}
+	return in.readCheckpoint(ctx, wholeObjects(a.ReadObject))
 }
 
 // readBucket reads an object of a bucket.
@@ -112,12 +119,14 @@ func (in *inspection) readBucket(cmd *cobra.Command, url, key string) (err error
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	in.key = key
-	in.bytes, in.Size, err = store.ReadRange(ctx, key, 0, objectBytesMax)
-	return err
+	if in.bytes, in.Size, err = store.ReadRange(ctx, key, 0, objectBytesMax); err != nil {
+		return err
+	}
+	return in.readCheckpoint(ctx, store)
 }
 
 // readFile reads a file. Its path may tell the key that it has in a bucket.
-func (in *inspection) readFile(name string) error {
+func (in *inspection) readFile(ctx context.Context, name string) error {
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return exit.Advise(err, "to decode an object of a bucket, add --bucket URL, or --addr HOST:PORT of its server")
@@ -137,23 +146,32 @@ func (in *inspection) readFile(name string) error {
 	if in.bytes, err = io.ReadAll(io.LimitReader(f, objectBytesMax)); err != nil {
 		return err
 	}
-	if abs, err := filepath.Abs(name); err == nil {
-		parts := strings.Split(filepath.ToSlash(abs), "/")
+	abs, err := filepath.Abs(name)
+	if err != nil {
+		return err
+	}
+	parts := strings.Split(filepath.ToSlash(abs), "/")
+	in.key = strings.Join(parts[max(0, len(parts)-2):], "/")
+	if _, ok := checkpoint.ParseKey(in.key); !ok {
 		in.key = strings.Join(parts[max(0, len(parts)-3):], "/")
 	}
-	return nil
+	return in.readCheckpoint(ctx, wholeObjects(func(_ context.Context, key string) ([]byte, error) {
+		return os.ReadFile(filepath.Join(abs, "..", "..", key))
+	}))
 }
 
 // inspection is what was made out of an object.
 type inspection struct {
-	Object  string
-	Size    int64
-	bytes   []byte
-	key     string // "" if not known
-	own     map[string]any
-	x       fragment.Examination
-	batches []inspectedSlice
-	err     error // what is wrong; nil: it is whole
+	Object     string
+	Size       int64
+	bytes      []byte
+	key        string // "" if not known
+	own        map[string]any
+	x          fragment.Examination
+	batches    []inspectedSlice
+	checkpoint *checkpoint.ID // that the object belongs to; nil if it is no part of one
+	metadata   *fsm.State     // of that checkpoint; nil if it is damaged
+	err        error          // what is wrong; nil: it is whole
 }
 
 type inspectedSlice struct {
@@ -169,7 +187,10 @@ func (in *inspection) isJSON() bool {
 }
 
 func (in *inspection) decode(batches, entries bool) {
-	if in.isJSON() {
+	if in.checkpoint != nil && in.key != in.checkpoint.Key() {
+		return // a part has no structure of its own
+	}
+	if in.isJSON() || in.checkpoint != nil {
 		if err := json.Unmarshal(in.bytes, &in.own); err != nil {
 			in.err = &fragment.CorruptError{Object: in.Object, Reason: err.Error()}
 		}
@@ -207,7 +228,12 @@ func (in *inspection) misplaced() error {
 	h := in.x.Head
 	wrong := &segment.MisplacedError{Object: in.Object, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
 	if e, n, err := fragment.ParseChainKey(in.key); err == nil {
-		if h.Kind == fragment.KindIndex || h.Epoch != e || h.N != n {
+		if h.Kind == fragment.KindIndex || h.Kind == fragment.KindPack || h.Epoch != e || h.N != n {
+			return wrong
+		}
+	} else if e, id, err := fragment.ParsePackKey(in.key); err == nil {
+		isIndex := id.N == 0 && h.Kind == fragment.KindIndex && in.x.Directory.Index.Compacted
+		if h.Epoch != e || !isIndex && (h.Job() != id.Job || h.N != id.N) {
 			return wrong
 		}
 	} else if strings.HasPrefix(in.key, "index/") {

@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 )
 
 // inspectionJSON is an inspection as JSON. Names of fields are those of
@@ -23,6 +24,7 @@ type inspectionJSON struct {
 	Checks    []checkJSON    `json:"checks,omitempty"`
 	Directory any            `json:"directory,omitempty"`
 	Batches   []batchJSON    `json:"batches,omitempty"`
+	Metadata  any            `json:"metadata,omitempty"` // of a checkpoint
 }
 
 type checkJSON struct {
@@ -64,6 +66,12 @@ func (in *inspection) json() inspectionJSON {
 	j := inspectionJSON{Object: in.Object, Size: in.Size, OK: in.err == nil, Content: in.own, Checks: checksJSON(in.x.Checks)}
 	if in.err != nil {
 		j.Error = in.err.Error()
+	}
+	if in.checkpoint != nil {
+		j.Kind = "checkpoint"
+	}
+	if in.metadata != nil {
+		j.Metadata = metadataJSON(in.metadata)
 	}
 	if in.x.Head != nil {
 		j.Kind, j.Head = in.x.Head.Kind.String(), plain(reflect.ValueOf(*in.x.Head))
@@ -114,7 +122,7 @@ func checksJSON(checks []fragment.Check) []checkJSON {
 // snake_case names: structs become maps, and what names itself its text.
 func plain(v reflect.Value) any {
 	switch x := v.Interface().(type) {
-	case fragment.Kind, fragment.ClusterID, fragment.Nonce:
+	case fragment.Kind, fragment.ClusterID, fragment.Nonce, fsm.ChainState:
 		return fmt.Sprint(x)
 	case fragment.Epoch:
 		return uint64(x)

@@ -61,12 +61,22 @@ func (p *inspectPrinter) print(in *inspection) {
 	} else {
 		p.field("state", "%s", p.ink.Red("damaged: ")+why(in.err))
 	}
+	if id := in.checkpoint; id != nil {
+		p.field("kind", "checkpoint of incarnation %d at raft index %d", id.Incarnation, id.Index)
+	}
 	for _, key := range slices.Sorted(maps.Keys(in.own)) {
+		if parts, ok := in.own[key].([]any); ok && in.checkpoint != nil {
+			p.field(key, "%d", len(parts))
+			continue
+		}
 		if n, ok := in.own[key].(float64); ok {
 			p.field(key, "%s", strconv.FormatFloat(n, 'f', -1, 64))
 			continue
 		}
 		p.field(key, "%v", in.own[key])
+	}
+	if in.metadata != nil {
+		p.metadata(in.metadata)
 	}
 	if h := in.x.Head; h != nil {
 		p.head(h)
@@ -108,10 +118,13 @@ func (p *inspectPrinter) head(h *fragment.Head) {
 		return // the rest is the same whoever writes it, and when
 	}
 	p.field("cluster", "%s, incarnation %d, raft index %d", h.Cluster, h.Incarnation, h.Applied)
-	p.field("nonce", "%s", h.Nonce)
-	if h.Kind == fragment.KindFragment {
+	switch h.Kind {
+	case fragment.KindPack: // it has neither nonce nor time
+	case fragment.KindFragment:
+		p.field("nonce", "%s", h.Nonce)
 		p.field("frozen", "%s, when objects up to %d were durable", timestamp(h.Time), h.Durable)
-	} else {
+	default:
+		p.field("nonce", "%s", h.Nonce)
 		p.field("frozen", "%s", timestamp(h.Time))
 	}
 	offset, _ := h.Directory()
@@ -202,15 +215,28 @@ func dash(id fragment.ProducerID) string {
 	return fmt.Sprintf("%d/%d", uint64(id)>>32, uint64(id)&(1<<32-1))
 }
 
+// objectName is the number of a fragment, or the job and number of a pack.
+func objectName(id fragment.ObjectID) string {
+	if id.Job.IsZero() {
+		return num(id.N)
+	}
+	return fmt.Sprintf("pack %d-%d-%d", id.Job.Incarnation, id.Job.Index, id.N)
+}
+
 func (p *inspectPrinter) index(x *fragment.Index) {
 	var rows [][]string
+	for _, o := range x.Objects {
+		rows = append(rows, []string{objectName(o.ID), num(o.Bytes)})
+	}
+	p.table("Objects that this compacted index keeps", []string{"<object", "bytes of slices"}, rows)
+	rows = nil
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
 			lost := ""
 			if r.Lost {
 				lost = p.ink.Red("lost")
 			}
-			rows = append(rows, []string{num(l.Log), num(l.Attachment), num(r.N), num(r.First), num(r.End()), num(r.Offset), num(r.Length),
+			rows = append(rows, []string{num(l.Log), num(l.Attachment), objectName(r.Object()), num(r.First), num(r.End()), num(r.Offset), num(r.Length),
 				timestamp(r.TimeMin), after(r.TimeMin, r.TimeMax), lost})
 		}
 	}

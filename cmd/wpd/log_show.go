@@ -23,15 +23,23 @@ func newLogListCommand() *cobra.Command {
 		Use:   "list [PREFIX]",
 		Short: "List logs",
 		Long: `List all logs, or those whose names start with PREFIX, sorted by name. With -o json
-each log is one line, with the same fields as wpd log show.`,
+each log is one line, with the same fields as wpd log show.
+
+With --bucket and without --data-dir, the command reads the bucket directly and needs no
+node. It knows deletions, trims and settings as of the bucket's newest checkpoint, which
+it names. It does not know sizes and writers.`,
 		Example: `  wpd log list
-  wpd log list orders/ -o json | jq .name`,
+  wpd log list orders/ -o json | jq .name
+  wpd log list --bucket file:///var/lib/wpd/objects`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeLogs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			prefix := ""
 			if len(args) > 0 {
 				prefix = args[0]
+			}
+			if bucket := offlineBucket(cmd); bucket != "" {
+				return listLogsOffline(cmd, bucket, prefix)
 			}
 			return withClient(cmd, func(ctx context.Context, c *wpd.Client) error { return listLogs(ctx, cmd, c, prefix) })
 		},
@@ -52,11 +60,20 @@ func listLogs(ctx context.Context, cmd *cobra.Command, c *wpd.Client, prefix str
 			}
 			continue
 		}
-		rows = append(rows, []string{
-			info.Name, strconv.FormatUint(uint64(info.ID), 10), lsnText(info.First), lsnText(info.Tail),
-			output.Count(uint64(info.Tail - info.First)), output.Size(int64(info.Bytes)), momentText(info.Created),
-		})
+		rows = append(rows, logRow(info, output.Size(int64(info.Bytes))))
 	}
+	return printLogRows(cmd, rows)
+}
+
+func logRow(info wpd.LogInfo, size string) []string {
+	return []string{
+		info.Name, strconv.FormatUint(uint64(info.ID), 10), lsnText(info.First), lsnText(info.Tail),
+		output.Count(uint64(info.Tail - info.First)), size, momentText(info.Created),
+	}
+}
+
+// printLogRows prints the table of a listing, unless objects were printed instead.
+func printLogRows(cmd *cobra.Command, rows [][]string) error {
 	if output.WantsObjects(cmd) {
 		return nil
 	}

@@ -54,8 +54,8 @@ an LSN, and --until before a time.
 With --bucket and without --data-dir, the command reads the bucket directly. It needs
 no server, node or data directory, writes nothing, and can run while nodes write. LOG
 then names the newest log of that name; NAME@ID or @ID selects a specific one. The
-bucket does not record deletions, or trims since the log was last attached to a node,
-so the command still returns those entries.
+command knows deletions and trims as of the bucket's newest checkpoint, so it may still
+return entries that were removed since.
 
 ` + readFormatsLong,
 		Example: `  wpd read orders
@@ -163,8 +163,7 @@ func (c *readCommand) run(cmd *cobra.Command, log string) error {
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
-	bucket, _ := cmd.Flags().GetString("bucket")
-	if dir, _ := cmd.Flags().GetString("data-dir"); bucket != "" && dir == "" {
+	if bucket := offlineBucket(cmd); bucket != "" {
 		return s.readOffline(cmd, bucket, log)
 	}
 	return s.read(cmd, log)

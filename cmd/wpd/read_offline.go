@@ -33,35 +33,58 @@ func (s *selection) offlineOptions() (offline.ReadOptions, error) {
 	return o, nil
 }
 
-// readOffline reads from a bucket alone.
-func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) (err error) {
-	o, err := s.offlineOptions()
-	if err != nil {
-		return exit.UsageError(cmd, err)
+// offlineBucket returns the URL of the bucket if the flags ask for the bucket alone, and otherwise "".
+func offlineBucket(cmd *cobra.Command) string {
+	if dir, _ := cmd.Flags().GetString("data-dir"); dir != "" {
+		return ""
 	}
+	bucket, _ := cmd.Flags().GetString("bucket")
+	return bucket
+}
+
+// withOfflineBucket finds the logs of a bucket without a node, and calls f with them.
+func withOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f func(context.Context, *offline.Bucket) error) (err error) {
 	ctx, cancel, err := connect.OfflineContext(cmd)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	store, err := openForReading(ctx, bucket)
+	store, err := openForReading(ctx, url)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	out := newReadOutput(cmd, s)
 	b, err := offline.Open(ctx, store, offline.Options{Progress: func(p offline.Progress) {
-		out.progress.Say("looking for logs: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
+		say.Say("looking for logs: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}})
+	say.Clear()
+	if errors.Is(err, offline.ErrNoCheckpoint) {
+		return exit.WithCode(exit.DataLoss, err)
+	}
 	if err != nil {
 		return err
 	}
-	l, err := b.Find(ref)
-	if err != nil {
-		return err
+	if damage := b.Checkpoint().Damage; damage != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the newest checkpoint is not used: %v\n", damage)
 	}
-	next, err := s.copyOffline(ctx, b, l, o, out)
-	return out.end(l.Ref(), next, err)
+	return f(ctx, b)
+}
+
+// readOffline reads from a bucket alone.
+func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
+	o, err := s.offlineOptions()
+	if err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	out := newReadOutput(cmd, s)
+	return withOfflineBucket(cmd, bucket, out.progress, func(ctx context.Context, b *offline.Bucket) error {
+		l, err := b.Find(ref)
+		if err != nil {
+			return err
+		}
+		next, err := s.copyOffline(ctx, b, l, o, out)
+		return out.end(l.Ref(), next, err)
+	})
 }
 
 // copyOffline writes what the bucket has of a log, and returns the LSN behind

@@ -25,11 +25,13 @@ func newVerifyCommand() *cobra.Command {
 
   - Every object decodes, down to its entries, and is stored under the right key.
   - Every chain is complete up to its seal or end, and matches its summaries and indexes.
-  - Every LSN of every log appears once, in order.
+  - Every LSN of every log appears once, in order, unless it is trimmed.
+  - The bucket holds everything that the metadata know of, and its checkpoints can be read.
 
-The command writes nothing and can run while nodes write. With --bucket it reads the
-bucket itself and needs no node or data directory. Otherwise a server checks its own
-bucket.
+The command writes nothing and can run while nodes write, compact and collect. It does not
+read garbage. With --bucket it reads the bucket itself, takes the metadata from the newest
+checkpoint, and needs no node or data directory. Otherwise a server checks its own bucket
+against its current metadata.
 
 Each problem is one line: what is wrong, where, and which entries are lost. Notes
 report findings that are not damage. The exit code is 7 if anything is lost or
@@ -64,7 +66,7 @@ func runVerify(cmd *cobra.Command, bucket string, keep int) error {
 	if err != nil {
 		return err
 	}
-	if r.Cluster == "" && r.Chains == 0 {
+	if r.Cluster == "" && r.Chains == 0 && r.OK() {
 		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("%s holds no wpd cluster: no cluster.json, and no chain", where)),
 			"check the URL, and the prefix in it: an empty bucket must not pass for a whole one")
 	}
@@ -161,5 +163,8 @@ func printReport(w io.Writer, ink output.Ink, r *offline.Report, took time.Durat
 		ink.Dim("chains "), output.Count(r.Chains), r.Sealed,
 		ink.Dim("logs   "), output.Count(r.Logs), output.Entries(r.Entries), output.Batches(r.Batches),
 		ink.Dim("took   "), output.Duration(took), rate)
+	if err == nil && r.Checkpoint != "" {
+		_, err = fmt.Fprintf(w, "%s  %s\n", ink.Dim("newest "), r.Checkpoint)
+	}
 	return err
 }

@@ -29,8 +29,13 @@ const (
 // Store is the bucket. The contracts are those of segment.Store.
 type Store interface {
 	Create(ctx context.Context, key string, parts ...[]byte) error
-	ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error)
+	Reader
 	List(ctx context.Context, prefix, after string) iter.Seq2[string, error]
+}
+
+// Reader is the part of a Store that reading one checkpoint needs.
+type Reader interface {
+	ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error)
 }
 
 // ID names a state of the metadata, and the checkpoint of that state.

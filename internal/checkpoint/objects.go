@@ -61,7 +61,7 @@ func Write(ctx context.Context, store Store, s *fsm.State) (ID, error) {
 
 // Read returns the state of a checkpoint. Errors: fs.ErrNotExist if an object of it is
 // missing, *fragment.CorruptError, *fragment.VersionError, or the store's.
-func Read(ctx context.Context, store Store, id ID) (*fsm.State, error) {
+func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
 	m, err := readManifest(ctx, store, id)
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func Read(ctx context.Context, store Store, id ID) (*fsm.State, error) {
 	return s, nil
 }
 
-func readManifest(ctx context.Context, store Store, id ID) (m manifest, err error) {
+func readManifest(ctx context.Context, store Reader, id ID) (m manifest, err error) {
 	b, _, err := store.ReadRange(ctx, id.Key(), 0, fragment.OwnBytesMax)
 	if err != nil {
 		return m, fmt.Errorf("read %s: %w", id.Key(), err)

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"runtime/metrics"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -58,10 +59,15 @@ func mutants(rnd *rand.Rand, body []byte, most int) iter.Seq[mutant] {
 	}
 }
 
-// trial is a run of TestMutants.
+// trial is a run of TestMutants on one world.
 type trial struct {
 	world
 	want map[string]map[string]contents // by view
+	*counts
+}
+
+// counts are shared by the trials of a run.
+type counts struct {
 	// Mutants: all, those that somebody noticed, those that passed for something
 	// else, and those that a node was started on.
 	tried, found, accepted, started atomic.Int64
@@ -78,32 +84,39 @@ const bytesMax = 256 << 20
 // answers that it gave before.
 func TestMutants(t *testing.T) {
 	seed := newSeed(t)
-	tr := &trial{want: make(map[string]map[string]contents)}
+	total := &counts{}
+	var trials []*trial
 	dir := t.TempDir()
 	bubble.Test(t, func(t *testing.T) {
-		tr.world = build(t, dir)
-		for name, look := range views {
-			all, err := look(t.Context(), tr.copied(t, filepath.Join(dir, "whole")))
-			require.NoError(t, err, name)
-			require.Len(t, all, 3, name)
-			require.NotEmpty(t, all["orders"].lost, "%s: the gap", name)
-			require.Greater(t, len(all["orders"].entries), 100, name)
-			tr.want[name] = all
+		written := build(t, dir)
+		for _, w := range []world{written, written.collect(t, filepath.Join(dir, "collected"))} {
+			tr := &trial{world: w, want: make(map[string]map[string]contents), counts: total}
+			for name, look := range views {
+				all, err := look(t.Context(), tr.copied(t, filepath.Join(dir, "whole")))
+				require.NoError(t, err, name)
+				require.Len(t, all, 3, name)
+				require.NotEmpty(t, all["orders"].lost, "%s: the gap", name)
+				require.Greater(t, len(all["orders"].entries), 100, name)
+				tr.want[name] = all
+			}
+			trials = append(trials, tr)
 		}
 	})
 	t.Run("each", func(t *testing.T) {
-		for _, s := range tr.specimens(t) {
-			t.Run(strings.ReplaceAll(s.String(), "/", "_"), func(t *testing.T) {
-				t.Parallel()
-				dir := filepath.Join(t.TempDir(), "node")
-				bubble.Test(t, func(t *testing.T) { tr.try(t, newRand(seed, s.String()), s, dir) })
-			})
+		for _, tr := range trials {
+			for _, s := range tr.specimens(t) {
+				t.Run(strings.ReplaceAll(s.String(), "/", "_"), func(t *testing.T) {
+					t.Parallel()
+					dir := filepath.Join(t.TempDir(), "node")
+					bubble.Test(t, func(t *testing.T) { tr.try(t, newRand(seed, s.String()), s, dir) })
+				})
+			}
 		}
 	})
-	t.Logf("%d mutants, %d found, a node was started on %d", tr.tried.Load(), tr.found.Load(), tr.started.Load())
-	figures.Record(t, figures.Mutants, int(tr.tried.Load()))
-	figures.Record(t, figures.Accepted, int(tr.accepted.Load()))
-	require.Greater(t, tr.found.Load(), tr.tried.Load()/2, "so much damage can't be harmless")
+	t.Logf("%d mutants, %d found, a node was started on %d", total.tried.Load(), total.found.Load(), total.started.Load())
+	figures.Record(t, figures.Mutants, int(total.tried.Load()))
+	figures.Record(t, figures.Accepted, int(total.accepted.Load()))
+	require.Greater(t, total.found.Load(), total.tried.Load()/2, "so much damage can't be harmless")
 }
 
 // smallBytes is up to which size a run for the record damages every byte of those
@@ -129,7 +142,8 @@ func (s specimen) effort() (most, looks int) {
 
 // summed says that it has a checksum, so that no decoder may take a mutant of it.
 func (s specimen) summed() bool {
-	return s.file == "" && (s.key == "" || strings.HasPrefix(s.key, "chains/") || strings.HasPrefix(s.key, "index/"))
+	dir, _, _ := strings.Cut(s.key, "/")
+	return s.file == "" && slices.Contains([]string{"", "chains", "index", "packs", "checkpoint-parts"}, dir)
 }
 
 // try damages a specimen, again and again.

@@ -27,6 +27,8 @@ type world struct {
 	mem   *blobtest.Mem
 	dir   string
 	saved []byte // metadata, as wpd cluster snapshot save writes them
+	// collected says that garbage was collected, so that packs stand in for the fragments.
+	collected bool
 }
 
 // copied returns the same world once more, in a directory of its own, to be damaged.
@@ -34,7 +36,7 @@ func (w world) copied(t *testing.T, dir string) world {
 	t.Helper()
 	require.NoError(t, os.RemoveAll(dir))
 	require.NoError(t, os.CopyFS(dir, os.DirFS(w.dir)))
-	return world{w.mem.Clone(), dir, w.saved}
+	return world{w.mem.Clone(), dir, w.saved, w.collected}
 }
 
 func (w world) bucket() *blobstore.Bucket { return blobstore.New(w.mem, blobstore.Options{}) }
@@ -42,7 +44,7 @@ func (w world) bucket() *blobstore.Bucket { return blobstore.New(w.mem, blobstor
 // life is a life of the world's node, which cuts a segment every so many fragments.
 func (w world) life(cut uint64) *testcluster.World {
 	return &testcluster.World{Raw: w.mem, Dir: w.dir, Config: node.Config{
-		NoSync: true, MinFree: -1, Log: wal.Config{CutFragments: cut, FragmentBytes: 64 << 10},
+		NoSync: true, MinFree: -1, GC: node.GCConfig{Interval: -1}, Log: wal.Config{CutFragments: cut, FragmentBytes: 64 << 10},
 	}}
 }
 
@@ -92,6 +94,18 @@ func build(t *testing.T, dir string) world {
 	return w
 }
 
+// collect returns a copy of the world after a whole cycle of garbage collection.
+func (w world) collect(t *testing.T, dir string) world {
+	w = w.copied(t, dir)
+	p, err := w.life(1000).Start(t.Context())
+	require.NoError(t, err)
+	_, err = p.Client().RunGC(t.Context())
+	require.NoError(t, err)
+	require.NoError(t, p.Stop())
+	w.collected = true
+	return w
+}
+
 // fill appends n batches to a log, each in a fragment of its own.
 func fill(t *testing.T, p *testcluster.Proc, name string, n int, o ...wpd.WriterOption) {
 	t.Helper()
@@ -134,26 +148,35 @@ func (s specimen) put(t *testing.T, w *world, body []byte) {
 	}
 }
 
-// specimens returns one of each kind in the bucket, the largest, and what is in the
-// data directory. None that there must be is missing.
+// specimens returns one of each kind in the bucket, the largest (of checkpoints the newest),
+// and what is in the data directory. Of a collected world it returns only the kinds that
+// collection adds. None that there must be is missing.
 func (w world) specimens(t *testing.T) (all []specimen) {
 	t.Helper()
 	largest := make(map[string]specimen)
 	for _, key := range w.mem.Keys("") {
 		body, _ := w.mem.Object(key)
 		s := specimen{kind: kindOf(t, key, body), key: key, body: body}
-		if have, ok := largest[s.kind]; !ok || len(body) > len(have.body) {
+		if have, ok := largest[s.kind]; !ok || len(body) > len(have.body) || strings.HasPrefix(key, "checkpoint") {
 			largest[s.kind] = s
 		}
 	}
-	for _, kind := range []string{
-		"fragment", "fragment with a sum", "opening", "seal", "gap", "index", "merged index", "cluster.json", "nodes", "incarnations",
-	} {
+	kinds := []string{"fragment", "fragment with a sum", "opening", "seal", "gap", "index", "merged index", "cluster.json", "nodes", "incarnations"}
+	ofCollection := []string{"pack", "compacted index", "checkpoints", "checkpoint-parts"}
+	for kind := range largest {
+		require.Contains(t, slices.Concat(kinds, ofCollection), kind, "there is more in a bucket")
+	}
+	if w.collected {
+		kinds = ofCollection
+	}
+	for _, kind := range kinds {
 		s, ok := largest[kind]
 		require.True(t, ok, "there is no %s", kind)
 		all = append(all, s)
 	}
-	require.Len(t, largest, len(all), "there is more in a bucket")
+	if w.collected {
+		return all
+	}
 	all = append(all, specimen{kind: "saved metadata", body: w.saved})
 	return append(all, w.files(t)...)
 }
@@ -161,7 +184,7 @@ func (w world) specimens(t *testing.T) (all []specimen) {
 func kindOf(t *testing.T, key string, body []byte) string {
 	t.Helper()
 	dir, _, _ := strings.Cut(key, "/")
-	if dir != "chains" && dir != "index" {
+	if dir != "chains" && dir != "index" && dir != "packs" {
 		return dir
 	}
 	f, err := fragment.Decode(body)
@@ -169,6 +192,8 @@ func kindOf(t *testing.T, key string, body []byte) string {
 	switch x := f.Directory.Index; {
 	case f.Head.Kind == fragment.KindFragment && x != nil:
 		return "fragment with a sum"
+	case f.Head.Kind == fragment.KindIndex && x.Compacted:
+		return "compacted index"
 	case f.Head.Kind == fragment.KindIndex && x.To-x.From > 40:
 		return "merged index"
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -387,12 +388,12 @@ func (s *interrupted) List(ctx context.Context, prefix, after string) iter.Seq2[
 	return s.Store.List(ctx, prefix, after)
 }
 
-// collectAtEveryStep calls use once for each of its requests, with a whole collection before
-// that request. The collection compacts an open and a sealed chain, rewrites packs, retires
+// collectAtEveryStep calls use once for each of its requests (in a quick run, every third), with
+// a whole collection before that request. The collection compacts an open and a sealed chain, rewrites packs, retires
 // a chain, and is followed by false seals.
 func collectAtEveryStep(t *testing.T, use func(w *managed, a *model, store segment.Store)) {
 	for _, before := range []string{"no checkpoint", "collected"} {
-		for n, reached := 1, true; reached; n++ {
+		for n, reached := 1, true; reached; n += testlevel.Pick(3, 1) {
 			w := newManaged(t)
 			gone := w.log("gone")
 			w.write(1, gone)

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/node"
+)
+
+func TestOfflineCommandsOnCollectedBucket(t *testing.T) {
+	root := t.TempDir()
+	url := connect.FileURL(root)
+	n, err := node.Open(t.Context(), node.Config{Bucket: url, DataDir: t.TempDir(), Listen: "127.0.0.1:0", GC: node.GCConfig{Interval: -1}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	server := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	bucket := &clitest.World{T: t, Flags: []string{"--bucket", url}}
+	keys := func(pattern string) (all []string) {
+		paths, err := filepath.Glob(filepath.Join(root, pattern))
+		require.NoError(t, err)
+		require.NotEmpty(t, paths, pattern)
+		for _, path := range paths {
+			all = append(all, filepath.ToSlash(path[len(root)+1:]))
+		}
+		return all
+	}
+	server.OK("append", "orders", "--create", clitest.InputFile(t, "one\ntwo\nthree\n"))
+	server.OK("append", "gone", "--create", clitest.InputFile(t, "x\n"))
+	server.OK("log", "create", "empty", "--retention-age", "7d")
+	server.OK("log", "trim", "orders", "--before", "2", "--yes")
+	server.OK("log", "hold", "orders", "audit")
+	server.OK("log", "delete", "gone", "--yes")
+	_, stdout, stderr := bucket.Run("log", "list")
+	require.Contains(t, stderr, "the bucket has no checkpoint")
+	require.Contains(t, stdout, "gone")
+
+	_, err = n.Client().RunGC(t.Context())
+	require.NoError(t, err)
+	manifests := keys("checkpoints/*")
+	newest := manifests[len(manifests)-1]
+
+	code, stdout, stderr := bucket.Run("log", "list")
+	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "as of "+newest)
+	require.Regexp(t, `(?s)empty +3 +1 +1 +0 +- .*orders +1 +2 +4 +2 +- `, stdout)
+	require.NotContains(t, stdout, "gone")
+	for _, name := range []string{"empty", "orders"} {
+		var got, want map[string]any
+		require.NoError(t, json.Unmarshal([]byte(bucket.OK("log", "list", name, "-o", "json")), &got))
+		require.NoError(t, json.Unmarshal([]byte(server.OK("log", "list", name, "-o", "json")), &want))
+		for _, unknown := range []string{"bytes", "trimmed_bytes", "writer", "epoch"} {
+			delete(want, unknown)
+		}
+		want["checkpoint"] = newest
+		require.Equal(t, want, got)
+	}
+	require.Equal(t, "two\nthree\n", bucket.OK("read", "orders"))
+	require.Empty(t, bucket.OK("read", "empty"))
+	bucket.Fails(exit.NotFound, "read", "gone")
+	for _, w := range []*clitest.World{bucket, server} {
+		require.Regexp(t, `(?s)bucket +whole\n.*newest +`+newest, w.OK("verify"))
+	}
+
+	pack, index, parts := keys("packs/*/*1")[0], keys("packs/*/*index-b")[0], keys("checkpoint-parts/*")
+	part := parts[len(parts)-1]
+	for key, want := range map[string]string{
+		pack:   `(?s)pack 1 of chain 1.*"three"`,
+		index:  `(?s)Objects that this compacted index keeps.*pack 1-\d+-1 `,
+		newest: `(?s)checkpoint of incarnation 1 .*Cuts.*index-a.*Logs.*orders`,
+		part:   `(?s)checkpoint of incarnation 1 .*Logs.*empty`,
+	} {
+		out := bucket.OK("inspect", key, "--entries")
+		require.Regexp(t, want, out)
+		require.Equal(t, out, server.OK("inspect", key, "--entries"))
+		code, out, stderr = clitest.Run("inspect", filepath.Join(root, key), "--entries")
+		require.Zero(t, code, stderr)
+		require.Regexp(t, want, out)
+	}
+	require.Contains(t, bucket.OK("inspect", newest, "-o", "json"), `"name":"audit"`)
+
+	require.NoError(t, os.WriteFile(filepath.Join(root, part), []byte("damaged"), 0o600))
+	bucket.Fails(exit.DataLoss, "inspect", newest)
+	bucket.Fails(exit.DataLoss, "verify")
+	code, stdout, stderr = bucket.Run("read", "orders")
+	require.Zero(t, code, stderr)
+	require.Equal(t, "two\nthree\n", stdout)
+	require.Contains(t, stderr, "the newest checkpoint is not used")
+
+	for _, key := range manifests {
+		require.NoError(t, os.Remove(filepath.Join(root, key)))
+	}
+	require.Contains(t, bucket.Fails(exit.DataLoss, "read", "orders"), "no checkpoint can be read")
+	server.Fails(exit.DataLoss, "verify")
+}
