@@ -59,18 +59,20 @@ func (m *metadata) floor(log fragment.LogID, a fragment.Attachment) fragment.LSN
 }
 
 // liveEpochs adds to the listed chains those that must have objects, and drops the retired
-// ones. A chain that was only granted may have none yet.
+// ones. The chain of every extent is in the result. A chain that was only granted may have
+// no object yet.
 func (m *metadata) liveEpochs(listed []fragment.Epoch) []fragment.Epoch {
 	for e, c := range m.chains {
 		if (&chain{meta: c}).knownDurable() > 0 {
 			listed = append(listed, e)
 		}
 	}
+	listed = slices.DeleteFunc(listed, m.retired)
 	for _, x := range m.extents {
 		listed = append(listed, x.Epoch)
 	}
 	slices.Sort(listed)
-	return slices.DeleteFunc(slices.Compact(listed), m.retired)
+	return slices.Compact(listed)
 }
 
 func (m *metadata) retired(e fragment.Epoch) bool { return m.chains[e] != nil && m.chains[e].Retired }
