@@ -108,7 +108,7 @@ func (g *group) register(name string) *member {
 	g.boots[name]++
 	boot := g.boots[name]
 	g.meta.must(g, fsm.NewRegisterBoot(fsm.Node{
-		Identity: identity(name), Name: name, Boot: boot, Nonce: fragment.Nonce{name[0], byte(boot)}, GRPC: addr(name),
+		Identity: identity(name), Name: name, Boot: boot, Nonce: fragment.Nonce{name[0], byte(boot)}, GRPC: addr(name), Feature: fsm.FeatureLevel,
 	}))
 	m := &member{g: g, name: name, view: g.meta.view(identity(name), boot), faults: blobtest.NewFaults(g.mem)}
 	m.line = &line{Raw: m.faults}
