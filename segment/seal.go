@@ -22,6 +22,10 @@ type SealRequest struct {
 	// nil: all is well.
 	Check  func(key string, h fragment.Head) error
 	Logger *slog.Logger // nil: silent
+	// Fresh is the staleness check of the metadata that Cuts come from; nil: none. It is
+	// called before a gap is created, so that a collected fragment is not logged as lost.
+	// The caller must still make the check itself before it commits the result.
+	Fresh func(ctx context.Context) error
 }
 
 // Stay is one stay of a log on a chain.
@@ -196,6 +200,11 @@ func (s *sealer) win(ctx context.Context, n uint64) (link, error) {
 func (s *sealer) place(ctx context.Context, n uint64, kind fragment.Kind, why string) (link, error) {
 	key := fragment.ChainKey(s.Chain.Epoch, n)
 	if kind == fragment.KindGap {
+		if s.Fresh != nil {
+			if err := s.Fresh(ctx); err != nil {
+				return link{}, err
+			}
+		}
 		s.Logger.Error("fragment is missing that was durable once", "object", key, "because", why)
 	}
 	o := fragment.Encode(fragment.Head{

@@ -118,6 +118,7 @@ func TestChainReplacement(t *testing.T) {
 		}
 		for range 40 {
 			kept.putAgain()
+			time.Sleep(time.Millisecond) // lets a cut end
 		}
 		require.Equal(g, fsm.ChainSealed, g.chain(1).State)
 		require.Less(g, lastIndexBytes(), uint64(limit))

@@ -45,9 +45,10 @@ func (s *Service) trySeal(ctx context.Context, e fragment.Epoch) error {
 	request.Chain = chainOf(s.cfg.Identity.Cluster, c.Chain)
 	request.Cuts = cutsOf(c.Chain)
 	request.Durable = c.DurableHint
+	request.Fresh = func(ctx context.Context) error { return s.checkFresh(ctx, c) }
 	sealed, err := segment.Seal(ctx, s.cfg.Store, request)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		err = cmp.Or(s.checkFresh(ctx, c), err)
+		err = cmp.Or(request.Fresh(ctx), err)
 	}
 	if err != nil {
 		return err

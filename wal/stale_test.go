@@ -8,12 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // TestSlowReaderAcrossCollection: a reader has looked up rows, and their fragments are
@@ -172,52 +174,76 @@ func (m *member) seals(how trouble) <-chan *fsmpb.Seal {
 	return all
 }
 
-// TestSlowSecondSealer: a sealer pauses after it has read its cuts. Another one seals the
-// chain, which is then collected or retired. The first resumes and puts a false seal where a
-// fragment was. It proposes nothing, and no node is affected.
-func TestSlowSecondSealer(t *testing.T) {
-	for _, retired := range []bool{false, true} {
-		for _, cutOff := range []bool{false, true} {
-			t.Run(fmt.Sprintf("retired=%v,cut off=%v", retired, cutOff), func(t *testing.T) {
-				inCollectedGroup(t, func(g *group) {
-					a, b, c := g.start("a", nil), g.start("b", uncached), g.start("c", uncached)
-					id := g.create("x", api.LogConfig{})
-					w := a.writer(id)
-					w.puts(20)
-					synctest.Wait()
-					a.crash()
-					proposed := b.seals(none)
-					resume := b.pauseReads(1, func() { g.takeOver("a", b) })
-					if cutOff {
-						b.view.freeze()
-					}
-					firstUncut := g.chain(1).Cuts[len(g.chain(1).Cuts)-1].To
-					g.takeOver("a", c)
-					w.at(c)
-					w.puts(3)
-					want := w.all
-					if retired {
-						require.NoError(g, c.Trim(g.Context(), id, 22))
-						want = want[21:]
-					}
-					g.collect()
-					require.Equal(g, retired, g.chain(1).Retired)
-					g.collected(1, firstUncut)
-					resume()
-					time.Sleep(10 * time.Second)
-					b.view.thaw()
-					time.Sleep(10 * time.Second)
+// attachTwice appends two entries at a node, each in an extent of its own. A trim never drops
+// the last two extents, so only now can the log's first chain be retired.
+func (w *writer) attachTwice(m *member) {
+	w.at(m)
+	w.puts(1)
+	require.NoError(m.g, m.Release(m.g.Context(), w.id))
+	w.puts(1)
+}
 
-					require.Contains(g, g.mem.Keys("chains/"), fragment.ChainKey(1, firstUncut), "the false seal or gap")
-					require.Empty(g, proposed)
-					g.collect()
-					for _, m := range []*member{b, c, g.start("d", nil)} {
-						require.NoError(g, m.Err())
-						require.Equal(g, want, m.all(id, api.Level{Linearizable: true}), m.name)
-					}
-				})
+// TestSlowSecondSealer: a sealer pauses after it has read its cuts. Another one seals the
+// chain, which is then collected or retired. The first resumes. If it sees the true seal, it
+// takes the holes before that for losses, but checks before it creates gaps. If not, it creates
+// a false seal. It proposes nothing, and neither the nodes nor Verify are affected.
+func TestSlowSecondSealer(t *testing.T) {
+	for name, x := range map[string]struct{ retired, cutOff, falseSeal bool }{
+		"gaps":                         {},
+		"gaps, cut off":                {cutOff: true},
+		"gaps, retired":                {retired: true},
+		"false seal":                   {falseSeal: true},
+		"false seal, cut off":          {falseSeal: true, cutOff: true},
+		"false seal, cut off, retired": {falseSeal: true, cutOff: true, retired: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCollectedGroup(t, func(g *group) {
+				cutFragments, firstUncut := uint64(8), uint64(17)
+				if x.falseSeal {
+					cutFragments, firstUncut = 1000, 1
+				}
+				a := g.start("a", func(c *wal.Config) { c.CutFragments = cutFragments })
+				b, c := g.start("b", uncached), g.start("c", uncached)
+				id := g.create("x", api.LogConfig{})
+				w := a.writer(id)
+				w.putCuts(20)
+				a.crash()
+				proposed := b.seals(none)
+				resume := b.pauseReads(1, func() { g.takeOver("a", b) })
+				if x.cutOff {
+					b.view.freeze()
+				}
+				g.takeOver("a", c)
+				w.attachTwice(c)
+				want := w.all
+				if x.retired {
+					require.NoError(g, c.Trim(g.Context(), id, 22))
+					want = want[21:]
+				}
+				g.collect()
+				require.Equal(g, x.retired, g.chain(1).Retired)
+				g.collected(1, firstUncut)
+				resume()
+				time.Sleep(10 * time.Second)
+				b.view.thaw()
+				time.Sleep(10 * time.Second)
+
+				require.Empty(g, proposed)
+				_, taken := g.mem.Object(fragment.ChainKey(1, firstUncut))
+				require.Equal(g, x.falseSeal, taken)
+				require.NotContains(g, g.out.String(), "level=ERROR")
+				g.collect()
+				for _, m := range []*member{b, c, g.start("d", nil)} {
+					require.NoError(g, m.Err())
+					require.Equal(g, want, m.all(id, api.Level{Linearizable: true}), m.name)
+				}
+				report, err := offline.Verify(g.Context(), blobstore.New(g.mem, blobstore.Options{}), offline.VerifyOptions{})
+				require.NoError(g, err)
+				for _, p := range report.Problems {
+					require.Regexp(g, "^nodes/", p.Object, "a group writes no boot records, but all else is there: %v", p)
+				}
 			})
-		}
+		})
 	}
 }
 
@@ -307,8 +333,7 @@ func TestWalkAcrossCollectionGivesNoOldTail(t *testing.T) {
 				})
 				b.view.freeze()
 				c.view.thaw()
-				w.at(c)
-				w.puts(2)
+				w.attachTwice(c)
 				if retired {
 					require.NoError(g, c.Trim(g.Context(), id, 22))
 				}
