@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -33,12 +34,25 @@ type metrics struct {
 	limit     *prometheus.GaugeVec   // by kind
 	waits     *prometheus.CounterVec // by kind
 	waited    *prometheus.CounterVec // by kind
+
+	// attempts are those of this bucket alone. The counters above may be shared with others.
+	attempts map[op]*atomic.Uint64
+}
+
+// Requests counts attempts at the store, by kind. A listing counts once, however many pages it has.
+type Requests struct{ Create, Read, List, Delete uint64 }
+
+// Requests returns the attempts that the bucket has made since it was opened.
+func (b *Bucket) Requests() Requests {
+	n := b.metrics.attempts
+	return Requests{Create: n[opCreate].Load(), Read: n[opRead].Load(), List: n[opList].Load(), Delete: n[opDelete].Load()}
 }
 
 // newMetrics registers the metrics, or takes those that another bucket has
 // registered there.
 func newMetrics(reg prometheus.Registerer) *metrics {
 	return &metrics{
+		attempts: map[op]*atomic.Uint64{opCreate: {}, opRead: {}, opList: {}, opDelete: {}},
 		requests: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_blobstore_requests_total",
 			Help: "Attempts made at the object store, by operation and result. A rise of results other than ok, exists and not_found means that the store is failing; each is retried.",
@@ -108,6 +122,7 @@ func register[C prometheus.Collector](reg prometheus.Registerer, c C) C {
 
 // done counts one attempt.
 func (m *metrics) done(op op, err error, took time.Duration) {
+	m.attempts[op].Add(1)
 	m.requests.WithLabelValues(string(op), result(err)).Inc()
 	m.seconds.WithLabelValues(string(op)).Observe(took.Seconds())
 }

@@ -68,6 +68,7 @@ func (n *Node) Stats() *adminv1.Stats {
 		w = logs.Stats()
 	}
 	rss, peak := process.RSS()
+	r := n.store.Requests()
 	s := &adminv1.Stats{
 		NowMicros:       time.Now().UnixMicro(),
 		AppendedBatches: w.AppendedBatches, AppendedEntries: w.AppendedEntries, AppendedBytes: w.AppendedBytes,
@@ -78,6 +79,7 @@ func (n *Node) Stats() *adminv1.Stats {
 		RssBytes:      uint64(rss), RssPeakBytes: uint64(peak), CpuMicros: uint64(process.CPU().Microseconds()),
 		AckP50Micros: uint64(w.AckP50.Microseconds()), AckP99Micros: uint64(w.AckP99.Microseconds()),
 		AckMaxMicros: uint64(w.AckMax.Microseconds()),
+		Requests:     &adminv1.RequestCounts{Create: r.Create, Read: r.Read, List: r.List, Delete: r.Delete},
 	}
 	if n.server != nil {
 		appends, reads := n.server.Stats()

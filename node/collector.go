@@ -1,9 +1,19 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"sync"
+	"time"
 
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/survey"
+	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -26,6 +36,18 @@ type collector struct {
 
 	mu    sync.Mutex // orders calls.Add before calls.Wait
 	calls sync.WaitGroup
+
+	started chan struct{} // holds one for the cycle of StartGC that runs, and one for the next
+	surveys chan struct{} // holds one for each survey; each has a copy of the metadata
+}
+
+var _ api.Collector = (*collector)(nil)
+
+// askNodePatience is how long the status waits for another node.
+const askNodePatience = 5 * time.Second
+
+func (c *collector) init(n *Node) {
+	c.n, c.started, c.surveys = n, make(chan struct{}, 2), make(chan struct{}, 2)
 }
 
 // begin admits a call once the node is open. The returned context also ends when the node
@@ -57,16 +79,208 @@ func (c *collector) close(context.Context) error {
 	return nil
 }
 
-// RunGC implements api.Collector.
-func (c *collector) RunGC(ctx context.Context) (api.GCReport, error) {
+// do runs f as a call, and puts its error into the terms of package api.
+func (c *collector) do(ctx context.Context, f func(context.Context) error) error {
 	ctx, done, err := c.begin(ctx)
 	if err != nil {
-		return api.GCReport{}, err
+		return err
 	}
 	defer done()
-	r, err := c.n.gc.Collect(ctx)
-	return api.GCReport{
-		Compactions: r.Compaction.Jobs, ReadBytes: r.Compaction.ReadBytes, WrittenBytes: r.Compaction.WrittenBytes,
-		RetiredChains: r.Retired, DeletedObjects: r.Deleted.Objects, DeletedBytes: r.Deleted.Bytes,
-	}, err
+	err = f(ctx)
+	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
+		return &api.LevelError{Need: level.Need, Have: level.Have}
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, api.ErrGCPaused):
+		return api.ErrGCPaused
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	}
+	// Not wrapped: a missing object must not look like a missing log.
+	return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+}
+
+// SetGCPaused implements api.Collector.
+func (c *collector) SetGCPaused(ctx context.Context, paused bool) error {
+	return c.do(ctx, func(ctx context.Context) error { return c.n.gc.SetPaused(ctx, paused) })
+}
+
+// RunGC implements api.Collector.
+func (c *collector) RunGC(ctx context.Context) (report api.GCReport, err error) {
+	err = c.do(ctx, func(ctx context.Context) error {
+		r, err := c.n.gc.Collect(ctx)
+		report = api.GCReport{
+			Compactions: r.Compaction.Jobs, ReadBytes: r.Compaction.ReadBytes, WrittenBytes: r.Compaction.WrittenBytes,
+			RetiredChains: r.Retired, DeletedObjects: r.Deleted.Objects, DeletedBytes: r.Deleted.Bytes,
+		}
+		return err
+	})
+	return report, err
+}
+
+// StartGC implements api.Collector.
+func (c *collector) StartGC(ctx context.Context) error {
+	return c.do(ctx, func(ctx context.Context) error {
+		if err := c.n.gc.CanCollect(ctx); err != nil {
+			return err
+		}
+		select {
+		case c.started <- struct{}{}:
+		default:
+			return nil // a cycle is waiting to begin, and serves this call too
+		}
+		c.calls.Go(func() {
+			defer func() { <-c.started }()
+			if _, err := c.n.gc.Collect(c.n.draining); err != nil && !c.n.isDraining() {
+				c.n.cfg.Logger.Warn("garbage collection", "err", err)
+			}
+		})
+		return nil
+	})
+}
+
+// GCStatus implements api.Collector. A forwarded call is another node's question about this one.
+func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
+	err = c.do(ctx, func(ctx context.Context) error {
+		if rpc.Forwarded(ctx) {
+			s.Nodes = []api.GCNode{c.self()}
+			return nil
+		}
+		if err := c.n.gc.Confirm(ctx); err != nil {
+			return err
+		}
+		// The nodes first: if none runs a cycle, the totals include what the last one did.
+		s.Nodes = c.nodes(ctx)
+		if err := c.n.gc.Confirm(ctx); err != nil {
+			return err
+		}
+		var x fsm.Collection
+		c.n.member.View(func(m *fsm.State) { x = m.Collection() })
+		s.Paused, s.Pending, s.DeletedObjects, s.DeletedBytes = x.Paused, x.Pending(), x.Objects, x.Bytes
+		if x.Time != 0 {
+			s.Collected = time.UnixMicro(int64(x.Time)).UTC()
+		}
+		all, err := checkpoint.List(ctx, c.n.store)
+		for _, id := range all {
+			s.Checkpoints = append(s.Checkpoints, id.Key())
+		}
+		return err
+	})
+	return s, err
+}
+
+func (c *collector) self() api.GCNode {
+	queued := len(c.started) > 0
+	running, lastErr := c.n.gc.Status()
+	me := api.GCNode{Name: c.n.member.Name(), Running: running || queued, Requests: c.n.requests.rates(c.n.store)}
+	if lastErr != nil {
+		me.LastError = lastErr.Error()
+	}
+	return me
+}
+
+// nodes returns the status of every member, by name.
+func (c *collector) nodes(ctx context.Context) []api.GCNode {
+	var others []*fsm.Node
+	c.n.member.View(func(m *fsm.State) {
+		for x := range m.Nodes() {
+			if !x.Removed && x.Identity != c.n.member.Identity() && c.n.service != nil {
+				others = append(others, x)
+			}
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, askNodePatience)
+	defer cancel()
+	all := make([]api.GCNode, len(others))
+	var wg sync.WaitGroup
+	for i, x := range others {
+		wg.Go(func() {
+			var err error
+			if all[i], err = c.askNode(ctx, x); err != nil {
+				all[i] = api.GCNode{Name: x.Name, Unreachable: err.Error()}
+			}
+		})
+	}
+	wg.Wait()
+	all = append(all, c.self())
+	slices.SortFunc(all, func(a, b api.GCNode) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+func (c *collector) askNode(ctx context.Context, x *fsm.Node) (api.GCNode, error) {
+	at, err := c.n.service.remotes.at(ctx, x.GRPC)
+	if err != nil {
+		return api.GCNode{}, err
+	}
+	s, err := at.GCStatus(ctx)
+	if err != nil {
+		return api.GCNode{}, err
+	}
+	if len(s.Nodes) != 1 || s.Nodes[0].Name != x.Name {
+		return api.GCNode{}, fmt.Errorf("another node answers at %s", x.GRPC)
+	}
+	return s.Nodes[0], nil
+}
+
+// survey runs f on a forecast of the metadata.
+func (c *collector) survey(ctx context.Context, f func(context.Context, survey.Source) error) error {
+	return c.do(ctx, func(ctx context.Context) error {
+		select {
+		case c.surveys <- struct{}{}:
+			defer func() { <-c.surveys }()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		src, err := c.n.gc.Forecast(ctx)
+		if err != nil {
+			return err
+		}
+		return f(ctx, src)
+	})
+}
+
+// PlanGC implements api.Collector.
+func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (p api.GCPlan, err error) {
+	var stopped error // the caller's own, which it gets back unchanged
+	err = c.survey(ctx, func(ctx context.Context, src survey.Source) (err error) {
+		p, err = survey.Plan(ctx, src, func(o api.Garbage) error {
+			if each != nil {
+				stopped = each(o)
+			}
+			return stopped
+		})
+		return err
+	})
+	if err != nil {
+		return api.GCPlan{}, cmp.Or(stopped, err)
+	}
+	return p, nil
+}
+
+// Usage implements api.Collector.
+func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err error) {
+	err = c.survey(ctx, func(ctx context.Context, src survey.Source) (err error) {
+		var sum api.RequestRates
+		var missing []string
+		for _, x := range c.nodes(ctx) {
+			r := x.Requests
+			sum = api.RequestRates{Create: sum.Create + r.Create, Read: sum.Read + r.Read, List: sum.List + r.List, Delete: sum.Delete + r.Delete}
+			if x.Unreachable != "" {
+				missing = append(missing, fmt.Sprintf("the requests of node %s: %s", x.Name, x.Unreachable))
+			}
+		}
+		// Appends are averaged over an hour too, unless the node and all logs are younger.
+		age := time.Since(c.n.started)
+		for l := range src.State.Logs("") {
+			age = max(age, time.Since(time.UnixMicro(int64(l.Created))))
+		}
+		if u, err = survey.Usage(ctx, src, prefix, sum, min(max(age, rateWindowMin), rateWindow)); err != nil {
+			return err
+		}
+		u.Bucket, u.Skipped = c.n.store.URL(), append(u.Skipped, missing...)
+		return nil
+	})
+	return u, err
 }

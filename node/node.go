@@ -42,6 +42,7 @@ type Node struct {
 
 	measurements measurements
 	collector    collector
+	requests     requestHistory
 
 	closers  []func(context.Context) error // in the order of opening; ctx ends with the close timeout
 	draining context.Context               // ends when Close begins
@@ -69,7 +70,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
 	n := &Node{cfg: c, started: time.Now(), ready: make(chan struct{}), measurements: measurements{swept: make(chan struct{})}}
-	n.collector.n = n
+	n.collector.init(n)
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
 	defer func() {
@@ -90,6 +91,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := n.openGC(); err != nil {
 		return nil, err
 	}
+	n.sampleRequests()
 	close(n.ready)
 	if n.service != nil {
 		n.openService()

@@ -35,7 +35,7 @@ type remote struct {
 func (r *remotes) init(n *Node) { r.n, r.all = n, make(map[string]*remote) }
 
 // at returns the log service of the node at an address.
-func (r *remotes) at(ctx context.Context, addr string) (api.Service, error) {
+func (r *remotes) at(ctx context.Context, addr string) (*client.Service, error) {
 	r.mu.Lock()
 	if r.closed {
 		r.mu.Unlock()

@@ -34,6 +34,7 @@ var table = []row{
 	{logv1.ErrorReason_ERROR_REASON_EXISTS, codes.AlreadyExists, api.ErrExists},
 	{logv1.ErrorReason_ERROR_REASON_UNKNOWN_PRODUCER, codes.FailedPrecondition, api.ErrUnknownProducer},
 	{logv1.ErrorReason_ERROR_REASON_STORED, codes.FailedPrecondition, api.ErrStored},
+	{logv1.ErrorReason_ERROR_REASON_GC_PAUSED, codes.FailedPrecondition, api.ErrGCPaused},
 	{logv1.ErrorReason_ERROR_REASON_INVALID, codes.InvalidArgument, api.ErrInvalid},
 	{logv1.ErrorReason_ERROR_REASON_FORBIDDEN, codes.PermissionDenied, api.ErrForbidden},
 	{logv1.ErrorReason_ERROR_REASON_CLOSING, codes.Unavailable, api.ErrClosed},

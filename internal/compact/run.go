@@ -122,11 +122,16 @@ func (r *run) addLive(s *stay, row fragment.Row, now fragment.Micros) {
 	if row.Lost {
 		return
 	}
-	live := uint64(row.Length) * uint64(row.End()-max(row.First, s.meta.First)) / row.Count
+	live := liveBytes(row, s.meta.First)
 	o := r.object(row.Object())
 	o.slices, o.rowBytes, o.live = o.slices+1, o.rowBytes+uint64(row.Length), o.live+live
 	o.lasting = o.lasting || !expiresSoon(s.meta, row, now)
 	r.live += live
+}
+
+// liveBytes estimates the bytes of a row from LSN first on, as if its entries were of one size.
+func liveBytes(row fragment.Row, first fragment.LSN) uint64 {
+	return uint64(row.Length) * uint64(row.End()-max(row.First, first)) / row.Count
 }
 
 func (r *run) object(id fragment.ObjectID) *object {

@@ -10,7 +10,6 @@ package gc
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"log/slog"
 	"sync"
@@ -24,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/collect"
 	"github.com/wpd-io/wpd/internal/compact"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
@@ -54,7 +54,7 @@ type Config struct {
 }
 
 // ErrPaused refuses a cycle while collection is paused.
-var ErrPaused = errors.New("garbage collection is paused: wpd gc resume lets it go on")
+var ErrPaused = api.ErrGCPaused
 
 // Report says what a cycle did.
 type Report struct {
@@ -115,18 +115,34 @@ func (s *Service) Run(ctx context.Context) {
 // Collect does a whole cycle for the whole cluster now, and returns when the space is free.
 // Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
 func (s *Service) Collect(ctx context.Context) (Report, error) {
-	if err := s.cfg.Meta.Confirm(ctx); err != nil {
-		return Report{}, err
-	}
-	if err := cmp.Or(s.require(), s.unlessPaused()); err != nil {
+	if err := s.CanCollect(ctx); err != nil {
 		return Report{}, err
 	}
 	return s.cycle(ctx, s.whole)
 }
 
+// CanCollect returns the error with which Collect would refuse to begin.
+func (s *Service) CanCollect(ctx context.Context) error {
+	if err := s.Confirm(ctx); err != nil {
+		return err
+	}
+	return s.unlessPaused()
+}
+
+// Confirm brings this node's metadata up to date. Errors: *fsm.LevelError.
+func (s *Service) Confirm(ctx context.Context) error {
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
+		return err
+	}
+	return s.require()
+}
+
 // SetPaused pauses or resumes compaction and deletion on all nodes. Requests that are
 // under way complete. Errors: *fsm.LevelError.
 func (s *Service) SetPaused(ctx context.Context, paused bool) error {
+	if err := s.Confirm(ctx); err != nil {
+		return err
+	}
 	_, err := s.cfg.Meta.Propose(ctx, fsm.NewPauseCollection(paused))
 	return err
 }

@@ -149,14 +149,14 @@ func (a *Admin) Verify(ctx context.Context, progress func(objects, bytes uint64)
 // receive makes a call that is answered by a stream, and passes on what comes
 // until the end, or until take returns an error; io.EOF only ends it.
 func receive[Q, M any](ctx context.Context, a *Admin, q Q, call func(adminv1.AdminServiceClient, context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error), take func(*M) error) error {
-	return receiveFrom(ctx, a, q, func(c *conn) adminv1.AdminServiceClient { return c.admin }, call, take)
+	return receiveFrom(ctx, a.pool, q, func(c *conn) adminv1.AdminServiceClient { return c.admin }, call, take)
 }
 
 // receiveFrom is receive, from any service of a node.
-func receiveFrom[C, Q, M any](ctx context.Context, a *Admin, q Q, of func(*conn) C, call func(C, context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error), take func(*M) error) error {
+func receiveFrom[C, Q, M any](ctx context.Context, p *pool, q Q, of func(*conn) C, call func(C, context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[M], error), take func(*M) error) error {
 	// The options of a call are not for a stream that is left before its end:
 	// they are set when gRPC notices that, which nobody waits for.
-	_, err := a.pool.once(ctx, harmless, func(ctx context.Context, c *conn, _ ...grpc.CallOption) error {
+	_, err := p.once(ctx, harmless, func(ctx context.Context, c *conn, _ ...grpc.CallOption) error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		s, err := call(of(c), ctx, q)

@@ -41,7 +41,7 @@ func (a *Admin) MoveLog(ctx context.Context, log, node string) (from string, err
 // for progress is nobody. Errors: ErrNotFound, ErrForbidden.
 func (a *Admin) DrainNode(ctx context.Context, node string, progress func(left uint64)) error {
 	safe := false
-	err := receiveFrom(ctx, a, &adminv1.DrainNodeRequest{NodeId: node}, clusterOf, adminv1.ClusterServiceClient.DrainNode,
+	err := receiveFrom(ctx, a.pool, &adminv1.DrainNodeRequest{NodeId: node}, clusterOf, adminv1.ClusterServiceClient.DrainNode,
 		func(m *adminv1.DrainNodeResponse) error {
 			if safe = m.GetSafe(); !safe && progress != nil {
 				progress(m.GetLogsLeft())
@@ -76,7 +76,7 @@ func (a *Admin) TransferLeader(ctx context.Context, node string) (leader string,
 
 // SaveSnapshot writes the cluster's metadata to w.
 func (a *Admin) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	return receiveFrom(ctx, a, &adminv1.SaveSnapshotRequest{}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
+	return receiveFrom(ctx, a.pool, &adminv1.SaveSnapshotRequest{}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
 		func(m *adminv1.SaveSnapshotResponse) error {
 			_, err := w.Write(m.GetData())
 			return err

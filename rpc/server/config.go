@@ -60,10 +60,11 @@ type Measuring interface {
 
 // Config is what a Server works with.
 type Config struct {
-	Logs      Logs    // required
-	Admin     Admin   // nil: there is no AdminService
-	Cluster   Cluster // nil: there is no ClusterService; needs Admin
-	ClusterID string  // UUID of the cluster; required
+	Logs      Logs          // required
+	Admin     Admin         // nil: there is no AdminService
+	Cluster   Cluster       // nil: there is no ClusterService; needs Admin
+	Collector api.Collector // nil: there is no GCService; needs Admin
+	ClusterID string        // UUID of the cluster; required
 	NodeID    string
 	Version   string // of the program, for people
 	// Addr is where the node tells others that it serves, host:port; empty:

@@ -118,6 +118,9 @@ func New(c Config) (*Server, error) {
 		if c.Cluster != nil {
 			adminv1.RegisterClusterServiceServer(r, &clusterService{admin: admin, cluster: c.Cluster})
 		}
+		if c.Collector != nil {
+			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector})
+		}
 	}
 	if c.Register != nil {
 		c.Register(registrar{Server: s.grpc, s: s, peers: true})

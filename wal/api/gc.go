@@ -1,14 +1,66 @@
 package api
 
-import "context"
+import (
+	"context"
+	"errors"
+	"time"
 
-// Collector is the optional part of a Service that frees space. Any node serves it for the
-// whole cluster.
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// ErrGCPaused refuses a cycle while garbage collection is paused. Nothing was done.
+var ErrGCPaused = errors.New("garbage collection is paused")
+
+// Collector is the optional part of a Service that frees space and accounts for it. Any node
+// serves it for the whole cluster. Below feature level 2, every method returns a *LevelError.
 type Collector interface {
+	// GCStatus returns the state of garbage collection. It asks every node.
+	GCStatus(ctx context.Context) (GCStatus, error)
+	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
+	SetGCPaused(ctx context.Context, paused bool) error
 	// RunGC does a whole cycle of retention, compaction and collection, and returns when the
-	// space is free. The cycle stops when ctx ends or the node closes; what it did stays done.
+	// space is free. The cycle stops when ctx ends or the node closes. What it did stays
+	// done, and is in the report if it failed. Errors: ErrGCPaused.
 	RunGC(ctx context.Context) (GCReport, error)
+	// StartGC begins the same cycle, and does not wait for it. Errors: ErrGCPaused.
+	StartGC(ctx context.Context) error
+	// PlanGC calls each for every object that a whole cycle would delete now, and changes
+	// nothing. each may be nil. Its error ends the call, and is returned.
+	PlanGC(ctx context.Context, each func(Garbage) error) (GCPlan, error)
+	// Usage returns what the bucket holds and how often it is asked: in total, and for
+	// each log whose name starts with prefix.
+	Usage(ctx context.Context, prefix string) (Usage, error)
 }
+
+// GCStatus is the state of garbage collection in a cluster.
+type GCStatus struct {
+	Paused bool
+	// Pending says that the metadata have changed since the last collection point, so that
+	// the next cycles may have something to delete.
+	Pending bool
+	// Collected is when the last collection ended; zero if none has.
+	Collected time.Time
+	// DeletedObjects and DeletedBytes count what all collections have deleted.
+	DeletedObjects, DeletedBytes uint64
+	// Checkpoints are the keys of the metadata checkpoints in the bucket, the oldest first.
+	Checkpoints []string
+	Nodes       []GCNode // by name
+}
+
+// GCNode is one node's part of a GCStatus.
+type GCNode struct {
+	Name string
+	// Unreachable says why the node did not answer. If it is set, the rest is zero.
+	Unreachable string
+	Running     bool   // a cycle runs on the node
+	LastError   string // why its last cycle failed; empty if it did not
+	// Requests is how often the node has asked the bucket lately.
+	Requests RequestRates
+}
+
+// RequestRates are requests to the bucket per hour, averaged over the last hour or, if that is
+// shorter, over the time since the node started.
+type RequestRates struct{ Create, Read, List, Delete float64 }
 
 // GCReport says what a cycle did.
 type GCReport struct {
@@ -19,4 +71,58 @@ type GCReport struct {
 	// DeletedObjects and DeletedBytes count what left the bucket. The bucket shrank by about
 	// DeletedBytes - WrittenBytes.
 	DeletedObjects, DeletedBytes uint64
+}
+
+// Garbage is an object that a cycle would delete.
+type Garbage struct {
+	Key    string
+	Reason string // for people
+	Bytes  uint64
+	// CopiedBytes estimates how much of it is live. Compaction copies that first.
+	CopiedBytes uint64
+}
+
+// GCPlan sums up what a cycle would delete. The bucket would shrink by about Bytes - CopiedBytes.
+type GCPlan struct {
+	Objects, Bytes, CopiedBytes uint64
+	// Skipped says which parts of the bucket could not be judged, because they are damaged.
+	// It has the first hundred.
+	Skipped []string
+}
+
+// Space is what a log, or the whole cluster, takes in the bucket.
+type Space struct {
+	// Bytes is the size of its objects, or of its share of them. For objects that a cycle would
+	// keep, it is computed from the indexes and leaves out their directories.
+	Bytes uint64
+	// LiveBytes is the size of the batches that are neither trimmed nor expired, as stored.
+	LiveBytes uint64
+	// ReclaimableBytes is by how much a whole cycle would lower Bytes.
+	ReclaimableBytes uint64
+	// Objects counts an object for every log that has entries in it, and once in the total.
+	Objects uint64
+}
+
+// Usage is what a cluster takes of its bucket.
+type Usage struct {
+	Bucket string // its URL, without secrets
+	// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs and
+	// objects that wait to be deleted.
+	Space
+	// ReclaimableObjects is how many objects a whole cycle would delete.
+	ReclaimableObjects uint64
+	Requests           RequestRates // of all nodes that answered
+	Logs               []LogUsage   // by name
+	// Skipped says what the figures leave out: damaged parts of the bucket, and nodes that did not answer.
+	Skipped []string
+}
+
+// LogUsage is one log's part of a Usage.
+type LogUsage struct {
+	Name string
+	ID   fragment.LogID
+	Space
+	// CreatesPerHour estimates the log's share of Usage.Requests.Create. A fragment is
+	// divided equally among the logs in it. Other requests are not attributed to logs.
+	CreatesPerHour float64
 }

@@ -108,6 +108,7 @@ var kinds = []kind{
 	{IsType[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
 	{IsType[*wpd.StaleError], Conflict, "try again"},
 	{IsType[*wpd.HeldError], Conflict, "wpd log show lists the holds of a log"},
+	{anyOf(wpd.ErrGCPaused), Conflict, "wpd gc resume"},
 	{IsType[*wpd.LevelError], Conflict, "wpd cluster upgrade"},
 	{IsType[*fsm.LevelError], Conflict, "wpd cluster upgrade"},
 	{IsType[*cluster.LockedError], Conflict, "stop that process, or use another --data-dir"},

@@ -586,7 +586,9 @@ type Stats struct {
 	AckP99Micros uint64 `protobuf:"varint,18,opt,name=ack_p99_micros,json=ackP99Micros,proto3" json:"ack_p99_micros,omitempty"`
 	AckMaxMicros uint64 `protobuf:"varint,19,opt,name=ack_max_micros,json=ackMaxMicros,proto3" json:"ack_max_micros,omitempty"`
 	// Most memory that the process ever had resident.
-	RssPeakBytes  uint64 `protobuf:"varint,20,opt,name=rss_peak_bytes,json=rssPeakBytes,proto3" json:"rss_peak_bytes,omitempty"`
+	RssPeakBytes uint64 `protobuf:"varint,20,opt,name=rss_peak_bytes,json=rssPeakBytes,proto3" json:"rss_peak_bytes,omitempty"`
+	// Requests to the bucket. Not set by nodes that do not count them.
+	Requests      *RequestCounts `protobuf:"bytes,21,opt,name=requests,proto3" json:"requests,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +763,83 @@ func (x *Stats) GetRssPeakBytes() uint64 {
 	return 0
 }
 
+func (x *Stats) GetRequests() *RequestCounts {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+// RequestCounts are attempts at the bucket, by kind. A listing counts once,
+// however many pages it has.
+type RequestCounts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Create        uint64                 `protobuf:"varint,1,opt,name=create,proto3" json:"create,omitempty"`
+	Read          uint64                 `protobuf:"varint,2,opt,name=read,proto3" json:"read,omitempty"`
+	List          uint64                 `protobuf:"varint,3,opt,name=list,proto3" json:"list,omitempty"`
+	Delete        uint64                 `protobuf:"varint,4,opt,name=delete,proto3" json:"delete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestCounts) Reset() {
+	*x = RequestCounts{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestCounts) ProtoMessage() {}
+
+func (x *RequestCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestCounts.ProtoReflect.Descriptor instead.
+func (*RequestCounts) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RequestCounts) GetCreate() uint64 {
+	if x != nil {
+		return x.Create
+	}
+	return 0
+}
+
+func (x *RequestCounts) GetRead() uint64 {
+	if x != nil {
+		return x.Read
+	}
+	return 0
+}
+
+func (x *RequestCounts) GetList() uint64 {
+	if x != nil {
+		return x.List
+	}
+	return 0
+}
+
+func (x *RequestCounts) GetDelete() uint64 {
+	if x != nil {
+		return x.Delete
+	}
+	return 0
+}
+
 type WatchStatsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 100 ms to an hour; 0: a second.
@@ -771,7 +850,7 @@ type WatchStatsRequest struct {
 
 func (x *WatchStatsRequest) Reset() {
 	*x = WatchStatsRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +862,7 @@ func (x *WatchStatsRequest) String() string {
 func (*WatchStatsRequest) ProtoMessage() {}
 
 func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +875,7 @@ func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsRequest.ProtoReflect.Descriptor instead.
 func (*WatchStatsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WatchStatsRequest) GetIntervalMicros() uint64 {
@@ -815,7 +894,7 @@ type WatchStatsResponse struct {
 
 func (x *WatchStatsResponse) Reset() {
 	*x = WatchStatsResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +906,7 @@ func (x *WatchStatsResponse) String() string {
 func (*WatchStatsResponse) ProtoMessage() {}
 
 func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +919,7 @@ func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsResponse.ProtoReflect.Descriptor instead.
 func (*WatchStatsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WatchStatsResponse) GetStats() *Stats {
@@ -858,7 +937,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +949,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +962,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 type GetConfigResponse struct {
@@ -895,7 +974,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +986,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +999,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -943,7 +1022,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1034,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1047,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Setting) GetKey() string {
@@ -1002,7 +1081,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1093,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1106,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -1047,7 +1126,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1138,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1151,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -1092,7 +1171,7 @@ type ReadObjectRequest struct {
 
 func (x *ReadObjectRequest) Reset() {
 	*x = ReadObjectRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1183,7 @@ func (x *ReadObjectRequest) String() string {
 func (*ReadObjectRequest) ProtoMessage() {}
 
 func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1196,7 @@ func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectRequest.ProtoReflect.Descriptor instead.
 func (*ReadObjectRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadObjectRequest) GetKey() string {
@@ -1139,7 +1218,7 @@ type ReadObjectResponse struct {
 
 func (x *ReadObjectResponse) Reset() {
 	*x = ReadObjectResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1230,7 @@ func (x *ReadObjectResponse) String() string {
 func (*ReadObjectResponse) ProtoMessage() {}
 
 func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1243,7 @@ func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectResponse.ProtoReflect.Descriptor instead.
 func (*ReadObjectResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadObjectResponse) GetSize() uint64 {
@@ -1189,7 +1268,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1201,7 +1280,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1214,7 +1293,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 type VerifyResponse struct {
@@ -1230,7 +1309,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1321,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1334,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *VerifyResponse) GetKind() isVerifyResponse_Kind {
@@ -1310,7 +1389,7 @@ type VerifyProgress struct {
 
 func (x *VerifyProgress) Reset() {
 	*x = VerifyProgress{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1322,7 +1401,7 @@ func (x *VerifyProgress) String() string {
 func (*VerifyProgress) ProtoMessage() {}
 
 func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1335,7 +1414,7 @@ func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyProgress.ProtoReflect.Descriptor instead.
 func (*VerifyProgress) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *VerifyProgress) GetObjects() uint64 {
@@ -1366,7 +1445,7 @@ type MeasureRawRequest struct {
 
 func (x *MeasureRawRequest) Reset() {
 	*x = MeasureRawRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1457,7 @@ func (x *MeasureRawRequest) String() string {
 func (*MeasureRawRequest) ProtoMessage() {}
 
 func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1470,7 @@ func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRawRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MeasureRawRequest) GetObjectBytes() uint32 {
@@ -1431,7 +1510,7 @@ type MeasureRawResponse struct {
 
 func (x *MeasureRawResponse) Reset() {
 	*x = MeasureRawResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1522,7 @@ func (x *MeasureRawResponse) String() string {
 func (*MeasureRawResponse) ProtoMessage() {}
 
 func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1535,7 @@ func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawResponse.ProtoReflect.Descriptor instead.
 func (*MeasureRawResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MeasureRawResponse) GetElapsedMicros() uint64 {
@@ -1544,7 +1623,7 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\fsince_micros\x18\t \x01(\x03R\vsinceMicros\"2\n" +
 	"\bListener\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
-	"\x04addr\x18\x02 \x01(\tR\x04addr\"\xcd\x05\n" +
+	"\x04addr\x18\x02 \x01(\tR\x04addr\"\x86\x06\n" +
 	"\x05Stats\x12\x1d\n" +
 	"\n" +
 	"now_micros\x18\x01 \x01(\x03R\tnowMicros\x12)\n" +
@@ -1571,7 +1650,13 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x0eack_p50_micros\x18\x11 \x01(\x04R\fackP50Micros\x12$\n" +
 	"\x0eack_p99_micros\x18\x12 \x01(\x04R\fackP99Micros\x12$\n" +
 	"\x0eack_max_micros\x18\x13 \x01(\x04R\fackMaxMicros\x12$\n" +
-	"\x0erss_peak_bytes\x18\x14 \x01(\x04R\frssPeakBytes\"<\n" +
+	"\x0erss_peak_bytes\x18\x14 \x01(\x04R\frssPeakBytes\x127\n" +
+	"\brequests\x18\x15 \x01(\v2\x1b.wpd.admin.v1.RequestCountsR\brequests\"g\n" +
+	"\rRequestCounts\x12\x16\n" +
+	"\x06create\x18\x01 \x01(\x04R\x06create\x12\x12\n" +
+	"\x04read\x18\x02 \x01(\x04R\x04read\x12\x12\n" +
+	"\x04list\x18\x03 \x01(\x04R\x04list\x12\x16\n" +
+	"\x06delete\x18\x04 \x01(\x04R\x06delete\"<\n" +
 	"\x11WatchStatsRequest\x12'\n" +
 	"\x0finterval_micros\x18\x01 \x01(\x04R\x0eintervalMicros\"?\n" +
 	"\x12WatchStatsResponse\x12)\n" +
@@ -1634,7 +1719,7 @@ func file_wpd_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_admin_proto_rawDescData
 }
 
-var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),    // 0: wpd.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),   // 1: wpd.admin.v1.GetStatusResponse
@@ -1642,48 +1727,50 @@ var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*ScrubProblem)(nil),        // 3: wpd.admin.v1.ScrubProblem
 	(*Listener)(nil),            // 4: wpd.admin.v1.Listener
 	(*Stats)(nil),               // 5: wpd.admin.v1.Stats
-	(*WatchStatsRequest)(nil),   // 6: wpd.admin.v1.WatchStatsRequest
-	(*WatchStatsResponse)(nil),  // 7: wpd.admin.v1.WatchStatsResponse
-	(*GetConfigRequest)(nil),    // 8: wpd.admin.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),   // 9: wpd.admin.v1.GetConfigResponse
-	(*Setting)(nil),             // 10: wpd.admin.v1.Setting
-	(*SetLogLevelRequest)(nil),  // 11: wpd.admin.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil), // 12: wpd.admin.v1.SetLogLevelResponse
-	(*ReadObjectRequest)(nil),   // 13: wpd.admin.v1.ReadObjectRequest
-	(*ReadObjectResponse)(nil),  // 14: wpd.admin.v1.ReadObjectResponse
-	(*VerifyRequest)(nil),       // 15: wpd.admin.v1.VerifyRequest
-	(*VerifyResponse)(nil),      // 16: wpd.admin.v1.VerifyResponse
-	(*VerifyProgress)(nil),      // 17: wpd.admin.v1.VerifyProgress
-	(*MeasureRawRequest)(nil),   // 18: wpd.admin.v1.MeasureRawRequest
-	(*MeasureRawResponse)(nil),  // 19: wpd.admin.v1.MeasureRawResponse
+	(*RequestCounts)(nil),       // 6: wpd.admin.v1.RequestCounts
+	(*WatchStatsRequest)(nil),   // 7: wpd.admin.v1.WatchStatsRequest
+	(*WatchStatsResponse)(nil),  // 8: wpd.admin.v1.WatchStatsResponse
+	(*GetConfigRequest)(nil),    // 9: wpd.admin.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),   // 10: wpd.admin.v1.GetConfigResponse
+	(*Setting)(nil),             // 11: wpd.admin.v1.Setting
+	(*SetLogLevelRequest)(nil),  // 12: wpd.admin.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil), // 13: wpd.admin.v1.SetLogLevelResponse
+	(*ReadObjectRequest)(nil),   // 14: wpd.admin.v1.ReadObjectRequest
+	(*ReadObjectResponse)(nil),  // 15: wpd.admin.v1.ReadObjectResponse
+	(*VerifyRequest)(nil),       // 16: wpd.admin.v1.VerifyRequest
+	(*VerifyResponse)(nil),      // 17: wpd.admin.v1.VerifyResponse
+	(*VerifyProgress)(nil),      // 18: wpd.admin.v1.VerifyProgress
+	(*MeasureRawRequest)(nil),   // 19: wpd.admin.v1.MeasureRawRequest
+	(*MeasureRawResponse)(nil),  // 20: wpd.admin.v1.MeasureRawResponse
 }
 var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
 	4,  // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
 	5,  // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
 	2,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
 	3,  // 3: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	5,  // 4: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	10, // 5: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	17, // 6: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 7: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	6,  // 8: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	8,  // 9: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	11, // 10: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	13, // 11: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	15, // 12: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	18, // 13: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 14: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	7,  // 15: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	9,  // 16: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	12, // 17: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	14, // 18: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	16, // 19: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	19, // 20: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	14, // [14:21] is the sub-list for method output_type
-	7,  // [7:14] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	6,  // 4: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	5,  // 5: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	11, // 6: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	18, // 7: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 8: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	7,  // 9: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	9,  // 10: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	12, // 11: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	14, // 12: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	16, // 13: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	19, // 14: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 15: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	8,  // 16: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	10, // 17: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	13, // 18: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	15, // 19: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	17, // 20: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	20, // 21: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	15, // [15:22] is the sub-list for method output_type
+	8,  // [8:15] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }
@@ -1691,7 +1778,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 	if File_wpd_admin_v1_admin_proto != nil {
 		return
 	}
-	file_wpd_admin_v1_admin_proto_msgTypes[16].OneofWrappers = []any{
+	file_wpd_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{
 		(*VerifyResponse_Progress)(nil),
 		(*VerifyResponse_Report)(nil),
 	}
@@ -1701,7 +1788,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_admin_proto_rawDesc), len(file_wpd_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

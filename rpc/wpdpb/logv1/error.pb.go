@@ -78,6 +78,8 @@ const (
 	ErrorReason_ERROR_REASON_HELD ErrorReason = 23
 	// The cluster's feature level is too low: have, want. UpgradeCluster raises it.
 	ErrorReason_ERROR_REASON_LEVEL ErrorReason = 24
+	// Garbage collection is paused.
+	ErrorReason_ERROR_REASON_GC_PAUSED ErrorReason = 25
 )
 
 // Enum value maps for ErrorReason.
@@ -108,6 +110,7 @@ var (
 		22: "ERROR_REASON_LAG",
 		23: "ERROR_REASON_HELD",
 		24: "ERROR_REASON_LEVEL",
+		25: "ERROR_REASON_GC_PAUSED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":      0,
@@ -135,6 +138,7 @@ var (
 		"ERROR_REASON_LAG":              22,
 		"ERROR_REASON_HELD":             23,
 		"ERROR_REASON_LEVEL":            24,
+		"ERROR_REASON_GC_PAUSED":        25,
 	}
 )
 
@@ -413,7 +417,7 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\n" +
 	"age_micros\x18\x14 \x01(\x04R\tageMicros\x12$\n" +
 	"\x0emax_lag_micros\x18\x15 \x01(\x04R\fmaxLagMicros\x12\x12\n" +
-	"\x04hold\x18\x16 \x01(\tR\x04hold*\xa8\x05\n" +
+	"\x04hold\x18\x16 \x01(\tR\x04hold*\xc4\x05\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERROR_REASON_NOT_FOUND\x10\x01\x12\x18\n" +
@@ -440,7 +444,8 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\x16ERROR_REASON_ELSEWHERE\x10\x15\x12\x14\n" +
 	"\x10ERROR_REASON_LAG\x10\x16\x12\x15\n" +
 	"\x11ERROR_REASON_HELD\x10\x17\x12\x16\n" +
-	"\x12ERROR_REASON_LEVEL\x10\x18B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
+	"\x12ERROR_REASON_LEVEL\x10\x18\x12\x1a\n" +
+	"\x16ERROR_REASON_GC_PAUSED\x10\x19B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
 var (
 	file_wpd_log_v1_error_proto_rawDescOnce sync.Once

@@ -1,0 +1,142 @@
+// Package survey works out what a whole cycle of garbage collection would delete, and what
+// each log takes of the bucket. It changes nothing.
+//
+// It joins two sources: the objects that are dead already (package collect), and a forecast
+// of compaction (package compact). It asks the bucket for the size of every object that would
+// go, as the cycle would. The sizes of the others come from the indexes.
+package survey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/collect"
+	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	readsAtOnce = 32
+	// batchObjects is how many objects wait for their sizes together.
+	batchObjects = 256
+	// skippedMax bounds the messages about damage.
+	skippedMax = 100
+)
+
+// Source is what a survey looks at.
+type Source struct {
+	Store segment.Store
+	// State is a private copy of the metadata, in which retention has trimmed the logs and
+	// chains are retired, as at the start of a cycle.
+	State *fsm.State
+	// Copied names the committed metadata that State was made from.
+	Copied checkpoint.ID
+}
+
+// Plan calls each for every object that a whole cycle would delete.
+func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.GCPlan, err error) {
+	p.Skipped, err = walk(ctx, src, func(o object) error {
+		if o.Fate == compact.Kept {
+			return nil
+		}
+		p.Objects, p.Bytes, p.CopiedBytes = p.Objects+1, p.Bytes+o.size, p.CopiedBytes+o.Live
+		return each(api.Garbage{Key: o.Key, Reason: string(o.Fate), Bytes: o.size, CopiedBytes: o.Live})
+	})
+	return p, err
+}
+
+// object is a forecast with the object's size, which is exact unless the object is kept.
+type object struct {
+	compact.Forecast
+	size uint64
+}
+
+// walker hands objects to visit in order, once their sizes are known.
+type walker struct {
+	Source
+	visit   func(object) error
+	batch   []object
+	skipped []string
+}
+
+// walk visits the objects that hold entries or indexes, and all garbage. It returns messages
+// about what it could not judge.
+func walk(ctx context.Context, src Source, visit func(object) error) (skipped []string, err error) {
+	w := &walker{Source: src, visit: visit}
+	chains := compact.Survey{
+		Store: src.Store, State: src.State, Applied: src.Copied.Index, Damaged: w.skip,
+		Visit: func(f compact.Forecast) error { return w.add(ctx, f) },
+	}
+	for c := range src.State.Chains() {
+		if err := chains.Chain(ctx, c); err != nil {
+			return nil, err
+		}
+	}
+	for o, err := range collect.Garbage(ctx, src.Store, src.State) {
+		if _, lost := errors.AsType[*collect.IndexError](err); lost {
+			w.skip(err)
+			continue
+		}
+		if err == nil {
+			err = w.add(ctx, compact.Forecast{Key: o.Key, Fate: compact.Fate(o.Reason)})
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	if err := w.flush(ctx); err != nil || len(w.skipped) == 0 {
+		return nil, err
+	}
+	// What looks like damage may have been collected since the metadata were copied.
+	if err := checkpoint.CheckFresh(ctx, src.Store, src.Copied); err != nil {
+		return nil, fmt.Errorf("objects were missing during the survey: %w", err)
+	}
+	return w.skipped, nil
+}
+
+func (w *walker) skip(err error) {
+	if len(w.skipped) < skippedMax {
+		w.skipped = append(w.skipped, err.Error())
+	}
+}
+
+func (w *walker) add(ctx context.Context, f compact.Forecast) error {
+	if w.batch = append(w.batch, object{f, f.Bytes}); len(w.batch) < batchObjects {
+		return nil
+	}
+	return w.flush(ctx)
+}
+
+func (w *walker) flush(ctx context.Context) error {
+	g, reading := errgroup.WithContext(ctx)
+	g.SetLimit(readsAtOnce)
+	cluster := w.State.Cluster().ID
+	for i := range w.batch {
+		if o := &w.batch[i]; o.Fate != compact.Kept {
+			g.Go(func() error {
+				size, deletable, err := collect.Inspect(reading, w.Store, cluster, o.Key)
+				if o.size = uint64(size); !deletable {
+					o.Fate = compact.Kept // a gap, or an object that is damaged or gone
+				}
+				o.size = max(o.size, o.Live)
+				return err
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	for _, o := range w.batch {
+		if err := w.visit(o); err != nil {
+			return err
+		}
+	}
+	w.batch = w.batch[:0]
+	return nil
+}

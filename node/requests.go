@@ -1,0 +1,60 @@
+package node
+
+import (
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// Request rates are averages over rateWindow, or over the node's life if that is shorter.
+	// rateWindowMin keeps a few requests after a start from looking like a high rate.
+	rateWindow    = time.Hour
+	rateWindowMin = time.Minute
+	sampleEvery   = 5 * time.Minute
+)
+
+// requestHistory remembers the bucket's request counters over the last hour.
+type requestHistory struct {
+	mu      sync.Mutex
+	samples []requestSample // the oldest first; never empty once the node is open
+}
+
+type requestSample struct {
+	at time.Time
+	blobstore.Requests
+}
+
+// sampleRequests keeps the history until the node closes. The requests of the start are left out.
+func (n *Node) sampleRequests() {
+	n.requests.add(n.store.Requests())
+	n.wg.Go(func() {
+		for retry.Sleep(n.draining, sampleEvery) == nil {
+			n.requests.add(n.store.Requests())
+		}
+	})
+}
+
+func (h *requestHistory) add(r blobstore.Requests) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.samples = append(h.samples, requestSample{time.Now(), r})
+	for time.Since(h.samples[0].at) >= rateWindow {
+		h.samples = h.samples[1:]
+	}
+}
+
+// rates returns the requests per hour since the oldest sample.
+func (h *requestHistory) rates(store *blobstore.Bucket) api.RequestRates {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now, then := store.Requests(), h.samples[0]
+	hours := max(time.Since(then.at), rateWindowMin).Hours()
+	return api.RequestRates{
+		Create: float64(now.Create-then.Create) / hours, Read: float64(now.Read-then.Read) / hours,
+		List: float64(now.List-then.List) / hours, Delete: float64(now.Delete-then.Delete) / hours,
+	}
+}
