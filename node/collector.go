@@ -112,7 +112,7 @@ func (c *collector) RunGC(ctx context.Context) (report api.GCReport, err error) 
 	err = c.do(ctx, func(ctx context.Context) error {
 		r, err := c.n.gc.Collect(ctx)
 		report = api.GCReport{
-			Compactions: r.Compaction.Jobs, ReadBytes: r.Compaction.ReadBytes, WrittenBytes: r.Compaction.WrittenBytes,
+			TrimmedLogs: r.Trimmed, Compactions: r.Compaction.Jobs, ReadBytes: r.Compaction.ReadBytes, WrittenBytes: r.Compaction.WrittenBytes,
 			RetiredChains: r.Retired, DeletedObjects: r.Deleted.Objects, DeletedBytes: r.Deleted.Bytes,
 		}
 		return err
@@ -233,7 +233,7 @@ func (c *collector) survey(ctx context.Context, f func(context.Context, survey.S
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		src, err := c.n.gc.Forecast(ctx)
+		src, err := c.n.gc.Forecast(ctx, c.n.retention.Plan)
 		if err != nil {
 			return err
 		}

@@ -55,6 +55,7 @@ Exit codes:
 	addGroup(root, "Logs and entries", newLogCommand(), newAppendCommand(), newReadCommand(), newTailCommand())
 	addGroup(root, "Servers", newDevCommand(), newServeCommand(), newConfigCommand(),
 		newStatusCommand(), newHealthCommand(), newStatCommand())
+	addGroup(root, "Space and cost", newDuCommand(), newGCCommand())
 	addGroup(root, "Clusters", newClusterCommand(), newBackupCommand())
 	addGroup(root, "Trying and checking", demo.NewCommand(), bench.NewCommand(), newDoctorCommand(), newVerifyCommand(), newInspectCommand())
 	root.AddCommand(newVersionCommand(), newManCommand(), demo.NewIngestCommand(), newDoctorRacerCommand())

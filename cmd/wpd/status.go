@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -47,6 +48,7 @@ type nodeStatus struct {
 	Scrub       *scrubStatus   `json:"scrub,omitempty"`
 	Totals      statusTotals   `json:"since_start"`
 	Rates       rates          `json:"now"`
+	Cost        *requestCost   `json:"cost,omitempty"`
 }
 
 type listenerJSON struct {
@@ -70,12 +72,16 @@ type statusTotals struct {
 }
 
 func newStatusCommand() *cobra.Command {
+	var prices []string
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show a summary of a node",
 		Long: `Show a node's identity, state, storage locations and current activity. Rates are
-measured over half a second. The command also lists the objects that the node's scrub
-found damaged, missing or not written by wpd, each with the entries lost with it.`,
+measured over half a second. The cost is that of this node's requests to the bucket for
+a month at that rate, at list prices; wpd du has the whole cluster's, with storage.
+
+The command also lists the objects that the node's scrub found damaged, missing or not
+written by wpd, each with the entries lost with it.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,
@@ -85,7 +91,7 @@ found damaged, missing or not written by wpd, each with the entries lost with it
 				return err
 			}
 			defer func() { err = connect.JoinDone(err, done) }()
-			s, err := readStatus(ctx, a)
+			s, err := readStatus(ctx, a, prices...)
 			if err != nil {
 				return err
 			}
@@ -93,11 +99,12 @@ found damaged, missing or not written by wpd, each with the entries lost with it
 		},
 	}
 	connect.AddServerFlags(cmd)
+	addPricesFlag(cmd, &prices)
 	return cmd
 }
 
 // readStatus asks a node how it is, and looks on for a while.
-func readStatus(ctx context.Context, a nodeAdmin) (*nodeStatus, error) {
+func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus, error) {
 	var first, last *adminv1.Stats
 	for s, err := range a.WatchStats(ctx, statusRateTime) {
 		if err != nil {
@@ -116,7 +123,13 @@ func readStatus(ctx context.Context, a nodeAdmin) (*nodeStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	return statusOf(s, ratesOf(first, last)), nil
+	p, err := price.Of(s.GetBucket(), prices)
+	if err != nil {
+		return nil, err
+	}
+	n := statusOf(s, ratesOf(first, last))
+	n.Cost = costOf(first, last, p)
+	return n, nil
 }
 
 func statusOf(s *adminv1.GetStatusResponse, r rates) *nodeStatus {
@@ -187,6 +200,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	line("now", "%s entries/s, %s MB/s, %s creates/s%s; %s in flight", output.Count(int64(r.EntriesPerS+0.5)), output.Digits(r.MBPerS), output.Digits(r.CreatesPerS), ack, output.Size(int64(r.InFlight)))
 	line("", "%s of writers, %s of readers, read %s MB/s", output.Plural(int(r.Appenders), "stream"), output.Plural(int(r.Readers), "stream"), output.Digits(r.ReadMBPerS))
+	if s.Cost != nil {
+		line("cost", "%s", s.Cost.text(ink))
+	}
 	if s.Scrub != nil {
 		name := "scrub"
 		for _, l := range s.Scrub.lines(ink) {

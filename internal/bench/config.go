@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/price"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -46,7 +47,7 @@ type benchConfig struct {
 	profile   string // files for profiles of one measured part start with this; "": none
 	compare   string // file with earlier results; "": none
 
-	prices     []string // see pricesOf
+	prices     []string // see price.Of
 	rawFastest bool     // look for rawAtOnce before the first round
 	// rawAtOnce is how many raw requests at once the store serves fastest; 0: not
 	// looked for, see window and readAhead.
@@ -110,7 +111,7 @@ func (c *benchConfig) addLoadFlags(f *pflag.FlagSet) {
 	f.IntVar(&c.logs, "logs", 1, "number of logs, used in turn")
 	f.IntVar(&c.rounds, "rounds", 5, "number of rounds; each measures wpd and the raw limit, and results are medians")
 	f.BoolVar(&c.rawFastest, "raw-fastest", false, "measure the raw limit at the store's fastest concurrency, found by trial, instead of --window")
-	f.StringSliceVar(&c.prices, "prices", nil, "list prices: s3, azblob, gs, or KIND=USD per 1,000 requests, for example create=0.0054,read=0.00043 (default: those of the bucket's provider)")
+	price.AddFlag(f, &c.prices)
 	f.DurationVar(&c.warmup, "warmup", 500*time.Millisecond, "warm-up time for wpd and for the raw limit, before the first round")
 }
 
@@ -143,7 +144,7 @@ func (c *benchConfig) validate() error {
 	case (c.bucket == "") != (c.dataDir == "") && !strings.HasPrefix(c.bucket, "mem:"):
 		return errors.New("--bucket and --data-dir go together")
 	}
-	if _, err := pricesOf("", c.prices); err != nil {
+	if _, err := price.Of("", c.prices); err != nil {
 		return err
 	}
 	if c.bytes == 0 && c.entries == 0 && c.duration == 0 {

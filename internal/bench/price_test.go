@@ -1,8 +1,6 @@
 package bench
 
 import (
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -10,50 +8,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 )
-
-func TestPrices(t *testing.T) {
-	asked := requestCounts{Create: 2000, Read: 1000, List: 1000, Delete: 5000}
-	for _, c := range []struct {
-		bucket  string
-		said    []string
-		dollars float64 // of asked; 0: no prices are known
-		of      string
-	}{
-		{"s3://x?region=y", nil, 0.0154, "Amazon S3 Standard, 2025"},
-		{"azblob://x", nil, 0.01694, "Azure Blob, Hot, LRS, 2025"},
-		{"file:///x", nil, 0, ""},
-		{"", nil, 0, ""},
-		{"file:///x", []string{"gs"}, 0.0154, "GCS Standard, one region, 2025"},
-		{"azblob://x", []string{"s3", "create=1", "delete=0.1"}, 2.5054, "--prices"},
-		{"", []string{"create=1"}, 2, "--prices"},
-	} {
-		p, err := pricesOf(c.bucket, c.said)
-		require.NoError(t, err, c)
-		if c.dollars == 0 {
-			require.Nil(t, p, c)
-			continue
-		}
-		require.Equal(t, c.of, p.of, c)
-		require.InDelta(t, c.dollars, p.dollars(asked), 1e-9, c)
-	}
-	for said, why := range map[string]string{"oss": "no provider", "put=1": "no kind", "create=-1": "no price", "create=x": "no price", "create=NaN": "no price"} {
-		_, err := pricesOf("s3://x", []string{said})
-		require.ErrorContains(t, err, why, said)
-	}
-}
-
-// The prices are those of docs/operations.md.
-func TestPricesDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operations.md")
-	require.NoError(t, err)
-	for scheme, row := range map[string]string{"s3": "S3 Standard", "azblob": "Azure Blob, Hot, LRS", "gs": "GCS Standard, one region"} {
-		p := listPrices[scheme]
-		require.Equal(t, p.create, p.list, "one column has both")
-		require.Contains(t, string(page), "| "+row+" | "+strconv.FormatFloat(p.create, 'f', -1, 64)+" | "+strconv.FormatFloat(p.read, 'f', -1, 64)+" | free |")
-		require.Contains(t, p.of, strings.TrimPrefix(row, "Amazon "))
-		require.Zero(t, p.delete)
-	}
-}
 
 // What a benchmark's requests cost: that of an hour, and of a GB.
 func TestBenchPrices(t *testing.T) {

@@ -3,7 +3,10 @@ package gc
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/checkpoint"
@@ -11,16 +14,26 @@ import (
 )
 
 // Forecast returns what a survey needs: a private copy of the metadata, after the steps of a
-// whole cycle that change only them. It proposes nothing. Errors: *fsm.LevelError.
-func (s *Service) Forecast(ctx context.Context) (survey.Source, error) {
+// whole cycle that change only them. plan returns the trims of retention; they count even if it
+// fails for some logs. Forecast proposes nothing. Errors: *fsm.LevelError.
+func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error)) (survey.Source, error) {
 	if err := s.Confirm(ctx); err != nil {
 		return survey.Source{}, err
 	}
+	trims, unplanned := plan(ctx)
 	state, err := s.state(ctx)
 	if err != nil {
 		return survey.Source{}, err
 	}
 	src := survey.Source{Store: s.cfg.Store, State: state, Copied: checkpoint.Of(state)}
+	if unplanned != nil {
+		src.Skipped = []string{unplanned.Error()}
+	}
+	for some := range slices.Chunk(trims, fsm.ExpiriesMax) {
+		if err := apply(state, fsm.NewExpire(fragment.Micros(time.Now().UnixMicro()), some)); err != nil {
+			return survey.Source{}, err
+		}
+	}
 	// Even with nothing to retire, the index advances. That makes every checkpoint an old one,
 	// as the cycle would.
 	return src, apply(state, fsm.NewRetireChains(state.Retirable()))

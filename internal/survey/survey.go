@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -37,6 +38,8 @@ type Source struct {
 	State *fsm.State
 	// Copied names the committed metadata that State was made from.
 	Copied checkpoint.ID
+	// Skipped says which logs retention could not examine.
+	Skipped []string
 }
 
 // Plan calls each for every object that a whole cycle would delete.
@@ -45,8 +48,8 @@ func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.
 		if o.Fate == compact.Kept {
 			return nil
 		}
-		p.Objects, p.Bytes, p.CopiedBytes = p.Objects+1, p.Bytes+o.size, p.CopiedBytes+o.Live
-		return each(api.Garbage{Key: o.Key, Reason: string(o.Fate), Bytes: o.size, CopiedBytes: o.Live})
+		p.Objects, p.Bytes, p.CopiedBytes = p.Objects+1, p.Bytes+o.size, p.CopiedBytes+o.rewritten
+		return each(api.Garbage{Key: o.Key, Reason: string(o.Fate), Bytes: o.size, CopiedBytes: o.rewritten})
 	})
 	return p, err
 }
@@ -55,6 +58,8 @@ func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.
 type object struct {
 	compact.Forecast
 	size uint64
+	// rewritten is how much of it the cycle would write again.
+	rewritten uint64
 }
 
 // walker hands objects to visit in order, once their sizes are known.
@@ -63,6 +68,7 @@ type walker struct {
 	visit   func(object) error
 	batch   []object
 	skipped []string
+	renewed []checkpoint.ID // a cycle leaves two checkpoints, in place of these
 }
 
 // walk visits the objects that hold entries or indexes, and all garbage. It returns messages
@@ -78,6 +84,11 @@ func walk(ctx context.Context, src Source, visit func(object) error) (skipped []
 			return nil, err
 		}
 	}
+	checkpoints, err := checkpoint.List(ctx, src.Store)
+	if err != nil {
+		return nil, err
+	}
+	w.renewed = checkpoints[max(len(checkpoints)-2, 0):]
 	for o, err := range collect.Garbage(ctx, src.Store, src.State) {
 		if _, lost := errors.AsType[*collect.IndexError](err); lost {
 			w.skip(err)
@@ -91,13 +102,13 @@ func walk(ctx context.Context, src Source, visit func(object) error) (skipped []
 		}
 	}
 	if err := w.flush(ctx); err != nil || len(w.skipped) == 0 {
-		return nil, err
+		return src.Skipped, err
 	}
 	// What looks like damage may have been collected since the metadata were copied.
 	if err := checkpoint.CheckFresh(ctx, src.Store, src.Copied); err != nil {
 		return nil, fmt.Errorf("objects were missing during the survey: %w", err)
 	}
-	return w.skipped, nil
+	return append(w.skipped, src.Skipped...), nil
 }
 
 func (w *walker) skip(err error) {
@@ -107,7 +118,7 @@ func (w *walker) skip(err error) {
 }
 
 func (w *walker) add(ctx context.Context, f compact.Forecast) error {
-	if w.batch = append(w.batch, object{f, f.Bytes}); len(w.batch) < batchObjects {
+	if w.batch = append(w.batch, object{f, f.Bytes, f.Live}); len(w.batch) < batchObjects {
 		return nil
 	}
 	return w.flush(ctx)
@@ -125,6 +136,9 @@ func (w *walker) flush(ctx context.Context) error {
 					o.Fate = compact.Kept // a gap, or an object that is damaged or gone
 				}
 				o.size = max(o.size, o.Live)
+				if id, ok := checkpoint.ParseKey(o.Key); ok && slices.Contains(w.renewed, id) {
+					o.rewritten = o.size
+				}
 				return err
 			})
 		}

@@ -27,7 +27,7 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 	var visited uint64
 	u.Skipped, err = walk(ctx, src, func(o object) error {
 		visited++
-		goes := o.Fate != compact.Kept
+		goes := o.Fate != compact.Kept && (o.Live > 0 || o.rewritten == 0) // not a checkpoint that is only renewed
 		add(&u.Space, o.size, o.Live, goes)
 		if goes {
 			u.ReclaimableObjects++

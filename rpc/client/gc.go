@@ -47,7 +47,7 @@ func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
 		return api.GCReport{}, err
 	}
 	return api.GCReport{
-		Compactions: m.GetCompactions(), ReadBytes: m.GetReadBytes(), WrittenBytes: m.GetWrittenBytes(),
+		TrimmedLogs: m.GetTrimmedLogs(), Compactions: m.GetCompactions(), ReadBytes: m.GetReadBytes(), WrittenBytes: m.GetWrittenBytes(),
 		RetiredChains: m.GetRetiredChains(), DeletedObjects: m.GetDeletedObjects(), DeletedBytes: m.GetDeletedBytes(),
 	}, rpc.FromError(m.GetError())
 }

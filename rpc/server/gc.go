@@ -53,7 +53,7 @@ func (g *gcService) RunGC(ctx context.Context, _ *adminv1.RunGCRequest) (*adminv
 		return nil, err
 	}
 	return &adminv1.RunGCResponse{
-		Compactions: r.Compactions, ReadBytes: r.ReadBytes, WrittenBytes: r.WrittenBytes, RetiredChains: r.RetiredChains,
+		TrimmedLogs: r.TrimmedLogs, Compactions: r.Compactions, ReadBytes: r.ReadBytes, WrittenBytes: r.WrittenBytes, RetiredChains: r.RetiredChains,
 		DeletedObjects: r.DeletedObjects, DeletedBytes: r.DeletedBytes, Error: rpc.ToError(err),
 	}, nil
 }

@@ -64,6 +64,7 @@ type RequestRates struct{ Create, Read, List, Delete float64 }
 
 // GCReport says what a cycle did.
 type GCReport struct {
+	TrimmedLogs   uint64 // by retention
 	Compactions   uint64 // jobs that were committed
 	ReadBytes     uint64 // by compaction
 	WrittenBytes  uint64 // by compaction
@@ -78,7 +79,8 @@ type Garbage struct {
 	Key    string
 	Reason string // for people
 	Bytes  uint64
-	// CopiedBytes estimates how much of it is live. Compaction copies that first.
+	// CopiedBytes estimates how much of it the cycle writes again first: the live entries of
+	// a fragment or a pack, and all of a current checkpoint.
 	CopiedBytes uint64
 }
 
@@ -109,7 +111,8 @@ type Usage struct {
 	// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs and
 	// objects that wait to be deleted.
 	Space
-	// ReclaimableObjects is how many objects a whole cycle would delete.
+	// ReclaimableObjects is how many objects a whole cycle would delete, apart from the two
+	// checkpoints that it replaces.
 	ReclaimableObjects uint64
 	Requests           RequestRates // of all nodes that answered
 	Logs               []LogUsage   // by name

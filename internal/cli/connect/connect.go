@@ -81,6 +81,14 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 // or a node in this process. ctx is the command's, and ends with --timeout.
 // done closes everything and must be called, unless there is an error.
 func Client(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, done func() error, err error) {
+	return connect(cmd, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
+		n, err := t.open(ctx, node.Config{})
+		return n, n.Close, err
+	})
+}
+
+// connect is Client with its own way to open an embedded node, and to close it.
+func connect(cmd *cobra.Command, open func(Target, context.Context) (*node.Node, func() error, error)) (ctx context.Context, c *wpd.Client, done func() error, err error) {
 	t, err := TargetOf(cmd)
 	if err != nil {
 		return nil, nil, nil, err
@@ -89,8 +97,8 @@ func Client(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, done func()
 	var closer func() error
 	if t.Bucket != "" {
 		var n *node.Node
-		if n, err = t.open(ctx, node.Config{}); err == nil {
-			c, closer = n.Client(), n.Close
+		if n, closer, err = open(t, ctx); err == nil {
+			c = n.Client()
 		}
 	} else if c, err = t.Dial(ctx); err == nil {
 		closer = c.Close

@@ -437,7 +437,9 @@ type RunGCResponse struct {
 	DeletedObjects uint64 `protobuf:"varint,5,opt,name=deleted_objects,json=deletedObjects,proto3" json:"deleted_objects,omitempty"`
 	DeletedBytes   uint64 `protobuf:"varint,6,opt,name=deleted_bytes,json=deletedBytes,proto3" json:"deleted_bytes,omitempty"`
 	// Set if the cycle failed after it had done something. What it did stays done.
-	Error         *logv1.Error `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Error *logv1.Error `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	// Logs that retention trimmed.
+	TrimmedLogs   uint64 `protobuf:"varint,8,opt,name=trimmed_logs,json=trimmedLogs,proto3" json:"trimmed_logs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -519,6 +521,13 @@ func (x *RunGCResponse) GetError() *logv1.Error {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *RunGCResponse) GetTrimmedLogs() uint64 {
+	if x != nil {
+		return x.TrimmedLogs
+	}
+	return 0
 }
 
 type StartGCRequest struct {
@@ -699,7 +708,7 @@ type Garbage struct {
 	// For people.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Bytes  uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Estimate of what is live in it. Compaction copies that first.
+	// Estimate of how much of it the cycle writes again first.
 	CopiedBytes   uint64 `protobuf:"varint,4,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1080,7 +1089,8 @@ type Usage struct {
 	// URL without secrets.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	Space  *Space `protobuf:"bytes,2,opt,name=space,proto3" json:"space,omitempty"`
-	// How many objects a whole cycle would delete.
+	// How many objects a whole cycle would delete, apart from the two checkpoints
+	// that it replaces.
 	ReclaimableObjects uint64 `protobuf:"varint,3,opt,name=reclaimable_objects,json=reclaimableObjects,proto3" json:"reclaimable_objects,omitempty"`
 	// Of all nodes that answered.
 	Requests *RequestRates `protobuf:"bytes,4,opt,name=requests,proto3" json:"requests,omitempty"`
@@ -1184,7 +1194,7 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x12SetGCPausedRequest\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x15\n" +
 	"\x13SetGCPausedResponse\"\x0e\n" +
-	"\fRunGCRequest\"\x93\x02\n" +
+	"\fRunGCRequest\"\xb6\x02\n" +
 	"\rRunGCResponse\x12 \n" +
 	"\vcompactions\x18\x01 \x01(\x04R\vcompactions\x12\x1d\n" +
 	"\n" +
@@ -1193,7 +1203,8 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x0eretired_chains\x18\x04 \x01(\x04R\rretiredChains\x12'\n" +
 	"\x0fdeleted_objects\x18\x05 \x01(\x04R\x0edeletedObjects\x12#\n" +
 	"\rdeleted_bytes\x18\x06 \x01(\x04R\fdeletedBytes\x12'\n" +
-	"\x05error\x18\a \x01(\v2\x11.wpd.log.v1.ErrorR\x05error\"\x10\n" +
+	"\x05error\x18\a \x01(\v2\x11.wpd.log.v1.ErrorR\x05error\x12!\n" +
+	"\ftrimmed_logs\x18\b \x01(\x04R\vtrimmedLogs\"\x10\n" +
 	"\x0eStartGCRequest\"\x11\n" +
 	"\x0fStartGCResponse\"0\n" +
 	"\rPlanGCRequest\x12\x1f\n" +

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/price"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+// requestCost is what a node's requests to the bucket would cost if their rate stayed as it is.
+type requestCost struct {
+	Requests requestRates `json:"requests_per_hour"`
+	Prices   string       `json:"prices,omitempty"`
+	Dollars  *float64     `json:"request_dollars_per_month,omitempty"` // nil: no price is known
+}
+
+// costOf compares two looks at a node. It is nil if the node does not count its requests.
+func costOf(from, to *adminv1.Stats, p *price.List) *requestCost {
+	a, b := from.GetRequests(), to.GetRequests()
+	if b == nil {
+		return nil
+	}
+	hours := max(float64(to.GetNowMicros()-from.GetNowMicros()), 1) / 3600e6
+	r := requestRates{
+		float64(b.GetCreate()-a.GetCreate()) / hours, float64(b.GetRead()-a.GetRead()) / hours,
+		float64(b.GetList()-a.GetList()) / hours, float64(b.GetDelete()-a.GetDelete()) / hours,
+	}
+	c := &requestCost{Requests: r.rounded()}
+	if p != nil {
+		c.Prices, c.Dollars = p.Source, new(price.Round(r.dollarsPerMonth(p)))
+	}
+	return c
+}
+
+func (c *requestCost) text(ink output.Ink) string {
+	rate := output.Digits(c.Requests.sum()/3600) + " requests/s"
+	if c.Dollars == nil {
+		return rate + "  " + ink.Dim(noPrices)
+	}
+	return fmt.Sprintf("%s, %s a month at this rate  %s", rate, price.Text(*c.Dollars), ink.Dim("(list prices of requests: "+c.Prices+")"))
+}

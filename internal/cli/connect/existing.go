@@ -1,0 +1,85 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/sandbox"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal"
+)
+
+// Existing is Client for commands that maintain a cluster. An embedded node must exist
+// already, and runs no cycle and no scrub in the background. It first starts in a sandbox, so
+// that a wrong directory or bucket changes nothing. With readOnly, it stays there.
+func Existing(cmd *cobra.Command, readOnly bool) (ctx context.Context, c *wpd.Client, done func() error, err error) {
+	return connect(cmd, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
+		cfg := node.Config{DataDir: t.dataDir, GC: node.GCConfig{Interval: -1}, Log: wal.Config{ScrubBytesPerSec: -1}}
+		n, done, err := t.openSandbox(ctx, cfg)
+		if err != nil || readOnly {
+			return n, done, t.explain(err)
+		}
+		if err := done(); err != nil {
+			return nil, nil, err
+		}
+		n, err = t.open(ctx, cfg)
+		return n, n.Close, t.explain(err)
+	})
+}
+
+var errNoCluster = errors.New("holds no wpd cluster")
+
+func (t Target) openSandbox(ctx context.Context, cfg node.Config) (_ *node.Node, done func() error, err error) {
+	store, err := OpenExistingBucket(ctx, t.Bucket)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, store.Close())
+		}
+	}()
+	switch _, _, err := store.ReadRange(ctx, fragment.ClusterKey, 0, 1); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil, fmt.Errorf("%s %w: it has no %s", store.URL(), errNoCluster, fragment.ClusterKey)
+	case err != nil:
+		return nil, nil, &node.BucketError{URL: store.URL(), Err: err}
+	}
+	n, closeNode, err := sandbox.Open(ctx, store, cfg)
+	return n, func() error { return errors.Join(closeNode(), store.Close()) }, err
+}
+
+// explain adds what to do about an embedded node that does not start.
+func (t Target) explain(err error) error {
+	switch {
+	case errors.Is(err, errNoCluster), errors.Is(err, sandbox.ErrNoNode):
+		return exit.Advise(exit.WithCode(exit.NotFound, err), "give the --bucket and the --data-dir that the node was run with")
+	case exit.IsType[*cluster.LockedError](err):
+		return exit.Advise(err, "ask the running node: --addr HOST:PORT")
+	case exit.IsType[*cluster.GroupError](err):
+		return exit.Advise(exit.WithCode(exit.Conflict, fmt.Errorf("data directory %s belongs to a member of a cluster, which cannot act alone", t.dataDir)),
+			"start the cluster, and ask any of its nodes: --addr HOST:PORT")
+	}
+	return err
+}
+
+// OpenExistingBucket opens a bucket, and does not create the directory of a file:// URL.
+func OpenExistingBucket(ctx context.Context, bucket string) (*blobstore.Bucket, error) {
+	if u, err := url.Parse(bucket); err == nil && u.Scheme == "file" && u.Path != "" {
+		if _, err := os.Stat(u.Path); errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("open bucket: %w", err)
+		}
+	}
+	return blobstore.Open(ctx, bucket, blobstore.Options{})
+}

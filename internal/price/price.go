@@ -1,0 +1,90 @@
+// Package price has the list prices of object stores, and the flag --prices that overrides them.
+package price
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/wpd-io/wpd/internal/cli/output"
+)
+
+// HoursPerMonth is the length of a month of 30 days.
+const HoursPerMonth = 30 * 24
+
+// List is what a provider charges, in US dollars. Traffic costs extra.
+type List struct {
+	Source                     string  // whose prices, and of which year
+	Create, Read, List, Delete float64 // per 1,000 requests
+	Storage                    float64 // per GiB and month
+}
+
+// lists are the public prices of each provider's first region, by the scheme of a bucket's
+// URL. docs/operations.md has the same ones.
+var lists = map[string]List{
+	"s3":     {"Amazon S3 Standard, 2025", 0.005, 0.0004, 0.005, 0, 0.023},
+	"azblob": {"Azure Blob, Hot, LRS, 2025", 0.0055, 0.00044, 0.0055, 0, 0.018},
+	"gs":     {"GCS Standard, one region, 2025", 0.005, 0.0004, 0.005, 0, 0.020},
+}
+
+// AddFlag adds --prices, whose value is for [Of].
+func AddFlag(f *pflag.FlagSet, overrides *[]string) {
+	f.StringSliceVar(overrides, "prices", nil, "list prices: s3, azblob, gs, or KIND=USD per 1,000 requests (storage: per GiB and month), "+
+		"for example create=0.0054,read=0.00043 (default: those of the bucket's provider)")
+}
+
+// Of returns the prices of a bucket's provider, changed by each override in turn. An override
+// names a provider, or is KIND=USD. The result is nil if no price is known.
+func Of(bucket string, overrides []string) (_ *List, err error) {
+	scheme := ""
+	if u, err := url.Parse(bucket); err == nil {
+		scheme = u.Scheme
+	}
+	p, known := lists[scheme]
+	for _, s := range overrides {
+		kind, price, changed := strings.Cut(s, "=")
+		if !changed {
+			if p, known = lists[s]; !known {
+				return nil, fmt.Errorf("--prices: no provider %q: want %s", s, output.OneOf(slices.Sorted(maps.Keys(lists))))
+			}
+			continue
+		}
+		of := map[string]*float64{"create": &p.Create, "read": &p.Read, "list": &p.List, "delete": &p.Delete, "storage": &p.Storage}[kind]
+		if of == nil {
+			return nil, fmt.Errorf("--prices: no kind of price %q: want create, read, list, delete or storage", kind)
+		}
+		if *of, err = strconv.ParseFloat(price, 64); err != nil || !(*of >= 0 && *of < 1e6) {
+			return nil, fmt.Errorf("--prices: %q is no price", price)
+		}
+		p.Source, known = "--prices", true
+	}
+	if !known {
+		return nil, nil
+	}
+	return &p, nil
+}
+
+// Requests returns what so many requests of each kind cost.
+func (p *List) Requests(create, read, list, delete float64) float64 {
+	return (p.Create*create + p.Read*read + p.List*list + p.Delete*delete) / 1000
+}
+
+// StoragePerMonth returns what it costs to keep so many bytes for a month.
+func (p *List) StoragePerMonth(bytes uint64) float64 { return p.Storage * float64(bytes) / (1 << 30) }
+
+// Round rounds dollars to a thousandth of a cent.
+func Round(dollars float64) float64 { return math.Round(dollars*1e5) / 1e5 }
+
+// Text shows dollars to the cent. An amount that is not zero never looks like zero.
+func Text(dollars float64) string {
+	if dollars > 0 && dollars < 0.005 {
+		return "<$0.01"
+	}
+	return fmt.Sprintf("$%.2f", dollars)
+}
