@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/compat"
 	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
@@ -48,6 +50,53 @@ func TestWeatherVersions(t *testing.T) {
 	t.Run("unknown command", func(t *testing.T) {
 		s.t = t
 		s.unknownCommand()
+	})
+}
+
+// TestWeatherReleased restarts a cluster of the released version under load, node by node.
+// While it is mixed, it stays at feature level 1 and stores nothing in a new format, though
+// the new nodes run a background cycle every second. After the upgrade it collects.
+func TestWeatherReleased(t *testing.T) {
+	testlevel.FullOnly(t, "builds the released binary, and restarts real processes")
+	t.Parallel()
+	released := compat.ReleasedBinary(t)
+	s := newSky(t, 3, func(s *sky) { s.binary = released })
+	s.weather(t, "from the release", map[string]int{"upgrade": 3}, func(w *storm) {
+		w.binary = wpdBinary(t)
+		upgraded := &clitest.World{T: w.T, Flags: []string{"--addr", w.addrs(0)[0]}}
+		for i := range w.nodes {
+			if i > 0 {
+				require.Contains(w, upgraded.Fails(exit.Conflict, "cluster", "upgrade"), w.nodes[i].name)
+			}
+			w.stop(i)
+			w.nodes[i].args = append(w.nodes[i].args, "--gc-interval", "1s")
+			w.start(i)
+			w.whole()
+			require.NotEqual(w, released, w.running(i))
+			w.fault("upgrade", 1)
+			w.lead(i)
+			w.acked(stormSome)
+			_, err := w.dial(0).RunGC(w.Context())
+			require.ErrorContains(w, err, "wpd cluster upgrade")
+			upgraded.OK("cluster", "snapshot", "save", filepath.Join(t.TempDir(), "metadata"))
+		}
+		for _, dir := range []string{"packs", "checkpoints", "checkpoint-parts"} {
+			require.NoDirExists(w, filepath.Join(w.dir, "objects", dir))
+		}
+		// The released verify fails on an object in a newer format.
+		out, err := exec.Command(released, "verify", "--bucket", w.bucket).CombinedOutput()
+		require.NoError(w, err, "%s", out)
+
+		// Object 1 is a fragment where there is an object 2.
+		second, err := filepath.Glob(filepath.Join(w.dir, "objects", "chains", "*", fmt.Sprintf("%016x", 2)))
+		require.NoError(w, err)
+		require.NotEmpty(w, second)
+		first := filepath.Join(filepath.Dir(second[0]), fmt.Sprintf("%016x", 1))
+		require.FileExists(w, first)
+		require.EqualValues(w, 2, objectOf[object](upgraded, "cluster", "upgrade")["feature_level"])
+		_, err = w.client.RunGC(w.Context())
+		require.NoError(w, err)
+		require.NoFileExists(w, first)
 	})
 }
 
