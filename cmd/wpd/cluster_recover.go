@@ -102,7 +102,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 		c.Snapshot = f
 	}
 	// A directory that is not there is no bucket to be made.
-	probe, err := openForReading(ctx, c.Bucket)
+	probe, err := connect.OpenExistingBucket(ctx, c.Bucket)
 	if err != nil {
 		return err
 	}

@@ -68,7 +68,7 @@ func TestGCAndDu(t *testing.T) {
 		require.Regexp(t, `(?s)chains/\S+  no live entries\n.*a cycle would delete \d+ objects`, w.OK("gc", "run", "--dry-run"))
 		plan := resultOf[gcPlan](w, "gc", "run", "--dry-run")
 		require.Greater(t, plan.FreedBytes, uint64(100_000))
-		w.OK("du")
+		require.Len(t, before, int(resultOf[duResult](w, "du").Total.Objects))
 		w.OK("gc", "status")
 		require.Equal(t, before, filesIn(t, w.Bucket))
 
@@ -155,7 +155,7 @@ func TestGCNeedsUpgrade(t *testing.T) {
 	// The released node has crashed. A dry run leaves even its open chain as it is.
 	embedded := &clitest.World{T: t, Flags: []string{"--bucket", data.Bucket, "--data-dir", data.DataDir}}
 	bucket, dir := filesIn(t, data.Bucket), filesIn(t, data.DataDir)
-	embedded.Fails(exit.Conflict, "gc", "run", "--dry-run")
+	require.Contains(t, embedded.Fails(exit.Conflict, "gc", "run", "--dry-run"), "feature level 2")
 	require.Equal(t, bucket, filesIn(t, data.Bucket))
 	require.Equal(t, dir, filesIn(t, data.DataDir))
 	refused(embedded, commands[:2])

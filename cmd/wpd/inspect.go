@@ -113,7 +113,7 @@ func (in *inspection) readBucket(cmd *cobra.Command, url, key string) (err error
 		return err
 	}
 	defer cancel()
-	store, err := openForReading(ctx, url)
+	store, err := connect.OpenExistingBucket(ctx, url)
 	if err != nil {
 		return err
 	}

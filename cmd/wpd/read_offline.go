@@ -4,14 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net/url"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -49,7 +45,7 @@ func withOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f f
 		return err
 	}
 	defer cancel()
-	store, err := openForReading(ctx, url)
+	store, err := connect.OpenExistingBucket(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -113,15 +109,4 @@ func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offli
 		}
 	}
 	return next, nil
-}
-
-// openForReading opens a bucket that must be there: a directory that is not is
-// no bucket to be made.
-func openForReading(ctx context.Context, bucket string) (*blobstore.Bucket, error) {
-	if u, err := url.Parse(bucket); err == nil && u.Scheme == "file" && u.Path != "" {
-		if _, err := os.Stat(u.Path); errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("open bucket: %w", err)
-		}
-	}
-	return blobstore.Open(ctx, bucket, blobstore.Options{})
 }

@@ -95,7 +95,7 @@ func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress
 		return nil, err
 	}
 	defer cancel()
-	store, err := openForReading(ctx, url)
+	store, err := connect.OpenExistingBucket(ctx, url)
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 // overlay is a store that reads from both of its stores and writes only to the one above. It
-// owns neither. The store below must not change meanwhile, so no key is in both.
+// owns neither.
 type overlay struct{ below, above blobstore.Raw }
 
 func (o overlay) Create(ctx context.Context, key string, parts [][]byte) error {
@@ -31,33 +31,10 @@ func (o overlay) ReadRange(ctx context.Context, key string, offset, length int64
 	return data, size, err
 }
 
-// List merges the two listings. The one above is short.
+// List yields only the objects below, so that a survey reports the real bucket. A node that
+// starts lists only to find what others have written.
 func (o overlay) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		var added []string
-		for key, err := range o.above.List(ctx, prefix, after) {
-			if err != nil {
-				yield("", err)
-				return
-			}
-			added = append(added, key)
-		}
-		for key, err := range o.below.List(ctx, prefix, after) {
-			for ; len(added) > 0 && added[0] < key; added = added[1:] {
-				if !yield(added[0], nil) {
-					return
-				}
-			}
-			if !yield(key, err) || err != nil {
-				return
-			}
-		}
-		for _, key := range added {
-			if !yield(key, nil) {
-				return
-			}
-		}
-	}
+	return o.below.List(ctx, prefix, after)
 }
 
 // Delete leaves an object of the store below where it is.
