@@ -231,6 +231,13 @@ func TestDrainRefuses(t *testing.T) {
 	require.ErrorContains(t, p.Node.Ready(t.Context()), "draining")
 	_, err := p.Node.Verify(t.Context(), nil)
 	require.ErrorIs(t, err, api.ErrClosed)
+	// The listener begins to refuse a moment after the status says so.
+	require.Eventually(t, func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		_, err := s.Lookup(ctx, "a")
+		return errors.Is(err, api.ErrUnavailable)
+	}, 10*time.Second, time.Millisecond)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	_, err = s.Create(ctx, "b", api.LogConfig{})

@@ -116,10 +116,10 @@ type Limits struct {
 	// PeerCalls bounds the calls at a time that other nodes make for themselves,
 	// beside Calls, and but for eight of each connection. Default 1,024.
 	PeerCalls int
-	// CrowdRate bounds how many calls a second begin, on all connections
-	// together, that are refused, or of connections with four (of nodes: sixteen)
-	// that have not sent anything yet; others don't wait for them. Of those that send what is
-	// no message, it is a tenth. Default 2,000.
+	// CrowdRate limits suspicious calls per second, over all connections. A call is
+	// suspicious if the server refuses it, or if its connection already has four calls
+	// (sixteen for a node) that have sent nothing. Calls that send an invalid message get
+	// a tenth of this rate. Other calls are not delayed. Default 2,000.
 	CrowdRate int
 	// Resets bounds how many calls a connection may take back within ten
 	// seconds; it is closed then. One that had no answer counts for ten, and
