@@ -20,6 +20,10 @@ var (
 	SimInstalls = Figure{Name: "simulation: snapshots sent to nodes that were behind", Min: 300, Test: simulation}
 	SimAcked    = Figure{Name: "simulation: acknowledged entries", Min: 300_000, Test: simulation}
 
+	SimExpired     = Figure{Name: "simulation: entries that retention trimmed", Min: 30_000, Test: simulation}
+	SimCompactions = Figure{Name: "simulation: compactions", Min: 10_000, Test: simulation}
+	SimDeletions   = Figure{Name: "simulation: objects deleted, each of them checked", Min: 150_000, Test: simulation}
+
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
 	Undecided = Figure{Name: "linearizability: undecided", Zero: true, Test: linear}
@@ -51,7 +55,7 @@ const (
 // All returns the figures of docs/testing.md, in its order.
 func All() []Figure {
 	return []Figure{
-		Seeds, Minutes, SimFaults, SimInstalls, SimAcked,
+		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
 		Histories, Illegal, Undecided, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
 		Kills, Pauses, Outages, Deaths, Acked,

@@ -136,14 +136,14 @@ func (c *caller) list(ctx context.Context) error {
 	return nil
 }
 
-// create makes a log.
+// create makes a log. Every other one expires, so that idle logs release their chains.
 func (c *caller) create(ctx context.Context) error {
 	if len(c.own) == ownLogsMax {
 		return nil
 	}
 	x := &ownLog{name: fmt.Sprintf("own-%d", len(c.own))}
 	c.own = append(c.own, x)
-	_, err := c.client.Create(ctx, x.name, wpd.LogConfig{})
+	_, err := c.client.Create(ctx, x.name, wpd.LogConfig{RetentionAge: time.Duration(len(c.own)%2) * retentionAge})
 	return err
 }
 

@@ -8,9 +8,11 @@
 //     were abandoned.
 //   - Disks fill up, clocks jump, and leadership moves to slow nodes.
 //
-// Meanwhile clients write, read, trim, fence each other, and create and delete logs. Then all faults
-// end, the cluster must make progress, and package testcluster audits it. A fault counts only if it
-// provably had an effect.
+// Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
+// Retention, compaction and collection run every few seconds. Operators run whole cycles on random
+// nodes, and pause and resume collection. A run fails at any delete of an object that is needed, and at
+// any report of damage or data loss. Then all faults end, the cluster must make progress, and package
+// testcluster audits it. A fault counts only if it provably had an effect.
 //
 // The seed does not decide goroutine scheduling, retry jitter, or the ids of nodes and requests. A
 // seed that failed once may therefore pass the next time. The test reports how often it fails.

@@ -47,6 +47,7 @@ type sum struct {
 	installs int
 	faults   map[string]int
 	vain     map[string]int
+	space    map[string]int
 	failed   []uint64 // seeds
 }
 
@@ -64,6 +65,9 @@ func (s *sum) add(r Result) {
 	for kind, n := range r.Vain {
 		s.vain[kind] += n
 	}
+	for what, n := range r.Space {
+		s.space[what] += n
+	}
 }
 
 func (s *sum) fail(seed uint64) {
@@ -75,7 +79,7 @@ func (s *sum) fail(seed uint64) {
 // TestSimulation runs seeds: see the package comment.
 func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // little is alive, and much is made
-	all := sum{faults: make(map[string]int), vain: make(map[string]int)}
+	all := sum{faults: make(map[string]int), vain: make(map[string]int), space: make(map[string]int)}
 	t.Run("seed", func(t *testing.T) {
 		for _, seed := range seeds() {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -86,7 +90,7 @@ func TestSimulation(t *testing.T) {
 					all.fail(seed)
 					return
 				}
-				t.Logf("%d nodes, %v, %d acknowledged, faults %v", r.Nodes, r.Time.Round(time.Second), r.Acked, r.Faults)
+				t.Logf("%d nodes, %v, %d acknowledged, faults %v, %v", r.Nodes, r.Time.Round(time.Second), r.Acked, r.Faults, r.Space)
 				all.add(r)
 			})
 		}
@@ -103,18 +107,24 @@ func TestSimulation(t *testing.T) {
 	for _, n := range all.faults {
 		faults += n
 	}
-	t.Logf("faults that took effect: %v; that met nothing: %v; merges of cuts: %d", all.faults, all.vain, all.merges)
+	t.Logf("faults that took effect: %v; that met nothing: %v; merges of cuts: %d; %v", all.faults, all.vain, all.merges, all.space)
 	if figures.ForTheRecord() {
 		for kind := range all.vain {
 			require.Positive(t, all.faults[kind], "no %s took effect", kind)
 		}
 		require.Positive(t, all.merges, "no cuts were merged")
+		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads} {
+			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
+		}
 	}
 	figures.Record(t, figures.Seeds, all.seeds)
 	figures.Record(t, figures.Minutes, int(all.time.Minutes()))
 	figures.Record(t, figures.SimFaults, faults)
 	figures.Record(t, figures.SimInstalls, all.installs)
 	figures.Record(t, figures.SimAcked, all.acked)
+	figures.Record(t, figures.SimExpired, all.space[expired])
+	figures.Record(t, figures.SimCompactions, all.space[compactions])
+	figures.Record(t, figures.SimDeletions, all.space[deletions])
 }
 
 // seeds are those to run.

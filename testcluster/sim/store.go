@@ -8,6 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 )
 
 // store has the store do badly to some nodes, or to all.
@@ -56,6 +58,22 @@ var errNoBucket = errors.New("the bucket does not exist")
 func (d dice) lateCreates() fault {
 	f := blobtest.Fault{Kind: blobtest.Create, Prefix: "chains/", Late: true, Count: 1 + d.IntN(4)}
 	return d.rules("late-create", fmt.Sprintf("%d of them", f.Count), f, []int{d.IntN(d.nodes)})
+}
+
+// latePacks holds back creates of packs or checkpoints. They land when their retries may have
+// been collected already.
+func (d dice) latePacks() fault {
+	prefix := []string{fragment.PacksPrefix(), checkpoint.Prefix, checkpoint.PartsPrefix}[d.IntN(3)]
+	f := blobtest.Fault{Kind: blobtest.Create, Prefix: prefix, Late: true, Count: 1 + d.IntN(4)}
+	return d.rules("late-pack-or-checkpoint", fmt.Sprintf("%d under %s", f.Count, prefix), f, d.pick())
+}
+
+// stalledCycle stops the cycles of some nodes in the middle of a compaction or a collection,
+// while those of the others go on.
+func (d dice) stalledCycle() fault {
+	f := []blobtest.Fault{{Kind: blobtest.Delete}, {Kind: blobtest.Create, Prefix: fragment.PacksPrefix()}}[d.IntN(2)]
+	f.Hang = true
+	return d.rules("stalled-cycle", fmt.Sprintf("at a %v", f.Kind), f, d.pick())
 }
 
 // rules has a fault of the store hit some nodes.

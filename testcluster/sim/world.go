@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/nodestate"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -29,7 +32,18 @@ type Result struct {
 	Merges   int            // of cuts
 	Installs int            // of snapshots, at nodes that were behind
 	Events   string         // what went wrong, in order
+	Space    map[string]int // what retention, compaction and collection did, and what met them
 }
+
+// The keys of Result.Space, beside the names of the operators' actions.
+const (
+	compactions  = "compactions"
+	deletions    = "deleted objects"
+	expired      = "expired entries"
+	holdsReached = "holds that stopped retention"
+	retired      = "retired chains"
+	wholeReads   = "reads of a whole log"
+)
 
 // FaultCount is how many faults took effect, whichever.
 func (r Result) FaultCount() (n int) {
@@ -49,6 +63,8 @@ type world struct {
 	keepers []*keeper
 	result  *Result
 
+	retention *retention
+
 	closing sync.WaitGroup // of writers
 
 	mu      sync.Mutex // guards what follows
@@ -66,8 +82,8 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 		TB: t, seed: seed, ledger: testcluster.NewLedger(seed, nil), start: time.Now(), result: result, nonces: rand.New(rand.NewPCG(seed, 1<<63)),
 	}
 	w.Cluster = testcluster.New(t, nodes, testcluster.WithSeed(seed), testcluster.WithConfig(w.configure),
-		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff))
-	result.Nodes, result.Faults, result.Vain = nodes, make(map[string]int), make(map[string]int)
+		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithLogger(slog.New(alarms{w})))
+	result.Nodes, result.Faults, result.Vain, result.Space = nodes, make(map[string]int), make(map[string]int), make(map[string]int)
 	defer func() {
 		result.Time, result.Acked, result.Events = time.Since(w.start), w.ledger.Entries(testcluster.Acknowledged), w.told()
 		result.Merges, result.Installs = w.count("wpd_segment_merges_total"), w.count("wpd_cluster_snapshots_received_total")
@@ -84,10 +100,44 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 		t.Errorf("%v", err)
 	}
 	w.logf("audited: %d entries of %d logs", report.Entries, report.Logs)
+	w.tally()
 }
 
-// ackedMin is how many entries are acknowledged in every run.
-const ackedMin = 500
+// tally checks that the run has compacted and deleted, and that no reader was told of a loss.
+func (w *world) tally() {
+	w.did(compactions, w.count("wpd_gc_compactions_total"))
+	w.did(deletions, w.count("wpd_gc_deleted_objects_total"))
+	nodestate.View(w.keepers[0].node.Node(), func(s *fsm.State) {
+		for c := range s.Chains() {
+			if c.Retired {
+				w.did(retired, 1)
+			}
+		}
+	})
+	if space := w.result.Space; space[compactions] < compactionsMin || space[deletions] < deletionsMin {
+		w.Errorf("too little was compacted or deleted: %v", space)
+	}
+	if n := w.count("wpd_wal_lost_ranges_total"); n > 0 {
+		w.Errorf("readers were told of %d lost ranges", n)
+	}
+}
+
+// did adds to a count of Result.Space.
+func (w *world) did(what string, n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.result.Space[what] += n
+}
+
+// What every run does at least.
+const (
+	ackedMin       = 500 // entries
+	compactionsMin = 5
+	deletionsMin   = 200 // objects
+)
+
+// cutFragments is after how many fragments a chain is cut.
+const cutFragments = 4
 
 // Slow enough that minutes don't cost a million entries.
 var (
@@ -110,16 +160,29 @@ const slowness = 8
 // configure makes nodes that are in no hurry, and their chains of small fragments, with
 // so many cuts that some are merged before the next fault ends the chain. With every other
 // seed the raft log is so short that who was away needs a snapshot.
+//
+// With most seeds, cycles are so frequent that a node can miss several of them in one fault.
+// With some, reads have no cache.
 func (w *world) configure(_ int, c *node.Config) {
-	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 4}
+	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, ScrubInterval: 2 * time.Minute}
+	c.GC = node.GCConfig{Interval: time.Duration(8+w.seed%7*3) * time.Second, CompactionDelay: time.Second}
+	if w.rareCycles() {
+		c.GC = node.GCConfig{Interval: 3 * time.Minute}
+	}
+	if w.seed%5 < 2 {
+		c.Log.CacheBytes = -1
+	}
 	c.Cluster.Heartbeat, c.Cluster.LeaseTTL = slowness*cluster.HeartbeatDefault, slowness*node.LeaseTTLDefault
 	c.SnapshotEntries = w.seed % 2 * 4
 	metrics := prometheus.NewRegistry()
-	c.Registerer = metrics
+	c.Registerer = counters{metrics}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.metrics = append(w.metrics, metrics)
 }
+
+// rareCycles reports whether cuts pile up between cycles, so that writers merge them.
+func (w *world) rareCycles() bool { return w.seed/2%4 == 1 }
 
 // count sums a counter over all lives of all nodes.
 func (w *world) count(name string) (n int) {
@@ -163,13 +226,28 @@ func (w *world) live(events []event) {
 			w.Errorf("%v", err)
 		}
 	}
+	if w.Failed() {
+		return
+	}
+	last, stop := context.WithTimeout(w.Context(), recovery)
+	defer stop()
+	if err := w.retention.end(last); err != nil {
+		w.Errorf("log %s: %v", expiring, err)
+	}
+	if w.rareCycles() || w.seed%8 < 2 { // otherwise the audit meets the bucket as the faults have left it
+		w.collectAll(last)
+	}
 }
 
-// logs are those that clients write to.
-var logs = []string{"a", "b", "c"}
+// logs are those that clients write to. The load trims the last.
+var logs = []string{"a", "b", expiring, "c"}
 
 // clients starts those who use the cluster, until ctx ends. The logs are there then.
 func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
+	var err error
+	if w.retention, err = newRetention(ctx, w); err != nil {
+		w.Fatalf("create log %s: %v", expiring, err)
+	}
 	for _, name := range logs {
 		if _, err := testcluster.OpenLog(ctx, w.Client(), name); err != nil {
 			w.Errorf("create log %s: %v", name, err)
@@ -188,6 +266,9 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 	})
 	calls := &caller{w: w, client: w.Dial("caller"), rnd: rand.New(rand.NewPCG(w.seed, 1<<63|1))}
 	all.Go(func() { calls.run(ctx) })
+	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp} {
+		all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|uint64(2+i)))) })
+	}
 	return calls
 }
 

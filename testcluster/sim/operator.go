@@ -1,0 +1,94 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/node"
+)
+
+const (
+	operatorPause = 2 * time.Minute  // at most, between two actions of an operator
+	pauseSpan     = 20 * time.Second // at most, for which collection is paused
+)
+
+// operate runs whole cycles on random nodes, and pauses and resumes collection, until ctx ends.
+func (w *world) operate(ctx context.Context, rnd *rand.Rand) {
+	for sleepUpTo(ctx, rnd, operatorPause) {
+		if rnd.IntN(4) > 0 && !w.rareCycles() {
+			w.onSomeNode(ctx, rnd, "whole cycle", wholeCycle)
+			continue
+		}
+		w.onSomeNode(ctx, rnd, "pause", pause)
+		sleepUpTo(ctx, rnd, pauseSpan)
+		for !w.onSomeNode(ctx, rnd, "resume", resume) && sleepUpTo(ctx, rnd, restartPause) {
+			continue
+		}
+	}
+}
+
+// onSomeNode tries an action on a random node, and reports whether it succeeded. Faults may
+// make it fail in many ways, but none of them destroys an object.
+func (w *world) onSomeNode(ctx context.Context, rnd *rand.Rand, what string, f func(context.Context, *node.Node) error) bool {
+	n := w.keepers[rnd.IntN(len(w.keepers))].node
+	up := n.Node()
+	if up == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*faultSpan)
+	defer cancel()
+	err := f(ctx, up)
+	w.logf("%s on %s: %.300v", what, n.Name, err)
+	switch {
+	case err == nil:
+		w.did(what, 1)
+	case errors.Is(err, fragment.ErrCorrupt), errors.Is(err, fs.ErrNotExist):
+		w.Errorf("%s on %s reports damage, and there is none: %v", what, n.Name, err)
+	}
+	return err == nil
+}
+
+// collectAll runs a whole cycle after the faults have ended. It must succeed, and leave no more
+// fragments than the last cuts of the open chains hold.
+func (w *world) collectAll(ctx context.Context) {
+	up := w.keepers[0].node.Node()
+	if err := errors.Join(resume(ctx, up), wholeCycle(ctx, up)); err != nil {
+		w.Errorf("a whole cycle after all faults have ended: %v", err)
+		return
+	}
+	var fragments []string
+	for key, err := range w.Store.List(ctx, fragment.ChainsPrefix(), "") {
+		var b []byte
+		if err == nil {
+			b, _, err = w.Store.ReadRange(ctx, key, 0, fragment.HeadLen)
+		}
+		if err != nil {
+			continue // a background cycle has deleted it meanwhile
+		}
+		if h, err := fragment.DecodeHead(b); err == nil && h.Kind == fragment.KindFragment {
+			fragments = append(fragments, key)
+		}
+	}
+	if len(fragments) > len(w.keepers)*cutFragments {
+		w.Errorf("a whole cycle has left %d fragments: %s", len(fragments), strings.Join(fragments, " "))
+	}
+}
+
+func wholeCycle(ctx context.Context, n *node.Node) error {
+	_, err := n.Client().RunGC(ctx)
+	return err
+}
+
+func pause(ctx context.Context, n *node.Node) error  { return n.Client().SetGCPaused(ctx, true) }
+func resume(ctx context.Context, n *node.Node) error { return n.Client().SetGCPaused(ctx, false) }
+
+// sleepUpTo sleeps for a random time, and reports whether ctx is still live.
+func sleepUpTo(ctx context.Context, rnd *rand.Rand, most time.Duration) bool {
+	return retry.Sleep(ctx, time.Duration(rnd.Int64N(int64(most)))) == nil
+}
