@@ -2,5 +2,5 @@
 
 package sim
 
-// seedsFew is how many fixed seeds an ordinary run has: a seed takes a second or two.
+// seedsFew is how many fixed seeds an ordinary run has: a seed takes a few seconds.
 const seedsFew = 4
