@@ -140,6 +140,18 @@ func TestDryRunIsWhatTheCycleDeletes(t *testing.T) {
 	})
 }
 
+// The same holds for a list that takes several gRPC messages, and for merged cuts.
+func TestDryRunOfManyObjects(t *testing.T) {
+	gcWorlds(t, func(t *testing.T, w *gcWorld) {
+		w.Config.GC.DeletesPerSec, w.Config.GC.CompactionBytesPerSec = -1, -1
+		stop(t, w.p)
+		w.p = start(t, w.World)
+		appendEach(t, w.p.Client(), "a", 1100, 10)
+		w.planAndRun(map[string]bool{})
+		require.Less(t, len(w.mem.Keys("")), 30)
+	})
+}
+
 // The same holds after random appends, trims, deletions and restarts.
 func TestDryRunAfterRandomChanges(t *testing.T) {
 	gcWorlds(t, func(t *testing.T, w *gcWorld) {

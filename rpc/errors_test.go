@@ -30,6 +30,7 @@ var walked = map[string]struct {
 	is     error // what comes out Is this; nil: the same type and facts
 }{
 	"ErrNotFound":        {api.ErrNotFound, logv1.ErrorReason_ERROR_REASON_NOT_FOUND, codes.NotFound, fs.ErrNotExist},
+	"ErrGCPaused":        {api.ErrGCPaused, logv1.ErrorReason_ERROR_REASON_GC_PAUSED, codes.FailedPrecondition, api.ErrGCPaused},
 	"ErrDeleted":         {api.ErrDeleted, logv1.ErrorReason_ERROR_REASON_DELETED, codes.NotFound, api.ErrDeleted},
 	"ErrExists":          {api.ErrExists, logv1.ErrorReason_ERROR_REASON_EXISTS, codes.AlreadyExists, fs.ErrExist},
 	"ErrClosed":          {api.ErrClosed, logv1.ErrorReason_ERROR_REASON_CLOSING, codes.Unavailable, api.ErrUnavailable},

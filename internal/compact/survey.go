@@ -30,7 +30,7 @@ const (
 type Forecast struct {
 	Key   string
 	Fate  Fate
-	Bytes uint64 // of an index, or of all slices of another object
+	Bytes uint64 // of an index that a cut names, or of all slices of a fragment or a pack
 	Live  uint64 // the estimated part of Bytes that logs still need
 	// Slices are those that an index still has rows of, live or dead.
 	Slices []Slice
@@ -84,7 +84,10 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 	if err := c.round(ctx, false); err != nil {
 		return err
 	}
-	return c.round(ctx, true)
+	if err := c.round(ctx, true); err != nil || len(c.fresh) == 0 {
+		return err
+	}
+	return c.unnamedIndexes(ctx)
 }
 
 // privateMeta is a Meta on a state that nothing else uses.
@@ -106,8 +109,8 @@ type chainSurvey struct {
 	slices  map[fragment.ObjectID][]Slice // of the run
 	rows    int                           // in slices
 
-	fresh  []uint64 // where the runs of new cuts begin
-	copied uint64   // from those runs
+	fresh  []segment.Run // the ranges of the runs of new cuts
+	copied uint64        // from those runs
 }
 
 // uncut surveys the fragments behind the last cut of an unsealed chain, up to the first hole.
@@ -179,6 +182,42 @@ func (c *chainSurvey) round(ctx context.Context, compacted bool) error {
 	return c.flush()
 }
 
+// unnamedIndexes reports the indexes that no cut names, for example those that a merge has
+// replaced. Collection deletes one once its whole range is compacted. Those that lie in
+// compacted cuts alone are garbage already, and are left to it.
+func (c *chainSurvey) unnamedIndexes(ctx context.Context) error {
+	named := map[string]bool{c.chain.Seal.Index.Key: true}
+	compacted := slices.Clone(c.fresh)
+	for _, cut := range c.cuts {
+		if named[cut.Index.Key] = true; cut.Compacted() {
+			compacted = append(compacted, segment.Run{From: cut.From, To: cut.To})
+		}
+	}
+	for key, err := range c.Store.List(ctx, fragment.IndexPrefix(c.id.Epoch), "") {
+		if err != nil {
+			return err
+		}
+		_, from, to, _, err := fragment.ParseIndexKey(key)
+		if err != nil || named[key] || overlap(c.fresh, from, to) == 0 || overlap(compacted, from, to) < to-from {
+			continue
+		}
+		if err := c.Visit(Forecast{Key: key, Fate: Replaced}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// overlap returns how many objects of [from, to) lie in disjoint ranges.
+func overlap(ranges []segment.Run, from, to uint64) (n uint64) {
+	for _, r := range ranges {
+		if a, b := max(r.From, from), min(r.To, to); a < b {
+			n += b - a
+		}
+	}
+	return n
+}
+
 // add takes a cut into the run, or begins a new run with it. A job holds no dead rows, but a
 // survey does, so they count towards the size of a run here.
 func (c *chainSurvey) add(cut segment.Cut, x *fragment.Index) error {
@@ -217,12 +256,12 @@ func (c *chainSurvey) flush() error {
 	}
 	c.run, c.indexes, c.rows = nil, nil, 0
 	p := newPolicy(r, true)
-	joined := r.compacted && slices.Contains(c.fresh, r.to)
+	joined := r.compacted && slices.ContainsFunc(c.fresh, func(f segment.Run) bool { return f.From == r.to })
 	if joined && c.copied > 0 && c.copied < packBytesMin {
 		p.smallPacks++
 	}
 	if !r.compacted {
-		c.fresh = append(c.fresh, r.from)
+		c.fresh = append(c.fresh, segment.Run{From: r.from, To: r.to})
 		for n := r.from; n < r.to; n++ {
 			r.object(fragment.ObjectID{N: n}) // those without slices are in no index
 		}

@@ -42,6 +42,8 @@ var (
 	// ErrForbidden: the node does not do that for anybody, or not as it is
 	// configured.
 	ErrForbidden = errors.New("forbidden")
+	// ErrGCPaused: garbage collection is paused, so no cycle was begun.
+	ErrGCPaused = errors.New("garbage collection is paused")
 )
 
 // sentinel is an error that is also another one, without its text.

@@ -2,14 +2,10 @@ package api
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
-
-// ErrGCPaused refuses a cycle while garbage collection is paused. Nothing was done.
-var ErrGCPaused = errors.New("garbage collection is paused")
 
 // Collector is the optional part of a Service that frees space and accounts for it. Any node
 // serves it for the whole cluster. Below feature level 2, every method returns a *LevelError.
