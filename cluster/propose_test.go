@@ -33,7 +33,7 @@ func TestProposeRefused(t *testing.T) {
 	_, err = m.Propose(t.Context(), &fsmpb.Command{})
 	_, ok = errors.AsType[*fsm.InvalidError](err)
 	require.True(t, ok, err)
-	_, err = m.Propose(t.Context(), fsm.NewSetFeature(1, 2))
+	_, err = m.Propose(t.Context(), fsm.NewSetFeature(fsm.FeatureLevel, fsm.FeatureLevel+1))
 	_, ok = errors.AsType[*fsm.InvalidError](err)
 	require.True(t, ok, err)
 	require.Equal(t, last, m.raft.LastIndex())
