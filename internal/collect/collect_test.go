@@ -8,12 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/chaintest"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/collect"
 	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 const epoch = chaintest.Epoch
@@ -120,4 +122,24 @@ func TestNothingGoesWithoutTheIndex(t *testing.T) {
 	require.True(t, ok, "%v", err)
 	require.EqualValues(t, 1, r.Objects)
 	require.NotContains(t, w.Mem.Keys(""), orphan)
+}
+
+// Objects that the store refuses to delete hold up no others, and are not all tried.
+func TestLockedObjects(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := chaintest.New(t)
+		w.Fragments(200, 10, w.Log(fsm.LogConfig{}))
+		w.Cut()
+		w.Seal()
+		compactAll(t, w)
+		tried := make(map[string]bool)
+		w.Faults.Add(blobtest.Fault{Kind: blobtest.Delete, Prefix: "chains/", Before: blobtest.ErrFault, Match: func(op blobtest.Op) bool {
+			tried[op.Key] = true
+			return true
+		}})
+		r, err := sweep(t, w, state(t, w))
+		require.ErrorIs(t, err, blobtest.ErrFault)
+		require.EqualValues(t, 1, r.Objects, "the index of the cut")
+		require.Less(t, len(tried), 100)
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -98,7 +99,17 @@ func New(c Config) *Service {
 }
 
 // Collectors returns the metrics, for the caller to register.
-func (s *Service) Collectors() []prometheus.Collector { return s.metrics.all }
+func (s *Service) Collectors() []prometheus.Collector {
+	paused := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "wpd_gc_paused", Help: "1 while compaction and deletion are paused. No space is freed until wpd gc resume.",
+	}, func() float64 {
+		if s.collection().Paused {
+			return 1
+		}
+		return 0
+	})
+	return append(slices.Clip(s.metrics.all), paused)
+}
 
 // Run does a cycle every Interval, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
