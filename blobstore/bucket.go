@@ -34,6 +34,15 @@ func New(raw Raw, opts Options) *Bucket {
 	return b
 }
 
+// Background returns a view of the bucket for work that no client waits for. It has limits of
+// requests in flight of its own, so that a request of b never queues behind one of its. It
+// shares the store and the metrics with b, and is closed with b.
+func (b *Bucket) Background() *Bucket {
+	view := *b
+	view.writes, view.reads, view.hedges = b.metrics.limiter("background_writes"), b.metrics.limiter("background_reads"), nil
+	return &view
+}
+
 // limiter is the one that bounds an operation. None bounds a listing: its consumer
 // may make requests between two keys, and would wait for itself.
 func (b *Bucket) limiter(o op) *limiter {

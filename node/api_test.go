@@ -305,7 +305,8 @@ func TestErrors(t *testing.T) {
 		for _, name := range exported {
 			// TestAnotherCluster and package rpc/server have these: no call of a
 			// program meets them in its own process.
-			if name != "WrongClusterError" && name != "BusyError" {
+			// LevelError needs released data: cmd/wpd's TestRetentionNeedsUpgrade has it.
+			if name != "WrongClusterError" && name != "BusyError" && name != "LevelError" {
 				require.True(s, met[name], "%s was not met", name)
 			}
 		}
@@ -371,6 +372,10 @@ func metErrors(s *scene) map[string]bool {
 	_, err = log.Reader(ctx, wpd.From(73))
 	met["BeyondTailError"] = asType[*wpd.BeyondTailError](s, err).Tail == 72
 	asType[*wpd.BeyondTailError](s, log.Trim(ctx, 73))
+	_, err = log.Hold(ctx, "audit", 4)
+	require.NoError(s, err)
+	met["HeldError"] = asType[*wpd.HeldError](s, log.Trim(ctx, 5)).Hold.Name == "audit"
+	require.NoError(s, log.Release(ctx, "audit"))
 
 	// A create that does not come back, and a caller that can't wait.
 	e, n := s.chain()

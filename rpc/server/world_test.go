@@ -210,7 +210,7 @@ type world struct {
 func newNode(t testing.TB, c wal.Config) (*testcluster.Proc, *blobtest.Mem) {
 	t.Helper()
 	mem := blobtest.NewMem()
-	w := &testcluster.World{Raw: mem, Config: node.Config{Log: c}}
+	w := &testcluster.World{Raw: mem, Config: node.Config{Log: c, GC: node.GCConfig{Interval: -1}}} // tests count requests to the store
 	p, err := w.Start(t.Context())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, p.Stop()) })
