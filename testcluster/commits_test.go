@@ -86,6 +86,7 @@ func TestCommits(t *testing.T) {
 			require.NoError(t, err)
 			writers = append(writers, w)
 		}
+		time.Sleep(time.Minute) // the first background cycle writes a checkpoint of the new logs
 		quiet := settled()
 		require.NotZero(t, quiet)
 		before, created := total(appends), total(creates)
