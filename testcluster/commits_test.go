@@ -60,7 +60,6 @@ func TestCommits(t *testing.T) {
 		c := New(t, 3, WithConfig(func(i int, conf *node.Config) {
 			m.config(i, conf)
 			conf.Cluster.MovesPerSecond = -1
-			conf.GC.Interval = -1 // its commands come with time, not with appends
 		}))
 		total := func(name string) (sum float64) {
 			for i := range m {
