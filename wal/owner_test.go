@@ -70,9 +70,9 @@ func TestAttachRace(t *testing.T) {
 			a, b := g.node("a"), g.node("b")
 			id := g.create("x", api.LogConfig{})
 			b.view.freeze()
-			first := b.send(id, batch(api.Opened{ID: 1 << 32, Epoch: 1}, 1, "b"))
 			o := a.producer(id, "p")
 			a.send(id, batch(o, 1, "a")).at(1)
+			first := b.send(id, batch(api.Opened{ID: 1 << 32, Epoch: 1}, 1, "b"))
 			first.waits()
 			b.view.thaw()
 			<-first.done
