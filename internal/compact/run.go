@@ -2,6 +2,8 @@ package compact
 
 import (
 	"math"
+	"slices"
+	"sort"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -86,11 +88,10 @@ func logsOf(meta Meta, x *fragment.Index) []*fsm.Log {
 func (r *run) add(cut segment.Cut, x *fragment.Index, logs []*fsm.Log) bool {
 	rows := 0
 	for i, l := range x.Logs {
-		for _, row := range l.Rows {
-			if !x.Compacted || logs[i] != nil && row.End() > logs[i].First {
-				rows++
-			}
+		if x.Compacted {
+			l.Rows = liveRows(l.Rows, logs[i])
 		}
+		rows += len(l.Rows)
 	}
 	if r.cuts > 0 && (r.rows+rows > runRowsMax || !r.compacted && r.bytes >= runBytesMax) {
 		r.full = true
@@ -109,24 +110,38 @@ func (r *run) add(cut segment.Cut, x *fragment.Index, logs []*fsm.Log) bool {
 				r.bytes += uint64(row.Length)
 				r.oldest = min(r.oldest, row.TimeMin)
 			}
-			if logs[i] != nil && row.End() > logs[i].First {
-				r.addLive(r.stay(stayKey{l.Log, l.Attachment}, logs[i]), row, now)
-			}
+		}
+		if live := liveRows(l.Rows, logs[i]); len(live) > 0 {
+			r.addLive(r.stay(stayKey{l.Log, l.Attachment}, logs[i]), live, now)
 		}
 	}
 	return true
 }
 
-func (r *run) addLive(s *stay, row fragment.Row, now fragment.Micros) {
-	s.rows = append(s.rows, row)
-	if row.Lost {
-		return
+// liveRows returns the rows that hold an entry which is not trimmed. l is nil if none does.
+func liveRows(rows []fragment.Row, l *fsm.Log) []fragment.Row {
+	if l == nil {
+		return nil
 	}
-	live := liveBytes(row, s.meta.First)
-	o := r.object(row.Object())
-	o.slices, o.rowBytes, o.live = o.slices+1, o.rowBytes+uint64(row.Length), o.live+live
-	o.lasting = o.lasting || !expiresSoon(s.meta, row, now)
-	r.live += live
+	return slices.Clip(rows[sort.Search(len(rows), func(i int) bool { return rows[i].End() > l.First }):])
+}
+
+func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
+	if s.rows == nil {
+		s.rows = rows // not copied: a single cut can have a quarter of a million
+	} else {
+		s.rows = append(s.rows, rows...)
+	}
+	for _, row := range rows {
+		if row.Lost {
+			continue
+		}
+		live := liveBytes(row, s.meta.First)
+		o := r.object(row.Object())
+		o.slices, o.rowBytes, o.live = o.slices+1, o.rowBytes+uint64(row.Length), o.live+live
+		o.lasting = o.lasting || !expiresSoon(s.meta, row, now)
+		r.live += live
+	}
 }
 
 // liveBytes estimates the bytes of a row from LSN first on, as if its entries were of one size.

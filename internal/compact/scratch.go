@@ -8,8 +8,11 @@ import (
 )
 
 const (
-	// memoryBytesMax is up to which size a job needs no file. Any one object fits.
+	// memoryBytesMax is what a job copies without a file if the disk has no space to spare.
+	// Any one object fits.
 	memoryBytesMax = 16 << 20
+	// fileBytesMin is from which size on a job uses a file if it can.
+	fileBytesMin = 1 << 20
 	// scratchBytesMax bounds what one job copies.
 	scratchBytesMax = 1 << 30
 )
@@ -22,16 +25,19 @@ type scratch interface {
 	io.Closer
 }
 
-// scratchSpace returns where the next job may put a file, and how much it may copy.
+// scratchSpace returns where the next job may put a file ("": nowhere), and how much it may copy.
 func (c *Compactor) scratchSpace() (dir string, bytes int64) {
 	if c.cfg.Scratch != nil {
 		dir, bytes = c.cfg.Scratch()
 	}
-	return dir, min(max(bytes, memoryBytesMax), scratchBytesMax)
+	if bytes < memoryBytesMax {
+		return "", memoryBytesMax
+	}
+	return dir, min(bytes, scratchBytesMax)
 }
 
 func newScratch(dir string, size int64) (scratch, error) {
-	if size <= memoryBytesMax {
+	if dir == "" || size < fileBytesMin {
 		return make(memory, size), nil
 	}
 	f, err := os.CreateTemp(dir, ".compaction-*")

@@ -2,7 +2,7 @@ package gc_test
 
 import (
 	"fmt"
-	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"slices"
 	"sync"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -133,12 +134,13 @@ func BenchmarkAppendWhileCompacting(b *testing.B) {
 	}
 }
 
-// The time and the peak heap of verify and of a whole cycle, for 200,000 fragments ÷ for 20,000.
+// The time and the peak memory of verify and of a whole cycle without rate limits, for
+// 200,000 fragments ÷ for 20,000.
 func BenchmarkTenTimesTheFragments(b *testing.B) {
 	for b.Loop() {
 		var verify, cycle [2]cost
 		for i, fragments := range []int{20_000, 200_000} {
-			r := newRig(b, node.Config{})
+			r := newRig(b, node.Config{GC: node.GCConfig{CompactionBytesPerSec: -1, DeletesPerSec: -1}})
 			r.appendOneByOne(r.writers(20, wpd.LogConfig{}), fragments, 100)
 			r.restart()
 			verify[i] = measure(func() {
@@ -153,6 +155,7 @@ func BenchmarkTenTimesTheFragments(b *testing.B) {
 		for name, c := range map[string][2]cost{"verify": verify, "cycle": cycle} {
 			b.ReportMetric(float64(c[1].time)/float64(c[0].time), name+"-time-ratio")
 			b.ReportMetric(float64(c[1].heap)/float64(c[0].heap), name+"-heap-ratio")
+			b.ReportMetric(float64(c[1].rss)/float64(c[0].rss), name+"-RSS-ratio")
 		}
 	}
 }
@@ -160,14 +163,16 @@ func BenchmarkTenTimesTheFragments(b *testing.B) {
 type cost struct {
 	time time.Duration
 	heap uint64 // the most that the process had in use, garbage included
+	rss  int64  // the process's peak
 }
 
 func (c cost) String() string {
-	return fmt.Sprintf("%s and %d MiB", c.time.Round(time.Millisecond), c.heap>>20)
+	return fmt.Sprintf("%s, heap %d MiB, RSS %d MiB", c.time.Round(time.Millisecond), c.heap>>20, c.rss>>20)
 }
 
 func measure(f func()) (c cost) {
-	runtime.GC()
+	debug.FreeOSMemory()
+	process.ResetPeakRSS()
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -185,6 +190,7 @@ func measure(f func()) (c cost) {
 	began := time.Now()
 	f()
 	c.time = time.Since(began)
+	_, c.rss = process.RSS()
 	close(done)
 	wg.Wait()
 	return c
