@@ -56,6 +56,7 @@ func TestListTogether(t *testing.T) {
 			require.NoError(t, err)
 			w, err := log.Writer(t.Context())
 			require.NoError(t, err)
+			synctest.Wait() // while an earlier cut is under way, the entry's fragment would stay uncut
 			_, err = w.Append(t.Context(), []byte("x"))
 			require.NoError(t, err)
 			require.NoError(t, w.Close())
