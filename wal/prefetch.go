@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -239,6 +240,9 @@ func (s *Service) rows(ctx context.Context, l *log, lsn fragment.LSN, most int) 
 			return place{}, nil, err
 		}
 	}
+	if err == nil && len(rows) > 0 && rows[0].Lost && to == 0 {
+		err = s.unlessAttachedAgain(ctx, at)
+	}
 	switch {
 	case err != nil:
 		return place{}, nil, unserved(err, "look up LSN %d of log %d", lsn, l.id)
@@ -252,6 +256,19 @@ func (s *Service) rows(ctx context.Context, l *log, lsn fragment.LSN, most int) 
 		rows = []fragment.Row{hole}
 	}
 	return at, rows, nil
+}
+
+// unlessAttachedAgain returns errStale if the chain holds a later stay of the log than the
+// last one that the metadata showed. The entries of that stay look like a hole in this one.
+func (s *Service) unlessAttachedAgain(ctx context.Context, at place) error {
+	state, _, err := s.reader.State(ctx, at.view.View, at.stay.Log)
+	if err == nil && state.Attachment > at.stay.Attachment {
+		return fmt.Errorf("%w: log %d has attachment %d by now", errStale, at.stay.Log, state.Attachment)
+	}
+	if errors.Is(err, fragment.ErrCorrupt) {
+		return nil // a lost index says nothing, and the caller reports the loss
+	}
+	return err
 }
 
 // unlessTrimmed returns *api.TrimmedError or api.ErrDeleted if an LSN is no longer kept.

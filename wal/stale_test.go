@@ -384,3 +384,34 @@ func TestWalkAcrossCollectionKeepsProducers(t *testing.T) {
 		})
 	}
 }
+
+// A log is detached and attached to the same chain again. A node that knows only of the
+// detach learns the new entries from the chain. It must not call them lost.
+func TestAttachedAgainIsNoLoss(t *testing.T) {
+	inGroup(t, func(g *group) {
+		a := g.start("a", func(c *wal.Config) { c.CutFragments = 1 })
+		b := g.start("b", nil)
+		id := g.create("x", api.LogConfig{})
+		o := a.producer(id, "p")
+		a.send(id, batch(o, 1, "one")).at(1)
+		require.NoError(g, a.Release(g.Context(), id))
+		synctest.Wait()
+		b.view.freeze()
+		a.send(id, batch(o, 2, "two")).at(2)
+		synctest.Wait()
+		a.send(id, batch(o, 3, "three")).at(3)
+		synctest.Wait()
+
+		st := b.stream(id)
+		synctest.Wait() // until the feed has told b of the cuts
+		got, err := drain(g, st)
+		require.Equal(g, []string{"one"}, got)
+		require.ErrorIs(g, err, api.ErrUnavailable)
+		require.ErrorContains(g, err, "attachment 2")
+		b.view.thaw()
+		got, err = drain(g, st)
+		require.NoError(g, err)
+		require.Equal(g, []string{"two", "three"}, got)
+		require.NoError(g, st.Close())
+	})
+}
