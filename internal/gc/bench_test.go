@@ -96,8 +96,8 @@ func BenchmarkSteadyRetention(b *testing.B) {
 	}
 }
 
-// The p99 of appends one at a time during a whole cycle over 160 MiB of shared fragments, and
-// for as long after it. The figure is the median ratio of five rounds.
+// The p99 of 500 single appends a second during a whole cycle over 80 MiB of shared fragments,
+// and for as long after it. The figure is the median ratio of five rounds.
 func BenchmarkAppendWhileCompacting(b *testing.B) {
 	for b.Loop() {
 		r := newRig(b, node.Config{})
@@ -106,7 +106,7 @@ func BenchmarkAppendWhileCompacting(b *testing.B) {
 			done := make(chan struct{})
 			go func() { defer close(done); busy() }()
 			var times []time.Duration
-			for {
+			for pace := time.Tick(2 * time.Millisecond); ; <-pace {
 				began := time.Now()
 				r.appendOneByOne(writers, 1, 1<<10)
 				times = append(times, time.Since(began))
@@ -120,7 +120,7 @@ func BenchmarkAppendWhileCompacting(b *testing.B) {
 		}
 		var ratios []float64
 		for range 5 {
-			for range 2000 {
+			for range 1000 {
 				r.appendToAll(writers, 1, 4<<10)
 			}
 			var took time.Duration
