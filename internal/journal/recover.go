@@ -1,0 +1,90 @@
+package journal
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// TooFewError means that too few members gave an intact answer, so committed records may be missing.
+type TooFewError struct {
+	Epoch        fragment.Epoch
+	Intact, Need int
+	// Problems has an element for each member. It is nil for an intact answer, and wraps
+	// ErrDamaged for a journal that is lost or damaged. Any other error may pass.
+	Problems []error
+}
+
+func (e *TooFewError) Error() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "chain %d has %d intact journals and needs %d", uint64(e.Epoch), e.Intact, e.Need)
+	for i, err := range e.Problems {
+		if err != nil {
+			fmt.Fprintf(&b, "; member %d: %v", i+1, err)
+		}
+	}
+	return b.String()
+}
+
+// damageError is a member's own description of its damage.
+type damageError string
+
+func (e damageError) Error() string      { return string(e) }
+func (damageError) Is(target error) bool { return target == ErrDamaged }
+
+// Recover fences a chain's members and returns the answer that reaches furthest. It has every
+// committed record that is not uploaded, and perhaps some more. No further record can commit.
+//
+// Recover asks each member once and returns as soon as it has enough intact answers: two of
+// three, or one of one or two. Otherwise it waits for all members or for ctx, and returns a
+// *TooFewError. The result is then the furthest of all answers, damaged ones included, and is
+// not Intact. It serves an operator who accepts the loss.
+func Recover(ctx context.Context, epoch fragment.Epoch, members []Member) (Held, error) {
+	type answer struct {
+		member int
+		held   Held
+		err    error
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answers := make(chan answer, len(members))
+	for i, m := range members {
+		wg.Go(func() {
+			held, err := m.Fence(ctx, epoch)
+			answers <- answer{i, held, err}
+		})
+	}
+	short := &TooFewError{Epoch: epoch, Need: max(1, len(members)-Quorum(len(members))+1), Problems: make([]error, len(members))}
+	var intact, partial Held
+	for range members {
+		a := <-answers
+		if a.err != nil {
+			short.Problems[a.member] = a.err
+			continue
+		}
+		partial = further(partial, a.held)
+		if !a.held.Intact {
+			short.Problems[a.member] = damageError(a.held.Damage)
+			continue
+		}
+		intact = further(intact, a.held)
+		if short.Intact++; short.Intact == short.Need {
+			return intact, nil
+		}
+	}
+	partial.Intact, partial.Damage = false, short.Error()
+	return partial, short
+}
+
+// further returns the answer that reaches further, and b if they are alike.
+func further(a, b Held) Held {
+	if a.Last > b.Last || a.Last == b.Last && a.Uploaded > b.Uploaded {
+		return a
+	}
+	return b
+}
