@@ -2,10 +2,13 @@ package wpd
 
 import (
 	"context"
+	"crypto/tls"
+	"fmt"
 	"log/slog"
 	"net"
 	"strings"
 
+	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -14,6 +17,9 @@ type Option func(*dialOptions)
 
 type dialOptions struct {
 	config client.Config
+	secure bool
+	tls    *tls.Config
+	files  certs.Files
 }
 
 // WithDialer makes connections by dial instead of TCP; addr is one of those
@@ -25,6 +31,28 @@ func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) O
 // WithLogger logs broken connections, and at level debug every batch under the
 // id that the service's own log has of it. By default nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(o *dialOptions) { o.config.Logger = l } }
+
+// WithTLS connects with TLS. With a nil config, the nodes' certificates are verified
+// against the system's authorities.
+func WithTLS(config *tls.Config) Option {
+	return func(o *dialOptions) { o.secure, o.tls = true, config }
+}
+
+// WithTLSCA connects with TLS, and verifies the nodes' certificates against the
+// authorities in a PEM file. The file is read again when it changes.
+func WithTLSCA(file string) Option {
+	return func(o *dialOptions) { o.secure, o.files.CA = true, file }
+}
+
+// WithClientCertificate connects with TLS, and identifies the client by a
+// certificate and its key in PEM files. They are read again when they change.
+func WithClientCertificate(certFile, keyFile string) Option {
+	return func(o *dialOptions) { o.secure, o.files.Cert, o.files.Key = true, certFile, keyFile }
+}
+
+// WithToken sends a token's secret with every call. Without TLS, Dial refuses any
+// address but the loopback's with ErrInvalid.
+func WithToken(secret string) Option { return func(o *dialOptions) { o.config.Token = secret } }
 
 // Dial connects to a log service: addrs are the addresses of its nodes,
 // host:port, with commas between several; the first that answers is used. ctx
@@ -43,6 +71,13 @@ func Dial(ctx context.Context, addrs string, opts ...Option) (*Client, error) {
 		if addr = strings.TrimSpace(addr); addr != "" {
 			o.config.Addrs = append(o.config.Addrs, addr)
 		}
+	}
+	if o.secure {
+		source, err := certs.Load(o.files, certs.Client, o.config.Logger)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		o.config.TLS = func() *tls.Config { return source.ClientConfig(o.tls) }
 	}
 	s, err := client.Dial(ctx, o.config)
 	if err != nil {

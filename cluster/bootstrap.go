@@ -71,7 +71,8 @@ func (m *Member) openNetwork() (err error) {
 	}
 	m.verifier = newPeerVerifier(m)
 	m.streams = raftstream.New(raftstream.Config{
-		Listener: l, Dial: m.config.Network.Dial, Addr: raftstream.Addr{Identity: m.me.Identity, HostPort: at},
+		Listener: m.config.Security.listener(l), Dial: m.config.Security.dialer(m.config.Network.Dial),
+		Addr:     raftstream.Addr{Identity: m.me.Identity, HostPort: at},
 		Verifier: m.verifier, Logger: m.config.Logger, OnRefuse: m.metrics.refused.Inc,
 	})
 	m.gossiped = func(identity string) string {
@@ -80,7 +81,7 @@ func (m *Member) openNetwork() (err error) {
 	}
 	m.gossip, err = gossip.Open(gossip.Config{
 		Network: m.config.Network, Listen: m.config.GossipListen, Advertise: m.config.GossipAdvertise,
-		Join: m.config.Join, Heartbeat: m.config.Heartbeat, Logger: m.config.Logger,
+		Join: m.config.Join, Heartbeat: m.config.Heartbeat, Logger: m.config.Logger, Encryption: m.config.Security.gossip(),
 	})
 	return err
 }

@@ -81,6 +81,8 @@ type Config struct {
 	// Network is where the listeners are and whom they reach. nil: that of the
 	// operating system.
 	Network Network
+	// Security protects Raft and gossip. nil: both are plain.
+	Security *Security
 	// Peers asks other members. Required with Listen.
 	Peers Peers
 	// Serve is called by Open once others may ask this member, by its Serve

@@ -53,18 +53,19 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	member.Listen, member.Advertise = x.RaftListen, x.AdvertiseRaft
 	member.GossipListen, member.GossipAdvertise = x.GossipListen, x.AdvertiseGossip
 	member.Join, member.Expect, member.Bootstrap, member.Network = x.Join, x.Expect, x.Bootstrap, x.Network
-	member.Heartbeat = x.Heartbeat
+	member.Heartbeat, member.Security = x.Heartbeat, n.memberSecurity()
 	member.Autopilot = cluster.Autopilot{Voters: x.Voters, RemoveDeadAfter: x.RemoveDead}
 	if n.grpcAddr, err = advertised(grpcListener, x.AdvertiseGRPC, n.Addr()); err != nil {
 		return err
 	}
 	member.Info.GRPC = n.grpcAddr
+	n.warnOfHost()
 	if n.httpListener != nil {
 		if member.Info.HTTP, err = advertised(httpListener, x.AdvertiseHTTP, n.HTTPAddr()); err != nil {
 			return err
 		}
 	}
-	client := peer.New(peer.Config{Dialer: x.dialer(), Logger: c.Logger})
+	client := peer.New(peer.Config{Dialer: n.dialer(), Logger: c.Logger})
 	n.closers = append(n.closers, func(context.Context) error { return client.Close() })
 	n.peers = &peers{client, n.addressOf}
 	member.Peers = n.peers

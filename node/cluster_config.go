@@ -1,10 +1,8 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"net"
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
@@ -19,6 +17,10 @@ type Cluster struct {
 	RaftListen string
 	// GossipListen is where nodes look for each other, by TCP and UDP.
 	GossipListen string
+	// GossipKeyFile encrypts gossip, and is required with TLS. It has one key in
+	// base64 on each line; the first encrypts, and all decrypt. It is read again when
+	// it changes.
+	GossipKeyFile string
 	// AdvertiseGRPC, AdvertiseHTTP, AdvertiseRaft and AdvertiseGossip are what
 	// the other nodes, and clients, are told; empty: where the node listens.
 	AdvertiseGRPC, AdvertiseHTTP, AdvertiseRaft, AdvertiseGossip string
@@ -61,14 +63,6 @@ const (
 
 // on says whether the node is one of several.
 func (c *Cluster) on() bool { return c.RaftListen != "" }
-
-// dialer is how other nodes are reached; nil: by TCP.
-func (c *Cluster) dialer() func(ctx context.Context, addr string) (net.Conn, error) {
-	if c.Network == nil {
-		return nil
-	}
-	return c.Network.Dial
-}
 
 func (c *Config) validateCluster() error {
 	x := &c.Cluster

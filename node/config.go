@@ -91,8 +91,10 @@ type Config struct {
 	// HTTPListen is the address of metrics, health and profiles. Empty:
 	// nowhere.
 	HTTPListen string
+	// TLS protects the listeners and the connections to other nodes.
+	TLS TLSConfig
 	// Insecure allows listeners on other addresses than the loopback's,
-	// although there is no TLS yet: whoever reaches them can read and write
+	// although TLS is not required: whoever reaches them can read and write
 	// everything. Without it, Open returns an *InsecureError.
 	Insecure bool
 	// AllowBench lets clients measure the bucket, which costs requests and

@@ -19,6 +19,7 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
+		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
 	}
 	if n.service != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.writerAddr, true

@@ -60,7 +60,8 @@ func (n *Node) serveHTTP() {
 		}
 		return s.Close()
 	})
-	n.serve(httpListener, func() error { return s.Serve(netutil.LimitListener(n.httpListener, httpConnectionsMax)) })
+	l := n.secureHTTP(s, netutil.LimitListener(n.httpListener, httpConnectionsMax))
+	n.serve(httpListener, func() error { return s.Serve(l) })
 }
 
 func (n *Node) httpHandler() http.Handler {

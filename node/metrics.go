@@ -18,6 +18,11 @@ func (n *Node) registerMetrics() error {
 			return 0
 		})
 	}
+	if n.certs != nil {
+		if err := n.register(n.certificateExpiry()); err != nil {
+			return err
+		}
+	}
 	return n.register(
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "wpd_node_info", Help: "Always 1; the labels say who answers.",

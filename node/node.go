@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/retention"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -25,6 +26,9 @@ type Node struct {
 
 	grpcListener, httpListener net.Listener // nil: none
 	grpcAddr                   string       // what others are told; empty: there are none
+
+	certs      *certs.Source   // nil: no TLS
+	gossipKeys func() [][]byte // nil: gossip is plain
 
 	store     *blobstore.Bucket
 	member    *cluster.Member
@@ -78,6 +82,9 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 			err = fmt.Errorf("open node: %w", errors.Join(err, n.Close()))
 		}
 	}()
+	if err := n.loadCredentials(); err != nil {
+		return nil, &CredentialsError{err}
+	}
 	if err := n.takeAddresses(); err != nil {
 		return nil, err
 	}

@@ -86,7 +86,7 @@ func (r *remotes) dial(x *remote, addr string) {
 	ctx, cancel := context.WithTimeout(r.n.closing, dialPatience)
 	defer cancel()
 	x.service, x.err = client.Dial(ctx, client.Config{
-		Addrs: []string{addr}, Forwarded: true, Dialer: r.n.cfg.Cluster.dialer(), Logger: r.n.cfg.Logger,
+		Addrs: []string{addr}, Forwarded: true, Dialer: r.n.dialer(), Logger: r.n.cfg.Logger,
 	})
 	if x.err != nil {
 		r.mu.Lock()

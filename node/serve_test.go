@@ -75,7 +75,7 @@ func TestListenersOfOthers(t *testing.T) {
 		require.Nil(t, n.HTTPAddr())
 		require.NotZero(t, n.Addr().(*net.TCPAddr).Port)
 		require.NoError(t, n.Close())
-		require.Equal(t, insecure, bytes.Contains([]byte(log.String()), []byte("no TLS yet")))
+		require.Equal(t, insecure, bytes.Contains([]byte(log.String()), []byte("TLS is not required")))
 	}
 }
 

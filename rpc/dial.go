@@ -48,7 +48,7 @@ type Tries struct {
 }
 
 // Connect makes a gRPC connection to a node, which connects when it is used.
-// There is no TLS yet.
+// TLS is the business of dial, because a node's preamble must travel inside it.
 func Connect(addr string, dial Dialer, t Tries, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+addr, append([]grpc.DialOption{
 		grpc.WithAuthority(addr),

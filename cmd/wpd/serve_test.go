@@ -336,8 +336,8 @@ func TestServeRefuses(t *testing.T) {
 		{[]string{"serve"}, exit.Usage, "no bucket", "wpd serve --help"},
 		{[]string{"serve", "--bucket", "file:///x"}, exit.Usage, "no data directory", ""},
 		{[]string{"serve", "--bucket", "mem://", "--cache-dir-size", "1GiB"}, exit.Usage, "the disk cache has no directory", ""},
-		{onDir(dir, "--listen", "0.0.0.0:0"), exit.Usage, "no TLS yet", "--insecure"},
-		{onDir(dir, "--http-listen", ":0"), exit.Usage, "no TLS yet", "--http-listen"},
+		{onDir(dir, "--listen", "0.0.0.0:0"), exit.Usage, "TLS is not required", "--insecure"},
+		{onDir(dir, "--http-listen", ":0"), exit.Usage, "TLS is not required", "--http-listen"},
 		{onDir(dir, "--listen", "192.0.2.1:7070", "--insecure"), exit.Usage, "192.0.2.1:7070", "an address of this machine"},
 		{onDir(dir, "--raft-listen", "192.0.2.1:7071", "--insecure", "--bootstrap"), exit.Usage, "192.0.2.1:7071", "--raft-listen"},
 		{onDir(dir, "--config", "/does/not/exist"), exit.NotFound, "/does/not/exist", ""},
@@ -345,7 +345,7 @@ func TestServeRefuses(t *testing.T) {
 		{[]string{"serve", "--bucket", connect.FileURL(file), "--data-dir", dir + "/n"}, exit.Unexpected, "not a directory", ""},
 		{[]string{"serve", "--bucket", "nonsense://x", "--data-dir", dir + "/n"}, exit.Usage, "unknown scheme", "file:///absolute/path"},
 		{[]string{"dev", "--dir", file}, exit.Unexpected, "not a directory", ""},
-		{[]string{"dev", "--listen", "0.0.0.0:0"}, exit.Usage, "no TLS yet", "--insecure"},
+		{[]string{"dev", "--listen", "0.0.0.0:0"}, exit.Usage, "TLS is not required", "--insecure"},
 		{[]string{"dev", "--window", "3"}, exit.Usage, "unknown flag: --window", ""},
 	} {
 		serve(t, c.args...).fails(c.code, c.why, c.try)
@@ -355,8 +355,8 @@ func TestServeRefuses(t *testing.T) {
 // TestServeInsecure: what others can reach is warned of at every start.
 func TestServeInsecure(t *testing.T) {
 	s := serve(t, onDir(t.TempDir(), "--listen", ":0", "--insecure", "--log-level", "warn")...).waitReady()
-	require.Regexp(t, `level=WARN msg="no TLS yet[^\n]*listener=grpc`, s.said())
-	require.Equal(t, 1, strings.Count(s.said(), "no TLS yet"))
+	require.Regexp(t, `level=WARN msg="TLS is not required[^\n]*listener=grpc`, s.said())
+	require.Equal(t, 1, strings.Count(s.said(), "TLS is not required"))
 }
 
 // TestServeBucketRefuses: a bucket that does not let us in is an error, not a

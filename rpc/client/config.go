@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net"
@@ -52,6 +53,12 @@ type Config struct {
 	Forwarded bool
 	// Dialer makes a connection to one of the nodes; nil: TCP.
 	Dialer func(ctx context.Context, addr string) (net.Conn, error)
+	// TLS returns the configuration for one connection; nil: there is no TLS. If
+	// the handshake fails with every node for a lasting reason, such as an unknown
+	// authority, calls return ErrForbidden.
+	TLS func() *tls.Config
+	// Token is sent with every call. Without TLS it is sent only to the loopback.
+	Token string
 	// Logger hears of broken connections, and at level debug of every batch;
 	// nil: silent.
 	Logger *slog.Logger
@@ -72,7 +79,7 @@ func (c *Config) validate() error {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	return nil
+	return c.checkToken()
 }
 
 // addrBytesMax is more than the address of a host has.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -26,6 +27,7 @@ type election struct {
 	node    *node // nil: nobody answers, or not as it should
 	err     error
 	reached bool // somebody has answered, though not as it should
+	down    bool // a node is unavailable, so it may answer later
 }
 
 // reach returns a node that answers: home, or else, of the candidates, the one
@@ -114,6 +116,10 @@ func (e *election) run(p *pool) {
 		}
 	}
 	cancel()
+	if e.down && errors.Is(e.err, api.ErrForbidden) && p.hasMet() {
+		// The node that accepted this client may be the one that is restarting.
+		e.err, e.reached = fmt.Errorf("%w: %v", api.ErrUnavailable, e.err), false
+	}
 	if e.node != nil {
 		p.home.Store(e.node)
 		p.wg.Go(func() {
@@ -143,6 +149,7 @@ func later(n *node) int {
 // most.
 func (e *election) count(v vote) {
 	passes := func(err error) bool { return errors.Is(err, api.ErrUnavailable) }
+	e.down = e.down || passes(v.err)
 	switch {
 	case v.err == nil:
 		e.node, e.err = v.node, nil

@@ -155,6 +155,9 @@ func (n *node) hello(ctx context.Context) (reached bool, err error) {
 		hello, err = c.log.Hello(ctx, &logv1.HelloRequest{}, opts...)
 		return err
 	})
+	if !reached && errors.Is(err, api.ErrUnavailable) && !n.pool.cfg.Forwarded {
+		err = n.refusedHandshake(err)
+	}
 	if err == nil && hello.GetClusterId() == "" {
 		err = nonsense("it does not say what its cluster is")
 	}

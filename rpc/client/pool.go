@@ -170,6 +170,9 @@ func (p *pool) outgoing(ctx context.Context, request string) context.Context {
 	if p.cfg.Forwarded {
 		pairs = append(pairs, rpc.MetadataForwarded, "1")
 	}
+	if p.cfg.Token != "" {
+		pairs = append(pairs, "authorization", "Bearer "+p.cfg.Token)
+	}
 	return metadata.AppendToOutgoingContext(ctx, pairs...)
 }
 
@@ -215,7 +218,7 @@ func (p *pool) close() error {
 // dial makes a connection to a node.
 func (p *pool) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if p.cfg.Forwarded {
-		return rpc.DialPeer(ctx, p.cfg.Dialer, addr)
+		return rpc.DialPeer(ctx, p.cfg.dialSecured, addr)
 	}
-	return p.cfg.Dialer(ctx, addr)
+	return p.cfg.dialSecured(ctx, addr)
 }

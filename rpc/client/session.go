@@ -54,6 +54,9 @@ func (s *session) run(ctx context.Context) error {
 	p := s.node.pool
 	defer s.end(nil)
 	if err := s.node.visit(ctx); err != nil {
+		if errors.Is(err, api.ErrForbidden) {
+			s.refused, err = p.forbidden(ctx, err)
+		}
 		return err
 	}
 	c, err := s.node.acquire()

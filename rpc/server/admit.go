@@ -52,7 +52,7 @@ type conns struct {
 
 // add counts a connection; nil: there are too many, or the server closes.
 func (l *conns) add(nc net.Conn, s *Server) *conn {
-	c := &conn{Conn: nc, s: s, due: time.Now().Add(s.cfg.Limits.HandshakeTimeout)}
+	c := &conn{Conn: nc, stream: nc, s: s, due: time.Now().Add(s.cfg.Limits.HandshakeTimeout)}
 	silent, err := l.admit(c)
 	switch {
 	case errors.Is(err, errRefused):
@@ -175,11 +175,11 @@ func (c *conn) begin() error {
 		}
 		return err
 	}
-	if err := c.SetReadDeadline(c.due); err != nil {
+	if err := c.Conn.SetDeadline(c.due); err != nil {
 		return err
 	}
 	rest := make([]byte, max(0, prefaceBytes-len(c.early)))
-	n, err := io.ReadFull(c.Conn, rest)
+	n, err := io.ReadFull(c.stream, rest)
 	c.s.metrics.received.Add(float64(n))
 	c.early = append(c.early, rest...)
 	return err
@@ -191,7 +191,7 @@ func (c *conn) hear() error {
 	if c.trial {
 		due = time.Now().Add(min(trialTimeout, time.Until(due)))
 	}
-	if err := c.SetReadDeadline(due); err != nil {
+	if err := c.Conn.SetDeadline(due); err != nil {
 		return err
 	}
 	said := make([]byte, len(rpc.PeerPreamble))
@@ -200,10 +200,17 @@ func (c *conn) hear() error {
 		return cmp.Or(err, io.ErrNoProgress)
 	}
 	c.heard.Store(true)
+	if secured, err := c.secure(said[:n]); err != nil {
+		return err
+	} else if secured {
+		if n, err = io.ReadAtLeast(c.stream, said, 1); err != nil {
+			return err
+		}
+	}
 	c.s.metrics.received.Add(float64(n))
 	peer := said[0] == rpc.PeerPreamble[0] // which HTTP/2 does not begin with
 	if peer {
-		if _, err := io.ReadFull(c.Conn, said[n:]); err != nil {
+		if _, err := io.ReadFull(c.stream, said[n:]); err != nil {
 			return err
 		}
 		if !bytes.Equal(said, []byte(rpc.PeerPreamble)) {
@@ -211,7 +218,7 @@ func (c *conn) hear() error {
 		}
 		n = 0
 	}
-	if !c.s.conns.settle(c, peer) {
+	if !c.s.conns.settle(c, peer && c.mayBePeer()) {
 		return errRefused
 	}
 	c.early = said[:n]

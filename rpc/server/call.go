@@ -112,6 +112,8 @@ func (c *call) take() error {
 		c.quota, c.own = &c.s.peers, &c.conn.peers
 	}
 	switch {
+	case c.conn.denied != nil:
+		return c.conn.denied
 	case c.m.peers && !c.conn.isPeer():
 		return errNoNode
 	case !c.quota.calls.take(c.conn, &c.own.calls):

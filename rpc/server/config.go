@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -88,6 +89,12 @@ type Config struct {
 	// Reflection lets anybody ask for the protobuf descriptors.
 	Reflection bool
 	Limits     Limits
+	// TLS returns the configuration for one connection; nil: there is no TLS.
+	// Handlers find the connection's state in peer.FromContext. Only a node's
+	// certificate then gives access to the services of Register.
+	TLS func() *tls.Config
+	// AllowPlain serves connections without TLS as if TLS were nil.
+	AllowPlain bool
 
 	Logger     *slog.Logger          // nil: silent
 	Registerer prometheus.Registerer // nil: metrics are not exported

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"crypto/tls"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -28,6 +30,11 @@ type conn struct {
 	trial bool // it came when there were enough of clients
 	close sync.Once
 	err   error // of Close
+
+	// Set before gRPC gets the connection; see secure.
+	stream io.ReadWriter        // Conn, or TLS on top of it
+	tls    *tls.ConnectionState // nil: plain
+	denied error                // why all its calls are refused
 
 	in    inbound     // gRPC has no buffer of its own
 	due   time.Time   // when it must speak HTTP/2
@@ -127,14 +134,16 @@ func (s *Server) pass(w hold) {
 }
 
 func (c *conn) Write(b []byte) (int, error) {
-	n, err := c.Conn.Write(b)
+	n, err := c.stream.Write(b)
 	c.s.metrics.sent.Add(float64(n))
 	return n, err
 }
 
 // SetDeadline implements net.Conn. gRPC lifts its deadline after the handshake.
 func (c *conn) SetDeadline(t time.Time) error {
-	if t.IsZero() {
+	if c.denied != nil {
+		t = c.due
+	} else if t.IsZero() {
 		c.mu.Lock()
 		c.spoken = true
 		c.mu.Unlock()

@@ -97,7 +97,7 @@ func (r arriving) Read(b []byte) (n int, err error) {
 		c.early = c.early[n:]
 		return n, nil
 	}
-	n, err = c.Conn.Read(b)
+	n, err = c.stream.Read(b)
 	c.in.last = n
 	c.s.metrics.received.Add(float64(n))
 	return n, err

@@ -54,7 +54,7 @@ type Server struct {
 	receivers        sync.WaitGroup // of Append streams
 	closed           sync.Once
 
-	logConns, logResets, logRefused, logErrors loglimit.Limiter
+	logConns, logResets, logRefused, logErrors, logTLS loglimit.Limiter
 }
 
 // The windows of HTTP/2: what a client may send before it is read. They are
@@ -92,6 +92,7 @@ func New(c Config) (*Server, error) {
 	s.closing, s.quit = context.WithCancel(context.Background())
 	s.grpc = grpc.NewServer(
 		grpc.ForceServerCodecV2(codec{}),
+		grpc.Creds(connCredentials{}),
 		grpc.InTapHandle(s.tap),
 		grpc.ReadBufferSize(0), // see conn
 		experimental.BufferPool(&frames{BufferPool: mem.DefaultBufferPool()}),

@@ -52,6 +52,8 @@ type Config struct {
 	Join      []string      // gossip addresses of other nodes
 	Heartbeat time.Duration // raft's; the gossip and probe intervals scale with it
 	Logger    *slog.Logger
+
+	Encryption Encryption
 }
 
 // Gossip finds other nodes, and nothing else: whether one is a member, and
@@ -100,6 +102,9 @@ func (g *Gossip) Start(identity string, mine Meta) (err error) {
 	conf.DeadNodeReclaimTime = time.Nanosecond // an identity that comes back elsewhere is itself
 	conf.Delegate, conf.Events, conf.Alive = metaDelegate{g}, eventDelegate{g}, aliveDelegate{g}
 	conf.Logger = raftlog.Memberlist(g.config.Logger)
+	if err := g.encrypt(conf); err != nil {
+		return fmt.Errorf("start gossip: %w", err)
+	}
 	if g.list, err = memberlist.Create(conf); err != nil {
 		return fmt.Errorf("start gossip: %w", err)
 	}

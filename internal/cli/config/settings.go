@@ -68,7 +68,7 @@ func New() *Settings {
 	n.Log.BufferBytes = 0 // until the others are known
 	n.Limits = n.Limits.WithDefaults()
 	n.GC = n.GC.WithDefaults()
-	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
+	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.tlsGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
 	for _, r := range s.groups {
 		for _, k := range r.settings {
 			k.def = k.value.String()
@@ -95,10 +95,10 @@ func (s *Settings) nodeGroup() group {
 
 func (s *Settings) listenGroup() group {
 	n := &s.Node
-	return group{"Listeners", "There is no TLS yet: anyone who can reach a listener can read and write everything.", []*setting{
+	return group{"Listeners", "Without TLS, anyone who can reach a listener can read and write everything.", []*setting{
 		{key: "listen", value: address(&n.Listen, false), help: "Address of the gRPC listener, used by `wpd.Dial` and by `--addr`."},
 		{key: "http_listen", value: address(&n.HTTPListen, true), help: "Address of the HTTP listener: `/metrics`, `/healthz`, `/readyz`, `/loglevel`, `/debug/pprof/`."},
-		{key: "insecure", value: boolValue{&n.Insecure}, help: "Allow listening on addresses other than the loopback. Without this setting the node refuses them; with it, every start logs a warning."},
+		{key: "insecure", value: boolValue{&n.Insecure}, help: "Allow listening on addresses other than the loopback although TLS is not required. Without this setting the node refuses them; with it, every start logs a warning."},
 	}}
 }
 

@@ -94,6 +94,7 @@ var kinds = []kind{
 	{IsType[*UnsafeError], DataLoss, "use another store; docs/stores.md says which are known, and what to set"},
 	{IsType[*node.UnsafeBucketError], DataLoss, "wpd doctor --bucket URL tells more; use another store, or accept the loss of data: " + UnsafeFlag},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR"},
+	{IsType[*node.CredentialsError], Usage, "wpd cert --help makes certificates and gossip keys; docs/security.md says what they must contain"},
 	{IsType[*node.BucketError], Unavailable, CheckAccess},
 	{IsType[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{IsType[*wpd.LimitError], Limit, ""},

@@ -1,0 +1,81 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// Peer is the owner of a verified certificate.
+type Peer struct {
+	Name    string // of a node, NAME in wpd://node/NAME; otherwise the common name
+	Node    bool
+	Expires time.Time // a connection outlives its certificate
+}
+
+// PeerOf returns who is at the other end of a connection. It reports false if
+// state is nil or the peer showed no verified certificate.
+func PeerOf(state *tls.ConnectionState) (Peer, bool) {
+	if state == nil || len(state.VerifiedChains) == 0 {
+		return Peer{}, false
+	}
+	return ownerOf(state.VerifiedChains[0][0]), true
+}
+
+func nodeURI(name string) *url.URL { return &url.URL{Scheme: "wpd", Host: "node", Path: "/" + name} }
+
+func ownerOf(c *x509.Certificate) Peer {
+	for _, u := range c.URIs {
+		if name := strings.TrimPrefix(u.Path, "/"); name != "" && u.String() == nodeURI(name).String() {
+			return Peer{Name: name, Node: true, Expires: c.NotAfter}
+		}
+	}
+	return Peer{Name: c.Subject.CommonName, Expires: c.NotAfter}
+}
+
+// verify checks a chain, leaf first, against the authorities in roots.
+func verify(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {
+	switch {
+	case len(chain) == 0:
+		return nil, errors.New("no certificate was presented")
+	case roots == nil: // x509 would take the system's
+		return nil, errors.New("no certificate authority is configured")
+	}
+	intermediates := x509.NewCertPool()
+	for _, c := range chain[1:] {
+		intermediates.AddCert(c)
+	}
+	chains, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, KeyUsages: []x509.ExtKeyUsage{usage}})
+	if err != nil {
+		return nil, fmt.Errorf("certificate %.64q, issued by %.64q: %w", ownerOf(chain[0]).Name, chain[0].Issuer.CommonName, err)
+	}
+	return chains, nil
+}
+
+// verifyNode is verify for a chain that must be a node's.
+func verifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) error {
+	if _, err := verify(chain, roots, usage); err != nil {
+		return err
+	}
+	if p := ownerOf(chain[0]); !p.Node {
+		return fmt.Errorf("certificate %.64q is not a node's: it has no subject alternative name of the form %s", p.Name, nodeURI("NAME"))
+	}
+	return nil
+}
+
+// Verified returns the state of a connection that was accepted with
+// [Source.ServerConfig], after checking the client's certificate against the
+// ClientCAs of config. A client without a certificate is no error.
+func Verified(c *Conn, config *tls.Config) (tls.ConnectionState, error) {
+	state := c.ConnectionState()
+	if len(state.PeerCertificates) == 0 || len(state.VerifiedChains) > 0 {
+		return state, nil
+	}
+	var err error
+	state.VerifiedChains, err = verify(state.PeerCertificates, config.ClientCAs, x509.ExtKeyUsageClientAuth)
+	return state, err
+}

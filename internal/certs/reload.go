@@ -1,0 +1,107 @@
+package certs
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// ReloadEvery is how often, at most, files are read again.
+	ReloadEvery = time.Second
+	// fileBytesMax is several times the size of a system's bundle of authorities.
+	fileBytesMax = 1 << 20
+)
+
+// reloader keeps the last valid value that was parsed from some files. It
+// compares contents, not times, so it also follows a replaced symbolic link.
+type reloader[T any] struct {
+	paths  []string
+	parse  func(contents [][]byte) (T, error)
+	logger *slog.Logger
+
+	mu       sync.Mutex
+	value    T
+	contents [][]byte // of value
+	checked  time.Time
+	failure  string // the last one that was logged
+}
+
+func newReloader[T any](logger *slog.Logger, parse func([][]byte) (T, error), paths ...string) (*reloader[T], error) {
+	if logger == nil {
+		logger = slog.New(slog.DiscardHandler)
+	}
+	r := &reloader[T]{paths: paths, parse: parse, logger: logger, checked: time.Now()}
+	if _, err := r.load(); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// get returns the current value. Files that are half replaced, or wrong, leave
+// the previous value in use.
+func (r *reloader[T]) get() T {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.checked) < ReloadEvery {
+		return r.value
+	}
+	r.checked = time.Now()
+	switch changed, err := r.load(); {
+	case err == nil:
+		if r.failure = ""; changed {
+			r.logger.Info("reloaded credentials", "files", r.paths)
+		}
+	case err.Error() != r.failure:
+		r.failure = err.Error()
+		r.logger.Warn("cannot reload credentials; the previous ones stay in use", "files", r.paths, "err", err)
+	}
+	return r.value
+}
+
+func (r *reloader[T]) load() (changed bool, err error) {
+	contents, err := readFiles(r.paths...)
+	if err != nil || slices.EqualFunc(contents, r.contents, bytes.Equal) {
+		return false, err
+	}
+	value, err := r.parse(contents)
+	if err != nil {
+		return false, err
+	}
+	r.value, r.contents = value, contents
+	return true, nil
+}
+
+// readFiles returns the content of each file, and nil for an empty path.
+func readFiles(paths ...string) ([][]byte, error) {
+	contents := make([][]byte, len(paths))
+	for i, path := range paths {
+		if path == "" {
+			continue
+		}
+		var err error
+		if contents[i], err = ReadFile(path); err != nil {
+			return nil, err
+		}
+	}
+	return contents, nil
+}
+
+// ReadFile reads a file with credentials, and refuses one that is far too large.
+func ReadFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	content, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
+	if err == nil && len(content) > fileBytesMax {
+		return nil, fmt.Errorf("%s is larger than %d bytes, so it holds no credentials", path, fileBytesMax)
+	}
+	return content, err
+}

@@ -1,0 +1,152 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/rpc"
+)
+
+// TLSConfig turns on TLS for gRPC, HTTP and Raft. The zero value is a node without
+// TLS. The files are in PEM format, and are read again when they change.
+type TLSConfig struct {
+	// CertFile is the node's certificate, followed by any intermediates. KeyFile is
+	// its private key.
+	CertFile, KeyFile string
+	// CAFile holds the authorities of other nodes' and clients' certificates. A node
+	// that runs alone needs none.
+	CAFile string
+	// Mode is TLSRequire (the default), or a step on the way there for a cluster that
+	// runs without TLS. Nodes in adjacent modes work together.
+	Mode string
+}
+
+// The values of TLSConfig.Mode, in the order in which a running cluster takes them.
+// They also apply to the encryption of gossip.
+const (
+	TLSAccept  = "accept"  // accepts connections with and without TLS, and dials without
+	TLSPrefer  = "prefer"  // accepts both, and dials with TLS
+	TLSRequire = "require" // accepts only TLS
+)
+
+func (t *TLSConfig) on() bool { return t.CertFile != "" || t.KeyFile != "" || t.CAFile != "" }
+
+// required reports whether the node refuses plain connections.
+func (t *TLSConfig) required() bool { return t.on() && !t.transitional() }
+
+func (t *TLSConfig) transitional() bool { return t.Mode == TLSAccept || t.Mode == TLSPrefer }
+
+// CredentialsError means that the TLS settings, the files that they name or the
+// gossip keys cannot be used. Nothing was opened.
+type CredentialsError struct{ Err error }
+
+func (e *CredentialsError) Error() string { return e.Err.Error() }
+func (e *CredentialsError) Unwrap() error { return e.Err }
+
+// loadCredentials reads the certificates and the gossip keys.
+func (n *Node) loadCredentials() (err error) {
+	t, x := &n.cfg.TLS, &n.cfg.Cluster
+	switch {
+	case t.Mode != "" && t.Mode != TLSRequire && !t.transitional():
+		return fmt.Errorf("the TLS mode is %q, want %s, %s or %s", t.Mode, TLSAccept, TLSPrefer, TLSRequire)
+	case t.transitional() && !t.on():
+		return fmt.Errorf("the TLS mode %s needs a certificate and its key", t.Mode)
+	case t.on() && x.on() && x.GossipKeyFile == "":
+		return errors.New("TLS in a cluster needs a gossip key file, because TLS does not cover gossip")
+	}
+	if x.on() && x.GossipKeyFile != "" {
+		if n.gossipKeys, err = certs.LoadGossipKeys(x.GossipKeyFile, n.cfg.Logger); err != nil {
+			return err
+		}
+	}
+	if !t.on() {
+		return nil
+	}
+	role := certs.Server
+	if x.on() {
+		role = certs.Node
+	}
+	n.certs, err = certs.Load(certs.Files{Cert: t.CertFile, Key: t.KeyFile, CA: t.CAFile}, role, n.cfg.Logger)
+	return err
+}
+
+// serverTLS is for the gRPC listener; nil without TLS.
+func (n *Node) serverTLS() func() *tls.Config {
+	if n.certs == nil {
+		return nil
+	}
+	return n.certs.ServerConfig
+}
+
+// dialsTLS reports whether the node uses TLS when it connects to other nodes.
+func (n *Node) dialsTLS() bool { return n.certs != nil && n.cfg.TLS.Mode != TLSAccept }
+
+// dialer reaches the gRPC listeners of other nodes.
+func (n *Node) dialer() rpc.Dialer {
+	dial := rpc.DialTCP
+	if network := n.cfg.Cluster.Network; network != nil {
+		dial = network.Dial
+	}
+	if n.dialsTLS() {
+		return certs.DialTLS(dial, n.certs.NodeClientConfig, "h2")
+	}
+	return dial
+}
+
+// memberSecurity protects Raft and gossip.
+func (n *Node) memberSecurity() *cluster.Security {
+	s := &cluster.Security{GossipKeys: n.gossipKeys, AcceptPlain: n.cfg.TLS.transitional(), SendPlain: n.cfg.TLS.Mode == TLSAccept}
+	if n.certs != nil {
+		s.ServerTLS, s.ClientTLS = n.certs.NodeServerConfig, n.certs.NodeClientConfig
+	}
+	return s
+}
+
+// warnOfHost tells the operator if clients cannot verify this node at the address
+// that it advertises. They then reach its logs only through other nodes.
+func (n *Node) warnOfHost() {
+	host, _, err := net.SplitHostPort(n.grpcAddr)
+	if n.certs == nil || err != nil {
+		return
+	}
+	if err := n.certs.Leaf().VerifyHostname(host); err != nil {
+		n.cfg.Logger.Warn("clients will refuse this node's certificate at its advertised address", "addr", n.grpcAddr, "err", err)
+	}
+}
+
+// secureHTTP returns the listener that s must serve.
+func (n *Node) secureHTTP(s *http.Server, l net.Listener) net.Listener {
+	switch {
+	case n.certs == nil:
+		return l
+	case n.cfg.TLS.required(): // net/http then tells a plain client what is wrong
+		return tls.NewListener(l, &tls.Config{
+			SessionTicketsDisabled: true,
+			GetConfigForClient:     func(*tls.ClientHelloInfo) (*tls.Config, error) { return n.certs.ServerConfig(), nil },
+		})
+	}
+	type connKey struct{}
+	s.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) }
+	next := s.Handler
+	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.WithContext(r.Context())
+		r.TLS = certs.StateOf(r.Context().Value(connKey{}).(net.Conn))
+		next.ServeHTTP(w, r)
+	})
+	return certs.Listen(l, n.certs.ServerConfig, true)
+}
+
+// certificateExpiry is the metric by which operators notice a renewal that failed.
+func (n *Node) certificateExpiry() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "wpd_tls_certificate_expiry_timestamp_seconds", Help: "When the node's current TLS certificate expires, in Unix time.",
+	}, func() float64 { return float64(n.certs.Leaf().NotAfter.Unix()) })
+}

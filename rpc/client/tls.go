@@ -1,0 +1,83 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+
+	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// tokenBytesMax keeps a token well within the limit on a call's headers.
+const tokenBytesMax = 1024
+
+// checkToken never quotes the token.
+func (c *Config) checkToken() error {
+	if len(c.Token) > tokenBytesMax || strings.ContainsFunc(c.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return fmt.Errorf("%w: a token is at most %d printable ASCII characters, without spaces", api.ErrInvalid, tokenBytesMax)
+	}
+	for _, addr := range c.Addrs {
+		if err := c.protects(addr); err != nil {
+			return fmt.Errorf("%w: address %q: %w", api.ErrInvalid, addr, err)
+		}
+	}
+	return nil
+}
+
+var errPlainToken = errors.New("a token is not sent without TLS, except to the loopback")
+
+// protects returns an error if a connection to addr would expose the token. Nodes
+// name further addresses, so every dial checks it.
+func (c *Config) protects(addr string) error {
+	if c.Token == "" || c.TLS != nil {
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(addr)
+	if ip, err := netip.ParseAddr(host); err == nil && ip.IsLoopback() || host == "localhost" {
+		return nil
+	}
+	return errPlainToken
+}
+
+// dialSecured makes a connection with TLS, if that is configured.
+func (c *Config) dialSecured(ctx context.Context, addr string) (net.Conn, error) {
+	if err := c.protects(addr); err != nil {
+		return nil, err
+	}
+	if c.TLS == nil {
+		return c.Dialer(ctx, addr)
+	}
+	return certs.DialTLS(c.Dialer, c.TLS, "h2")(ctx, addr)
+}
+
+// refusedHandshake returns why the node was not reached, if dialing it again would
+// not help; otherwise err.
+func (n *node) refusedHandshake(err error) error {
+	n.pool.mu.Lock()
+	defer n.pool.mu.Unlock()
+	if refused, ok := errors.AsType[*certs.RefusedError](n.failure); ok {
+		return fmt.Errorf("%w: %s: %w", api.ErrForbidden, n.addr, refused)
+	}
+	return err
+}
+
+// forbidden decides what it means that a node will not talk to this client. One
+// misconfigured node is unavailable, like one that is down. The error is final only
+// if every node refuses.
+func (p *pool) forbidden(ctx context.Context, err error) (final bool, _ error) {
+	if _, _, all := p.reach(ctx); errors.Is(all, api.ErrForbidden) && !p.cfg.Forwarded {
+		return true, all
+	}
+	return false, fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+}
+
+// hasMet reports whether any node has ever accepted this client.
+func (p *pool) hasMet() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.told) > 0
+}
