@@ -40,6 +40,7 @@ type Cluster struct {
 	opts    options
 	checked blobstore.Raw // Store, with every delete checked
 	dir     string
+	token   string // the root token, if the cluster is secured
 	journal *journal
 	rnd     *rand.Rand
 
@@ -74,6 +75,11 @@ func New(t TB, n int, opts ...Option) *Cluster {
 	c.Net.Normal("", StoreHost, o.bucket)
 	c.Net.Normal(StoreHost, "", o.bucket)
 	t.Cleanup(c.close)
+	if o.secure {
+		if err := c.makeCredentials(); err != nil {
+			t.Fatalf("testcluster: make credentials: %v", err)
+		}
+	}
 	for range n {
 		c.add(n)
 	}
@@ -190,9 +196,9 @@ func (c *Cluster) Dial(host string, nodes ...int) *wpd.Client {
 	}
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
-	client, err := wpd.Dial(ctx, strings.Join(addrs, ","), wpd.WithDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+	client, err := wpd.Dial(ctx, strings.Join(addrs, ","), append(c.credentials(), wpd.WithDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 		return c.Net.Host(host).Dial(ctx, addr)
-	}), wpd.WithLogger(c.journal.logger(host, slog.LevelInfo, c.opts.logger)))
+	}), wpd.WithLogger(c.journal.logger(host, slog.LevelInfo, c.opts.logger)))...)
 	if err != nil {
 		c.t.Fatalf("dial the cluster from %s: %v", host, err)
 	}

@@ -141,6 +141,9 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 	if err := n.wire(&conf, l.host); err != nil {
 		return nil, err
 	}
+	if err := n.secure(&conf); err != nil {
+		return nil, err
+	}
 	if c.opts.config != nil {
 		c.opts.config(n.index, &conf)
 	}

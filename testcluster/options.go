@@ -17,6 +17,7 @@ type options struct {
 	peers, bucket Link
 	backoff       time.Duration
 	hedgePercent  int
+	secure        bool
 }
 
 // An Option changes how New makes a cluster.

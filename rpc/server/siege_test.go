@@ -74,6 +74,11 @@ func besieged() int {
 	if err := json.Unmarshal([]byte(os.Getenv(siegeEnv)), &config.Limits); err != nil {
 		return fail(err)
 	}
+	if p, ok := siegePKI(); ok {
+		if config.TLS, err = p.server(); err != nil {
+			return fail(err)
+		}
+	}
 	s, err := server.New(config)
 	if err != nil {
 		return fail(err)
@@ -137,6 +142,9 @@ func besiege(t *testing.T, l server.Limits) *siege {
 	x.addr = x.line()
 	x.dial = func(ctx context.Context) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "tcp", x.addr)
+	}
+	if p, ok := siegePKI(); ok {
+		x.served = x.behind(p.files(""))
 	}
 	x.use()
 	return x

@@ -151,7 +151,7 @@ func readConfig(path string) (*koanf.Koanf, error) {
 // foreign are variables that others make: those of other commands, of wpd's own
 // tests, and those that Kubernetes gives every container for a service whose
 // name begins with wpd.
-var foreign = regexp.MustCompile(`^WPD_(ADDR|CONFIG|TEST_.*|(.*_)?SERVICE_(HOST|PORT(_.*)?)|(.*_)?PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
+var foreign = regexp.MustCompile(`^WPD_(ADDR|CONFIG|CONTEXT|CONTEXTS_FILE|TLS|TOKEN|TOKEN_FILE|TEST_.*|(.*_)?SERVICE_(HOST|PORT(_.*)?)|(.*_)?PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)$`)
 
 // readEnvironment takes our variables out of the environment. An empty one
 // counts as not there.
