@@ -182,8 +182,17 @@ func (m *Member) ServePropose(ctx context.Context, command []byte) (index uint64
 // so, may be attached to the chain; 0: any may. After an ErrUncertain ask again:
 // an epoch that was granted in vain is sealed like any other.
 func (m *Member) Grant(ctx context.Context, window uint32, log fragment.LogID) (fragment.Epoch, error) {
+	return m.grant(ctx, fsm.NewGrantChain(m.me.Identity, m.boot.Number, window, fsm.KindObjects, log))
+}
+
+// GrantJournaled is Grant for a chain of which the given nodes keep journals, this one first.
+func (m *Member) GrantJournaled(ctx context.Context, window uint32, log fragment.LogID, journals []string) (fragment.Epoch, error) {
+	return m.grant(ctx, fsm.NewGrantJournalChain(m.me.Identity, m.boot.Number, window, log, journals))
+}
+
+func (m *Member) grant(ctx context.Context, c *fsmpb.Command) (fragment.Epoch, error) {
 	proposed := m.keeper.clock.now()
-	r, err := m.Propose(ctx, fsm.NewGrantChain(m.me.Identity, m.boot.Number, window, fsm.KindObjects, log))
+	r, err := m.Propose(ctx, c)
 	if err != nil {
 		return 0, err
 	}

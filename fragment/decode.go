@@ -75,7 +75,7 @@ func (d *Directory) check(h Head) error {
 	case KindPack:
 		ok = h.N > 0 && d.Slices != nil && d.Opening == nil && d.Seal == nil && d.Index == nil
 	}
-	if !ok || h.Kind != KindIndex && d.Index != nil && d.Index.Compacted {
+	if !ok || h.Kind != KindIndex && d.Index != nil && d.Index.Compacted || h.Kind != KindFragment && d.Recovered != nil {
 		return corrupt(h.dirOffset, "directory: its parts do not fit a %s", h.Kind)
 	}
 	return nil

@@ -5,13 +5,14 @@ import "cmp"
 // Directory says what an object holds. Which parts are there follows from the
 // object's kind; parts that are not are nil.
 type Directory struct {
-	Opening  *Opening   // of an opening
-	Seal     *Seal      // of a seal or a gap
-	Slices   []Slice    // by log, then LSN; only in a pack may a log stand more than once
-	PrevEnds []End      // the ends of the slices of the object before this one
-	Attached []Attached // logs whose first slice under an attachment is here, by log
-	States   []LogState // of the logs that this fragment touched, by log
-	Index    *Index     // the sum of every 64th fragment; all that an index object is about
+	Opening   *Opening   // of an opening
+	Seal      *Seal      // of a seal or a gap
+	Slices    []Slice    // by log, then LSN; only in a pack may a log stand more than once
+	PrevEnds  []End      // the ends of the slices of the object before this one
+	Attached  []Attached // logs whose first slice under an attachment is here, by log
+	States    []LogState // of the logs that this fragment touched, by log
+	Index     *Index     // the sum of every 64th fragment; all that an index object is about
+	Recovered *Recovered // of a fragment that a sealer made from journals
 }
 
 // Opening is what object 0 says of its chain.
@@ -20,6 +21,20 @@ type Opening struct {
 	Boot   uint64
 	Window uint32 // W: how many fragments may be in flight
 	Type   uint32 // how the chain is made durable; 0: one bucket
+}
+
+// OpeningJournal is the Opening.Type of a chain whose entries are acknowledged from journals.
+// Until it is sealed, the bucket may lack some of them.
+const OpeningJournal = 1
+
+// Recovered marks a fragment that a sealer made from the records in journals. It has the
+// sealer's nonce, and tells nothing of the fragment before it.
+type Recovered struct {
+	Node string // identity of the sealer
+	Boot uint64
+	// Final says that the writer may have had more for this fragment, none of it
+	// acknowledged. Only the seal may follow.
+	Final bool
 }
 
 // Seal says who ended the chain, or declared a fragment lost.
@@ -79,6 +94,7 @@ const (
 	sectionStates    = 0x86
 	sectionIndex     = 0x87
 	sectionCompacted = 0x88
+	sectionRecovered = 0x89
 )
 
 func (d *Directory) encode() []byte {
@@ -96,6 +112,7 @@ func (d *Directory) encode() []byte {
 	section(sectionStates, len(d.States) > 0, func(b []byte) []byte { return appendStates(b, d.States) })
 	section(sectionIndex, d.Index != nil && !d.Index.Compacted, func(b []byte) []byte { return appendIndex(b, d.Index) })
 	section(sectionCompacted, d.Index != nil && d.Index.Compacted, func(b []byte) []byte { return appendCompacted(b, d.Index) })
+	section(sectionRecovered, d.Recovered != nil, d.appendRecovered)
 	return out
 }
 
@@ -115,11 +132,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionCompacted:
+		case tag >= sectionOpening && tag <= sectionRecovered:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionCompacted, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionRecovered, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -157,6 +174,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 			c.fail("an index and a compacted index")
 		}
 		d.Index = c.compacted()
+	case sectionRecovered:
+		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}
 }
 
@@ -169,6 +188,14 @@ func (d *Directory) appendOpening(dst []byte) []byte {
 
 func (d *Directory) appendSeal(dst []byte) []byte {
 	return appendUvarint(appendBytes(dst, d.Seal.Node), d.Seal.Boot)
+}
+
+func (d *Directory) appendRecovered(dst []byte) []byte {
+	dst = appendUvarint(appendBytes(dst, d.Recovered.Node), d.Recovered.Boot)
+	if d.Recovered.Final {
+		return append(dst, 1)
+	}
+	return append(dst, 0)
 }
 
 func (d *Directory) appendSlices(dst []byte) []byte {

@@ -117,6 +117,7 @@ func goldens(t testing.TB) map[string]Frozen {
 		"compacted": {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: compacted})},
 		"fragment":  fragment(3, &Directory{PrevEnds: ends, Attached: attached, States: goldenStates(t)}, 1, 2, 900),
 		"sum":       fragment(64, &Directory{Index: sum}, 1),
+		"recovered": fragment(5, &Directory{States: goldenStates(t)[:1], Recovered: &Recovered{Node: "node-b-77aa", Boot: 300, Final: true}}, 1),
 		"opening":   {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
 		"seal":      {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
 		"gap":       {Object: Encode(goldenHead(KindGap, 12), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
@@ -149,7 +150,7 @@ func TestGolden(t *testing.T) {
 				require.Equal(t, s.End(), want.Directory.Slices[i].End())
 			}
 			again := Encode(got.Head, got.Directory)
-			if name == "fragment" || name == "sum" {
+			if name == "fragment" || name == "sum" || name == "recovered" {
 				again = rebuild(got).Object
 			}
 			if name == "pack" {
@@ -200,6 +201,9 @@ func dump(t testing.TB, f Frozen) []byte {
 	}
 	if d.Seal != nil {
 		fmt.Fprintf(&out, "seal %+v\n", *d.Seal)
+	}
+	if d.Recovered != nil {
+		fmt.Fprintf(&out, "recovered %+v\n", *d.Recovered)
 	}
 	for i, s := range d.Slices {
 		fmt.Fprintf(&out, "slice %+v\n", s)

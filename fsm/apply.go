@@ -110,6 +110,8 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.cutsDone(k.CutsDone)
 	case *fsmpb.Command_Collected:
 		return s.collected(k.Collected)
+	case *fsmpb.Command_AcceptJournalLoss:
+		return s.acceptJournalLoss(k.AcceptJournalLoss)
 	case *fsmpb.Command_RequestCuts:
 		s.collection.CutsRequested = index
 		return Result{}, nil

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -24,9 +25,8 @@ func (s *State) grantChain(c *fsmpb.GrantChain) (Result, error) {
 	if err := s.checkDedicated(log); err != nil {
 		return Result{}, err
 	}
-	s.highestEpoch++
-	s.putChain(&Chain{
-		Epoch:       s.highestEpoch,
+	granted := &Chain{
+		Epoch:       s.highestEpoch + 1,
 		Node:        n.Identity,
 		Boot:        n.Boot,
 		Incarnation: s.cluster.Incarnation,
@@ -35,7 +35,13 @@ func (s *State) grantChain(c *fsmpb.GrantChain) (Result, error) {
 		Log:         log,
 		State:       ChainOpen,
 		CutsDone:    s.collection.CutsRequested,
-	})
+		Journals:    slices.Clone(c.GetJournals()),
+	}
+	if err := s.checkNewJournals(granted); err != nil {
+		return Result{}, err
+	}
+	s.highestEpoch++
+	s.putChain(granted)
 	return Result{Epoch: s.highestEpoch}, nil
 }
 
@@ -107,6 +113,7 @@ func (s *State) seal(c *fsmpb.Seal) (Result, error) {
 	next := *old
 	next.State = ChainSealed
 	next.Seal = seal
+	next.Journals = nil
 	s.putChain(&next)
 	return Result{Epoch: next.Epoch}, nil
 }

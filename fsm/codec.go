@@ -65,7 +65,7 @@ func checkKnown(c *fsmpb.Command) error {
 }
 
 func checkKind(kind uint32) error {
-	if ChainKind(kind) != KindObjects {
+	if k := ChainKind(kind); k != KindObjects && k != KindJournal {
 		return fmt.Errorf("it is about a chain of kind %d, which this version does not know", kind)
 	}
 	return nil

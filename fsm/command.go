@@ -32,8 +32,8 @@ func NewRegisterBoot(n Node) *fsmpb.Command {
 	}}}
 }
 
-// NewRemoveNode keeps an identity out for ever. Its open chains are being
-// sealed from then on; those, and the ones that it was asked to seal, have no
+// NewRemoveNode keeps an identity out for ever. The open chains that it writes or keeps a
+// journal of are being sealed from then on; those, and the ones that it was asked to seal, have no
 // Sealer until BeginSeal names one. The same again is no change. Refused with
 // *NotFoundError.
 func NewRemoveNode(identity string) *fsmpb.Command {

@@ -96,12 +96,12 @@ func (s *State) checkGrant(c *Chain) error {
 		return errors.New("its boot is zero")
 	case c.Incarnation == 0 || c.Incarnation > s.cluster.Incarnation:
 		return fmt.Errorf("its incarnation %d is not in [1, %d]", c.Incarnation, s.cluster.Incarnation)
-	case c.Kind != KindObjects:
+	case c.Kind != KindObjects && c.Kind != KindJournal:
 		return fmt.Errorf("its kind is %d", c.Kind)
 	case c.Log > s.highestLog:
 		return fmt.Errorf("its log %d is not in [0, %d]", c.Log, s.highestLog)
 	}
-	return cmp.Or(CheckNodeName("node", c.Node), checkWindow(c.Window))
+	return cmp.Or(CheckNodeName("node", c.Node), checkWindow(c.Window), c.checkJournals())
 }
 
 // checkWriter checks that an open chain is one of the node's latest boot.

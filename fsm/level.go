@@ -15,6 +15,9 @@ const FeatureLevel uint64 = 3
 // garbage collection.
 const LevelCollection uint64 = 2
 
+// LevelJournal is the feature level of acknowledgements from journals.
+const LevelJournal uint64 = 3
+
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. Who adds one raises FeatureLevel and puts its full name here.
 var levels = map[protoreflect.FullName]uint64{
@@ -30,6 +33,9 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.cuts_done":              LevelCollection,
 	"wpd.fsm.v1.Command.pause_collection":       LevelCollection,
 	"wpd.fsm.v1.Command.begin_collection":       LevelCollection,
+	"wpd.fsm.v1.LogConfig.journal":              LevelJournal,
+	"wpd.fsm.v1.GrantChain.journals":            LevelJournal,
+	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,
 	"wpd.fsm.v1.Command.collected":              LevelCollection,
 }
 

@@ -127,19 +127,21 @@ func (l *loader) beginChain(p *fsmpb.Chain) error {
 		return err
 	}
 	c := &Chain{
-		Epoch:       fragment.Epoch(p.GetEpoch()),
-		Node:        p.GetNode(),
-		Boot:        p.GetBoot(),
-		Incarnation: p.GetIncarnation(),
-		Window:      p.GetWindow(),
-		Kind:        ChainKind(p.GetKind()),
-		Log:         fragment.LogID(p.GetLog()),
-		State:       ChainState(p.GetState()),
-		DurableHint: p.GetDurableHint(),
-		Sealer:      p.GetSealer(),
-		Seal:        Seal{At: p.GetSealAt(), Index: refOf(p.GetSealIndex())},
-		Retired:     p.GetRetired(),
-		CutsDone:    p.GetCutsDone(),
+		Epoch:        fragment.Epoch(p.GetEpoch()),
+		Node:         p.GetNode(),
+		Boot:         p.GetBoot(),
+		Incarnation:  p.GetIncarnation(),
+		Window:       p.GetWindow(),
+		Kind:         ChainKind(p.GetKind()),
+		Log:          fragment.LogID(p.GetLog()),
+		State:        ChainState(p.GetState()),
+		DurableHint:  p.GetDurableHint(),
+		Sealer:       p.GetSealer(),
+		Seal:         Seal{At: p.GetSealAt(), Index: refOf(p.GetSealIndex())},
+		Retired:      p.GetRetired(),
+		CutsDone:     p.GetCutsDone(),
+		Journals:     p.GetJournals(),
+		LossAccepted: p.GetLossAccepted(),
 	}
 	x := p.GetCompaction()
 	c.Compaction = Compaction{Version: x.GetVersion(), Job: jobOf(x.GetJob()), From: x.GetFrom(), To: x.GetTo()}

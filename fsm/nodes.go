@@ -79,6 +79,7 @@ func (s *State) removeNode(c *fsmpb.RemoveNode) (Result, error) {
 	if !n.Removed {
 		s.tombstone(n)
 		s.endChains(n.Identity, "")
+		s.endJournaled(n.Identity)
 		s.dismiss(n.Identity)
 	}
 	return Result{}, nil

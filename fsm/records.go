@@ -38,18 +38,20 @@ func (n *Node) proto() *fsmpb.Node {
 
 func (c *Chain) proto() *fsmpb.Chain {
 	p := &fsmpb.Chain{
-		Epoch:       uint64(c.Epoch),
-		Node:        c.Node,
-		Boot:        c.Boot,
-		Incarnation: c.Incarnation,
-		Window:      c.Window,
-		Kind:        uint32(c.Kind),
-		Log:         uint64(c.Log),
-		State:       uint32(c.State),
-		DurableHint: c.DurableHint,
-		Sealer:      c.Sealer,
-		Retired:     c.Retired,
-		CutsDone:    c.CutsDone,
+		Epoch:        uint64(c.Epoch),
+		Node:         c.Node,
+		Boot:         c.Boot,
+		Incarnation:  c.Incarnation,
+		Window:       c.Window,
+		Kind:         uint32(c.Kind),
+		Log:          uint64(c.Log),
+		State:        uint32(c.State),
+		DurableHint:  c.DurableHint,
+		Sealer:       c.Sealer,
+		Retired:      c.Retired,
+		CutsDone:     c.CutsDone,
+		Journals:     c.Journals,
+		LossAccepted: c.LossAccepted,
 	}
 	if x := c.Compaction; x != (Compaction{}) {
 		p.Compaction = &fsmpb.Compaction{Version: x.Version, Job: jobProto(x.Job), From: x.From, To: x.To}
@@ -125,14 +127,14 @@ func refOf(r *fsmpb.Ref) Ref {
 func (c LogConfig) proto() *fsmpb.LogConfig {
 	return &fsmpb.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
-		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes,
+		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes, Journal: c.Journal,
 	}
 }
 
 func configOf(c *fsmpb.LogConfig) LogConfig {
 	return LogConfig{
 		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
-		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(),
+		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(), Journal: c.GetJournal(),
 	}
 }
 

@@ -94,7 +94,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	log := fragment.LogID(num("log"))
 	epoch := fragment.Epoch(num("epoch"))
 	ref := Ref{Key: str("key"), Size: 9, Checksum: 0xc0ffee}
-	config := LogConfig{EntryBytesMax: uint32(num("max")), Dedicated: num("dedicated") == 1, Zone: str("zone")}
+	config := LogConfig{EntryBytesMax: uint32(num("max")), Dedicated: num("dedicated") == 1, Zone: str("zone"), Journal: num("journal") == 1}
 	config.RetentionAge, config.RetentionBytes = fragment.Micros(num("age")), num("bytes")
 	extents := scriptedExtents(t, d)
 	switch d.Cmd {
@@ -116,6 +116,10 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 		return NewRemoveNode(str("id"))
 	case "grant":
 		return NewGrantChain(str("id"), num("boot"), uint32(num("window")), KindObjects, log)
+	case "grant-journal":
+		return NewGrantJournalChain(str("id"), num("boot"), 8, log, strings.Split(str("journals"), "+"))
+	case "accept-loss":
+		return NewAcceptJournalLoss(epoch)
 	case "begin-seal":
 		return NewBeginSeal(epoch, num("hint"), str("sealer"))
 	case "cut":
@@ -231,6 +235,9 @@ func dump(s *State) string {
 		if c.Log != 0 {
 			fmt.Fprintf(&b, " log=%d", c.Log)
 		}
+		if c.Kind == KindJournal {
+			fmt.Fprintf(&b, " journals=%v loss-accepted=%t", c.Journals, c.LossAccepted)
+		}
 		if c.State != ChainOpen {
 			fmt.Fprintf(&b, " hint=%d sealer=%s", c.DurableHint, c.Sealer)
 		}
@@ -247,6 +254,9 @@ func dump(s *State) string {
 			l.ID, l.Name, l.Config.EntryBytesMax, l.ConfigVersion, l.Generation, l.Attachment, l.First)
 		if l.Config.Dedicated {
 			b.WriteString(" dedicated")
+		}
+		if l.Config.Journal {
+			b.WriteString(" journal")
 		}
 		if l.Config.Zone != "" {
 			fmt.Fprintf(&b, " zone=%s", l.Config.Zone)

@@ -161,13 +161,13 @@ func TestUnknownPartOfAnExtent(t *testing.T) {
 // A kind of chain that this code does not know stops the node.
 func TestUnknownKind(t *testing.T) {
 	for _, c := range []*fsmpb.Command{
-		NewGrantChain("n1-a", 1, 8, KindObjects+1, 0),
-		NewAdoptChain(Chain{Epoch: 1, Node: "n1-a", Boot: 1, Incarnation: 1, Window: 8, Kind: KindObjects + 1, Sealer: "n1-a"}),
+		NewGrantChain("n1-a", 1, 8, KindJournal+1, 0),
+		NewAdoptChain(Chain{Epoch: 1, Node: "n1-a", Boot: 1, Incarnation: 1, Window: 8, Kind: KindJournal + 1, Sealer: "n1-a"}),
 	} {
 		b, err := proto.Marshal(c)
 		require.NoError(t, err)
 		_, err = Decode(b)
 		require.ErrorIs(t, err, ErrStop)
-		require.ErrorContains(t, err, "kind 2")
+		require.ErrorContains(t, err, "kind 3")
 	}
 }

@@ -60,6 +60,10 @@ type ChainKind uint32
 // KindObjects is a chain of which each fragment is one object of the bucket.
 const KindObjects ChainKind = 1
 
+// KindJournal is a chain whose entries are acknowledged from journals, and reach the bucket
+// later as the same objects. It needs feature level 3.
+const KindJournal ChainKind = 2
+
 // Chain is one lease grant and what became of it.
 type Chain struct {
 	Epoch       fragment.Epoch
@@ -83,6 +87,11 @@ type Chain struct {
 	// CutsDone is the last Collection.CutsRequested that the chain's writer has served.
 	CutsDone   uint64
 	Compaction Compaction
+	// Journals are the identities of the nodes that keep the journals of a KindJournal chain,
+	// the writer first. They never change, and are dropped when the chain is sealed.
+	Journals []string
+	// LossAccepted says that an operator lets the chain be sealed without enough journals.
+	LossAccepted bool
 }
 
 // Cut is a segment: the fragments [From, To) of a chain.
@@ -113,6 +122,7 @@ type LogConfig struct {
 	// are older, or the log is larger. 0 means no limit. Both need feature level 2.
 	RetentionAge   fragment.Micros
 	RetentionBytes uint64
+	Journal        bool // written to a KindJournal chain where there can be one; needs feature level 3
 }
 
 // Log is a named sequence of entries.

@@ -59,6 +59,9 @@ func (w *Writer) flushOne(ctx context.Context) error {
 	w.mu.Lock()
 	if w.err == nil && w.open.n == w.segment.from() {
 		w.touchLocked().forced = true
+		if w.journal != nil {
+			w.recordLocked(w.open, emptyRecord(), nil) // a sealer needs a record of every fragment
+		}
 	}
 	w.mu.Unlock()
 	return w.Flush(ctx)

@@ -16,6 +16,9 @@
 //   - The batches of one log keep the order of their Writer.Append calls.
 //   - A waiter gets nil only when its fragment and all earlier ones are durable.
 //     Waiters are settled in order.
+//   - With a Journal, a batch's waiter gets nil once its record is committed, and a
+//     fragment is created only after all its records are. Seal puts committed records
+//     that the bucket lacks into recovered fragments.
 //   - Every object is written by one conditional create, which is retried with the
 //     same bytes until its outcome is known.
 //   - If objects 1..n exist and none is a seal, they belong to the chain permanently.

@@ -31,6 +31,8 @@ type filling struct {
 	extra    int // bytes of what is not batches, about
 	latest   int // bytes of the batch that came last
 
+	lastRecord uint64 // number of its last journal record
+
 	directory *fragment.Directory // set by prepare, in order of n
 	carryOver *carryOver
 

@@ -82,7 +82,7 @@ func (f *findings) addOne(l link) {
 		return
 	}
 	d := l.directory
-	f.resume(d.PrevEnds, true)
+	f.resume(d.PrevEnds, !l.recovered())
 	if f.untold {
 		for _, s := range d.Slices {
 			f.tell(stay{s.Log, s.Attachment}, s.First)
@@ -95,7 +95,7 @@ func (f *findings) addOne(l link) {
 // addSum takes in the sum of a block, whose first object may be first.
 func (f *findings) addSum(first link, x *fragment.Index) {
 	if first.n == f.tally.to && !first.lost() {
-		f.resume(first.directory.PrevEnds, true)
+		f.resume(first.directory.PrevEnds, !first.recovered())
 	} else {
 		f.resume(nil, false)
 	}

@@ -20,6 +20,7 @@ const patienceMin = 2 * time.Millisecond
 // is sent only if all fragments before its window are durable and the lease is
 // held. It does not wait for the creates.
 func (w *Writer) flushLocked() {
+	w.sendRecordsLocked()
 	for w.err == nil {
 		next := w.open
 		if len(w.closed) > 0 {
@@ -37,6 +38,9 @@ func (w *Writer) flushLocked() {
 			w.closeLocked(w.open.full(w.opts.FragmentBytes))
 		}
 		f := w.closed[0]
+		if !w.mayUploadLocked(f) {
+			return // tellLocked calls this again
+		}
 		w.closed[0] = nil // or its bytes would stay with the array
 		w.closed = w.closed[1:]
 		prev := w.last
@@ -143,6 +147,14 @@ func (w *Writer) whatStands(key string, f *filling) (err error, known bool) {
 	case (head.Kind == fragment.KindSeal || head.Kind == fragment.KindGap) &&
 		head.Epoch == w.chain.Epoch && head.N == f.n && head.Cluster == w.chain.Cluster:
 		return ErrSealed, true
+	case w.journal != nil && head.Kind == fragment.KindFragment:
+		l, err := readLink(w.ctx, w.store, w.chain, f.n)
+		if err != nil {
+			return err, false
+		}
+		if l.recovered() {
+			return ErrSealed, true
+		}
 	}
 	return &ForeignError{Key: key, Found: fmt.Sprintf("a %s of boot %s, frozen at %s", head.Kind, head.Nonce,
 		time.UnixMicro(int64(head.Time)).UTC().Format(time.RFC3339Nano))}, true
@@ -163,6 +175,7 @@ func (w *Writer) finished(f *filling, took time.Duration, err error) {
 		for next := w.unsettled[w.durable+1]; next != nil && next.created; next = w.unsettled[w.durable+1] {
 			w.durable++
 		}
+		w.uploadedLocked()
 	}
 	w.flushLocked()
 	w.idle.Broadcast()
@@ -175,6 +188,7 @@ func (w *Writer) finished(f *filling, took time.Duration, err error) {
 func (w *Writer) settle() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.tellLocked()
 	if w.acking {
 		return
 	}
@@ -304,9 +318,12 @@ func (w *Writer) Close(ctx context.Context) error {
 	w.wg.Wait()
 	stop()
 	w.cancel()
+	if j := w.journal; j != nil {
+		j.closing.Do(j.journal.Close)
+	}
 	w.settle()
 	w.mu.Lock()
-	for w.acking { // another Close tells the last ones
+	for w.acking || w.journal != nil && w.journal.telling { // another Close tells the last ones
 		w.idle.Wait()
 	}
 	w.mu.Unlock()

@@ -52,6 +52,11 @@ type Options struct {
 	// somebody must call Wake. It must not block, nor call the Writer. nil:
 	// always yes.
 	Lease func() bool
+	// Journal, if not nil, is called once to start the chain's Journal, which reports by
+	// committed that the records up to a number are committed. Batches are acknowledged
+	// then, and FlushInterval paces their upload. Room must be at most 256 MiB, which holds
+	// fewer entries than a sealer skips for lost journals.
+	Journal func(committed func(record uint64)) Journal
 	// A segment is cut at the first of these: default 1 GiB, 10 minutes,
 	// 4,096 fragments, 262,144 slices (which bounds its index object).
 	CutBytes     int64

@@ -26,6 +26,8 @@ type SealRequest struct {
 	// called before a gap is created, so that a collected fragment is not logged as lost.
 	// The caller must still make the check itself before it commits the result.
 	Fresh func(ctx context.Context) error
+	// Tail is required for a chain that was written with a Journal, and nil for others.
+	Tail *Tail
 }
 
 // Stay is one stay of a log on a chain.
@@ -59,6 +61,7 @@ func Seal(ctx context.Context, store Store, r SealRequest) (Sealed, error) {
 		r.Logger = slog.New(slog.DiscardHandler)
 	}
 	r.Chain = r.Chain.valid()
+	r.Durable = max(r.Durable, r.Tail.uploaded())
 	s := &sealer{SealRequest: r, store: store}
 	if err := s.begin(ctx); err != nil {
 		return Sealed{}, fmt.Errorf("seal chain %d: %w", uint64(r.Chain.Epoch), err)
@@ -77,6 +80,8 @@ type sealer struct {
 	from  uint64 // behind the last cut
 	found *findings
 	ahead map[uint64]link // read already, by number
+
+	previous link // the last that was taken; zero behind a cut
 }
 
 // begin takes in what needs no care: the last cut, and all that was surely
@@ -113,6 +118,7 @@ func (s *sealer) take(l link) error {
 		return err
 	}
 	s.found.add(l)
+	s.previous = l
 	return nil
 }
 
@@ -191,6 +197,8 @@ func (s *sealer) win(ctx context.Context, n uint64) (link, error) {
 	kind, why := fragment.KindSeal, s.wasDurable(n)
 	if why != "" {
 		kind = fragment.KindGap
+	} else if s.Tail != nil {
+		return s.winJournaled(ctx, n)
 	}
 	return s.place(ctx, n, kind, why)
 }
@@ -207,11 +215,21 @@ func (s *sealer) place(ctx context.Context, n uint64, kind fragment.Kind, why st
 		}
 		s.Logger.Error("fragment is missing that was durable once", "object", key, "because", why)
 	}
-	o := fragment.Encode(fragment.Head{
+	return s.create(ctx, fragment.Encode(s.head(n, kind), &fragment.Directory{Seal: &fragment.Seal{Node: s.Sealer.Node, Boot: s.Sealer.Boot}}))
+}
+
+// head is that of an object which this sealer creates.
+func (s *sealer) head(n uint64, kind fragment.Kind) fragment.Head {
+	return fragment.Head{
 		Kind: kind, Epoch: s.Chain.Epoch, N: n, Nonce: s.Sealer.Nonce, Cluster: s.Chain.Cluster,
 		Incarnation: s.Sealer.Incarnation, Applied: s.Applied, Time: now(),
-	}, &fragment.Directory{Seal: &fragment.Seal{Node: s.Sealer.Node, Boot: s.Sealer.Boot}})
-	err := s.store.Create(ctx, key, o.Parts...)
+	}
+}
+
+// create tries to create an object of the chain, and returns what stands at its place then.
+func (s *sealer) create(ctx context.Context, o fragment.Object) (link, error) {
+	n, kind := o.Head.N, o.Head.Kind
+	err := s.store.Create(ctx, fragment.ChainKey(s.Chain.Epoch, n), o.Parts...)
 	switch {
 	case err == nil:
 		return link{n: n, head: o.Head, directory: o.Directory}, nil

@@ -38,9 +38,10 @@ func (w *Writer) SealedAt(n uint64) {
 // the chain all the same: nobody knows what became of the create, but the seal
 // stands behind it. A gap stands in its place only where the store has lost it
 // after a sealer had read it; the entry was durable, and is reported lost.
+// With journals, a gap may stand for a fragment that was never there, so none is counted.
 func (w *Writer) countedLocked(f *filling, err error) bool {
 	_, foreign := errors.AsType[*ForeignError](err)
-	return f.n < w.sealedAt && !foreign && !errors.Is(err, ErrSealed)
+	return w.journal == nil && f.n < w.sealedAt && !foreign && !errors.Is(err, ErrSealed)
 }
 
 // Look finds out, by what stands where the next fragment would, whether the
@@ -61,6 +62,8 @@ func (w *Writer) Look(ctx context.Context) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("look at %s: %w", key, err)
+	case w.journal != nil && head.Nonce != w.chain.Nonce && head.Epoch == w.chain.Epoch && head.Cluster == w.chain.Cluster:
+		// A sealer has put a recovered fragment, a gap or the seal there.
 	case head.Kind != fragment.KindSeal || head.Epoch != w.chain.Epoch || head.N != n || head.Cluster != w.chain.Cluster:
 		return nil // a create judges what else may stand there
 	}

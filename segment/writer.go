@@ -21,6 +21,7 @@ type Writer struct {
 	segment openSegment
 	merging sync.Mutex   // held while cuts are merged
 	senders chan sending // unbuffered; idle senders wait at it
+	journal *journaling  // nil without Options.Journal
 
 	ctx    context.Context // of creates and cuts; ends when Close gives up
 	cancel context.CancelFunc
@@ -55,7 +56,7 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 	opening := fragment.Encode(fragment.Head{
 		Kind: fragment.KindOpening, Epoch: c.Epoch, Nonce: c.Nonce, Cluster: c.Cluster,
 		Incarnation: c.Incarnation, Applied: opts.Applied(), Time: now(),
-	}, &fragment.Directory{Opening: &fragment.Opening{Node: c.Node, Boot: c.Boot, Window: uint32(c.Window)}})
+	}, &fragment.Directory{Opening: &fragment.Opening{Node: c.Node, Boot: c.Boot, Window: uint32(c.Window), Type: opts.openingType()}})
 	if err := store.Create(ctx, fragment.ChainKey(c.Epoch, 0), opening.Parts...); err != nil {
 		return nil, err
 	}
@@ -73,6 +74,9 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 	w.live, w.end = context.WithCancel(w.ctx)
 	w.timer = time.AfterFunc(time.Hour, w.Wake)
 	w.timer.Stop()
+	if opts.Journal != nil {
+		w.startJournal()
+	}
 	return w, nil
 }
 
@@ -135,7 +139,7 @@ func (w *Writer) Unreserve(n int) {
 // about, whoever appends has ready to append, these included; 0: that is not
 // said. The result is the number of the batch's fragment, see After. Errors:
 // ErrSealed, ErrClosed, *ForeignError: the chain is over and nothing was taken,
-// the reservation included.
+// the reservation included. With a Journal, waiter is settled when the batch is committed.
 func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter Waiter) (uint64, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,7 +157,12 @@ func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter 
 	w.linger.came(at, b.Len())
 	f.add(log, b)
 	f.reserved += int64(b.Len())
-	f.waiters = append(f.waiters, waiter)
+	if j := w.journal; j != nil {
+		w.recordLocked(f, batchRecordHead(log), b.Bytes())
+		j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
+	} else {
+		f.waiters = append(f.waiters, waiter)
+	}
 	w.flushLocked()
 	return f.n, nil
 }
@@ -177,6 +186,10 @@ func (w *Writer) Note(a *fragment.Attached, s fragment.LogState) (uint64, error)
 		f.extra += 64 + len(a.Name)
 	}
 	f.note(s)
+	if w.journal != nil {
+		w.recordLocked(f, noteRecord(f.n, a, s), nil)
+		w.flushLocked()
+	}
 	return f.n, nil
 }
 
@@ -197,6 +210,9 @@ func (w *Writer) After(n uint64, waiter Waiter) (settled bool, err error) {
 	}
 	f := w.unsettled[n] // also if the chain is over: n may be in flight and land before its end
 	f.waiters = append(f.waiters, waiter)
+	if w.journal != nil {
+		w.flush = max(w.flush, n) // the interval is for entries that are acknowledged already
+	}
 	w.flushLocked()
 	return false, nil
 }

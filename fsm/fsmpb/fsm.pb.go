@@ -64,6 +64,7 @@ type Command struct {
 	//	*Command_PauseCollection
 	//	*Command_BeginCollection
 	//	*Command_Collected
+	//	*Command_AcceptJournalLoss
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -385,6 +386,15 @@ func (x *Command) GetCollected() *Collected {
 	return nil
 }
 
+func (x *Command) GetAcceptJournalLoss() *AcceptJournalLoss {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AcceptJournalLoss); ok {
+			return x.AcceptJournalLoss
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -514,6 +524,11 @@ type Command_Collected struct {
 	Collected *Collected `protobuf:"bytes,31,opt,name=collected,proto3,oneof"`
 }
 
+type Command_AcceptJournalLoss struct {
+	// Feature level 3: journals.
+	AcceptJournalLoss *AcceptJournalLoss `protobuf:"bytes,40,opt,name=accept_journal_loss,json=acceptJournalLoss,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -575,6 +590,8 @@ func (*Command_PauseCollection) isCommand_Command() {}
 func (*Command_BeginCollection) isCommand_Command() {}
 
 func (*Command_Collected) isCommand_Command() {}
+
+func (*Command_AcceptJournalLoss) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -862,7 +879,8 @@ type GrantChain struct {
 	Boot          uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	Window        uint32                 `protobuf:"varint,3,opt,name=window,proto3" json:"window,omitempty"` // W: fragments in flight at most
 	Kind          uint32                 `protobuf:"varint,4,opt,name=kind,proto3" json:"kind,omitempty"`
-	Log           uint64                 `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"` // the only log that may be attached, 0 if any may
+	Log           uint64                 `protobuf:"varint,5,opt,name=log,proto3" json:"log,omitempty"`          // the only log that may be attached, 0 if any may
+	Journals      []string               `protobuf:"bytes,6,rep,name=journals,proto3" json:"journals,omitempty"` // feature level 3; identities, the writer's first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -932,6 +950,58 @@ func (x *GrantChain) GetLog() uint64 {
 	return 0
 }
 
+func (x *GrantChain) GetJournals() []string {
+	if x != nil {
+		return x.Journals
+	}
+	return nil
+}
+
+// AcceptJournalLoss lets a chain be sealed without enough of its journals.
+type AcceptJournalLoss struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptJournalLoss) Reset() {
+	*x = AcceptJournalLoss{}
+	mi := &file_fsm_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptJournalLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptJournalLoss) ProtoMessage() {}
+
+func (x *AcceptJournalLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptJournalLoss.ProtoReflect.Descriptor instead.
+func (*AcceptJournalLoss) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *AcceptJournalLoss) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 // BeginSeal says that a chain is being sealed, and by whom.
 type BeginSeal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -944,7 +1014,7 @@ type BeginSeal struct {
 
 func (x *BeginSeal) Reset() {
 	*x = BeginSeal{}
-	mi := &file_fsm_proto_msgTypes[6]
+	mi := &file_fsm_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -956,7 +1026,7 @@ func (x *BeginSeal) String() string {
 func (*BeginSeal) ProtoMessage() {}
 
 func (x *BeginSeal) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[6]
+	mi := &file_fsm_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -969,7 +1039,7 @@ func (x *BeginSeal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginSeal.ProtoReflect.Descriptor instead.
 func (*BeginSeal) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{6}
+	return file_fsm_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BeginSeal) GetEpoch() uint64 {
@@ -1006,7 +1076,7 @@ type AddCut struct {
 
 func (x *AddCut) Reset() {
 	*x = AddCut{}
-	mi := &file_fsm_proto_msgTypes[7]
+	mi := &file_fsm_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1018,7 +1088,7 @@ func (x *AddCut) String() string {
 func (*AddCut) ProtoMessage() {}
 
 func (x *AddCut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[7]
+	mi := &file_fsm_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1031,7 +1101,7 @@ func (x *AddCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddCut.ProtoReflect.Descriptor instead.
 func (*AddCut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{7}
+	return file_fsm_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AddCut) GetEpoch() uint64 {
@@ -1075,7 +1145,7 @@ type MergeCuts struct {
 
 func (x *MergeCuts) Reset() {
 	*x = MergeCuts{}
-	mi := &file_fsm_proto_msgTypes[8]
+	mi := &file_fsm_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1157,7 @@ func (x *MergeCuts) String() string {
 func (*MergeCuts) ProtoMessage() {}
 
 func (x *MergeCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[8]
+	mi := &file_fsm_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1170,7 @@ func (x *MergeCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeCuts.ProtoReflect.Descriptor instead.
 func (*MergeCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{8}
+	return file_fsm_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MergeCuts) GetEpoch() uint64 {
@@ -1143,7 +1213,7 @@ type Seal struct {
 
 func (x *Seal) Reset() {
 	*x = Seal{}
-	mi := &file_fsm_proto_msgTypes[9]
+	mi := &file_fsm_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1225,7 @@ func (x *Seal) String() string {
 func (*Seal) ProtoMessage() {}
 
 func (x *Seal) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[9]
+	mi := &file_fsm_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1238,7 @@ func (x *Seal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seal.ProtoReflect.Descriptor instead.
 func (*Seal) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{9}
+	return file_fsm_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Seal) GetEpoch() uint64 {
@@ -1204,7 +1274,7 @@ type Ref struct {
 
 func (x *Ref) Reset() {
 	*x = Ref{}
-	mi := &file_fsm_proto_msgTypes[10]
+	mi := &file_fsm_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1286,7 @@ func (x *Ref) String() string {
 func (*Ref) ProtoMessage() {}
 
 func (x *Ref) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[10]
+	mi := &file_fsm_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1299,7 @@ func (x *Ref) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ref.ProtoReflect.Descriptor instead.
 func (*Ref) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{10}
+	return file_fsm_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Ref) GetKey() string {
@@ -1260,13 +1330,14 @@ type LogConfig struct {
 	Zone               string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
 	RetentionAgeMicros int64                  `protobuf:"varint,4,opt,name=retention_age_micros,json=retentionAgeMicros,proto3" json:"retention_age_micros,omitempty"` // feature level 2; 0: no limit
 	RetentionBytes     uint64                 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`               // feature level 2; 0: no limit
+	Journal            bool                   `protobuf:"varint,6,opt,name=journal,proto3" json:"journal,omitempty"`                                                   // feature level 3; acknowledge from journals
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *LogConfig) Reset() {
 	*x = LogConfig{}
-	mi := &file_fsm_proto_msgTypes[11]
+	mi := &file_fsm_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1349,7 @@ func (x *LogConfig) String() string {
 func (*LogConfig) ProtoMessage() {}
 
 func (x *LogConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[11]
+	mi := &file_fsm_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1362,7 @@ func (x *LogConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogConfig.ProtoReflect.Descriptor instead.
 func (*LogConfig) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{11}
+	return file_fsm_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LogConfig) GetEntryBytesMax() uint32 {
@@ -1329,6 +1400,13 @@ func (x *LogConfig) GetRetentionBytes() uint64 {
 	return 0
 }
 
+func (x *LogConfig) GetJournal() bool {
+	if x != nil {
+		return x.Journal
+	}
+	return false
+}
+
 type CreateLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1340,7 +1418,7 @@ type CreateLog struct {
 
 func (x *CreateLog) Reset() {
 	*x = CreateLog{}
-	mi := &file_fsm_proto_msgTypes[12]
+	mi := &file_fsm_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1430,7 @@ func (x *CreateLog) String() string {
 func (*CreateLog) ProtoMessage() {}
 
 func (x *CreateLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[12]
+	mi := &file_fsm_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1443,7 @@ func (x *CreateLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLog.ProtoReflect.Descriptor instead.
 func (*CreateLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{12}
+	return file_fsm_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CreateLog) GetName() string {
@@ -1398,7 +1476,7 @@ type DeleteLog struct {
 
 func (x *DeleteLog) Reset() {
 	*x = DeleteLog{}
-	mi := &file_fsm_proto_msgTypes[13]
+	mi := &file_fsm_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1488,7 @@ func (x *DeleteLog) String() string {
 func (*DeleteLog) ProtoMessage() {}
 
 func (x *DeleteLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[13]
+	mi := &file_fsm_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1501,7 @@ func (x *DeleteLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLog.ProtoReflect.Descriptor instead.
 func (*DeleteLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{13}
+	return file_fsm_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteLog) GetLog() uint64 {
@@ -1445,7 +1523,7 @@ type ConfigureLog struct {
 
 func (x *ConfigureLog) Reset() {
 	*x = ConfigureLog{}
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1535,7 @@ func (x *ConfigureLog) String() string {
 func (*ConfigureLog) ProtoMessage() {}
 
 func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1548,7 @@ func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLog.ProtoReflect.Descriptor instead.
 func (*ConfigureLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{14}
+	return file_fsm_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ConfigureLog) GetLog() uint64 {
@@ -1510,7 +1588,7 @@ type Attach struct {
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1522,7 +1600,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1535,7 +1613,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{15}
+	return file_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Attach) GetLog() uint64 {
@@ -1585,7 +1663,7 @@ type Detach struct {
 
 func (x *Detach) Reset() {
 	*x = Detach{}
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1675,7 @@ func (x *Detach) String() string {
 func (*Detach) ProtoMessage() {}
 
 func (x *Detach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1688,7 @@ func (x *Detach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detach.ProtoReflect.Descriptor instead.
 func (*Detach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{16}
+	return file_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Detach) GetLog() uint64 {
@@ -1646,7 +1724,7 @@ type OpenExclusive struct {
 
 func (x *OpenExclusive) Reset() {
 	*x = OpenExclusive{}
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1658,7 +1736,7 @@ func (x *OpenExclusive) String() string {
 func (*OpenExclusive) ProtoMessage() {}
 
 func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1671,7 +1749,7 @@ func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExclusive.ProtoReflect.Descriptor instead.
 func (*OpenExclusive) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{17}
+	return file_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OpenExclusive) GetLog() uint64 {
@@ -1707,7 +1785,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1797,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1810,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{18}
+	return file_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Trim) GetLog() uint64 {
@@ -1773,7 +1851,7 @@ type NextIncarnation struct {
 
 func (x *NextIncarnation) Reset() {
 	*x = NextIncarnation{}
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +1863,7 @@ func (x *NextIncarnation) String() string {
 func (*NextIncarnation) ProtoMessage() {}
 
 func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +1876,7 @@ func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextIncarnation.ProtoReflect.Descriptor instead.
 func (*NextIncarnation) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{19}
+	return file_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NextIncarnation) GetFrom() uint64 {
@@ -1861,7 +1939,7 @@ type AdoptChain struct {
 
 func (x *AdoptChain) Reset() {
 	*x = AdoptChain{}
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1873,7 +1951,7 @@ func (x *AdoptChain) String() string {
 func (*AdoptChain) ProtoMessage() {}
 
 func (x *AdoptChain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1886,7 +1964,7 @@ func (x *AdoptChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptChain.ProtoReflect.Descriptor instead.
 func (*AdoptChain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{20}
+	return file_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AdoptChain) GetEpoch() uint64 {
@@ -1968,7 +2046,7 @@ type AdoptLog struct {
 
 func (x *AdoptLog) Reset() {
 	*x = AdoptLog{}
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2058,7 @@ func (x *AdoptLog) String() string {
 func (*AdoptLog) ProtoMessage() {}
 
 func (x *AdoptLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2071,7 @@ func (x *AdoptLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptLog.ProtoReflect.Descriptor instead.
 func (*AdoptLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AdoptLog) GetLog() uint64 {
@@ -2062,7 +2140,7 @@ type AdoptExtents struct {
 
 func (x *AdoptExtents) Reset() {
 	*x = AdoptExtents{}
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2074,7 +2152,7 @@ func (x *AdoptExtents) String() string {
 func (*AdoptExtents) ProtoMessage() {}
 
 func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2087,7 +2165,7 @@ func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptExtents.ProtoReflect.Descriptor instead.
 func (*AdoptExtents) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AdoptExtents) GetLog() uint64 {
@@ -2144,7 +2222,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2234,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2247,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SetHold) GetLog() uint64 {
@@ -2204,7 +2282,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2294,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2307,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReleaseHold) GetLog() uint64 {
@@ -2257,7 +2335,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2347,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2360,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Expire) GetLogs() []*Expiry {
@@ -2311,7 +2389,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2323,7 +2401,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2336,7 +2414,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Expiry) GetLog() uint64 {
@@ -2371,7 +2449,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2461,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2474,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Job) GetIncarnation() uint64 {
@@ -2426,7 +2504,7 @@ type BeginCompaction struct {
 
 func (x *BeginCompaction) Reset() {
 	*x = BeginCompaction{}
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2516,7 @@ func (x *BeginCompaction) String() string {
 func (*BeginCompaction) ProtoMessage() {}
 
 func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2529,7 @@ func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
 func (*BeginCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BeginCompaction) GetEpoch() uint64 {
@@ -2494,7 +2572,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2506,7 +2584,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2519,7 +2597,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Compact) GetEpoch() uint64 {
@@ -2553,7 +2631,7 @@ type RetireChains struct {
 
 func (x *RetireChains) Reset() {
 	*x = RetireChains{}
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2643,7 @@ func (x *RetireChains) String() string {
 func (*RetireChains) ProtoMessage() {}
 
 func (x *RetireChains) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2656,7 @@ func (x *RetireChains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
 func (*RetireChains) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RetireChains) GetEpochs() []uint64 {
@@ -2597,7 +2675,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2687,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2700,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -2636,7 +2714,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2648,7 +2726,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2661,7 +2739,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -2688,7 +2766,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2778,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2791,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -2732,7 +2810,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +2822,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +2835,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{34}
+	return file_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -2773,7 +2851,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2785,7 +2863,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2798,7 +2876,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{35}
+	return file_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -2851,7 +2929,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2863,7 +2941,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2876,7 +2954,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{36}
+	return file_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -3026,7 +3104,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3038,7 +3116,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3051,7 +3129,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{37}
+	return file_fsm_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -3125,7 +3203,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3215,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3228,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{38}
+	return file_fsm_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -3222,7 +3300,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3234,7 +3312,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3247,7 +3325,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{39}
+	return file_fsm_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Node) GetIdentity() string {
@@ -3351,13 +3429,15 @@ type Chain struct {
 	Retired       bool                   `protobuf:"varint,13,opt,name=retired,proto3" json:"retired,omitempty"`
 	CutsDone      uint64                 `protobuf:"varint,14,opt,name=cuts_done,json=cutsDone,proto3" json:"cuts_done,omitempty"`
 	Compaction    *Compaction            `protobuf:"bytes,15,opt,name=compaction,proto3" json:"compaction,omitempty"` // absent while all of it is zero
+	Journals      []string               `protobuf:"bytes,16,rep,name=journals,proto3" json:"journals,omitempty"`
+	LossAccepted  bool                   `protobuf:"varint,17,opt,name=loss_accepted,json=lossAccepted,proto3" json:"loss_accepted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3449,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3462,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{40}
+	return file_fsm_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -3490,6 +3570,20 @@ func (x *Chain) GetCompaction() *Compaction {
 	return nil
 }
 
+func (x *Chain) GetJournals() []string {
+	if x != nil {
+		return x.Journals
+	}
+	return nil
+}
+
+func (x *Chain) GetLossAccepted() bool {
+	if x != nil {
+		return x.LossAccepted
+	}
+	return false
+}
+
 type Compaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -3502,7 +3596,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3608,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3621,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{41}
+	return file_fsm_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -3569,7 +3663,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3581,7 +3675,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3594,7 +3688,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{42}
+	return file_fsm_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -3635,7 +3729,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3647,7 +3741,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3660,7 +3754,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{43}
+	return file_fsm_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Log) GetId() uint64 {
@@ -3736,7 +3830,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3748,7 +3842,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3761,7 +3855,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Hold) GetName() string {
@@ -3791,7 +3885,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3803,7 +3897,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +3910,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -3864,7 +3958,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3876,7 +3970,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3889,7 +3983,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -3904,7 +3998,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\x97\x0e\n" +
+	"wpd.fsm.v1\"\xe8\x0e\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -3945,7 +4039,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\tcuts_done\x18\x1c \x01(\v2\x14.wpd.fsm.v1.CutsDoneH\x00R\bcutsDone\x12H\n" +
 	"\x10pause_collection\x18\x1d \x01(\v2\x1b.wpd.fsm.v1.PauseCollectionH\x00R\x0fpauseCollection\x12H\n" +
 	"\x10begin_collection\x18\x1e \x01(\v2\x1b.wpd.fsm.v1.BeginCollectionH\x00R\x0fbeginCollection\x125\n" +
-	"\tcollected\x18\x1f \x01(\v2\x15.wpd.fsm.v1.CollectedH\x00R\tcollectedB\t\n" +
+	"\tcollected\x18\x1f \x01(\v2\x15.wpd.fsm.v1.CollectedH\x00R\tcollected\x12O\n" +
+	"\x13accept_journal_loss\x18( \x01(\v2\x1d.wpd.fsm.v1.AcceptJournalLossH\x00R\x11acceptJournalLossB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -3969,14 +4064,17 @@ const file_fsm_proto_rawDesc = "" +
 	"\afeature\x18\v \x01(\x04R\afeature\"(\n" +
 	"\n" +
 	"RemoveNode\x12\x1a\n" +
-	"\bidentity\x18\x01 \x01(\tR\bidentity\"z\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\"\x96\x01\n" +
 	"\n" +
 	"GrantChain\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x16\n" +
 	"\x06window\x18\x03 \x01(\rR\x06window\x12\x12\n" +
 	"\x04kind\x18\x04 \x01(\rR\x04kind\x12\x10\n" +
-	"\x03log\x18\x05 \x01(\x04R\x03log\"\\\n" +
+	"\x03log\x18\x05 \x01(\x04R\x03log\x12\x1a\n" +
+	"\bjournals\x18\x06 \x03(\tR\bjournals\")\n" +
+	"\x11AcceptJournalLoss\x12\x14\n" +
+	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\"\\\n" +
 	"\tBeginSeal\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12!\n" +
 	"\fdurable_hint\x18\x02 \x01(\x04R\vdurableHint\x12\x16\n" +
@@ -3998,13 +4096,14 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Ref\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xc0\x01\n" +
+	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xda\x01\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x120\n" +
 	"\x14retention_age_micros\x18\x04 \x01(\x03R\x12retentionAgeMicros\x12'\n" +
-	"\x0fretention_bytes\x18\x05 \x01(\x04R\x0eretentionBytes\"u\n" +
+	"\x0fretention_bytes\x18\x05 \x01(\x04R\x0eretentionBytes\x12\x18\n" +
+	"\ajournal\x18\x06 \x01(\bR\ajournal\"u\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
@@ -4164,7 +4263,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\aversion\x18\n" +
 	" \x01(\tR\aversion\x12\x18\n" +
 	"\afeature\x18\v \x01(\x04R\afeature\x12\x18\n" +
-	"\aremoved\x18\f \x01(\bR\aremoved\"\xae\x03\n" +
+	"\aremoved\x18\f \x01(\bR\aremoved\"\xef\x03\n" +
 	"\x05Chain\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -4184,7 +4283,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\tcuts_done\x18\x0e \x01(\x04R\bcutsDone\x126\n" +
 	"\n" +
 	"compaction\x18\x0f \x01(\v2\x16.wpd.fsm.v1.CompactionR\n" +
-	"compaction\"m\n" +
+	"compaction\x12\x1a\n" +
+	"\bjournals\x18\x10 \x03(\tR\bjournals\x12#\n" +
+	"\rloss_accepted\x18\x11 \x01(\bR\flossAccepted\"m\n" +
 	"\n" +
 	"Compaction\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12!\n" +
@@ -4235,119 +4336,121 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_fsm_proto_goTypes = []any{
-	(*Command)(nil),         // 0: wpd.fsm.v1.Command
-	(*InitCluster)(nil),     // 1: wpd.fsm.v1.InitCluster
-	(*SetFeature)(nil),      // 2: wpd.fsm.v1.SetFeature
-	(*RegisterBoot)(nil),    // 3: wpd.fsm.v1.RegisterBoot
-	(*RemoveNode)(nil),      // 4: wpd.fsm.v1.RemoveNode
-	(*GrantChain)(nil),      // 5: wpd.fsm.v1.GrantChain
-	(*BeginSeal)(nil),       // 6: wpd.fsm.v1.BeginSeal
-	(*AddCut)(nil),          // 7: wpd.fsm.v1.AddCut
-	(*MergeCuts)(nil),       // 8: wpd.fsm.v1.MergeCuts
-	(*Seal)(nil),            // 9: wpd.fsm.v1.Seal
-	(*Ref)(nil),             // 10: wpd.fsm.v1.Ref
-	(*LogConfig)(nil),       // 11: wpd.fsm.v1.LogConfig
-	(*CreateLog)(nil),       // 12: wpd.fsm.v1.CreateLog
-	(*DeleteLog)(nil),       // 13: wpd.fsm.v1.DeleteLog
-	(*ConfigureLog)(nil),    // 14: wpd.fsm.v1.ConfigureLog
-	(*Attach)(nil),          // 15: wpd.fsm.v1.Attach
-	(*Detach)(nil),          // 16: wpd.fsm.v1.Detach
-	(*OpenExclusive)(nil),   // 17: wpd.fsm.v1.OpenExclusive
-	(*Trim)(nil),            // 18: wpd.fsm.v1.Trim
-	(*NextIncarnation)(nil), // 19: wpd.fsm.v1.NextIncarnation
-	(*AdoptChain)(nil),      // 20: wpd.fsm.v1.AdoptChain
-	(*AdoptLog)(nil),        // 21: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),    // 22: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),         // 23: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),     // 24: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),          // 25: wpd.fsm.v1.Expire
-	(*Expiry)(nil),          // 26: wpd.fsm.v1.Expiry
-	(*Job)(nil),             // 27: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil), // 28: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),         // 29: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),    // 30: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),     // 31: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),        // 32: wpd.fsm.v1.CutsDone
-	(*PauseCollection)(nil), // 33: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil), // 34: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),       // 35: wpd.fsm.v1.Collected
-	(*Record)(nil),          // 36: wpd.fsm.v1.Record
-	(*Head)(nil),            // 37: wpd.fsm.v1.Head
-	(*Collection)(nil),      // 38: wpd.fsm.v1.Collection
-	(*Node)(nil),            // 39: wpd.fsm.v1.Node
-	(*Chain)(nil),           // 40: wpd.fsm.v1.Chain
-	(*Compaction)(nil),      // 41: wpd.fsm.v1.Compaction
-	(*Cut)(nil),             // 42: wpd.fsm.v1.Cut
-	(*Log)(nil),             // 43: wpd.fsm.v1.Log
-	(*Hold)(nil),            // 44: wpd.fsm.v1.Hold
-	(*Extent)(nil),          // 45: wpd.fsm.v1.Extent
-	(*End)(nil),             // 46: wpd.fsm.v1.End
+	(*Command)(nil),           // 0: wpd.fsm.v1.Command
+	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
+	(*SetFeature)(nil),        // 2: wpd.fsm.v1.SetFeature
+	(*RegisterBoot)(nil),      // 3: wpd.fsm.v1.RegisterBoot
+	(*RemoveNode)(nil),        // 4: wpd.fsm.v1.RemoveNode
+	(*GrantChain)(nil),        // 5: wpd.fsm.v1.GrantChain
+	(*AcceptJournalLoss)(nil), // 6: wpd.fsm.v1.AcceptJournalLoss
+	(*BeginSeal)(nil),         // 7: wpd.fsm.v1.BeginSeal
+	(*AddCut)(nil),            // 8: wpd.fsm.v1.AddCut
+	(*MergeCuts)(nil),         // 9: wpd.fsm.v1.MergeCuts
+	(*Seal)(nil),              // 10: wpd.fsm.v1.Seal
+	(*Ref)(nil),               // 11: wpd.fsm.v1.Ref
+	(*LogConfig)(nil),         // 12: wpd.fsm.v1.LogConfig
+	(*CreateLog)(nil),         // 13: wpd.fsm.v1.CreateLog
+	(*DeleteLog)(nil),         // 14: wpd.fsm.v1.DeleteLog
+	(*ConfigureLog)(nil),      // 15: wpd.fsm.v1.ConfigureLog
+	(*Attach)(nil),            // 16: wpd.fsm.v1.Attach
+	(*Detach)(nil),            // 17: wpd.fsm.v1.Detach
+	(*OpenExclusive)(nil),     // 18: wpd.fsm.v1.OpenExclusive
+	(*Trim)(nil),              // 19: wpd.fsm.v1.Trim
+	(*NextIncarnation)(nil),   // 20: wpd.fsm.v1.NextIncarnation
+	(*AdoptChain)(nil),        // 21: wpd.fsm.v1.AdoptChain
+	(*AdoptLog)(nil),          // 22: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),      // 23: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),           // 24: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),       // 25: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),            // 26: wpd.fsm.v1.Expire
+	(*Expiry)(nil),            // 27: wpd.fsm.v1.Expiry
+	(*Job)(nil),               // 28: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),   // 29: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),           // 30: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),      // 31: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),       // 32: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),          // 33: wpd.fsm.v1.CutsDone
+	(*PauseCollection)(nil),   // 34: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),   // 35: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),         // 36: wpd.fsm.v1.Collected
+	(*Record)(nil),            // 37: wpd.fsm.v1.Record
+	(*Head)(nil),              // 38: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 39: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 40: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 41: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 42: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 43: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 44: wpd.fsm.v1.Log
+	(*Hold)(nil),              // 45: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 46: wpd.fsm.v1.Extent
+	(*End)(nil),               // 47: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
 	3,  // 1: wpd.fsm.v1.Command.register_boot:type_name -> wpd.fsm.v1.RegisterBoot
 	5,  // 2: wpd.fsm.v1.Command.grant_chain:type_name -> wpd.fsm.v1.GrantChain
-	6,  // 3: wpd.fsm.v1.Command.begin_seal:type_name -> wpd.fsm.v1.BeginSeal
-	7,  // 4: wpd.fsm.v1.Command.add_cut:type_name -> wpd.fsm.v1.AddCut
-	9,  // 5: wpd.fsm.v1.Command.seal:type_name -> wpd.fsm.v1.Seal
-	12, // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
-	13, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
-	14, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
-	15, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
-	16, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
-	17, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	18, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
+	7,  // 3: wpd.fsm.v1.Command.begin_seal:type_name -> wpd.fsm.v1.BeginSeal
+	8,  // 4: wpd.fsm.v1.Command.add_cut:type_name -> wpd.fsm.v1.AddCut
+	10, // 5: wpd.fsm.v1.Command.seal:type_name -> wpd.fsm.v1.Seal
+	13, // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
+	14, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
+	15, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
+	16, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
+	17, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
+	18, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	19, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
 	2,  // 13: wpd.fsm.v1.Command.set_feature:type_name -> wpd.fsm.v1.SetFeature
 	4,  // 14: wpd.fsm.v1.Command.remove_node:type_name -> wpd.fsm.v1.RemoveNode
-	8,  // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
-	19, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
-	20, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
-	21, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
-	22, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	23, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
-	24, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
-	25, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
-	28, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
-	29, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
-	30, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	31, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	32, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	33, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	34, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	35, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
-	10, // 31: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	10, // 32: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	10, // 33: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	11, // 34: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	11, // 35: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	42, // 36: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	11, // 37: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	45, // 38: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	45, // 39: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	26, // 40: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	27, // 41: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	10, // 42: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	37, // 43: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	39, // 44: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	40, // 45: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	42, // 46: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	43, // 47: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	45, // 48: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	46, // 49: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	44, // 50: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	38, // 51: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	10, // 52: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	41, // 53: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	27, // 54: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	10, // 55: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 56: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	9,  // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
+	20, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
+	21, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
+	22, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
+	23, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
+	24, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	25, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	26, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	29, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	30, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	31, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	32, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	33, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	34, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	35, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	36, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	6,  // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
+	11, // 32: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 33: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11, // 34: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	12, // 35: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	12, // 36: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	43, // 37: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12, // 38: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	46, // 39: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	46, // 40: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	27, // 41: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	28, // 42: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11, // 43: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	38, // 44: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	40, // 45: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	41, // 46: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	43, // 47: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	44, // 48: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	46, // 49: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	47, // 50: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	45, // 51: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	39, // 52: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	11, // 53: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	42, // 54: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	28, // 55: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 56: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 57: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -4387,8 +4490,9 @@ func file_fsm_proto_init() {
 		(*Command_PauseCollection)(nil),
 		(*Command_BeginCollection)(nil),
 		(*Command_Collected)(nil),
+		(*Command_AcceptJournalLoss)(nil),
 	}
-	file_fsm_proto_msgTypes[36].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[37].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -4404,7 +4508,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

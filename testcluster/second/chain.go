@@ -14,6 +14,7 @@ type chain struct {
 	keys    map[uint64]string // of its objects
 	indexes []indexKey
 	end     uint64                    // objects [1, end) are part of it
+	final   bool                      // the last object read is a final fragment
 	gaps    map[uint64]bool           // those that are gaps
 	held    map[uint64]map[uint64]Row // the slices of each object, by attachment
 }
@@ -76,6 +77,8 @@ func (c *chain) compactedCut(from, to uint64) (cut, bool) {
 
 // take adds what an object tells of logs, and says whether it is the seal.
 func (c *chain) take(b *bucket, o *Object) (sealed bool) {
+	must(!c.final || o.Kind == Seal, "kind %d behind a final fragment", o.Kind)
+	c.final = o.Recovered != nil && o.Recovered.Final == 1
 	switch o.Kind {
 	case Seal:
 		return true

@@ -11,6 +11,11 @@ type (
 		Node   string
 		Number uint64
 	}
+	// Recovered says which sealer made a fragment from journals.
+	Recovered struct {
+		Boot
+		Final uint64
+	}
 	// Slice is where the batches of one log are in a fragment or a pack, and they.
 	Slice struct {
 		Log, Attachment, First, Count uint64
@@ -61,6 +66,9 @@ func (o *Object) directory(b []byte) {
 		case 0x88:
 			must(o.Index == nil, "two indexes")
 			o.Index = s.compactedIndex()
+		case 0x89:
+			o.Recovered = &Recovered{Boot{s.text(), s.uvarint()}, s.uvarint()}
+			must(o.Kind == Fragment && o.Recovered.Final <= 1, "a section for recovered fragments")
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

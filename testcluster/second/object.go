@@ -30,13 +30,14 @@ type Object struct {
 	Incarnation, Applied uint64
 	Time                 int64
 
-	Opening  *ChainOpening
-	Seal     *Boot
-	Slices   []Slice
-	Ends     []End // of the object before
-	Attached []Attached
-	States   []State
-	Index    *Index
+	Opening   *ChainOpening
+	Seal      *Boot
+	Slices    []Slice
+	Ends      []End // of the object before
+	Attached  []Attached
+	States    []State
+	Index     *Index
+	Recovered *Recovered
 }
 
 // Sizes of the parts of an object.

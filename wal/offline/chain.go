@@ -165,7 +165,7 @@ func (c *chain) describe(x *segment.Scanned) {
 	if x.Directory.Opening != nil {
 		c.opening = x.Directory.Opening
 	}
-	if c.nonce == (fragment.Nonce{}) && (x.Kind == fragment.KindOpening || x.Kind == fragment.KindFragment) {
+	if c.nonce == (fragment.Nonce{}) && (x.Kind == fragment.KindOpening || x.Kind == fragment.KindFragment && x.Directory.Recovered == nil) {
 		c.nonce = x.Head.Nonce
 	}
 }

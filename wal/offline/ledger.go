@@ -126,7 +126,7 @@ func (g *ledger) good(x *segment.Scanned, contents []segment.Content) {
 	if d.Index != nil {
 		g.tellStates(d.Index)
 		g.settle(d.Index.From)
-	} else if len(g.losses) == 1 && g.losses[0].count == 1 && g.losses[0].n == x.N-1 {
+	} else if len(g.losses) == 1 && g.losses[0].count == 1 && g.losses[0].n == x.N-1 && d.Recovered == nil {
 		g.settle(x.N - 1) // the ends of the one before were all there is to know
 	}
 }

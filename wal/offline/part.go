@@ -122,7 +122,7 @@ func (c *partCheck) place(x *segment.Scanned, last bool) {
 	case x.N == 0:
 		ok = x.Kind == fragment.KindOpening
 	}
-	switch byWriter := x.Kind == fragment.KindFragment || x.Kind == fragment.KindOpening; {
+	switch byWriter := x.Kind == fragment.KindFragment && x.Directory.Recovered == nil || x.Kind == fragment.KindOpening; {
 	case !ok:
 		c.report(Problem{Kind: KindMismatch, Object: x.Key, Detail: fmt.Sprintf("is a %s, which the metadata do not know of here", x.Kind)})
 	case byWriter && c.Nonce != (fragment.Nonce{}) && x.Head.Nonce != c.Nonce:

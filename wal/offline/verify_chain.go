@@ -176,6 +176,11 @@ func (cc *chainCheck) object(ctx context.Context, x *segment.Scanned) error {
 			return err
 		}
 	default:
+		if r := x.Directory.Recovered; r != nil {
+			if err := cc.written(ctx, x.Key, r.Node, r.Boot, x.Head.Nonce); err != nil {
+				return err
+			}
+		}
 		cc.stands(x)
 	}
 	cc.entries(x)
@@ -192,15 +197,19 @@ func (cc *chainCheck) fragment(x *segment.Scanned) {
 	case o != nil && h.N > h.Durable+uint64(o.Window):
 		cc.mismatch(x.Key, fmt.Sprintf("was begun when objects up to %d were durable, the window is %d", h.Durable, o.Window))
 	}
-	if h.Nonce != cc.c.nonce {
+	recovered := x.Directory.Recovered != nil // by a sealer, which repeats nothing of the fragment before
+	if !recovered && h.Nonce != cc.c.nonce {
 		cc.mismatch(x.Key, fmt.Sprintf("has nonce %s, its chain was begun with %s: two boots wrote it", h.Nonce, cc.c.nonce))
 	}
-	if (x.N == 1 || cc.ends != nil && cc.endsOf == x.N-1) && !slices.Equal(x.Directory.PrevEnds, cc.ends) {
+	if !recovered && (x.N == 1 || cc.ends != nil && cc.endsOf == x.N-1) && !slices.Equal(x.Directory.PrevEnds, cc.ends) {
 		cc.mismatch(x.Key, "repeats other ends than the object before it has")
 	}
 	cc.ends, cc.endsOf = make([]fragment.End, 0, len(x.Directory.States)), x.N
 	for _, s := range x.Directory.States {
 		cc.ends = append(cc.ends, fragment.End{Log: s.Log, Attachment: s.Attachment, LSN: s.End})
+	}
+	if recovered {
+		cc.ends = nil // the writer's next fragment repeats those of the writer's own version
 	}
 	for _, a := range x.Directory.Attached {
 		st := cc.g.stays[a.Attachment]

@@ -1,0 +1,225 @@
+package segment
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Journal replicates the records of a chain whose batches are acknowledged before they are in
+// the bucket. The Writer calls Append and Uploaded under its lock: they must not block or call back.
+type Journal interface {
+	// Append takes the next record, of fragment n: head followed by body. Records are
+	// numbered from 1, and their bytes never change.
+	Append(n uint64, head, body []byte)
+	// Uploaded says that fragments 1..n are in the bucket.
+	Uploaded(n uint64)
+	// Close stops the replication. No commit is reported after it has returned.
+	Close()
+}
+
+// journaling is the state of a Writer with a Journal. Guarded by Writer.mu.
+// told <= committed <= sent <= last.
+type journaling struct {
+	journal Journal
+	closing sync.Once
+
+	records []pendingRecord // of the fragments that are not uploaded; the last has the number last
+	waiters []commitWaiter  // by record
+
+	last      uint64
+	sent      uint64    // handed to the journal; the rest waits for the lease
+	committed uint64    // every future sealer finds the records up to this one
+	told      uint64    // their waiters have been settled
+	telling   bool      // a goroutine settles waiters
+	progress  time.Time // when committed last moved, or a record began to wait
+}
+
+type pendingRecord struct {
+	n          uint64
+	head, body []byte
+}
+
+type commitWaiter struct {
+	record uint64
+	waiter Waiter
+}
+
+// startJournal begins with an empty record, so that AfterCommit tells whether the journals work.
+func (w *Writer) startJournal() {
+	w.journal = &journaling{}
+	w.journal.journal = w.opts.Journal(w.committed)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.recordLocked(w.open, emptyRecord(), nil)
+	w.flushLocked()
+}
+
+// recordLocked adds a record of fragment f. The next flushLocked sends it.
+func (w *Writer) recordLocked(f *filling, head, body []byte) {
+	j := w.journal
+	j.last++
+	j.records = append(j.records, pendingRecord{f.n, head, body})
+	f.lastRecord = j.last
+}
+
+// sendRecordsLocked hands new records to the journal. Safety does not need the lease. But
+// without it nothing is uploaded either, and more and more would rest on the journals alone.
+func (w *Writer) sendRecordsLocked() {
+	j := w.journal
+	if j == nil || j.sent == j.last || w.err != nil || !w.opts.Lease() {
+		return
+	}
+	if j.sent == j.committed {
+		j.progress = time.Now()
+	}
+	for _, r := range j.records[len(j.records)-int(j.last-j.sent):] {
+		j.journal.Append(r.n, r.head, r.body)
+	}
+	j.sent = j.last
+}
+
+// mayUploadLocked reports whether the create of a closed fragment may start. A sealer may
+// lack an uncommitted record, and end the chain with a shorter fragment of the same number.
+// No later fragment of this writer may then land behind that one.
+func (w *Writer) mayUploadLocked(f *filling) bool {
+	return w.journal == nil || f.lastRecord <= w.journal.told
+}
+
+// uploadedLocked drops the records of durable fragments.
+func (w *Writer) uploadedLocked() {
+	j := w.journal
+	if j == nil {
+		return
+	}
+	i := 0
+	for i < len(j.records) && j.records[i].n <= w.durable {
+		i++
+	}
+	if i > 0 {
+		j.records = slices.Delete(j.records, 0, i)
+		j.journal.Uploaded(w.durable)
+	}
+}
+
+// committed is the journal's report that the records up to a number are committed.
+func (w *Writer) committed(record uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if j := w.journal; w.err == nil && record > j.committed {
+		j.committed, j.progress = record, time.Now()
+		w.tellLocked()
+	}
+}
+
+// tellLocked settles the waiters of committed records, and all others if the chain is over.
+// One goroutine at a time does it, so that acknowledgements leave in order.
+func (w *Writer) tellLocked() {
+	j := w.journal
+	if j == nil || j.telling {
+		return
+	}
+	j.telling = true
+	for {
+		committed, over, n := j.committed, w.err, 0
+		for n < len(j.waiters) && (j.waiters[n].record <= committed || over != nil) {
+			n++
+		}
+		if n == 0 && j.told == committed {
+			break
+		}
+		due := j.waiters[:n:n]
+		j.waiters = j.waiters[n:]
+		w.mu.Unlock()
+		for _, x := range due {
+			if x.record <= committed {
+				x.waiter.Settled(nil)
+			} else {
+				x.waiter.Settled(over)
+			}
+		}
+		clear(due)
+		w.mu.Lock()
+		j.told = committed
+		if len(w.closed) > 0 {
+			w.flushLocked()
+		}
+	}
+	j.telling = false
+	if w.err != nil {
+		w.idle.Broadcast() // Close waits
+	}
+}
+
+// AfterCommit is After for an answer that may rest on the journals: it settles waiter once
+// all that was handed in so far is committed. Without a Journal it is After(n, waiter).
+func (w *Writer) AfterCommit(n uint64, waiter Waiter) (settled bool, err error) {
+	j := w.journal
+	if j == nil {
+		return w.After(n, waiter)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case j.told == j.last && !j.telling:
+		return true, nil
+	case w.err != nil:
+		return false, w.err
+	}
+	j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
+	return false, nil
+}
+
+// Upload makes fragment n due at once, and does not wait for it.
+func (w *Writer) Upload(n uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.flush = max(w.flush, min(n, w.open.n))
+	w.flushLocked()
+}
+
+// Backlog is what a Writer has taken and not uploaded.
+type Backlog struct {
+	Bytes   int64         // of batches
+	Age     time.Duration // of the oldest
+	Stalled time.Duration // for how long records have waited for a commit without any progress
+}
+
+// Backlog tells what is not in the bucket yet.
+func (w *Writer) Backlog() (b Backlog) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for n := w.durable + 1; w.unsettled[n] != nil; n++ {
+		f := w.unsettled[n]
+		if b.Bytes += f.reserved; !f.since.IsZero() {
+			b.Age = max(b.Age, time.Since(f.since))
+		}
+	}
+	if j := w.journal; j != nil && j.sent > j.committed {
+		b.Stalled = time.Since(j.progress)
+	}
+	return b
+}
+
+// Tail stops a Writer with a Journal, and returns its records that are not known to be
+// uploaded. They include every committed one, so the chain can be sealed without the journals.
+func (w *Writer) Tail() *Tail {
+	w.Stop()
+	w.mu.Lock()
+	t, records := &Tail{Uploaded: w.durable}, slices.Clone(w.journal.records)
+	w.mu.Unlock()
+	for _, r := range records {
+		t.Records = append(t.Records, Record{Fragment: r.n, Data: slices.Concat(r.head, r.body)})
+	}
+	return t
+}
+
+// openingType is the fragment.Opening.Type of a chain with these options.
+func (o *Options) openingType() uint32 {
+	if o.Journal != nil {
+		return fragment.OpeningJournal
+	}
+	return 0
+}

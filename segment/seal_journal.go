@@ -1,0 +1,95 @@
+package segment
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Tail is what the journals of a chain hold. They must be fenced, or the writer stopped.
+type Tail struct {
+	Uploaded uint64   // fragments 1..Uploaded were in the bucket
+	Records  []Record // in order, without a hole, from the first record of a fragment on
+	// Partial says that committed records may be missing at the end. The sealer then ends
+	// the chain behind a gap, so that the attached logs skip the LSNs that may have been used.
+	Partial bool
+}
+
+// Record is what a Writer gave its Journal in one call.
+type Record struct {
+	Fragment uint64
+	Data     []byte
+}
+
+// uploaded returns the last fragment that must have been in the bucket. A journal drops only those.
+func (t *Tail) uploaded() uint64 {
+	switch {
+	case t == nil:
+		return 0
+	case len(t.Records) == 0:
+		return t.Uploaded
+	}
+	return max(t.Uploaded, max(t.Records[0].Fragment, 1)-1)
+}
+
+// of returns the records of fragment n. complete says that a later fragment has some too.
+func (t *Tail) of(n uint64) (records []Record, complete bool) {
+	from := sort.Search(len(t.Records), func(i int) bool { return t.Records[i].Fragment >= n })
+	to := sort.Search(len(t.Records), func(i int) bool { return t.Records[i].Fragment > n })
+	return t.Records[from:to], to < len(t.Records)
+}
+
+// winJournaled is win for a hole of a chain with journals that was never durable.
+//
+// Sealers may hold different records, but they differ only in uncommitted ones, and the
+// conditional create chooses between them. A fragment that may lack records is marked final,
+// so that a sealer with more of them does not continue behind it.
+func (s *sealer) winJournaled(ctx context.Context, n uint64) (link, error) {
+	records, complete := s.Tail.of(n)
+	switch {
+	case s.previous.final():
+		return s.place(ctx, n, fragment.KindSeal, "")
+	case complete && len(records) == 0:
+		return link{}, fmt.Errorf("the journal has no record of fragment %d, but of a later one", n)
+	case complete:
+		return s.placeRecovered(ctx, n, records, false)
+	case s.Tail.Partial && s.previous.lost():
+		return s.place(ctx, n, fragment.KindSeal, "")
+	case s.Tail.Partial:
+		return s.place(ctx, n, fragment.KindGap, "too few journals are left, and the operator has accepted the loss")
+	case slices.ContainsFunc(records, func(r Record) bool { return !slices.Equal(r.Data, emptyRecord()) }):
+		return s.placeRecovered(ctx, n, records, true)
+	}
+	return s.place(ctx, n, fragment.KindSeal, "")
+}
+
+// placeRecovered tries to create fragment n from its records, and returns what stands there then.
+func (s *sealer) placeRecovered(ctx context.Context, n uint64, records []Record, final bool) (link, error) {
+	f := newFilling(n)
+	for i, r := range records {
+		if err := f.replay(r.Data); err != nil {
+			return link{}, fmt.Errorf("journal record %d of fragment %d: %w", i+1, n, err)
+		}
+	}
+	slices.SortFunc(f.attached, func(a, b fragment.Attached) int { return cmp.Compare(a.Log, b.Log) })
+	d := &fragment.Directory{
+		Attached: f.attached, States: f.states(),
+		Recovered: &fragment.Recovered{Node: s.Sealer.Node, Boot: s.Sealer.Boot, Final: final},
+	}
+	f.builder.Layout(d)
+	head := s.head(n, fragment.KindFragment)
+	head.Durable = n - 1
+	return s.create(ctx, f.builder.Freeze(head, d).Object)
+}
+
+// recovered reports whether a sealer made the fragment. It then tells nothing of the one before.
+func (l link) recovered() bool {
+	return !l.lost() && l.directory != nil && l.directory.Recovered != nil
+}
+
+// final reports whether only the seal may follow.
+func (l link) final() bool { return l.recovered() && l.directory.Recovered.Final }
