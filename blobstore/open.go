@@ -32,18 +32,9 @@ var ErrURL = errors.New("bad bucket URL")
 // systems, and to clouds only as far as credentials need it: use [Bucket.Probe]
 // to find out whether a bucket works.
 func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
-	u, err := url.Parse(rawURL)
+	u, prefix, shown, err := parseURL(rawURL)
 	if err != nil {
-		// The text of a url.Error repeats the URL, which may hold secrets.
-		if e, ok := errors.AsType[*url.Error](err); ok {
-			err = e.Err
-		}
-		return nil, fmt.Errorf("open bucket: %w: %w", ErrURL, err)
-	}
-	shown := show(u)
-	prefix, err := takePrefix(u)
-	if err != nil {
-		return nil, fmt.Errorf("open bucket %s: %w: %w", shown, ErrURL, err)
+		return nil, err
 	}
 	opts = opts.withDefaults()
 	raw, err := openRaw(ctx, u, opts.Logger)
@@ -64,6 +55,9 @@ func takePrefix(u *url.URL) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if n := len(q["prefix"]); n > 1 {
+		return "", fmt.Errorf("prefix is given %d times", n)
+	}
 	prefix := q.Get("prefix")
 	q.Del("prefix")
 	u.RawQuery = q.Encode()
@@ -77,41 +71,15 @@ func takePrefix(u *url.URL) (string, error) {
 	return prefix, filebucket.CheckKey(dir)
 }
 
+// openRaw opens a URL that checkForm has accepted.
 func openRaw(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 	switch u.Scheme {
-	case "file":
-		return openFile(u)
+	case "file": // without gocloud, which copies every object once more, and opens every file that it lists
+		return filebucket.Open(filepath.FromSlash(u.Path))
 	case "mem":
-		if u.Host != "" || u.Path != "" || u.RawQuery != "" {
-			return nil, fmt.Errorf("%w: mem:// takes no name and no parameter but prefix: each is a bucket of its own", ErrURL)
-		}
 		return &cloud{bucket: memblob.OpenBucket(&memblob.Options{NoMD5: true})}, nil
-	case "s3", "gs", "azblob":
-		if u.Host == "" {
-			return nil, fmt.Errorf("%w: no bucket name after %s://", ErrURL, u.Scheme)
-		}
-		if strings.Trim(u.Path, "/") != "" {
-			return nil, fmt.Errorf("%w: a path %q after the bucket's name: use ?prefix=%s/", ErrURL, u.Path, strings.Trim(u.Path, "/"))
-		}
-		return openCloud(ctx, u, log)
-	case "":
-		return nil, fmt.Errorf("%w: no scheme: want file:///path, s3://, gs://, azblob:// or mem://", ErrURL)
 	}
-	return nil, fmt.Errorf("%w: unknown scheme %q: want file, s3, gs, azblob or mem", ErrURL, u.Scheme)
-}
-
-// openFile opens file:///absolute/path, without gocloud in the way, which copies
-// every object once more, and opens every file that it lists.
-func openFile(u *url.URL) (Raw, error) {
-	switch {
-	case u.Host != "" && u.Host != "localhost":
-		return nil, fmt.Errorf("%w: file:// takes an absolute path: file:///%s%s has three slashes", ErrURL, u.Host, u.Path)
-	case u.Opaque != "" || !filepath.IsAbs(filepath.FromSlash(u.Path)):
-		return nil, fmt.Errorf("%w: file:// takes an absolute path, like file:///var/lib/wpd", ErrURL)
-	case u.RawQuery != "":
-		return nil, fmt.Errorf("%w: file:// takes no parameter but prefix, not %q", ErrURL, u.RawQuery)
-	}
-	return filebucket.Open(filepath.FromSlash(u.Path))
+	return openCloud(ctx, u, log)
 }
 
 // openCloud opens a store with a client of our own: gocloud's openers leave the
@@ -131,7 +99,7 @@ func openCloud(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 // parameters that are not known to be harmless.
 func show(u *url.URL) string {
 	v := *u
-	v.User = nil
+	v.User, v.Fragment = nil, ""
 	q := v.Query()
 	for name, values := range q {
 		switch name {

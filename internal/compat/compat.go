@@ -8,6 +8,7 @@ import (
 	"bytes"
 	_ "embed"
 	"encoding/json"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -54,7 +55,7 @@ func ReleasedData(t testing.TB) Data {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, archive))
 	data := Data{
-		Bucket:   "file://" + filepath.ToSlash(filepath.Join(dir, "bucket")),
+		Bucket:   (&url.URL{Scheme: "file", Path: filepath.ToSlash(filepath.Join(dir, "bucket"))}).String(),
 		DataDir:  filepath.Join(dir, "node"),
 		Snapshot: filepath.Join(dir, "metadata.snap"),
 	}

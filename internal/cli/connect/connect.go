@@ -3,6 +3,7 @@ package connect
 import (
 	"context"
 	"errors"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -160,8 +161,10 @@ func (t Target) unreachable(err error) error {
 	return exit.Advise(err, "start a server: wpd dev; or say where one is: --addr HOST:PORT, or "+AddrEnv)
 }
 
-// FileURL names a directory as a bucket.
-func FileURL(dir string) string { return "file://" + filepath.ToSlash(dir) }
+// FileURL names a directory as a bucket. It escapes what a URL would read otherwise: #, ? and %.
+func FileURL(dir string) string {
+	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String()
+}
 
 // JoinDone ends a connection, and adds the error of that, if there was none
 // before.
