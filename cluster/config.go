@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/diskspace"
+	"github.com/wpd-io/wpd/internal/founding"
 )
 
 // Objects is what a member needs of the bucket.
@@ -154,8 +155,6 @@ const (
 	nameDefault  = "n1"
 	nameBytesMax = 200 // leaves space for the random part of the identity
 
-	expectMax = 5
-
 	patienceDefault  = 30 * time.Second
 	HeartbeatDefault = 600 * time.Millisecond // of Config
 	stallDefault     = 3 * time.Second
@@ -210,7 +209,7 @@ func (c Config) validate() (Config, error) {
 }
 
 // validateGroup fills in and checks what only a member with company needs.
-func (c *Config) validateGroup() error {
+func (c *Config) validateGroup() (err error) {
 	fill(&c.Patience, patienceDefault)
 	fill(&c.Heartbeat, HeartbeatDefault)
 	fill(&c.StallMax, stallDefault)
@@ -219,11 +218,8 @@ func (c *Config) validateGroup() error {
 	if c.Autopilot.RemoveDeadAfter == 0 {
 		c.Autopilot.RemoveDeadAfter = deadDefault
 	}
-	if c.Autopilot.Voters == 0 {
-		c.Autopilot.Voters = 3
-		if c.Expect > 3 {
-			c.Autopilot.Voters = 5
-		}
+	if c.Autopilot.Voters, err = founding.Voters(c.Autopilot.Voters, c.Expect, c.Bootstrap); err != nil {
+		return err
 	}
 	if c.Network == nil {
 		c.Network = osNetwork{}
@@ -231,15 +227,7 @@ func (c *Config) validateGroup() error {
 	invalid := func(field, format string, args ...any) error {
 		return &fsm.InvalidError{Field: "config: " + field, Reason: fmt.Sprintf(format, args...)}
 	}
-	switch v := c.Autopilot.Voters; {
-	case v != 3 && v != 5:
-		return invalid("voters", "is %d, want 3 or 5", v)
-	case c.Expect < 0 || c.Expect > expectMax:
-		return invalid("expect", "is %d, the range is 0 to %d: further nodes join later", c.Expect, expectMax)
-	case c.Expect > c.Autopilot.Voters:
-		return invalid("expect", "is %d, and only %d are to vote: those who found a cluster all do; the others join later", c.Expect, c.Autopilot.Voters)
-	case c.Expect != 0 && c.Bootstrap:
-		return invalid("bootstrap", "contradicts expect, which is %d", c.Expect)
+	switch {
 	case !c.networked() && (c.Expect > 1 || len(c.Join) > 0 || c.GossipListen != ""):
 		return invalid("listen", "is empty: a node with company needs an address for raft")
 	case !c.networked():

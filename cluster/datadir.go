@@ -82,7 +82,7 @@ func makeDir(path string) error {
 	return syncDir(filepath.Dir(path))
 }
 
-// checkOurs refuses a directory that holds other things and neither our
+// checkOurs refuses a directory that holds other visible things and neither our
 // version file nor raft's store.
 func checkOurs(path string) error {
 	entries, err := os.ReadDir(path)
@@ -100,7 +100,9 @@ func checkOurs(path string) error {
 			}
 		case lockName, versionName + ".tmp", "lost+found":
 		default:
-			stranger = e.Name()
+			if !strings.HasPrefix(e.Name(), ".") { // hidden, such as .keep or a filer's .snapshot
+				stranger = e.Name()
+			}
 		}
 	}
 	if stranger != "" {

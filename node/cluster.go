@@ -170,7 +170,7 @@ func (n *Node) writerAddr(log fragment.LogID) string {
 // advertised is where others reach a listener: what is configured, or where it
 // listens, unless that is everywhere.
 func advertised(name, configured string, at net.Addr) (string, error) {
-	if tcp, ok := at.(*net.TCPAddr); ok && configured == "" && tcp.IP.IsUnspecified() {
+	if tcp, ok := at.(*net.TCPAddr); ok && configured == "" && (tcp.IP == nil || tcp.IP.IsUnspecified()) {
 		return "", fmt.Errorf("%s listener on %s: others need an address to reach it at: advertise one", name, tcp)
 	}
 	return cmp.Or(configured, at.String()), nil
