@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
 )
@@ -32,8 +35,9 @@ func newSnapshotSaveCommand() *cobra.Command {
 		Use:   "save FILE",
 		Short: "Save a cluster's metadata to a file",
 		Long: `Save the cluster's current metadata to a file: its logs, its chains and how they
-relate. The file has no entries; those are in the bucket. An existing file is not
-overwritten.
+relate. The file has no entries; those are in the bucket. An earlier snapshot of the
+same cluster is replaced atomically, once the new one is complete and durable. Any other
+file is refused with exit code 4.
 
 From feature level 2 on, the writers first record how far their chains reach, so that a
 restore notices a bucket that holds less. If you also copy the bucket, save the file first.`,
@@ -52,9 +56,12 @@ restore notices a bucket that holds less. If you also copy the bucket, save the 
 	})
 }
 
-// saveSnapshot writes the metadata to a new file, which appears when it is whole
-// and durable.
+// saveSnapshot writes the metadata to a file, which appears or is replaced when the new one
+// is whole and durable.
 func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64, err error) {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target // a link stays a link
+	}
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-")
 	if err != nil {
 		return 0, err
@@ -63,7 +70,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 		if closing := f.Close(); err == nil && !errors.Is(closing, fs.ErrClosed) {
 			err = closing
 		}
-		if gone := os.Remove(f.Name()); err == nil {
+		if gone := os.Remove(f.Name()); err == nil && !errors.Is(gone, fs.ErrNotExist) {
 			err = gone
 		}
 	}()
@@ -81,12 +88,15 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 }
 
 // publish gives a file its name once its bytes are durable, and makes the name
-// durable as well. An existing file is not overwritten.
+// durable as well.
 func publish(f *os.File, path string) error {
+	if err := prepareReplacing(f, path); err != nil {
+		return err
+	}
 	if err := f.Sync(); err != nil {
 		return err
 	}
-	if err := os.Link(f.Name(), path); err != nil {
+	if err := os.Rename(f.Name(), path); err != nil {
 		return err
 	}
 	dir, err := os.Open(filepath.Dir(path))
@@ -94,4 +104,41 @@ func publish(f *os.File, path string) error {
 		return err
 	}
 	return errors.Join(dir.Sync(), dir.Close())
+}
+
+// prepareReplacing gives f the mode of the file at path, if there is one. It refuses to
+// replace what may still be needed: after a loss, a daily job must not put the snapshot of a
+// new, empty cluster over that of the lost one.
+func prepareReplacing(f *os.File, path string) error {
+	refuse := func(why string) error {
+		return exit.Advise(exit.WithCode(exit.Conflict, fmt.Errorf("%s exists and %s", path, why)), "name another file, or move that one away")
+	}
+	info, err := os.Lstat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case !info.Mode().IsRegular():
+		return refuse("is not a regular file")
+	case info.Size() == 0: // as mktemp leaves it
+		return f.Chmod(info.Mode())
+	}
+	old, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer old.Close() //nolint:errcheck // it was only read
+	was, err := fsm.Restore(old)
+	if err != nil {
+		return refuse("is not a snapshot that this version can read: " + err.Error())
+	}
+	is, err := fsm.Restore(io.NewSectionReader(f, 0, 1<<62))
+	if err != nil {
+		return fmt.Errorf("%s is kept, because this version cannot read the new snapshot: %w", path, err)
+	}
+	if id := was.Cluster().ID; id != is.Cluster().ID {
+		return refuse(fmt.Sprintf("is a snapshot of another cluster, %s", id))
+	}
+	return f.Chmod(info.Mode())
 }

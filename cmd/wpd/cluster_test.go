@@ -133,7 +133,7 @@ func TestClusterCommands(t *testing.T) {
 	require.NoError(t, err)
 	require.NotZero(t, info.Size())
 	require.Equal(t, object{"file": file, "bytes": float64(info.Size())}, saved)
-	require.Contains(t, w.Fails(exit.Conflict, "cluster", "snapshot", "save", file), "exists")
+	w.OK("cluster", "snapshot", "save", file)
 
 	require.Contains(t, w.Fails(exit.Usage, "cluster", "remove", "n3"), "--yes")
 	for load.Count() <= 100 { // on a fast machine all of that is done in no time

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/config"
+	"github.com/wpd-io/wpd/internal/cli/daemon"
 )
 
 //go:generate go run . config docs --write ../../docs/configuration.md
@@ -31,7 +32,10 @@ func newConfigShowCommand() *cobra.Command {
 		Long: `Print each setting that wpd serve would use with the same flags, environment and
 file, and its source. A flag overrides a variable (WPD_…), a variable overrides the
 file, and the file overrides the default. Secrets in the bucket URL are hidden. The
-command opens neither the bucket nor the data directory.`,
+command opens neither the bucket nor the data directory.
+
+Settings that wpd serve would refuse are printed, and then fail in the same way. A
+missing bucket or data directory is only a warning.`,
 		Example: `  wpd config show --config /etc/wpd/wpd.yaml
   WPD_CACHE=1GiB wpd config show -o json | jq -r 'select(.source != "default")'`,
 		Args: cobra.NoArgs,
@@ -39,7 +43,7 @@ command opens neither the bucket nor the data directory.`,
 			if err := s.Load(cmd, os.Environ()); err != nil {
 				return err
 			}
-			return s.Print(cmd)
+			return daemon.ShowSettings(cmd, s)
 		},
 	}
 	s.AddFlags(cmd)

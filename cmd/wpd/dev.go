@@ -3,12 +3,13 @@ package main
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/connect"
@@ -51,8 +52,9 @@ offers gRPC reflection. An interrupt or SIGTERM shuts it down gracefully.`,
 // dev is a server for trying things.
 type dev struct {
 	*config.Settings
-	dir   string
-	nodes int
+	dir     string
+	objects string // the directory of the bucket
+	nodes   int
 }
 
 func (d *dev) run(cmd *cobra.Command) (err error) {
@@ -74,11 +76,14 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	if d.dir, err = filepath.Abs(d.dir); err != nil {
 		return err
 	}
+	if d.objects = objectsDir(d.dir); d.objects != filepath.Join(d.dir, "objects") {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: an earlier version stored the objects of %s in %s; they stay there\n", d.dir, d.objects)
+	}
 	if d.nodes > 1 {
 		return d.runNodes(cmd, d.nodes, lost)
 	}
 	n := &d.Node
-	n.Bucket, n.DataDir = connect.FileURL(filepath.Join(d.dir, "objects")), filepath.Join(d.dir, "node")
+	n.Bucket, n.DataDir = connect.FileURL(d.objects), filepath.Join(d.dir, "node")
 	n.AllowBench, n.Reflection = true, true
 	d.Derive()
 	d.NoteFlags(cmd)
@@ -98,6 +103,22 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	return s.Run(cmd.Context())
 }
 
+// objectsDir returns where the objects of a directory are. The first release read the path as
+// a URL, so it put those of "C#/tour" into "C". They are still used there.
+func objectsDir(dir string) string {
+	exists := func(path ...string) bool {
+		_, err := os.Stat(filepath.Join(path...))
+		return err == nil
+	}
+	objects := filepath.Join(dir, "objects")
+	used := exists(dir, "node") || exists(dir, "n1")
+	old, err := url.Parse("file://" + filepath.ToSlash(objects))
+	if err == nil && used && !exists(objects) && exists(old.Path, fragment.ClusterKey) {
+		return filepath.FromSlash(old.Path)
+	}
+	return objects
+}
+
 // keptText says, behind a directory, what will become of it.
 func keptText(lost bool) string {
 	if lost {
@@ -109,7 +130,7 @@ func keptText(lost bool) string {
 // runNodes runs a cluster, each node of it in a process of its own, until ctx
 // ends or all nodes have.
 func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
-	nodes, err := devcluster.Plan{Listen: d.Node.Listen, Dir: d.dir, LogLevel: d.LogLevel, UnsafeBucket: d.Node.UnsafeBucket}.Nodes(n)
+	nodes, err := devcluster.Plan{Listen: d.Node.Listen, Dir: d.dir, Objects: d.objects, LogLevel: d.LogLevel, UnsafeBucket: d.Node.UnsafeBucket}.Nodes(n)
 	if err != nil {
 		return err
 	}
@@ -145,7 +166,7 @@ func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
 			if !serving {
 				return fmt.Errorf("node %s ended before it served: %w", x.Name, x.Err)
 			}
-			w.Say("%s (pid %d) has ended: %v; to start it again: wpd %s", x.Name, x.Cmd.Process.Pid, x.Err, strings.Join(x.Args, " "))
+			w.Say("%s (pid %d) has ended: %v; to start it again: wpd %s", x.Name, x.Cmd.Process.Pid, x.Err, output.ShellWords(x.Args...))
 			if all--; all == 0 {
 				return errors.New("no node is left")
 			}

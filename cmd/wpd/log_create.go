@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -14,13 +15,15 @@ func newLogCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create LOG",
 		Short: "Create an empty log",
-		Long: `Create an empty log. If the name is taken, the command fails with exit code 4.
-Without a retention limit the log keeps every entry. -o json prints the new log.`,
+		Long: `Create an empty log. If the name is taken, the command fails with exit code 4,
+unless --if-not-exists is given. Without a retention limit the log keeps every entry.
+-o json prints the log.`,
 		Example: `  wpd log create orders
   wpd log create photos --entry-bytes-max 8MiB -o json
   wpd log create clicks --dedicated --retention-age 7d --retention-bytes 10GiB`,
 	}
 	flags := addLogConfigFlags(cmd)
+	ifNotExists := cmd.Flags().Bool("if-not-exists", false, "succeed if the log exists; it is not changed")
 	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		if err := flags.check(); err != nil {
 			return err
@@ -28,13 +31,37 @@ Without a retention limit the log keeps every entry. -o json prints the new log.
 		var config wpd.LogConfig
 		flags.apply(cmd, &config)
 		log, err := c.Create(ctx, name, config)
-		if err != nil {
+		switch {
+		case errors.Is(err, wpd.ErrExists) && *ifNotExists:
+			return tellExisting(ctx, cmd, c, name, flags)
+		case errors.Is(err, wpd.ErrExists):
+			return exit.Advise(err, "choose another name, or add --if-not-exists to use that log as it is")
+		case err != nil:
 			return err
 		}
 		return tellLog(ctx, cmd, log, fmt.Sprintf("created log %s, id %d", log.Name(), log.ID()))
 	})
 	cmd.ValidArgsFunction = cobra.NoFileCompletions // a name that is there would be wrong
 	return cmd
+}
+
+// tellExisting prints a log that was to be created, and warns if it differs from the flags.
+func tellExisting(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string, flags *logConfigFlags) error {
+	log, err := findLog(ctx, c, name)
+	if err != nil {
+		return err
+	}
+	info, err := log.Info(ctx)
+	if err != nil {
+		return err
+	}
+	wanted := info
+	flags.apply(cmd, &wanted.Config)
+	wanted.Config.EntryBytesMax, info.Config.EntryBytesMax = entryBytesMax(wanted), entryBytesMax(info)
+	if wanted.Config != info.Config {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: log %s has other settings than the flags ask for; wpd log set changes them\n", name)
+	}
+	return tellLog(ctx, cmd, log, fmt.Sprintf("log %s exists, id %d", name, log.ID()))
 }
 
 func newLogSetCommand() *cobra.Command {

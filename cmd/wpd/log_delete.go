@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,9 +33,12 @@ a terminal it requires --yes.`,
 		switch {
 		case byTime == (before != 0):
 			return exit.Usagef(cmd, "want either --before or --before-time")
-		case byTime && (err != nil || t.Unix() < 0):
-			return exit.Usagef(cmd, "--before-time is %q; want a time after 1970 such as 2026-01-31T15:04:05Z, or -30d for thirty days ago", beforeTime)
+		case byTime && err != nil:
+			return exit.Usagef(cmd, "--before-time is %q; %w", beforeTime, err)
+		case byTime && t.Unix() < 0:
+			return exit.Usagef(cmd, "--before-time is %q; want a time after 1970", beforeTime)
 		}
+		cmdline.SayZone(cmd, "before-time")
 		log, err := findLog(ctx, c, name)
 		if err != nil {
 			return err
@@ -49,9 +53,16 @@ a terminal it requires --yes.`,
 		if err != nil {
 			return err
 		}
+		if strings.EqualFold(beforeTime, "latest") { // whatever this machine's clock says
+			lsn = info.Tail
+		}
 		switch held := lowestHold(info); {
 		case lsn > info.Tail:
-			return &wpd.BeyondTailError{LSN: lsn, Tail: info.Tail}
+			advice := fmt.Sprintf("--before %d drops every entry; a lower LSN keeps some", info.Tail)
+			if held != nil && held.Hold.From < info.Tail {
+				advice = fmt.Sprintf("--before %d drops every entry that no hold keeps", held.Hold.From)
+			}
+			return exit.Advise(&wpd.BeyondTailError{LSN: lsn, Tail: info.Tail}, advice)
 		case lsn <= info.First:
 			return tellLog(ctx, cmd, log, fmt.Sprintf("nothing to trim: log %s starts at LSN %d", name, info.First))
 		case held != nil && lsn > held.Hold.From:
@@ -67,7 +78,7 @@ a terminal it requires --yes.`,
 		return tellLog(ctx, cmd, log, "trimmed "+gone)
 	})
 	cmd.Flags().Var(&before, "before", "the first LSN to keep")
-	cmd.Flags().StringVar(&beforeTime, "before-time", "", "the earliest append time to keep: RFC 3339, or for example -30d for thirty days ago")
+	cmd.Flags().StringVar(&beforeTime, "before-time", "", "the earliest append time to keep: "+cmdline.TimeForms)
 	cmdline.AddYesFlag(cmd)
 	return cmd
 }

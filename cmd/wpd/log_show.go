@@ -20,8 +20,9 @@ import (
 
 func newLogListCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "list [PREFIX]",
-		Short: "List logs",
+		Use:     "list [PREFIX]",
+		Aliases: []string{"ls"},
+		Short:   "List logs",
 		Long: `List all logs, or those whose names start with PREFIX, sorted by name. With -o json
 each log is one line, with the same fields as wpd log show.
 

@@ -30,7 +30,8 @@ func newRootCommand() *cobra.Command {
 		Long: `wpd keeps named, append-only logs in an object store. It acknowledges an append once
 the entry is durable there. Any client can read the entries back in order.
 
-Data goes to stdout, everything else to stderr.
+Data goes to stdout, everything else to stderr. With -o json, an error is the last line
+of stderr: an object with error, exit_code, command, why and, if there is advice, try.
 
 Exit codes:
   0    success
@@ -49,8 +50,14 @@ Exit codes:
   wpd demo                                 run a demo in a temporary directory
   wpd bench append                         compare append speed with the disk's`,
 		Args: cmdline.KnownCommand,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if asked, _ := cmd.Flags().GetBool("version"); asked {
+				return printVersion(cmd)
+			}
+			return cmd.Help()
+		},
 	}
+	root.Flags().Bool("version", false, "print the version, as wpd version does")
 	cmdline.InitRoot(root)
 	addGroup(root, "Logs and entries", newLogCommand(), newAppendCommand(), newReadCommand(), newTailCommand())
 	addGroup(root, "Servers", newDevCommand(), newServeCommand(), newConfigCommand(),

@@ -28,15 +28,15 @@ const (
 	placeTime
 )
 
-const placeWanted = "want earliest, tail, an LSN (the first is 1), -N for the last N entries, a time such as 2026-01-31T15:04:05Z, or -5m for five minutes ago"
+const placeWanted = "want earliest, tail, an LSN (the first is 1), -N for the last N entries, or " + cmdline.TimeForms
 
 // parsePlace reads the value of --from.
 func parsePlace(s string, now time.Time) (place, error) {
 	wrong := fmt.Errorf("--from is %q; %s", s, placeWanted)
-	switch s {
+	switch strings.ToLower(s) {
 	case "earliest":
 		return place{kind: placeEarliest}, nil
-	case "tail":
+	case "tail", "latest":
 		return place{kind: placeTail}, nil
 	}
 	digits, last := strings.CutPrefix(s, "-")
@@ -51,23 +51,16 @@ func parsePlace(s string, now time.Time) (place, error) {
 		return place{kind: placeLSN, n: n}, nil
 	}
 	t, err := parseTime(s, now)
-	if err != nil {
+	if errors.Is(err, cmdline.ErrTimeSyntax) {
 		return place{}, wrong
+	} else if err != nil {
+		return place{}, fmt.Errorf("--from is %q; %w", s, err)
 	}
 	return place{kind: placeTime, time: t}, nil
 }
 
-// parseTime reads a time: RFC 3339, or -D for a duration ago.
-func parseTime(s string, now time.Time) (time.Time, error) {
-	if ago, ok := strings.CutPrefix(s, "-"); ok {
-		d, err := cmdline.ParseDuration(ago)
-		if err != nil || d < 0 {
-			return time.Time{}, fmt.Errorf("%q is no duration", ago)
-		}
-		return now.Add(-d), nil
-	}
-	return time.Parse(time.RFC3339Nano, s)
-}
+// parseTime reads the value of any flag that takes a time. The command then calls cmdline.SayZone.
+func parseTime(s string, now time.Time) (time.Time, error) { return cmdline.ParseTime(s, now) }
 
 // position is the place in terms of package wpd.
 func (p place) position() wpd.Position {

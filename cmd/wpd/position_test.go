@@ -14,6 +14,11 @@ func TestParsePlace(t *testing.T) {
 	for in, want := range map[string]place{
 		"earliest":                  {kind: placeEarliest},
 		"tail":                      {kind: placeTail},
+		"latest":                    {kind: placeTail},
+		"Tail":                      {kind: placeTail},
+		"010":                       {kind: placeLSN, n: 10},
+		"2026-01-31":                {kind: placeTime, time: time.Date(2026, 1, 31, 0, 0, 0, 0, time.UTC)},
+		"2026-01-31 15:04:05":       {kind: placeTime, time: time.Date(2026, 1, 31, 15, 4, 5, 0, time.UTC)},
 		"1":                         {kind: placeLSN, n: 1},
 		"18446744073709551615":      {kind: placeLSN, n: 1<<64 - 1},
 		"-1":                        {kind: placeLast, n: 1},
@@ -32,8 +37,8 @@ func TestParsePlace(t *testing.T) {
 		require.True(t, want.time.Equal(got.time), "%s: %v", in, got.time)
 	}
 	for _, in := range []string{
-		"", "0", "-0", "-", "--5", "+5", "5m", "1e3", "0x10", "1_000", " 1", "-1 ", "latest", "Tail", "18446744073709551616",
-		"2026-01-31", "2026-01-31 15:04:05", "2026-01-31T15:04:05.5-0700", "--5m", "-9999999999h", "２",
+		"", "0", "-0", "-", "--5", "+5", "5m", "1e3", "0x10", "1_000", " 1", "-1 ", "18446744073709551616",
+		"31.01.2026", "--5m", "-9999999999h", "２",
 	} {
 		_, err := parsePlace(in, now)
 		require.ErrorContains(t, err, "want earliest, tail, an LSN", "%q", in)

@@ -46,8 +46,9 @@ func newReadCommand() *cobra.Command {
 		Long: `Write the entries of a log to stdout, in order, up to its current end. With --follow,
 keep writing new entries as they arrive.
 
---from sets the start: earliest, tail (new entries only), an LSN, -N (the last N
-entries), a time (2026-01-31T15:04:05Z), or -5m (five minutes ago). A relative time
+--from sets the start: earliest, tail or latest (new entries only), an LSN, -N (the
+last N entries), a time (2026-01-31T15:04:05Z; "2026-01-31 15:04" and 2026-01-31 are
+local time), or -5m or -7d (that long ago). A relative time
 uses this machine's clock, while entries carry the server's time. --to stops before
 an LSN, and --until before a time.
 
@@ -144,7 +145,7 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 	}
 	if c.until != "" {
 		if s.until, err = parseTime(c.until, now); err != nil {
-			return s, fmt.Errorf("--until is %q; want a time such as 2026-01-31T15:04:05Z, or -5m for five minutes ago", c.until)
+			return s, fmt.Errorf("--until is %q; %w", c.until, err)
 		}
 	}
 	switch {
@@ -163,6 +164,7 @@ func (c *readCommand) run(cmd *cobra.Command, log string) error {
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
+	cmdline.SayZone(cmd, "from", "until")
 	if bucket := offlineBucket(cmd); bucket != "" {
 		return s.readOffline(cmd, bucket, log)
 	}

@@ -35,10 +35,10 @@ func newVersionCommand() *cobra.Command {
   wpd version --addr 127.0.0.1:7070 -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			v := version{Info: buildinfo.Read()}
 			if !cmd.Flags().Changed("addr") {
-				return output.Result(cmd, v, v.print)
+				return printVersion(cmd)
 			}
+			v := version{Info: buildinfo.Read()}
 			ctx, a, done, err := connect.Admin(cmd)
 			if err != nil {
 				return err
@@ -56,6 +56,11 @@ func newVersionCommand() *cobra.Command {
 	}
 	connect.AddServerFlags(cmd)
 	return cmd
+}
+
+func printVersion(cmd *cobra.Command) error {
+	v := version{Info: buildinfo.Read()}
+	return output.Result(cmd, v, v.print)
 }
 
 func readServerVersion(ctx context.Context, addr string, a interface {

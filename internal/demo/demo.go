@@ -121,8 +121,8 @@ it resumes exactly where it stopped. The demo then reads everything back: every
 acknowledged entry must be at its LSN, none may appear twice, and the log must equal
 the file line by line. Finally it verifies the bucket without a node.
 
-Without FILE, the demo builds a file of 1,000,000 lines from the Go toolchain's
-sources. The exit code is 0 only if every check passes.`,
+Without FILE, the demo generates an access log of 1,000,000 lines.
+The exit code is 0 only if every check passes.`,
 		Example: `  wpd demo
   wpd demo /var/log/syslog --keep
   wpd demo -o json`,
@@ -208,9 +208,9 @@ func (d *demo) prepare(ctx context.Context, args []string) (err error) {
 		}
 		from = args[0]
 	} else {
-		d.p.Say("making a file of the sources of Go")
-		path = filepath.Join(d.dir, "file")
-		if from, err = makeSource(ctx, path, demoLines); err != nil {
+		d.p.Say("generating a file")
+		path, from = filepath.Join(d.dir, "file"), "a generated access log"
+		if err = makeSource(ctx, path, demoLines); err != nil {
 			return err
 		}
 	}
@@ -439,6 +439,6 @@ func (d *demo) summary(keep bool) {
 	fmt.Fprintf(w, "\n%s in %s, with %s\n", d.ink.Bold(d.ink.Green("All of it held")), output.Duration(time.Duration(r.Seconds*float64(time.Second))), output.Plural(len(demoKills), "kill"))
 	if keep {
 		fmt.Fprintf(w, "\n%s is left there:\n  wpd read --bucket %s %s\n  wpd verify --bucket %s\n",
-			strings.TrimSuffix(d.dir, "/"), d.bucket, demoLog, d.bucket)
+			strings.TrimSuffix(d.dir, "/"), output.ShellWords(d.bucket), demoLog, output.ShellWords(d.bucket))
 	}
 }

@@ -2,21 +2,16 @@ package demo
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"hash"
 	"io"
-	"io/fs"
+	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
@@ -125,47 +120,22 @@ func hashLine(h hash.Hash, line []byte) {
 
 var newline = []byte{'\n'}
 
-// makeSource writes a file of at least so many lines out of the sources of the
-// Go toolchain.
-func makeSource(ctx context.Context, path string, lines int) (from string, err error) {
-	root, version, err := findGo(ctx)
-	if err != nil {
-		return "", exit.Advise(err, "wpd demo FILE, with any file of text")
-	}
+// makeSource writes a web server's access log of made-up lines, the same each time.
+func makeSource(ctx context.Context, path string, lines int) (err error) {
 	out, err := os.Create(path)
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	have := 0
-	err = filepath.WalkDir(filepath.Join(root, "src"), func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") {
+	w, random := bufio.NewWriterSize(out, 256<<10), rand.New(rand.NewPCG(1, 1))
+	pages := []string{"GET /", "GET /items/", "GET /search?page=", "POST /orders/", "PUT /users/"}
+	for i := range lines {
+		if err := ctx.Err(); err != nil {
 			return err
 		}
-		text, err := os.ReadFile(path)
-		if err != nil {
+		if _, err := fmt.Fprintf(w, "%d %s%d %dms\n", i+1, pages[random.IntN(len(pages))], random.IntN(1e6), random.IntN(500)); err != nil {
 			return err
 		}
-		if _, err := out.Write(text); err != nil {
-			return err
-		}
-		if have += bytes.Count(text, newline); have >= lines {
-			return fs.SkipAll
-		}
-		return ctx.Err()
-	})
-	if err == nil && have < lines {
-		err = exit.Advise(fmt.Errorf("the sources in %s have only %d lines", root, have), "wpd demo FILE, with any file of text")
 	}
-	return "sources of " + version, err
-}
-
-// findGo returns the directory and the version of the Go toolchain.
-func findGo(ctx context.Context) (root, version string, err error) {
-	out, err := exec.CommandContext(ctx, "go", "env", "GOROOT", "GOVERSION").Output()
-	if err != nil {
-		return "", "", fmt.Errorf("find the sources of Go: %w", err)
-	}
-	root, version, _ = strings.Cut(strings.TrimSpace(string(out)), "\n")
-	return root, version, nil
+	return w.Flush()
 }

@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 )
@@ -21,8 +22,8 @@ var byteUnits = map[string]float64{
 func (b *ByteSize) Set(s string) error {
 	end := strings.LastIndexAny(s, "0123456789.") + 1
 	unit, known := byteUnits[strings.ToLower(strings.TrimSpace(s[end:]))]
-	v, err := strconv.ParseFloat(s[:end], 64)
-	if err != nil || !known {
+	v, err := ParseNumber(s[:end])
+	if err != nil || !known || unit == 1 && v != math.Trunc(v) {
 		return fmt.Errorf("%q is no number of bytes; want for example 65536, 64KiB or 1GB", s)
 	}
 	if v *= unit; v < 0 || v > 1<<60 {

@@ -3,19 +3,24 @@ package cmdline
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"os/signal"
 	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
-// CompleteValues completes a flag by its values.
+// CompleteValues completes a flag by its values, and lets it take them in either case.
 func CompleteValues(cmd *cobra.Command, flag string, values ...string) {
+	if f := cmd.Flag(flag); f != nil {
+		f.Value = rewritten{f.Value, func(s string) (string, error) { return Word(values, s), nil }}
+	}
 	_ = cmd.RegisterFlagCompletionFunc(flag, func(_ *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		var fit []string
 		for _, v := range values {
@@ -44,6 +49,7 @@ func Execute(root *cobra.Command, args []string) int {
 	ctx, stop := untilSignal()
 	defer stop()
 
+	useCommonSyntax(root)
 	root.SetArgs(args)
 	started := false
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
@@ -59,8 +65,18 @@ func Execute(root *cobra.Command, args []string) int {
 	}
 	if !started { // arguments and flags, by cobra
 		err = exit.UsageError(cmd, err)
+		findOutputFlag(root, args)
 	}
 	return exit.Report(cmd, err, ctx.Err() != nil)
+}
+
+// findOutputFlag sets -o from a command line whose parsing may have failed before it.
+func findOutputFlag(root *cobra.Command, args []string) {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	flags.AddFlag(root.PersistentFlags().Lookup("output"))
+	_ = flags.Parse(args) // the first error is the one to report
 }
 
 // untilSignal is a context that the first interrupt or SIGTERM ends. From when

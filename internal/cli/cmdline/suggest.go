@@ -10,8 +10,9 @@ import (
 
 // flagWants is what flags take whose values package pflag reads, by its names of their types.
 var flagWants = map[string]string{
-	"bool": "true or false", "duration": "a duration such as 30s", "float64": "a number",
+	"bool": "true or false", "duration": "a duration such as 30s, 12h or 7d", "float64": "a number",
 	"int": "a whole number", "uint": "a whole number, 0 or more", "uint64": "a whole number, 0 or more",
+	"int64": "a whole number", "uint32": "a whole number, 0 to 4294967295",
 }
 
 // FlagError says what a flag takes that has a wrong value, and which flag an unknown one was

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -50,6 +51,18 @@ func (s *Settings) cluster() node.Cluster {
 		c.MovesPerSecond = -1
 	}
 	return c
+}
+
+// warnUnusedCluster notes the cluster settings that a node which runs alone does not use.
+func (s *Settings) warnUnusedCluster() {
+	if s.cluster().RaftListen != "" {
+		return
+	}
+	for _, unused := range New().clusterGroup().settings {
+		if k := s.lookup(unused.key); k.value.String() != k.def {
+			s.Warnings = append(s.Warnings, k.key+" has no effect: without join, bootstrap or bootstrap_expect the node runs alone")
+		}
+	}
 }
 
 func advertised(p *string) value {
@@ -96,7 +109,7 @@ type ratioValue struct {
 func ratio(p *float64, from, to float64) value { return ratioValue{p, from, to} }
 
 func (v ratioValue) Set(s string) error {
-	n, err := strconv.ParseFloat(s, 64)
+	n, err := cmdline.ParseNumber(s)
 	if err != nil || !(n >= v.from && n <= v.to) {
 		return errors.New("want " + v.values())
 	}

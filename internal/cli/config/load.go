@@ -3,19 +3,12 @@ package config
 import (
 	"errors"
 	"fmt"
-	"io"
-	"os"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
-	"github.com/knadh/koanf/parsers/yaml"
-	"github.com/knadh/koanf/providers/env/v2"
-	"github.com/knadh/koanf/providers/posflag"
-	"github.com/knadh/koanf/providers/rawbytes"
-	"github.com/knadh/koanf/v2"
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
@@ -24,8 +17,6 @@ const (
 	envPrefix = "WPD_"
 	// configEnv names the file where --config does not.
 	configEnv = "WPD_CONFIG"
-	// configBytesMax is far above what a file of settings has.
-	configBytesMax = 1 << 20
 )
 
 // origin is where a setting came from.
@@ -60,49 +51,45 @@ func (s *Settings) Load(cmd *cobra.Command, environ []string) error {
 		return err
 	}
 	variables := readEnvironment(environ)
-	flags := koanf.New(".")
-	err = flags.Load(posflag.ProviderWithFlag(cmd.Flags(), ".", nil, func(f *pflag.Flag) (string, any) {
-		return strings.ReplaceAll(f.Name, "-", "_"), f.Value.String()
-	}), nil)
-	if err != nil {
-		return err
-	}
-	var errs []error
-	errs = append(errs, s.unknown(file.Keys(), func(key string) string { return fmt.Sprintf("%s: unknown key %q", path, key) }, func(k *setting) string { return k.key })...)
-	errs = append(errs, s.unknown(variables.Keys(), func(key string) string { return "unknown variable " + envPrefix + strings.ToUpper(key) }, (*setting).env)...)
+	errs := s.unknown(s.unknownKeys(file), func(key string) string { return fmt.Sprintf("%s: unknown key %q", path, key) }, func(k *setting) string { return k.key })
+	errs = append(errs, s.unknown(slices.Collect(maps.Keys(variables)), func(key string) string { return "unknown variable " + envPrefix + strings.ToUpper(key) }, (*setting).env)...)
+	s.NoteFlags(cmd) // their values are parsed already
+	scratch := New()
 	for k := range s.all {
-		switch {
-		case flags.Exists(k.key): // parsed already
-			s.from[k.key] = origin{sourceFlag, "--" + k.flag()}
-		case variables.Exists(k.key):
-			errs = append(errs, s.set(k, variables.Get(k.key), origin{sourceEnvironment, k.env()}))
-		case file.Exists(k.key):
-			errs = append(errs, s.set(k, file.Get(k.key), origin{sourceFile, path}))
+		if text, ok := variables[k.key]; ok && !s.given(k) {
+			s.from[k.key] = origin{sourceEnvironment, k.env()}
+			if err := k.set(text); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %w", k.env(), err))
+			}
+		}
+		switch n, ok := file[k.key]; {
+		case !ok:
+		case s.given(k):
+			if err := scratch.lookup(k.key).setFromFile(&n); err != nil {
+				s.Warnings = append(s.Warnings, fmt.Sprintf("%s: %s: %v (line %d; %s overrides it)", path, k.key, err, n.Line, s.from[k.key].where))
+			}
+		default:
+			s.from[k.key] = origin{sourceFile, path}
+			if err := k.setFromFile(&n); err != nil {
+				errs = append(errs, fmt.Errorf("%s: %s: %w (line %d)", path, k.key, err, n.Line))
+			}
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return exit.Advise(exit.WithCode(exit.Usage, err), "docs/configuration.md has every setting; wpd config show prints those in effect")
+		return exit.Advise(exit.WithCode(exit.Usage, err), "correct or remove it; docs/configuration.md has every setting and its values")
 	}
 	s.Derive()
+	s.warnUnusedCluster()
 	return nil
 }
 
-// set gives a setting the value that a file or a variable has for it.
-func (s *Settings) set(k *setting, v any, from origin) error {
-	where := from.where
-	if from.kind == sourceFile {
-		where += ": " + k.key
+func (s *Settings) given(k *setting) bool { return s.source(k).kind != sourceDefault }
+
+// set gives a setting the text that a file or a variable has for it.
+func (k *setting) set(text string) error {
+	if err := k.value.Set(text); err != nil {
+		return fmt.Errorf("%q: %w", text, err)
 	}
-	switch v.(type) {
-	case nil:
-		return fmt.Errorf("%s: there is no value", where)
-	case map[string]any, []any:
-		return fmt.Errorf("%s: want one value: %s", where, k.value.values())
-	}
-	if err := k.value.Set(fmt.Sprint(v)); err != nil {
-		return fmt.Errorf("%s: %q: %w", where, fmt.Sprint(v), err)
-	}
-	s.from[k.key] = from
 	return nil
 }
 
@@ -121,33 +108,6 @@ func configPath(cmd *cobra.Command, environ []string) (string, error) {
 	return "", nil
 }
 
-// readConfig reads a file of settings; an empty path is an empty file.
-func readConfig(path string) (*koanf.Koanf, error) {
-	k := koanf.New(".")
-	if path == "" {
-		return k, nil
-	}
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, fmt.Errorf("read the configuration: %w", err)
-	}
-	defer f.Close() //nolint:errcheck // it was only read
-	b, err := io.ReadAll(io.LimitReader(f, configBytesMax+1))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("read the configuration: %w", err)
-	case len(b) > configBytesMax:
-		err = fmt.Errorf("more than %d bytes", configBytesMax)
-	default:
-		err = k.Load(rawbytes.Provider(b), yaml.Parser())
-	}
-	if err != nil {
-		return nil, exit.Advise(exit.WithCode(exit.Usage, fmt.Errorf("%s is no file of settings in YAML: %w", path, err)),
-			"one setting a line, as key: value; docs/configuration.md has all of them")
-	}
-	return k, nil
-}
-
 // foreign are variables that others make: those of other commands, of wpd's own
 // tests, and those that Kubernetes gives every container for a service whose
 // name begins with wpd.
@@ -155,19 +115,15 @@ var foreign = regexp.MustCompile(`^WPD_(ADDR|CONFIG|CONTEXT|CONTEXTS_FILE|TLS|TO
 
 // readEnvironment takes our variables out of the environment. An empty one
 // counts as not there.
-func readEnvironment(environ []string) *koanf.Koanf {
-	k := koanf.New(".")
-	_ = k.Load(env.Provider("", env.Opt{ // without nesting it never fails
-		Prefix: envPrefix,
-		TransformFunc: func(name, value string) (string, any) {
-			if value == "" || foreign.MatchString(name) {
-				return "", nil
-			}
-			return strings.ToLower(strings.TrimPrefix(name, envPrefix)), value
-		},
-		EnvironFunc: func() []string { return environ },
-	}), nil)
-	return k
+func readEnvironment(environ []string) map[string]string {
+	variables := make(map[string]string)
+	for _, v := range environ {
+		name, value, _ := strings.Cut(v, "=")
+		if key, ours := strings.CutPrefix(name, envPrefix); ours && key != "" && value != "" && !foreign.MatchString(name) {
+			variables[strings.ToLower(key)] = value
+		}
+	}
+	return variables
 }
 
 // WithoutSettings is an environment without wpd's own settings: what a node is to be, its

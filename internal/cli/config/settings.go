@@ -18,6 +18,7 @@ type Settings struct {
 	Node      node.Config
 	LogLevel  string
 	LogFormat string
+	Warnings  []string // about what Load found and does not use
 
 	groups []group
 	from   map[string]origin // by key; what is not in it has its default

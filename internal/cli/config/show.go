@@ -1,6 +1,8 @@
 package config
 
 import (
+	"fmt"
+
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -17,6 +19,9 @@ type ShownSetting struct {
 // Print prints every setting with its value and source.
 func (s *Settings) Print(cmd *cobra.Command) error {
 	out := cmd.OutOrStdout()
+	for _, w := range s.Warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", w)
+	}
 	var rows [][]string
 	for k := range s.all {
 		from := s.source(k)

@@ -34,6 +34,9 @@ type textValue struct {
 }
 
 func (v *textValue) Set(s string) error {
+	if s = cmdline.Word(v.words, s); slices.Contains(v.words, "warn") && strings.EqualFold(s, "warning") {
+		s = "warn"
+	}
 	if v.check != nil && !v.check(s) {
 		return errors.New("want " + v.wants)
 	}
@@ -74,7 +77,7 @@ const None = "none"
 type boolValue struct{ p *bool }
 
 func (v boolValue) Set(s string) error {
-	b, err := strconv.ParseBool(s)
+	b, err := cmdline.ParseBool(s)
 	if err != nil {
 		return errors.New("want " + v.values())
 	}
@@ -114,7 +117,11 @@ func count[T int | uint32 | uint64](p *T, from, to T) value {
 }
 
 func (v countValue[T]) Set(s string) error {
-	n, err := strconv.ParseUint(strings.ReplaceAll(s, ",", ""), 10, 63)
+	digits, err := cmdline.WholeNumber(s)
+	if err != nil {
+		return errors.New("want " + v.values() + ", as a whole decimal number")
+	}
+	n, err := strconv.ParseUint(digits, 10, 63)
 	if err != nil || uint64(T(n)) != n || !v.r.has(T(n)) {
 		return errors.New("want " + v.values())
 	}
@@ -186,7 +193,7 @@ func duration(p *time.Duration, from, to time.Duration) value {
 func (v timeValue) Set(s string) error {
 	d, err := cmdline.ParseDuration(s)
 	if err != nil {
-		return errors.New("want a time, for example 10ms, 1.5s or 10m")
+		return errors.New("want a time, for example 10ms, 1.5s, 10m or 7d")
 	}
 	if !v.r.has(d) {
 		return errors.New("want " + v.values())

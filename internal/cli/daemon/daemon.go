@@ -33,6 +33,9 @@ func BindServe(cmd *cobra.Command) {
 		if err := s.CheckRequired(cmd); err != nil {
 			return err
 		}
+		if err := validate(s.Config()); err != nil {
+			return err
+		}
 		ctx := cmd.Context()
 		if endWithStdin {
 			var cancel context.CancelFunc
@@ -65,6 +68,9 @@ func (s *Service) Run(ctx context.Context) error {
 	log.Info("wpd starts", "version", v.Version, "commit", v.Commit, "node", c.Name,
 		"bucket", blobstore.Redact(c.Bucket), "data_dir", c.DataDir, "listen", c.Listen, "http_listen", c.HTTPListen,
 		"raft_listen", c.Cluster.RaftListen, "gossip_listen", c.Cluster.GossipListen)
+	for _, w := range s.Warnings {
+		log.Warn(w)
+	}
 	start := time.Now()
 	n, err := node.Open(ctx, c)
 	switch {
@@ -159,9 +165,9 @@ func OpenAdvice(err error) error {
 	}
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop what listens there, or choose another port: --listen, --http-listen, --raft-listen, --gossip-listen")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop what listens there, or choose another port: --listen, --http-listen; in a cluster also --raft-listen, --gossip-listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return exit.Advise(exit.WithCode(exit.Usage, err), "an address of this machine: --listen, --http-listen, --raft-listen, --gossip-listen")
+		return exit.Advise(exit.WithCode(exit.Usage, err), "an address of this machine: --listen, --http-listen; in a cluster also --raft-listen, --gossip-listen")
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package devcluster
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 
 // Plan describes a local cluster.
 type Plan struct {
+	Objects      string // the directory of the bucket; empty: objects in Dir
 	Listen       string // the first node's gRPC address; all other ports follow from it
 	Dir          string // holds the bucket and the data directories
 	LogLevel     string
@@ -39,7 +41,7 @@ func (p Plan) Nodes(n int) ([]*Node, error) {
 	for i := range nodes {
 		x := (&Node{Name: fmt.Sprintf("n%d", i+1), GRPC: at(i, 0), HTTP: at(i, 3)}).Again()
 		x.Args = []string{
-			"serve", "--node-id", x.Name, "--data-dir", filepath.Join(p.Dir, x.Name), "--bucket", connect.FileURL(filepath.Join(p.Dir, "objects")),
+			"serve", "--node-id", x.Name, "--data-dir", filepath.Join(p.Dir, x.Name), "--bucket", connect.FileURL(cmp.Or(p.Objects, filepath.Join(p.Dir, "objects"))),
 			"--listen", x.GRPC, "--raft-listen", at(i, 1), "--gossip-listen", at(i, 2), "--http-listen", x.HTTP,
 			"--join", strings.Join(join, ","), "--bootstrap-expect", founders, "--allow-bench", "--log-level", p.LogLevel,
 		}

@@ -86,13 +86,13 @@ type kind struct {
 // counts. An unknown outcome and lost data go first: they must not hide behind
 // what they wrap.
 var kinds = []kind{
-	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, "look at the tail, or append again with the same producer: what is stored is not stored twice"},
+	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{IsType[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
-	{IsType[*fsm.CorruptError], DataLoss, "use another file; or without one: wpd cluster recover"},
+	{IsType[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
 	{IsType[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
 	{IsType[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
 	{IsType[*UnsafeError], DataLoss, "use another store; docs/stores.md says which are known, and what to set"},
-	{IsType[*node.UnsafeBucketError], DataLoss, "wpd doctor --bucket URL tells more; use another store, or accept the loss of data: " + UnsafeFlag},
+	{IsType[*node.UnsafeBucketError], DataLoss, tryUnsafe},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR"},
 	{IsType[*node.CredentialsError], Usage, "wpd cert --help makes certificates and gossip keys; docs/security.md says what they must contain"},
 	{IsType[*node.BucketError], Unavailable, CheckAccess},
@@ -102,8 +102,8 @@ var kinds = []kind{
 	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
 	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
-	{IsType[*wpd.TrimmedError], NotFound, "start at the first LSN left"},
-	{IsType[*wpd.BeyondTailError], NotFound, "start at the tail"},
+	{IsType[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},
+	{IsType[*wpd.BeyondTailError], NotFound, "wpd tail LOG waits for new entries"},
 	{IsType[*wpd.FencedError], Conflict, "somebody newer writes; open the writer again to take over"},
 	{IsType[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
 	{IsType[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
@@ -112,7 +112,7 @@ var kinds = []kind{
 	{anyOf(wpd.ErrGCPaused), Conflict, "wpd gc resume"},
 	{IsType[*wpd.LevelError], Conflict, "wpd cluster upgrade"},
 	{IsType[*fsm.LevelError], Conflict, "wpd cluster upgrade"},
-	{IsType[*cluster.LockedError], Conflict, "stop that process, or use another --data-dir"},
+	{IsType[*cluster.LockedError], Conflict, tryLocked},
 	{IsType[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
 	{IsType[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
 	{IsType[*cluster.RolledBackError], Conflict, "use the data directory that was used last"},
@@ -121,13 +121,13 @@ var kinds = []kind{
 	{IsType[*cluster.NameError], Conflict, ""},
 	{IsType[*cluster.VersionError], Conflict, "use a newer wpd"},
 	{IsType[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},
-	{anyOf(context.DeadlineExceeded), Unavailable, "try again, with a longer --timeout or with none"},
+	{anyOf(context.DeadlineExceeded), Unavailable, tryTimeout},
 	{anyOf(wpd.ErrUnavailable, wpd.ErrClosed, cluster.ErrNotLeader, cluster.ErrBusy, cluster.ErrClosed), Unavailable, "try again"},
-	{anyOf(api.ErrForbidden), Unexpected, "the server's configuration decides that; wpd dev allows it"},
+	{anyOf(api.ErrForbidden), Unexpected, ""},
 	{anyOf(fs.ErrExist), Conflict, ""},
 	{anyOf(fs.ErrNotExist), NotFound, ""},
 	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "make room on the disk"},
-	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check who owns the directory, and its mode"},
+	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
 	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
 }
 
@@ -189,9 +189,29 @@ func headline(code int, err error) string {
 	return headlines[code]
 }
 
-// Report tells of an error on stderr, in lines of what, why and what to try,
-// and returns the exit code. A reader of our output that left is no news to
-// anybody.
+// Failure is an error as -o json and -o yaml print it.
+type Failure struct {
+	Error    string `json:"error"` // the kind, for example "not found"
+	ExitCode int    `json:"exit_code"`
+	Command  string `json:"command"`
+	Why      string `json:"why"`
+	Try      string `json:"try,omitempty"`
+}
+
+// printObject prints f if -o asks for objects, and reports whether it did.
+func (f Failure) printObject(cmd *cobra.Command) bool {
+	switch output.Format(cmd) {
+	case "json":
+		return output.JSON(cmd.ErrOrStderr(), f) == nil
+	case "yaml":
+		return output.YAML(cmd.ErrOrStderr(), f) == nil
+	}
+	return false
+}
+
+// Report tells of an error on stderr, in lines of what, why and what to try or
+// as a Failure, and returns the exit code. Stdout is left to results. A reader
+// of our output that left is no news to anybody.
 func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	w := cmd.ErrOrStderr()
 	ink := output.InkFor(cmd, w)
@@ -202,11 +222,17 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 		quiet, _ := errors.AsType[*QuietError](err)
 		return quiet.Code
 	case interrupted && !IsType[*Error](err):
-		fmt.Fprintln(w, cmd.CommandPath()+": interrupted")
+		if !(Failure{"interrupted", Interrupted, cmd.CommandPath(), "a signal ended the command", ""}).printObject(cmd) {
+			fmt.Fprintln(w, cmd.CommandPath()+": interrupted")
+		}
 		return Interrupted
 	}
 	code, try := Classify(err)
 	why := strings.ReplaceAll(err.Error(), "\n", "; ") // of joined errors
+	try = fitAdvice(cmd, try)
+	if (Failure{headline(code, err), code, cmd.CommandPath(), why, try}).printObject(cmd) {
+		return code
+	}
 	fmt.Fprintf(w, "%s: %s\n  why: %s\n", cmd.CommandPath(), ink.Red(headline(code, err)), why)
 	if try != "" {
 		fmt.Fprintf(w, "  try: %s\n", try)

@@ -1,0 +1,61 @@
+package exit
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Advice of the table that names a flag or an action which only some commands have.
+const (
+	tryUnknown = "check whether it took effect before you run it again"
+	tryTimeout = "try again, with a longer --timeout or with none"
+	tryLocked  = "stop that process"
+	tryUnsafe  = "wpd doctor --bucket URL tells more; use another store"
+)
+
+// fitAdvice adapts advice to the command that failed.
+func fitAdvice(cmd *cobra.Command, try string) string {
+	has := func(flag string) bool { return cmd.Flags().Lookup(flag) != nil }
+	switch {
+	case try == tryUnknown && has("resume") && cmd.Flags().Changed("producer"):
+		try = "run it again with the same --producer and with --resume: nothing is stored twice"
+	case try == tryTimeout && !cmd.Flags().Changed("timeout"):
+		try = "try again"
+	case try == tryLocked && has("addr"):
+		try += "; if it is a server, give --addr HOST:PORT in place of --bucket and --data-dir"
+	case try == tryUnsafe && has(UnsafeFlag[2:]):
+		try += ", or accept the loss of data: " + UnsafeFlag
+	}
+	if flags := targetFlags(cmd, try); len(flags) > 0 {
+		try += " (with the same " + strings.Join(flags, " and ") + ")"
+	}
+	return try
+}
+
+var (
+	commandInText = regexp.MustCompile(`\bwpd((?: [a-z][a-z-]*)+)`)
+	targetFlag    = regexp.MustCompile(`^(addr|bucket|data-dir|tls.*|token.*)$`)
+)
+
+// targetFlags lists the flags of cmd that a command named in the advice needs too. Without
+// them it would go to the default server, which may be another cluster's. Their values are
+// not repeated, because they can hold secrets.
+func targetFlags(cmd *cobra.Command, try string) (flags []string) {
+	m := commandInText.FindStringSubmatch(try)
+	if m == nil || strings.Contains(try, "--help") {
+		return nil
+	}
+	other, _, err := cmd.Root().Find(strings.Fields(m[1]))
+	if err != nil || other.Flags().Lookup("addr") == nil {
+		return nil
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if targetFlag.MatchString(f.Name) && other.Flags().Lookup(f.Name) != nil && !strings.Contains(try, "--"+f.Name) {
+			flags = append(flags, "--"+f.Name)
+		}
+	})
+	return flags
+}
