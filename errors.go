@@ -32,6 +32,12 @@ var (
 	ErrStored = api.ErrStored
 	// ErrInvalid: the call itself is malformed; the text says how.
 	ErrInvalid = api.ErrInvalid
+	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
+	// done. It ends a Writer.
+	ErrNotAllowed = api.ErrNotAllowed
+	// ErrUnauthenticated: the token or certificate is missing, unknown, expired or
+	// revoked; the text says which. Is ErrNotAllowed too.
+	ErrUnauthenticated = api.ErrUnauthenticated
 )
 
 // The errors with facts. Test for them with errors.As or errors.AsType.

@@ -205,7 +205,7 @@ func kindOf(err error) kind {
 	switch {
 	case errors.Is(err, ErrUncertain), errors.Is(err, api.ErrMoved), errors.Is(err, ErrUnavailable):
 		return again
-	case is[*FencedError](err), is[*WrongClusterError](err), errors.Is(err, ErrNotFound), errors.Is(err, ErrClosed):
+	case is[*FencedError](err), is[*WrongClusterError](err), errors.Is(err, ErrNotFound), errors.Is(err, ErrClosed), errors.Is(err, ErrNotAllowed):
 		return fatal
 	case errors.Is(err, ErrUnknownProducer):
 		return unknown

@@ -112,6 +112,12 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.collected(k.Collected)
 	case *fsmpb.Command_AcceptJournalLoss:
 		return s.acceptJournalLoss(k.AcceptJournalLoss)
+	case *fsmpb.Command_CreateToken:
+		return Result{}, s.createToken(tokenOf(k.CreateToken.GetToken()))
+	case *fsmpb.Command_RevokeToken:
+		return Result{}, s.setTokenState(k.RevokeToken.GetName(), TokenRevoked)
+	case *fsmpb.Command_ResumeToken:
+		return Result{}, s.setTokenState(k.ResumeToken.GetName(), TokenActive)
 	case *fsmpb.Command_RequestCuts:
 		s.collection.CutsRequested = index
 		return Result{}, nil

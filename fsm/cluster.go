@@ -80,6 +80,7 @@ func (s *State) nextIncarnation(c *fsmpb.NextIncarnation) (Result, error) {
 	}
 	s.reseal(c.GetSealer(), func(*Chain) bool { return true })
 	s.abandonJobs()
+	s.suspendTokens()
 	return Result{}, nil
 }
 

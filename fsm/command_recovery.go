@@ -12,7 +12,7 @@ import (
 // out; they never fall). The nodes that are not among the members are removed.
 // A member need not be known: one on a new machine registers afterwards. All
 // chains that are not sealed are being sealed from then on, by the sealer, who
-// is one of the members. Refused with *StaleError, *RemovedError for a removed
+// is one of the members. All active tokens are suspended. Refused with *StaleError, *RemovedError for a removed
 // member, *InvalidError.
 func NewNextIncarnation(from uint64, highestEpoch fragment.Epoch, highestLog fragment.LogID, highestAttachment fragment.Attachment, members []string, sealer string) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_NextIncarnation{NextIncarnation: &fsmpb.NextIncarnation{

@@ -44,7 +44,7 @@ func (s *State) Check() error {
 	if s.holders != nil && !maps.Equal(s.holders, seen) {
 		return fmt.Errorf("%d attachments are listed with logs that may not be theirs, there are %d", len(s.holders), len(seen))
 	}
-	return nil
+	return s.checkTokens()
 }
 
 func (s *State) checkCluster() error {

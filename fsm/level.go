@@ -18,6 +18,9 @@ const LevelCollection uint64 = 2
 // LevelJournal is the feature level of acknowledgements from journals.
 const LevelJournal uint64 = 3
 
+// LevelTokens is the feature level of stored tokens and their quotas.
+const LevelTokens uint64 = 3
+
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. Who adds one raises FeatureLevel and puts its full name here.
 var levels = map[protoreflect.FullName]uint64{
@@ -36,7 +39,12 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.LogConfig.journal":              LevelJournal,
 	"wpd.fsm.v1.GrantChain.journals":            LevelJournal,
 	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,
-	"wpd.fsm.v1.Command.collected":              LevelCollection,
+
+	"wpd.fsm.v1.Command.create_token": LevelTokens,
+	"wpd.fsm.v1.Command.revoke_token": LevelTokens,
+	"wpd.fsm.v1.Command.resume_token": LevelTokens,
+	"wpd.fsm.v1.CreateLog.creator":    LevelTokens,
+	"wpd.fsm.v1.Command.collected":    LevelCollection,
 }
 
 // LevelError refuses a command before it is proposed: a node may not know it yet, and

@@ -25,6 +25,7 @@ const (
 	stageNode
 	stageChain
 	stageLog
+	stageToken
 	stageEnd
 )
 
@@ -47,6 +48,9 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.extent(k.Extent)
 	case *fsmpb.Record_Hold:
 		err = l.hold(k.Hold)
+	case *fsmpb.Record_Token:
+		err = l.enter(stageToken)
+		l.s.tokens = append(l.s.tokens, tokenOf(k.Token))
 	case *fsmpb.Record_End:
 		err = l.end(k.End)
 	default:
@@ -174,6 +178,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		First:         fragment.LSN(p.GetFirst()),
 		Created:       fragment.Micros(p.GetCreatedMicros()),
 		Expired:       fragment.Micros(p.GetExpiredMicros()),
+		Creator:       p.GetCreator(),
 	}
 	if last, ok := l.s.logs.Max(); ok && last.ID >= g.ID {
 		return errOrder

@@ -18,6 +18,9 @@ func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 	if l, ok := s.LogByName(c.GetName()); ok {
 		return Result{}, &ExistsError{Name: l.Name, ID: l.ID, Created: l.Created}
 	}
+	if err := s.checkLogQuota(c.GetCreator()); err != nil {
+		return Result{}, err
+	}
 	if s.highestLog >= highestMax {
 		return Result{}, &InvalidError{Field: "log id", Reason: "all are given out"}
 	}
@@ -29,6 +32,7 @@ func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 		ConfigVersion: 1,
 		First:         1,
 		Created:       fragment.Micros(c.GetCreatedMicros()),
+		Creator:       c.GetCreator(),
 	}
 	s.putLog(l)
 	return Result{Log: l}, nil

@@ -77,6 +77,7 @@ func (l *Log) proto() *fsmpb.Log {
 		First:         uint64(l.First),
 		CreatedMicros: int64(l.Created),
 		ExpiredMicros: int64(l.Expired),
+		Creator:       l.Creator,
 	}
 }
 

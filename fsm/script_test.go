@@ -129,7 +129,19 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "seal":
 		return NewSeal(epoch, Seal{At: num("at"), Index: ref})
 	case "create":
-		return NewCreateLog(str("name"), config, fragment.Micros(num("created")))
+		c := NewCreateLog(str("name"), config, fragment.Micros(num("created")))
+		c.GetCreateLog().Creator = str("by")
+		return c
+	case "token": // the hash is 32 times the byte given
+		x := Token{Name: str("name"), Allow: str("allow"), Created: fragment.Micros(num("created")), LogsMax: num("logs")}
+		if n := num("hash"); n != 0 {
+			x.Hash = string(bytes.Repeat([]byte{byte(n)}, 32))
+		}
+		return NewCreateToken(x)
+	case "revoke":
+		return NewRevokeToken(str("name"))
+	case "resume":
+		return NewResumeToken(str("name"))
 	case "delete":
 		return NewDeleteLog(log)
 	case "configure":
@@ -229,6 +241,9 @@ func dump(s *State) string {
 			b.WriteString(" removed")
 		}
 		b.WriteString("\n")
+	}
+	for _, x := range s.Tokens() {
+		fmt.Fprintf(&b, "token %s %s hash=%.1x allow=%s logs=%d/%d\n", x.Name, x.State, x.Hash, x.Allow, s.LogsCreatedBy(x.Name), x.LogsMax)
 	}
 	for c := range s.Chains() {
 		fmt.Fprintf(&b, "chain %d of %s boot=%d incarnation=%d %s", c.Epoch, c.Node, c.Boot, c.Incarnation, c.State)

@@ -31,6 +31,9 @@ type State struct {
 	logs     *btree.BTreeG[*Log]   // by id
 	names    *btree.BTreeG[*Log]   // the same ones by name
 
+	tokens  []*Token                   // by name; replaced as a whole, never changed in place
+	created *btree.BTreeG[createdLogs] // derived from logs, for the tokens' quotas
+
 	// holders says which log has an extent under an attachment, so that what
 	// adopts logs one by one need not look at all of them each time. The first
 	// adoption makes it, then it follows the logs; nil: it is not made. What a
@@ -46,6 +49,7 @@ func New() *State {
 		chains:   btree.NewG(degree, byEpoch),
 		unsealed: btree.NewG(degree, byEpoch),
 		logs:     btree.NewG(degree, func(a, b *Log) bool { return a.ID < b.ID }),
+		created:  btree.NewG(degree, func(a, b createdLogs) bool { return a.creator < b.creator }),
 		names:    btree.NewG(degree, func(a, b *Log) bool { return a.Name < b.Name }),
 	}
 }
@@ -220,6 +224,8 @@ func (s *State) putChain(c *Chain) {
 func (s *State) putLog(l *Log) {
 	if old, ok := s.logs.ReplaceOrInsert(l); ok {
 		s.release(old)
+	} else {
+		s.countCreated(l.Creator, 1)
 	}
 	s.names.ReplaceOrInsert(l)
 	s.hold(l)
@@ -228,6 +234,7 @@ func (s *State) putLog(l *Log) {
 func (s *State) dropLog(l *Log) {
 	s.logs.Delete(l)
 	s.names.Delete(l)
+	s.countCreated(l.Creator, -1)
 	s.release(l)
 }
 

@@ -146,6 +146,7 @@ type Log struct {
 	Created fragment.Micros
 	Holds   []Hold          // by name; First is never above the From of any
 	Expired fragment.Micros // when retention last trimmed the log; 0: never
+	Creator string          // name of the token that created it; empty: none did
 }
 
 // Last returns the extent that the log grows in, or grew in last.

@@ -35,6 +35,8 @@ var table = []row{
 	{logv1.ErrorReason_ERROR_REASON_UNKNOWN_PRODUCER, codes.FailedPrecondition, api.ErrUnknownProducer},
 	{logv1.ErrorReason_ERROR_REASON_STORED, codes.FailedPrecondition, api.ErrStored},
 	{logv1.ErrorReason_ERROR_REASON_GC_PAUSED, codes.FailedPrecondition, api.ErrGCPaused},
+	{logv1.ErrorReason_ERROR_REASON_UNAUTHENTICATED, codes.Unauthenticated, api.ErrUnauthenticated},
+	{logv1.ErrorReason_ERROR_REASON_NOT_ALLOWED, codes.PermissionDenied, api.ErrNotAllowed},
 	{logv1.ErrorReason_ERROR_REASON_INVALID, codes.InvalidArgument, api.ErrInvalid},
 	{logv1.ErrorReason_ERROR_REASON_FORBIDDEN, codes.PermissionDenied, api.ErrForbidden},
 	{logv1.ErrorReason_ERROR_REASON_CLOSING, codes.Unavailable, api.ErrClosed},

@@ -31,6 +31,8 @@ var walked = map[string]struct {
 }{
 	"ErrNotFound":        {api.ErrNotFound, logv1.ErrorReason_ERROR_REASON_NOT_FOUND, codes.NotFound, fs.ErrNotExist},
 	"ErrGCPaused":        {api.ErrGCPaused, logv1.ErrorReason_ERROR_REASON_GC_PAUSED, codes.FailedPrecondition, api.ErrGCPaused},
+	"ErrNotAllowed":      {api.ErrNotAllowed, logv1.ErrorReason_ERROR_REASON_NOT_ALLOWED, codes.PermissionDenied, api.ErrNotAllowed},
+	"ErrUnauthenticated": {api.ErrUnauthenticated, logv1.ErrorReason_ERROR_REASON_UNAUTHENTICATED, codes.Unauthenticated, api.ErrUnauthenticated},
 	"ErrDeleted":         {api.ErrDeleted, logv1.ErrorReason_ERROR_REASON_DELETED, codes.NotFound, api.ErrDeleted},
 	"ErrExists":          {api.ErrExists, logv1.ErrorReason_ERROR_REASON_EXISTS, codes.AlreadyExists, fs.ErrExist},
 	"ErrClosed":          {api.ErrClosed, logv1.ErrorReason_ERROR_REASON_CLOSING, codes.Unavailable, api.ErrUnavailable},

@@ -43,6 +43,7 @@ Exit codes:
   6    outcome unknown, or done in part
   7    data loss, or a store that would lose data
   8    over a limit
+  9    not allowed
   130  interrupted`,
 		Example: `  wpd dev                                  run a development server
   echo hello | wpd append greetings --create

@@ -65,6 +65,9 @@ type Command struct {
 	//	*Command_BeginCollection
 	//	*Command_Collected
 	//	*Command_AcceptJournalLoss
+	//	*Command_CreateToken
+	//	*Command_RevokeToken
+	//	*Command_ResumeToken
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -395,6 +398,33 @@ func (x *Command) GetAcceptJournalLoss() *AcceptJournalLoss {
 	return nil
 }
 
+func (x *Command) GetCreateToken() *CreateToken {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CreateToken); ok {
+			return x.CreateToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRevokeToken() *RevokeToken {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RevokeToken); ok {
+			return x.RevokeToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetResumeToken() *ResumeToken {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ResumeToken); ok {
+			return x.ResumeToken
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -529,6 +559,19 @@ type Command_AcceptJournalLoss struct {
 	AcceptJournalLoss *AcceptJournalLoss `protobuf:"bytes,40,opt,name=accept_journal_loss,json=acceptJournalLoss,proto3,oneof"`
 }
 
+type Command_CreateToken struct {
+	// Feature level 3: tokens.
+	CreateToken *CreateToken `protobuf:"bytes,32,opt,name=create_token,json=createToken,proto3,oneof"`
+}
+
+type Command_RevokeToken struct {
+	RevokeToken *RevokeToken `protobuf:"bytes,33,opt,name=revoke_token,json=revokeToken,proto3,oneof"`
+}
+
+type Command_ResumeToken struct {
+	ResumeToken *ResumeToken `protobuf:"bytes,34,opt,name=resume_token,json=resumeToken,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -592,6 +635,12 @@ func (*Command_BeginCollection) isCommand_Command() {}
 func (*Command_Collected) isCommand_Command() {}
 
 func (*Command_AcceptJournalLoss) isCommand_Command() {}
+
+func (*Command_CreateToken) isCommand_Command() {}
+
+func (*Command_RevokeToken) isCommand_Command() {}
+
+func (*Command_ResumeToken) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -1412,6 +1461,7 @@ type CreateLog struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Config        *LogConfig             `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
 	CreatedMicros int64                  `protobuf:"varint,3,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
+	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"` // feature level 3; the token whose quota the log counts against
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1465,6 +1515,13 @@ func (x *CreateLog) GetCreatedMicros() int64 {
 		return x.CreatedMicros
 	}
 	return 0
+}
+
+func (x *CreateLog) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
 }
 
 type DeleteLog struct {
@@ -2907,9 +2964,245 @@ func (x *Collected) GetBytes() uint64 {
 	return 0
 }
 
+// CreateToken adds a token, or replaces a revoked one of the same name.
+type CreateToken struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         *Token                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateToken) Reset() {
+	*x = CreateToken{}
+	mi := &file_fsm_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateToken) ProtoMessage() {}
+
+func (x *CreateToken) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
+func (*CreateToken) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *CreateToken) GetToken() *Token {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+// RevokeToken ends a token for ever.
+type RevokeToken struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevokeToken) Reset() {
+	*x = RevokeToken{}
+	mi := &file_fsm_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevokeToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevokeToken) ProtoMessage() {}
+
+func (x *RevokeToken) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
+func (*RevokeToken) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *RevokeToken) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// ResumeToken makes a token valid again that a recovery suspended.
+type ResumeToken struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeToken) Reset() {
+	*x = ResumeToken{}
+	mi := &file_fsm_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeToken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeToken) ProtoMessage() {}
+
+func (x *ResumeToken) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
+func (*ResumeToken) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{39}
+}
+
+func (x *ResumeToken) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type Token struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Hash              []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`   // SHA-256 of the secret; empty: the client certificate of this name
+	Allow             string                 `protobuf:"bytes,3,opt,name=allow,proto3" json:"allow,omitempty"` // grants, separated by spaces
+	CreatedMicros     int64                  `protobuf:"varint,4,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
+	ExpiresMicros     int64                  `protobuf:"varint,5,opt,name=expires_micros,json=expiresMicros,proto3" json:"expires_micros,omitempty"`                 // 0: never
+	AppendBytesPerSec uint64                 `protobuf:"varint,6,opt,name=append_bytes_per_sec,json=appendBytesPerSec,proto3" json:"append_bytes_per_sec,omitempty"` // 0: no limit
+	LogsMax           uint64                 `protobuf:"varint,7,opt,name=logs_max,json=logsMax,proto3" json:"logs_max,omitempty"`                                   // 0: no limit
+	State             uint32                 `protobuf:"varint,8,opt,name=state,proto3" json:"state,omitempty"`                                                      // 0 active, 1 suspended, 2 revoked
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Token) Reset() {
+	*x = Token{}
+	mi := &file_fsm_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Token) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Token) ProtoMessage() {}
+
+func (x *Token) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Token.ProtoReflect.Descriptor instead.
+func (*Token) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *Token) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Token) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *Token) GetAllow() string {
+	if x != nil {
+		return x.Allow
+	}
+	return ""
+}
+
+func (x *Token) GetCreatedMicros() int64 {
+	if x != nil {
+		return x.CreatedMicros
+	}
+	return 0
+}
+
+func (x *Token) GetExpiresMicros() int64 {
+	if x != nil {
+		return x.ExpiresMicros
+	}
+	return 0
+}
+
+func (x *Token) GetAppendBytesPerSec() uint64 {
+	if x != nil {
+		return x.AppendBytesPerSec
+	}
+	return 0
+}
+
+func (x *Token) GetLogsMax() uint64 {
+	if x != nil {
+		return x.LogsMax
+	}
+	return 0
+}
+
+func (x *Token) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
 // Record is one piece of a snapshot. Records come in this order: head, then
 // nodes by identity, then chains by epoch, each followed by its cuts, then
-// logs by id, each followed by its extents and its holds, then end.
+// logs by id, each followed by its extents and its holds, then tokens by name,
+// then end.
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Record:
@@ -2922,6 +3215,7 @@ type Record struct {
 	//	*Record_Extent
 	//	*Record_End
 	//	*Record_Hold
+	//	*Record_Token
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2929,7 +3223,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2941,7 +3235,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2954,7 +3248,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{37}
+	return file_fsm_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -3036,6 +3330,15 @@ func (x *Record) GetHold() *Hold {
 	return nil
 }
 
+func (x *Record) GetToken() *Token {
+	if x != nil {
+		if x, ok := x.Record.(*Record_Token); ok {
+			return x.Token
+		}
+	}
+	return nil
+}
+
 type isRecord_Record interface {
 	isRecord_Record()
 }
@@ -3072,6 +3375,10 @@ type Record_Hold struct {
 	Hold *Hold `protobuf:"bytes,8,opt,name=hold,proto3,oneof"`
 }
 
+type Record_Token struct {
+	Token *Token `protobuf:"bytes,9,opt,name=token,proto3,oneof"`
+}
+
 func (*Record_Head) isRecord_Record() {}
 
 func (*Record_Node) isRecord_Record() {}
@@ -3087,6 +3394,8 @@ func (*Record_Extent) isRecord_Record() {}
 func (*Record_End) isRecord_Record() {}
 
 func (*Record_Hold) isRecord_Record() {}
+
+func (*Record_Token) isRecord_Record() {}
 
 type Head struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -3104,7 +3413,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3116,7 +3425,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3129,7 +3438,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{38}
+	return file_fsm_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -3203,7 +3512,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3524,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3537,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{39}
+	return file_fsm_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -3300,7 +3609,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3621,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3634,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{40}
+	return file_fsm_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Node) GetIdentity() string {
@@ -3437,7 +3746,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3758,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3771,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{41}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -3596,7 +3905,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3608,7 +3917,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3621,7 +3930,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{42}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -3663,7 +3972,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +3984,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +3997,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{43}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -3723,13 +4032,14 @@ type Log struct {
 	First         uint64                 `protobuf:"varint,7,opt,name=first,proto3" json:"first,omitempty"`
 	CreatedMicros int64                  `protobuf:"varint,8,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	ExpiredMicros int64                  `protobuf:"varint,9,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
+	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +4051,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +4064,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Log) GetId() uint64 {
@@ -3820,6 +4130,13 @@ func (x *Log) GetExpiredMicros() int64 {
 	return 0
 }
 
+func (x *Log) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
+}
+
 type Hold struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3830,7 +4147,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3842,7 +4159,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3855,7 +4172,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Hold) GetName() string {
@@ -3885,7 +4202,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +4214,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +4227,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -3958,7 +4275,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4287,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4300,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -3998,7 +4315,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xe8\x0e\n" +
+	"wpd.fsm.v1\"\xa2\x10\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -4040,7 +4357,10 @@ const file_fsm_proto_rawDesc = "" +
 	"\x10pause_collection\x18\x1d \x01(\v2\x1b.wpd.fsm.v1.PauseCollectionH\x00R\x0fpauseCollection\x12H\n" +
 	"\x10begin_collection\x18\x1e \x01(\v2\x1b.wpd.fsm.v1.BeginCollectionH\x00R\x0fbeginCollection\x125\n" +
 	"\tcollected\x18\x1f \x01(\v2\x15.wpd.fsm.v1.CollectedH\x00R\tcollected\x12O\n" +
-	"\x13accept_journal_loss\x18( \x01(\v2\x1d.wpd.fsm.v1.AcceptJournalLossH\x00R\x11acceptJournalLossB\t\n" +
+	"\x13accept_journal_loss\x18( \x01(\v2\x1d.wpd.fsm.v1.AcceptJournalLossH\x00R\x11acceptJournalLoss\x12<\n" +
+	"\fcreate_token\x18  \x01(\v2\x17.wpd.fsm.v1.CreateTokenH\x00R\vcreateToken\x12<\n" +
+	"\frevoke_token\x18! \x01(\v2\x17.wpd.fsm.v1.RevokeTokenH\x00R\vrevokeToken\x12<\n" +
+	"\fresume_token\x18\" \x01(\v2\x17.wpd.fsm.v1.ResumeTokenH\x00R\vresumeTokenB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -4103,11 +4423,12 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x120\n" +
 	"\x14retention_age_micros\x18\x04 \x01(\x03R\x12retentionAgeMicros\x12'\n" +
 	"\x0fretention_bytes\x18\x05 \x01(\x04R\x0eretentionBytes\x12\x18\n" +
-	"\ajournal\x18\x06 \x01(\bR\ajournal\"u\n" +
+	"\ajournal\x18\x06 \x01(\bR\ajournal\"\x8f\x01\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
-	"\x0ecreated_micros\x18\x03 \x01(\x03R\rcreatedMicros\"\x1d\n" +
+	"\x0ecreated_micros\x18\x03 \x01(\x03R\rcreatedMicros\x12\x18\n" +
+	"\acreator\x18  \x01(\tR\acreator\"\x1d\n" +
 	"\tDeleteLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\"i\n" +
 	"\fConfigureLog\x12\x10\n" +
@@ -4217,7 +4538,22 @@ const file_fsm_proto_rawDesc = "" +
 	"\vtime_micros\x18\x02 \x01(\x03R\n" +
 	"timeMicros\x12\x18\n" +
 	"\aobjects\x18\x03 \x01(\x04R\aobjects\x12\x14\n" +
-	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"\xd2\x02\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\"6\n" +
+	"\vCreateToken\x12'\n" +
+	"\x05token\x18\x01 \x01(\v2\x11.wpd.fsm.v1.TokenR\x05token\"!\n" +
+	"\vRevokeToken\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"!\n" +
+	"\vResumeToken\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xf5\x01\n" +
+	"\x05Token\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
+	"\x05allow\x18\x03 \x01(\tR\x05allow\x12%\n" +
+	"\x0ecreated_micros\x18\x04 \x01(\x03R\rcreatedMicros\x12%\n" +
+	"\x0eexpires_micros\x18\x05 \x01(\x03R\rexpiresMicros\x12/\n" +
+	"\x14append_bytes_per_sec\x18\x06 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
+	"\blogs_max\x18\a \x01(\x04R\alogsMax\x12\x14\n" +
+	"\x05state\x18\b \x01(\rR\x05state\"\xfd\x02\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -4226,7 +4562,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03log\x18\x05 \x01(\v2\x0f.wpd.fsm.v1.LogH\x00R\x03log\x12,\n" +
 	"\x06extent\x18\x06 \x01(\v2\x12.wpd.fsm.v1.ExtentH\x00R\x06extent\x12#\n" +
 	"\x03end\x18\a \x01(\v2\x0f.wpd.fsm.v1.EndH\x00R\x03end\x12&\n" +
-	"\x04hold\x18\b \x01(\v2\x10.wpd.fsm.v1.HoldH\x00R\x04holdB\b\n" +
+	"\x04hold\x18\b \x01(\v2\x10.wpd.fsm.v1.HoldH\x00R\x04hold\x12)\n" +
+	"\x05token\x18\t \x01(\v2\x11.wpd.fsm.v1.TokenH\x00R\x05tokenB\b\n" +
 	"\x06record\"\xa3\x02\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
@@ -4295,7 +4632,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xa3\x02\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xbd\x02\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -4309,7 +4646,8 @@ const file_fsm_proto_rawDesc = "" +
 	"attachment\x12\x14\n" +
 	"\x05first\x18\a \x01(\x04R\x05first\x12%\n" +
 	"\x0ecreated_micros\x18\b \x01(\x03R\rcreatedMicros\x12%\n" +
-	"\x0eexpired_micros\x18\t \x01(\x03R\rexpiredMicros\".\n" +
+	"\x0eexpired_micros\x18\t \x01(\x03R\rexpiredMicros\x12\x18\n" +
+	"\acreator\x18  \x01(\tR\acreator\".\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\"\x82\x01\n" +
@@ -4336,7 +4674,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -4375,17 +4713,21 @@ var file_fsm_proto_goTypes = []any{
 	(*PauseCollection)(nil),   // 34: wpd.fsm.v1.PauseCollection
 	(*BeginCollection)(nil),   // 35: wpd.fsm.v1.BeginCollection
 	(*Collected)(nil),         // 36: wpd.fsm.v1.Collected
-	(*Record)(nil),            // 37: wpd.fsm.v1.Record
-	(*Head)(nil),              // 38: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 39: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 40: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 41: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 42: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 43: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 44: wpd.fsm.v1.Log
-	(*Hold)(nil),              // 45: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 46: wpd.fsm.v1.Extent
-	(*End)(nil),               // 47: wpd.fsm.v1.End
+	(*CreateToken)(nil),       // 37: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),       // 38: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),       // 39: wpd.fsm.v1.ResumeToken
+	(*Token)(nil),             // 40: wpd.fsm.v1.Token
+	(*Record)(nil),            // 41: wpd.fsm.v1.Record
+	(*Head)(nil),              // 42: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 43: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 44: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 45: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 46: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 47: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 48: wpd.fsm.v1.Log
+	(*Hold)(nil),              // 49: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 50: wpd.fsm.v1.Extent
+	(*End)(nil),               // 51: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -4420,37 +4762,42 @@ var file_fsm_proto_depIdxs = []int32{
 	35, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
 	36, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,  // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	11, // 32: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 33: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11, // 34: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	12, // 35: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	12, // 36: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	43, // 37: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12, // 38: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	46, // 39: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	46, // 40: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	27, // 41: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	28, // 42: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11, // 43: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	38, // 44: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	40, // 45: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	41, // 46: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	43, // 47: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	44, // 48: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	46, // 49: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	47, // 50: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	45, // 51: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	39, // 52: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	11, // 53: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	42, // 54: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	28, // 55: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11, // 56: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12, // 57: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	37, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	38, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	39, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	11, // 35: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 36: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11, // 37: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	12, // 38: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	12, // 39: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	47, // 40: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12, // 41: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	50, // 42: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	50, // 43: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	27, // 44: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	28, // 45: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11, // 46: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	40, // 47: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	42, // 48: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	44, // 49: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	45, // 50: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	47, // 51: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	48, // 52: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	50, // 53: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	51, // 54: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	49, // 55: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	40, // 56: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	43, // 57: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	11, // 58: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	46, // 59: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	28, // 60: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 61: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 62: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -4491,8 +4838,11 @@ func file_fsm_proto_init() {
 		(*Command_BeginCollection)(nil),
 		(*Command_Collected)(nil),
 		(*Command_AcceptJournalLoss)(nil),
+		(*Command_CreateToken)(nil),
+		(*Command_RevokeToken)(nil),
+		(*Command_ResumeToken)(nil),
 	}
-	file_fsm_proto_msgTypes[37].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[41].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -4501,6 +4851,7 @@ func file_fsm_proto_init() {
 		(*Record_Extent)(nil),
 		(*Record_End)(nil),
 		(*Record_Hold)(nil),
+		(*Record_Token)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4508,7 +4859,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   48,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -251,9 +251,11 @@ func (s *session) outcome(err error, b *batch) error {
 	if st, ok := status.FromError(err); ok {
 		text = st.Message()
 	}
-	switch {
+	switch why := rpc.FromStatus(err, false); {
 	case s.refused:
 		return err
+	case errors.Is(why, api.ErrNotAllowed):
+		return why // a node answers every batch that it took before it ends a stream for this reason
 	case p.ctx.Err() != nil && !handed:
 		return api.ErrClosed
 	case p.ctx.Err() != nil:

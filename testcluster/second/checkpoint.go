@@ -96,6 +96,7 @@ const (
 	recordExtent
 	recordEnd
 	recordHold
+	recordToken
 )
 
 type record struct {
@@ -130,7 +131,7 @@ func newCheckpoint(head message, records []record) *checkpoint {
 	var log *logRecord
 	for _, r := range records {
 		switch r.kind {
-		case recordNode, recordHold:
+		case recordNode, recordHold, recordToken:
 		case recordChain:
 			chain = &chainRecord{durable: r.number(8), sealAt: r.number(10), retired: r.number(13) == 1}
 			must((r.number(7) == 3) == (chain.sealAt > 0), "state and seal of chain %d", r.number(1))

@@ -42,6 +42,12 @@ var (
 	// ErrForbidden: the node does not do that for anybody, or not as it is
 	// configured.
 	ErrForbidden = errors.New("forbidden")
+	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
+	// done, and a retry does not help.
+	ErrNotAllowed = errors.New("not allowed")
+	// ErrUnauthenticated: the token or certificate is missing, unknown, expired or
+	// revoked; the text says which. Is ErrNotAllowed too.
+	ErrUnauthenticated error = &sentinel{"not authenticated", ErrNotAllowed}
 	// ErrGCPaused: garbage collection is paused, so no cycle was begun.
 	ErrGCPaused = errors.New("garbage collection is paused")
 )

@@ -33,6 +33,7 @@ const (
 	Unknown     = 6 // it may have been done, or was in part
 	DataLoss    = 7 // or a store on which it can't be avoided
 	Limit       = 8
+	NotAllowed  = 9 // no valid token or certificate, or no permission
 	Interrupted = 130
 	Pipe        = 141 // as a shell sees a process that died of SIGPIPE
 )
@@ -97,6 +98,8 @@ var kinds = []kind{
 	{IsType[*node.CredentialsError], Usage, "wpd cert --help makes certificates and gossip keys; docs/security.md says what they must contain"},
 	{IsType[*node.BucketError], Unavailable, CheckAccess},
 	{IsType[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
+	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
+	{anyOf(wpd.ErrNotAllowed), NotAllowed, "use a token with that permission; an admin sees them with wpd token list"},
 	{IsType[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
@@ -176,6 +179,7 @@ func IsBrokenPipe(err error) bool {
 var headlines = map[int]string{
 	Unexpected: "failed", Usage: "wrong usage", NotFound: "not found", Conflict: "conflict",
 	Unavailable: "unavailable", Unknown: "outcome unknown", DataLoss: "data loss", Limit: "over a limit",
+	NotAllowed: "not allowed",
 }
 
 // headline says in a word or two what an error is.

@@ -80,6 +80,10 @@ const (
 	ErrorReason_ERROR_REASON_LEVEL ErrorReason = 24
 	// Garbage collection is paused.
 	ErrorReason_ERROR_REASON_GC_PAUSED ErrorReason = 25
+	// The call has no valid token or client certificate; message has the cause.
+	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 32
+	// The caller's permissions do not cover the call.
+	ErrorReason_ERROR_REASON_NOT_ALLOWED ErrorReason = 33
 )
 
 // Enum value maps for ErrorReason.
@@ -111,6 +115,8 @@ var (
 		23: "ERROR_REASON_HELD",
 		24: "ERROR_REASON_LEVEL",
 		25: "ERROR_REASON_GC_PAUSED",
+		32: "ERROR_REASON_UNAUTHENTICATED",
+		33: "ERROR_REASON_NOT_ALLOWED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":      0,
@@ -139,6 +145,8 @@ var (
 		"ERROR_REASON_HELD":             23,
 		"ERROR_REASON_LEVEL":            24,
 		"ERROR_REASON_GC_PAUSED":        25,
+		"ERROR_REASON_UNAUTHENTICATED":  32,
+		"ERROR_REASON_NOT_ALLOWED":      33,
 	}
 )
 
@@ -417,7 +425,7 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\n" +
 	"age_micros\x18\x14 \x01(\x04R\tageMicros\x12$\n" +
 	"\x0emax_lag_micros\x18\x15 \x01(\x04R\fmaxLagMicros\x12\x12\n" +
-	"\x04hold\x18\x16 \x01(\tR\x04hold*\xc4\x05\n" +
+	"\x04hold\x18\x16 \x01(\tR\x04hold*\x84\x06\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16ERROR_REASON_NOT_FOUND\x10\x01\x12\x18\n" +
@@ -445,7 +453,9 @@ const file_wpd_log_v1_error_proto_rawDesc = "" +
 	"\x10ERROR_REASON_LAG\x10\x16\x12\x15\n" +
 	"\x11ERROR_REASON_HELD\x10\x17\x12\x16\n" +
 	"\x12ERROR_REASON_LEVEL\x10\x18\x12\x1a\n" +
-	"\x16ERROR_REASON_GC_PAUSED\x10\x19B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
+	"\x16ERROR_REASON_GC_PAUSED\x10\x19\x12 \n" +
+	"\x1cERROR_REASON_UNAUTHENTICATED\x10 \x12\x1c\n" +
+	"\x18ERROR_REASON_NOT_ALLOWED\x10!B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
 var (
 	file_wpd_log_v1_error_proto_rawDescOnce sync.Once
