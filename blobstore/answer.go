@@ -1,10 +1,13 @@
 package blobstore
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -20,6 +23,10 @@ import (
 // errNoBucket is wrapped by the errors of a store that has no such bucket.
 // Nothing may be concluded about objects.
 var errNoBucket = errors.New("the bucket does not exist")
+
+// errNoListing is returned for a 200 whose body is not a listing, for example a proxy's
+// page. The SDKs decode that as an empty listing.
+var errNoListing = errors.New("the response is not a listing; check the endpoint and any proxy")
 
 // ThrottledError is what a [Raw] wraps an error in with which its store asks for
 // fewer requests, or says that it can't answer them in time.
@@ -50,6 +57,8 @@ type answer struct {
 	status int    // of HTTP
 	code   string // the store's word for it; "" if it has none
 	header http.Header
+	// message is the store's text, where the code alone is not enough (GCS).
+	message string
 }
 
 // answerOf finds the answer in an error of any of the SDKs. There is none if the
@@ -70,34 +79,92 @@ func answerOf(err error) (a answer, ok bool) {
 			a.header = azure.RawResponse.Header
 		}
 	case errors.As(err, &google):
-		a = answer{status: google.Code, code: googleCode(google), header: google.Header}
+		a = googleAnswer(google)
 	default:
 		return answer{}, false
 	}
 	return a, true
 }
 
-// googleCode is the first reason that is given, or what stands for it: only its
-// text tells a missing bucket from a missing object.
-func googleCode(e *googleapi.Error) string {
-	if e.Code == http.StatusNotFound {
-		if strings.Contains(e.Message+e.Body, "bucket does not exist") {
-			return "NoSuchBucket"
-		}
-		return "NoSuchKey"
+// googleAnswer takes the first reason that is given as the code. GCS calls a missing
+// bucket and a missing object both notFound, so those get S3's codes.
+func googleAnswer(e *googleapi.Error) answer {
+	a := answer{status: e.Code, header: e.Header, message: e.Body}
+	// The SDK does not parse the error of a download, which may be JSON or plain text.
+	var body struct{ Error *googleapi.Error }
+	isJSON := json.Unmarshal([]byte(e.Body), &body) == nil && body.Error != nil && body.Error.Code == e.Code
+	if isJSON {
+		e, a.message = body.Error, body.Error.Message
 	}
 	if len(e.Errors) > 0 {
-		return e.Errors[0].Reason
+		a.code = e.Errors[0].Reason
 	}
-	return ""
+	switch {
+	case a.status != http.StatusNotFound:
+	case strings.HasPrefix(a.message, "No such object: "):
+		a.code = "NoSuchKey"
+	case strings.Contains(a.message, "bucket does not exist"):
+		a.code = "NoSuchBucket"
+	case a.code == "notFound", isJSON && a.code == "" && a.message == "":
+		a.code = "NoSuchKey" // Google's form of an error, and it gives no other cause
+	}
+	return a
 }
 
-// meaning adds to an SDK's error what it means to us: fs.ErrExist,
-// fs.ErrNotExist, fs.ErrPermission, [ThrottledError]. With what it calls it is the
-// one place that knows the stores' words; of a store behind gocloud there are only
-// gocloud's codes (see cloud.meaning). An object is missing only where the store
-// says so of an object: a plain 404 may come from anything on the way.
+// missing reports whether the service itself says that an object does not exist. A
+// plain 404 may come from anything on the way.
+func (a answer) missing() bool {
+	return a.status == http.StatusNotFound && (a.code == "NoSuchKey" || a.code == string(bloberror.BlobNotFound))
+}
+
+// objectMeaning is [meaning] for a read or a delete. Only these can find an object
+// missing: a 404 for a create or a listing is about the bucket or the endpoint.
+func objectMeaning(err error) error {
+	if a, ok := answerOf(err); ok && a.missing() {
+		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
+	}
+	return meaning(err)
+}
+
+// createMeaning is [meaning] for a create. A store may check the right to overwrite
+// before the condition, and then refuses a create of an existing key as forbidden.
+// That counts as fs.ErrExist only if the object can be read.
+func createMeaning(ctx context.Context, raw Raw, key string, err error) error {
+	if a, ok := answerOf(err); !ok || !a.refusesOverwrite() {
+		return meaning(err)
+	}
+	_, _, rerr := raw.ReadRange(ctx, key, 0, 1)
+	switch {
+	case rerr == nil:
+		return fmt.Errorf("%w: %w", fs.ErrExist, err)
+	case errors.Is(rerr, fs.ErrNotExist):
+		return meaning(err)
+	}
+	return fmt.Errorf("%w; reading back: %w", meaning(err), rerr)
+}
+
+// refusesOverwrite reports whether a create may have been refused only because it
+// would replace an object.
+func (a answer) refusesOverwrite() bool {
+	switch a.code {
+	case string(bloberror.UnauthorizedBlobOverwrite), // a SAS token with c, but without w
+		string(bloberror.AuthorizationPermissionMismatch), // the same on Azurite
+		string(bloberror.BlobImmutableDueToPolicy), "BlobImmutableDueToLegalHold",
+		"retentionPolicyNotMet", "objectUnderActiveHold": // GCS
+		return true
+	}
+	return a.status == http.StatusForbidden && strings.Contains(a.message, "storage.objects.delete")
+}
+
+// meaning adds to an SDK's error what it means to us: fs.ErrExist, fs.ErrPermission,
+// [ThrottledError]. This file is the one place that knows the stores' error codes.
+//
+// The result is never fs.ErrNotExist, although an SDK's error wraps that if, for
+// example, the file with its token is gone.
 func meaning(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.New(err.Error())
+	}
 	a, ok := answerOf(err)
 	if !ok {
 		return err
@@ -105,17 +172,30 @@ func meaning(err error) error {
 	switch {
 	case a.throttles():
 		return &ThrottledError{After: retryAfter(a.header, time.Now()), Err: err}
-	case a.code == "NoSuchKey", a.code == string(bloberror.BlobNotFound):
-		return fmt.Errorf("%w: %w", fs.ErrNotExist, err)
 	case a.code == "NoSuchBucket", a.code == string(bloberror.ContainerNotFound):
 		return fmt.Errorf("%w: %w", errNoBucket, err)
+	case a.status == http.StatusNotFound && !a.missing():
+		return fmt.Errorf("a 404 that does not say that an object is missing; check the endpoint and any proxy: %w", err)
 	case a.status == http.StatusPreconditionFailed, a.code == string(bloberror.BlobAlreadyExists):
 		// Not S3's 409 ConditionalRequestConflict: the other request may fail.
 		return fmt.Errorf("%w: %w", fs.ErrExist, err)
 	case a.status == http.StatusUnauthorized, a.status == http.StatusForbidden, a.code == "ExpiredToken":
 		return fmt.Errorf("%w: %w", fs.ErrPermission, err)
+	case a.rightRegion() != "":
+		return fmt.Errorf("the bucket is in another region, set region=%s in its URL: %w", url.QueryEscape(a.rightRegion()), err)
 	}
 	return err
+}
+
+// rightRegion is the bucket's region if S3 refuses a request as sent to, or signed
+// for, another one; otherwise "".
+func (a answer) rightRegion() string {
+	switch {
+	case a.status == http.StatusMovedPermanently, a.status == http.StatusTemporaryRedirect,
+		a.code == "AuthorizationHeaderMalformed", a.code == "IllegalLocationConstraintException":
+		return a.header.Get("X-Amz-Bucket-Region")
+	}
+	return ""
 }
 
 // throttles reports whether the store asks for fewer requests. S3 says SlowDown

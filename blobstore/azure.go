@@ -2,7 +2,6 @@ package blobstore
 
 import (
 	"context"
-	"iter"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/streaming"
@@ -30,7 +29,7 @@ func (s *azureStore) Create(ctx context.Context, key string, parts [][]byte) err
 			ModifiedAccessConditions: &blob.ModifiedAccessConditions{IfNoneMatch: to.Ptr(azcore.ETagAny)},
 		},
 	})
-	return meaning(err)
+	return createMeaning(ctx, s, key, err)
 }
 
 func (s *azureStore) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
@@ -62,38 +61,9 @@ func (s *azureStore) ReadRange(ctx context.Context, key string, offset, length i
 	return readBody(ctx, out.Body, contentRange, bodyBytes, offset, length)
 }
 
-// List reads and drops what comes before after: Azure can't start anywhere else. It
-// tells of each page that is dropped.
-func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		pages := s.client.NewListBlobsFlatPager(&container.ListBlobsFlatOptions{Prefix: &prefix})
-		for pages.More() {
-			page, err := pages.NextPage(ctx)
-			if err != nil {
-				yield("", meaning(err))
-				return
-			}
-			told := false
-			if page.Segment != nil {
-				for _, item := range page.Segment.BlobItems {
-					if item.Name == nil || *item.Name <= after {
-						continue
-					}
-					if told = true; !yield(*item.Name, nil) {
-						return
-					}
-				}
-			}
-			if !told && pages.More() && !yield("", nil) {
-				return
-			}
-		}
-	}
-}
-
 func (s *azureStore) Delete(ctx context.Context, key string) error {
 	_, err := s.client.NewBlobClient(key).Delete(ctx, nil)
-	return meaning(err)
+	return objectMeaning(err)
 }
 
 // Close ends the connections.

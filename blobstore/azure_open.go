@@ -1,6 +1,7 @@
 package blobstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -22,8 +23,23 @@ func openAzure(u *url.URL) (Raw, error) {
 	if err := azureParams(&service, u.Query()); err != nil {
 		return nil, err
 	}
+	s := &azureStore{transport: newTransport()}
+	key, connection := os.Getenv("AZURE_STORAGE_KEY"), cmp.Or(os.Getenv("AZURE_STORAGE_CONNECTION_STRING"), os.Getenv("AZURE_STORAGEBLOB_CONNECTIONSTRING"))
+	inURL := u.Query().Get("storage_account")
+	if cmp.Or(inURL, os.Getenv("AZURE_STORAGE_ACCOUNT")) == "" {
+		key = "" // an account that only a connection string names is reached as that says
+	}
+	if key == "" && service.SASToken == "" && connection != "" {
+		if err := s.openConnection(connection, inURL, u.Host); err != nil {
+			return nil, err
+		}
+		return s, nil
+	}
 	if service.AccountName == "" {
 		return nil, fmt.Errorf("%w: no account: set AZURE_STORAGE_ACCOUNT, or add ?storage_account=NAME", ErrURL)
+	}
+	if fromEnv.AccountName == "" {
+		fromEnv.AccountName = service.AccountName // the environment's token is for the URL's account then
 	}
 	at, err := azureblob.NewServiceURL(&service)
 	if err != nil {
@@ -36,8 +52,7 @@ func openAzure(u *url.URL) (Raw, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &azureStore{transport: newTransport()}
-	if s.client, err = s.open(containerURL, u.Host, service.SASToken); err != nil {
+	if s.client, err = s.open(containerURL, service.AccountName, key, service.SASToken); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -60,6 +75,9 @@ func azureParams(o *azureblob.ServiceURLOptions, q url.Values) error {
 		case "protocol":
 			o.Protocol = value
 		case "storage_account":
+			if strings.ContainsAny(value, `/\?#@:`) { // it becomes part of a host name
+				return fmt.Errorf("%w: storage_account=%q: want the account's name, not a URL", ErrURL, value)
+			}
 			o.AccountName = value
 		case "cdn":
 			o.IsCDN, err = strconv.ParseBool(value)
@@ -94,22 +112,33 @@ func sameOrigin(fromEnv *azureblob.ServiceURLOptions, at azureblob.ServiceURL) e
 	return nil
 }
 
-// open finds credentials: an account's key, a SAS token, a connection string, or
-// those of azidentity's default chain, in this order.
-func (s *azureStore) open(at, name, sasToken string) (*container.Client, error) {
-	o := policy.ClientOptions{
-		Transport: s.transport,
-		Retry:     policy.RetryOptions{MaxRetries: -1}, // ours is the only loop
-		Telemetry: policy.TelemetryOptions{ApplicationID: agent},
+func (s *azureStore) clientOptions() *container.ClientOptions {
+	return &container.ClientOptions{ClientOptions: policy.ClientOptions{
+		Transport:       s.transport,
+		Retry:           policy.RetryOptions{MaxRetries: -1}, // ours is the only loop
+		Telemetry:       policy.TelemetryOptions{ApplicationID: agent},
+		PerCallPolicies: []policy.Policy{startFromPolicy{}},
+	}}
+}
+
+// openConnection opens a container by a connection string. account is the one that
+// the URL names, if any.
+func (s *azureStore) openConnection(connection, account, name string) (err error) {
+	for part := range strings.SplitSeq(connection, ";") {
+		if other, ok := strings.CutPrefix(part, "AccountName="); ok && account != "" && other != account {
+			return fmt.Errorf("%w: storage_account=%s, but the connection string in the environment is for the account %q", ErrURL, account, other)
+		}
 	}
-	options := &container.ClientOptions{ClientOptions: o}
-	account, key := os.Getenv("AZURE_STORAGE_ACCOUNT"), os.Getenv("AZURE_STORAGE_KEY")
-	connection := os.Getenv("AZURE_STORAGE_CONNECTION_STRING")
-	if connection == "" {
-		connection = os.Getenv("AZURE_STORAGEBLOB_CONNECTIONSTRING")
-	}
+	s.client, err = container.NewClientFromConnectionString(connection, name, s.clientOptions())
+	return err
+}
+
+// open opens a container with the account's key, a SAS token, or the credentials of
+// azidentity's default chain, in this order.
+func (s *azureStore) open(at, account, key, sasToken string) (*container.Client, error) {
+	options := s.clientOptions()
 	switch {
-	case account != "" && key != "":
+	case key != "":
 		cred, err := azblob.NewSharedKeyCredential(account, key)
 		if err != nil {
 			return nil, fmt.Errorf("AZURE_STORAGE_KEY: %w", err)
@@ -117,9 +146,8 @@ func (s *azureStore) open(at, name, sasToken string) (*container.Client, error) 
 		return container.NewClientWithSharedKeyCredential(at, cred, options)
 	case sasToken != "":
 		return container.NewClientWithNoCredential(at, options)
-	case connection != "":
-		return container.NewClientFromConnectionString(connection, name, options)
 	}
+	o := options.ClientOptions
 	o.Retry = policy.RetryOptions{} // a token is worth the SDK's own patience
 	cred, err := azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: o})
 	if err != nil {

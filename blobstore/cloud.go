@@ -20,7 +20,8 @@ import (
 // nothing is to guess it from the bytes.
 const contentType = "application/octet-stream"
 
-// cloud is a store behind gocloud: memory, and, in tests, files by way of our driver.
+// cloud is a store behind a gocloud driver whose error codes we trust: memory, and, in
+// tests, files by way of our driver. For any other driver, see [foreign].
 type cloud struct{ bucket *blob.Bucket }
 
 // Create goes through Upload: WriteAll hashes twice.

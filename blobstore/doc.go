@@ -2,7 +2,9 @@
 //
 // A [Bucket] has four operations: conditional create, ranged read, ordered list
 // and delete. [Open] supports file, s3, gs, azblob and mem URLs, in gocloud's
-// syntax. Any other store can implement [Raw]. The providers' SDKs are configured
+// syntax, and any scheme that the program has registered with gocloud. [FromGoCloud]
+// takes a program's own *blob.Bucket. Any other store can implement [Raw].
+// The SDKs of the built-in providers are configured
 // so that they never retry a request, copy an object, or outlive Close.
 //
 // # Guarantees

@@ -8,6 +8,8 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 )
 
@@ -29,6 +31,9 @@ func OpenRawForTest(t *testing.T, url string) Raw {
 
 // RawForTest is the store below a bucket.
 func RawForTest(b *Bucket) Raw { return b.raw }
+
+// S3OptionsForTest are those of the client below a bucket of S3.
+func S3OptionsForTest(b *Bucket) s3.Options { return b.raw.(*s3Store).client.Options() }
 
 // TrustForTest makes a bucket of S3 trust a test's server.
 func TrustForTest(b *Bucket, server *httptest.Server) {

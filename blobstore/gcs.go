@@ -38,11 +38,11 @@ func (s *gcsStore) Create(ctx context.Context, key string, parts [][]byte) error
 	req.Header.Set("User-Agent", agent)
 	res, err := s.http.Do(req)
 	if err != nil {
-		return err
+		return meaning(err)
 	}
 	defer googleapi.CloseBody(res)
 	if err := googleapi.CheckResponse(res); err != nil {
-		return meaning(err)
+		return createMeaning(ctx, s, key, err)
 	}
 	_, err = io.Copy(io.Discard, res.Body) // frees the connection for the next
 	return err
@@ -55,15 +55,23 @@ func (s *gcsStore) ReadRange(ctx context.Context, key string, offset, length int
 	}
 	call := s.service.Objects.Get(s.bucket, key).Context(ctx)
 	call.Header().Set("Range", r)
+	size := func() (int64, error) {
+		o, err := s.service.Objects.Get(s.bucket, key).Context(ctx).Fields("size").Do()
+		if err != nil {
+			return 0, err
+		}
+		return int64(o.Size), nil
+	}
 	res, err := call.Download()
+	if a, ok := answerOf(err); ok && a.status == http.StatusNotFound && a.code == "" {
+		// The error of a download has no documented form, and emulators send a bare
+		// 404. The error for the object's metadata is always JSON.
+		if _, err = size(); err == nil {
+			res, err = call.Download() // it may have been created in between
+		}
+	}
 	if err != nil {
-		return pastEnd(err, offset, func() (int64, error) {
-			o, err := s.service.Objects.Get(s.bucket, key).Context(ctx).Fields("size").Do()
-			if err != nil {
-				return 0, err
-			}
-			return int64(o.Size), nil
-		})
+		return pastEnd(err, offset, size)
 	}
 	return readBody(ctx, res.Body, res.Header.Get("Content-Range"), res.ContentLength, offset, length)
 }
@@ -94,7 +102,7 @@ func (s *gcsStore) List(ctx context.Context, prefix, after string) iter.Seq2[str
 }
 
 func (s *gcsStore) Delete(ctx context.Context, key string) error {
-	return meaning(s.service.Objects.Delete(s.bucket, key).Context(ctx).Do())
+	return objectMeaning(s.service.Objects.Delete(s.bucket, key).Context(ctx).Do())
 }
 
 // Close ends the connections.

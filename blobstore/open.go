@@ -25,6 +25,9 @@ var ErrURL = errors.New("bad bucket URL")
 //	azblob://CONTAINER
 //	mem://                        in memory, a new one each time, for tests
 //
+// Any other scheme opens if the program has registered it with gocloud's
+// blob.DefaultURLMux; see [FromGoCloud] for what the driver must do.
+//
 // With ?prefix=a/b/ all keys live under that prefix, which must end in "/". The
 // other parameters and the credentials are those of gocloud.dev/blob; unknown
 // ones are refused. (rate_limiter_capacity has no effect: it is for retries of the
@@ -78,8 +81,10 @@ func openRaw(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 		return filebucket.Open(filepath.FromSlash(u.Path))
 	case "mem":
 		return &cloud{bucket: memblob.OpenBucket(&memblob.Options{NoMD5: true})}, nil
+	case "s3", "gs", "azblob":
+		return openCloud(ctx, u, log)
 	}
-	return openCloud(ctx, u, log)
+	return openRegistered(ctx, u)
 }
 
 // openCloud opens a store with a client of our own: gocloud's openers leave the

@@ -69,12 +69,12 @@ func readBody(ctx context.Context, body io.ReadCloser, contentRange string, cont
 func pastEnd(err error, offset int64, size func() (int64, error)) ([]byte, int64, error) {
 	a, ok := answerOf(err)
 	if !ok || a.status != http.StatusRequestedRangeNotSatisfiable {
-		return nil, 0, meaning(err)
+		return nil, 0, objectMeaning(err)
 	}
 	n, perr := strconv.ParseInt(strings.TrimPrefix(a.header.Get("Content-Range"), "bytes */"), 10, 64)
 	if perr != nil {
 		if n, perr = size(); perr != nil {
-			return nil, 0, fmt.Errorf("%w; and its size: %w", err, meaning(perr))
+			return nil, 0, fmt.Errorf("%w; and its size: %w", err, objectMeaning(perr))
 		}
 	}
 	if offset < n {

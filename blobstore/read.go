@@ -2,8 +2,10 @@ package blobstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
@@ -68,6 +70,10 @@ func (b *Bucket) readChecked(ctx context.Context, key string, offset, length int
 	return data, size, nil
 }
 
+// errOrder ends a listing for good: a retry from the last key on would leave out
+// the keys that came too late, and the listing would look whole.
+var errOrder = errors.New("out of order")
+
 // List yields the keys that start with prefix and are greater than after, in
 // byte order, without an end but theirs. It reads ahead of its consumer by at
 // most a page. A step that fails is retried from the last key on, up to
@@ -88,7 +94,7 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[strin
 			if next != last {
 				last, a.made = next, 1
 			}
-			if final(err) || a.spent(ctx, err) {
+			if final(err) || errors.Is(err, errOrder) || a.spent(ctx, err) {
 				yield("", fmt.Errorf("list %s: %d attempts after key %q: %w", prefix, a.made, last, givenUp(err)))
 				return
 			}
@@ -121,12 +127,12 @@ func (b *Bucket) listOnce(ctx context.Context, a *attempts, prefix, after string
 			err = blame(ctx, lerr)
 			break
 		}
-		if key == "" {
+		if key == "" || strings.HasSuffix(key, "/") { // progress, or a folder that a console has made
 			timer.Reset(limit)
 			continue
 		}
 		if key <= last {
-			err = fmt.Errorf("the store lists %q after %q, out of order", key, last)
+			err = fmt.Errorf("the store lists %q after %q, %w", key, last, errOrder)
 			break
 		}
 		timer.Stop()

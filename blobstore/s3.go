@@ -2,8 +2,12 @@ package blobstore
 
 import (
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
 	"iter"
+	"net/http"
+	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
@@ -19,14 +23,38 @@ type s3Store struct {
 	sse    types.ServerSideEncryption // "": as the bucket has it
 	kmsKey *string
 	trails bool // creates end with a checksum of the SDK's
+
+	needsMD5 atomic.Bool // the bucket takes a create only with Content-MD5
 }
 
 // Create is one PutObject, whose body is sent from where it is: gocloud's upload
 // would copy it.
+//
+// A bucket with Object Lock and a default retention demands a checksum. Asking the
+// bucket for its configuration would need another permission, so the first refusal
+// tells: the create is sent again with one, and so are all later ones.
 func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error {
+	withMD5 := s.needsMD5.Load()
+	err := s.put(ctx, key, parts, withMD5)
+	if !withMD5 && mayNeedChecksum(err) {
+		if err = s.put(ctx, key, parts, true); !mayNeedChecksum(err) {
+			s.needsMD5.Store(true)
+		}
+	}
+	return meaning(err)
+}
+
+// mayNeedChecksum reports whether a create was refused as S3 and compatible stores
+// refuse one without a checksum. Nothing was stored then.
+func mayNeedChecksum(err error) bool {
+	a, ok := answerOf(err)
+	return ok && a.status == http.StatusBadRequest && (a.code == "InvalidRequest" || a.code == "MissingContentMD5")
+}
+
+func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 bool) error {
 	ctx, sending := withBodies(ctx)
 	defer sending.wait()
-	_, err := s.client.PutObject(ctx, &s3.PutObjectInput{
+	in := &s3.PutObjectInput{
 		Bucket:               &s.bucket,
 		Key:                  &key,
 		Body:                 newPartsReader(parts),
@@ -35,8 +63,16 @@ func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error 
 		IfNoneMatch:          aws.String("*"),
 		ServerSideEncryption: s.sse,
 		SSEKMSKeyId:          s.kmsKey,
-	}, s.unsigned)
-	return meaning(err)
+	}
+	if withMD5 { // the one checksum that every store with Object Lock takes
+		sum := md5.New()
+		for _, p := range parts {
+			sum.Write(p)
+		}
+		in.ContentMD5 = aws.String(base64.StdEncoding.EncodeToString(sum.Sum(nil)))
+	}
+	_, err := s.client.PutObject(ctx, in, s.unsigned)
+	return err
 }
 
 // unsigned leaves the hash of the body out where TLS guards it. Over plain HTTP
@@ -81,6 +117,10 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				yield("", meaning(err))
 				return
 			}
+			if page.IsTruncated == nil && page.Name == nil && page.KeyCount == nil && len(page.Contents) == 0 {
+				yield("", errNoListing)
+				return
+			}
 			for _, o := range page.Contents {
 				if key := aws.ToString(o.Key); key > after && !yield(key, nil) {
 					return
@@ -100,7 +140,7 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 // Delete does not look first whether the object is there, as gocloud would.
 func (s *s3Store) Delete(ctx context.Context, key string) error {
 	_, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: &key})
-	return meaning(err)
+	return objectMeaning(err)
 }
 
 // Close ends the connections.

@@ -2,6 +2,8 @@ package blobstore
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
@@ -9,8 +11,12 @@ import (
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 	"github.com/aws/smithy-go/logging"
 	gcaws "gocloud.dev/aws"
 )
@@ -22,8 +28,8 @@ const agent = "wpd"
 const s3Params = "region endpoint hostname_immutable use_path_style s3ForcePathStyle disable_https accelerate dualstack fips " +
 	"profile role anonymous ssetype kmskeyid rate_limiter_capacity request_checksum_calculation response_checksum_validation awssdk"
 
-// openS3 opens a bucket of S3. Unless its parameters ask for the SDK's checksums,
-// there are none: ours cover the bytes from the writer to the reader.
+// openS3 opens a bucket of S3. It has a transport of its own, which takes the
+// certificates of AWS_CA_BUNDLE or the profile's ca_bundle from the SDK's.
 func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 	q := u.Query()
 	s := &s3Store{transport: newTransport(), bucket: u.Host}
@@ -48,21 +54,60 @@ func openS3(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
 	if id := take(q, "kmskeyid"); id != "" {
 		s.kmsKey = &id
 	}
-	s.trails = strings.EqualFold(q.Get("request_checksum_calculation"), "when_supported")
-	for _, name := range []string{"request_checksum_calculation", "response_checksum_validation"} {
-		if !q.Has(name) {
-			q.Set(name, "when_required")
-		}
-	}
-	cfg, err := gcaws.V2ConfigFromURLParams(ctx, q)
+	cfg, err := s3Config(ctx, q)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrURL, err)
 	}
-	if cfg.Region == "" {
-		return nil, fmt.Errorf("%w: no region: add ?region=NAME, or set AWS_REGION; any name does for a server that has no regions", ErrURL)
+	s.trails = cfg.RequestChecksumCalculation == aws.RequestChecksumCalculationWhenSupported
+	if c, ok := cfg.HTTPClient.(*awshttp.BuildableClient); ok {
+		if sdk := c.GetTransport().TLSClientConfig; sdk != nil && sdk.RootCAs != nil {
+			s.http.TLSClientConfig = &tls.Config{RootCAs: sdk.RootCAs}
+		}
 	}
 	s.client = s3.NewFromConfig(cfg, options...)
 	return s, nil
+}
+
+// s3Config loads the SDK's configuration. The parameters win over the environment,
+// and that over the profile.
+func s3Config(ctx context.Context, q url.Values) (aws.Config, error) {
+	// gocloud would drop all other settings when it assumes a role.
+	hasRole, role := q.Has("role"), take(q, "role")
+	if hasRole && !strings.HasPrefix(role, "arn:") {
+		return aws.Config{}, fmt.Errorf("role=%q: want an ARN, like arn:aws:iam::123456789012:role/NAME", role)
+	}
+	cfg, err := gcaws.V2ConfigFromURLParams(ctx, q)
+	if err != nil {
+		return aws.Config{}, err
+	}
+	if cfg.Region == "" {
+		return aws.Config{}, errors.New("no region: add ?region=NAME, or set AWS_REGION; any name does for a server that has no regions")
+	}
+	if hasRole {
+		forSTS := cfg.Copy()
+		//lint:ignore SA1019 gocloud puts endpoint= there, which is the bucket's and not that of STS
+		forSTS.EndpointResolverWithOptions = nil
+		cfg.Credentials = aws.NewCredentialsCache(stscreds.NewAssumeRoleProvider(sts.NewFromConfig(forSTS), role))
+	}
+
+	// The SDK's checksums are off unless the user asks for them: ours cover the bytes
+	// from the writer to the reader.
+	requests, responses := q.Has("request_checksum_calculation"), q.Has("response_checksum_validation")
+	for _, source := range cfg.ConfigSources {
+		switch c := source.(type) {
+		case config.EnvConfig:
+			requests, responses = requests || c.RequestChecksumCalculation != 0, responses || c.ResponseChecksumValidation != 0
+		case config.SharedConfig:
+			requests, responses = requests || c.RequestChecksumCalculation != 0, responses || c.ResponseChecksumValidation != 0
+		}
+	}
+	if !requests {
+		cfg.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
+	}
+	if !responses {
+		cfg.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
+	}
+	return cfg, nil
 }
 
 // s3Flags takes the parameters that are yes or no from q.

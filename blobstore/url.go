@@ -66,7 +66,7 @@ func checkForm(u *url.URL) error {
 	case "":
 		return errors.New("no scheme: want file:///path, s3://, gs://, azblob:// or mem://")
 	default:
-		return fmt.Errorf("unknown scheme %q: want file, s3, gs, azblob or mem", u.Scheme)
+		return checkRegistered(u.Scheme)
 	}
 	return nil
 }

@@ -73,11 +73,14 @@ func refuse(w http.ResponseWriter, r *http.Request, f Fault) {
 		h.Set("Retry-After", f.RetryAfter)
 	}
 	var body string
-	switch who {
-	case gcs:
+	switch {
+	case f.Page != "":
+		h.Set("Content-Type", "text/html")
+		body = f.Page
+	case who == gcs:
 		h.Set("Content-Type", "application/json; charset=UTF-8")
 		body = fmt.Sprintf(`{"error":{"code":%d,"message":%q,"errors":[{"message":%q,"domain":"global","reason":%q}]}}`, f.Status, message, message, code)
-	case azure:
+	case who == azure:
 		h.Set("X-Ms-Error-Code", code)
 		fallthrough
 	default:

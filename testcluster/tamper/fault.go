@@ -79,6 +79,7 @@ type Fault struct {
 
 	Status     int           // of Refuse and Lie; 0: 503 and 412
 	Code       string        // the provider's name for it; empty: the usual one for Status
+	Page       string        // of Refuse and Lie: an HTML body in place of the provider's error, as a proxy would send
 	RetryAfter string        // the header of that name, in seconds, of Refuse and Lie; empty: none
 	Delay      time.Duration // of Late and Slow; 0: until Release
 	Bytes      int           // of Short, Tear and Flip; 0: one

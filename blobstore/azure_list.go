@@ -1,0 +1,94 @@
+package blobstore
+
+import (
+	"context"
+	"iter"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+)
+
+// List asks the service to start at after. A server may ignore or refuse that; then
+// the earlier keys are read and dropped, and each page of them yields an empty key.
+func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		options := &container.ListBlobsFlatOptions{Prefix: &prefix, Include: container.ListBlobsInclude{Metadata: true}}
+		startFrom := ""
+		if after > prefix && strings.HasPrefix(after, prefix) { // it must lie within the prefix
+			startFrom = after
+		}
+		for more := true; more; {
+			page, err := s.client.NewListBlobsFlatPager(options).NextPage(context.WithValue(ctx, startFromKey{}, startFrom))
+			if a, ok := answerOf(err); ok && a.status == http.StatusBadRequest && startFrom != "" {
+				startFrom = ""
+				continue
+			}
+			if err == nil && page.Segment == nil && page.ContainerName == nil {
+				err = errNoListing
+			}
+			if err != nil {
+				yield("", meaning(err))
+				return
+			}
+			options.Marker, more = page.NextMarker, page.NextMarker != nil && *page.NextMarker != ""
+			keys := azureKeys(page.Segment, after)
+			if len(keys) == 0 && more {
+				keys = []string{""}
+			}
+			for _, key := range keys {
+				if !yield(key, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// azureKeys returns the keys of a page's objects that are greater than after.
+//
+// A hierarchical namespace lists a/b before a-b, so the page is sorted. wpd's own keys
+// have the same order either way; if others are out of order across two pages,
+// [Bucket.List] fails.
+func azureKeys(page *container.BlobFlatListSegment, after string) (keys []string) {
+	if page == nil {
+		return nil
+	}
+	for _, item := range page.BlobItems {
+		if item.Name != nil && *item.Name > after && !azureDirectory(item) {
+			keys = append(keys, *item.Name)
+		}
+	}
+	slices.Sort(keys)
+	return keys
+}
+
+// azureDirectory reports whether a listed blob is a directory of a hierarchical
+// namespace, or the marker that file system drivers store for one in a flat namespace.
+func azureDirectory(item *container.BlobItem) bool {
+	if p := item.Properties; p != nil && p.ResourceType != nil {
+		return *p.ResourceType == "directory"
+	}
+	for name, value := range item.Metadata {
+		if strings.EqualFold(name, "hdi_isfolder") && value != nil && strings.EqualFold(*value, "true") {
+			return true
+		}
+	}
+	return false
+}
+
+type startFromKey struct{}
+
+// startFromPolicy adds the context's startFrom to a request before it is signed. The
+// SDK has ListBlobsFlatOptions.StartFrom, but its pager does not send it (azblob v1.8.0).
+type startFromPolicy struct{}
+
+func (startFromPolicy) Do(req *policy.Request) (*http.Response, error) {
+	if from, _ := req.Raw().Context().Value(startFromKey{}).(string); from != "" && req.Raw().URL.Query().Get("comp") == "list" {
+		req.Raw().URL.RawQuery += "&startFrom=" + strings.ReplaceAll(url.QueryEscape(from), "+", "%20")
+	}
+	return req.Next()
+}
