@@ -47,7 +47,7 @@ type BackupConfig struct {
 	To string
 	// From is the URL under which this process reaches the cluster's bucket; default the node's.
 	From string
-	// ToStore is used in place of To, for tests; the caller closes it.
+	// ToStore is used in place of To, for example from [blobstore.FromGoCloud]; the caller closes it.
 	ToStore *blobstore.Bucket
 	// Progress is called after every object, never from two goroutines. May be nil.
 	Progress func(BackupProgress)

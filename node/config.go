@@ -22,8 +22,13 @@ import (
 // unless the bucket is mem://).
 type Config struct {
 	// Bucket is the URL of the object store: file:///abs/path, s3://…,
-	// gs://…, azblob://…, or mem:// for trying things.
+	// gs://…, azblob://…, or mem:// for trying things. Any other scheme
+	// works if the program has registered it with gocloud.dev/blob.
 	Bucket string
+	// GoCloudBucket is the program's own *blob.Bucket, in place of Bucket. It
+	// is probed like any other; [blobstore.FromGoCloud] says what its driver
+	// must do. The caller closes it, after the node.
+	GoCloudBucket *blobstore.GoCloudBucket
 	// DataDir holds the node's own state: a few MB, no entries. It is made
 	// if it is not there, belongs to one node, and must not be copied. Empty
 	// only with mem://: then all is lost at Close.
@@ -142,7 +147,9 @@ func (c *Config) validate() error {
 		c.Registerer = r
 	}
 	switch {
-	case c.Bucket == "" && c.Store == nil:
+	case c.GoCloudBucket != nil && (c.Bucket != "" || c.Store != nil):
+		return errors.New("two buckets: GoCloudBucket is used in place of Bucket and Store, so leave those empty")
+	case c.Bucket == "" && c.Store == nil && c.GoCloudBucket == nil:
 		return errors.New("no bucket: give its URL, for example file:///var/lib/wpd/objects")
 	case c.DataDir == "" && c.Store == nil && !strings.HasPrefix(c.Bucket, "mem:"):
 		return errors.New("no data directory: a node keeps its own state there; only mem:// needs none")
@@ -162,11 +169,11 @@ func (c *Config) validate() error {
 
 func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore func() error, err error) {
 	b, closeStore = c.Store, func() error { return nil }
-	if b == nil {
-		b, err = blobstore.Open(ctx, c.Bucket, blobstore.Options{
-			RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, Logger: c.Logger, Registerer: c.Registerer,
-		})
-		if err != nil {
+	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, Logger: c.Logger, Registerer: c.Registerer}
+	if c.GoCloudBucket != nil {
+		b = blobstore.FromGoCloud(c.GoCloudBucket, opts)
+	} else if b == nil {
+		if b, err = blobstore.Open(ctx, c.Bucket, opts); err != nil {
 			return nil, nil, err
 		}
 		closeStore = b.Close

@@ -38,7 +38,8 @@ type RecoverConfig struct {
 	// Alive tells whether a node of the cluster answers at a gRPC address. nil:
 	// nobody is asked.
 	Alive func(ctx context.Context, cluster, addr string) bool
-	// Store is used in place of Bucket, for tests; the caller closes it.
+	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
+	// the caller closes it.
 	Store *blobstore.Bucket
 	// Progress is called now and then. May be nil.
 	Progress func(offline.Progress)
