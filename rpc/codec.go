@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Codec is gRPC's protobuf codec, but for the two messages that carry batches:
-// *AppendFrame travels as an AppendRequest and *ReadFrame as a ReadResponse,
+// Codec is gRPC's protobuf codec, but for the messages that carry batches: *AppendFrame travels
+// as an AppendRequest, *ReadFrame as a ReadResponse and *JournalFrame as a ReplicateRequest,
 // without copying the batches into a message and out of it. They are valid
 // protobuf, and mean what protobuf would read; but for the place of ready_bytes,
 // which goes before the data, they are the same bytes. Either end may use plain
@@ -28,6 +28,8 @@ func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 		return m.marshal(), nil
 	case *ReadFrame:
 		return m.marshal()
+	case *JournalFrame:
+		return m.marshal(), nil
 	case proto.Message:
 		return marshalProto(m)
 	}
@@ -41,6 +43,8 @@ func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 		m.unmarshal(data)
 		return nil
 	case *ReadFrame:
+		return m.unmarshal(data)
+	case *JournalFrame:
 		return m.unmarshal(data)
 	case proto.Message:
 		return unmarshalProto(data, m)

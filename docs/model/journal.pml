@@ -4,14 +4,15 @@
  * The writer has three records. Records 1 and 2 make fragment 1, and record 3
  * makes fragment 2. There is no clock and no lease: a sealer may begin at any
  * time, and the writer may continue at any later time. The bucket loses nothing
- * here; chain.pml covers that.
+ * here; chain.pml covers that. A power loss is a pause, because a member keeps
+ * nothing that is not synced.
  */
 #define RECORDS 3
 #define FRAGMENTS 2
 #define FIRST(n) (n == 1 -> 1 : n + 1) /* the first record of fragment n */
 #define LAST(n) (n == 0 -> 0 : n + 1)
 #ifndef FAULTS
-#define FAULTS 1 /* journals that are wiped or damaged, and power losses */
+#define FAULTS 1 /* journals that are wiped or damaged */
 #endif
 
 /* A journal holds the records up to synced, except those of dropped fragments. */
@@ -19,7 +20,7 @@
 #define OPEN 1
 #define FENCED 2
 #define BROKEN 3 /* wiped or damaged, and the member knows it */
-byte state[3], written[3], synced[3], dropped[3];
+byte state[3], synced[3], dropped[3];
 byte faults = FAULTS;
 
 /* The writer. heard is what each member has acknowledged. */
@@ -52,8 +53,7 @@ byte sealedAt;
 
 /* The member's answer reaches the writer at once. A late one commits no more. */
 inline acknowledge(m, seq) {
-	heard[m] = MAX(heard[m], seq);
-	if :: !stopped -> acked = QUORUM :: else fi;
+	if :: !stopped -> heard[m] = MAX(heard[m], seq); acked = QUORUM :: else fi;
 	assert(KEPT);
 	REACHED(1 && acked == RECORDS && uploaded == 0)
 }
@@ -65,30 +65,30 @@ inline acknowledge(m, seq) {
 #endif
 
 #ifdef BUG_IGNORE_FENCE
-#define ACCEPTS(m) (state[m] == OPEN || state[m] == FENCED)
+#define ACCEPTS(m) (state[m] == OPEN || state[m] == FENCED || state[m] == ABSENT && ADMITTED)
 #else
-#define ACCEPTS(m) (state[m] == OPEN)
+#define ACCEPTS(m) (state[m] == OPEN || state[m] == ABSENT && ADMITTED)
 #endif
 
 inline empty_journal(m, to) {
-	state[m] = to; written[m] = 0; synced[m] = 0; dropped[m] = 0
+	state[m] = to; synced[m] = 0; dropped[m] = 0
 }
 
 proctype member(byte m) {
 	do
-	:: d_step { state[m] == ABSENT && ADMITTED -> state[m] = OPEN }
-	:: d_step { ACCEPTS(m) && written[m] == synced[m] && written[m] < RECORDS ->
-		written[m]++;
+	/* The write and its fsync are one step, because nothing may depend on the write alone. */
+	:: d_step { ACCEPTS(m) && synced[m] < RECORDS ->
+		if :: state[m] == ABSENT -> state[m] = OPEN :: else fi;
+		synced[m]++; acknowledge(m, synced[m]) }
 #ifdef BUG_ACK_BEFORE_FSYNC
-		acknowledge(m, written[m])
+	:: d_step { ACCEPTS(m) && synced[m] < RECORDS -> acknowledge(m, synced[m] + 1) } /* then the power fails */
 #endif
-		}
-	:: d_step { ACCEPTS(m) && synced[m] < written[m] -> synced[m] = written[m]; acknowledge(m, synced[m]) }
 	/* It drops what is uploaded. If it lags, it restarts behind that. */
-	:: d_step { ACCEPTS(m) && written[m] == synced[m] && dropped[m] < uploaded ->
+	:: d_step { state[m] == OPEN && dropped[m] < uploaded ->
 		REACHED(2 && synced[m] < LAST(uploaded));
-		dropped[m] = uploaded; synced[m] = MAX(synced[m], LAST(uploaded)); written[m] = synced[m] }
-	:: d_step { faults > 0 && (state[m] == OPEN || state[m] == FENCED) -> faults--;
+		dropped[m] = uploaded; synced[m] = MAX(synced[m], LAST(uploaded)) }
+	/* The members are alike, so it is enough that the first can break. */
+	:: d_step { faults > 0 && m == 0 && (state[m] == OPEN || state[m] == FENCED) -> faults--;
 #ifdef BUG_LOST_IS_EMPTY
 		empty_journal(m, ABSENT)
 #else
@@ -96,7 +96,7 @@ proctype member(byte m) {
 #endif
 		}
 #ifdef BUG_DAMAGED_IS_INTACT
-	:: d_step { faults > 0 && synced[m] > LAST(dropped[m]) -> faults--; synced[m]--; written[m] = synced[m] }
+	:: d_step { faults > 0 && synced[m] > LAST(dropped[m]) -> faults--; synced[m]-- }
 #endif
 #ifdef BUG_FENCE_NOT_DURABLE
 	:: d_step { faults > 0 && state[m] == FENCED -> faults--; state[m] = OPEN }
@@ -104,14 +104,9 @@ proctype member(byte m) {
 #ifdef BUG_DELETE_EARLY
 	:: d_step { state[m] == FENCED -> empty_journal(m, ABSENT) }
 #else
-	:: d_step { committed && state[m] != ABSENT -> empty_journal(m, ABSENT) }
+	:: d_step { committed && m < 2 && state[m] != ABSENT -> empty_journal(m, ABSENT) } /* two make a majority */
 #endif
 	od
-}
-
-/* All nodes lose power. */
-active proctype power() {
-	d_step { faults > 0 -> faults--; stopped = true; written[0] = synced[0]; written[1] = synced[1]; written[2] = synced[2] }
 }
 
 #ifdef BUG_UPLOAD_BEFORE_COMMIT
@@ -135,14 +130,14 @@ active proctype writer() {
 	od
 }
 
-/* The fence is durable before the member answers, and includes a write in progress. */
+/* The fence is durable before the member answers. */
 inline fence(m) {
 	asked = asked | (1 << m);
 	if
 	:: state[m] != BROKEN ->
 		REACHED(3 && state[m] == ABSENT && !committed);
 		REACHED(4 && state[m] == ABSENT && committed);
-		state[m] = FENCED; synced[m] = written[m]; intact++;
+		state[m] = FENCED; intact++;
 #ifdef BUG_FIRST_ANSWER
 		if :: intact == 1 -> last = synced[m]; from = dropped[m] :: else fi
 #else
@@ -167,10 +162,10 @@ proctype sealer(bit me) {
 	/* A live writer stops acknowledging and seals from its own memory. */
 	:: atomic { me == 0 && asked == 0 && !stopped ->
 #ifndef BUG_SEAL_WHILE_ACKING
-		stopped = true;
+		stopped = true; heard[0] = 0; heard[1] = 0; heard[2] = 0;
 #endif
 		asked = 7; intact = 2; from = uploaded;
-		if :: last = MAX(MAX(MAX(written[0], written[1]), written[2]), acked) :: last = RECORDS fi }
+		if :: last = MAX(MAX(MAX(synced[0], synced[1]), synced[2]), acked) :: last = RECORDS fi }
 	:: atomic { intact == 2 -> asked = 0; intact = 0; n = 1; break }
 	od;
 
