@@ -59,6 +59,15 @@ type Config struct {
 	// CacheDirBytes bounds the files in CacheDir, 1 MiB to 2 TiB; default 10 GiB.
 	CacheDirBytes int64
 
+	// JournalDir holds the journals of logs with durability journal. It is made if it is
+	// not there, and must not be inside a file:// bucket. Default: "journal" in DataDir.
+	JournalDir string
+	// JournalCopies is how many nodes keep a journal of what this node writes: 3, the
+	// default, or 1. With 1, an acknowledged entry is on this node's disk alone until it is uploaded.
+	JournalCopies int
+	// JournalBytes bounds the file of one journal, 128 MiB to 4 GiB; default 256 MiB.
+	JournalBytes int64
+
 	// MinFree is how many bytes must be free on the disk of DataDir: with fewer,
 	// the node takes no appends and no logs, and leads no more than it must,
 	// until there is space. Default 256 MiB, negative: any number will do.
@@ -160,6 +169,9 @@ func (c *Config) validate() error {
 	}
 	if _, ok := c.Registerer.(prometheus.Gatherer); !ok && c.HTTPListen != "" {
 		return fmt.Errorf("metrics can't be served: the registerer is a %T, and no prometheus.Gatherer", c.Registerer)
+	}
+	if err := c.validateJournals(); err != nil {
+		return err
 	}
 	if err := c.validateDiskCache(); err != nil {
 		return err

@@ -23,7 +23,9 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 	}
 	if n.service != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.writerAddr, true
-		c.Register = peer.Register(c.ClusterID, &handlers{member: m, here: n.here})
+		c.Register = both(
+			peer.Register(c.ClusterID, &handlers{member: m, here: n.here}),
+			peer.RegisterJournals(c.ClusterID, m.Identity(), n.localJournals))
 	}
 	n.server, err = server.New(c)
 	if err != nil {
@@ -69,5 +71,13 @@ func (n *Node) flushUntil(ctx context.Context, done <-chan struct{}) {
 			tick.Stop()
 			return
 		}
+	}
+}
+
+// both returns a function that calls a and b.
+func both[T any](a, b func(T)) func(T) {
+	return func(v T) {
+		a(v)
+		b(v)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/internal/gc"
+	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/retention"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
@@ -44,6 +45,9 @@ type Node struct {
 	job       exclusiveJob
 	check     storeCheck
 
+	journals     *journal.Store
+	journalsOpen chan struct{} // closed once journals is set
+
 	measurements measurements
 	collector    collector
 	requests     requestHistory
@@ -74,6 +78,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
 	n := &Node{cfg: c, started: time.Now(), ready: make(chan struct{}), measurements: measurements{swept: make(chan struct{})}}
+	n.journalsOpen = make(chan struct{})
 	n.collector.init(n)
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
@@ -160,6 +165,9 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	}
 	logs := c.Log
 	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
+		return err
+	}
+	if _, err = n.openJournals(); err != nil {
 		return err
 	}
 	if n.peers != nil {

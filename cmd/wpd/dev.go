@@ -84,7 +84,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	}
 	n := &d.Node
 	n.Bucket, n.DataDir = connect.FileURL(d.objects), filepath.Join(d.dir, "node")
-	n.AllowBench, n.Reflection = true, true
+	n.AllowBench, n.Reflection, n.JournalCopies = true, true, 1
 	d.Derive()
 	d.NoteFlags(cmd)
 	w := cmd.ErrOrStderr()

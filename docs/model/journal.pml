@@ -125,7 +125,7 @@ active proctype writer() {
 	:: d_step { !stopped && started < FRAGMENTS && UPLOADABLE(started + 1) -> started++ }
 	:: LAND(1)
 	:: LAND(2)
-	/* A recovered fragment in its place ends the writer's uploads. */
+	/* The real writer stops at any recovered fragment; this one only at a final one. */
 	:: d_step { uploaded < started && obj[uploaded + 1] == FRAG -> uploaded++ }
 	od
 }

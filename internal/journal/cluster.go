@@ -1,5 +1,14 @@
 package journal
 
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"path/filepath"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
 // Cluster is what a node's logs need to use journals.
 type Cluster struct {
 	// Store has this node's own journals.
@@ -17,4 +26,21 @@ func (c *Cluster) Members(identities []string) []Member {
 		members[i] = c.Member(identity)
 	}
 	return members
+}
+
+// Absent returns a member that cannot be reached. Its calls return err.
+func Absent(err error) Member { return absent{err} }
+
+type absent struct{ err error }
+
+func (a absent) Replicate(context.Context, fragment.Epoch, Source) error { return a.err }
+func (a absent) Fence(context.Context, fragment.Epoch) (Held, error)     { return Held{}, a.err }
+
+// DirName is the directory for journals within a data directory.
+const DirName = "journal"
+
+// Dir returns the Options.Dir of a node. journalDir may be empty. Each identity has its own
+// directory, so a node that was set up anew never takes the old node's files for its own.
+func Dir(journalDir, dataDir, identity string) string {
+	return filepath.Join(cmp.Or(journalDir, filepath.Join(dataDir, DirName)), url.PathEscape(identity))
 }

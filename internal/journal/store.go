@@ -21,6 +21,12 @@ import (
 const (
 	// MaxBytesDefault is the default of Options.MaxBytes.
 	MaxBytesDefault = 256 << 20
+	// MaxBytesMin is the least that an operator may set. A journal must have room for a whole
+	// fragment, which is uploaded only once it is committed. The smallest records take about
+	// seven times their size if each is synced alone.
+	MaxBytesMin = 128 << 20
+	// MaxBytesMax is the most that an operator may set.
+	MaxBytesMax = 4 << 30
 
 	suffix = ".journal"
 )
@@ -317,7 +323,7 @@ func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, e
 // create makes an empty file with a durable name.
 func (s *Store) create(path string) (d *disk, err error) {
 	err = s.opts.Write(func() error {
-		if err := s.makeDir(s.opts.Dir); err != nil {
+		if err := s.MakeDir(); err != nil {
 			return err
 		}
 		if d, err = s.openDisk(path, os.O_CREATE|os.O_TRUNC); err != nil {
@@ -330,6 +336,9 @@ func (s *Store) create(path string) (d *disk, err error) {
 	}
 	return d, err
 }
+
+// MakeDir creates the store's directory now, so that a bad one is noticed before it is needed.
+func (s *Store) MakeDir() error { return s.makeDir(s.opts.Dir) }
 
 // makeDir creates a directory and its parents. It syncs the name of one that exists too: the
 // process that created it may have died before it could.

@@ -211,6 +211,10 @@ func TestEveryFieldHasASetting(t *testing.T) {
 			v = "accept"
 		case "fragment_size":
 			v = "1MiB"
+		case "journal_copies":
+			v = "1"
+		case "journal_size":
+			v = "1GiB"
 		case "bootstrap_expect", "voters":
 			v = "5"
 		case "buffer", "receive_buffer":

@@ -4,6 +4,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/filelock"
+	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -55,6 +57,12 @@ func Open(ctx context.Context, bucket *blobstore.Bucket, c node.Config) (n *node
 	closers = append(closers, func() error { return os.RemoveAll(c.DataDir) })
 	if err := copyState(c.DataDir, dir); err != nil {
 		return nil, nil, fmt.Errorf("copy data directory %s: %w", dir, err)
+	}
+	// A node fences and deletes the journals of its earlier boots, so it must not see the real ones.
+	journals := os.DirFS(cmp.Or(c.JournalDir, filepath.Join(dir, journal.DirName)))
+	c.JournalDir = ""
+	if err := os.CopyFS(filepath.Join(c.DataDir, journal.DirName), journals); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, fmt.Errorf("copy the journals of %s: %w", dir, err)
 	}
 	memory, err := blobstore.Open(ctx, "mem://", blobstore.Options{})
 	if err != nil {

@@ -1,0 +1,40 @@
+package cluster
+
+import (
+	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/journal"
+)
+
+var keyJournals = []byte("wpd/journals")
+
+// JournalRegistry returns the list of the journals that a member's node has opened. It is kept
+// beside the node's identity, so one is never lost without the other. It is for package node.
+func JournalRegistry(m *Member) journal.Registry { return journalRegistry{m} }
+
+type journalRegistry struct{ m *Member }
+
+type journalList struct {
+	Version int              `json:"version"`
+	Chains  []fragment.Epoch `json:"chains"`
+}
+
+func (r journalRegistry) Load() ([]fragment.Epoch, error) {
+	var list journalList
+	err := raftstore.Guard(func() error {
+		_, err := getJSON(r.m.stores.Stable, keyJournals, &list)
+		return err
+	})
+	if err == nil && list.Version > recordVersion {
+		return nil, &VersionError{What: "the list of journals", Have: list.Version, Known: recordVersion}
+	}
+	return list.Chains, err
+}
+
+func (r journalRegistry) Save(chains []fragment.Epoch) error {
+	save := func() error { return setJSON(r.m.stores.Stable, keyJournals, journalList{recordVersion, chains}) }
+	if write := r.m.config.Write; write != nil {
+		return write(save)
+	}
+	return save()
+}

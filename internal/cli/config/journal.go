@@ -1,0 +1,16 @@
+package config
+
+import "github.com/wpd-io/wpd/internal/journal"
+
+func (s *Settings) journalGroup() group {
+	n := &s.Node
+	n.JournalCopies = 3
+	return group{"Journals", "Logs with durability `journal` are acknowledged from the nodes' disks, before their entries are in the bucket.", []*setting{
+		{key: "journal_dir", value: text(&n.JournalDir, "dir", "a directory; it is made if it is not there"), unset: "journal in the data directory",
+			help: "Directory for the journals, best on a disk with fast syncs. It holds acknowledged entries: move its content along if you change it, and never restore it from a copy."},
+		{key: "journal_copies", value: count(&n.JournalCopies, 1, 3),
+			help: "Number of nodes that keep a journal of what this node writes: 3, of which two must sync an entry, or 1 for a single node. With 1, the loss of the disk loses the entries that are not yet uploaded."},
+		{key: "journal_size", value: sizeOrDefault(&n.JournalBytes, journal.MaxBytesMin, journal.MaxBytesMax), unset: "256MiB",
+			help: "Maximum size of one journal's file. A node keeps its own journal and about two of other nodes. A file grows only as far as needed. When two of a writer's journals are full, its appends wait for the bucket. 0: the default."},
+	}}
+}
