@@ -315,3 +315,12 @@ func TestBoltFileDamaged(t *testing.T) {
 	t.Logf("%d pages, %d refused", len(whole)/page, failed)
 	require.NotZero(t, failed)
 }
+
+func TestHiddenFilesInANewDirectory(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, ".keep"), nil, 0o600))
+	require.NoError(t, os.Mkdir(filepath.Join(dir, ".snapshot"), 0o700))
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0o700))
+	require.NoError(t, open(t, dir, newBucket()).Close())
+	require.FileExists(t, filepath.Join(dir, ".keep"))
+}

@@ -62,3 +62,35 @@ func TestServeHelpGroupsFlags(t *testing.T) {
 		require.Len(t, regexp.MustCompile(`(?m)^  (-\w, |    )--`+f.Name+` `).FindAllString(help, -1), want, f.Name)
 	})
 }
+
+func TestConfigShowRefusesWhatServeRefuses(t *testing.T) {
+	dir := t.TempDir()
+	for flags, want := range map[string]string{
+		"--bucket /srv/wpd":                              "no scheme",
+		"--bucket file://" + dir + "/C#/x":               "%23",
+		"--bucket s3://wpd/path":                         "?prefix=",
+		"--cache-dir " + dir + "/objects/cache":          "inside the bucket",
+		"--cache-dir-size 1GiB":                          "cache_dir_size is set",
+		"--bootstrap --bootstrap-expect 3":               "contradicts",
+		"--bootstrap --voters 4":                         "want 3 or 5",
+		"--bootstrap-expect 5 --voters 3":                "only 3",
+		"--listen 0.0.0.0:0":                             "--insecure",
+		"--bootstrap --insecure --listen :0":             "advertise",
+		"--listen 127.0.0.1:1 --http-listen 127.0.0.1:1": "in use",
+	} {
+		args := strings.Fields("--bucket file://" + dir + "/objects --data-dir " + dir + "/node " + flags)
+		served, _, refusal := clitest.Run(append([]string{"serve"}, args...)...)
+		require.NotZero(t, served, flags)
+		require.Contains(t, refusal, want)
+		shown, _, stderr := clitest.Run(append([]string{"config", "show"}, args...)...)
+		require.Equal(t, served, shown, flags)
+		require.Equal(t, strings.ReplaceAll(refusal, "wpd serve", "wpd config show"), stderr)
+	}
+	made, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Empty(t, made)
+
+	code, _, stderr := clitest.Run("config", "show")
+	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "wpd serve would not start: no bucket")
+}

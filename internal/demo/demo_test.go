@@ -144,3 +144,12 @@ func TestAcks(t *testing.T) {
 	require.ErrorContains(t, a.add(&ingestAcked{Seq: 5, LSN: 5, Count: 2}), "line 6")
 	require.ErrorContains(t, a.add(&ingestAcked{Seq: 0, LSN: 1, Count: 1}), "line 0")
 }
+
+func TestSourceNeedsNoOtherProgram(t *testing.T) {
+	t.Setenv("PATH", "")
+	path := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, makeSource(t.Context(), path, 1000))
+	s, err := scanSource(path, "")
+	require.NoError(t, err)
+	require.EqualValues(t, 1000, s.lines)
+}

@@ -142,7 +142,13 @@ func (s *Settings) CheckRequired(cmd *cobra.Command) error {
 		return exit.Usagef(cmd, "no bucket: --bucket URL, WPD_BUCKET, or bucket in the file of settings; for example file:///var/lib/wpd/objects")
 	case s.Node.DataDir == "" && !strings.HasPrefix(s.Node.Bucket, "mem:"):
 		return exit.Usagef(cmd, "no data directory: --data-dir DIR, WPD_DATA_DIR, or data_dir in the file of settings; for example /var/lib/wpd/node")
-	case s.Node.CacheDirBytes != 0 && s.Node.CacheDir == "":
+	}
+	return nil
+}
+
+// CheckPairs refuses a setting that lacks the one it depends on.
+func (s *Settings) CheckPairs(cmd *cobra.Command) error {
+	if s.Node.CacheDirBytes != 0 && s.Node.CacheDir == "" {
 		return exit.Usagef(cmd, "cache_dir_size is set, but the disk cache has no directory: --cache-dir DIR, WPD_CACHE_DIR, or cache_dir in the file of settings")
 	}
 	return nil

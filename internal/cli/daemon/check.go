@@ -1,15 +1,21 @@
 package daemon
 
 import (
+	"cmp"
+
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/node"
 )
 
 // validate is the check of the settings that wpd serve and wpd config show share.
-func validate(c node.Config) error {
+func validate(cmd *cobra.Command, s *config.Settings) error {
+	if err := s.CheckPairs(cmd); err != nil {
+		return err
+	}
+	c := s.Config()
+	c.Bucket, c.DataDir = cmp.Or(c.Bucket, "mem://"), cmp.Or(c.DataDir, "unset") // CheckRequired reports these
 	err := OpenAdvice(c.Validate())
 	if code, _ := exit.Classify(err); err != nil && code == exit.Unexpected {
 		return exit.WithCode(exit.Usage, err)
@@ -26,12 +32,5 @@ func ShowSettings(cmd *cobra.Command, s *config.Settings) error {
 	if err := s.Print(cmd); err != nil {
 		return err
 	}
-	c := s.Config()
-	if c.Bucket == "" {
-		c.Bucket = "mem://"
-	}
-	if c.DataDir == "" {
-		c.DataDir = "unset"
-	}
-	return validate(c)
+	return validate(cmd, s)
 }

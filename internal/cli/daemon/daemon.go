@@ -33,7 +33,7 @@ func BindServe(cmd *cobra.Command) {
 		if err := s.CheckRequired(cmd); err != nil {
 			return err
 		}
-		if err := validate(s.Config()); err != nil {
+		if err := validate(cmd, s); err != nil {
 			return err
 		}
 		ctx := cmd.Context()

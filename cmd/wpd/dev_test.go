@@ -1,0 +1,48 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+)
+
+func TestDevDirIsNoURL(t *testing.T) {
+	t.Parallel()
+	d := newDevServer(t)
+	d.kill()
+	parent := t.TempDir()
+	d.dir = filepath.Join(parent, "C#", "why? 100% a%20b")
+	d.start()
+	d.OK("append", "a", clitest.InputFile(t, "one\n"), "--create")
+	d.kill()
+
+	objects := filepath.Join(d.dir, "objects")
+	require.FileExists(t, filepath.Join(objects, "cluster.json"))
+	entries, err := os.ReadDir(parent)
+	require.NoError(t, err)
+	require.Len(t, entries, 1)
+	offline := &clitest.World{T: t, Flags: []string{"--bucket", connect.FileURL(objects)}}
+	require.Equal(t, "one\n", offline.OK("read", "a"))
+}
+
+// The first release stored the objects of C#/tour in C.
+func TestDevFindsMisplacedObjects(t *testing.T) {
+	t.Parallel()
+	d := newDevServer(t)
+	d.OK("append", "a", clitest.InputFile(t, "one\n"), "--create")
+	d.kill()
+	parent := t.TempDir()
+	tour := filepath.Join(parent, "C#", "tour")
+	require.NoError(t, os.MkdirAll(tour, 0o700))
+	require.NoError(t, os.Rename(filepath.Join(d.dir, "objects"), filepath.Join(parent, "C")))
+	require.Equal(t, filepath.Join(tour, "objects"), objectsDir(tour), "a new directory does not take another's objects")
+	require.NoError(t, os.Rename(filepath.Join(d.dir, "node"), filepath.Join(tour, "node")))
+	d.dir = tour
+	d.start()
+	require.Equal(t, "one\n", d.OK("read", "a"))
+}
