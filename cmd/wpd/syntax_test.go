@@ -21,6 +21,7 @@ import (
 func TestSyntaxOfEveryFlag(t *testing.T) {
 	root := newRootCommand()
 	root.SetOut(io.Discard)
+	addCompletionCommand(root)
 	require.Zero(t, cmdline.Execute(root, []string{"version"}))
 	texts := []string{"string", "stringSlice", "stringArray", "name", "dir", "file", "URL", "address", "addresses", "word"}
 	numbers := 0
@@ -63,8 +64,8 @@ func TestTypedInput(t *testing.T) {
 	require.Equal(t, 0, lines("--from", "latest"))
 	require.Contains(t, w.Fails(exit.Usage, "read", "a", "--from", "2026-02-30"), "no such date")
 
-	for _, args := range [][]string{{"read", "a", "--from"}, {"read", "a", "--until"}, {"tail", "a", "--until"}, {"log", "trim", "a", "--before-time"}} {
-		cmd := exec.Command(os.Args[0], slices.Concat(args, []string{"2020-01-31 10:00"}, w.Flags)...)
+	for _, args := range [][]string{{"read", "a", "--from"}, {"read", "a", "--until"}, {"tail", "a", "-n", "1", "--until"}, {"log", "trim", "a", "--before-time"}} {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], slices.Concat(args, []string{"2020-01-31 10:00"}, w.Flags)...)
 		cmd.Env = append(os.Environ(), "TZ=UTC")
 		said, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", said)
