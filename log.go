@@ -115,15 +115,30 @@ func (l *Log) Producers(ctx context.Context) iter.Seq2[ProducerInfo, error] {
 }
 
 // Writer opens a writer; Close it when done. Without ProducerID it is a
-// producer of its own, which is forgotten when it closes. Errors:
-// *LimitError (too many named producers), *FencedError (the log has an
-// exclusive writer, and this would be none), ErrInvalid (an option),
+// producer of its own. A log takes a limited number of these (4,096 by default);
+// one that is never closed counts until it has been idle for 10 minutes. Errors:
+// *LimitError (too many named producers), *FencedError (the log is
+// exclusive: see ReleaseExclusive), ErrInvalid (an option),
 // ErrDeleted, ErrUnavailable.
 func (l *Log) Writer(ctx context.Context, opts ...WriterOption) (*Writer, error) {
 	if err := l.client.check(); err != nil {
 		return nil, err
 	}
 	return openWriter(ctx, l, makeOptions(opts))
+}
+
+// ReleaseExclusive fences the log's exclusive writer, if one is still open, and lets
+// ordinary writers be opened again. Writers that were fenced stay fenced. It does nothing
+// to a log that is not exclusive. Errors: *LevelError, ErrDeleted, ErrUnavailable, ErrUncertain.
+func (l *Log) ReleaseExclusive(ctx context.Context) error {
+	if err := l.client.check(); err != nil {
+		return err
+	}
+	w, ok := l.client.service.(api.Writers)
+	if !ok {
+		return fmt.Errorf("%w: the service %T does not implement api.Writers", ErrInvalid, l.client.service)
+	}
+	return w.ReleaseExclusive(ctx, l.id)
 }
 
 // Reader opens a reader at a position; Close it when done. Without Follow it

@@ -44,7 +44,8 @@ type writerOptions struct {
 
 // Exclusive makes the writer the only one of its log: whoever wrote before is
 // fenced and gets a *FencedError, as does this one once somebody opens the
-// next exclusive writer.
+// next exclusive writer. The log refuses ordinary writers, also after Close,
+// until Log.ReleaseExclusive.
 func Exclusive() WriterOption { return func(o *writerOptions) { o.exclusive = true } }
 
 // ProducerID names the producer, with at most 255 bytes. A name lasts: the
@@ -97,12 +98,13 @@ type readOptions struct {
 func To(lsn LSN) ReadOption { return func(o *readOptions) { o.request.To = lsn } }
 
 // Until ends the read before the first entry that was appended at t or later.
-// The zero time means no end.
+// A read that follows ends once the service's clock has reached t and all earlier
+// entries are returned. The zero time means no end.
 func Until(t time.Time) ReadOption {
 	return func(o *readOptions) {
 		o.request.Until = 0
 		if !t.IsZero() {
-			o.request.Until = microsOf(t)
+			o.request.Until = max(microsOf(t), 1) // 0 would mean no end
 		}
 	}
 }

@@ -24,6 +24,8 @@ type pipeline struct {
 	trouble bool // an attempt of this round was not acknowledged: send nothing before all are answered
 	retries int  // rounds without an acknowledgement
 
+	uncertain bool // a batch was given up without a final answer
+
 	reopen bool                   // open the producer again before the next batch is sent
 	gone   bool                   // the log has forgotten the producer: open a new one
 	tried  fragment.ProducerEpoch // the epoch that it is being raised to; 0: none yet

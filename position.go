@@ -25,5 +25,6 @@ func From(lsn LSN) Position { return Position{from: api.FromLSN, value: uint64(l
 // Last starts n entries before the durable tail, or at the first entry left.
 func Last(n uint64) Position { return Position{from: api.FromLast, value: n} }
 
-// At starts at the first entry that was appended at t or later.
+// At starts at the first entry that was appended at t or later. If t is in the future,
+// a reader that follows skips what is appended before t.
 func At(t time.Time) Position { return Position{from: api.FromTime, time: t} }

@@ -21,6 +21,13 @@ type Reader struct {
 	log    LogID
 	stream api.Stream
 
+	// A stream from a time beyond the log's last entry starts at the tail, and may
+	// bring entries from before that time. The reader skips them.
+	since fragment.Micros
+	// unlimited opens the stream again without its limit, which counts skipped
+	// entries too. It is nil if the stream has none.
+	unlimited func(context.Context, LSN) (api.Stream, error)
+
 	pos  LSN // of the entry that comes next
 	tail LSN // as of the last answer
 	age  time.Duration
@@ -53,7 +60,14 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{log: l.id, stream: stream, pos: stream.Position(), left: r.Limit, all: r.Limit == 0}, nil
+	reader := &Reader{log: l.id, stream: stream, since: r.Time, pos: stream.Position(), left: r.Limit, all: r.Limit == 0}
+	if r.Limit != 0 {
+		reader.unlimited = func(ctx context.Context, at LSN) (api.Stream, error) {
+			r.From, r.Value, r.Time, r.Limit = api.FromLSN, uint64(at), 0, 0
+			return l.client.service.Read(ctx, r)
+		}
+	}
+	return reader, nil
 }
 
 // Next returns the next entry. It waits only for what is not fetched yet and,
@@ -144,12 +158,28 @@ func (r *Reader) advance(ctx context.Context) error {
 	if b.From() > r.pos {
 		return r.lost(min(b.From(), r.chunk.To), errMissing)
 	}
+	early := b.Time() < r.since && b.Verify(r.log) == nil
+	if early && r.unlimited != nil {
+		return r.dropLimit(ctx)
+	}
 	r.chunk.Batches = r.chunk.Batches[1:]
 	end := min(b.To(), r.chunk.To)
-	if end <= r.pos {
+	if early || end <= r.pos {
+		r.pos = max(r.pos, end)
 		return nil
 	}
 	return r.open(b, end)
+}
+
+// dropLimit replaces the stream by one without a limit. The reader still keeps to it.
+func (r *Reader) dropLimit(ctx context.Context) error {
+	stream, err := r.unlimited(ctx, r.pos)
+	if err != nil {
+		return err
+	}
+	old := r.stream
+	r.stream, r.unlimited, r.chunk = stream, nil, api.Chunk{}
+	return old.Close()
 }
 
 var errMissing = errors.New("the answer left it out")

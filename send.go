@@ -152,6 +152,9 @@ func (w *Writer) settleLocked(b *batch, ack api.Ack, err error) {
 	if err != nil && b.async && w.failure == nil && !errors.Is(err, ErrStored) {
 		w.failure = b.err
 	}
+	if errors.Is(err, ErrUncertain) {
+		w.pipeline.uncertain = true
+	}
 	if b.handed {
 		w.client.handed.Add(-int64(b.cost))
 	}

@@ -15,6 +15,9 @@ import (
 // outlasts a failover (a lease of 3 s, an election, a recovery) by far.
 const closeWait = 30 * time.Second
 
+// closeProducerWait is how long Close waits for the service to take the producer back.
+const closeProducerWait = time.Second
+
 // Writer appends entries to a log. It is one producer: its entries stand in
 // the log in the order of its calls, each once. Entries of concurrent and of
 // asynchronous appends share batches. Safe for concurrent use.
@@ -33,6 +36,7 @@ type Writer struct {
 	stored    uint64
 	linger    time.Duration // lingerAdaptive: follows latency
 	exclusive bool
+	closable  bool // Close gives the producer back
 	limits    fragment.Limits
 
 	wake   chan struct{} // of run: something may be there to do
@@ -62,7 +66,9 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		return nil, fmt.Errorf("%w: unknown %v", ErrInvalid, o.codec)
 	}
 	service := l.client.service
-	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive})
+	_, closes := service.(api.Writers)
+	reuse := closes && o.name == ""
+	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Reuse: reuse})
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +82,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	w := &Writer{
 		client: l.client, service: service, log: l.id,
-		stored: opened.Last, exclusive: o.exclusive, linger: o.linger, limits: limits,
+		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
 		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}),
 		budget:  byteBudget{limit: o.inFlight},
 		stopped: make(chan struct{}),
@@ -85,6 +91,9 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 			id: opened.ID, name: o.name, epoch: opened.Epoch, generation: opened.Generation,
 			codec: o.codec, seq: opened.Last + 1,
 		},
+	}
+	if o.name != "" { // what an anonymous producer has stored is of earlier writers
+		w.stored = opened.Last
 	}
 	w.timer.Stop()
 	if err := l.client.register(w); err != nil {
@@ -316,10 +325,25 @@ func (w *Writer) Close() error {
 		patience := time.AfterFunc(closeWait, w.cancel)
 		<-w.ended
 		patience.Stop()
+		w.closeProducer()
 		w.client.unregister(w)
 		w.closeErr = w.takeFailure()
 	})
 	return w.closeErr
+}
+
+// closeProducer gives the producer back if each of its batches has a final answer. A
+// failure is not the caller's concern: the log forgets an idle producer by itself.
+func (w *Writer) closeProducer() {
+	w.mu.Lock()
+	p := w.pipeline
+	w.mu.Unlock()
+	if !w.closable || p.uncertain || p.gone || p.tried != 0 || p.outstanding > 0 || p.seq == 1 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), closeProducerWait)
+	defer cancel()
+	_ = w.service.(api.Writers).CloseProducer(ctx, w.log, p.id, p.epoch)
 }
 
 // stopLocked takes no more appends; err is what they get, if nothing else

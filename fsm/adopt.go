@@ -110,6 +110,8 @@ func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
 	next := *old
 	next.First = max(old.First, fragment.LSN(c.GetFirst()))
 	next.Generation = max(old.Generation, fragment.Generation(c.GetGeneration()))
+	// A later generation may be an exclusive writer's: the bucket does not tell.
+	next.Released = old.Released && next.Generation == old.Generation
 	if len(adopted) == 0 && next.First == old.First && next.Generation == old.Generation {
 		return Result{Log: old}, nil
 	}

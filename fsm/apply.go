@@ -83,7 +83,9 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 	case *fsmpb.Command_Detach:
 		return s.detach(k.Detach)
 	case *fsmpb.Command_OpenExclusive:
-		return s.openExclusive(k.OpenExclusive)
+		return s.openExclusive(k.OpenExclusive, false)
+	case *fsmpb.Command_ReleaseExclusive:
+		return s.openExclusive(k.ReleaseExclusive, true)
 	case *fsmpb.Command_Trim:
 		return s.trim(k.Trim)
 	case *fsmpb.Command_NextIncarnation:

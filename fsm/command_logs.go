@@ -67,6 +67,11 @@ func NewOpenExclusive(id fragment.LogID, a fragment.Attachment, g fragment.Gener
 	}}}
 }
 
+// NewReleaseExclusive is like NewOpenExclusive, but ordinary writers share the generation g.
+func NewReleaseExclusive(id fragment.LogID, a fragment.Attachment, g fragment.Generation) *fsmpb.Command {
+	return &fsmpb.Command{Command: &fsmpb.Command_ReleaseExclusive{ReleaseExclusive: NewOpenExclusive(id, a, g).GetOpenExclusive()}}
+}
+
 // NewTrim drops what lies below before. tail is the durable tail that the
 // proposer read; before must not lie above it. A trim at or below the present
 // trim point is no change. Refused with *RangeError, *HeldError.

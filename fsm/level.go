@@ -21,11 +21,15 @@ const LevelJournal uint64 = 3
 // LevelTokens is the feature level of stored tokens and their quotas.
 const LevelTokens uint64 = 3
 
+// LevelReleaseExclusive is the feature level at which an exclusive log can be released.
+const LevelReleaseExclusive uint64 = 3
+
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. Who adds one raises FeatureLevel and puts its full name here.
 var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.LogConfig.retention_age_micros": LevelCollection,
 	"wpd.fsm.v1.LogConfig.retention_bytes":      LevelCollection,
+	"wpd.fsm.v1.Command.release_exclusive":      LevelReleaseExclusive,
 	"wpd.fsm.v1.Command.set_hold":               LevelCollection,
 	"wpd.fsm.v1.Command.release_hold":           LevelCollection,
 	"wpd.fsm.v1.Command.expire":                 LevelCollection,

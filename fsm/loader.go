@@ -174,6 +174,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Config:        configOf(p.GetConfig()),
 		ConfigVersion: p.GetConfigVersion(),
 		Generation:    fragment.Generation(p.GetGeneration()),
+		Released:      p.GetReleased(),
 		Attachment:    fragment.Attachment(p.GetAttachment()),
 		First:         fragment.LSN(p.GetFirst()),
 		Created:       fragment.Micros(p.GetCreatedMicros()),

@@ -72,7 +72,7 @@ func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
 	return Result{Log: &next}, nil
 }
 
-func (s *State) openExclusive(c *fsmpb.OpenExclusive) (Result, error) {
+func (s *State) openExclusive(c *fsmpb.OpenExclusive, released bool) (Result, error) {
 	old, _, err := s.owned(c.GetLog(), c.GetAttachment())
 	if err != nil {
 		return Result{}, err
@@ -85,6 +85,7 @@ func (s *State) openExclusive(c *fsmpb.OpenExclusive) (Result, error) {
 	}
 	next := *old
 	next.Generation++
+	next.Released = released
 	s.putLog(&next)
 	return Result{Log: &next, Generation: next.Generation}, nil
 }

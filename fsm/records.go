@@ -73,6 +73,7 @@ func (l *Log) proto() *fsmpb.Log {
 		Config:        l.Config.proto(),
 		ConfigVersion: l.ConfigVersion,
 		Generation:    uint64(l.Generation),
+		Released:      l.Released,
 		Attachment:    uint64(l.Attachment),
 		First:         uint64(l.First),
 		CreatedMicros: int64(l.Created),

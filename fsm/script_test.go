@@ -150,6 +150,8 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 		return NewAttach(log, epoch, fragment.LSN(num("first")), fragment.Attachment(num("previous")), num("blank") == 1)
 	case "detach":
 		return NewDetach(log, fragment.Attachment(num("a")), fragment.LSN(num("end")))
+	case "release-exclusive":
+		return NewReleaseExclusive(log, fragment.Attachment(num("a")), fragment.Generation(num("g")))
 	case "exclusive":
 		return NewOpenExclusive(log, fragment.Attachment(num("a")), fragment.Generation(num("g")))
 	case "trim":
@@ -267,6 +269,9 @@ func dump(s *State) string {
 	for l := range s.Logs("") {
 		fmt.Fprintf(&b, "log %d %s max=%d version=%d generation=%d attachment=%d first=%d",
 			l.ID, l.Name, l.Config.EntryBytesMax, l.ConfigVersion, l.Generation, l.Attachment, l.First)
+		if l.Released {
+			b.WriteString(" released")
+		}
 		if l.Config.Dedicated {
 			b.WriteString(" dedicated")
 		}

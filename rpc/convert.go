@@ -45,6 +45,7 @@ func LogTo(l api.LogInfo) *logv1.Log {
 		Generation: uint64(l.Generation), CreatedMicros: microsTo(l.Created),
 		FirstLsn: uint64(l.First), TailLsn: uint64(l.Tail), Bytes: l.Bytes, TrimmedBytes: l.TrimmedBytes,
 		Writer: l.Writer, ChainEpoch: uint64(l.Epoch), ExpiredMicros: microsTo(l.Expired),
+		Released: l.Generation != 0 && !l.Exclusive,
 	}
 	for _, h := range l.Holds {
 		m.Holds = append(m.Holds, HoldTo(h))
@@ -63,6 +64,7 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		Generation: fragment.Generation(m.GetGeneration()), Created: microsFrom(m.GetCreatedMicros()),
 		First: fragment.LSN(m.GetFirstLsn()), Tail: fragment.LSN(m.GetTailLsn()), Bytes: m.GetBytes(), TrimmedBytes: m.GetTrimmedBytes(),
 		Writer: m.GetWriter(), Epoch: fragment.Epoch(m.GetChainEpoch()), Expired: microsFrom(m.GetExpiredMicros()),
+		Exclusive: m.GetGeneration() != 0 && !m.GetReleased(),
 	}
 	for _, h := range m.GetHolds() {
 		l.Holds = append(l.Holds, HoldFrom(h))
@@ -103,6 +105,7 @@ func LevelFrom(m *logv1.Level) api.Level {
 func OpenTo(r api.OpenRequest) *logv1.OpenProducerRequest {
 	return &logv1.OpenProducerRequest{
 		LogId: uint64(r.Log), Name: r.Name, ProducerId: uint64(r.ID), Epoch: uint64(r.Epoch), Exclusive: r.Exclusive, Generation: uint64(r.Generation),
+		Reuse: r.Reuse,
 	}
 }
 
@@ -110,13 +113,14 @@ func OpenFrom(m *logv1.OpenProducerRequest) api.OpenRequest {
 	return api.OpenRequest{
 		Log: fragment.LogID(m.GetLogId()), Name: m.GetName(), ID: fragment.ProducerID(m.GetProducerId()),
 		Epoch: fragment.ProducerEpoch(m.GetEpoch()), Exclusive: m.GetExclusive(), Generation: fragment.Generation(m.GetGeneration()),
+		Reuse: m.GetReuse(),
 	}
 }
 
 func OpenedTo(o api.Opened) *logv1.OpenProducerResponse {
 	return &logv1.OpenProducerResponse{
 		ProducerId: uint64(o.ID), Epoch: uint64(o.Epoch), LastSequence: o.Last, LastLsn: uint64(o.LastLSN),
-		Generation: uint64(o.Generation), TailLsn: uint64(o.Tail), EntryBytesMax: o.EntryBytesMax,
+		Generation: uint64(o.Generation), TailLsn: uint64(o.Tail), EntryBytesMax: o.EntryBytesMax, Closable: o.Closable,
 	}
 }
 
@@ -124,7 +128,7 @@ func OpenedFrom(m *logv1.OpenProducerResponse) api.Opened {
 	return api.Opened{
 		ID: fragment.ProducerID(m.GetProducerId()), Epoch: fragment.ProducerEpoch(m.GetEpoch()), Last: m.GetLastSequence(),
 		LastLSN: fragment.LSN(m.GetLastLsn()), Generation: fragment.Generation(m.GetGeneration()),
-		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(),
+		Tail: fragment.LSN(m.GetTailLsn()), EntryBytesMax: m.GetEntryBytesMax(), Closable: m.GetClosable(),
 	}
 }
 

@@ -56,7 +56,7 @@ func infoOf(m *fsm.Log) api.LogInfo {
 			EntryBytesMax: m.Config.EntryBytesMax, Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
 			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
 		},
-		Generation: m.Generation, Created: time.UnixMicro(int64(m.Created)), First: m.First,
+		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.First,
 	}
 	for _, h := range m.Holds {
 		info.Holds = append(info.Holds, api.Hold(h))

@@ -184,7 +184,7 @@ func (l *log) enter(c *chain, r fsm.Result) {
 	if r.Log.ConfigVersion >= l.version {
 		l.version, l.limits = r.Log.ConfigVersion, limitsOf(r.Log.Config)
 	}
-	l.generation = r.Log.Generation
+	l.generation, l.released = r.Log.Generation, r.Log.Released
 	n, err := c.writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
 		Generation: l.generation, First: l.durable, Trim: r.Log.First,

@@ -84,7 +84,7 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.loaded, l.seen, l.empty = true, last.Attachment, empty
-	l.generation = m.Generation
+	l.generation, l.released = m.Generation, m.Released
 	// It may have been attached elsewhere since, and be known to be longer.
 	l.assigned, l.durable, l.time = state.End, max(l.durable, state.End), max(l.time, state.Time)
 	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)

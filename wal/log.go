@@ -33,7 +33,8 @@ type log struct {
 	// that is being sealed; nil if it is on none. Then assigned == durable.
 	chain      *chain
 	attachment fragment.Attachment
-	generation fragment.Generation // 0: not exclusive
+	generation fragment.Generation // 0: it never was exclusive
+	released   bool                // ordinary writers share the generation
 	assigned   fragment.LSN        // the next LSN to give out; durable <= assigned
 	durable    fragment.LSN        // durable tail
 	time       fragment.Micros     // of the last batch

@@ -37,7 +37,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 		if err != nil {
 			return api.Opened{}, err
 		}
-		if generation, err = s.exclude(ctx, l, turn); err != nil {
+		if generation, err = s.exclude(ctx, l, turn, false); err != nil {
 			return api.Opened{}, err
 		}
 	}
@@ -47,7 +47,10 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	}
 	// The one that this call committed: another may have opened since, and
 	// must not be joined. Without Exclusive, a writer keeps what it has.
-	o.Generation = generation
+	if r.Exclusive {
+		o.Generation = generation
+	}
+	o.Closable = r.Reuse && r.Name == ""
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.Tail = l.durable
@@ -92,7 +95,7 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 	switch {
 	case l.deleted:
 		return nil, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
-	case l.generation != r.Generation && !r.Exclusive && r.ID == 0:
+	case l.generation != r.Generation && !r.Exclusive && r.ID == 0 && (!l.released || r.Generation != 0):
 		return nil, &api.FencedError{What: "generation", Have: uint64(r.Generation), Want: uint64(l.generation)}
 	case old != nil:
 		if r.Epoch != 0 && r.Epoch <= old.Epoch {
@@ -122,7 +125,16 @@ func (l *log) raise(c *chain, r api.OpenRequest, namedMax int) (o api.Opened, n 
 		return o, 0, true, nil
 	}
 	o.EntryBytesMax = uint32(l.limits.EntryBytesMax)
+	if l.released {
+		o.Generation = l.generation // writers from before the release stay fenced
+	}
 	old, err := l.find(r, namedMax)
+	if err == nil && old == nil && r.Reuse && r.Epoch == 0 {
+		if p := l.producers.Reuse(); p != nil { // all of it is durable
+			o.ID, o.Epoch, o.Last = p.ID, p.Epoch, p.Last
+			return o, 0, false, nil
+		}
+	}
 	switch {
 	case err != nil:
 		return o, l.last, false, err
@@ -162,8 +174,8 @@ func (l *log) raise(c *chain, r api.OpenRequest, namedMax int) (o api.Opened, n 
 // become durable or be refused, and opens the gate only when the outcome of
 // the proposal is known. Who asked is told before that, when ctx ends, that
 // nothing is sure: a generation that nobody holds fences, and the next open is
-// above it.
-func (s *Service) exclude(ctx context.Context, l *log, turn uint64) (fragment.Generation, error) {
+// above it. With release, the new generation is that of all ordinary writers.
+func (s *Service) exclude(ctx context.Context, l *log, turn uint64, release bool) (fragment.Generation, error) {
 	if err := l.gate.lock(ctx); err != nil {
 		return 0, err
 	}
@@ -175,15 +187,26 @@ func (s *Service) exclude(ctx context.Context, l *log, turn uint64) (fragment.Ge
 		l.gate.unlock()
 		return 0, err
 	}
-	return afterShut(ctx, s, l, "open an exclusive writer", func() (fragment.Generation, error) { return s.newGeneration(l) })
+	what := "open an exclusive writer"
+	if release {
+		what = "release an exclusive log"
+	}
+	return afterShut(ctx, s, l, what, func() (fragment.Generation, error) { return s.newGeneration(l, what, release) })
 }
 
 // newGeneration commits one. The gate is held, and the log shut.
-func (s *Service) newGeneration(l *log) (fragment.Generation, error) {
+func (s *Service) newGeneration(l *log, what string, release bool) (fragment.Generation, error) {
 	l.mu.Lock()
-	attachment, next := l.attachment, l.generation+1
+	attachment, next, exclusive := l.attachment, l.generation+1, l.exclusive()
 	l.mu.Unlock()
-	r, err := s.proposeUntilKnown(fsm.NewOpenExclusive(l.id, attachment, next))
+	command := fsm.NewOpenExclusive(l.id, attachment, next)
+	if release {
+		if !exclusive {
+			return next - 1, nil // another call was faster
+		}
+		command = fsm.NewReleaseExclusive(l.id, attachment, next)
+	}
+	r, err := s.proposeUntilKnown(command)
 	if stale, ok := errors.AsType[*fsm.StaleError](err); ok && stale.What == "generation" && stale.Have == uint64(next) {
 		err = nil // an earlier try did it: nobody else may
 	} else if err == nil {
@@ -193,12 +216,12 @@ func (s *Service) newGeneration(l *log) (fragment.Generation, error) {
 	case err == nil:
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.generation = next
+		l.generation, l.released = next, release
 		return next, nil
 	case errors.Is(err, fsm.ErrNotFound):
 		s.forget(l) // whoever waits is to learn that the log is gone
 	case typed[*fsm.ChainStateError](err), typed[*fsm.StaleError](err):
-		return 0, fmt.Errorf("%w: open an exclusive writer: the log is changing hands: %w", api.ErrUnavailable, err)
+		return 0, fmt.Errorf("%w: %s: the log is changing hands: %w", api.ErrUnavailable, what, err)
 	}
-	return 0, fmt.Errorf("open an exclusive writer: %w", harmless(refusal(err)))
+	return 0, fmt.Errorf("%s: %w", what, harmless(refusal(err)))
 }

@@ -112,7 +112,7 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 		return 0, 0, api.ErrClosed
 	case behind(tail):
 	case st.r.Follow:
-		if err := s.awaitTail(ctx, l, most, behind); err != nil {
+		if err := st.await(ctx, behind); err != nil {
 			return 0, 0, err
 		}
 	default: // it may have moved to another node

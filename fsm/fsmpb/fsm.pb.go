@@ -68,6 +68,7 @@ type Command struct {
 	//	*Command_CreateToken
 	//	*Command_RevokeToken
 	//	*Command_ResumeToken
+	//	*Command_ReleaseExclusive
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -425,6 +426,15 @@ func (x *Command) GetResumeToken() *ResumeToken {
 	return nil
 }
 
+func (x *Command) GetReleaseExclusive() *OpenExclusive {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ReleaseExclusive); ok {
+			return x.ReleaseExclusive
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -572,6 +582,11 @@ type Command_ResumeToken struct {
 	ResumeToken *ResumeToken `protobuf:"bytes,34,opt,name=resume_token,json=resumeToken,proto3,oneof"`
 }
 
+type Command_ReleaseExclusive struct {
+	// Feature level 3: starts a generation that ordinary writers share.
+	ReleaseExclusive *OpenExclusive `protobuf:"bytes,53,opt,name=release_exclusive,json=releaseExclusive,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -641,6 +656,8 @@ func (*Command_CreateToken) isCommand_Command() {}
 func (*Command_RevokeToken) isCommand_Command() {}
 
 func (*Command_ResumeToken) isCommand_Command() {}
+
+func (*Command_ReleaseExclusive) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -4033,6 +4050,7 @@ type Log struct {
 	CreatedMicros int64                  `protobuf:"varint,8,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	ExpiredMicros int64                  `protobuf:"varint,9,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
 	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"`
+	Released      bool                   `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4135,6 +4153,13 @@ func (x *Log) GetCreator() string {
 		return x.Creator
 	}
 	return ""
+}
+
+func (x *Log) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
 }
 
 type Hold struct {
@@ -4315,7 +4340,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xa2\x10\n" +
+	"wpd.fsm.v1\"\xec\x10\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -4360,7 +4385,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x13accept_journal_loss\x18( \x01(\v2\x1d.wpd.fsm.v1.AcceptJournalLossH\x00R\x11acceptJournalLoss\x12<\n" +
 	"\fcreate_token\x18  \x01(\v2\x17.wpd.fsm.v1.CreateTokenH\x00R\vcreateToken\x12<\n" +
 	"\frevoke_token\x18! \x01(\v2\x17.wpd.fsm.v1.RevokeTokenH\x00R\vrevokeToken\x12<\n" +
-	"\fresume_token\x18\" \x01(\v2\x17.wpd.fsm.v1.ResumeTokenH\x00R\vresumeTokenB\t\n" +
+	"\fresume_token\x18\" \x01(\v2\x17.wpd.fsm.v1.ResumeTokenH\x00R\vresumeToken\x12H\n" +
+	"\x11release_exclusive\x185 \x01(\v2\x19.wpd.fsm.v1.OpenExclusiveH\x00R\x10releaseExclusiveB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -4632,7 +4658,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xbd\x02\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xd9\x02\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -4647,7 +4673,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x05first\x18\a \x01(\x04R\x05first\x12%\n" +
 	"\x0ecreated_micros\x18\b \x01(\x03R\rcreatedMicros\x12%\n" +
 	"\x0eexpired_micros\x18\t \x01(\x03R\rexpiredMicros\x12\x18\n" +
-	"\acreator\x18  \x01(\tR\acreator\".\n" +
+	"\acreator\x18  \x01(\tR\acreator\x12\x1a\n" +
+	"\breleased\x185 \x01(\bR\breleased\".\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\"\x82\x01\n" +
@@ -4765,39 +4792,40 @@ var file_fsm_proto_depIdxs = []int32{
 	37, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
 	38, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
 	39, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	11, // 35: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 36: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11, // 37: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	12, // 38: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	12, // 39: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	47, // 40: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12, // 41: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	50, // 42: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	50, // 43: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	27, // 44: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	28, // 45: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11, // 46: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	40, // 47: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	42, // 48: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	44, // 49: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	45, // 50: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	47, // 51: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	48, // 52: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	50, // 53: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	51, // 54: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	49, // 55: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	40, // 56: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	43, // 57: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	11, // 58: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	46, // 59: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	28, // 60: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11, // 61: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12, // 62: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	63, // [63:63] is the sub-list for method output_type
-	63, // [63:63] is the sub-list for method input_type
-	63, // [63:63] is the sub-list for extension type_name
-	63, // [63:63] is the sub-list for extension extendee
-	0,  // [0:63] is the sub-list for field type_name
+	18, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	11, // 36: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 37: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11, // 38: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	12, // 39: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	12, // 40: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	47, // 41: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12, // 42: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	50, // 43: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	50, // 44: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	27, // 45: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	28, // 46: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11, // 47: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	40, // 48: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	42, // 49: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	44, // 50: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	45, // 51: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	47, // 52: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	48, // 53: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	50, // 54: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	51, // 55: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	49, // 56: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	40, // 57: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	43, // 58: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	11, // 59: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	46, // 60: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	28, // 61: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 62: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 63: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -4841,6 +4869,7 @@ func file_fsm_proto_init() {
 		(*Command_CreateToken)(nil),
 		(*Command_RevokeToken)(nil),
 		(*Command_ResumeToken)(nil),
+		(*Command_ReleaseExclusive)(nil),
 	}
 	file_fsm_proto_msgTypes[41].OneofWrappers = []any{
 		(*Record_Head)(nil),

@@ -69,6 +69,10 @@ type FencedError struct {
 }
 
 func (e *FencedError) Error() string {
+	if e.What == "generation" && e.Have == 0 {
+		return fmt.Sprintf("fenced: an exclusive writer took the log (generation %d); "+
+			"ordinary writers can be opened after wpd log release LOG --exclusive (Go: Log.ReleaseExclusive)", e.Want)
+	}
 	return fmt.Sprintf("fenced: %s %d is over, the log is at %d", e.What, e.Have, e.Want)
 }
 

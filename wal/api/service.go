@@ -98,6 +98,8 @@ type LogInfo struct {
 	Holds  []Hold // by name
 	// Expired is when retention last trimmed the log; zero if it never has.
 	Expired time.Time
+	// Exclusive says that only an exclusive writer can be opened.
+	Exclusive bool
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
@@ -130,6 +132,9 @@ type OpenRequest struct {
 	// producer, its own having been forgotten: a new anonymous producer of a
 	// log that is at this very generation, which stays. 0: none.
 	Generation fragment.Generation
+	// Reuse lets a new anonymous producer continue one that was closed. The caller
+	// numbers its entries from Opened.Last + 1, as with a named one.
+	Reuse bool
 }
 
 // Opened says how far the producer got. Everything it speaks of is durable.
@@ -138,9 +143,10 @@ type Opened struct {
 	Epoch         fragment.ProducerEpoch
 	Last          uint64 // last stored sequence; sequences count entries, from 1
 	LastLSN       fragment.LSN
-	Generation    fragment.Generation // the one that Exclusive committed, which batches must carry; 0 without it
+	Generation    fragment.Generation // which batches must carry: the one that Exclusive committed, or that of a released log
 	Tail          fragment.LSN
 	EntryBytesMax uint32
+	Closable      bool // the request had Reuse, and the service takes Writers.CloseProducer for this producer
 }
 
 // ProducerInfo tells about a named producer.

@@ -123,7 +123,7 @@ func (s *Settings) writeGroup() group {
 		{key: "chains_max", value: count(&w.ChainsMax, 1, 4096), help: "Maximum number of dedicated logs that this node writes at once. A dedicated log (`wpd log create --dedicated`) has its own chain and its own window of fragments in flight. The node refuses any further one."},
 		{key: "chain_idle", value: duration(&w.ChainIdle, time.Second, 365*24*time.Hour), help: "Time without appends after which a dedicated log releases its chain until its next use."},
 		{key: "named_producers_max", value: count(&w.NamedProducersMax, 1, 1<<20), help: "Maximum number of named producers per log. They are never dropped, so the log refuses new ones at the limit."},
-		{key: "anonymous_producers_max", value: count(&w.AnonymousProducersMax, 1, 1<<20), help: "Maximum number of anonymous producers per log. Each is dropped after 10 idle minutes."},
+		{key: "anonymous_producers_max", value: count(&w.AnonymousProducersMax, 1, 1<<20), help: "Maximum number of anonymous producers per log. One counts until its writer closes, or for 10 idle minutes."},
 	}}
 }
 

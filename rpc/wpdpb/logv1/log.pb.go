@@ -447,6 +447,8 @@ type Log struct {
 	Holds []*Hold `protobuf:"bytes,15,rep,name=holds,proto3" json:"holds,omitempty"`
 	// When retention last trimmed the log; 0: never.
 	ExpiredMicros int64 `protobuf:"varint,16,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
+	// Ordinary writers can be opened although generation is not 0.
+	Released      bool `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -591,6 +593,13 @@ func (x *Log) GetExpiredMicros() int64 {
 		return x.ExpiredMicros
 	}
 	return 0
+}
+
+func (x *Log) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
 }
 
 type CreateLogRequest struct {
@@ -1475,7 +1484,10 @@ type OpenProducerRequest struct {
 	// Commit a new generation: whoever wrote before is fenced.
 	Exclusive bool `protobuf:"varint,5,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	// The generation that a writer holds who needs another producer; 0: none.
-	Generation    uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
+	// A new anonymous producer may continue one that was closed. The caller
+	// numbers its entries from last_sequence + 1, as with a named one.
+	Reuse         bool `protobuf:"varint,7,opt,name=reuse,proto3" json:"reuse,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1552,6 +1564,13 @@ func (x *OpenProducerRequest) GetGeneration() uint64 {
 	return 0
 }
 
+func (x *OpenProducerRequest) GetReuse() bool {
+	if x != nil {
+		return x.Reuse
+	}
+	return false
+}
+
 type OpenProducerResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ProducerId uint64                 `protobuf:"varint,1,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
@@ -1559,12 +1578,15 @@ type OpenProducerResponse struct {
 	// Sequence of the last entry stored, 0 if there is none.
 	LastSequence uint64 `protobuf:"varint,3,opt,name=last_sequence,json=lastSequence,proto3" json:"last_sequence,omitempty"`
 	LastLsn      uint64 `protobuf:"varint,4,opt,name=last_lsn,json=lastLsn,proto3" json:"last_lsn,omitempty"`
-	// The generation that exclusive committed; batches must carry it.
+	// Batches must carry it: the generation that exclusive committed, or that of
+	// a released log.
 	Generation    uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	TailLsn       uint64 `protobuf:"varint,6,opt,name=tail_lsn,json=tailLsn,proto3" json:"tail_lsn,omitempty"`
 	EntryBytesMax uint32 `protobuf:"varint,7,opt,name=entry_bytes_max,json=entryBytesMax,proto3" json:"entry_bytes_max,omitempty"`
 	// Where the log's writer serves, host:port; empty: not known.
-	WriterAddr    string `protobuf:"bytes,8,opt,name=writer_addr,json=writerAddr,proto3" json:"writer_addr,omitempty"`
+	WriterAddr string `protobuf:"bytes,8,opt,name=writer_addr,json=writerAddr,proto3" json:"writer_addr,omitempty"`
+	// The request had reuse, and the node takes CloseProducer for this producer.
+	Closable      bool `protobuf:"varint,9,opt,name=closable,proto3" json:"closable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1655,6 +1677,190 @@ func (x *OpenProducerResponse) GetWriterAddr() string {
 	return ""
 }
 
+func (x *OpenProducerResponse) GetClosable() bool {
+	if x != nil {
+		return x.Closable
+	}
+	return false
+}
+
+type CloseProducerRequest struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	LogId      uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	ProducerId uint64                 `protobuf:"varint,2,opt,name=producer_id,json=producerId,proto3" json:"producer_id,omitempty"`
+	// The producer's present epoch.
+	Epoch         uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CloseProducerRequest) Reset() {
+	*x = CloseProducerRequest{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CloseProducerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CloseProducerRequest) ProtoMessage() {}
+
+func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
+func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *CloseProducerRequest) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *CloseProducerRequest) GetProducerId() uint64 {
+	if x != nil {
+		return x.ProducerId
+	}
+	return 0
+}
+
+func (x *CloseProducerRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+type CloseProducerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CloseProducerResponse) Reset() {
+	*x = CloseProducerResponse{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CloseProducerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CloseProducerResponse) ProtoMessage() {}
+
+func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
+func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
+}
+
+type ReleaseExclusiveRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseExclusiveRequest) Reset() {
+	*x = ReleaseExclusiveRequest{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseExclusiveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseExclusiveRequest) ProtoMessage() {}
+
+func (x *ReleaseExclusiveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseExclusiveRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseExclusiveRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ReleaseExclusiveRequest) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+type ReleaseExclusiveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseExclusiveResponse) Reset() {
+	*x = ReleaseExclusiveResponse{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseExclusiveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseExclusiveResponse) ProtoMessage() {}
+
+func (x *ReleaseExclusiveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseExclusiveResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseExclusiveResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
+}
+
 // Producer tells about a named producer.
 type Producer struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -1671,7 +1877,7 @@ type Producer struct {
 
 func (x *Producer) Reset() {
 	*x = Producer{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1889,7 @@ func (x *Producer) String() string {
 func (*Producer) ProtoMessage() {}
 
 func (x *Producer) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1902,7 @@ func (x *Producer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Producer.ProtoReflect.Descriptor instead.
 func (*Producer) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Producer) GetName() string {
@@ -1751,7 +1957,7 @@ type GetProducerRequest struct {
 
 func (x *GetProducerRequest) Reset() {
 	*x = GetProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1969,7 @@ func (x *GetProducerRequest) String() string {
 func (*GetProducerRequest) ProtoMessage() {}
 
 func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1982,7 @@ func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerRequest.ProtoReflect.Descriptor instead.
 func (*GetProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetProducerRequest) GetLogId() uint64 {
@@ -1802,7 +2008,7 @@ type GetProducerResponse struct {
 
 func (x *GetProducerResponse) Reset() {
 	*x = GetProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +2020,7 @@ func (x *GetProducerResponse) String() string {
 func (*GetProducerResponse) ProtoMessage() {}
 
 func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +2033,7 @@ func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerResponse.ProtoReflect.Descriptor instead.
 func (*GetProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetProducerResponse) GetProducer() *Producer {
@@ -1850,7 +2056,7 @@ type ListProducersRequest struct {
 
 func (x *ListProducersRequest) Reset() {
 	*x = ListProducersRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +2068,7 @@ func (x *ListProducersRequest) String() string {
 func (*ListProducersRequest) ProtoMessage() {}
 
 func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +2081,7 @@ func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersRequest.ProtoReflect.Descriptor instead.
 func (*ListProducersRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListProducersRequest) GetLogId() uint64 {
@@ -1909,7 +2115,7 @@ type ListProducersResponse struct {
 
 func (x *ListProducersResponse) Reset() {
 	*x = ListProducersResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2127,7 @@ func (x *ListProducersResponse) String() string {
 func (*ListProducersResponse) ProtoMessage() {}
 
 func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2140,7 @@ func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersResponse.ProtoReflect.Descriptor instead.
 func (*ListProducersResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListProducersResponse) GetProducers() []*Producer {
@@ -1955,7 +2161,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2173,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2186,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AppendRequest) GetParts() []*AppendPart {
@@ -2013,7 +2219,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2231,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2244,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AppendPart) GetRequest() uint64 {
@@ -2095,7 +2301,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2107,7 +2313,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2120,7 +2326,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -2149,7 +2355,7 @@ type AppendHint struct {
 
 func (x *AppendHint) Reset() {
 	*x = AppendHint{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2161,7 +2367,7 @@ func (x *AppendHint) String() string {
 func (*AppendHint) ProtoMessage() {}
 
 func (x *AppendHint) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2174,7 +2380,7 @@ func (x *AppendHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendHint.ProtoReflect.Descriptor instead.
 func (*AppendHint) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AppendHint) GetLogId() uint64 {
@@ -2205,7 +2411,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2217,7 +2423,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2230,7 +2436,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AppendResult) GetRequest() uint64 {
@@ -2289,7 +2495,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2301,7 +2507,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2314,7 +2520,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReadRequest) GetLogId() uint64 {
@@ -2398,7 +2604,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2616,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2629,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadResponse) GetKind() isReadResponse_Kind {
@@ -2509,7 +2715,7 @@ type ReadStart struct {
 
 func (x *ReadStart) Reset() {
 	*x = ReadStart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2727,7 @@ func (x *ReadStart) String() string {
 func (*ReadStart) ProtoMessage() {}
 
 func (x *ReadStart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2740,7 @@ func (x *ReadStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStart.ProtoReflect.Descriptor instead.
 func (*ReadStart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReadStart) GetPosition() uint64 {
@@ -2561,7 +2767,7 @@ type ReadChunk struct {
 
 func (x *ReadChunk) Reset() {
 	*x = ReadChunk{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2573,7 +2779,7 @@ func (x *ReadChunk) String() string {
 func (*ReadChunk) ProtoMessage() {}
 
 func (x *ReadChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2586,7 +2792,7 @@ func (x *ReadChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunk.ProtoReflect.Descriptor instead.
 func (*ReadChunk) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReadChunk) GetFromLsn() uint64 {
@@ -2658,7 +2864,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x90\x04\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xac\x04\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -2680,7 +2886,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\vwriter_addr\x18\x0e \x01(\tR\n" +
 	"writerAddr\x12&\n" +
 	"\x05holds\x18\x0f \x03(\v2\x10.wpd.log.v1.HoldR\x05holds\x12%\n" +
-	"\x0eexpired_micros\x18\x10 \x01(\x03R\rexpiredMicros\"U\n" +
+	"\x0eexpired_micros\x18\x10 \x01(\x03R\rexpiredMicros\x12\x1a\n" +
+	"\breleased\x185 \x01(\bR\breleased\"U\n" +
 	"\x10CreateLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"6\n" +
@@ -2728,7 +2935,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0fGetTailResponse\x12\x19\n" +
 	"\btail_lsn\x18\x01 \x01(\x04R\atailLsn\x12\x1d\n" +
 	"\n" +
-	"age_micros\x18\x02 \x01(\x04R\tageMicros\"\xb5\x01\n" +
+	"age_micros\x18\x02 \x01(\x04R\tageMicros\"\xcb\x01\n" +
 	"\x13OpenProducerRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -2738,7 +2945,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\texclusive\x18\x05 \x01(\bR\texclusive\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x06 \x01(\x04R\n" +
-	"generation\"\x91\x02\n" +
+	"generation\x12\x14\n" +
+	"\x05reuse\x18\a \x01(\bR\x05reuse\"\xad\x02\n" +
 	"\x14OpenProducerResponse\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x04R\n" +
 	"producerId\x12\x14\n" +
@@ -2751,7 +2959,17 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\btail_lsn\x18\x06 \x01(\x04R\atailLsn\x12&\n" +
 	"\x0fentry_bytes_max\x18\a \x01(\rR\rentryBytesMax\x12\x1f\n" +
 	"\vwriter_addr\x18\b \x01(\tR\n" +
-	"writerAddr\"\xa5\x01\n" +
+	"writerAddr\x12\x1a\n" +
+	"\bclosable\x18\t \x01(\bR\bclosable\"d\n" +
+	"\x14CloseProducerRequest\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
+	"\vproducer_id\x18\x02 \x01(\x04R\n" +
+	"producerId\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x17\n" +
+	"\x15CloseProducerResponse\"0\n" +
+	"\x17ReleaseExclusiveRequest\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"\x1a\n" +
+	"\x18ReleaseExclusiveResponse\"\xa5\x01\n" +
 	"\bProducer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
@@ -2830,7 +3048,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0eREAD_FROM_TAIL\x10\x02\x12\x11\n" +
 	"\rREAD_FROM_LSN\x10\x03\x12\x12\n" +
 	"\x0eREAD_FROM_LAST\x10\x04\x12\x12\n" +
-	"\x0eREAD_FROM_TIME\x10\x052\x86\b\n" +
+	"\x0eREAD_FROM_TIME\x10\x052\xbb\t\n" +
 	"\n" +
 	"LogService\x12<\n" +
 	"\x05Hello\x12\x18.wpd.log.v1.HelloRequest\x1a\x19.wpd.log.v1.HelloResponse\x12H\n" +
@@ -2842,7 +3060,9 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\aTrimLog\x12\x1a.wpd.log.v1.TrimLogRequest\x1a\x1b.wpd.log.v1.TrimLogResponse\x12H\n" +
 	"\tGetWriter\x12\x1c.wpd.log.v1.GetWriterRequest\x1a\x1d.wpd.log.v1.GetWriterResponse\x12B\n" +
 	"\aGetTail\x12\x1a.wpd.log.v1.GetTailRequest\x1a\x1b.wpd.log.v1.GetTailResponse\x12Q\n" +
-	"\fOpenProducer\x12\x1f.wpd.log.v1.OpenProducerRequest\x1a .wpd.log.v1.OpenProducerResponse\x12N\n" +
+	"\fOpenProducer\x12\x1f.wpd.log.v1.OpenProducerRequest\x1a .wpd.log.v1.OpenProducerResponse\x12T\n" +
+	"\rCloseProducer\x12 .wpd.log.v1.CloseProducerRequest\x1a!.wpd.log.v1.CloseProducerResponse\x12]\n" +
+	"\x10ReleaseExclusive\x12#.wpd.log.v1.ReleaseExclusiveRequest\x1a$.wpd.log.v1.ReleaseExclusiveResponse\x12N\n" +
 	"\vGetProducer\x12\x1e.wpd.log.v1.GetProducerRequest\x1a\x1f.wpd.log.v1.GetProducerResponse\x12T\n" +
 	"\rListProducers\x12 .wpd.log.v1.ListProducersRequest\x1a!.wpd.log.v1.ListProducersResponse\x12C\n" +
 	"\x06Append\x12\x19.wpd.log.v1.AppendRequest\x1a\x1a.wpd.log.v1.AppendResponse(\x010\x01\x12;\n" +
@@ -2861,49 +3081,53 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_wpd_log_v1_log_proto_goTypes = []any{
-	(ReadFrom)(0),                 // 0: wpd.log.v1.ReadFrom
-	(*HelloRequest)(nil),          // 1: wpd.log.v1.HelloRequest
-	(*HelloResponse)(nil),         // 2: wpd.log.v1.HelloResponse
-	(*LogConfig)(nil),             // 3: wpd.log.v1.LogConfig
-	(*Hold)(nil),                  // 4: wpd.log.v1.Hold
-	(*Extent)(nil),                // 5: wpd.log.v1.Extent
-	(*Log)(nil),                   // 6: wpd.log.v1.Log
-	(*CreateLogRequest)(nil),      // 7: wpd.log.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),     // 8: wpd.log.v1.CreateLogResponse
-	(*GetLogRequest)(nil),         // 9: wpd.log.v1.GetLogRequest
-	(*GetLogResponse)(nil),        // 10: wpd.log.v1.GetLogResponse
-	(*ListLogsRequest)(nil),       // 11: wpd.log.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),      // 12: wpd.log.v1.ListLogsResponse
-	(*ConfigureLogRequest)(nil),   // 13: wpd.log.v1.ConfigureLogRequest
-	(*ConfigureLogResponse)(nil),  // 14: wpd.log.v1.ConfigureLogResponse
-	(*DeleteLogRequest)(nil),      // 15: wpd.log.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),     // 16: wpd.log.v1.DeleteLogResponse
-	(*TrimLogRequest)(nil),        // 17: wpd.log.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),       // 18: wpd.log.v1.TrimLogResponse
-	(*GetWriterRequest)(nil),      // 19: wpd.log.v1.GetWriterRequest
-	(*GetWriterResponse)(nil),     // 20: wpd.log.v1.GetWriterResponse
-	(*Level)(nil),                 // 21: wpd.log.v1.Level
-	(*GetTailRequest)(nil),        // 22: wpd.log.v1.GetTailRequest
-	(*GetTailResponse)(nil),       // 23: wpd.log.v1.GetTailResponse
-	(*OpenProducerRequest)(nil),   // 24: wpd.log.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),  // 25: wpd.log.v1.OpenProducerResponse
-	(*Producer)(nil),              // 26: wpd.log.v1.Producer
-	(*GetProducerRequest)(nil),    // 27: wpd.log.v1.GetProducerRequest
-	(*GetProducerResponse)(nil),   // 28: wpd.log.v1.GetProducerResponse
-	(*ListProducersRequest)(nil),  // 29: wpd.log.v1.ListProducersRequest
-	(*ListProducersResponse)(nil), // 30: wpd.log.v1.ListProducersResponse
-	(*AppendRequest)(nil),         // 31: wpd.log.v1.AppendRequest
-	(*AppendPart)(nil),            // 32: wpd.log.v1.AppendPart
-	(*AppendResponse)(nil),        // 33: wpd.log.v1.AppendResponse
-	(*AppendHint)(nil),            // 34: wpd.log.v1.AppendHint
-	(*AppendResult)(nil),          // 35: wpd.log.v1.AppendResult
-	(*ReadRequest)(nil),           // 36: wpd.log.v1.ReadRequest
-	(*ReadResponse)(nil),          // 37: wpd.log.v1.ReadResponse
-	(*ReadStart)(nil),             // 38: wpd.log.v1.ReadStart
-	(*ReadChunk)(nil),             // 39: wpd.log.v1.ReadChunk
-	(*Error)(nil),                 // 40: wpd.log.v1.Error
+	(ReadFrom)(0),                    // 0: wpd.log.v1.ReadFrom
+	(*HelloRequest)(nil),             // 1: wpd.log.v1.HelloRequest
+	(*HelloResponse)(nil),            // 2: wpd.log.v1.HelloResponse
+	(*LogConfig)(nil),                // 3: wpd.log.v1.LogConfig
+	(*Hold)(nil),                     // 4: wpd.log.v1.Hold
+	(*Extent)(nil),                   // 5: wpd.log.v1.Extent
+	(*Log)(nil),                      // 6: wpd.log.v1.Log
+	(*CreateLogRequest)(nil),         // 7: wpd.log.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),        // 8: wpd.log.v1.CreateLogResponse
+	(*GetLogRequest)(nil),            // 9: wpd.log.v1.GetLogRequest
+	(*GetLogResponse)(nil),           // 10: wpd.log.v1.GetLogResponse
+	(*ListLogsRequest)(nil),          // 11: wpd.log.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),         // 12: wpd.log.v1.ListLogsResponse
+	(*ConfigureLogRequest)(nil),      // 13: wpd.log.v1.ConfigureLogRequest
+	(*ConfigureLogResponse)(nil),     // 14: wpd.log.v1.ConfigureLogResponse
+	(*DeleteLogRequest)(nil),         // 15: wpd.log.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),        // 16: wpd.log.v1.DeleteLogResponse
+	(*TrimLogRequest)(nil),           // 17: wpd.log.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),          // 18: wpd.log.v1.TrimLogResponse
+	(*GetWriterRequest)(nil),         // 19: wpd.log.v1.GetWriterRequest
+	(*GetWriterResponse)(nil),        // 20: wpd.log.v1.GetWriterResponse
+	(*Level)(nil),                    // 21: wpd.log.v1.Level
+	(*GetTailRequest)(nil),           // 22: wpd.log.v1.GetTailRequest
+	(*GetTailResponse)(nil),          // 23: wpd.log.v1.GetTailResponse
+	(*OpenProducerRequest)(nil),      // 24: wpd.log.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),     // 25: wpd.log.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),     // 26: wpd.log.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),    // 27: wpd.log.v1.CloseProducerResponse
+	(*ReleaseExclusiveRequest)(nil),  // 28: wpd.log.v1.ReleaseExclusiveRequest
+	(*ReleaseExclusiveResponse)(nil), // 29: wpd.log.v1.ReleaseExclusiveResponse
+	(*Producer)(nil),                 // 30: wpd.log.v1.Producer
+	(*GetProducerRequest)(nil),       // 31: wpd.log.v1.GetProducerRequest
+	(*GetProducerResponse)(nil),      // 32: wpd.log.v1.GetProducerResponse
+	(*ListProducersRequest)(nil),     // 33: wpd.log.v1.ListProducersRequest
+	(*ListProducersResponse)(nil),    // 34: wpd.log.v1.ListProducersResponse
+	(*AppendRequest)(nil),            // 35: wpd.log.v1.AppendRequest
+	(*AppendPart)(nil),               // 36: wpd.log.v1.AppendPart
+	(*AppendResponse)(nil),           // 37: wpd.log.v1.AppendResponse
+	(*AppendHint)(nil),               // 38: wpd.log.v1.AppendHint
+	(*AppendResult)(nil),             // 39: wpd.log.v1.AppendResult
+	(*ReadRequest)(nil),              // 40: wpd.log.v1.ReadRequest
+	(*ReadResponse)(nil),             // 41: wpd.log.v1.ReadResponse
+	(*ReadStart)(nil),                // 42: wpd.log.v1.ReadStart
+	(*ReadChunk)(nil),                // 43: wpd.log.v1.ReadChunk
+	(*Error)(nil),                    // 44: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	3,  // 0: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
@@ -2916,17 +3140,17 @@ var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	3,  // 7: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
 	6,  // 8: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
 	21, // 9: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
-	26, // 10: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
-	26, // 11: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	32, // 12: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	35, // 13: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	34, // 14: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	40, // 15: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	30, // 10: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
+	30, // 11: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
+	36, // 12: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	39, // 13: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	38, // 14: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	44, // 15: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
 	0,  // 16: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
 	21, // 17: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	38, // 18: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	39, // 19: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	40, // 20: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	42, // 18: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	43, // 19: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	44, // 20: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
 	1,  // 21: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
 	7,  // 22: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
 	9,  // 23: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
@@ -2937,26 +3161,30 @@ var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	19, // 28: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
 	22, // 29: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
 	24, // 30: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	27, // 31: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	29, // 32: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	31, // 33: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	36, // 34: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	2,  // 35: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	8,  // 36: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	10, // 37: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	12, // 38: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	14, // 39: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	16, // 40: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	18, // 41: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	20, // 42: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	23, // 43: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	25, // 44: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	28, // 45: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	30, // 46: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	33, // 47: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	37, // 48: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	35, // [35:49] is the sub-list for method output_type
-	21, // [21:35] is the sub-list for method input_type
+	26, // 31: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
+	28, // 32: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
+	31, // 33: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	33, // 34: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	35, // 35: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	40, // 36: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	2,  // 37: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	8,  // 38: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	10, // 39: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	12, // 40: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	14, // 41: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	16, // 42: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	18, // 43: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	20, // 44: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	23, // 45: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	25, // 46: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	27, // 47: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	29, // 48: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	32, // 49: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	34, // 50: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	37, // 51: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	41, // 52: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	37, // [37:53] is the sub-list for method output_type
+	21, // [21:37] is the sub-list for method input_type
 	21, // [21:21] is the sub-list for extension type_name
 	21, // [21:21] is the sub-list for extension extendee
 	0,  // [0:21] is the sub-list for field type_name
@@ -2973,7 +3201,7 @@ func file_wpd_log_v1_log_proto_init() {
 		(*GetLogRequest_Name)(nil),
 		(*GetLogRequest_Id)(nil),
 	}
-	file_wpd_log_v1_log_proto_msgTypes[36].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[40].OneofWrappers = []any{
 		(*ReadResponse_Start)(nil),
 		(*ReadResponse_Chunk)(nil),
 		(*ReadResponse_Data)(nil),
@@ -2985,7 +3213,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,20 +19,22 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	LogService_Hello_FullMethodName         = "/wpd.log.v1.LogService/Hello"
-	LogService_CreateLog_FullMethodName     = "/wpd.log.v1.LogService/CreateLog"
-	LogService_GetLog_FullMethodName        = "/wpd.log.v1.LogService/GetLog"
-	LogService_ListLogs_FullMethodName      = "/wpd.log.v1.LogService/ListLogs"
-	LogService_ConfigureLog_FullMethodName  = "/wpd.log.v1.LogService/ConfigureLog"
-	LogService_DeleteLog_FullMethodName     = "/wpd.log.v1.LogService/DeleteLog"
-	LogService_TrimLog_FullMethodName       = "/wpd.log.v1.LogService/TrimLog"
-	LogService_GetWriter_FullMethodName     = "/wpd.log.v1.LogService/GetWriter"
-	LogService_GetTail_FullMethodName       = "/wpd.log.v1.LogService/GetTail"
-	LogService_OpenProducer_FullMethodName  = "/wpd.log.v1.LogService/OpenProducer"
-	LogService_GetProducer_FullMethodName   = "/wpd.log.v1.LogService/GetProducer"
-	LogService_ListProducers_FullMethodName = "/wpd.log.v1.LogService/ListProducers"
-	LogService_Append_FullMethodName        = "/wpd.log.v1.LogService/Append"
-	LogService_Read_FullMethodName          = "/wpd.log.v1.LogService/Read"
+	LogService_Hello_FullMethodName            = "/wpd.log.v1.LogService/Hello"
+	LogService_CreateLog_FullMethodName        = "/wpd.log.v1.LogService/CreateLog"
+	LogService_GetLog_FullMethodName           = "/wpd.log.v1.LogService/GetLog"
+	LogService_ListLogs_FullMethodName         = "/wpd.log.v1.LogService/ListLogs"
+	LogService_ConfigureLog_FullMethodName     = "/wpd.log.v1.LogService/ConfigureLog"
+	LogService_DeleteLog_FullMethodName        = "/wpd.log.v1.LogService/DeleteLog"
+	LogService_TrimLog_FullMethodName          = "/wpd.log.v1.LogService/TrimLog"
+	LogService_GetWriter_FullMethodName        = "/wpd.log.v1.LogService/GetWriter"
+	LogService_GetTail_FullMethodName          = "/wpd.log.v1.LogService/GetTail"
+	LogService_OpenProducer_FullMethodName     = "/wpd.log.v1.LogService/OpenProducer"
+	LogService_CloseProducer_FullMethodName    = "/wpd.log.v1.LogService/CloseProducer"
+	LogService_ReleaseExclusive_FullMethodName = "/wpd.log.v1.LogService/ReleaseExclusive"
+	LogService_GetProducer_FullMethodName      = "/wpd.log.v1.LogService/GetProducer"
+	LogService_ListProducers_FullMethodName    = "/wpd.log.v1.LogService/ListProducers"
+	LogService_Append_FullMethodName           = "/wpd.log.v1.LogService/Append"
+	LogService_Read_FullMethodName             = "/wpd.log.v1.LogService/Read"
 )
 
 // LogServiceClient is the client API for LogService service.
@@ -75,6 +77,13 @@ type LogServiceClient interface {
 	GetTail(ctx context.Context, in *GetTailRequest, opts ...grpc.CallOption) (*GetTailResponse, error)
 	// OpenProducer starts or restarts a producer, and says how far it got.
 	OpenProducer(ctx context.Context, in *OpenProducerRequest, opts ...grpc.CallOption) (*OpenProducerResponse, error)
+	// CloseProducer gives back an anonymous producer that was opened as closable.
+	// It then no longer counts against the log's limit. The caller must have a
+	// final answer to each of its batches, and must send no more.
+	CloseProducer(ctx context.Context, in *CloseProducerRequest, opts ...grpc.CallOption) (*CloseProducerResponse, error)
+	// ReleaseExclusive fences the log's exclusive writer and admits ordinary
+	// writers again. It does nothing to a log that is not exclusive.
+	ReleaseExclusive(ctx context.Context, in *ReleaseExclusiveRequest, opts ...grpc.CallOption) (*ReleaseExclusiveResponse, error)
 	// GetProducer tells about a named producer.
 	GetProducer(ctx context.Context, in *GetProducerRequest, opts ...grpc.CallOption) (*GetProducerResponse, error)
 	// ListProducers lists the named producers of a log by name.
@@ -197,6 +206,26 @@ func (c *logServiceClient) OpenProducer(ctx context.Context, in *OpenProducerReq
 	return out, nil
 }
 
+func (c *logServiceClient) CloseProducer(ctx context.Context, in *CloseProducerRequest, opts ...grpc.CallOption) (*CloseProducerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CloseProducerResponse)
+	err := c.cc.Invoke(ctx, LogService_CloseProducer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *logServiceClient) ReleaseExclusive(ctx context.Context, in *ReleaseExclusiveRequest, opts ...grpc.CallOption) (*ReleaseExclusiveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseExclusiveResponse)
+	err := c.cc.Invoke(ctx, LogService_ReleaseExclusive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *logServiceClient) GetProducer(ctx context.Context, in *GetProducerRequest, opts ...grpc.CallOption) (*GetProducerResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetProducerResponse)
@@ -289,6 +318,13 @@ type LogServiceServer interface {
 	GetTail(context.Context, *GetTailRequest) (*GetTailResponse, error)
 	// OpenProducer starts or restarts a producer, and says how far it got.
 	OpenProducer(context.Context, *OpenProducerRequest) (*OpenProducerResponse, error)
+	// CloseProducer gives back an anonymous producer that was opened as closable.
+	// It then no longer counts against the log's limit. The caller must have a
+	// final answer to each of its batches, and must send no more.
+	CloseProducer(context.Context, *CloseProducerRequest) (*CloseProducerResponse, error)
+	// ReleaseExclusive fences the log's exclusive writer and admits ordinary
+	// writers again. It does nothing to a log that is not exclusive.
+	ReleaseExclusive(context.Context, *ReleaseExclusiveRequest) (*ReleaseExclusiveResponse, error)
 	// GetProducer tells about a named producer.
 	GetProducer(context.Context, *GetProducerRequest) (*GetProducerResponse, error)
 	// ListProducers lists the named producers of a log by name.
@@ -340,6 +376,12 @@ func (UnimplementedLogServiceServer) GetTail(context.Context, *GetTailRequest) (
 }
 func (UnimplementedLogServiceServer) OpenProducer(context.Context, *OpenProducerRequest) (*OpenProducerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method OpenProducer not implemented")
+}
+func (UnimplementedLogServiceServer) CloseProducer(context.Context, *CloseProducerRequest) (*CloseProducerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CloseProducer not implemented")
+}
+func (UnimplementedLogServiceServer) ReleaseExclusive(context.Context, *ReleaseExclusiveRequest) (*ReleaseExclusiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseExclusive not implemented")
 }
 func (UnimplementedLogServiceServer) GetProducer(context.Context, *GetProducerRequest) (*GetProducerResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetProducer not implemented")
@@ -554,6 +596,42 @@ func _LogService_OpenProducer_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LogService_CloseProducer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CloseProducerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).CloseProducer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_CloseProducer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).CloseProducer(ctx, req.(*CloseProducerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LogService_ReleaseExclusive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseExclusiveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).ReleaseExclusive(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_ReleaseExclusive_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).ReleaseExclusive(ctx, req.(*ReleaseExclusiveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _LogService_GetProducer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetProducerRequest)
 	if err := dec(in); err != nil {
@@ -654,6 +732,14 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "OpenProducer",
 			Handler:    _LogService_OpenProducer_Handler,
+		},
+		{
+			MethodName: "CloseProducer",
+			Handler:    _LogService_CloseProducer_Handler,
+		},
+		{
+			MethodName: "ReleaseExclusive",
+			Handler:    _LogService_ReleaseExclusive_Handler,
 		},
 		{
 			MethodName: "GetProducer",

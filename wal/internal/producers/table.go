@@ -18,9 +18,10 @@ const idleMax = fragment.Micros(10 * time.Minute / time.Microsecond)
 type Table struct {
 	byID    map[fragment.ProducerID]*fragment.ProducerState
 	byName  map[string]fragment.ProducerID
-	dropped fragment.ProducerID // the highest anonymous one forgotten
-	given   uint64              // ids given out under the present attachment
-	most    int                 // bounds the anonymous ones
+	dropped fragment.ProducerID   // the highest anonymous one forgotten
+	given   uint64                // ids given out under the present attachment
+	most    int                   // bounds the anonymous ones
+	closed  []fragment.ProducerID // anonymous ones that wait for Reuse, oldest first
 }
 
 // New returns the table of a log's state, and takes ownership of s.Producers. The
@@ -72,8 +73,8 @@ func (p *Table) Highest(a fragment.Attachment) fragment.ProducerID {
 }
 
 // Attached tells the table that the log has a new attachment, under which no id
-// has been given out yet.
-func (p *Table) Attached() { p.given = 0 }
+// has been given out yet. Closed producers stay out of use: see Close.
+func (p *Table) Attached() { p.given, p.closed = 0, nil }
 
 // Dropped returns the highest id of an anonymous producer that was forgotten.
 func (p *Table) Dropped() fragment.ProducerID { return p.dropped }
@@ -101,16 +102,21 @@ func (p *Table) expire(since fragment.Micros) {
 			p.dropped = max(p.dropped, id)
 		}
 	}
+	p.closed = slices.DeleteFunc(p.closed, func(id fragment.ProducerID) bool { return p.byID[id] == nil })
 }
+
+// inUse counts the anonymous producers that are not closed.
+func (p *Table) inUse() int { return len(p.byID) - len(p.byName) - len(p.closed) }
+
+func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 
 // Admit returns an *api.LimitError if id is new and the table has no place for
 // another anonymous producer. It drops idle producers first if it must.
 func (p *Table) Admit(id fragment.ProducerID) error {
-	anonymous := func() int { return len(p.byID) - len(p.byName) }
-	if p.byID[id] != nil || anonymous() < p.most {
+	if p.byID[id] != nil || p.inUse() < p.most {
 		return nil
 	}
-	if p.expire(fragment.Micros(time.Now().UnixMicro()) - idleMax); anonymous() < p.most {
+	if p.expire(now() - idleMax); p.inUse() < p.most {
 		return nil
 	}
 	return &api.LimitError{What: "anonymous producers of a log in 10 minutes", Limit: uint64(p.most), Value: uint64(p.most) + 1}

@@ -1,0 +1,18 @@
+package api
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Writers is an optional part of a Service: giving back what OpenProducer took.
+type Writers interface {
+	// CloseProducer gives an anonymous producer back, at its present epoch. It then
+	// no longer counts against the log's limit, and another writer may get it. The caller
+	// must have a final answer to each of its batches, and must send no more.
+	CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error
+	// ReleaseExclusive fences the log's exclusive writer and admits ordinary writers
+	// again. It does nothing to a log that is not exclusive. Errors: *LevelError, ErrDeleted.
+	ReleaseExclusive(ctx context.Context, log fragment.LogID) error
+}

@@ -1,0 +1,47 @@
+package wal
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+var _ api.Writers = (*Service)(nil)
+
+// CloseProducer implements api.Writers. It changes memory only, and does nothing
+// unless this node writes the log.
+func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error {
+	l, err := s.log(ctx, log)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.chain != nil {
+		l.producers.Close(id, epoch, l.attachment, l.durable)
+	}
+	return nil
+}
+
+// ReleaseExclusive implements api.Writers.
+func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
+	l, err := s.log(ctx, log)
+	if err != nil {
+		return err
+	}
+	turn := l.visit()
+	if _, err := s.mine(ctx, l, turn); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	exclusive := l.exclusive()
+	l.mu.Unlock()
+	if exclusive {
+		_, err = s.exclude(ctx, l, turn, true)
+	}
+	return err
+}
+
+// exclusive reports whether the log refuses to open ordinary writers. l.mu is held.
+func (l *log) exclusive() bool { return l.generation != 0 && !l.released }
