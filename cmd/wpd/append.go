@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -28,6 +29,7 @@ type appendCommand struct {
 	producer  string
 	resume    bool
 	exclusive bool
+	atomic    bool
 	compress  string
 	linger    time.Duration
 	patience  time.Duration
@@ -40,20 +42,29 @@ command waits up to --patience for it, and stores nothing twice.
 
 Formats:
   lines   each line, without its newline. If the last line has none, its entry gets
-          the header "` + newlineHeader + `: none", so that read returns the same bytes
+          the header "` + newlineHeader + `: none", so that read returns the same bytes.
+          Nothing is converted: a carriage return or byte order mark is data
   length  each entry preceded by its length as 4 big-endian bytes, as read writes it
   json    one object a line, as read gives it: headers and data (or data_b64) are
-          used, lsn and time are ignored
+          used, lsn and time are ignored. If data is not a string, the JSON value is
+          stored as it is written. headers may also be an object: {"key":"value"}
   whole   the whole input is one entry
 
 The command prints a summary on stderr at the end. With -o json it prints each
 acknowledged batch on stdout immediately, as {"first_lsn":…,"count":…}. first_lsn is 0
-for a retried batch whose position the log no longer knows. Exit code 5 means that
-nothing was stored. A timeout after part of the input was stored gives exit code 6.
+for a retried batch whose position the log no longer knows.
+
+An error after part of the input was stored always gives exit code 6, and says how much.
+Codes 2 to 5 and 8 mean that nothing was stored. An interrupt gives 130, and a closed
+stdout 141, whatever was stored. With --atomic the input is one batch, which is stored
+whole or not at all. It holds up to 1,000 entries and 4 MiB.
 
 With --producer the log remembers the producer's progress. If the command dies, run it
 again with --resume. It compares the last stored entry with the same position in the
-input, skips what is stored, and continues.`
+input, skips what is stored, and continues. A rerun without --resume appends the whole
+input again.
+
+After --exclusive the log refuses ordinary writers, until wpd log release LOG --exclusive.`
 
 func newAppendCommand() *cobra.Command {
 	var c appendCommand
@@ -81,9 +92,10 @@ func newAppendCommand() *cobra.Command {
 	f.StringArrayVarP(&c.headers, "header", "H", nil, "add the header KEY=VALUE to every entry; may be repeated")
 	f.BoolVar(&c.create, "create", false, "create the log if it does not exist")
 	f.Uint64Var(&c.ifTail, "if-tail", 0, "append only if the first entry gets this LSN and the others follow it directly; 1 requires an empty log")
-	f.StringVar(&c.producer, "producer", "", "producer name; the log never stores an entry of this producer twice")
+	f.StringVar(&c.producer, "producer", "", "name under which the log counts the stored entries, for --resume; a rerun without --resume appends the input again")
 	f.BoolVar(&c.resume, "resume", false, "skip the part of the input that the producer has already stored")
-	f.BoolVar(&c.exclusive, "exclusive", false, "take over the log and fence all earlier writers")
+	f.BoolVar(&c.exclusive, "exclusive", false, "take over the log: fence all earlier writers, and refuse ordinary ones until wpd log release LOG --exclusive")
+	f.BoolVar(&c.atomic, "atomic", false, "store the whole input as one batch, or nothing (at most 1,000 entries and 4 MiB)")
 	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
 	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait to join a batch while others are in flight (default: a fraction of the acknowledgement time, 1ms to 100ms)")
 	f.DurationVar(&c.patience, "patience", time.Minute, "give up after this long without an acknowledgement (0: never)")
@@ -155,7 +167,7 @@ func (c *appendCommand) run(cmd *cobra.Command) (err error) {
 			return // closing would wait for what does not come
 		}
 		if closeErr := done(); err == nil { // otherwise it says the same once more
-			err = closeErr
+			err = a.partly(closeErr)
 		}
 	}()
 	limit, err := a.openWriter(ctx, client, opts)
@@ -181,11 +193,19 @@ func (a *appending) openWriter(ctx context.Context, client *wpd.Client, opts []w
 	if limit, err = dataLimit(info.Config, a.given); err != nil {
 		return 0, err
 	}
-	if a.writer, err = log.Writer(ctx, opts...); err != nil {
+	a.writer, err = log.Writer(ctx, opts...)
+	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "generation" {
+		err = exit.Advise(err, "add --exclusive to take over, or let all writers in: wpd log release "+a.log+" --exclusive")
+	}
+	if err != nil {
 		return 0, err
 	}
-	if a.resume {
-		a.last, err = findLastStored(ctx, log, a.producer, a.writer.Stored())
+	a.batchBytesMax = fragment.Limits{EntryBytesMax: int(info.Config.EntryBytesMax)}.BatchBytesMax()
+	if stored := a.writer.Stored(); a.resume {
+		a.last, err = findLastStored(ctx, log, a.producer, stored)
+	} else if stored > 0 {
+		fmt.Fprintf(a.cmd.ErrOrStderr(), "warning: producer %s has stored %s before; without --resume the whole input is appended, also if it is the same\n",
+			a.producer, output.Entries(stored))
 	}
 	return limit, err
 }

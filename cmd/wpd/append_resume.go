@@ -33,7 +33,8 @@ func findLastStored(ctx context.Context, log *wpd.Log, producer string, count ui
 		return s, err
 	}
 	if info.Last != count {
-		return s, conflict("producer %s went on meanwhile, from %d entries to %d: somebody else writes under its name", producer, count, info.Last)
+		return s, exit.Advise(conflict("producer %s went on meanwhile, from %d entries to %d: somebody else writes under its name", producer, count, info.Last),
+			"stop the other writer, then run the command again")
 	}
 	r, err := log.Reader(ctx, wpd.From(info.LastLSN), wpd.Limit(1), wpd.AtLeast(info.LastLSN))
 	if exit.IsType[*wpd.TrimmedError](err) {
@@ -56,7 +57,12 @@ func (s *lastStored) missing(found uint64) error {
 	if found >= s.count {
 		return nil
 	}
-	return conflict("the input has %s, but producer %s has stored %d", output.Entries(found), s.producer, s.count)
+	return s.otherInput(conflict("the input has %s, but producer %s has stored %d", output.Entries(found), s.producer, s.count))
+}
+
+// otherInput adds the advice for an input that is not the producer's.
+func (s *lastStored) otherInput(err error) error {
+	return exit.Advise(err, "give the input that producer "+s.producer+" began with, or append this one under a new --producer name")
 }
 
 // pass passes over the entries of a chunk that are stored already, and returns
@@ -78,7 +84,7 @@ func (a *appending) pass(c *chunk) (int, error) {
 	here := c.entries[n-1]
 	own := here.Headers[:len(here.Headers)-len(a.given)]
 	if what := s.differs(wpd.Entry{Headers: own, Data: here.Data}); what != "" {
-		return 0, a.at(c.numbers[n-1], conflict("it is not what producer %s stored last, at LSN %d: %s", s.producer, s.entry.LSN, what))
+		return 0, a.at(c.numbers[n-1], s.otherInput(conflict("it is not what producer %s stored last, at LSN %d: %s", s.producer, s.entry.LSN, what)))
 	}
 	return n, nil
 }

@@ -31,6 +31,8 @@ func TestAppendResume(t *testing.T) {
 		said = w.Fails(exit.Conflict, resume("a\nb\nc\nd\nother\nf\n")...)
 		require.Contains(t, said, `line 5 of `)
 		require.Contains(t, said, `it is not what producer p stored last, at LSN 6: "other" there, "e" in the log`)
+		require.Contains(t, said, "try: give the input that producer p began with, or append this one under a new --producer name")
+		require.NotContains(t, said, "to go on")
 		require.Contains(t, w.Fails(exit.Conflict, resume("a\nb\n")...), "the input has 2 entries, but producer p has stored 5")
 		require.Contains(t, w.Fails(exit.Conflict, resume("")...), "the input has 0 entries")
 

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
@@ -41,6 +43,10 @@ type appending struct {
 	start  time.Time
 	// unmarked: the last line had no newline, and its entry does not say so.
 	unmarked bool
+
+	gathered      []wpd.Entry // with --atomic, until the input ends
+	gatheredBytes int
+	batchBytesMax int
 
 	stop      context.CancelCauseFunc // hand over nothing more
 	giveUp    context.CancelCauseFunc // wait for no more outcomes
@@ -75,8 +81,8 @@ func (a *appending) run(ctx context.Context, f *feeder) error {
 	close(over)
 	watching.Wait()
 	a.abandoned = waiting.Err() != nil
-	err = partly(a.outcome(ctx, waiting, err), a.tally.snapshot().stored)
-	return errors.Join(a.tell(err), err)
+	err = a.outcome(ctx, waiting, err)
+	return a.partly(errors.Join(a.tell(err), err))
 }
 
 // grace is how long outcomes are waited for after ctx has ended: not at all
@@ -101,13 +107,24 @@ func (a *appending) handOver(feeding, waiting context.Context, f *feeder) error 
 			return context.Cause(feeding)
 		case c, ok := <-f.chunks:
 			if !ok {
-				return a.inputEnded(f)
+				err := a.inputEnded(f)
+				if err == nil && len(a.gathered) > 0 {
+					_, err = a.chain(waiting, a.gathered, next)
+				}
+				return err
+			}
+			if a.format == "lines" && c.numbers[0] == 1 && looksLikeUTF16(c.entries[0].Data) {
+				fmt.Fprintln(a.cmd.ErrOrStderr(), "warning: the input looks like UTF-16; it is split at each byte 0x0A and stored as it is; "+convertUTF16)
 			}
 			rest, err := a.pass(c)
-			if err == nil && a.ifTail == 0 {
+			switch {
+			case err != nil:
+			case a.atomic:
+				err = a.gather(c, rest)
+			case a.ifTail == 0:
 				err = a.pipeline(feeding, c, rest)
-			} else if err == nil {
-				next, err = a.chain(waiting, c, next)
+			default:
+				next, err = a.chain(waiting, c.entries, next)
 			}
 			if err != nil {
 				return err
@@ -167,15 +184,34 @@ func (a *appending) pipeline(ctx context.Context, c *chunk, from int) error {
 	return nil
 }
 
-// chain appends a chunk as one batch, if the tail is at next, and returns
+// gather keeps the entries of a chunk, from an index on, for the one batch of --atomic.
+// It refuses an input that is too large without reading the rest.
+func (a *appending) gather(c *chunk, from int) error {
+	for i, e := range c.entries[from:] {
+		e.Data = slices.Clone(e.Data)
+		a.gathered = append(a.gathered, e)
+		a.gatheredBytes += len(e.Data) + headerBytes(e.Headers)
+		if len(a.gathered) > fragment.BatchEntriesMax || a.gatheredBytes > a.batchBytesMax {
+			err := fmt.Errorf("--atomic stores one batch, of at most %s and %s", output.Entries(uint64(fragment.BatchEntriesMax)), output.Size(int64(a.batchBytesMax)))
+			return exit.Advise(exit.WithCode(exit.Limit, a.at(c.numbers[from+i], err)), "split the input, or append it without --atomic")
+		}
+	}
+	return nil
+}
+
+// chain appends entries as one batch, if the tail is at next or that is 0, and returns
 // where it is then.
-func (a *appending) chain(ctx context.Context, c *chunk, next uint64) (uint64, error) {
-	n, bytes := len(c.entries), int64(0)
-	for _, e := range c.entries {
+func (a *appending) chain(ctx context.Context, entries []wpd.Entry, next uint64) (uint64, error) {
+	var opts []wpd.AppendOption
+	if next != 0 {
+		opts = append(opts, wpd.IfTail(wpd.LSN(next)))
+	}
+	n, bytes := len(entries), int64(0)
+	for _, e := range entries {
 		bytes += int64(len(e.Data))
 	}
 	a.tally.launchBatch(n)
-	ack, err := a.writer.AppendBatch(ctx, c.entries, wpd.IfTail(wpd.LSN(next)))
+	ack, err := a.writer.AppendBatch(ctx, entries, opts...)
 	a.settle(uint64(n), bytes, ack.From, err)
 	return uint64(ack.To), err
 }
@@ -246,13 +282,17 @@ func (a *appending) outcome(ctx, waiting context.Context, err error) error {
 }
 
 // partly keeps an error from saying that nothing was done where entries were stored: a
-// script that tries again on that would store them twice.
-func partly(err error, stored uint64) error {
-	if code, _ := exit.Classify(err); code != exit.Unavailable || stored == 0 {
+// script that tries again on that would store them twice. Signals keep their exit codes.
+func (a *appending) partly(err error) error {
+	stored := a.tally.snapshot().stored
+	if err == nil || stored == 0 || errors.Is(err, context.Canceled) || exit.IsBrokenPipe(err) {
 		return err
 	}
-	return exit.Advise(exit.WithCode(exit.Unknown, fmt.Errorf("%w, then: %w", exit.ErrPartial, err)),
-		"go on behind it; --producer and --resume find the place by themselves")
+	code, try := exit.Classify(err)
+	if code == exit.Unavailable || code == exit.Unknown {
+		try = "go on behind what is stored; --producer and --resume find the place by themselves"
+	}
+	return exit.Advise(exit.WithCode(exit.Unknown, fmt.Errorf("%w (%s), then: %w", exit.ErrPartial, output.Entries(stored), err)), try)
 }
 
 // ended is why nothing more is waited for.

@@ -173,7 +173,7 @@ func TestAppendIfTailChains(t *testing.T) {
 	w.OK("append", "a", clitest.InputFile(t, "other\n"))
 	p.Send("four\nfive\n")
 	code, rest := p.End()
-	require.Equal(t, exit.Conflict, code)
+	require.Equal(t, exit.Unknown, code)
 	require.Empty(t, rest)
 	require.Contains(t, p.Said(), "appended 3 entries, LSNs [1, 4)\nto go on: the input from its line 4 on is not stored\n")
 	require.Contains(t, p.Said(), "tail is 5, not 4")
@@ -191,12 +191,12 @@ func TestAppendStopsAtTheWrongPlace(t *testing.T) {
 		place      string
 		stored     int
 	}{
-		{"lines", "a\nb\n12345678901\nc\n", exit.Limit, "line 3 of ", 2},
+		{"lines", "a\nb\n12345678901\nc\n", exit.Unknown, "line 3 of ", 2},
 		{"lines", "12345678901", exit.Limit, "line 1 of ", 0},
-		{"json", `{"data":"a"}` + "\n\n" + `{"data":"b"} x`, exit.Usage, "line 3 of ", 1},
+		{"json", `{"data":"a"}` + "\n\n" + `{"data":"b"} x`, exit.Unknown, "line 3 of ", 1},
 		{"json", `{"data":"a","headers":[{"key":"k","value":"12345678"}]}`, exit.Limit, "line 1 of ", 0},
-		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x02b", exit.Usage, "entry 2 of ", 1},
-		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x0b12345678901", exit.Limit, "entry 2 of ", 1},
+		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x02b", exit.Unknown, "entry 2 of ", 1},
+		{"length", "\x00\x00\x00\x01a\x00\x00\x00\x0b12345678901", exit.Unknown, "entry 2 of ", 1},
 		{"whole", "12345678901", exit.Limit, "", 0},
 	} {
 		before := w.OK("read", "small", "--format", "json")
@@ -251,7 +251,7 @@ func TestAppendFenced(t *testing.T) {
 		w.OK(append([]string{"append", log, clitest.InputFile(t, "new\n")}, c...)...)
 		old.Send("too late\n")
 		code, _ := old.End()
-		require.Equal(t, exit.Conflict, code, old.Said())
+		require.Equal(t, exit.Unknown, code, old.Said())
 		require.Contains(t, old.Said(), "appended 1 entry, LSNs [1, 2)")
 		require.Contains(t, old.Said(), "fenced")
 		require.Equal(t, "old\nnew\n", w.OK("read", log))
@@ -266,8 +266,10 @@ func TestAppendDeletedMeanwhile(t *testing.T) {
 	w.OK("log", "delete", "a", "--yes")
 	p.Send("y\n")
 	code, _ := p.End()
-	require.Equal(t, exit.NotFound, code, p.Said())
+	require.Equal(t, exit.Unknown, code, p.Said())
 	require.Contains(t, p.Said(), "appended 1 entry")
+	require.Contains(t, p.Said(), "deleted")
+	require.NotContains(t, p.Said(), "to go on")
 }
 
 func TestAppendInterrupted(t *testing.T) {

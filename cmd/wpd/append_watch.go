@@ -93,19 +93,26 @@ func (a *appending) tell(err error) error {
 	if err == nil {
 		return nil
 	}
-	return a.tellRest(c)
+	return a.tellRest(c, err)
 }
 
 // tellRest says what an error has left open, and how to go on.
-func (a *appending) tellRest(c counts) error {
+func (a *appending) tellRest(c counts, cause error) error {
 	w := a.cmd.ErrOrStderr()
 	if c.unknown > 0 {
 		fmt.Fprintf(w, "%s more may or may not be stored\n", output.Entries(c.unknown))
 	}
 	how := ""
+	code, _ := exit.Classify(cause)
 	switch {
+	case code == exit.NotFound, code == exit.Conflict && a.producer != "":
+		return nil // the log is gone, or a rerun would meet the same conflict
 	case c.holes:
 		how = fmt.Sprintf("compare the input with wpd read %s --from %d: entries behind the first that is not stored are", a.log, c.first)
+	case (code == exit.Usage || code == exit.Limit) && a.producer != "" && c.stored+c.skipped > 0:
+		how = "correct that, and run the command on the whole input, with --resume"
+	case (code == exit.Usage || code == exit.Limit) && c.stored+c.unknown == 0:
+		return nil
 	case a.producer != "" && a.resume:
 		how = "run the same command on the same input again"
 	case a.producer != "":

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"strconv"
 	"strings"
 	"time"
@@ -64,11 +65,63 @@ func makeDataJSON(data []byte) (d dataJSON) {
 	return d
 }
 
+// entryInput is entryJSON as people write it too: data may be any JSON value, and
+// headers may be an object.
+type entryInput struct {
+	LSN     wpd.LSN      `json:"lsn"`
+	Time    time.Time    `json:"time"`
+	Headers headersInput `json:"headers"`
+	Data    *valueInput  `json:"data"`
+	DataB64 *[]byte      `json:"data_b64"`
+}
+
+// valueInput is the text of a JSON string, or any other JSON value as it is written.
+type valueInput string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (v *valueInput) UnmarshalJSON(b []byte) error {
+	if b[0] == '"' {
+		return json.Unmarshal(b, (*string)(v))
+	}
+	*v = valueInput(b)
+	return nil
+}
+
+// headersInput is a list of headers, or an object with one header per member.
+type headersInput []headerJSON
+
+// UnmarshalJSON implements json.Unmarshaler. It keeps the order of an object's members,
+// and repeated keys.
+func (h *headersInput) UnmarshalJSON(b []byte) error {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.DisallowUnknownFields()
+	if b[0] != '{' {
+		return d.Decode((*[]headerJSON)(h))
+	}
+	_, err := d.Token()
+	for err == nil && d.More() {
+		var token json.Token
+		var value *valueInput
+		if token, err = d.Token(); err == nil {
+			err = d.Decode(&value)
+		}
+		key, _ := token.(string)
+		*h = append(*h, headerJSON{Key: &key, Value: (*string)(value)})
+	}
+	return err
+}
+
 // parseEntryJSON reads one line of makeEntryJSON's. Where the entry was, its lsn and
 // time, is not part of the entry that is returned. What can't be taken over as
 // it is written is an error.
 func parseEntryJSON(line []byte) (wpd.Entry, error) {
-	var x entryJSON
+	var x entryInput
+	if looksLikeUTF16(line) {
+		return wpd.Entry{}, errors.New("it looks like UTF-16; " + convertUTF16)
+	}
+	if bytes.HasPrefix(line, []byte("[")) {
+		return wpd.Entry{}, errors.New(`unexpected array; want {"data":…} on each line, as jq -c '.[]' makes of an array`)
+	}
 	if !utf8.Valid(line) {
 		return wpd.Entry{}, errors.New("it is no UTF-8; give such data in base64, as data_b64")
 	}
@@ -106,6 +159,9 @@ func parseEntryJSON(line []byte) (wpd.Entry, error) {
 // json names our types.
 func entryJSONError(err error) error {
 	what := strings.TrimPrefix(err.Error(), "json: ")
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return errors.New("unexpected EOF: the object does not end on its line; want one object a line, as jq -c writes it")
+	}
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		what = "unexpected " + wrong.Value
 		if wrong.Field != "" {

@@ -90,6 +90,11 @@ func TestParseEntryJSONTakes(t *testing.T) {
 		`{"data":"\ufffd"}`:                {Data: []byte("\ufffd")},
 		`{"data":"x","headers":null}`:      {Data: []byte("x")},
 		`{"data":"x","lsn":9,"time":null}`: {Data: []byte("x")},
+		`{"data":5}`:                       {Data: []byte("5")},
+		`{"data": {"id": 1.0, "a":[12345678901234567890]} }`: {Data: []byte(`{"id": 1.0, "a":[12345678901234567890]}`)},
+		`{"headers":{},"data":false}`:                        {Data: []byte("false")},
+		`{"headers":{"z":"v","a":7,"z":null},"data":"x"}`: {
+			Data: []byte("x"), Headers: []wpd.Header{header("z", "v"), header("a", "7"), header("z", "")}},
 		`{"data":"x","headers":[{"key":"a"},{"key_b64":"/w==","value_b64":""}]}`: {
 			Data: []byte("x"), Headers: []wpd.Header{header("a", ""), header("\xff", "")}},
 	} {
@@ -104,8 +109,11 @@ func TestParseEntryJSONRefuses(t *testing.T) {
 		`{}`:                             "want one of data and data_b64",
 		`{"data":"a","data_b64":"YQ=="}`: "want one of data and data_b64",
 		`{"data":null}`:                  "want one of data and data_b64",
-		`{"data":5}`:                     `data: unexpected number; want {"headers":[{"key":"k","value":"v"}],"data":"text"}`,
-		`{"headers":{"k":"v"}}`:          "headers: unexpected object; want {",
+		`{"data_b64":5}`:                 `data_b64: unexpected number; want {"headers":[{"key":"k","value":"v"}],"data":"text"}`,
+		`{"headers":"k=v"}`:              "headers: unexpected string; want {",
+		`{"headers":[{"kye":"k"}]}`:      `unknown field "kye"`,
+		"\xff\xfe{\x00}\x00":             "UTF-16",
+		"\x00{\x00}":                     "UTF-16",
 		`{"headers":[{"key":5}]}`:        "key: unexpected number; want {",
 		`{"daat":"a"}`:                   `unknown field "daat"; want {`,
 		`{"data":"a"} {"data":"b"}`:      "want one object a line",

@@ -81,7 +81,8 @@ type logJSON struct {
 	TrimmedBytes  uint64              `json:"trimmed_bytes"` // of these, trimmed and not yet freed
 	EntryBytesMax uint32              `json:"entry_bytes_max"`
 	ConfigVersion uint64              `json:"config_version"`
-	Generation    fragment.Generation `json:"generation"` // counts the exclusive writers
+	Generation    fragment.Generation `json:"generation"` // counts the exclusive writers and releases
+	Exclusive     bool                `json:"exclusive"`  // ordinary writers are refused
 	Created       time.Time           `json:"created"`
 	Dedicated     bool                `json:"dedicated"` // has a chain of its own
 	Zone          string              `json:"zone"`      // where its writer had better be; "": anywhere
@@ -112,7 +113,7 @@ func makeLogJSON(info wpd.LogInfo) logJSON {
 	j := logJSON{
 		Name: info.Name, ID: info.ID, FirstLSN: info.First, TailLSN: info.Tail, Bytes: info.Bytes, TrimmedBytes: info.TrimmedBytes,
 		EntryBytesMax: entryBytesMax(info), ConfigVersion: info.ConfigVersion, Generation: info.Generation, Created: info.Created.UTC(),
-		Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
+		Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []holdJSON{}, Expired: info.Expired.UTC(),
 	}
 	for _, h := range info.Holds {

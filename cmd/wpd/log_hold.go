@@ -35,20 +35,37 @@ deleted. wpd log show lists the holds. -o json prints the changed log.`,
 }
 
 func newLogReleaseCommand() *cobra.Command {
+	var exclusive bool
 	cmd := &cobra.Command{
-		Use:   "release LOG NAME",
-		Short: "Remove a hold",
+		Use:   "release LOG {NAME | --exclusive}",
+		Short: "Remove a hold, or open an exclusive log to all writers",
 		Long: `Remove a hold. The log's retention limits then apply to the entries that it kept.
+
+With --exclusive, undo wpd append --exclusive instead: fence the exclusive writer, if it
+still runs, and accept ordinary writers again. Writers that were fenced stay fenced.
+
 -o json prints the changed log.`,
-		Example: `  wpd log release orders audit`,
+		Example: `  wpd log release orders audit
+  wpd log release orders --exclusive`,
 	}
-	return holdCommand(cmd, func(ctx context.Context, log *wpd.Log, name string) (string, error) {
+	cmd.Flags().BoolVar(&exclusive, "exclusive", false, "accept ordinary writers again, and fence the exclusive one")
+	holdCommand(cmd, func(ctx context.Context, log *wpd.Log, name string) (string, error) {
+		if exclusive {
+			return fmt.Sprintf("log %s accepts ordinary writers", log.Name()), log.ReleaseExclusive(ctx)
+		}
 		err := log.Release(ctx, name)
 		if errors.Is(err, wpd.ErrNotFound) {
 			err = exit.Advise(err, "wpd log show "+log.Name()+" lists its holds")
 		}
 		return fmt.Sprintf("released hold %s of log %s", name, log.Name()), err
 	})
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if exclusive && len(args) == 1 || !exclusive && len(args) == 2 {
+			return nil
+		}
+		return exit.Usagef(cmd, "want a log and the name of a hold, or a log and --exclusive")
+	}
+	return cmd
 }
 
 // holdCommand is a command whose arguments name a log and a hold. run returns what to tell the user.

@@ -64,6 +64,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 
 func offlineLogInfo(l *offline.Log) wpd.LogInfo {
 	info := wpd.LogInfo{Name: l.Name, ID: l.ID, Generation: l.Generation, First: l.First, Tail: l.End}
+	info.Exclusive = l.Generation != 0 && (l.Metadata == nil || !l.Metadata.Released || l.Metadata.Generation != l.Generation)
 	for _, x := range l.Extents {
 		info.Extents = append(info.Extents, wpd.Extent(x))
 	}

@@ -138,6 +138,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"chain", chain},
 		{"zone", cmp.Or(info.Config.Zone, "any")},
 		{"generation", strconv.FormatUint(uint64(info.Generation), 10)},
+		{"exclusive", map[bool]string{false: "no", true: "yes"}[info.Exclusive]},
 		{"created", momentText(info.Created)},
 	}
 	if err := output.Fields(w, ink, append(fields, retentionFields(info)...)); err != nil || len(info.Extents) == 0 {

@@ -36,7 +36,7 @@ const readFormatsLong = `Formats:
 -o json means --format json. -o yaml prints the same keys, one document per entry.
 
 Lost entries are reported on stderr. Reading continues after them, and the exit code
-is 7.`
+is 7. A timeout or an outage gives exit code 5 before the first entry, and 6 after it.`
 
 func newReadCommand() *cobra.Command {
 	var c readCommand
@@ -50,7 +50,8 @@ keep writing new entries as they arrive.
 last N entries), a time (2026-01-31T15:04:05Z; "2026-01-31 15:04" and 2026-01-31 are
 local time), or -5m or -7d (that long ago). A relative time
 uses this machine's clock, while entries carry the server's time. --to stops before
-an LSN, and --until before a time.
+an LSN, and --until before a time. With --follow, a start in the future is waited for,
+and the command ends at --until even if no entry comes.
 
 With --bucket and without --data-dir, the command reads the bucket directly. It needs
 no server, node or data directory, writes nothing, and can run while nodes write. LOG
@@ -148,6 +149,9 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 			return s, fmt.Errorf("--until is %q; %w", c.until, err)
 		}
 	}
+	if c.until != "" && s.until.IsZero() {
+		s.until = s.until.Add(1) // the zero time would mean no end
+	}
 	switch {
 	case f.Changed("to") && c.to == 0:
 		return s, errors.New("--to is 0; the first LSN is 1")
@@ -189,7 +193,15 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, done()) }()
+	out := newReadOutput(cmd, s)
+	var next wpd.LSN
+	defer func() {
+		closeErr := done()
+		if err == nil {
+			closeErr = out.partly(next, closeErr)
+		}
+		err = errors.Join(err, closeErr)
+	}()
 	log, err := findLog(ctx, client, name)
 	if err != nil {
 		return err
@@ -199,7 +211,6 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	defer r.Close() //nolint:errcheck // nothing was written
-	out := newReadOutput(cmd, s)
 	defer out.progress.Clear()
 	if s.follow {
 		var cancel context.CancelCauseFunc
@@ -208,7 +219,8 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 		defer watchReaderOf(cmd.OutOrStdout(), cancel)()
 	}
 	err = s.copy(ctx, r, out)
-	return out.end(name, r.Position(), err)
+	next = r.Position()
+	return out.end(name, next, err)
 }
 
 // copy writes all that a reader gives. It outlasts a server that goes away

@@ -87,18 +87,30 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 // what was written.
 func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offline.Log, o offline.ReadOptions, out *readOutput) (next wpd.LSN, err error) {
 	next = max(o.From, l.First)
+	// Losses wait for the next entry. If that is from before the start, so were they.
+	var losses []error
+	tell := func() (err error) {
+		for _, loss := range losses {
+			err = errors.Join(err, out.lost(loss))
+		}
+		losses = nil
+		return err
+	}
 	for e, err := range b.Read(ctx, l, o) {
 		switch {
 		case exit.IsType[*wpd.DataLossError](err):
-			if err := out.lost(err); err != nil {
-				return next, err
-			}
+			losses = append(losses, err)
 			continue
 		case err != nil:
-			return next, err
+			return next, errors.Join(err, tell())
 		case s.from.kind == placeTime && e.Time.Before(s.from.time):
+			losses = nil
 			continue
-		case !s.until.IsZero() && !e.Time.Before(s.until): // times never decrease within a log
+		}
+		if err := tell(); err != nil {
+			return next, err
+		}
+		if !s.until.IsZero() && !e.Time.Before(s.until) { // times never decrease within a log
 			return next, nil
 		}
 		if err := out.write([]wpd.Entry{{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}}); err != nil {
@@ -108,5 +120,5 @@ func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offli
 			break
 		}
 	}
-	return next, nil
+	return next, tell()
 }

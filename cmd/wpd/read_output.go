@@ -26,12 +26,13 @@ type readOutput struct {
 	bytes  int64
 	losses int
 	said   time.Time // of the progress
+	byTime bool      // the read starts at a time, which an LSN can't replace before the first entry
 	away   bool      // the server is, and that was told
 }
 
 func newReadOutput(cmd *cobra.Command, s *selection) *readOutput {
 	out := cmd.OutOrStdout()
-	o := &readOutput{cmd: cmd, w: bufio.NewWriterSize(out, 256<<10), progress: &output.Progress{}}
+	o := &readOutput{cmd: cmd, w: bufio.NewWriterSize(out, 256<<10), progress: &output.Progress{}, byTime: s.from.kind == placeTime}
 	o.entries = newEntryWriter(o.w, s.format, !s.follow && !output.IsTerminal(out))
 	if !s.follow && !output.IsTerminal(out) {
 		o.progress = output.NewProgress(cmd)
@@ -91,8 +92,7 @@ func (o *readOutput) end(log string, next wpd.LSN, err error) error {
 	case exit.IsBrokenPipe(err):
 		return err
 	case err != nil:
-		fmt.Fprintf(o.cmd.ErrOrStderr(), "read %s; to go on: --from %d\n", output.Entries(o.count), next)
-		return errors.Join(err, flushErr)
+		return errors.Join(o.stopped(next, err), flushErr)
 	case flushErr != nil:
 		return flushErr
 	case o.losses > 0:
@@ -101,3 +101,48 @@ func (o *readOutput) end(log string, next wpd.LSN, err error) error {
 	}
 	return nil
 }
+
+// stopped tells how far a read got that err ended, and adds advice that can work.
+func (o *readOutput) stopped(next wpd.LSN, err error) error {
+	said := "read " + output.Entries(o.count)
+	switch trimmed, ok := errors.AsType[*wpd.TrimmedError](err); {
+	case ok:
+		err = exit.Advise(err, o.resume(trimmed.First)+" starts at the first LSN left")
+	case errors.Is(err, wpd.ErrNotFound):
+		err = exit.Advise(err, "wpd log list shows the logs that exist; a new log of the same name starts at LSN 1")
+	case exit.IsType[*wpd.BeyondTailError](err), o.byTime && o.count == 0:
+	default:
+		said += "; to go on: " + o.resume(next)
+	}
+	fmt.Fprintln(o.cmd.ErrOrStderr(), said)
+	return o.partly(next, err)
+}
+
+// resume says how to read on at an LSN.
+func (o *readOutput) resume(at wpd.LSN) string {
+	if o.cmd.Name() == "tail" { // it has no --from
+		return fmt.Sprintf("wpd read %s --follow --from %d", o.cmd.Flags().Arg(0), at)
+	}
+	return fmt.Sprintf("--from %d", at)
+}
+
+// partly keeps an error from saying that nothing was done after entries were printed: a
+// script that tries again on that would get them twice.
+func (o *readOutput) partly(next wpd.LSN, err error) error {
+	if code, _ := exit.Classify(err); code != exit.Unavailable || o.count == 0 {
+		return err
+	}
+	return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.count, err}), o.resume(next)+" goes on behind them")
+}
+
+// partialReadError ended a read that had printed entries.
+type partialReadError struct {
+	printed uint64
+	err     error
+}
+
+func (e *partialReadError) Error() string {
+	return fmt.Sprintf("printed %s, then: %v", output.Entries(e.printed), e.err)
+}
+
+func (e *partialReadError) Unwrap() []error { return []error{exit.ErrPartial, e.err} }

@@ -162,7 +162,7 @@ func TestTailFromNowOn(t *testing.T) {
 			code, rest := p.End()
 			require.Equal(t, exit.Interrupted, code, p.Said())
 			require.NotContains(t, rest, "old")
-			require.Regexp(t, `^read \d+ entr(y|ies); to go on: --from \d+\nwpd tail: interrupted\n$`, p.Said())
+			require.Regexp(t, `^read \d+ entr(y|ies); to go on: wpd read a --follow --from \d+\nwpd tail: interrupted\n$`, p.Said())
 			return
 		default:
 		}
@@ -234,5 +234,8 @@ func TestReadDataLoss(t *testing.T) {
 		require.Contains(t, said, "[2, 3)")
 		require.Contains(t, said, "log a")
 		require.Contains(t, said, "1 range could not be read")
+		code, out, said = run("read", "a", "--from", "2999-01-01T00:00:00Z")
+		require.Zero(t, code, "the loss lies before the start; offline %v: %s", offline, said)
+		require.Empty(t, out)
 	})
 }
