@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -188,7 +189,7 @@ func TestRecoverCollectedBucket(t *testing.T) {
 				require.Contains(t, r.BaseReason, x.reason)
 				require.Empty(t, r.Conflicts)
 				require.Empty(t, r.Lost)
-				require.EqualValues(t, 2, r.FeatureLevel)
+				require.Equal(t, fsm.FeatureLevel, r.FeatureLevel)
 				require.False(t, r.CollectionPaused)
 				written, _, err := checkpoint.Newest(t.Context(), bucketOf(mem))
 				require.NoError(t, err)

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -49,11 +50,11 @@ func TestRestoreOntoIncompleteCopy(t *testing.T) {
 		restartAtCopy, sealed bool
 		trim                  wpd.LSN
 	}{
-		{name: "the cuts of an open chain", levels: []uint64{2}},
-		{name: "a seal", levels: []uint64{1, 2}, sealed: true},
-		{name: "a sealed chain that the copy lacks", levels: []uint64{1, 2}, restartAtCopy: true, sealed: true},
-		{name: "an open chain that the copy lacks", levels: []uint64{1, 2}, restartAtCopy: true},
-		{name: "a trim", levels: []uint64{1, 2}, trim: 12},
+		{name: "the cuts of an open chain", levels: []uint64{fsm.FeatureLevel}},
+		{name: "a seal", levels: []uint64{1, fsm.FeatureLevel}, sealed: true},
+		{name: "a sealed chain that the copy lacks", levels: []uint64{1, fsm.FeatureLevel}, restartAtCopy: true, sealed: true},
+		{name: "an open chain that the copy lacks", levels: []uint64{1, fsm.FeatureLevel}, restartAtCopy: true},
+		{name: "a trim", levels: []uint64{1, fsm.FeatureLevel}, trim: 12},
 	} {
 		for _, level := range x.levels {
 			t.Run(fmt.Sprintf("%s at level %d", x.name, level), func(t *testing.T) {
