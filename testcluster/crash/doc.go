@@ -31,6 +31,7 @@
 //
 // TestSnapshots does the same while Raft takes a snapshot and truncates its log.
 // TestFailedSyncs makes syncs fail. TestMissingSyncs checks that an omitted sync is noticed.
+// TestJournalCrashPoints and TestJournalFailedSyncs do the same for one journal file.
 //
 // # Not covered
 //

@@ -1,0 +1,108 @@
+package peer_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/test/bufconn"
+
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/journal/journaltest"
+	"github.com/wpd-io/wpd/rpc/peer"
+	"github.com/wpd-io/wpd/rpc/server"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+const journalNode = "n2-00"
+
+// serveJournals serves a store, and returns how to reach the node with an identity at its address.
+func serveJournals(t *testing.T, store *journal.Store) func(identity string) journal.Member {
+	n := &node{t: t, l: bufconn.Listen(256 << 10)}
+	var err error
+	n.server, err = server.New(server.Config{
+		Logs: noLogs{}, ClusterID: clusterID,
+		Register: peer.RegisterJournals(clusterID, journalNode, func(context.Context) (journal.Member, error) { return store, nil }),
+	})
+	require.NoError(t, err)
+	n.served.Go(func() { _ = n.server.Serve(n.l) }) // until it is closed
+	t.Cleanup(n.close)
+	c := n.client()
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return func(identity string) journal.Member {
+		return c.Journals(identity, func(string) (string, error) { return nodeAddr, nil })
+	}
+}
+
+// TestJournalStream sends records that span messages, faster than the disk takes them.
+func TestJournalStream(t *testing.T) {
+	for _, maxBytes := range []int{0, 300, 700 << 10} {
+		bubble.Test(t, func(t *testing.T) {
+			const perFragment, records = 4, 30
+			o := journaltest.Options(t)
+			var syncs atomic.Int32
+			o.Write = func(write func() error) error {
+				syncs.Add(1)
+				time.Sleep(10 * time.Millisecond)
+				return write()
+			}
+			store := journaltest.Open(t, o)
+			remote := serveJournals(t, store)(journalNode)
+			var committed atomic.Uint64
+			failed := make(chan error, 1)
+			s := store.NewSender(journal.SenderConfig{
+				Epoch: 1, Members: []journal.Member{remote}, Committed: committed.Store, Failed: func(_ int, err error) { failed <- err },
+			})
+			defer s.Close()
+			time.Sleep(time.Second)
+			for seq := uint64(1); seq <= records; seq++ {
+				r := journaltest.Record(seq, perFragment, maxBytes)
+				s.Send(r.Fragment, r.Head, r.Body)
+				time.Sleep(time.Millisecond)
+			}
+			time.Sleep(time.Second)
+			require.EqualValues(t, records, committed.Load())
+			require.Less(t, int(syncs.Load()), records, "records share a sync")
+			s.Uploaded(2)
+			time.Sleep(time.Second)
+
+			held, err := remote.Fence(t.Context(), 1)
+			require.NoError(t, err)
+			require.True(t, held.Intact)
+			require.Len(t, held.Records, records-2*perFragment)
+			require.NoError(t, journaltest.Check(held, perFragment, maxBytes))
+			s.Send(records, nil, nil)
+			require.ErrorIs(t, <-failed, journal.ErrFenced)
+			synctest.Wait()
+			require.EqualValues(t, records, committed.Load())
+		})
+	}
+}
+
+func TestJournalNeverPassesForEmpty(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		o := journaltest.Options(t)
+		member := serveJournals(t, journaltest.Open(t, o))
+
+		_, err := member("n2-old").Fence(t.Context(), 1)
+		require.ErrorContains(t, err, `the journal is on node "n2-old", but node "n2-00" has its address now`)
+		err = member("n2-old").Replicate(t.Context(), 1, &journaltest.Script{Acked: func(uint64) { t.Error("acknowledged") }})
+		require.ErrorContains(t, err, "has its address now")
+		require.False(t, errors.Is(err, journal.ErrDamaged), "the right node may come back")
+
+		held, err := member(journalNode).Fence(t.Context(), 1)
+		require.NoError(t, err)
+		require.Equal(t, journal.Held{Intact: true}, held)
+		require.NoError(t, os.RemoveAll(o.Dir))
+		held, err = member(journalNode).Fence(t.Context(), 1)
+		require.NoError(t, err)
+		require.False(t, held.Intact)
+		require.Contains(t, held.Damage, "the file is missing")
+		require.ErrorIs(t, member(journalNode).Replicate(t.Context(), 1, &journaltest.Script{}), journal.ErrDamaged)
+	})
+}
