@@ -40,7 +40,7 @@ func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 		return nil, err
 	}
 	opts = opts.withDefaults()
-	raw, err := openRaw(ctx, u, opts.Logger)
+	raw, err := openRaw(ctx, u, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket %s: %w", shown, err)
 	}
@@ -75,14 +75,17 @@ func takePrefix(u *url.URL) (string, error) {
 }
 
 // openRaw opens a URL that checkForm has accepted.
-func openRaw(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
+func openRaw(ctx context.Context, u *url.URL, opts Options) (Raw, error) {
 	switch u.Scheme {
 	case "file": // without gocloud, which copies every object once more, and opens every file that it lists
+		if opts.ReadOnly {
+			return filebucket.OpenReadOnly(filepath.FromSlash(u.Path))
+		}
 		return filebucket.Open(filepath.FromSlash(u.Path))
 	case "mem":
 		return &cloud{bucket: memblob.OpenBucket(&memblob.Options{NoMD5: true})}, nil
 	case "s3", "gs", "azblob":
-		return openCloud(ctx, u, log)
+		return openCloud(ctx, u, opts.Logger)
 	}
 	return openRegistered(ctx, u)
 }

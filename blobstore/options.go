@@ -35,6 +35,10 @@ type Options struct {
 	// that many more requests. Zero means none.
 	HedgePercent int
 
+	// ReadOnly is for callers that only read and list. [Open] then neither makes nor
+	// tests the directory of a file:// URL, so it may be write-protected.
+	ReadOnly bool
+
 	// Jitter returns numbers in [0, 1) and may be called at any time by
 	// several goroutines. Nil means math/rand/v2.
 	Jitter func() float64

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/url"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -74,12 +72,8 @@ func (t Target) explain(err error) error {
 	return err
 }
 
-// OpenExistingBucket opens a bucket, and does not create the directory of a file:// URL.
+// OpenExistingBucket opens a bucket for reading. The directory of a file:// URL must exist,
+// and may be write-protected.
 func OpenExistingBucket(ctx context.Context, bucket string) (*blobstore.Bucket, error) {
-	if u, err := url.Parse(bucket); err == nil && u.Scheme == "file" && u.Path != "" {
-		if _, err := os.Stat(u.Path); errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("open bucket: %w", err)
-		}
-	}
-	return blobstore.Open(ctx, bucket, blobstore.Options{})
+	return blobstore.Open(ctx, bucket, blobstore.Options{ReadOnly: true})
 }
