@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
@@ -95,18 +94,43 @@ func (p *pilot) RemoveFailedServer(s *autopilot.Server) {
 	})
 }
 
-// promoter gives votes to members that are well, as long as there are fewer
-// voters than there should be.
+// promoter gives votes to healthy members while there are fewer voters than there should be.
 type promoter struct {
 	autopilot.StablePromoter
 	voters int
+	// staying reports whether a member holds a lease and is not draining.
+	staying func(identity string) bool
 }
 
-// CalculatePromotionsAndDemotions implements autopilot.Promoter.
+// CalculatePromotionsAndDemotions implements autopilot.Promoter. A member must have been
+// healthy for a while, unless the number of voters is even. One more voter then leaves the
+// majority as large as it is, so even an unreliable one can only help.
 func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
-	changes := p.StablePromoter.CalculatePromotionsAndDemotions(c, s)
-	slices.SortFunc(changes.Promotions, func(a, b raft.ServerID) int { return strings.Compare(string(a), string(b)) })
-	vacant := max(0, p.voters-len(s.Voters))
-	changes.Promotions = changes.Promotions[:min(vacant, len(changes.Promotions))]
+	stable := p.StablePromoter.CalculatePromotionsAndDemotions(c, s).Promotions
+	var healthy []raft.ServerID
+	for id, server := range s.Servers {
+		if server.State == autopilot.RaftNonVoter && server.Health.Healthy && !slices.Contains(stable, id) {
+			healthy = append(healthy, id)
+		}
+	}
+	slices.Sort(stable)
+	slices.Sort(healthy)
+	var changes autopilot.RaftChanges
+	for i, id := range slices.Concat(stable, healthy) {
+		voters := len(s.Voters) + len(changes.Promotions)
+		if voters < p.voters && (i < len(stable) || voters%2 == 0) && p.staying(string(id)) {
+			changes.Promotions = append(changes.Promotions, id)
+		}
+	}
 	return changes
+}
+
+// staying reports whether the leader knows that a member holds a lease and is not draining.
+func (m *Member) staying(identity string) bool {
+	ctx, cancel := context.WithTimeout(m.life, m.config.Autopilot.Interval)
+	defer cancel()
+	all, err := m.Standings(ctx)
+	return err == nil && slices.ContainsFunc(all, func(s Standing) bool {
+		return s.Identity == identity && s.Alive && !s.Report.Draining
+	})
 }

@@ -142,7 +142,7 @@ func (m *Member) claimBoot(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if m.boot, err = m.boot.count(m.stores.Stable); err != nil {
+	if m.boot, err = m.boot.count(m.stores.Stable, m.process()); err != nil {
 		return err
 	}
 	if err := createBoot(ctx, m.config, m.me, m.boot); err != nil {
@@ -201,7 +201,7 @@ func (m *Member) newRaft(conf *raft.Config, watched *raftstore.FailStop) error {
 			if err != nil {
 				return err
 			}
-			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, snaps, m.answers.watch(m.transport))
+			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, snaps, persistentTransport{m.answers.watch(m.transport), m})
 			return err
 		})
 	})

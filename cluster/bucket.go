@@ -45,11 +45,12 @@ type probeObject struct {
 // bootObject is the content of nodes/<identity>/<boot>. Its nonce is what
 // makes a create whose reply was lost recognisable as ours.
 type bootObject struct {
-	Version  int    `json:"version"`
-	Cluster  string `json:"cluster"`
-	Identity string `json:"identity"`
-	Boot     uint64 `json:"boot"`
-	Nonce    string `json:"nonce"`
+	Version  int     `json:"version"`
+	Cluster  string  `json:"cluster"`
+	Identity string  `json:"identity"`
+	Boot     uint64  `json:"boot"`
+	Nonce    string  `json:"nonce"`
+	Process  process `json:"process,omitzero"`
 }
 
 // createJSON creates an object; see Objects.Create for its error.
@@ -133,7 +134,7 @@ func claimBucket(ctx context.Context, c Config, me self, fresh bool) error {
 func createBoot(ctx context.Context, c Config, me self, b boot) error {
 	key := fragment.BootKey(me.Identity, b.Number)
 	err := createJSON(ctx, c.Bucket, key, bootObject{
-		Version: recordVersion, Cluster: me.Cluster, Identity: me.Identity, Boot: b.Number, Nonce: b.Nonce,
+		Version: recordVersion, Cluster: me.Cluster, Identity: me.Identity, Boot: b.Number, Nonce: b.Nonce, Process: b.Process,
 	})
 	if errors.Is(err, fs.ErrExist) {
 		return &CopiedError{Dir: c.Dir, Identity: me.Identity, Boot: b.Number, Key: key}

@@ -93,6 +93,9 @@ type Config struct {
 	// Info is what the others are told of this node: GRPC, HTTP, Zone, Version.
 	// What the member knows itself is filled in by it.
 	Info fsm.Node
+	// Addr is where the node serves gRPC, also if it is alone. Each boot records it in the
+	// bucket, so that a recovery can find out whether the node runs. Empty: Info.GRPC.
+	Addr string
 	// Heartbeat is after how long without a word from the leader the others
 	// elect another, and a leader that reaches no majority gives up; the election
 	// takes one to three of them, and two more each time that votes split. 0: 600 ms.
@@ -141,7 +144,7 @@ type Autopilot struct {
 	// more than 3.
 	Voters int
 	// Stable is for how long a member must have been well before it becomes a
-	// voter. 0: 10 s.
+	// voter, unless the number of voters is even: then it does not wait. 0: 10 s.
 	Stable time.Duration
 	// RemoveDeadAfter is after how long without a sign of life a member is
 	// removed for ever, as long as a majority stays. 0: 72 h; less than 0:

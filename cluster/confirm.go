@@ -191,5 +191,10 @@ func (m *Member) CheckRaftIndex(ctx context.Context, where string, nonce fragmen
 	if err := m.Confirm(ctx); err != nil {
 		return err
 	}
+	if incarnation > m.Incarnation() { // a recovery explains that better than a rollback
+		if err := m.CheckIncarnation(ctx); err != nil {
+			return err
+		}
+	}
 	return judge()
 }

@@ -26,7 +26,7 @@ const (
 // enter returns once this node is a member of a group, a leader is known, and
 // all that was committed before is applied here.
 func (m *Member) enter(ctx context.Context) error {
-	if err := m.openGroup(); err != nil {
+	if err := m.openGroup(ctx); err != nil {
 		return err
 	}
 	k := knocking{m: m, began: time.Now()}
@@ -50,12 +50,12 @@ func (m *Member) enter(ctx context.Context) error {
 }
 
 // openGroup starts what a member with company needs.
-func (m *Member) openGroup() error {
+func (m *Member) openGroup(ctx context.Context) error {
 	if !m.config.networked() {
 		return nil
 	}
 	if !m.gossip.Started() {
-		if err := m.announce(gossip.Meta{Cluster: m.me.cluster}); err != nil {
+		if err := m.announce(ctx, gossip.Meta{Cluster: m.me.cluster, Boot: m.boot.Number}); err != nil {
 			return err
 		}
 	}
@@ -199,17 +199,14 @@ func (m *Member) memberAddresses() (addrs []string) {
 	return addrs
 }
 
-// raftAddress returns where a member is to be found for raft: as gossip has it,
-// or the metadata, or raft's configuration.
+// raftAddress returns where a member is to be found for raft: as its latest boot
+// announced it, or else as raft's configuration has it.
 func (m *Member) raftAddress(identity string) raft.ServerAddress {
 	if identity == m.me.Identity {
 		return m.streams.Self().Server()
 	}
-	if n, ok := m.gossip.Node(identity); ok && n.Raft != "" {
-		return raftstream.Addr{Identity: identity, HostPort: n.Raft}.Server()
-	}
-	if n := m.roster.node(identity); n != nil && n.Raft != "" {
-		return raftstream.Addr{Identity: identity, HostPort: n.Raft}.Server()
+	if at := m.latestRaftAddress(identity); at != "" {
+		return raftstream.Addr{Identity: identity, HostPort: at}.Server()
 	}
 	select {
 	case <-m.ready: // raft calls this from its own goroutines, and is set within moments
@@ -222,4 +219,15 @@ func (m *Member) raftAddress(identity string) raft.ServerAddress {
 		}
 	}
 	return raft.ServerAddress(identity)
+}
+
+// latestRaftAddress returns the raft address of a member's latest boot that gossip or the
+// metadata know of; empty if neither does.
+func (m *Member) latestRaftAddress(identity string) string {
+	gossiped, _ := m.gossip.Node(identity)
+	n := m.roster.node(identity)
+	if n != nil && n.Raft != "" && (gossiped.Raft == "" || gossiped.Boot != 0 && gossiped.Boot < n.Boot) {
+		return n.Raft
+	}
+	return gossiped.Raft
 }

@@ -119,12 +119,16 @@ type OtherClusterError struct {
 	WasURL    string             // the bucket that the directory was opened with last
 }
 
+// recoverAdvice is for a new data directory on a bucket that is in use.
+const recoverAdvice = "If the cluster's data directories are lost, `wpd cluster recover` rebuilds one from the bucket, with all entries. " +
+	"Only a separate, new cluster needs a bucket or prefix of its own"
+
 func (e *OtherClusterError) Error() string {
 	switch {
 	case e.Dir == "":
 		return fmt.Sprintf("%s belongs to cluster %s already, and metadata in memory can't know it: use that cluster's data directory, or an empty bucket or prefix", e.BucketURL, e.Bucket)
 	case e.Fresh:
-		return fmt.Sprintf("%s belongs to cluster %s already, and data directory %s is new: use that cluster's data directory, or an empty bucket or prefix", e.BucketURL, e.Bucket, e.Dir)
+		return fmt.Sprintf("%s belongs to cluster %s already, and data directory %s is new: use that cluster's data directory. %s", e.BucketURL, e.Bucket, e.Dir, recoverAdvice)
 	case e.Bucket.IsZero():
 		return fmt.Sprintf("data directory %s belongs to cluster %s, but %s holds no cluster (no cluster.json): is it the right bucket? It was %s", e.Dir, e.Mine, e.BucketURL, e.WasURL)
 	}

@@ -85,10 +85,10 @@ type NoGroupError struct {
 func (e *NoGroupError) Error() string {
 	if len(e.Join) == 0 {
 		return fmt.Sprintf("%s belongs to cluster %s already, and this node is new: it can't make the cluster again. "+
-			"Let it join the others, or use their data directory, or an empty bucket or prefix", e.BucketURL, e.Cluster)
+			"Let it join the others, or use their data directory. %s", e.BucketURL, e.Cluster, recoverAdvice)
 	}
 	return fmt.Sprintf("%s belongs to cluster %s already, this node is new, and no member of that cluster answered at %s. "+
-		"Start its members, or use an empty bucket or prefix", e.BucketURL, e.Cluster, strings.Join(e.Join, ", "))
+		"Start its members. %s", e.BucketURL, e.Cluster, strings.Join(e.Join, ", "), recoverAdvice)
 }
 
 // GroupError means that a data directory needs other members, and the

@@ -19,6 +19,8 @@ const (
 	formInterval = time.Second
 	// waitLogEvery is how often a node that waits for others says so.
 	waitLogEvery = 10 * time.Second
+	// namePatiences is for how many of Config.Patience a node waits for a name to resolve.
+	namePatiences = 10
 )
 
 // forming is a new node's way into a cluster. What decides is the create of
@@ -26,10 +28,11 @@ const (
 // itself there bootstraps raft with exactly those, at once or after any number
 // of crashes. So nothing rests on who saw whom when.
 type forming struct {
-	m       *Member
-	began   time.Time
-	said    time.Time       // when the latest log line was
-	checked map[string]bool // whose probe objects were read
+	m        *Member
+	began    time.Time
+	nameless time.Time       // when a name to join was last seen without an address
+	said     time.Time       // when the latest log line was
+	checked  map[string]bool // whose probe objects were read
 }
 
 // form returns the founders if this node is one, and nil if it has to join
@@ -68,11 +71,16 @@ func (m *Member) createProbe(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
-	return m.announce(gossip.Meta{Expect: m.config.Expect, Probe: nonce})
+	return m.announce(ctx, gossip.Meta{Expect: m.config.Expect, Probe: nonce})
 }
 
 // announce lets other nodes find this one, and looks for them.
-func (m *Member) announce(mine gossip.Meta) error {
+func (m *Member) announce(ctx context.Context, mine gossip.Meta) error {
+	ctx, cancel := context.WithTimeout(ctx, namePatiences*m.config.Patience)
+	defer cancel()
+	if err := m.gossip.AwaitName(ctx); err != nil {
+		return err
+	}
 	mine.GRPC, mine.Raft = m.config.Info.GRPC, m.streams.Self().HostPort
 	if err := m.gossip.Start(m.me.Identity, mine); err != nil {
 		return err
@@ -155,7 +163,7 @@ func (f *forming) belong(there clusterObject, nodes []gossip.Node) (founders []f
 		founders, done = []founder{f.self()}, true
 	case slices.ContainsFunc(nodes, func(n gossip.Node) bool { return n.Member && n.Cluster == there.id }):
 		done = true
-	case len(m.config.Join) == 0 || time.Since(f.began) > m.config.Patience:
+	case len(m.config.Join) == 0 || f.gaveUp():
 		return nil, false, &NoGroupError{BucketURL: m.config.BucketURL, Cluster: there.id, Join: m.config.Join}
 	default:
 		f.say("waiting for a member of the cluster", "cluster", there.id, "join", m.config.Join)
@@ -166,6 +174,16 @@ func (f *forming) belong(there clusterObject, nodes []gossip.Node) (founders []f
 	}
 	m.gossip.Update(func(t *gossip.Meta) { t.Cluster = there.id })
 	return founders, true, nil
+}
+
+// gaveUp reports whether this node has looked for a member long enough. Time in which a name
+// to join has no address does not count, up to a limit.
+func (f *forming) gaveUp() bool {
+	if f.m.gossip.Unresolved() {
+		f.nameless = time.Now()
+	}
+	patience := f.m.config.Patience
+	return time.Since(f.began) > patience && time.Since(f.nameless) > patience || time.Since(f.began) > namePatiences*patience
 }
 
 // found makes the cluster, if nobody else has: the next look finds out.

@@ -50,6 +50,8 @@ type boot struct {
 	Number  uint64 `json:"boot"`
 	Nonce   string `json:"nonce"`
 	Claimed bool   `json:"claimed"` // its object in the bucket is known to be ours
+	// Process is kept here because a later start may have to create the same object again.
+	Process process `json:"process,omitzero"`
 
 	nonce fragment.Nonce
 }
@@ -142,8 +144,9 @@ func (b boot) next() boot {
 }
 
 // count makes the next boot durable, before anybody else hears of it.
-func (b boot) count(s raft.StableStore) (boot, error) {
+func (b boot) count(s raft.StableStore, p process) (boot, error) {
 	next := b.next()
+	next.Process = p
 	return next, setJSON(s, keyBoot, next)
 }
 

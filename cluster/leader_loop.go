@@ -19,7 +19,7 @@ func (m *Member) leaderLoop() {
 	defer tick.Stop()
 	ap := autopilot.New(m.raft, &pilot{m},
 		autopilot.WithLogger(raftlog.New(m.logger)),
-		autopilot.WithPromoter(&promoter{voters: m.config.Autopilot.Voters}),
+		autopilot.WithPromoter(&promoter{voters: m.config.Autopilot.Voters, staying: m.staying}),
 		autopilot.WithUpdateInterval(m.config.Autopilot.Interval),
 		autopilot.WithReconcileInterval(m.config.Autopilot.Interval))
 	ctx, cancel := context.WithCancel(m.life)
@@ -71,7 +71,7 @@ func (m *Member) reconcileServers() {
 		case n == nil:
 		case n.Removed:
 			err = m.run(m.life, func() error { return m.dismiss(n.Identity) })
-		case n.Raft != "" && s.Address != raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}.Server():
+		case n.Raft != "" && n.Raft == m.latestRaftAddress(n.Identity) && s.Address != raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}.Server():
 			err = m.place(m.life, n.Identity, n.Raft)
 		}
 		if err != nil {

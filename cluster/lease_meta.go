@@ -33,3 +33,6 @@ func (m *Member) MayAttach() error {
 
 // Fatal tells those who don't know this package that the node must stop.
 func (e *RolledBackError) Fatal() bool { return true }
+
+// Fatal tells those who don't know this package that the node must stop.
+func (e *OverError) Fatal() bool { return true }

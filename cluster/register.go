@@ -35,7 +35,7 @@ func (m *Member) register(ctx context.Context) error {
 		return fmt.Errorf("register boot %d: %w", m.boot.Number, err)
 	}
 	if m.config.networked() {
-		m.gossip.Update(func(t *gossip.Meta) { t.Member = true })
+		m.gossip.Update(func(t *gossip.Meta) { t.Member, t.Boot = true, m.boot.Number })
 	}
 	if err := m.checkIncarnation(ctx); err != nil {
 		return err
@@ -143,6 +143,9 @@ func (m *Member) checkEpochs(ctx context.Context) error {
 			return err
 		}
 		if have := m.highestEpoch(); found > have {
+			if err := m.CheckIncarnation(ctx); err != nil { // a recovery may have run meanwhile
+				return err
+			}
 			return &RolledBackError{What: "chain epoch", Where: key, Found: uint64(found), Have: uint64(have)}
 		}
 	}

@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftlog"
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/internal/retry"
 )
 
 const (
@@ -50,7 +52,7 @@ func (b addressBook) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 }
 
 // watch returns a transport that tells of what is answered over it.
-func (a *answers) watch(t raftTransport) raft.Transport { return &watchedTransport{t, a} }
+func (a *answers) watch(t raftTransport) raftTransport { return &watchedTransport{t, a} }
 
 type watchedTransport struct {
 	raftTransport
@@ -70,4 +72,28 @@ func (t *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 		t.answers.replicated(id)
 	}
 	return nil
+}
+
+// persistentTransport repeats a replication request until the member answers. Raft's own
+// backoff grows to 10 s and cannot be configured, so a member that had been down for a
+// while would wait that long for the log.
+type persistentTransport struct {
+	raftTransport
+	m *Member
+}
+
+// AppendEntries implements raft.Transport. Raft tolerates a request that arrives twice.
+func (t persistentTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	m, heartbeat := t.m, args.PrevLogEntry == 0 && len(args.Entries) == 0
+	wanted := func() bool {
+		return m.leads() && m.raft.CurrentTerm() == args.Term &&
+			slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return s.ID == id })
+	}
+	pauses := retry.Backoff{Min: retryMin, Max: m.config.Heartbeat}
+	for n := 0; ; n++ {
+		err := t.raftTransport.AppendEntries(id, target, args, resp)
+		if err == nil || heartbeat || retry.Sleep(m.life, pauses.Delay(n)) != nil || !wanted() {
+			return err
+		}
+	}
 }

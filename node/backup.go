@@ -83,6 +83,12 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	if err := c.checkURLs(source); err != nil {
 		return nil, err
 	}
+	if source.Store == nil { // it is only read, and may be write-protected
+		if source.Store, err = blobstore.Open(ctx, source.Bucket, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, source.Store.Close()) }()
+	}
 	sourceStore, closeSource, err := source.openStore(ctx)
 	if err != nil {
 		return nil, err

@@ -22,6 +22,9 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 		MinFree: c.MinFree, FreeSpace: c.FreeSpace, NoSync: c.NoSync, SnapshotEntries: c.SnapshotEntries, Write: c.Write, Wall: c.Wall,
 		TTL: x.LeaseTTL, Info: fsm.Node{Version: c.Version, Zone: x.Zone},
 	}
+	if at := n.Addr(); at != nil && !x.on() {
+		member.Addr = dialable(at)
+	}
 	if x.on() {
 		if err := n.openCompany(&member); err != nil {
 			return err

@@ -6,8 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/quorum"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -28,7 +29,11 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 	if err != nil {
 		return err
 	}
-	if node.Identity != n.member.Identity() {
+	switch {
+	case node.Identity == n.member.Identity():
+	case rpc.Forwarded(ctx) && n.member.Leads(): // from the node itself: see giveUpVote
+		return refusal("demote node "+node.Name, n.member.Demote(ctx, node.Identity))
+	default:
 		_, err := viaNode(ctx, n, node.Identity, func(a *client.Admin) (nothing, error) {
 			var told error
 			err := a.DrainNode(ctx, name, func(left uint64) { told = errors.Join(told, progress(left)) })
@@ -36,27 +41,37 @@ func (n *Node) DrainNode(ctx context.Context, name string, progress func(left ui
 		})
 		return err
 	}
+	began := time.Now()
 	if err := n.drainLogs(ctx, progress); err != nil {
 		return err
 	}
-	return n.dispensable(ctx, progress)
+	return n.dispensable(ctx, began, progress)
 }
 
-// dispensable waits until the other voters that are well are a majority without
-// this node: a log that nobody can take over is not safe either. Where there are
-// fewer than three nodes they never would be.
-func (n *Node) dispensable(ctx context.Context, progress func(left uint64) error) error {
+// dispensable waits until the other healthy voters are a majority without this node. They
+// must have renewed their leases since the drain began. Where they are too few, the node
+// gives up its vote.
+func (n *Node) dispensable(ctx context.Context, began time.Time, progress func(left uint64) error) error {
 	// The question is this node's own, wherever the drain came from.
 	own, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
 	for {
+		pause, waited := dispensableTick, time.Since(began)
 		nodes, err := n.Nodes(own)
-		if err == nil && hasMajorityWithout(nodes, n.member.Name()) {
+		switch {
+		case err != nil:
+		case hasMajorityWithout(nodes, n.member.Name(), waited):
 			return nil
+		case hasMajorityWithout(nodes, n.member.Name(), n.cfg.Cluster.LeaseTTL):
+			pause = drainTick // their next renewals decide
+		default:
+			if err = n.giveUpVote(own); err == nil {
+				pause = drainTick
+			}
 		}
 		n.cfg.Logger.Debug("drained, but the others are no majority yet", "err", err)
-		if retry.Sleep(ctx, dispensableTick) != nil {
+		if retry.Sleep(ctx, pause) != nil {
 			return fmt.Errorf("%w: it writes no log any more, but without it there would be no majority: %w", api.ErrUnavailable, ctx.Err())
 		}
 		if err := progress(0); err != nil {
@@ -65,18 +80,23 @@ func (n *Node) dispensable(ctx context.Context, progress func(left uint64) error
 	}
 }
 
-// hasMajorityWithout says whether a cluster goes on without a node.
-func hasMajorityWithout(nodes []*adminv1.Node, name string) bool {
-	voters, others := 0, 0
-	for _, x := range nodes {
-		if role := x.GetRole(); role == "leader" || role == string(cluster.RoleVoter) {
-			voters++
-			if x.GetLeaseHeld() && x.GetNodeId() != name {
-				others++
-			}
-		}
+// giveUpVote has the leader demote this drained node. It passes the drain on to the leader,
+// whose part of it that is; a leader of an older version refuses.
+func (n *Node) giveUpVote(ctx context.Context) error {
+	if n.member.Leads() {
+		return n.member.Demote(ctx, n.member.Identity())
 	}
-	return len(nodes) < 3 || others > voters/2
+	_, err := viaLeader(ctx, n, func(a *client.Admin) (nothing, error) {
+		return nothing{}, a.DrainNode(ctx, n.member.Identity(), nil)
+	})
+	return err
+}
+
+// hasMajorityWithout says whether the other nodes go on without a node, counting those that
+// renewed their leases within a time. The only node of a cluster has no others to stop.
+func hasMajorityWithout(nodes []*adminv1.Node, name string, within time.Duration) bool {
+	voters, others := quorum.Count(nodes, within, name)
+	return len(nodes) == 1 || others > voters/2
 }
 
 // drainLogs takes all logs off this node, and keeps new ones away from it.
@@ -112,6 +132,7 @@ func (n *Node) owned() (logs uint64) {
 
 // setDraining has this node, which is open, take no logs, or take some again.
 func (n *Node) setDraining(draining bool) {
+	n.drained.Store(draining)
 	n.logs.SetDraining(draining)
 	n.member.SetDraining(draining)
 }

@@ -16,7 +16,7 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		return nil
 	}
 	c := server.Config{
-		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector,
+		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector, Health: n.Ready,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
 		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),

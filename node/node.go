@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -44,6 +45,7 @@ type Node struct {
 	ready     chan struct{}  // closed once calls can come for what is above
 	job       exclusiveJob
 	check     storeCheck
+	drained   atomic.Bool // it takes no logs: see setDraining
 
 	journals     *journal.Store
 	journalsOpen chan struct{} // closed once journals is set

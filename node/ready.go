@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -31,13 +33,56 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmPatience)
 	defer cancel()
-	if err := n.member.Confirm(ctx); err != nil {
+	switch err := n.member.Confirm(ctx); {
+	case err != nil && n.service != nil && n.member.Leader() == "":
+		errs = append(errs, fmt.Errorf("metadata: there is no leader, or this node reaches no majority of the voters: %w", err))
+	case err != nil:
 		errs = append(errs, fmt.Errorf("metadata: %w", err))
+	case n.awaitsVote():
+		errs = append(errs, fmt.Errorf("%w: the cluster lacks a voter, and this node is about to become one", api.ErrUnavailable))
 	}
-	if err := n.check.read(n.store); err != nil {
+	if err := n.check.run(n.checkStore); err != nil {
 		errs = append(errs, fmt.Errorf("bucket: %w", err))
 	}
 	return errors.Join(errs...)
+}
+
+// awaitsVote reports whether this node is to fill the place of a lost voter. Until it has, an
+// operator who took it for ready and went on to the next node would lose the majority.
+func (n *Node) awaitsVote() bool {
+	voters := 0
+	for _, x := range n.member.Members() {
+		if x.Role != cluster.RoleVoter {
+			continue
+		}
+		if x.Identity == n.member.Identity() {
+			return false
+		}
+		voters++
+	}
+	c := &n.cfg.Cluster
+	five := c.Voters == 5 || c.Voters == 0 && c.Expect > 3
+	return (voters == 2 || voters == 4 && five) && !n.drained.Load()
+}
+
+// checkStore reads a byte of an object that must be there. It also stops a node that a
+// recovery has superseded, which would otherwise find that out only at its next write.
+func (n *Node) checkStore(ctx context.Context) error {
+	if _, _, err := n.store.ReadRange(ctx, clusterKey, 0, 1); err != nil {
+		return err
+	}
+	// A read costs a tenth of the listing that CheckIncarnation makes.
+	_, _, err := n.store.ReadRange(ctx, fragment.IncarnationKey(n.member.Incarnation()+1), 0, 1)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = n.member.CheckIncarnation(ctx)
+	}
+	if _, over := errors.AsType[*cluster.OverError](err); over {
+		n.logs.Fail(err)
+	}
+	return err
 }
 
 // storeCheck finds out whether the store answers, and remembers it for a while,
@@ -53,8 +98,8 @@ const (
 	checkPatience = 3 * time.Second
 )
 
-// read reads a byte of an object that must be there.
-func (c *storeCheck) read(store *blobstore.Bucket) error {
+// run calls check, unless its last result is recent.
+func (c *storeCheck) run(check func(context.Context) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.at.IsZero() && time.Since(c.at) < checkEvery {
@@ -63,7 +108,7 @@ func (c *storeCheck) read(store *blobstore.Bucket) error {
 	// Of nobody's context: the answer is for others too.
 	ctx, cancel := context.WithTimeout(context.Background(), checkPatience)
 	defer cancel()
-	_, _, c.err = store.ReadRange(ctx, clusterKey, 0, 1)
+	c.err = check(ctx)
 	c.at = time.Now()
 	return c.err
 }

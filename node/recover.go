@@ -35,9 +35,13 @@ type RecoverConfig struct {
 	// data directory, what the bucket alone tells. The bucket's newest checkpoint
 	// replaces either, unless they continue it.
 	Snapshot io.Reader
-	// Alive tells whether a node of the cluster answers at a gRPC address. nil:
-	// nobody is asked.
+	// Alive tells whether a node of the cluster answers at a gRPC address. nil: the
+	// recovery does not look for nodes that run. See [Recovery.Running].
 	Alive func(ctx context.Context, cluster, addr string) bool
+	// AliveConcurrent lets Alive be called for several addresses at once.
+	AliveConcurrent bool
+	// Force goes on although nodes run. They stop, and must join as new nodes.
+	Force bool
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	// the caller closes it.
 	Store *blobstore.Bucket
@@ -48,11 +52,11 @@ type RecoverConfig struct {
 
 // AliveError: nodes of the cluster run that a recovery would put out of it.
 type AliveError struct {
-	Nodes []string // name and address of each
+	Nodes []string // name and address of each, or what else shows that it runs
 }
 
 func (e *AliveError) Error() string {
-	return "nodes of the cluster are alive and answer: " + strings.Join(e.Nodes, ", ") + "; stop them first"
+	return "nodes of the cluster are running: " + strings.Join(e.Nodes, ", ") + "; stop them first"
 }
 
 // Recovery brings a cluster's metadata back, offline: see [OpenRecovery].
@@ -64,6 +68,7 @@ type Recovery struct {
 	close  func() error
 	finder *offline.Finder
 	found  cluster.Found // by Look
+	ends   chainEnds     // as Look left them
 }
 
 // OpenRecovery takes a data directory, and reads the metadata that a cluster is
@@ -113,29 +118,17 @@ func (r *Recovery) Close() error {
 	return errors.Join(errs...)
 }
 
-// alone refuses to go on while a node of the cluster answers.
-func (r *Recovery) alone(ctx context.Context) error {
-	if r.cfg.Alive == nil {
-		return nil
-	}
-	e := &AliveError{}
-	for _, n := range r.Nodes() {
-		if n.GRPC != "" && r.cfg.Alive(ctx, r.ClusterID().String(), n.GRPC) {
-			e.Nodes = append(e.Nodes, n.Name+" at "+n.GRPC)
-		}
-	}
-	if len(e.Nodes) > 0 {
-		return e
-	}
-	return nil
-}
-
 // Look finds out what the bucket holds beyond the metadata, and tells what Run
 // would do. It changes nothing.
 func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 	var err error
 	if r.found, err = r.look(ctx); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
+	}
+	if r.cfg.Alive != nil {
+		if r.ends, err = r.chainEnds(ctx); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
 	}
 	return r.Preview(ctx, r.found)
 }
@@ -164,16 +157,25 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
-	seals, err := r.seal(ctx, found)
-	if err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
+	// From the seals on, nothing is acknowledged on these chains. A node that still runs
+	// opens one more chain before it sees the claim, and that needs a seal too.
+	for {
+		seals, err := r.seal(ctx, found)
+		if err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
+		if found, err = r.look(ctx); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
+		found.Seals = seals
+		if !slices.ContainsFunc(found.Chains, func(x *offline.FoundChain) bool {
+			_, known := r.State().Chain(x.Epoch)
+			_, sealed := seals[x.Epoch]
+			return x.Written() && !known && !sealed
+		}) {
+			return r.Finish(ctx, found)
+		}
 	}
-	// From here on, nothing is acknowledged on any of these chains.
-	if found, err = r.look(ctx); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
-	found.Seals = seals
-	return r.Finish(ctx, found)
 }
 
 // look looks at the chains that the metadata don't know, or don't know the seal

@@ -129,8 +129,9 @@ func (s *service) moving(ctx context.Context, n int, err error) error {
 	}
 }
 
-// atWriter has f done where the log is written.
-func atWriter[T any](ctx context.Context, s *service, log fragment.LogID, f func(api.Service) (T, error)) (T, error) {
+// atWriter has f done where the log is written. If that is another node and the log is taken
+// over from it meanwhile, a repeatable f is done again at the next writer.
+func atWriter[T any](ctx context.Context, s *service, log fragment.LogID, repeatable bool, f func(context.Context, api.Service) (T, error)) (T, error) {
 	var none T
 	logs, err := s.n.here(ctx)
 	if err != nil {
@@ -141,13 +142,18 @@ func atWriter[T any](ctx context.Context, s *service, log fragment.LogID, f func
 		if err != nil {
 			return none, err
 		}
-		at := api.Service(logs)
-		if addr != "" {
-			if at, err = s.remotes.at(ctx, addr); err != nil {
-				return none, err
-			}
+		var v T
+		if addr == "" {
+			v, err = f(ctx, logs)
+		} else {
+			err = s.untilTakeover(ctx, addr, repeatable, func(ctx context.Context) error {
+				at, err := s.remotes.at(ctx, addr)
+				if err == nil {
+					v, err = f(ctx, at)
+				}
+				return err
+			})
 		}
-		v, err := f(at)
 		if err == nil {
 			return v, nil
 		}

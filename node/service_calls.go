@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -94,13 +95,29 @@ func (s *service) Limits(log fragment.LogID) (fragment.Limits, error) {
 // Delete implements api.Service. The writer does it, so that it acknowledges
 // nothing to a log that is gone.
 func (s *service) Delete(ctx context.Context, log fragment.LogID) error {
-	_, err := atWriter(ctx, s, log, func(l api.Service) (nothing, error) { return nothing{}, l.Delete(ctx, log) })
-	return err
+	var unknown error // of an earlier try, which may have deleted the log
+	_, err := atWriter(ctx, s, log, true, func(ctx context.Context, l api.Service) (nothing, error) {
+		err := l.Delete(ctx, log)
+		if errors.Is(err, api.ErrUncertain) {
+			unknown = err
+		}
+		return nothing{}, err
+	})
+	if err == nil || unknown == nil {
+		return err
+	}
+	// If the log is gone, it does not matter which try removed it.
+	if s.n.member.Confirm(ctx) == nil && !s.n.hasLog(log) {
+		return nil
+	}
+	return unknown
 }
 
 // OpenProducer implements api.Service.
 func (s *service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Opened, error) {
-	return atWriter(ctx, s, r.Log, func(l api.Service) (api.Opened, error) { return l.OpenProducer(ctx, r) })
+	return atWriter(ctx, s, r.Log, r.Epoch == 0, func(ctx context.Context, l api.Service) (api.Opened, error) {
+		return l.OpenProducer(ctx, r)
+	})
 }
 
 // SetHold implements api.Retention.

@@ -14,7 +14,7 @@ func (s *service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 	if identity, _ := s.n.ownerOf(log); identity == "" {
 		return nil // no table would keep it, so the log is not placed for this
 	}
-	_, err := atWriter(ctx, s, log, func(l api.Service) (nothing, error) {
+	_, err := atWriter(ctx, s, log, true, func(ctx context.Context, l api.Service) (nothing, error) {
 		return nothing{}, l.(api.Writers).CloseProducer(ctx, log, id, epoch)
 	})
 	return err
@@ -22,6 +22,8 @@ func (s *service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 
 // ReleaseExclusive implements api.Writers.
 func (s *service) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
-	_, err := atWriter(ctx, s, log, func(l api.Service) (nothing, error) { return nothing{}, l.(api.Writers).ReleaseExclusive(ctx, log) })
+	_, err := atWriter(ctx, s, log, false, func(ctx context.Context, l api.Service) (nothing, error) {
+		return nothing{}, l.(api.Writers).ReleaseExclusive(ctx, log)
+	})
 	return err
 }

@@ -8,6 +8,8 @@ const (
 	MetadataCluster = "wpd-cluster"
 	// MetadataRequest has an id that the node's logs repeat.
 	MetadataRequest = "wpd-request"
+	// MetadataHealth is a trailer of a health check. It says why the node does not serve.
+	MetadataHealth = "wpd-health-bin"
 	// MetadataForwarded is "1" on a call that a node makes for a client of its
 	// own: the node called does not pass it on.
 	MetadataForwarded = "wpd-forwarded"

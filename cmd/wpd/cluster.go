@@ -23,13 +23,13 @@ func newClusterCommand() *cobra.Command {
 		Long: `Show and manage a cluster: its nodes, its leader, and which node writes which log.
 You can ask any node. It forwards requests that need the leader or another node.`,
 		Example: `  wpd cluster nodes
-  wpd cluster drain n2 && systemctl restart wpd   # on n2`,
+  wpd cluster drain n2 && systemctl restart wpd && wpd cluster wait   # on n2`,
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newClusterStatusCommand(), newClusterNodesCommand(), newClusterMoveCommand(), newClusterDrainCommand(),
 		newClusterFillCommand(), newClusterRemoveCommand(), newClusterLeaderCommand(), newClusterUpgradeCommand(),
-		newClusterSnapshotCommand(), newClusterRecoverCommand())
+		newClusterSnapshotCommand(), newClusterRecoverCommand(), newClusterWaitCommand())
 	return cmd
 }
 

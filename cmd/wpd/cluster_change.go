@@ -48,10 +48,10 @@ func newClusterDrainCommand() *cobra.Command {
 		Long: `Move all logs from NODE to the other nodes, and assign it no new ones. Clients see
 no errors, and the node keeps serving reads.
 
-The command returns when the node can be stopped: it writes no log and, in a cluster
-of three or more, the other healthy nodes form a majority. If the command is
-interrupted, run it again to continue. wpd cluster fill or a restart of the node
-ends the drain.`,
+The command returns when the node can be stopped: it writes no log, and the other
+healthy voters form a majority. If they cannot, as in a cluster of two, the node gives
+up its vote first. If the command is interrupted, run it again to continue.
+wpd cluster fill or a restart of the node ends the drain and gives the vote back.`,
 		Example: "  wpd cluster drain n2 --timeout 1m",
 		Args:    cobra.ExactArgs(1),
 	}
@@ -71,10 +71,18 @@ ends the drain.`,
 		case err != nil:
 			return err
 		}
-		return tellResult(cmd, struct {
+		c, err := a.Cluster(ctx)
+		if err != nil {
+			return err
+		}
+		result := struct {
 			Node string `json:"node"`
 			Safe bool   `json:"safe_to_stop"`
-		}{args[0], true}, "%s writes no log any more, and may be stopped", args[0])
+		}{args[0], c.GetNodes() > 1}
+		if !result.Safe {
+			return tellResult(cmd, result, "%s writes no log any more; it is the only node, so the service stops with it", args[0])
+		}
+		return tellResult(cmd, result, "%s writes no log any more, and may be stopped", args[0])
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -23,9 +26,13 @@ import (
 // aliveWait is how long a node is given to answer before it counts as gone.
 const aliveWait = 3 * time.Second
 
+// supersededWait is longer than a node remembers its last look at the bucket.
+const supersededWait = 10 * time.Second
+
 const recoverLong = `The command works offline, on one node's data directory. It starts a new incarnation of
 the metadata with that node as the only member. All other nodes are removed permanently,
-whatever their state, and must rejoin as new nodes with empty data directories.
+whatever their state, and must rejoin as new nodes with empty data directories. The command
+refuses to run while it finds a node running, unless --force is given.
 
 The bucket's newest checkpoint replaces the given metadata unless that is newer. The
 command searches the bucket for data that the metadata lacks, seals every chain, and
@@ -78,6 +85,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	dir := f.String("data-dir", "", "data directory of the node that continues the cluster; created if missing")
 	name := f.String("node-id", "", "name of that node (default: the name in the data directory, or n1)")
 	dry := f.Bool("dry-run", false, "print the findings and the plan, then stop")
+	force := f.Bool("force", false, "go on although nodes of the cluster are running; they stop, and must rejoin as new nodes")
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -86,7 +94,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		case *dir == "":
 			return exit.Usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one")
 		}
-		return recoverCluster(cmd, node.RecoverConfig{Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers}, args, *dry)
+		return recoverCluster(cmd, node.RecoverConfig{Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry}, args, *dry)
 	}
 	return cmd
 }
@@ -106,8 +114,9 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if err != nil {
 		return err
 	}
-	if err := probe.Close(); err != nil {
-		return err
+	defer func() { err = errors.Join(err, probe.Close()) }()
+	if dry { // the bucket may be write-protected
+		c.Store = probe
 	}
 	say := output.NewProgress(cmd)
 	c.Progress = func(p offline.Progress) {
@@ -123,8 +132,21 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if err != nil {
 		return err
 	}
+	var running []node.RunningNode
+	if c.Force { // otherwise they make the recovery refuse
+		if running, err = r.Running(ctx); err != nil {
+			return err
+		}
+	}
+	var names []string
+	for _, n := range running {
+		names = append(names, n.Description)
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: nodes of the cluster are running: %s. A recovery stops them for good, and needs --force while they run\n", strings.Join(names, ", "))
+	}
 	if dry {
-		return cmp.Or(tellRecovery(cmd, found, c, false), lossError(found, "nothing was changed; if this bucket is a copy, complete it first"))
+		return cmp.Or(tellRecovery(cmd, found, c, false, names...), lossError(found, "nothing was changed; if this bucket is a copy, complete it first"))
 	}
 	if !output.WantsObjects(cmd) {
 		if err := tellRecovery(cmd, found, c, false); err != nil {
@@ -143,6 +165,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if err != nil {
 		return runAdvice(err)
 	}
+	stopSuperseded(ctx, running)
 	lost := lossError(done, "the recovery is complete, so do not run it again; start the node, and wpd verify names the missing objects")
 	if output.WantsObjects(cmd) {
 		return cmp.Or(tellRecovery(cmd, done, c, true), lost)
@@ -180,6 +203,34 @@ func answers(ctx context.Context, clusterID, addr string) bool {
 	return err == nil && s.GetClusterId() == clusterID
 }
 
+// stopSuperseded asks nodes that a recovery has superseded for their health, until they have
+// stopped or supersededWait is over. A health check makes a node look at the bucket, which an
+// idle one does not do by itself. One that misses this stops at its next write.
+func stopSuperseded(ctx context.Context, nodes []node.RunningNode) {
+	ctx, cancel := context.WithTimeout(ctx, supersededWait)
+	defer cancel()
+	var asking sync.WaitGroup
+	for _, n := range nodes {
+		if n.Addr == "" {
+			continue
+		}
+		asking.Go(func() {
+			for {
+				a, err := connect.AdminAt(ctx, n.Addr)
+				if err != nil {
+					return
+				}
+				_ = a.Health(ctx) // the status below tells
+				s, err := a.Status(ctx)
+				if errors.Join(err, a.Close()) != nil || s.GetFailure() != "" || retry.Sleep(ctx, waitPause) != nil {
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
+}
+
 // runAdvice says what to do about a recovery that was to begin, and has not
 // succeeded. While nodes are alive, it does not begin.
 func runAdvice(err error) error {
@@ -193,7 +244,7 @@ func runAdvice(err error) error {
 func recoverAdvice(err error) error {
 	switch {
 	case exit.IsType[*node.AliveError](err):
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; if they can't be stopped, restore or recover is not what is needed")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; a cluster that has a majority needs no recovery. --force goes on anyway, and stops them for good")
 	case exit.IsType[*cluster.SnapshotError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
 	case exit.IsType[*cluster.BaseError](err):

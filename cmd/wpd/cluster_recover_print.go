@@ -21,11 +21,13 @@ type recoveryJSON struct {
 	*cluster.RecoveryReport
 	Done    bool   `json:"done"` // false: it is what would be done
 	DataDir string `json:"data_dir"`
+	// Running are the nodes that a dry run found running.
+	Running []string `json:"nodes_running,omitempty"`
 }
 
 // tellRecovery prints what was found, and what was or would be done with it.
-func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig, done bool) error {
-	return output.Result(cmd, recoveryJSON{r, done, c.DataDir}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
+func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig, done bool, running ...string) error {
+	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, running}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
 }
 
 func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {

@@ -185,6 +185,7 @@ func TestClusterAdvertises(t *testing.T) {
 func TestClusterRemove(t *testing.T) {
 	t.Parallel()
 	c, w := clusterWorld(t)
+	require.Equal(t, tolerance{Voters: 3, Healthy: 3, CanLose: 1}, objectOf[tolerance](w, "cluster", "wait"))
 	w.OK("cluster", "drain", "n3")
 	devcluster.StopNodes(c.Nodes[2:])
 	require.Eventually(t, func() bool { return !nodesOf(w)[2].Lease }, devcluster.StartWait, 50*time.Millisecond)

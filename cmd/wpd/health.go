@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	// healthTry bounds one try: a server that needs longer does not serve.
-	healthTry = 3 * time.Second
+	// healthTry bounds one try: a server that needs longer does not serve. It takes up to
+	// 3 s to find out that its bucket or its leader does not answer.
+	healthTry = 4 * time.Second
 	// healthPause is between two tries.
 	healthPause = 100 * time.Millisecond
 )
@@ -37,9 +38,12 @@ func newHealthCommand() *cobra.Command {
 		Use:   "health",
 		Short: "Check whether a server is ready",
 		Long: `Check whether a server accepts appends and reads, and print the answer in one line.
-The exit code is 0 if it does, and 5 if it does not or does not answer. With --wait,
-the command retries until the server is ready or the time has passed.`,
-		Example: `  wpd health --addr 127.0.0.1:7070 || systemctl restart wpd
+The exit code is 0 if it does, and 5 if it does not or does not answer. A server that
+reaches no majority of its cluster, or not its bucket, is not ready. With --wait, the
+command retries until the server is ready or the time has passed.
+
+A ready server does not mean that another may be stopped: see wpd cluster wait.`,
+		Example: `  wpd health --addr 127.0.0.1:7070
   wpd health --wait 10s`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -86,6 +86,9 @@ type Config struct {
 	// Starting has the health service say NOT_SERVING until Ready: the node can
 	// be asked, but has to wait for others.
 	Starting bool
+	// Health says why the node cannot serve now; nil if it can. The health service calls it
+	// for each check, and every second for a watch. May be nil.
+	Health func(context.Context) error
 	// Reflection lets anybody ask for the protobuf descriptors.
 	Reflection bool
 	Limits     Limits

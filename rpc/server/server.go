@@ -48,6 +48,7 @@ type Server struct {
 	evictLimit     *rate.Limiter // of calls that are ended for what they have in the backlog
 
 	appends, reads atomic.Int64 // streams
+	starting       atomic.Bool  // Config.Starting, until Ready
 
 	drained, closing context.Context // end when Drain, or Close, is called
 	drain, quit      context.CancelFunc
@@ -126,7 +127,7 @@ func New(c Config) (*Server, error) {
 	if c.Register != nil {
 		c.Register(registrar{Server: s.grpc, s: s, peers: true})
 	}
-	healthv1.RegisterHealthServer(r, s.health)
+	healthv1.RegisterHealthServer(r, healthService{s.health, s})
 	if c.Reflection {
 		reflection.Register(r)
 	}
@@ -134,6 +135,7 @@ func New(c Config) (*Server, error) {
 	if c.Starting {
 		status = healthv1.HealthCheckResponse_NOT_SERVING
 	}
+	s.starting.Store(c.Starting)
 	s.setHealth(status)
 	if err := s.metrics.register(c.Registerer); err != nil {
 		return nil, fmt.Errorf("rpc server: register metrics: %w", err)
@@ -142,8 +144,11 @@ func New(c Config) (*Server, error) {
 }
 
 // Ready ends Config.Starting: the health service says SERVING from then on, until
-// Drain.
-func (s *Server) Ready() { s.setHealth(healthv1.HealthCheckResponse_SERVING) }
+// Drain, unless Config.Health objects.
+func (s *Server) Ready() {
+	s.starting.Store(false)
+	s.setHealth(healthv1.HealthCheckResponse_SERVING)
+}
 
 func (s *Server) setHealth(status healthv1.HealthCheckResponse_ServingStatus) {
 	s.health.SetServingStatus("", status)

@@ -71,6 +71,8 @@ type Gossip struct {
 	mine  Meta
 	seen  map[string]Node
 	moved notify.Signal // that seen has changed
+
+	unresolved map[string]bool // addresses of Config.Join; guarded by mu
 }
 
 // Node is another node that is there as far as gossip knows.
@@ -86,7 +88,7 @@ func Open(c Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen for gossip at %s: %w", c.Listen, err)
 	}
-	return &Gossip{config: c, net: n, seen: make(map[string]Node)}, nil
+	return &Gossip{config: c, net: n, seen: make(map[string]Node), unresolved: make(map[string]bool)}, nil
 }
 
 // Start tells others of this node.
@@ -110,6 +112,43 @@ func (g *Gossip) Start(identity string, mine Meta) (err error) {
 	}
 	g.at = g.list.LocalNode().Address()
 	return nil
+}
+
+// AwaitName waits until the advertised name resolves, which Start needs. The name of a new
+// pod or machine often appears in DNS only after its process has started.
+func (g *Gossip) AwaitName(ctx context.Context) error {
+	var limit loglimit.Limiter
+	for {
+		try, cancel := context.WithTimeout(ctx, lookupTimeout)
+		_, _, err := lookup(try, g.config.Network, g.net.advertise)
+		cancel()
+		if _, dns := errors.AsType[*net.DNSError](err); !dns {
+			return err
+		}
+		if _, ok := limit.Allow(); ok {
+			g.config.Logger.Warn("waiting for the advertised gossip name to resolve", "addr", g.net.advertise, "err", err)
+		}
+		if retry.Sleep(ctx, seekAlone) != nil {
+			return fmt.Errorf("the advertised gossip address %s does not resolve: %w", g.net.advertise, err)
+		}
+	}
+}
+
+// Unresolved reports whether a name of Config.Join had no address when it was last looked up.
+func (g *Gossip) Unresolved() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.unresolved) > 0
+}
+
+func (g *Gossip) noteLookup(addr string, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if _, dns := errors.AsType[*net.DNSError](err); dns && slices.Contains(g.config.Join, addr) {
+		g.unresolved[addr] = true
+	} else {
+		delete(g.unresolved, addr)
+	}
 }
 
 // Started reports whether Start has succeeded.
@@ -167,12 +206,14 @@ func (g *Gossip) Changed() <-chan struct{} {
 // returns, until Close.
 func (g *Gossip) Discover(more func() []string) {
 	for {
-		for _, addr := range append(slices.Clone(g.config.Join), more()...) {
-			if g.net.ctx.Err() != nil {
-				return
-			}
-			g.Contact(addr)
+		// At once, because an address that is gone takes seconds to fail.
+		var contacts sync.WaitGroup
+		addrs := slices.Concat(g.config.Join, more())
+		slices.Sort(addrs)
+		for _, addr := range slices.Compact(addrs) {
+			contacts.Go(func() { g.Contact(addr) })
 		}
+		contacts.Wait()
 		pause := seekInCompany
 		if len(g.Nodes()) == 0 {
 			pause = seekAlone
@@ -189,6 +230,7 @@ func (g *Gossip) Contact(addr string) {
 	ctx, cancel := context.WithTimeout(g.net.ctx, lookupTimeout)
 	defer cancel()
 	ips, port, err := lookup(ctx, g.config.Network, addr)
+	g.noteLookup(addr, err)
 	if err != nil {
 		if _, ok := g.limit.Allow(); ok {
 			g.config.Logger.Warn("a node to join is not found", "addr", addr, "err", err)
@@ -248,12 +290,24 @@ func (f aliveDelegate) NotifyAlive(n *memberlist.Node) error {
 		err = f.g.admit(n.Name, m)
 	}
 	if err == nil {
+		f.g.noteRestart(Node{Identity: n.Name, addr: n.Address(), Meta: m})
 		return nil
 	}
 	if dropped, ok := f.g.limit.Allow(); ok {
 		f.g.config.Logger.Warn("a node is ignored", "identity", n.Name, "addr", n.Address(), "err", err, "unlogged", dropped)
 	}
 	return errIgnored
+}
+
+// noteRestart takes in a later boot of a known node at once. Memberlist ignores a new
+// address until it has declared the old one dead, which takes tens of seconds.
+func (g *Gossip) noteRestart(n Node) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if old, ok := g.seen[n.Identity]; ok && n.Boot > old.Boot {
+		g.seen[n.Identity] = n
+		g.moved.Fire()
+	}
 }
 
 func (g *Gossip) admit(identity string, m Meta) error {
@@ -284,6 +338,9 @@ func (e eventDelegate) put(n *memberlist.Node) {
 	}
 	e.g.mu.Lock()
 	defer e.g.mu.Unlock()
+	if m.Boot != 0 && m.Boot < e.g.seen[n.Name].Boot {
+		return
+	}
 	e.g.seen[n.Name] = Node{Identity: n.Name, addr: n.Address(), Meta: m}
 	e.g.moved.Fire()
 }
@@ -291,7 +348,7 @@ func (e eventDelegate) put(n *memberlist.Node) {
 func (e eventDelegate) NotifyLeave(n *memberlist.Node) {
 	e.g.mu.Lock()
 	defer e.g.mu.Unlock()
-	if _, ok := e.g.seen[n.Name]; ok {
+	if x, ok := e.g.seen[n.Name]; ok && x.addr == n.Address() { // else it has moved
 		delete(e.g.seen, n.Name)
 		e.g.moved.Fire()
 	}

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -10,18 +11,20 @@ import (
 // What a node tells of itself by gossip, beside its identity, is
 //
 //	version  u8        1
-//	flags    u8        1: it is a member of a group
+//	flags    u8        1: it is a member of a group; 2: boot is present
 //	expect   u8        how many nodes are to found the cluster
 //	cluster  16 bytes  zero while not known
 //	probe    16 bytes  the nonce in its probe object
 //	grpc     u8 and that many bytes
 //	raft     u8 and that many bytes
+//	boot     u64       big-endian
 //
 // in at most metaBytesMax bytes. What follows is of a newer version, and is
 // skipped.
 const (
 	metaVersion   = 1
 	metaMember    = 1
+	metaBoot      = 2
 	metaHeadBytes = 3 + 16 + 16
 	metaBytesMax  = 512 // memberlist's limit
 	AddressMax    = 230 // each; host names have at most 253 bytes, few have 50
@@ -35,6 +38,7 @@ type Meta struct {
 	Probe   fragment.Nonce
 	GRPC    string
 	Raft    string
+	Boot    uint64 // 0: not counted yet, or an older version
 }
 
 func (m Meta) encode() []byte {
@@ -43,12 +47,18 @@ func (m Meta) encode() []byte {
 	if m.Member {
 		flags |= metaMember
 	}
+	if m.Boot != 0 {
+		flags |= metaBoot
+	}
 	b = append(b, metaVersion, flags, byte(m.Expect))
 	b = append(b, m.Cluster[:]...)
 	b = append(b, m.Probe[:]...)
 	for _, a := range []string{m.GRPC, m.Raft} {
 		b = append(b, byte(len(a)))
 		b = append(b, a...)
+	}
+	if m.Boot != 0 {
+		b = binary.BigEndian.AppendUint64(b, m.Boot)
 	}
 	return b
 }
@@ -63,6 +73,7 @@ func decodeMeta(b []byte) (m Meta, err error) {
 		return m, fmt.Errorf("it speaks version %d, this version of wpd knows %d", b[0], metaVersion)
 	}
 	m.Member = b[1]&metaMember != 0
+	hasBoot := b[1]&metaBoot != 0
 	m.Expect = int(b[2])
 	b = b[3:]
 	b = b[copy(m.Cluster[:], b):]
@@ -73,6 +84,12 @@ func decodeMeta(b []byte) (m Meta, err error) {
 		}
 		n := 1 + int(b[0])
 		*a, b = string(b[1:n]), b[n:]
+	}
+	if hasBoot {
+		if len(b) < 8 {
+			return m, errMetaShort
+		}
+		m.Boot = binary.BigEndian.Uint64(b)
 	}
 	return m, nil
 }

@@ -11,7 +11,7 @@ import (
 
 func sampleMeta() Meta {
 	return Meta{
-		Member: true, Expect: 5, Cluster: fragment.ClusterID{1}, Probe: fragment.Nonce{2},
+		Member: true, Expect: 5, Boot: 7, Cluster: fragment.ClusterID{1}, Probe: fragment.Nonce{2},
 		GRPC: strings.Repeat("g", AddressMax), Raft: strings.Repeat("r", AddressMax),
 	}
 }

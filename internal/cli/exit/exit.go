@@ -116,6 +116,7 @@ var kinds = []kind{
 	{IsType[*wpd.LevelError], Conflict, "wpd cluster upgrade"},
 	{IsType[*fsm.LevelError], Conflict, "wpd cluster upgrade"},
 	{IsType[*cluster.LockedError], Conflict, tryLocked},
+	{isNewDataDir, Conflict, "the cluster's data directory; if all of them are lost: wpd cluster recover --bucket URL --data-dir DIR"},
 	{IsType[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
 	{IsType[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
 	{IsType[*cluster.RolledBackError], Conflict, "use the data directory that was used last"},
@@ -132,6 +133,12 @@ var kinds = []kind{
 	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "make room on the disk"},
 	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
 	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
+}
+
+// isNewDataDir reports whether a new data directory met a bucket that has a cluster.
+func isNewDataDir(err error) bool {
+	e, ok := errors.AsType[*cluster.OtherClusterError](err)
+	return ok && e.Fresh && e.Dir != "" || IsType[*cluster.NoGroupError](err)
 }
 
 func anyOf(targets ...error) func(error) bool {

@@ -1,0 +1,64 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// Demote takes the vote from a drained node, so that it can stop although the other voters
+// are no majority: one of two, for example. It demotes all other draining voters first,
+// because they may have been told that they can stop. A demoted node gets its vote back
+// when it no longer drains.
+//
+// Only the leader can do it: *NotLeaderError. A leader that drains gives leadership up, and
+// answers *NotLeaderError too. The error is a *QuorumError if too few of the remaining
+// voters answer, and a *MemberError if the node has not reported that it is drained.
+func (m *Member) Demote(ctx context.Context, identity string) error {
+	standings, err := m.Standings(ctx)
+	if err != nil {
+		return err
+	}
+	draining, drained := make(map[string]bool), false
+	for _, s := range standings {
+		draining[s.Identity] = s.Alive && s.Report.Draining
+		drained = drained || s.Identity == identity && draining[identity] && s.Report.Logs == 0
+	}
+	if !drained {
+		return &MemberError{Identity: identity, Reason: "has not reported that it is drained"}
+	}
+	var leaving, last []raft.ServerID
+	var staying []raft.Server
+	well := 0
+	for _, s := range m.servers() {
+		switch id := string(s.ID); {
+		case s.Suffrage != raft.Voter:
+		case id == identity:
+			last = append(last, s.ID)
+		case draining[id] && m.well(s.ID):
+			leaving = append(leaving, s.ID)
+		case draining[id]: // first, so that no step needs its vote
+			leaving = slices.Insert(leaving, 0, s.ID)
+		default:
+			if staying = append(staying, s); m.well(s.ID) {
+				well++
+			}
+		}
+	}
+	if well <= len(staying)/2 {
+		return &QuorumError{Identity: identity, Well: well, Voters: len(staying)}
+	}
+	if draining[m.me.Identity] {
+		return errors.Join(&NotLeaderError{}, m.run(ctx, func() error { return m.transfer(staying) }))
+	}
+	for _, id := range append(leaving, last...) {
+		if err := m.run(ctx, func() error { return m.raft.DemoteVoter(id, 0, enqueueTimeout).Error() }); err != nil {
+			return fmt.Errorf("demote node %s: %w", id, m.raftError(err))
+		}
+		m.logger.Info("a draining node no longer votes", "identity", id)
+	}
+	return nil
+}

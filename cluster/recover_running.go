@@ -1,0 +1,127 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/filelock"
+)
+
+// process says where a boot ran. Only a recovery reads it, to find nodes that still run.
+type process struct {
+	Host   string `json:"host,omitempty"`
+	PID    int    `json:"pid,omitempty"`
+	Dir    string `json:"data_dir,omitempty"`
+	GRPC   string `json:"grpc,omitempty"`
+	Bucket string `json:"bucket,omitempty"` // URL, without secrets
+}
+
+func (m *Member) process() process {
+	p := process{PID: os.Getpid(), GRPC: cmp.Or(m.config.Addr, m.config.Info.GRPC), Bucket: m.config.BucketURL}
+	p.Host, _ = os.Hostname() // without it, the node is found by its address only
+	if m.dir != nil {
+		p.Dir = m.dir.path
+	}
+	return p
+}
+
+// LastBoot is the latest start of a node that may still run.
+type LastBoot struct {
+	Name string
+	GRPC string // empty: it had no listener, or an older version did not record it
+	// PID is the process on this machine that has held the node's data directory since
+	// that start; 0: there is none.
+	PID int
+}
+
+// LastBoots returns the nodes that the bucket knows of and the metadata have not removed.
+// It leaves out those that evidently use another directory as their bucket: this one is
+// then a copy of it.
+func (r *Recovery) LastBoots(ctx context.Context) ([]LastBoot, error) {
+	boots, err := claimants(ctx, r.config.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	host, _ := os.Hostname() // as in Member.process
+	var all []LastBoot
+	for _, identity := range slices.Sorted(maps.Keys(boots)) {
+		b := LastBoot{Name: nameOf(identity)}
+		if n, ok := r.state.Node(identity); ok && n.Removed {
+			continue
+		} else if ok {
+			b.GRPC = n.GRPC
+		}
+		var o bootObject
+		_, err := readJSON(ctx, r.config.Bucket, fragment.BootKey(identity, boots[identity]), &o)
+		if _, damaged := errors.AsType[*BucketError](err); err != nil && !damaged {
+			return nil, err
+		}
+		p := o.Process
+		b.GRPC = cmp.Or(p.GRPC, b.GRPC)
+		if host != "" && p.Host == host {
+			if differentDirectories(p.Bucket, r.config.BucketURL) {
+				continue
+			}
+			if b.PID, err = r.holder(p); err != nil {
+				return nil, fmt.Errorf("find out whether node %s runs: %w", b.Name, err)
+			}
+		}
+		all = append(all, b)
+	}
+	return all, nil
+}
+
+// holder returns the id of a process on this machine if it still holds its data directory,
+// and 0 if it does not or that cannot be seen from here.
+func (r *Recovery) holder(p process) (int, error) {
+	lock := filepath.Join(p.Dir, lockName)
+	if same, _ := sameFile(lock, r.dir.lock.Name()); p.Dir == "" || same {
+		return 0, nil
+	}
+	f, err := os.Open(lock)
+	if err != nil {
+		return 0, nil // the directory is lost, or another user's
+	}
+	defer f.Close() //nolint:errcheck // it was only read
+	if readPID(f) != p.PID {
+		return 0, nil
+	}
+	free, err := filelock.Try(f)
+	switch {
+	case err != nil:
+		return 0, err
+	case free:
+		return 0, filelock.Unlock(f)
+	}
+	return p.PID, nil
+}
+
+// differentDirectories reports whether two URLs name file:// buckets that both exist and
+// are not the same.
+func differentDirectories(a, b string) bool {
+	var files []string
+	for _, bucket := range []string{a, b} {
+		u, err := url.Parse(bucket)
+		if err != nil || u.Scheme != "file" {
+			return false
+		}
+		files = append(files, filepath.Join(u.Path, u.Query().Get("prefix"), fragment.ClusterKey))
+	}
+	same, err := sameFile(files[0], files[1])
+	return err == nil && !same
+}
+
+func sameFile(a, b string) (bool, error) {
+	x, errA := os.Stat(a)
+	y, errB := os.Stat(b)
+	err := errors.Join(errA, errB)
+	return err == nil && os.SameFile(x, y), err
+}

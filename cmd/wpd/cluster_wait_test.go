@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+// TestAwaitTolerance: two voters are healthy, and the third node is as each case says.
+func TestAwaitTolerance(t *testing.T) {
+	for want, third := range map[string]func(n *adminv1.Node, waited time.Duration){
+		"":                   func(*adminv1.Node, time.Duration) {},
+		"n3 is not a voter":  func(n *adminv1.Node, _ time.Duration) { n.Role = "non-voter" },
+		"n3 is draining":     func(n *adminv1.Node, _ time.Duration) { n.Draining = true },
+		"n3 is 1000 Raft en": func(n *adminv1.Node, _ time.Duration) { n.Trails = 1000 },
+		"n3 holds no lease": func(n *adminv1.Node, waited time.Duration) { // it died just before
+			n.LeaseHeld, n.LeaseAgeMicros = waited < 3*time.Second, uint64(waited.Microseconds())+1
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			began := time.Now()
+			found, err := awaitTolerance(ctx, func(string) {}, func(context.Context) ([]*adminv1.Node, error) {
+				if time.Since(began) < time.Second {
+					return nil, wpd.ErrUnavailable
+				}
+				nodes := []*adminv1.Node{
+					{NodeId: "n1", Role: "leader", LeaseHeld: true}, {NodeId: "n2", Role: "voter", LeaseHeld: true}, {NodeId: "n3", Role: "voter", LeaseHeld: true},
+				}
+				third(nodes[2], time.Since(began))
+				return nodes, nil
+			})
+			if want == "" {
+				require.NoError(t, err)
+				require.Equal(t, tolerance{Voters: 3, Healthy: 3, CanLose: 1}, found)
+				return
+			}
+			require.ErrorContains(t, err, want)
+			code, _ := exit.Classify(err)
+			require.Equal(t, exit.Unavailable, code)
+		})
+	}
+}
