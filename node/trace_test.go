@@ -13,19 +13,19 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
-// journal is what was logged.
-type journal struct {
+// logBuffer is what was logged.
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (j *journal) Write(p []byte) (int, error) {
+func (j *logBuffer) Write(p []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.b.Write(p)
 }
 
-func (j *journal) find(t *testing.T, pattern string) []string {
+func (j *logBuffer) find(t *testing.T, pattern string) []string {
 	t.Helper()
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -37,8 +37,8 @@ func (j *journal) find(t *testing.T, pattern string) []string {
 // TestFollowAnAppend: at level debug, the id that the client gave an append
 // leads to the object that holds it.
 func TestFollowAnAppend(t *testing.T) {
-	var here, there journal
-	debug := func(j *journal) *slog.Logger {
+	var here, there logBuffer
+	debug := func(j *logBuffer) *slog.Logger {
 		return slog.New(slog.NewTextHandler(j, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
 	n, err := Open(t.Context(), Config{Bucket: "mem://", Listen: "127.0.0.1:0", Logger: debug(&there)})
