@@ -111,7 +111,7 @@ func publish(f *os.File, path string) error {
 // new, empty cluster over that of the lost one.
 func prepareReplacing(f *os.File, path string) error {
 	refuse := func(why string) error {
-		return exit.Advise(exit.WithCode(exit.Conflict, fmt.Errorf("%s exists and %s", path, why)), "name another file, or move that one away")
+		return exit.Advise(fmt.Errorf("%s: %w, and %s", path, fs.ErrExist, why), "name another file, or move that one away")
 	}
 	info, err := os.Lstat(path)
 	switch {

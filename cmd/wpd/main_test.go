@@ -73,6 +73,7 @@ func TestExitCodesOfCommandLines(t *testing.T) {
 		{"bench all --daemon --addr 127.0.0.1:1", 2, "exclude each other"},
 		{"bench all --daemon --bucket mem://", 2, "exclude each other"},
 		{"bench append --prices create=x", 2, "is no price"},
+		{"bench append --prices create=0x1p2", 2, "is no price"},
 		{"stat -i 1ms", 2, "--interval"},
 		{"stat --addr 127.0.0.1:1", 5, "127.0.0.1:1: connect: connection refused"},
 		{"status --addr 127.0.0.1:1", 5, "127.0.0.1:1: connect: connection refused"},

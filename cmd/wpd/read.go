@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -148,6 +149,9 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 		if s.until, err = parseTime(c.until, now); err != nil {
 			return s, fmt.Errorf("--until is %q; %w", c.until, err)
 		}
+	}
+	if strings.EqualFold(c.until, "latest") && !c.follow {
+		c.until, s.until = "", time.Time{} // the end of the log, whatever this machine's clock says
 	}
 	if c.until != "" && s.until.IsZero() {
 		s.until = s.until.Add(1) // the zero time would mean no end

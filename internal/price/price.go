@@ -59,7 +59,7 @@ func Of(bucket string, overrides []string) (_ *List, err error) {
 		if of == nil {
 			return nil, fmt.Errorf("--prices: no kind of price %q: want create, read, list, delete or storage", kind)
 		}
-		if *of, err = strconv.ParseFloat(price, 64); err != nil || !(*of >= 0 && *of < 1e6) {
+		if *of, err = strconv.ParseFloat(price, 64); err != nil || strings.ContainsAny(price, "xX") || !(*of >= 0 && *of < 1e6) {
 			return nil, fmt.Errorf("--prices: %q is no price", price)
 		}
 		p.Source, known = "--prices", true

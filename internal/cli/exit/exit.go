@@ -233,9 +233,7 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 		quiet, _ := errors.AsType[*QuietError](err)
 		return quiet.Code
 	case interrupted && !IsType[*Error](err):
-		if !(Failure{"interrupted", Interrupted, cmd.CommandPath(), "a signal ended the command", ""}).printObject(cmd) {
-			fmt.Fprintln(w, cmd.CommandPath()+": interrupted")
-		}
+		fmt.Fprintln(w, cmd.CommandPath()+": interrupted")
 		return Interrupted
 	}
 	code, try := Classify(err)
