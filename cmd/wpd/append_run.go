@@ -284,15 +284,18 @@ func (a *appending) outcome(ctx, waiting context.Context, err error) error {
 // partly keeps an error from saying that nothing was done where entries were stored: a
 // script that tries again on that would store them twice. Signals keep their exit codes.
 func (a *appending) partly(err error) error {
-	stored := a.tally.snapshot().stored
-	if err == nil || stored == 0 || errors.Is(err, context.Canceled) || exit.IsBrokenPipe(err) {
+	c := a.tally.snapshot()
+	switch {
+	case err == nil, c.stored+c.unknown == 0, errors.Is(err, context.Canceled), exit.IsBrokenPipe(err):
 		return err
+	case c.stored == 0:
+		return exit.WithCode(exit.Unknown, err)
 	}
 	code, try := exit.Classify(err)
 	if code == exit.Unavailable || code == exit.Unknown {
 		try = "go on behind what is stored; --producer and --resume find the place by themselves"
 	}
-	return exit.Advise(exit.WithCode(exit.Unknown, fmt.Errorf("%w (%s), then: %w", exit.ErrPartial, output.Entries(stored), err)), try)
+	return exit.Advise(exit.WithCode(exit.Unknown, fmt.Errorf("%w (%s), then: %w", exit.ErrPartial, output.Entries(c.stored), err)), try)
 }
 
 // ended is why nothing more is waited for.

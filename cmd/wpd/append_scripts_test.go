@@ -130,3 +130,14 @@ func TestWritersOnReleasedData(t *testing.T) {
 	w.OK("append", "new", in)
 	require.Equal(t, strings.Repeat("x\n", 5), w.OK("read", "new"))
 }
+
+// Whatever ends an append, its exit code says "nothing was stored" only if that is sure.
+func TestAppendThatStoredIsDoneInPart(t *testing.T) {
+	for _, cause := range []error{&wpd.FencedError{}, &wpd.LimitError{}, wpd.ErrDeleted, wpd.ErrClosed, io.ErrUnexpectedEOF, malformed("no entry")} {
+		for _, c := range []counts{{}, {stored: 2}, {unknown: 2}} {
+			a := &appending{tally: &tally{counts: c}}
+			code, _ := exit.Classify(a.partly(cause))
+			require.Equal(t, c.stored+c.unknown > 0, code == exit.Unknown, "%v after %+v", cause, c)
+		}
+	}
+}

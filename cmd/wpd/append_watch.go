@@ -105,10 +105,12 @@ func (a *appending) tellRest(c counts, cause error) error {
 	how := ""
 	code, _ := exit.Classify(cause)
 	switch {
-	case code == exit.NotFound, code == exit.Conflict && a.producer != "":
-		return nil // the log is gone, or a rerun would meet the same conflict
+	case code == exit.NotFound:
+		return nil // the log is gone
 	case c.holes:
 		how = fmt.Sprintf("compare the input with wpd read %s --from %d: entries behind the first that is not stored are", a.log, c.first)
+	case code == exit.Conflict && a.producer != "":
+		return nil // a rerun would meet the same conflict, or fence the writer that took over
 	case (code == exit.Usage || code == exit.Limit) && a.producer != "" && c.stored+c.skipped > 0:
 		how = "correct that, and run the command on the whole input, with --resume"
 	case (code == exit.Usage || code == exit.Limit) && c.stored+c.unknown == 0:

@@ -68,11 +68,11 @@ func makeDataJSON(data []byte) (d dataJSON) {
 // entryInput is entryJSON as people write it too: data may be any JSON value, and
 // headers may be an object.
 type entryInput struct {
-	LSN     wpd.LSN      `json:"lsn"`
-	Time    time.Time    `json:"time"`
-	Headers headersInput `json:"headers"`
-	Data    *valueInput  `json:"data"`
-	DataB64 *[]byte      `json:"data_b64"`
+	LSN     json.RawMessage `json:"lsn"`  // ignored, in whatever form
+	Time    json.RawMessage `json:"time"` // likewise
+	Headers headersInput    `json:"headers"`
+	Data    *valueInput     `json:"data"`
+	DataB64 *[]byte         `json:"data_b64"`
 }
 
 // valueInput is the text of a JSON string, or any other JSON value as it is written.

@@ -82,15 +82,16 @@ func TestEntryJSONText(t *testing.T) {
 
 func TestParseEntryJSONTakes(t *testing.T) {
 	for in, want := range map[string]wpd.Entry{
-		`{"data":""}`:                      {Data: []byte{}},
-		` {"data" : "a" } `:                {Data: []byte("a")},
-		`{"data_b64":"/w=="}`:              {Data: []byte{0xff}},
-		`{"data":"\ud83d\ude00"}`:          {Data: []byte("😀")},
-		`{"data":"\\ud83d"}`:               {Data: []byte(`\ud83d`)},
-		`{"data":"\ufffd"}`:                {Data: []byte("\ufffd")},
-		`{"data":"x","headers":null}`:      {Data: []byte("x")},
-		`{"data":"x","lsn":9,"time":null}`: {Data: []byte("x")},
-		`{"data":5}`:                       {Data: []byte("5")},
+		`{"data":""}`:                                        {Data: []byte{}},
+		` {"data" : "a" } `:                                  {Data: []byte("a")},
+		`{"data_b64":"/w=="}`:                                {Data: []byte{0xff}},
+		`{"data":"\ud83d\ude00"}`:                            {Data: []byte("😀")},
+		`{"data":"\\ud83d"}`:                                 {Data: []byte(`\ud83d`)},
+		`{"data":"\ufffd"}`:                                  {Data: []byte("\ufffd")},
+		`{"data":"x","headers":null}`:                        {Data: []byte("x")},
+		`{"data":"x","lsn":9,"time":null}`:                   {Data: []byte("x")},
+		`{"data":"x","lsn":"9","time":"2026-12-26 10:00"}`:   {Data: []byte("x")},
+		`{"data":5}`:                                         {Data: []byte("5")},
 		`{"data": {"id": 1.0, "a":[12345678901234567890]} }`: {Data: []byte(`{"id": 1.0, "a":[12345678901234567890]}`)},
 		`{"headers":{},"data":false}`:                        {Data: []byte("false")},
 		`{"headers":{"z":"v","a":7,"z":null},"data":"x"}`: {
