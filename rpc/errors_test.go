@@ -214,18 +214,20 @@ func TestConvert(t *testing.T) {
 	log := api.LogInfo{
 		Name: "a", ID: 2, Config: api.LogConfig{EntryBytesMax: 3, Dedicated: true, Zone: "z", RetentionAge: time.Hour, RetentionBytes: 16}, ConfigVersion: 4, Generation: 5, Created: when, First: 6, Tail: 7,
 		Bytes: 8, TrimmedBytes: 9, Extents: []api.Extent{{Chain: 10, Attachment: 11, From: 12, To: 13}},
-		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when,
+		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when, Exclusive: true,
 	}
 	filled(t, log)
 	filled(t, log.Config)
 	require.Equal(t, log, LogFrom(LogTo(log)))
+	log.Exclusive = false
+	require.Equal(t, log, LogFrom(LogTo(log)))
 	producer := api.ProducerInfo{Name: "p", ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Time: when}
 	filled(t, producer)
 	require.Equal(t, producer, ProducerFrom(ProducerTo(producer)))
-	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4}
+	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true}
 	filled(t, open)
 	require.Equal(t, open, OpenFrom(OpenTo(open)))
-	opened := api.Opened{ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7}
+	opened := api.Opened{ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true}
 	filled(t, opened)
 	require.Equal(t, opened, OpenedFrom(OpenedTo(opened)))
 	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second}
