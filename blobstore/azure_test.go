@@ -3,13 +3,20 @@ package blobstore_test
 import (
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
+	"net/url"
+	"os"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/sas"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/testcluster/stores"
 	"github.com/wpd-io/wpd/testcluster/tamper"
 )
 
@@ -93,4 +100,36 @@ func TestAzureAccountInURL(t *testing.T) {
 	require.Equal(t, "SECRET", sent.URL.Query().Get("sig"))
 	require.Equal(t, "/mine/bucket/k", sent.URL.Path)
 	require.ErrorContains(t, create("http://127.0.0.1/"), "not a URL")
+}
+
+// TestAzureDocumentedToken: a SAS token with the documented permissions, rcld, is enough.
+func TestAzureDocumentedToken(t *testing.T) {
+	s := stores.Start(t, stores.Azure)
+	s.Setenv(t)
+	at, err := url.Parse(s.URL(t))
+	require.NoError(t, err)
+	key, err := azblob.NewSharedKeyCredential(os.Getenv("AZURE_STORAGE_ACCOUNT"), os.Getenv("AZURE_STORAGE_KEY"))
+	require.NoError(t, err)
+	token, err := sas.BlobSignatureValues{ContainerName: at.Host, Permissions: "rcdl", ExpiryTime: time.Now().Add(time.Hour).UTC()}.SignWithSharedKey(key)
+	require.NoError(t, err)
+	t.Setenv("AZURE_STORAGE_KEY", "")
+	t.Setenv("AZURE_STORAGE_SAS_TOKEN", token.Encode())
+	t.Setenv("AZURE_STORAGE_DOMAIN", s.Addr())
+	t.Setenv("AZURE_STORAGE_PROTOCOL", "http")
+	b, err := blobstore.Open(t.Context(), "azblob://"+at.Host, blobstore.Options{})
+	require.NoError(t, err)
+	defer b.Close()
+
+	require.NoError(t, b.Probe(t.Context()))
+	for _, k := range []string{"k/1", "k/2"} {
+		require.NoError(t, b.Create(t.Context(), k, []byte("x")))
+	}
+	err = b.Raw().Create(t.Context(), "k/1", nil)
+	require.ErrorIs(t, err, fs.ErrExist)
+	status, _, _ := blobstore.Told(err)
+	require.Equal(t, http.StatusForbidden, status)
+	require.NoError(t, b.Delete(t.Context(), "k/1"))
+	keys, err := listed(t, b, "k/", "k/0")
+	require.NoError(t, err)
+	require.Equal(t, []string{"k/2"}, keys)
 }

@@ -14,6 +14,7 @@
 //	Fault{Do: Refuse, Status: 503, Chance: 0.5}     throttle half of all requests
 //	Fault{Do: Refuse, Status: 503, Above: 3}        allow three at a time
 //	Fault{Do: Refuse, Status: 403, Kind: Delete}    deny one operation
+//	Fault{Do: Refuse, Status: 404, Page: "<html>"}  a proxy's own error page
 //	Fault{Do: Hang}                                 never respond
 //	Fault{Do: Cut}                                  the server is gone
 //	Fault{Do: Late, Kind: Create, Count: 1}         apply it only when released
