@@ -44,6 +44,12 @@ func TestAzureStartFrom(t *testing.T) {
 	rule := p.Add(tamper.Fault{Do: tamper.Refuse, Status: 400, Match: func(r *http.Request) bool { return r.URL.Query().Has("startFrom") }})
 	check(keys[2], keys[3:], 5)
 	require.Equal(t, 1, rule.Count().Hits)
+	var steps []string
+	for key, err := range b.Raw().List(t.Context(), "k/", keys[2]) {
+		require.NoError(t, err)
+		steps = append(steps, key)
+	}
+	require.Equal(t, []string{"", "", "", "k/4", "k/5"}, steps, "each dropped page shows progress")
 }
 
 func TestAzureHierarchicalNamespace(t *testing.T) {

@@ -59,11 +59,11 @@ func TestListPages(t *testing.T) {
 	}
 	require.Equal(t, want[1:], got)
 
-	// What comes before is read, too: it is told of, and dropped.
+	// The server starts at the key: a page of earlier keys would yield an empty one.
 	got = nil
 	for key, err := range blobstore.RawForTest(b).List(t.Context(), "k/", want[5010]) {
 		require.NoError(t, err)
 		got = append(got, key)
 	}
-	require.Equal(t, append([]string{""}, want[5011:]...), got)
+	require.Equal(t, want[5011:], got)
 }
