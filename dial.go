@@ -57,7 +57,8 @@ func WithToken(secret string) Option { return func(o *dialOptions) { o.config.To
 // Dial connects to a log service: addrs are the addresses of its nodes,
 // host:port, with commas between several; the first that answers is used. ctx
 // bounds only the dialling. Errors: ErrInvalid (an address), ErrUnavailable
-// (nobody answers; it names each address, and why).
+// (nobody answers; it names each address, and why), ErrNotAllowed (TLS fails, or
+// the token is not accepted; it names the cause).
 //
 // The client lives through broken connections and restarts of the service, by
 // connecting again. What that means for a call: one that surely did nothing is

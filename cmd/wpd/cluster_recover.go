@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
@@ -196,7 +197,7 @@ func answers(ctx context.Context, clusterID, addr string) bool {
 	defer cancel()
 	a, err := connect.AdminAt(ctx, addr)
 	if err != nil {
-		return false
+		return errors.Is(err, wpd.ErrNotAllowed) // a secured node does not tell its cluster
 	}
 	defer a.Close() //nolint:errcheck // nothing is under way
 	s, err := a.Status(ctx)

@@ -40,7 +40,7 @@ func newHealthCommand() *cobra.Command {
 		Long: `Check whether a server accepts appends and reads, and print the answer in one line.
 The exit code is 0 if it does, and 5 if it does not or does not answer. A server that
 reaches no majority of its cluster, or not its bucket, is not ready. With --wait, the
-command retries until the server is ready or the time has passed.
+command retries until the server is ready or the time has passed. It needs no token.
 
 A ready server does not mean that another may be stopped: see wpd cluster wait.`,
 		Example: `  wpd health --addr 127.0.0.1:7070
@@ -68,11 +68,7 @@ A ready server does not mean that another may be stopped: see wpd cluster wait.`
 func askHealth(ctx context.Context, t connect.Target) error {
 	ctx, cancel := context.WithTimeout(ctx, healthTry)
 	defer cancel()
-	a, err := client.DialAdmin(ctx, client.Config{Addrs: t.List()})
-	if err != nil {
-		return err
-	}
-	return errors.Join(a.Health(ctx), a.Close())
+	return connect.AdviseTLS(client.CheckHealth(ctx, t.ClientConfig()))
 }
 
 // tellHealth asks until the server serves or patience is over, and prints the
@@ -91,7 +87,7 @@ func tellHealth(ctx context.Context, cmd *cobra.Command, addr string, patience t
 	switch code, _ := exit.Classify(err); {
 	case cmd.Context().Err() != nil:
 		return cmd.Context().Err()
-	case err != nil && code == exit.Usage: // an address that is none
+	case err != nil && (code == exit.Usage || code == exit.NotAllowed): // nothing is known of the server
 		return err
 	}
 	h := health{Status: "serving", Addr: addr}

@@ -62,7 +62,7 @@ func (c inspectCommand) run(cmd *cobra.Command, name string) (err error) {
 	switch {
 	case c.bucket != "":
 		err = in.readBucket(cmd, c.bucket, name)
-	case cmd.Flags().Changed("addr"):
+	case connect.Named(cmd):
 		err = in.readServer(cmd, name)
 	default:
 		err = in.readFile(cmd.Context(), name)

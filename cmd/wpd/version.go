@@ -35,7 +35,7 @@ func newVersionCommand() *cobra.Command {
   wpd version --addr 127.0.0.1:7070 -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if !cmd.Flags().Changed("addr") {
+			if !connect.Named(cmd) {
 				return printVersion(cmd)
 			}
 			v := version{Info: buildinfo.Read()}

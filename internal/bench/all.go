@@ -70,7 +70,7 @@ bucket is s3:// with an http:// endpoint, and otherwise by waiting before each c
 			if a.old, err = loadBaseline(compare); err != nil {
 				return exit.UsageError(cmd, err)
 			}
-			remote, onStore := cmd.Flags().Changed("addr"), bucket != ""
+			remote, onStore := connect.Named(cmd), bucket != ""
 			if daemon && remote || daemon && onStore || remote && onStore {
 				return exit.Usagef(cmd, "--daemon, --bucket and --addr exclude each other")
 			}
@@ -85,7 +85,7 @@ bucket is s3:// with an http:// endpoint, and otherwise by waiting before each c
 				if err != nil {
 					return err
 				}
-				a.cases, a.place = serverCases(scale), runningServer(t.Addrs)
+				a.cases, a.place = serverCases(scale), runningServer(t.Flags())
 			}
 			for i, c := range a.cases {
 				if c.name != caseFollowers && c.name != caseSiege { // they have no rounds, nor entries
@@ -102,6 +102,7 @@ bucket is s3:// with an http:// endpoint, and otherwise by waiting before each c
 	f.BoolVar(&daemon, "daemon", false, "run the client-server cases, with a new server for each")
 	f.StringVar(&bucket, "bucket", "", "run the object store cases on this bucket URL")
 	f.StringSlice("addr", nil, "run the client-server cases against the server at HOST:PORT")
+	connect.AddCredentialFlags(cmd)
 	addCompareFlag(f, &compare)
 	return cmd
 }

@@ -17,9 +17,9 @@ import (
 type casePlace func(ctx context.Context, c benchCase) (flags []string, done func() error, err error)
 
 // runningServer has all cases use a server that runs already.
-func runningServer(addrs string) casePlace {
+func runningServer(flags []string) casePlace {
 	return func(context.Context, benchCase) ([]string, func() error, error) {
-		return []string{"--addr", addrs}, func() error { return nil }, nil
+		return flags, func() error { return nil }, nil
 	}
 }
 
@@ -27,7 +27,7 @@ func runningServer(addrs string) casePlace {
 func ownServers(dir string) casePlace {
 	return func(ctx context.Context, _ benchCase) ([]string, func() error, error) {
 		addr, stop, err := serveForBench(ctx, dir)
-		return []string{"--addr", addr}, stop, err
+		return []string{"--addr", addr, "--tls=false"}, stop, err
 	}
 }
 
@@ -67,7 +67,7 @@ func nodeOn(ctx context.Context, bucket, data string, c benchCase) (flags []stri
 	switch {
 	case c.served:
 		addr, stop, err := startServer(ctx, bucket, data)
-		return []string{"--addr", addr}, stop, err
+		return []string{"--addr", addr, "--tls=false"}, stop, err
 	case c.late != lateness{}:
 		flags, stop, err := lateBucket(bucket, c.late)
 		return append(flags, "--data-dir", data), stop, err

@@ -92,7 +92,7 @@ latency divided by that of one raw create.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.runAndPrint(cmd) },
 	}
-	c.addPlaceFlags(cmd.Flags())
+	c.addPlaceFlags(cmd)
 	c.addLoadFlags(cmd.Flags())
 	cmd.Flags().IntVar(&c.producers, "producers", 1, "number of appending goroutines; each has its own logs if there are enough")
 	cmd.Flags().Var(&c.inFlight, "in-flight", "maximum unacknowledged bytes of all producers together")
@@ -122,7 +122,7 @@ measures neither raw reads nor the checksum loop.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.runAndPrint(cmd) },
 	}
-	c.addPlaceFlags(cmd.Flags())
+	c.addPlaceFlags(cmd)
 	c.addLoadFlags(cmd.Flags())
 	cmd.Flags().StringVar(&c.reuse, "reuse", "", "read this log from an earlier run instead of filling a new one")
 	return cmd
@@ -141,7 +141,7 @@ latencies run until the entry is acknowledged.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.runAndPrint(cmd) },
 	}
-	c.addPlaceFlags(cmd.Flags())
+	c.addPlaceFlags(cmd)
 	c.addLoadFlags(cmd.Flags())
 	cmd.Flags().Float64Var(&c.rate, "rate", 500, "entries per second")
 	return cmd
@@ -185,7 +185,7 @@ func (c *benchConfig) runAndPrint(cmd *cobra.Command) error {
 func (c *benchConfig) place(cmd *cobra.Command) error {
 	f := cmd.Flags()
 	embedded, _ := f.GetBool("embedded")
-	if embedded && !f.Changed("addr") {
+	if embedded && !connect.Named(cmd) {
 		if c.keep {
 			return exit.Usagef(cmd, "--keep is about a server; an embedded node leaves its logs where --bucket is given")
 		}

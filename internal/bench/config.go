@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
@@ -93,11 +94,13 @@ func (c *benchConfig) addStoreFlags(f *pflag.FlagSet) {
 var nodeFlags = []string{"bucket", "data-dir", "delay", "jitter", "flush-interval", "cache", "cut-fragments"}
 
 // addPlaceFlags adds the flags that say where a benchmark runs.
-func (c *benchConfig) addPlaceFlags(f *pflag.FlagSet) {
+func (c *benchConfig) addPlaceFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
 	c.addStoreFlags(f)
 	addCompareFlag(f, &c.compare)
 	f.Bool("embedded", true, "run a node in this process; with --embedded=false, use a server")
 	f.StringSlice("addr", nil, "use the server at HOST:PORT (with --embedded=false, default $"+connect.AddrEnv+", or else "+connect.AddrDefault+")")
+	connect.AddCredentialFlags(cmd)
 	f.BoolVar(&c.keep, "keep", false, "keep the logs on the server instead of deleting them at the end")
 }
 

@@ -72,6 +72,7 @@ does.`,
 	}
 	f := cmd.Flags()
 	f.StringSlice("addr", nil, "use the server at HOST:PORT (default $"+connect.AddrEnv+", or else "+connect.AddrDefault+")")
+	connect.AddCredentialFlags(cmd)
 	f.IntVar(&b.followers, "followers", 1000, "number of followers")
 	f.IntVar(&b.perConnection, "per-connection", 100, "number of followers that share a connection")
 	f.DurationVar(&b.duration, "duration", 10*time.Second, "how long the followers stay idle")
@@ -101,9 +102,9 @@ func (b *followersBenchmark) runAndPrint(cmd *cobra.Command) error {
 		return err
 	}
 	defer admin.Close() //nolint:errcheck // nothing is under way
-	b.admin, b.addr, b.dial, b.p = dialledAdmin{admin, firstHost(t)}, t.Addrs, t.Dial, output.NewProgress(cmd)
+	b.admin, b.addr, b.dial, b.p = dialledAdmin{admin, t}, t.Addrs, t.Dial, output.NewProgress(cmd)
 	b.requests = func(ctx context.Context, s *adminv1.GetStatusResponse) (uint64, error) {
-		return storeRequests(ctx, firstHost(t), s)
+		return storeRequests(ctx, t, s)
 	}
 	r, err := b.run(cmd.Context())
 	if err != nil {

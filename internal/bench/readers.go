@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -314,8 +313,7 @@ func (m *readersMeasurement) usage(ctx context.Context, addr string, r *readersR
 	}
 	u.creates = w.GetStats().GetCreates()
 	u.rss, u.cpu = int64(f.GetStats().GetRssPeakBytes()), time.Duration(f.GetStats().GetCpuMicros())*time.Microsecond
-	host, _, _ := net.SplitHostPort(addr) // it was dialled
-	if u.gets, err = storeReads(ctx, host, f); err != nil {
+	if u.gets, err = storeReads(ctx, connect.Target{Addrs: addr}, f); err != nil {
 		r.GetsMissing = err.Error()
 	}
 	return u, nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -96,17 +97,17 @@ func isLoopback(host string) bool {
 
 // storeRequests asks a server's metrics how often it has asked its store so
 // far.
-func storeRequests(ctx context.Context, dialled string, s *adminv1.GetStatusResponse) (uint64, error) {
+func storeRequests(ctx context.Context, dialled connect.Target, s *adminv1.GetStatusResponse) (uint64, error) {
 	return askMetric(ctx, dialled, s, requestsMetric, "")
 }
 
 // storeReads is storeRequests, but only those that read.
-func storeReads(ctx context.Context, dialled string, s *adminv1.GetStatusResponse) (uint64, error) {
+func storeReads(ctx context.Context, dialled connect.Target, s *adminv1.GetStatusResponse) (uint64, error) {
 	return askMetric(ctx, dialled, s, requestsMetric, `op="read"`)
 }
 
 // storeRequestsByKind is storeRequests, apart.
-func storeRequestsByKind(ctx context.Context, dialled string, s *adminv1.GetStatusResponse) (r requestCounts, err error) {
+func storeRequestsByKind(ctx context.Context, dialled connect.Target, s *adminv1.GetStatusResponse) (r requestCounts, err error) {
 	metrics, err := askMetrics(ctx, dialled, s)
 	if err != nil {
 		return r, err
@@ -121,7 +122,7 @@ func storeRequestsByKind(ctx context.Context, dialled string, s *adminv1.GetStat
 
 // askMetric asks a server's metrics for the sum of a counter's series that have a
 // label.
-func askMetric(ctx context.Context, dialled string, s *adminv1.GetStatusResponse, name, label string) (uint64, error) {
+func askMetric(ctx context.Context, dialled connect.Target, s *adminv1.GetStatusResponse, name, label string) (uint64, error) {
 	metrics, err := askMetrics(ctx, dialled, s)
 	if err != nil {
 		return 0, err
@@ -130,28 +131,24 @@ func askMetric(ctx context.Context, dialled string, s *adminv1.GetStatusResponse
 }
 
 // askMetrics gets a server's metrics, in Prometheus' text format.
-func askMetrics(ctx context.Context, dialled string, s *adminv1.GetStatusResponse) ([]byte, error) {
-	addr, err := metricsAddr(dialled, s)
+func askMetrics(ctx context.Context, dialled connect.Target, s *adminv1.GetStatusResponse) ([]byte, error) {
+	addr, err := metricsAddr(firstHost(dialled), s)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(r)
+	response, err := dialled.Get(ctx, addr, "/metrics")
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close() //nolint:errcheck // it was read only
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("GET %s: %s", r.URL, response.Status)
+		return nil, fmt.Errorf("GET %s: %s", response.Request.URL, response.Status)
 	}
 	metrics, err := io.ReadAll(io.LimitReader(response.Body, metricsBytesMax))
 	if err != nil {
-		return nil, fmt.Errorf("GET %s: %w", r.URL, err)
+		return nil, fmt.Errorf("GET %s: %w", response.Request.URL, err)
 	}
 	return metrics, nil
 }

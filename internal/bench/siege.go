@@ -62,6 +62,7 @@ would have their own processors. They attack only loopback addresses.`,
 	}
 	f := cmd.Flags()
 	f.StringSlice("addr", nil, "use the server at HOST:PORT (default $"+connect.AddrEnv+", or else "+connect.AddrDefault+")")
+	connect.AddCredentialFlags(cmd)
 	f.Float64Var(&b.rate, "rate", 100, "appends per second, and as many reads")
 	f.DurationVar(&b.duration, "duration", 5*time.Second, "duration of each attack")
 	f.IntVar(&b.rounds, "rounds", 3, "number of times each attack runs; latencies are medians")
@@ -121,7 +122,7 @@ func (b *siegeBenchmark) runAndPrint(cmd *cobra.Command) error {
 		return err
 	}
 	defer admin.Close() //nolint:errcheck // nothing is under way
-	b.admin, b.dial, b.p = dialledAdmin{admin, firstHost(t)}, t.Dial, output.NewProgress(cmd)
+	b.admin, b.dial, b.p = dialledAdmin{admin, t}, t.Dial, output.NewProgress(cmd)
 	r, err := b.run(cmd.Context(), attacks)
 	if err != nil {
 		return err

@@ -21,17 +21,17 @@ func dialPlace(ctx context.Context, t connect.Target, c *benchConfig) (benchPlac
 	if err != nil {
 		return nil, err
 	}
-	place, err := openRemote(ctx, c, t.Dial, dialledAdmin{admin, firstHost(t)})
+	place, err := openRemote(ctx, c, t.Dial, dialledAdmin{admin, t})
 	if err != nil {
 		return nil, err
 	}
 	if addrs := t.List(); len(addrs) > 1 { // each may be another node, and does its part
 		for _, addr := range addrs {
-			node, err := connect.Target{Addrs: addr}.DialAdmin(ctx)
+			node, err := t.At(addr).DialAdmin(ctx)
 			if err != nil {
 				return nil, errors.Join(err, place.close(ctx))
 			}
-			place.nodes = append(place.nodes, dialledAdmin{node, firstHost(connect.Target{Addrs: addr})})
+			place.nodes = append(place.nodes, dialledAdmin{node, t.At(addr)})
 		}
 	}
 	return place, nil
@@ -43,15 +43,15 @@ func firstHost(t connect.Target) string {
 	return host
 }
 
-// dialledAdmin is the admin side of a server at a host, as a benchAdmin.
+// dialledAdmin is the admin side of a server, as a benchAdmin.
 type dialledAdmin struct {
 	*client.Admin
-	host string
+	target connect.Target
 }
 
 // Requests implements benchAdmin.
 func (a dialledAdmin) Requests(ctx context.Context, s *adminv1.GetStatusResponse) (requestCounts, error) {
-	return storeRequestsByKind(ctx, a.host, s)
+	return storeRequestsByKind(ctx, a.target, s)
 }
 
 // MeasureRaw implements benchAdmin.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -160,7 +161,7 @@ func TestStoreRequests(t *testing.T) {
 			}))
 			defer s.Close()
 			status := &adminv1.GetStatusResponse{Listeners: []*adminv1.Listener{{Name: "grpc", Addr: "x"}, {Name: "http", Addr: s.Listener.Addr().String()}}}
-			n, err := storeRequests(t.Context(), "127.0.0.1", status)
+			n, err := storeRequests(t.Context(), connect.Target{Addrs: "127.0.0.1:1"}, status)
 			if c.why != "" {
 				require.ErrorContains(t, err, c.why)
 				return
@@ -169,11 +170,11 @@ func TestStoreRequests(t *testing.T) {
 			require.Equal(t, c.want, n)
 		})
 	}
-	_, err := storeRequests(t.Context(), "127.0.0.1", &adminv1.GetStatusResponse{})
+	_, err := storeRequests(t.Context(), connect.Target{Addrs: "127.0.0.1:1"}, &adminv1.GetStatusResponse{})
 	require.ErrorContains(t, err, "no HTTP listener")
 	s := httptest.NewServer(http.NotFoundHandler())
 	defer s.Close()
-	_, err = storeRequests(t.Context(), "127.0.0.1", &adminv1.GetStatusResponse{Listeners: []*adminv1.Listener{{Name: "http", Addr: s.Listener.Addr().String()}}})
+	_, err = storeRequests(t.Context(), connect.Target{Addrs: "127.0.0.1:1"}, &adminv1.GetStatusResponse{Listeners: []*adminv1.Listener{{Name: "http", Addr: s.Listener.Addr().String()}}})
 	require.ErrorContains(t, err, "404")
 }
 

@@ -67,6 +67,9 @@ func verifyNode(chain []*x509.Certificate, roots *x509.CertPool, usage x509.ExtK
 	return nil
 }
 
+// ErrClientCertificate marks the errors of Verified.
+var ErrClientCertificate = errors.New("the client's certificate is not accepted")
+
 // Verified returns the state of a connection that was accepted with
 // [Source.ServerConfig], after checking the client's certificate against the
 // ClientCAs of config. A client without a certificate is no error.
@@ -76,6 +79,8 @@ func Verified(c *Conn, config *tls.Config) (tls.ConnectionState, error) {
 		return state, nil
 	}
 	var err error
-	state.VerifiedChains, err = verify(state.PeerCertificates, config.ClientCAs, x509.ExtKeyUsageClientAuth)
-	return state, err
+	if state.VerifiedChains, err = verify(state.PeerCertificates, config.ClientCAs, x509.ExtKeyUsageClientAuth); err != nil {
+		return state, fmt.Errorf("%w: %w", ErrClientCertificate, err)
+	}
+	return state, nil
 }

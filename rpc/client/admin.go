@@ -10,13 +10,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-	"google.golang.org/grpc/metadata"
 
-	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // objectBytesMax is the largest object that ReadObject takes: far more than any
@@ -60,17 +56,7 @@ func (a *Admin) Hello(ctx context.Context) (*logv1.HelloResponse, error) {
 // Health asks whether the node serves. Errors: ErrUnavailable (it does not, or
 // does not answer).
 func (a *Admin) Health(ctx context.Context) error {
-	_, err := a.pool.once(ctx, harmless, func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
-		var trailer metadata.MD
-		h, err := healthv1.NewHealthClient(c).Check(ctx, &healthv1.HealthCheckRequest{}, append(opts, grpc.Trailer(&trailer))...)
-		if err == nil && h.GetStatus() != healthv1.HealthCheckResponse_SERVING {
-			err = fmt.Errorf("%w: the node is %s", api.ErrUnavailable, h.GetStatus())
-			if why := trailer.Get(rpc.MetadataHealth); len(why) > 0 {
-				err = fmt.Errorf("%w: %s", err, why[0])
-			}
-		}
-		return err
-	})
+	_, err := a.pool.once(ctx, harmless, askHealth)
 	return err
 }
 

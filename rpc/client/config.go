@@ -55,7 +55,7 @@ type Config struct {
 	Dialer func(ctx context.Context, addr string) (net.Conn, error)
 	// TLS returns the configuration for one connection; nil: there is no TLS. If
 	// the handshake fails with every node for a lasting reason, such as an unknown
-	// authority, calls return ErrForbidden.
+	// authority, calls return ErrNotAllowed.
 	TLS func() *tls.Config
 	// Token is sent with every call. Without TLS it is sent only to the loopback.
 	Token string
@@ -63,6 +63,9 @@ type Config struct {
 	// nil: silent.
 	Logger *slog.Logger
 }
+
+// Check returns the error that Dial would return for the configuration itself.
+func (c Config) Check() error { return c.validate() }
 
 func (c *Config) validate() error {
 	if len(c.Addrs) == 0 {

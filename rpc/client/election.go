@@ -116,8 +116,7 @@ func (e *election) run(p *pool) {
 		}
 	}
 	cancel()
-	if e.down && errors.Is(e.err, api.ErrForbidden) && p.hasMet() {
-		// The node that accepted this client may be the one that is restarting.
+	if p.waitsForOthers(e) {
 		e.err, e.reached = fmt.Errorf("%w: %v", api.ErrUnavailable, e.err), false
 	}
 	if e.node != nil {

@@ -155,7 +155,10 @@ func (n *node) hello(ctx context.Context) (reached bool, err error) {
 		hello, err = c.log.Hello(ctx, &logv1.HelloRequest{}, opts...)
 		return err
 	})
-	if !reached && errors.Is(err, api.ErrUnavailable) && !n.pool.cfg.Forwarded {
+	switch forwards := n.pool.cfg.Forwarded; {
+	case forwards && errors.Is(err, api.ErrNotAllowed): // this node's credentials are at fault, not its caller's
+		err = fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+	case !forwards && !reached && errors.Is(err, api.ErrUnavailable):
 		err = n.refusedHandshake(err)
 	}
 	if err == nil && hello.GetClusterId() == "" {

@@ -45,6 +45,8 @@ type pool struct {
 	told     []string // addresses of further nodes, as the last that was greeted told them
 	electing *election
 	closed   bool
+
+	refusedSince time.Time // see waitsForOthers
 }
 
 func newPool(c Config) (*pool, error) {

@@ -54,7 +54,7 @@ func (s *session) run(ctx context.Context) error {
 	p := s.node.pool
 	defer s.end(nil)
 	if err := s.node.visit(ctx); err != nil {
-		if errors.Is(err, api.ErrForbidden) {
+		if errors.Is(err, api.ErrNotAllowed) {
 			s.refused, err = p.forbidden(ctx, err)
 		}
 		return err

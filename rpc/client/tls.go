@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/wal/api"
@@ -28,19 +28,13 @@ func (c *Config) checkToken() error {
 	return nil
 }
 
-var errPlainToken = errors.New("a token is not sent without TLS, except to the loopback")
-
 // protects returns an error if a connection to addr would expose the token. Nodes
 // name further addresses, so every dial checks it.
 func (c *Config) protects(addr string) error {
-	if c.Token == "" || c.TLS != nil {
+	if c.Token == "" || c.TLS != nil || certs.IsLoopback(addr) {
 		return nil
 	}
-	host, _, _ := net.SplitHostPort(addr)
-	if ip, err := netip.ParseAddr(host); err == nil && ip.IsLoopback() || host == "localhost" {
-		return nil
-	}
-	return errPlainToken
+	return certs.ErrPlainToken
 }
 
 // dialSecured makes a connection with TLS, if that is configured.
@@ -60,7 +54,7 @@ func (n *node) refusedHandshake(err error) error {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
 	if refused, ok := errors.AsType[*certs.RefusedError](n.failure); ok {
-		return fmt.Errorf("%w: %s: %w", api.ErrForbidden, n.addr, refused)
+		return fmt.Errorf("%w: %s: %w", api.ErrNotAllowed, n.addr, refused)
 	}
 	return err
 }
@@ -69,15 +63,24 @@ func (n *node) refusedHandshake(err error) error {
 // misconfigured node is unavailable, like one that is down. The error is final only
 // if every node refuses.
 func (p *pool) forbidden(ctx context.Context, err error) (final bool, _ error) {
-	if _, _, all := p.reach(ctx); errors.Is(all, api.ErrForbidden) && !p.cfg.Forwarded {
+	if _, _, all := p.reach(ctx); errors.Is(all, api.ErrNotAllowed) && !p.cfg.Forwarded {
 		return true, all
 	}
 	return false, fmt.Errorf("%w: %v", api.ErrUnavailable, err)
 }
 
-// hasMet reports whether any node has ever accepted this client.
-func (p *pool) hasMet() bool {
+// waitsForOthers reports whether an election's error should count as unavailable. The
+// certificate of one node is wrong and another node is down, for example for a restart.
+// A client that was connected before waits for that node, but not for ever.
+func (p *pool) waitsForOthers(e *election) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return len(p.told) > 0
+	if _, refused := errors.AsType[*certs.RefusedError](e.err); !refused || !e.down || len(p.told) == 0 {
+		p.refusedSince = time.Time{}
+		return false
+	}
+	if p.refusedSince.IsZero() {
+		p.refusedSince = time.Now()
+	}
+	return time.Since(p.refusedSince) < moveWait
 }

@@ -46,14 +46,14 @@ func (c *conn) secure(first []byte) (bool, error) {
 	}
 	state, err := certs.Verified(t, config)
 	if err != nil {
-		c.deny(fmt.Errorf("the client's certificate is not accepted: %w", err))
+		c.deny(err)
 	}
 	c.stream, c.tls = t, &state
 	return true, nil
 }
 
 func (c *conn) deny(cause error) {
-	c.denied = fmt.Errorf("%w: %w", api.ErrForbidden, cause)
+	c.denied = fmt.Errorf("%w: %w", api.ErrUnauthenticated, cause)
 	c.logDenied(cause)
 }
 

@@ -137,7 +137,7 @@ func TestDialNamesTheCause(t *testing.T) {
 			t.Helper()
 			start := time.Now()
 			_, err := client.Dial(t.Context(), client.Config{Addrs: []string{addr}, Dialer: s.dialer, TLS: config})
-			require.ErrorIs(t, err, api.ErrForbidden)
+			require.ErrorIs(t, err, api.ErrNotAllowed)
 			require.NotErrorIs(t, err, api.ErrUnavailable)
 			require.Regexp(t, cause, err.Error())
 			require.Less(t, time.Since(start), time.Second)

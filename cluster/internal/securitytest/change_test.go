@@ -1,6 +1,7 @@
 package securitytest
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -104,8 +105,10 @@ func TestRollingMove(t *testing.T) {
 		stopSecure()
 
 		// A client that was left behind learns why, and stops trying.
-		_, err = w.AppendAsync(t.Context(), wpd.Entry{Data: []byte("late")}).Wait(t.Context())
-		require.ErrorIs(t, err, api.ErrForbidden)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		_, err = w.AppendAsync(ctx, wpd.Entry{Data: []byte("late")}).Wait(ctx)
+		require.ErrorIs(t, err, api.ErrNotAllowed)
 		require.ErrorContains(t, err, "requires TLS")
 		require.Empty(t, join(t, c, "without-key", gossip.Encryption{}).Nodes())
 		require.Len(t, join(t, c, "with-key", keysOf(t, read(t, c.Credential("gossip.key")))).Nodes(), 3)
@@ -123,7 +126,7 @@ func TestOneNodeWithWrongHost(t *testing.T) {
 		replace(t, c.Credential("n2.crt"), pair.Cert)
 		replace(t, c.Credential("n2.key"), pair.Key)
 		_, err = dial(t, c, "n2:7070", wpd.WithTLSCA(c.Credential("ca.crt")), rootToken(t, c))
-		require.ErrorIs(t, err, api.ErrForbidden)
+		require.ErrorIs(t, err, api.ErrNotAllowed)
 		require.ErrorContains(t, err, "valid for elsewhere, not n2")
 
 		stop := appendSteadily(t, c.Dial("app", 1, 0), "a")

@@ -45,7 +45,7 @@ func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func(
 func (t Target) DialAdmin(ctx context.Context) (*client.Admin, error) {
 	dialing, cancel := context.WithTimeout(ctx, dialWait)
 	defer cancel()
-	a, err := client.DialAdmin(dialing, client.Config{Addrs: t.List()})
+	a, err := client.DialAdmin(dialing, t.ClientConfig())
 	return a, t.unreachable(err)
 }
 
@@ -59,7 +59,7 @@ func (t Target) List() (addrs []string) {
 	return addrs
 }
 
-// AdminAt connects to the admin service of exactly one server.
+// AdminAt connects to the admin service of exactly one server, without credentials.
 func AdminAt(ctx context.Context, addr string) (*client.Admin, error) {
 	return client.DialAdmin(ctx, client.Config{Addrs: []string{addr}})
 }
@@ -70,4 +70,5 @@ func AddServerFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSlice("addr", nil, "server address, HOST:PORT (default $"+AddrEnv+", or else "+AddrDefault+")")
 	f.Duration("timeout", 0, "give up after this long (0: never)")
+	AddCredentialFlags(cmd)
 }

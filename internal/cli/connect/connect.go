@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/url"
@@ -12,9 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
 )
 
 const (
@@ -37,6 +40,7 @@ func AddFlags(cmd *cobra.Command) {
 	f.String("data-dir", "", "data directory of the embedded node")
 	f.Bool(exit.UnsafeFlag[2:], false, "let the embedded node use a bucket that fails the safety check")
 	_ = f.MarkHidden(exit.UnsafeFlag[2:]) // it is there; the error that it is for names it
+	AddCredentialFlags(cmd)
 }
 
 // Target is what the flags of AddFlags say.
@@ -45,6 +49,10 @@ type Target struct {
 	Bucket, dataDir string // of an embedded node; then addrs does not count
 	unsafeBucket    bool   // that it works on all the same
 	timeout         time.Duration
+
+	credentials Credentials
+	token       string
+	certs       *certs.Source // nil: no TLS
 }
 
 // TargetOf reads and checks the flags of AddFlags or AddServerFlags.
@@ -63,6 +71,8 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 		return t, exit.Usagef(cmd, "--data-dir needs --bucket: both belong to a node in this process")
 	case t.Bucket != "" && len(addrs) > 0:
 		return t, exit.Usagef(cmd, "--addr and --bucket exclude each other: a server has its own bucket")
+	case t.Bucket != "" && f.Changed("context"):
+		return t, exit.Usagef(cmd, "--context and --bucket exclude each other: a server has its own bucket")
 	case t.Bucket != "" && t.dataDir == "" && !strings.HasPrefix(t.Bucket, "mem:"):
 		return t, exit.Usagef(cmd, "--bucket needs --data-dir: a node keeps its own state there")
 	}
@@ -72,9 +82,16 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 	if len(addrs) == 0 {
 		addrs = strings.Split(os.Getenv(AddrEnv), ",")
 	}
-	if t.Addrs = strings.Trim(strings.Join(addrs, ","), ", "); t.Addrs == "" {
-		t.Addrs = AddrDefault
+	t.Addrs = strings.Trim(strings.Join(addrs, ","), ", ")
+	if t.Bucket == "" { // an embedded node needs no credentials
+		if err := t.applyContext(cmd); err != nil {
+			return t, err
+		}
+		if err := t.readCredentials(cmd); err != nil {
+			return t, err
+		}
 	}
+	t.Addrs = cmp.Or(t.Addrs, AddrDefault)
 	return t, nil
 }
 
@@ -149,14 +166,17 @@ func (t Target) Dial(ctx context.Context) (*wpd.Client, error) {
 	memory.TakeBallast(memory.ClientBallast)
 	dialing, cancel := context.WithTimeout(ctx, dialWait)
 	defer cancel()
-	c, err := wpd.Dial(dialing, t.Addrs)
-	return c, t.unreachable(err)
+	s, err := client.Dial(dialing, t.ClientConfig())
+	if err != nil {
+		return nil, t.unreachable(err)
+	}
+	return wpd.NewClient(s, s.Close), nil
 }
 
 // unreachable says what to do about a server that does not answer.
 func (t Target) unreachable(err error) error {
 	if !errors.Is(err, wpd.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
-		return err
+		return AdviseTLS(err)
 	}
 	return exit.Advise(err, "start a server: wpd dev; or say where one is: --addr HOST:PORT, or "+AddrEnv)
 }
