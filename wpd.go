@@ -61,6 +61,9 @@ type Entry struct {
 type Ack struct {
 	From, To LSN
 	Time     time.Time
+	// Durability is what the acknowledgement rests on. It is DurabilityBucket also for a
+	// journal log while that falls back to the bucket.
+	Durability Durability
 }
 
 func timeOf(t fragment.Micros) time.Time { return time.UnixMicro(int64(t)).UTC() }

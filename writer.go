@@ -163,7 +163,7 @@ func (w *Writer) AppendBatch(ctx context.Context, entries []Entry, opts ...Appen
 	if err != nil {
 		return Ack{}, err
 	}
-	return Ack{From: from, To: b.ack.To, Time: timeOf(b.ack.Time)}, nil
+	return Ack{From: from, To: b.ack.To, Time: timeOf(b.ack.Time), Durability: b.ack.Durability}, nil
 }
 
 // AppendAsync appends one entry and returns before it is durable; the outcome

@@ -57,3 +57,12 @@ func (m *Member) Ages(identity string) (age time.Duration, ok bool) {
 	}
 	return age + k.clock.now().since(k.sent), true
 }
+
+// Renews reports whether a node was renewing its lease when the leader last answered this one.
+func (m *Member) Renews(identity string) bool {
+	k := m.keeper
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	age, ok := k.nodes[identity]
+	return ok && age < m.config.TTL*2/3
+}

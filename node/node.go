@@ -169,7 +169,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
 		return err
 	}
-	if _, err = n.openJournals(); err != nil {
+	if logs.Journals, err = n.openJournals(); err != nil {
 		return err
 	}
 	if n.peers != nil {

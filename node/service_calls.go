@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -36,7 +37,14 @@ func (s *service) Lookup(ctx context.Context, name string) (fragment.LogID, erro
 
 // Info implements api.Service.
 func (s *service) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, error) {
-	return atHere(ctx, s, func(l *wal.Service) (api.LogInfo, error) { return l.Info(ctx, log) })
+	return atHere(ctx, s, func(l *wal.Service) (api.LogInfo, error) {
+		_, addr := s.n.journalWriter(log)
+		info, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (api.LogInfo, error) { return writer.Info(ctx, log) })
+		if done {
+			return info, err
+		}
+		return l.Info(ctx, log)
+	})
 }
 
 // List implements api.Service.
@@ -57,13 +65,21 @@ func (s *service) Trim(ctx context.Context, log fragment.LogID, before fragment.
 
 // Tail implements api.Service.
 func (s *service) Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error) {
-	return atHere(ctx, s, func(l *wal.Service) (fragment.LSN, error) { return l.Tail(ctx, log, level) })
+	tail, _, err := s.TailAge(ctx, log, level)
+	return tail, err
 }
 
 // TailAge implements server.Aged.
 func (s *service) TailAge(ctx context.Context, log fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
 	_, err = atHere(ctx, s, func(l *wal.Service) (_ nothing, err error) {
-		tail, age, err = l.TailAge(ctx, log, level)
+		_, addr := s.n.journalWriter(log)
+		_, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (_ nothing, err error) {
+			tail, age, err = writer.TailAge(ctx, log, level)
+			return nothing{}, err
+		})
+		if !done {
+			tail, age, err = l.TailAge(ctx, log, level)
+		}
 		return nothing{}, err
 	})
 	return tail, age, err
@@ -71,7 +87,7 @@ func (s *service) TailAge(ctx context.Context, log fragment.LogID, level api.Lev
 
 // Read implements api.Service.
 func (s *service) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
-	return atHere(ctx, s, func(l *wal.Service) (api.Stream, error) { return l.Read(ctx, r) })
+	return atHere(ctx, s, func(l *wal.Service) (api.Stream, error) { return s.read(ctx, l, r) })
 }
 
 // Producer implements api.Service.

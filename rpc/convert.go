@@ -22,6 +22,7 @@ func ConfigTo(c api.LogConfig) *logv1.LogConfig {
 	}
 	return &logv1.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAgeMicros: &age, RetentionBytes: &c.RetentionBytes,
+		Durability: logv1.Durability(c.Durability).Enum(),
 	}
 }
 
@@ -30,6 +31,7 @@ func ConfigFrom(m *logv1.LogConfig) api.LogConfig {
 	return api.LogConfig{
 		EntryBytesMax: m.GetEntryBytesMax(), Dedicated: m.GetDedicated(), Zone: m.GetZone(),
 		RetentionAge: time.Duration(min(max(m.GetRetentionAgeMicros(), -ageMax), ageMax)) * time.Microsecond, RetentionBytes: m.GetRetentionBytes(),
+		Durability: api.Durability(min(uint32(m.GetDurability()), math.MaxUint8)), // an unknown one stays unknown
 	}
 }
 
@@ -46,6 +48,7 @@ func LogTo(l api.LogInfo) *logv1.Log {
 		FirstLsn: uint64(l.First), TailLsn: uint64(l.Tail), Bytes: l.Bytes, TrimmedBytes: l.TrimmedBytes,
 		Writer: l.Writer, ChainEpoch: uint64(l.Epoch), ExpiredMicros: microsTo(l.Expired),
 		Released: l.Generation != 0 && !l.Exclusive,
+		NotUploaded: l.NotUploaded, Fallback: l.Fallback,
 	}
 	for _, h := range l.Holds {
 		m.Holds = append(m.Holds, HoldTo(h))
@@ -65,6 +68,7 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		First: fragment.LSN(m.GetFirstLsn()), Tail: fragment.LSN(m.GetTailLsn()), Bytes: m.GetBytes(), TrimmedBytes: m.GetTrimmedBytes(),
 		Writer: m.GetWriter(), Epoch: fragment.Epoch(m.GetChainEpoch()), Expired: microsFrom(m.GetExpiredMicros()),
 		Exclusive: m.GetGeneration() != 0 && !m.GetReleased(),
+		NotUploaded: m.GetNotUploaded(), Fallback: m.GetFallback(),
 	}
 	for _, h := range m.GetHolds() {
 		l.Holds = append(l.Holds, HoldFrom(h))
@@ -95,11 +99,11 @@ func LevelTo(l api.Level) *logv1.Level {
 	if l == (api.Level{}) {
 		return nil
 	}
-	return &logv1.Level{AtLeastLsn: uint64(l.AtLeast), Linearizable: l.Linearizable, MaxLagMicros: durationTo(l.MaxLag)}
+	return &logv1.Level{AtLeastLsn: uint64(l.AtLeast), Linearizable: l.Linearizable, MaxLagMicros: durationTo(l.MaxLag), Uploaded: l.Uploaded}
 }
 
 func LevelFrom(m *logv1.Level) api.Level {
-	return api.Level{AtLeast: fragment.LSN(m.GetAtLeastLsn()), Linearizable: m.GetLinearizable(), MaxLag: DurationFrom(m.GetMaxLagMicros())}
+	return api.Level{AtLeast: fragment.LSN(m.GetAtLeastLsn()), Linearizable: m.GetLinearizable(), MaxLag: DurationFrom(m.GetMaxLagMicros()), Uploaded: m.GetUploaded()}
 }
 
 func OpenTo(r api.OpenRequest) *logv1.OpenProducerRequest {

@@ -175,7 +175,9 @@ func (w *Writer) finished(f *filling, took time.Duration, err error) {
 		for next := w.unsettled[w.durable+1]; next != nil && next.created; next = w.unsettled[w.durable+1] {
 			w.durable++
 		}
-		w.uploadedLocked()
+		if w.journal != nil {
+			w.journal.journal.Uploaded(w.durable)
+		}
 	}
 	w.flushLocked()
 	w.idle.Broadcast()

@@ -1,7 +1,6 @@
 package segment
 
 import (
-	"slices"
 	"sync"
 	"time"
 
@@ -26,15 +25,14 @@ type journaling struct {
 	journal Journal
 	closing sync.Once
 
-	records []pendingRecord // of the fragments that are not uploaded; the last has the number last
+	unsent  []pendingRecord // the records after sent
 	waiters []commitWaiter  // by record
 
 	last      uint64
-	sent      uint64    // handed to the journal; the rest waits for the lease
-	committed uint64    // every future sealer finds the records up to this one
-	told      uint64    // their waiters have been settled
-	telling   bool      // a goroutine settles waiters
-	progress  time.Time // when committed last moved, or a record began to wait
+	sent      uint64 // handed to the journal; the rest waits for the lease
+	committed uint64 // every future sealer finds the records up to this one
+	told      uint64 // their waiters have been settled
+	telling   bool   // a goroutine settles waiters
 }
 
 type pendingRecord struct {
@@ -61,7 +59,7 @@ func (w *Writer) startJournal() {
 func (w *Writer) recordLocked(f *filling, head, body []byte) {
 	j := w.journal
 	j.last++
-	j.records = append(j.records, pendingRecord{f.n, head, body})
+	j.unsent = append(j.unsent, pendingRecord{f.n, head, body})
 	f.lastRecord = j.last
 }
 
@@ -72,13 +70,11 @@ func (w *Writer) sendRecordsLocked() {
 	if j == nil || j.sent == j.last || w.err != nil || !w.opts.Lease() {
 		return
 	}
-	if j.sent == j.committed {
-		j.progress = time.Now()
-	}
-	for _, r := range j.records[len(j.records)-int(j.last-j.sent):] {
+	for _, r := range j.unsent {
 		j.journal.Append(r.n, r.head, r.body)
 	}
-	j.sent = j.last
+	clear(j.unsent)
+	j.unsent, j.sent = j.unsent[:0], j.last
 }
 
 // mayUploadLocked reports whether the create of a closed fragment may start. A sealer may
@@ -88,28 +84,12 @@ func (w *Writer) mayUploadLocked(f *filling) bool {
 	return w.journal == nil || f.lastRecord <= w.journal.told
 }
 
-// uploadedLocked drops the records of durable fragments.
-func (w *Writer) uploadedLocked() {
-	j := w.journal
-	if j == nil {
-		return
-	}
-	i := 0
-	for i < len(j.records) && j.records[i].n <= w.durable {
-		i++
-	}
-	if i > 0 {
-		j.records = slices.Delete(j.records, 0, i)
-		j.journal.Uploaded(w.durable)
-	}
-}
-
 // committed is the journal's report that the records up to a number are committed.
 func (w *Writer) committed(record uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if j := w.journal; w.err == nil && record > j.committed {
-		j.committed, j.progress = record, time.Now()
+		j.committed = record
 		w.tellLocked()
 	}
 }
@@ -182,9 +162,8 @@ func (w *Writer) Upload(n uint64) {
 
 // Backlog is what a Writer has taken and not uploaded.
 type Backlog struct {
-	Bytes   int64         // of batches
-	Age     time.Duration // of the oldest
-	Stalled time.Duration // for how long records have waited for a commit without any progress
+	Bytes int64         // of batches
+	Age   time.Duration // of the oldest
 }
 
 // Backlog tells what is not in the bucket yet.
@@ -197,23 +176,7 @@ func (w *Writer) Backlog() (b Backlog) {
 			b.Age = max(b.Age, time.Since(f.since))
 		}
 	}
-	if j := w.journal; j != nil && j.sent > j.committed {
-		b.Stalled = time.Since(j.progress)
-	}
 	return b
-}
-
-// Tail stops a Writer with a Journal, and returns its records that are not known to be
-// uploaded. They include every committed one, so the chain can be sealed without the journals.
-func (w *Writer) Tail() *Tail {
-	w.Stop()
-	w.mu.Lock()
-	t, records := &Tail{Uploaded: w.durable}, slices.Clone(w.journal.records)
-	w.mu.Unlock()
-	for _, r := range records {
-		t.Records = append(t.Records, Record{Fragment: r.n, Data: slices.Concat(r.head, r.body)})
-	}
-	return t
 }
 
 // openingType is the fragment.Opening.Type of a chain with these options.

@@ -8,39 +8,33 @@ import (
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/journal"
 )
 
-// Tail is what the journals of a chain hold. They must be fenced, or the writer stopped.
-type Tail struct {
-	Uploaded uint64   // fragments 1..Uploaded were in the bucket
-	Records  []Record // in order, without a hole, from the first record of a fragment on
-	// Partial says that committed records may be missing at the end. The sealer then ends
-	// the chain behind a gap, so that the attached logs skip the LSNs that may have been used.
-	Partial bool
-}
+// Tail is what the journals of a chain hold beyond the bucket.
+type Tail struct{ held journal.Held }
 
-// Record is what a Writer gave its Journal in one call.
-type Record struct {
-	Fragment uint64
-	Data     []byte
-}
+// TailOf returns the Tail of fenced journals, or of a stopped writer. If held is not intact,
+// committed records may be missing. The sealer then ends the chain behind a gap, so that the
+// attached logs skip the LSNs that may have been used.
+func TailOf(held journal.Held) *Tail { return &Tail{held} }
 
 // uploaded returns the last fragment that must have been in the bucket. A journal drops only those.
 func (t *Tail) uploaded() uint64 {
 	switch {
 	case t == nil:
 		return 0
-	case len(t.Records) == 0:
-		return t.Uploaded
+	case len(t.held.Records) == 0:
+		return t.held.Uploaded
 	}
-	return max(t.Uploaded, max(t.Records[0].Fragment, 1)-1)
+	return max(t.held.Uploaded, max(t.held.Records[0].Fragment, 1)-1)
 }
 
 // of returns the records of fragment n. complete says that a later fragment has some too.
-func (t *Tail) of(n uint64) (records []Record, complete bool) {
-	from := sort.Search(len(t.Records), func(i int) bool { return t.Records[i].Fragment >= n })
-	to := sort.Search(len(t.Records), func(i int) bool { return t.Records[i].Fragment > n })
-	return t.Records[from:to], to < len(t.Records)
+func (t *Tail) of(n uint64) (records []journal.Record, complete bool) {
+	from := sort.Search(len(t.held.Records), func(i int) bool { return t.held.Records[i].Fragment >= n })
+	to := sort.Search(len(t.held.Records), func(i int) bool { return t.held.Records[i].Fragment > n })
+	return t.held.Records[from:to], to < len(t.held.Records)
 }
 
 // winJournaled is win for a hole of a chain with journals that was never durable.
@@ -57,21 +51,21 @@ func (s *sealer) winJournaled(ctx context.Context, n uint64) (link, error) {
 		return link{}, fmt.Errorf("the journal has no record of fragment %d, but of a later one", n)
 	case complete:
 		return s.placeRecovered(ctx, n, records, false)
-	case s.Tail.Partial && s.previous.lost():
+	case !s.Tail.held.Intact && s.previous.lost():
 		return s.place(ctx, n, fragment.KindSeal, "")
-	case s.Tail.Partial:
+	case !s.Tail.held.Intact:
 		return s.place(ctx, n, fragment.KindGap, "too few journals are left, and the operator has accepted the loss")
-	case slices.ContainsFunc(records, func(r Record) bool { return !slices.Equal(r.Data, emptyRecord()) }):
+	case slices.ContainsFunc(records, func(r journal.Record) bool { return len(r.Head)+len(r.Body) > len(emptyRecord()) }):
 		return s.placeRecovered(ctx, n, records, true)
 	}
 	return s.place(ctx, n, fragment.KindSeal, "")
 }
 
 // placeRecovered tries to create fragment n from its records, and returns what stands there then.
-func (s *sealer) placeRecovered(ctx context.Context, n uint64, records []Record, final bool) (link, error) {
+func (s *sealer) placeRecovered(ctx context.Context, n uint64, records []journal.Record, final bool) (link, error) {
 	f := newFilling(n)
 	for i, r := range records {
-		if err := f.replay(r.Data); err != nil {
+		if err := f.replay(slices.Concat(r.Head, r.Body)); err != nil {
 			return link{}, fmt.Errorf("journal record %d of fragment %d: %w", i+1, n, err)
 		}
 	}

@@ -42,11 +42,17 @@ func configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	if c.RetentionAge < 0 {
 		return fsm.LogConfig{}, fmt.Errorf("%w: the retention age %v is negative; 0 means no limit", api.ErrInvalid, c.RetentionAge)
 	}
+	if c.Durability > api.DurabilityJournal {
+		return fsm.LogConfig{}, fmt.Errorf("%w: %s, want bucket or journal", api.ErrInvalid, c.Durability)
+	}
 	age := fragment.Micros(c.RetentionAge.Microseconds())
 	if c.RetentionAge > 0 {
 		age = max(age, 1) // 0 would mean no limit
 	}
-	return fsm.LogConfig{EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAge: age, RetentionBytes: c.RetentionBytes}, nil
+	return fsm.LogConfig{
+		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAge: age, RetentionBytes: c.RetentionBytes,
+		Journal: c.Durability == api.DurabilityJournal,
+	}, nil
 }
 
 func infoOf(m *fsm.Log) api.LogInfo {
@@ -57,6 +63,9 @@ func infoOf(m *fsm.Log) api.LogInfo {
 			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
 		},
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.First,
+	}
+	if m.Config.Journal {
+		info.Config.Durability = api.DurabilityJournal
 	}
 	for _, h := range m.Holds {
 		info.Holds = append(info.Holds, api.Hold(h))
@@ -131,8 +140,10 @@ func (s *Service) tryInfo(ctx context.Context, id fragment.LogID) (api.LogInfo, 
 	m, info := st.log, infoOf(st.log)
 	if st.chain != nil && st.chain.State == fsm.ChainOpen && st.node != nil {
 		info.Writer, info.Epoch = st.node.Name, st.chain.Epoch
+		info.Fallback = m.Config.Journal && st.chain.Kind != fsm.KindJournal
 	}
 	info.Tail = l.tailBy(m)
+	info.NotUploaded = uint64(info.Tail - min(info.Tail, max(l.uploaded(), m.First)))
 	for i, x := range m.Extents {
 		to := info.Tail
 		if i+1 < len(m.Extents) {
@@ -256,6 +267,10 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, point func(l *log
 		return 0, err
 	case before > tail:
 		return 0, &api.BeyondTailError{LSN: before, Tail: tail}
+	}
+	// The metadata never speak of entries that the bucket lacks: backups and recovery rely on it.
+	if err := s.awaitUploaded(ctx, l, before); err != nil {
+		return 0, err
 	}
 	r, err := s.cfg.Meta.Propose(ctx, fsm.NewTrim(id, before, tail))
 	if err != nil {

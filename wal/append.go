@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
@@ -130,8 +131,31 @@ func (s *Service) append(ctx context.Context, r api.AppendRequest, done func(api
 			if err := s.reopened(ctx, l); err != nil {
 				return err
 			}
+		case decidedEntering, decidedMisplaced:
+			if err := s.prepare(ctx, l, c, d); err != nil {
+				return err
+			}
 		}
 	}
+}
+
+// prepare waits for what a log on a journal chain needs before it takes batches.
+func (s *Service) prepare(ctx context.Context, l *log, c *chain, d decided) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, attachPatience)
+	defer cancel()
+	if d == decidedEntering {
+		err = s.settled(ctx, l)
+	} else {
+		err = s.move(ctx, l)
+	}
+	if over := c.writer.Err(); over != nil {
+		s.over(c, over)
+		return nil // the caller looks for the next chain
+	}
+	if err == nil || errors.Is(err, api.ErrNotFound) || errors.Is(err, api.ErrMoved) {
+		return err
+	}
+	return unlessOurs(err)
 }
 
 // reopened waits until a log takes batches again.
@@ -158,11 +182,13 @@ func (s *Service) reopened(ctx context.Context, l *log) error {
 type decided int
 
 const (
-	decidedTaken    decided = iota // the chain has it, and its room
-	decidedAnswered                // something else; it is told, or the error tells
-	decidedOver                    // nothing: the chain is over, or not the log's
-	decidedUnsure                  // nothing: it would be refused, or was stored, if this node still writes the log
-	decidedShut                    // nothing: the log takes no batches for a while
+	decidedTaken     decided = iota // the chain has it, and its room
+	decidedAnswered                 // something else; it is told, or the error tells
+	decidedOver                     // nothing: the chain is over, or not the log's
+	decidedUnsure                   // nothing: it would be refused, or was stored, if this node still writes the log
+	decidedShut                     // nothing: the log takes no batches for a while
+	decidedEntering                 // nothing: see log.entering
+	decidedMisplaced                // nothing: the log is on a journal chain, and must be acknowledged from the bucket
 )
 
 // decide gives a batch its LSNs and hands it to the chain, or decides what
@@ -179,6 +205,10 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 		return decidedShut, nil
 	case l.chain != c:
 		return decidedOver, nil
+	case c.journal != nil && !l.wantsJournal:
+		return decidedMisplaced, nil
+	case l.entering:
+		return decidedEntering, nil
 	case b.Len() > most && !sure:
 		return decidedUnsure, nil
 	case b.Len() > most:
@@ -200,8 +230,11 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 	case v != producers.Next && !sure:
 		return decidedUnsure, nil
 	case v != producers.Next:
+		if c.journal != nil && ack.To > l.uploadedLocked() {
+			ack.Durability = api.DurabilityJournal
+		}
 		a := &answer{done: done, ack: ack, err: refused}
-		now, err := c.writer.After(l.last, a)
+		now, err := c.writer.AfterCommit(l.last, a)
 		switch {
 		case now:
 			a.Settled(nil)
@@ -213,7 +246,15 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 	from, clock := l.assigned, time.Now()
 	now := max(l.time, fragment.Micros(clock.UnixMicro()))
 	b.Stamp(fragment.Stamp{Log: l.id, Attachment: l.attachment, Epoch: c.epoch, From: from, Time: now})
-	n, err := c.writer.Append(l.id, b, r.ReadyBytes, &answer{done: done, ack: api.Ack{From: from, To: b.To(), Time: now}})
+	ack = api.Ack{From: from, To: b.To(), Time: now}
+	var waiter segment.Waiter
+	if c.journal == nil {
+		waiter = &answer{done: done, ack: ack}
+	} else {
+		ack.Durability = api.DurabilityJournal
+		waiter = &commitAnswer{answer{done: done, ack: ack}, l, c, b}
+	}
+	n, err := c.writer.Append(l.id, b, r.ReadyBytes, waiter)
 	if err != nil {
 		b.Unstamp()
 		return decidedOver, err

@@ -102,7 +102,7 @@ func (s *Service) attach(ctx context.Context, l *log, st stand) error {
 	if err := s.mayAttach(); err != nil {
 		return err
 	}
-	c, err := s.chainFor(ctx, slotFor(st.log))
+	c, err := s.chainFor(ctx, s.slotFor(st.log))
 	if changed(err) {
 		return nil
 	}
@@ -123,6 +123,7 @@ func (s *Service) attach(ctx context.Context, l *log, st stand) error {
 	case err == nil:
 		s.cfg.Logger.Debug("log attached", "log", l.name, "chain", c.epoch, "attachment", r.Attachment, "first", first)
 		l.enter(c, r)
+		s.noteFallback(l)
 		return nil
 	case typed[*fsm.ChainStateError](err):
 		s.over(c, segment.ErrSealed)
@@ -149,7 +150,8 @@ func (s *Service) mayAttach() error {
 // changed says that a command was refused because what it was decided on has
 // changed.
 func changed(err error) bool {
-	return typed[*fsm.StaleError](err) || typed[*fsm.AttachedError](err) || typed[*fsm.ChainStateError](err) || typed[*fsm.DedicatedError](err)
+	return typed[*fsm.StaleError](err) || typed[*fsm.AttachedError](err) || typed[*fsm.ChainStateError](err) || typed[*fsm.DedicatedError](err) ||
+		errors.Is(err, errNoJournals)
 }
 
 // unlessOurs puts an error of the metadata into the words of the contract; one
@@ -172,6 +174,7 @@ func (s *Service) adopt(ctx context.Context, l *log, st stand) error {
 	}
 	s.cfg.Logger.Debug("log was attached", "log", l.name, "chain", st.mine.epoch, "attachment", st.last.Attachment, "first", st.last.First)
 	l.enter(st.mine, fsm.Result{Log: st.log, Attachment: st.last.Attachment})
+	s.noteFallback(l)
 	return nil
 }
 
@@ -181,9 +184,7 @@ func (s *Service) adopt(ctx context.Context, l *log, st stand) error {
 func (l *log) enter(c *chain, r fsm.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.Log.ConfigVersion >= l.version {
-		l.version, l.limits = r.Log.ConfigVersion, limitsOf(r.Log.Config)
-	}
+	l.configureLocked(r.Log)
 	l.generation, l.released = r.Log.Generation, r.Log.Released
 	n, err := c.writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
@@ -198,6 +199,9 @@ func (l *log) enter(c *chain, r fsm.Result) {
 	c.logs.Add(1)
 	l.chain, l.attachment, l.last = c, r.Attachment, n
 	l.producers.Attached()
+	if l.entering = c.journal != nil; l.entering {
+		c.writer.Upload(n)
+	}
 }
 
 // settled waits until all that was decided of a log so far is durable.
@@ -214,8 +218,13 @@ func (s *Service) settledAt(ctx context.Context, c *chain, n uint64) error {
 	if c == nil {
 		return nil
 	}
+	return awaitSettled(ctx, n, c.writer.After)
+}
+
+// awaitSettled waits for segment.Writer.After or AfterCommit.
+func awaitSettled(ctx context.Context, n uint64, after func(uint64, segment.Waiter) (bool, error)) error {
 	w := make(waiter, 1)
-	done, err := c.writer.After(n, w)
+	done, err := after(n, w)
 	if done || err != nil {
 		return err
 	}

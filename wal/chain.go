@@ -20,6 +20,7 @@ type chain struct {
 	epoch   fragment.Epoch
 	log     fragment.LogID // the only one that is attached to it; 0: any
 	writer  *segment.Writer
+	journal *replication  // nil: it acknowledges from the bucket
 	over    chan struct{} // closed, under Service.mu, once it takes nothing more
 	settled chan struct{} // closed once its seal is committed and what waited is answered
 
@@ -43,12 +44,20 @@ func (c *chain) alive() bool {
 	}
 }
 
+// slotKey names a kind of chain that a node writes. The zero key is the shared bucket chain,
+// which a node always has. The others are opened when a log needs them.
+type slotKey struct {
+	log     fragment.LogID // the dedicated log; 0: any
+	journal bool
+}
+
+func (c *chain) key() slotKey { return slotKey{c.log, c.journal != nil} }
+
 // chainSlot holds the chain that logs are attached to, or lets callers wait until
-// it is open. There is one slot for the shared chain, and one for each dedicated
-// log. When a chain ends, a new slot replaces its slot.
+// it is open. When a chain ends, a new slot replaces its slot.
 type chainSlot struct {
-	log   fragment.LogID // 0: any
-	ready chan struct{}  // closed once one of these is set, under Service.mu
+	slotKey
+	ready chan struct{} // closed once one of these is set, under Service.mu
 	chain *chain
 	err   error // why there is none; the slot is gone then
 }
@@ -62,9 +71,8 @@ var backoff = retry.Backoff{Min: retryPause, Max: 2 * time.Second}
 // pause waits before the n-th try of something; false: the service is closing.
 func (s *Service) pause(n int) bool { return retry.Sleep(s.ctx, backoff.Delay(n)) == nil }
 
-// chainFor waits for and returns the chain of the dedicated log id, or the shared
-// chain if id is 0. Errors: *api.LimitError.
-func (s *Service) chainFor(ctx context.Context, id fragment.LogID) (*chain, error) {
+// chainFor waits for and returns the chain of a slot. Errors: *api.LimitError, errNoJournals.
+func (s *Service) chainFor(ctx context.Context, id slotKey) (*chain, error) {
 	for {
 		b, err := s.slotOf(id)
 		if err != nil {
@@ -88,7 +96,7 @@ func (s *Service) chainFor(ctx context.Context, id fragment.LogID) (*chain, erro
 	}
 }
 
-func (s *Service) slotOf(id fragment.LogID) (*chainSlot, error) {
+func (s *Service) slotOf(id slotKey) (*chainSlot, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -99,15 +107,21 @@ func (s *Service) slotOf(id fragment.LogID) (*chainSlot, error) {
 	case s.slots[id] != nil:
 		return s.slots[id], nil
 	}
-	if own := len(s.slots); own > s.cfg.ChainsMax { // one of them is for all logs
+	own := 1
+	for k := range s.slots {
+		if k.log != 0 && k.log != id.log {
+			own++
+		}
+	}
+	if id.log != 0 && own > s.cfg.ChainsMax {
 		return nil, &api.LimitError{What: "logs with a chain of their own at one node", Limit: uint64(s.cfg.ChainsMax), Value: uint64(own)}
 	}
 	return s.newSlotLocked(id), nil
 }
 
 // newSlotLocked makes a slot and gets a chain for it.
-func (s *Service) newSlotLocked(id fragment.LogID) *chainSlot {
-	b := &chainSlot{log: id, ready: make(chan struct{})}
+func (s *Service) newSlotLocked(id slotKey) *chainSlot {
+	b := &chainSlot{slotKey: id, ready: make(chan struct{})}
 	s.slots[id] = b
 	s.wg.Go(func() { s.fill(b) })
 	return b
@@ -124,11 +138,15 @@ func (s *Service) fill(b *chainSlot) {
 		case hopeless(err):
 			s.Fail(err)
 			return
+		case b.journal:
+			s.cfg.Logger.Warn("open a journal chain; its logs are acknowledged from the bucket for now", "err", err)
+			err = s.journals.openFailed(err)
+			fallthrough
 		case b.log != 0:
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if s.slots[b.log] == b {
-				delete(s.slots, b.log)
+			if s.slots[b.slotKey] == b {
+				delete(s.slots, b.slotKey)
 			}
 			b.err = err
 			close(b.ready)
@@ -155,12 +173,13 @@ func hopeless(err error) bool {
 func (s *Service) open(ctx context.Context, b *chainSlot) error {
 	s.granting.Add(1) // until the chain is known here: see orphans
 	defer s.granting.Add(-1)
-	epoch, err := s.cfg.Meta.Grant(ctx, s.cfg.Window, b.log)
+	c := &chain{log: b.log, over: make(chan struct{}), settled: make(chan struct{}), cutsChanged: make(chan struct{}, 1)}
+	err := s.grant(ctx, c, b.slotKey)
 	if err != nil {
 		return fmt.Errorf("get a chain epoch: %w", err)
 	}
-	c := &chain{epoch: epoch, log: b.log, over: make(chan struct{}), settled: make(chan struct{}), cutsChanged: make(chan struct{}, 1)}
-	if c.writer, err = segment.Create(ctx, s.cfg.Store, s.identity(epoch), s.segmentOptions(c)); err != nil {
+	epoch := c.epoch
+	if c.writer, err = segment.Create(ctx, s.cfg.Store, s.identity(epoch), s.withJournal(c, s.segmentOptions(c))); err != nil {
 		return fmt.Errorf("open chain %d: %w", uint64(epoch), err)
 	}
 	// Not before: whoever restores the metadata meanwhile either sees this
@@ -168,6 +187,7 @@ func (s *Service) open(ctx context.Context, b *chainSlot) error {
 	if err := s.cfg.Meta.CheckIncarnation(ctx); err != nil {
 		return errors.Join(fmt.Errorf("open chain %d: %w", uint64(epoch), err), c.writer.Close(ctx))
 	}
+	unfit := s.probeJournals(ctx, c)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed { // the next boot seals it
@@ -177,6 +197,14 @@ func (s *Service) open(ctx context.Context, b *chainSlot) error {
 	if s.failed != nil {
 		close(c.over)
 		return s.failed
+	}
+	if unfit != nil {
+		close(c.over)
+		s.wg.Go(func() { s.sealAndSettle(c) })
+		return unfit
+	}
+	if c.journal != nil {
+		s.wg.Go(func() { s.tendJournals(c) })
 	}
 	b.chain = c
 	close(b.ready)

@@ -53,10 +53,10 @@ func (s *Service) retire(c *chain) {
 // opened at once, one for a single log when it is needed.
 func (s *Service) leaveLocked(c *chain) {
 	close(c.over)
-	if b := s.slots[c.log]; b != nil && b.chain == c {
-		delete(s.slots, c.log)
-		if c.log == 0 {
-			s.newSlotLocked(0)
+	if b := s.slots[c.key()]; b != nil && b.chain == c {
+		delete(s.slots, c.key())
+		if c.key() == (slotKey{}) {
+			s.newSlotLocked(slotKey{})
 		}
 	}
 }
@@ -68,7 +68,8 @@ func (s *Service) leaveLocked(c *chain) {
 func (s *Service) sealAndSettle(c *chain) {
 	c.writer.Stop()
 	m, ok := s.chainMeta(c.epoch)
-	if ok && m.State == fsm.ChainOpen {
+	// The writer of a journal chain needs no journals to seal it, and another sealer may lack them.
+	if ok && (m.State == fsm.ChainOpen || c.journal != nil) {
 		s.mu.Lock()
 		claimed := s.claimLocked(c.epoch)
 		s.mu.Unlock()

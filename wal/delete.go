@@ -105,7 +105,7 @@ func (s *Service) forget(l *log) {
 	s.mu.Unlock()
 	l.mu.Lock()
 	c := l.chain
-	l.deleted, l.chain = true, nil
+	l.deleted, l.chain, l.recent = true, nil, nil
 	l.wakeLocked()
 	l.mu.Unlock()
 	if c == nil {

@@ -55,7 +55,9 @@ func (s *Service) OwnerTail(ctx context.Context, id fragment.LogID, known fragme
 	if err := s.land(ctx, l, known); err != nil {
 		return 0, err
 	}
-	return l.tail()
+	tail, err := l.tail()
+	l.upload(tail) // the caller reads the entries from the bucket
+	return tail, err
 }
 
 // tail returns the durable tail as this node knows it.

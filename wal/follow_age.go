@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -45,6 +46,8 @@ func (s *Service) sure(l *log, now time.Time) (time.Time, bool) {
 		return s.renewed(me, now)
 	case home != nil || st.chain == nil:
 		return time.Time{}, false // only the seal tells, or another chain
+	case st.chain.Kind == fsm.KindJournal:
+		return time.Time{}, false // neither feed nor bucket tell what is not uploaded
 	}
 	f := l.following()
 	if f == nil {

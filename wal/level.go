@@ -46,6 +46,9 @@ func (s *Service) Limits(id fragment.LogID) (fragment.Limits, error) {
 // level waits until a read of the log is as fresh as is asked, and returns the
 // tail that it is to see, and how old that is at most.
 func (s *Service) level(ctx context.Context, l *log, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
+	if level.Uploaded {
+		return s.uploadedTail(ctx, l, level)
+	}
 	if !level.Linearizable {
 		err = s.load(ctx, l)
 	}

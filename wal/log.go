@@ -3,6 +3,7 @@ package wal
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,13 +23,14 @@ type log struct {
 	// for it only when they need to: see shut.
 	gate gate
 
-	mu      sync.Mutex
-	limits  fragment.Limits
-	version uint64 // of the configuration that limits are of
-	deleted bool
-	loaded  bool                // the fields below say where the log stands, or stood when it was seen last
-	seen    fragment.Attachment // of the last extent when it was loaded
-	empty   bool                // the chain of that extent holds nothing of the log
+	mu           sync.Mutex
+	limits       fragment.Limits
+	version      uint64 // of the configuration that limits are of
+	wantsJournal bool   // by that configuration
+	deleted      bool
+	loaded       bool                // the fields below say where the log stands, or stood when it was seen last
+	seen         fragment.Attachment // of the last extent when it was loaded
+	empty        bool                // the chain of that extent holds nothing of the log
 	// chain is the one of this node that the log is attached to, also while
 	// that is being sealed; nil if it is on none. Then assigned == durable.
 	chain      *chain
@@ -39,20 +41,24 @@ type log struct {
 	durable    fragment.LSN        // durable tail
 	time       fragment.Micros     // of the last batch
 	last       uint64              // the latest fragment of chain that holds something of the log
-	producers  producers.Table
-	shut       chan struct{} // while not nil, appends wait for its close
-	turn       uint64        // counts how often the log was handed over to another node
-	tended     time.Time     // when upkeep last did something about it
-	load       meter
-	moved      chan struct{} // closed and replaced whenever a follower may go on
-	heard      heard         // where durable comes from while chain is nil
-	current    time.Time     // when durable was all there was, at the latest that is sure
-	asks       rounds[fragment.LSN]
+	recent     []fragment.Batch    // committed and not uploaded; they end at durable
+	// entering holds appends back until the bucket has the log's attach record. A recovery
+	// from the bucket alone then knows every log that may have lost entries.
+	entering  bool
+	producers producers.Table
+	shut      chan struct{} // while not nil, appends wait for its close
+	turn      uint64        // counts how often the log was handed over to another node
+	tended    time.Time     // when upkeep last did something about it
+	load      meter
+	moved     chan struct{} // closed and replaced whenever a follower may go on
+	heard     heard         // where durable comes from while chain is nil
+	current   time.Time     // when durable was all there was, at the latest that is sure
+	asks      rounds[fragment.LSN]
 }
 
 func newLog(m *fsm.Log) *log {
 	return &log{
-		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion,
+		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Config.Journal,
 		moved: make(chan struct{}), gate: make(gate, 1),
 	}
 }
@@ -74,6 +80,17 @@ func (g gate) unlock() { <-g }
 
 func limitsOf(c fsm.LogConfig) fragment.Limits {
 	return fragment.Limits{EntryBytesMax: int(c.EntryBytesMax)}
+}
+
+// configureLocked takes in a log's configuration, unless a later one has overtaken it.
+func (l *log) configureLocked(m *fsm.Log) {
+	if m.ConfigVersion < l.version {
+		return
+	}
+	if l.wantsJournal != m.Config.Journal {
+		l.tended = time.Time{} // it moves at once
+	}
+	l.version, l.limits, l.wantsJournal = m.ConfigVersion, limitsOf(m.Config), m.Config.Journal
 }
 
 // home is the chain of this node that the log is attached to, if any.
@@ -150,7 +167,7 @@ func (l *log) vacated(c *chain) bool {
 		return false
 	}
 	c.logs.Add(-1)
-	l.loaded, l.chain, l.attachment = false, nil, 0
+	l.loaded, l.chain, l.attachment, l.recent = false, nil, 0, nil
 	return true
 }
 
@@ -172,6 +189,13 @@ func (s *Service) durable(f *fragment.Frozen) {
 	s.fragments.Add(1)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+	for _, a := range f.Directory.Attached {
+		if l := s.logs[a.Log]; l != nil {
+			l.mu.Lock()
+			l.entering = l.entering && l.attachment != a.Attachment
+			l.mu.Unlock()
+		}
+	}
 	for _, slice := range f.Directory.Slices {
 		l := s.logs[slice.Log]
 		if l == nil {
@@ -179,7 +203,11 @@ func (s *Service) durable(f *fragment.Frozen) {
 		}
 		l.mu.Lock()
 		if l.attachment == slice.Attachment {
-			l.durable = slice.End()
+			l.durable = max(l.durable, slice.End())
+			l.recent = slices.Delete(l.recent, 0, l.recentAt(slice.End()))
+			if len(l.recent) == 0 {
+				l.recent = nil
+			}
 			l.wakeLocked()
 		}
 		l.mu.Unlock()

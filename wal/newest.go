@@ -21,7 +21,7 @@ const silentPause = 50 * time.Millisecond
 // writes it. Its writer tells, or else the bucket: what is durable there may be
 // more than the writer knows of.
 func (s *Service) newest(ctx context.Context, l *log) error {
-	_, err := s.newestBy(ctx, l, false)
+	_, err := s.newestPatiently(ctx, l, false)
 	return err
 }
 
@@ -29,8 +29,13 @@ func (s *Service) newest(ctx context.Context, l *log) error {
 // that the log's writer may still contradict. So while that may live and does not
 // answer, it waits until the writer's chain is being sealed.
 func (s *Service) linear(ctx context.Context, l *log) (fragment.LSN, error) {
+	return s.newestPatiently(ctx, l, true)
+}
+
+// newestPatiently repeats newestBy for a while if it needs a writer that does not answer.
+func (s *Service) newestPatiently(ctx context.Context, l *log, writer bool) (fragment.LSN, error) {
 	for began := time.Now(); ; {
-		tail, err := s.newestBy(ctx, l, true)
+		tail, err := s.newestBy(ctx, l, writer)
 		if !is(errSilent)(err) || time.Since(began) >= attachPatience || retry.Sleep(ctx, silentPause) != nil {
 			return tail, err
 		}
@@ -114,6 +119,9 @@ func (s *Service) confirmedThere(ctx context.Context, l *log) (stand, error) {
 // bucket: what was acknowledged before the metadata were asked is on the chain that
 // they named, or on an earlier one, and durable. False: things have changed.
 func (s *Service) newestInBucket(ctx context.Context, l *log, st stand, began time.Time) (done bool, err error) {
+	if st.chain.Kind == fsm.KindJournal {
+		return false, s.awaitJournalSeal(ctx, l, st.chain)
+	}
 	f, err := s.follow(st.chain)
 	if err == nil {
 		err = f.sync(ctx)

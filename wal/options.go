@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -19,6 +20,9 @@ type Config struct {
 	Meta     Meta
 	Identity Identity
 	Peers    Peers // nil: this node is alone
+	// Journals are this node's and the way to those of others; nil: every log is
+	// acknowledged from the bucket.
+	Journals *journal.Cluster
 
 	// Admit says why no batch may be taken now, as an error of wal/api; its nil:
 	// any may. It is asked about each, and must not wait. Unset: any may, always.
@@ -34,9 +38,12 @@ type Config struct {
 	// that is not full is flushed only when this has passed since the last.
 	// Default 0: as soon as it pays.
 	FlushInterval time.Duration
+	// UploadInterval is FlushInterval for entries that were acknowledged from journals:
+	// their upload starts within this time. Default 1 s.
+	UploadInterval time.Duration
 	// BufferBytes bounds what is taken but not durable, of all chains
 	// together; appenders wait beyond it. Default (Window + 4) ×
-	// FragmentBytes, at least 24 MiB.
+	// FragmentBytes, at least 24 MiB. Journal chains have as much again, at most 256 MiB.
 	BufferBytes int64
 	// ChainsMax bounds the chains of logs that have one of their own; each
 	// may have Window fragments in flight. Default 64, at least 1.
@@ -84,6 +91,7 @@ func (c Config) WithDefaults() Config {
 	c.Window = cmp.Or(c.Window, 8)
 	c.FragmentBytes = cmp.Or(c.FragmentBytes, fragment.FragmentBytes)
 	c.BufferBytes = cmp.Or(c.BufferBytes, max(int64(c.Window+4)*int64(c.FragmentBytes), bufferBytesMin))
+	c.UploadInterval = cmp.Or(c.UploadInterval, time.Second)
 	c.ChainsMax = cmp.Or(c.ChainsMax, 64)
 	c.ChainIdle = cmp.Or(c.ChainIdle, time.Hour)
 	c.CacheBytes = cmp.Or(c.CacheBytes, 96<<20)
@@ -112,7 +120,7 @@ func (c *Config) validate() error {
 		return fmt.Errorf("wal: window %d, want 1 to 64", c.Window)
 	case c.FragmentBytes < 64<<10 || c.FragmentBytes > fragment.FragmentBytes:
 		return fmt.Errorf("wal: fragment size of %d bytes, want %d to %d", c.FragmentBytes, 64<<10, fragment.FragmentBytes)
-	case c.FlushInterval < 0 || c.BufferBytes < 0 || c.CutBytes < 0 || c.CutAge < 0 || c.ChainsMax < 0 || c.ChainIdle < 0 || c.PrefetchBytes < 0 || c.PrefetchNodeBytes < 0 || c.NamedProducersMax < 0 || c.AnonymousProducersMax < 0 || c.ScrubInterval < 0:
+	case c.FlushInterval < 0 || c.UploadInterval < 0 || c.BufferBytes < 0 || c.CutBytes < 0 || c.CutAge < 0 || c.ChainsMax < 0 || c.ChainIdle < 0 || c.PrefetchBytes < 0 || c.PrefetchNodeBytes < 0 || c.NamedProducersMax < 0 || c.AnonymousProducersMax < 0 || c.ScrubInterval < 0:
 		return errors.New("wal: a size, a count or a time is negative")
 	}
 	return nil

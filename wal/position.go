@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -58,7 +59,7 @@ func (s *Service) reach(ctx context.Context, l *log, lsn fragment.LSN) error {
 		return nil
 	case !home:
 		st, err := s.confirmedThere(ctx, l)
-		if st.chain != nil {
+		if st.chain != nil && st.chain.Kind != fsm.KindJournal { // the bucket has no more than its writer
 			_, err = s.newestInBucket(ctx, l, st, began)
 		}
 		return err
@@ -90,6 +91,7 @@ func (s *Service) land(ctx context.Context, l *log, lsn fragment.LSN) error {
 // If the log is trimmed meanwhile, it searches what is left.
 func (s *Service) atTime(ctx context.Context, l *log, lo, hi fragment.LSN, t fragment.Micros) (lsn fragment.LSN, err error) {
 	for {
+		lo, hi = l.recentAtTime(lo, hi, t)
 		err = s.retryStale(ctx, func() error {
 			lsn, err = s.searchTime(ctx, l, lo, hi, t)
 			return err

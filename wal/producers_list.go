@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
@@ -50,7 +51,10 @@ func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*produ
 	l.mu.Lock()
 	all, c, n := pick(&l.producers), l.chain, l.last
 	l.mu.Unlock()
-	if unsure := s.settledAt(ctx, c, n); unsure != nil {
+	if c == nil {
+		return all, nil
+	}
+	if unsure := awaitSettled(ctx, n, c.writer.AfterCommit); unsure != nil {
 		return nil, fmt.Errorf("%w: the answer is not durable yet: %w", api.ErrUnavailable, unsure)
 	}
 	return all, nil
@@ -59,6 +63,11 @@ func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*produ
 // producersThere returns where the producers of a log stand that another node
 // writes.
 func (s *Service) producersThere(ctx context.Context, l *log) (*producers.Table, error) {
+	if st, err := s.stand(l.id); err == nil && st.chain != nil && st.chain.Kind == fsm.KindJournal {
+		if err := s.newest(ctx, l); err != nil { // it makes the writer upload
+			return nil, err
+		}
+	}
 	m, err := s.meta(l.id)
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ const stallPatience = 10 * time.Second
 // speaks against it. It asks nobody: it is what this process knows.
 func (s *Service) Ready() error {
 	s.mu.RLock()
-	b, failed, closed := s.slots[0], s.failed, s.closed
+	b, failed, closed := s.slots[slotKey{}], s.failed, s.closed
 	var c *chain
 	if b != nil {
 		c = b.chain

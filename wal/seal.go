@@ -46,6 +46,10 @@ func (s *Service) trySeal(ctx context.Context, e fragment.Epoch) error {
 	request.Cuts = cutsOf(c.Chain)
 	request.Durable = c.DurableHint
 	request.Fresh = func(ctx context.Context) error { return s.checkFresh(ctx, c) }
+	var err error
+	if request.Tail, err = s.journalTail(ctx, c.Chain, len(request.Attached) > 0); err != nil {
+		return err
+	}
 	sealed, err := segment.Seal(ctx, s.cfg.Store, request)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(request.Fresh(ctx), err)

@@ -36,12 +36,13 @@ type Service struct {
 	fragments atomic.Uint64 // that became durable
 	reports   reports
 	follows   follows
+	journals  journals
 
 	mu      sync.RWMutex
 	logs    map[fragment.LogID]*log
-	slots   map[fragment.LogID]*chainSlot // of logs with a chain of their own; 0: of all others
-	chains  map[fragment.Epoch]*chain     // those this process wrote, until their seal is committed
-	sealing map[fragment.Epoch]bool       // chains that this node is sealing
+	slots   map[slotKey]*chainSlot
+	chains  map[fragment.Epoch]*chain // those this process wrote, until their seal is committed
+	sealing map[fragment.Epoch]bool   // chains that this node is sealing
 	awaited map[fragment.Epoch]chan struct{}
 	failed  error // why this node writes nothing any more
 	closed  bool
@@ -64,13 +65,14 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		segments: segment.NewMetrics(cfg.Registerer),
 		metrics:  newMetrics(),
 		logs:     make(map[fragment.LogID]*log),
-		slots:    make(map[fragment.LogID]*chainSlot),
+		slots:    make(map[slotKey]*chainSlot),
 		chains:   make(map[fragment.Epoch]*chain),
 		sealing:  make(map[fragment.Epoch]bool),
 		awaited:  make(map[fragment.Epoch]chan struct{}),
 		failure:  make(chan struct{}),
 		follows:  newFollows(),
 	}
+	s.journals.init(&cfg)
 	s.scrub = newScrubber(s)
 	if err := s.metrics.register(cfg.Registerer, s); err != nil {
 		return nil, err
@@ -88,6 +90,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.wg.Go(s.watchChains)
 	s.wg.Go(s.watchLogs)
 	s.wg.Go(s.watchFollowed)
+	s.wg.Go(s.watchFallback)
 	if cfg.ScrubBytesPerSec > 0 {
 		s.wg.Go(func() { s.scrub.Run(s.ctx) })
 	}
@@ -107,14 +110,14 @@ func (s *Service) begin(ctx context.Context) error {
 	g.SetLimit(sealsAtOnce)
 	for _, c := range s.unsealed() {
 		if c.Node == s.cfg.Identity.Node {
-			g.Go(func() error { return s.seal(sealing, c) })
+			g.Go(func() error { return s.sealEarlier(sealing, c) })
 		}
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
 	b := &chainSlot{ready: make(chan struct{})}
-	s.slots[0] = b
+	s.slots[slotKey{}] = b
 	return s.open(ctx, b)
 }
 

@@ -55,11 +55,3 @@ func (s *Service) elsewhere(st stand) error {
 	}
 	return e
 }
-
-// slotFor returns the key of the log's chainSlot: its id if it is dedicated, else 0.
-func slotFor(m *fsm.Log) fragment.LogID {
-	if m.Config.Dedicated {
-		return m.ID
-	}
-	return 0
-}

@@ -41,7 +41,7 @@ func (s *Service) Stats() Stats {
 func (s *Service) Epoch() fragment.Epoch {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	b := s.slots[0]
+	b := s.slots[slotKey{}]
 	if b == nil || b.chain == nil {
 		return 0
 	}

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -23,10 +24,17 @@ type stream struct {
 	have  *fetch // the slice that next lies in, once it is here
 	ended bool
 	close func() // idempotent
+
+	redirects    bool // see ReadUntilMoved
+	redirectedTo fragment.Epoch
+	redirectedAt time.Time
 }
 
 // Read implements api.Service.
 func (s *Service) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	if r.Level.Uploaded {
+		return nil, fmt.Errorf("%w: the level 'uploaded' is for the tail, not for a read", api.ErrInvalid)
+	}
 	l, err := s.log(ctx, r.Log)
 	if err != nil {
 		return nil, err
@@ -112,7 +120,15 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 		return 0, 0, api.ErrClosed
 	case behind(tail):
 	case st.r.Follow:
-		if err := st.await(ctx, behind); err != nil {
+		var moved error
+		err := st.await(ctx, func(durable fragment.LSN) bool {
+			if behind(durable) {
+				return true
+			}
+			moved = st.redirect()
+			return moved != nil
+		})
+		if err = cmp.Or(err, moved); err != nil {
 			return 0, 0, err
 		}
 	default: // it may have moved to another node
@@ -144,7 +160,7 @@ func (s *Service) isClosed() bool {
 }
 
 // from returns what comes next of the slice that next lies in.
-func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration) (api.Chunk, error) {
+func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration) (_ api.Chunk, err error) {
 	end := tail
 	if st.r.To != 0 {
 		end = min(end, st.r.To)
@@ -153,11 +169,9 @@ func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration
 		end = st.next + fragment.LSN(st.left)
 	}
 	if st.have == nil || st.next >= st.have.row.End() {
-		f, err := st.ahead.slice(ctx, st.next, end)
-		if err != nil {
+		if st.have, err = st.fetch(ctx, end); err != nil {
 			return api.Chunk{}, err
 		}
-		st.have = f
 	}
 	if err := st.lost(st.have.slice.Damage); err != nil {
 		return api.Chunk{}, err
@@ -188,6 +202,20 @@ func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration
 		st.have = nil // a follower may wait for long, and must not hold it
 	}
 	return chunk, nil
+}
+
+// fetch returns the batches that next lies in: from memory if they are not uploaded yet.
+func (st *stream) fetch(ctx context.Context, end fragment.LSN) (*fetch, error) {
+	batches, uploaded := st.l.recentFrom(st.next)
+	if len(batches) == 0 {
+		if uploaded > st.next {
+			end = min(end, uploaded)
+		}
+		return st.ahead.slice(ctx, st.next, end)
+	}
+	first := batches[0].From()
+	row := fragment.Row{First: first, Count: uint64(batches[len(batches)-1].To() - first)}
+	return &fetch{row: row, slice: segment.Slice{Batches: batches}}, nil
 }
 
 // lost reports damage that next lies in, once, and goes on behind it.

@@ -79,10 +79,12 @@ func (s *Service) nextHome(ctx context.Context, l *log) (c, next *chain, err err
 	if err != nil {
 		return nil, nil, err
 	}
-	if c = l.home(); c == nil || !c.alive() || c.log == slotFor(m) {
+	s.heed(l, m)
+	want := s.slotFor(m)
+	if c = l.home(); c == nil || !c.alive() || c.key() == want {
 		return c, nil, nil
 	}
-	if next, err = s.chainFor(ctx, slotFor(m)); changed(err) {
+	if next, err = s.chainFor(ctx, want); changed(err) {
 		return c, nil, nil
 	}
 	return c, next, err

@@ -46,9 +46,10 @@ func (s *Service) lookAtLog(l *log) {
 	if s.heed(l, m); m == nil {
 		return
 	}
+	s.noteFallback(l)
 	switch c := l.home(); {
 	case c == nil || !c.alive():
-	case c.log != slotFor(m):
+	case c.key() != s.slotFor(m):
 		s.rehouse(l)
 	case c.log != 0 && c.idle.since(l.latest()) >= s.cfg.ChainIdle:
 		s.rest(l, c)
@@ -65,7 +66,11 @@ func (s *Service) sweep() {
 	s.mu.RLock()
 	var idle []*chain
 	for _, c := range s.chains {
-		if c.log != 0 && c.alive() && c.logs.Load() == 0 && c.idle.since(nobody) >= unusedMax {
+		switch {
+		case c.key() == slotKey{} || !c.alive():
+		case c.logs.Load() > 0 && c.log == 0:
+			c.idle = idleness{}
+		case c.logs.Load() == 0 && c.idle.since(nobody) >= unusedMax:
 			idle = append(idle, c)
 		}
 	}
@@ -86,9 +91,7 @@ func (s *Service) heed(l *log, m *fsm.Log) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if m.ConfigVersion >= l.version { // or it was overtaken on its way
-		l.version, l.limits = m.ConfigVersion, limitsOf(m.Config)
-	}
+	l.configureLocked(m)
 }
 
 // idleness is for how long something stays as it is. For one goroutine.

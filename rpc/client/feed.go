@@ -27,9 +27,10 @@ type feed struct {
 	in     grpc.ServerStreamingClient[logv1.ReadResponse]
 	frame  rpc.ReadFrame
 
-	r     api.ReadRequest // Limit is what is left of it
-	start fragment.LSN
-	next  fragment.LSN // what must come next
+	r      api.ReadRequest // Limit is what is left of it
+	start  fragment.LSN
+	writer string       // where the node gets the entries from; empty: it has them itself
+	next   fragment.LSN // what must come next
 
 	items chan item       // closed at the end
 	done  <-chan struct{} // nobody takes items any more
@@ -84,7 +85,7 @@ func (f *feed) open(ctx context.Context) (err error) {
 		return nonsense("a read does not begin with its start")
 	}
 	f.start = fragment.LSN(start.Start.GetPosition())
-	f.next = f.start
+	f.next, f.writer = f.start, start.Start.GetWriterAddr()
 	if want := f.r.Value; f.start == 0 || f.r.From == api.FromLSN && uint64(f.start) != want {
 		return nonsense("a read starts at LSN %d", f.start)
 	}

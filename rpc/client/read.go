@@ -52,7 +52,27 @@ func (st *stream) open(ctx context.Context, n *node) error {
 	}
 	st.feed = f
 	st.moved(f.start)
+	if f.writer != "" && st.r.Follow {
+		st.goToWriter(ctx, f)
+	}
 	return nil
+}
+
+// writerWait bounds the try to read at a log's writer, which this client may be unable to reach.
+const writerWait = time.Second
+
+// goToWriter replaces a feed that its node only passes on with one at the log's writer.
+func (st *stream) goToWriter(ctx context.Context, relayed *feed) {
+	ctx, cancel := context.WithTimeout(ctx, writerWait)
+	defer cancel()
+	n := st.pool.routes.follow(st.r.Log, relayed.node, &api.ElsewhereError{Addr: relayed.writer})
+	if n == nil || n.visit(ctx) != nil {
+		return
+	}
+	if f, err := openFeed(ctx, n, st.r); err == nil {
+		relayed.close()
+		st.feed = f
+	}
 }
 
 // moved notes where the stream stands.

@@ -30,6 +30,9 @@ func (s *Service) requireRetention(ctx context.Context) error {
 // limits in it, so the node is asked first. The answer is checked too, because the client
 // may have changed nodes in between.
 func (s *Service) withConfig(ctx context.Context, c api.LogConfig, call func() (*logv1.Log, error)) (api.LogInfo, error) {
+	if c.Durability != api.DurabilityBucket {
+		return s.withDurability(ctx, call)
+	}
 	if c.RetentionAge == 0 && c.RetentionBytes == 0 {
 		return s.logOf(call())
 	}
@@ -39,6 +42,23 @@ func (s *Service) withConfig(ctx context.Context, c api.LogConfig, call func() (
 	m, err := call()
 	if config := m.GetConfig(); err == nil && (config == nil || config.RetentionBytes == nil) {
 		err = fmt.Errorf("%w: a node of an older version stored the configuration of log %q without its retention limits", api.ErrUncertain, m.GetName())
+	}
+	return s.logOf(m, err)
+}
+
+// withDurability is withConfig for a durability other than the default. A node that knows
+// durability also knows retention.
+func (s *Service) withDurability(ctx context.Context, call func() (*logv1.Log, error)) (api.LogInfo, error) {
+	a, err := askLog(ctx, s.pool, harmless, &logv1.HelloRequest{}, logv1.LogServiceClient.Hello)
+	if err != nil {
+		return api.LogInfo{}, err
+	}
+	if !a.GetKnowsDurability() {
+		return api.LogInfo{}, fmt.Errorf("node %s runs version %s, which has no journals: %w", a.GetNodeId(), a.GetVersion(), &api.LevelError{Need: 3, Have: 1})
+	}
+	m, err := call()
+	if config := m.GetConfig(); err == nil && (config == nil || config.Durability == nil) {
+		err = fmt.Errorf("%w: a node of an older version stored the configuration of log %q without its durability", api.ErrUncertain, m.GetName())
 	}
 	return s.logOf(m, err)
 }

@@ -27,6 +27,7 @@ func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloRe
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr}
 	_, m.KnowsRetention = c.Logs.(api.Retention)
+	m.KnowsDurability = true
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
 	}

@@ -83,7 +83,11 @@ func (x *reading) all() error {
 		return err
 	}
 	x.src, x.at = src, src.Position()
-	err = x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Start{Start: &logv1.ReadStart{Position: uint64(x.at)}}})
+	start := &logv1.ReadStart{Position: uint64(x.at)}
+	if routed, ok := src.(interface{ ReadsAt() string }); ok {
+		start.WriterAddr = routed.ReadsAt()
+	}
+	err = x.message(&logv1.ReadResponse{Kind: &logv1.ReadResponse_Start{Start: start}})
 	for err == nil {
 		err = x.chunk()
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {

@@ -12,11 +12,11 @@ import (
 )
 
 // keepRetention returns the requested configuration, with the log's present retention limits
-// where the request has none. A client that does not know the limits must not remove them.
+// and durability where the request has none. A client that does not know them must not reset them.
 func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogRequest) (api.LogConfig, error) {
 	m := cmp.Or(r.GetConfig(), &logv1.LogConfig{})
 	config := rpc.ConfigFrom(m)
-	if _, ok := l.logs().(api.Retention); !ok || m.RetentionAgeMicros != nil && m.RetentionBytes != nil {
+	if _, ok := l.logs().(api.Retention); !ok || m.RetentionAgeMicros != nil && m.RetentionBytes != nil && m.Durability != nil {
 		return config, nil
 	}
 	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))
@@ -32,6 +32,9 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 	}
 	if m.RetentionBytes == nil {
 		config.RetentionBytes = info.Config.RetentionBytes
+	}
+	if m.Durability == nil {
+		config.Durability = info.Config.Durability
 	}
 	return config, nil
 }

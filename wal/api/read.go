@@ -12,6 +12,10 @@ type Level struct {
 	AtLeast      fragment.LSN  // wait until the durable tail is past this LSN (read your writes); 0: no
 	Linearizable bool          // everything acknowledged before the call is seen
 	MaxLag       time.Duration // *LagError if the answer may be older; 0: no bound
+	// Uploaded counts only entries that are in the bucket, for the answer and for AtLeast,
+	// whose entry is then uploaded at once. It is for Tail alone. If that entry is lost, the
+	// error is a *DataLossError.
+	Uploaded bool
 }
 
 // From says which position of a log a read starts at.

@@ -76,6 +76,9 @@ type LogConfig struct {
 	// stored: compressed, and with their headers. 0 means no limit. A limit needs feature
 	// level 2. With both limits, an entry is trimmed as soon as one of them allows it.
 	RetentionBytes uint64
+	// Durability says when an append is acknowledged. It can be changed under load. While too
+	// few journals work, a log with DurabilityJournal is acknowledged from the bucket.
+	Durability Durability
 }
 
 // LogInfo tells about a log.
@@ -100,6 +103,11 @@ type LogInfo struct {
 	Expired time.Time
 	// Exclusive says that only an exclusive writer can be opened.
 	Exclusive bool
+	// NotUploaded is how many entries before Tail rest on journals alone: the bucket's tail
+	// is that much lower. Only the writer knows of them.
+	NotUploaded uint64
+	// Fallback says that the log has DurabilityJournal, and is acknowledged from the bucket for now.
+	Fallback bool
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
@@ -111,8 +119,9 @@ type Extent struct {
 
 // Ack says where a batch is: LSNs [From, To), appended at Time.
 type Ack struct {
-	From, To fragment.LSN
-	Time     fragment.Micros
+	From, To   fragment.LSN
+	Time       fragment.Micros
+	Durability Durability // what it rests on
 }
 
 // OpenRequest opens a producer. A Name makes a lasting one, found again by

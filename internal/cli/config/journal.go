@@ -1,6 +1,10 @@
 package config
 
-import "github.com/wpd-io/wpd/internal/journal"
+import (
+	"time"
+
+	"github.com/wpd-io/wpd/internal/journal"
+)
 
 func (s *Settings) journalGroup() group {
 	n := &s.Node
@@ -12,5 +16,7 @@ func (s *Settings) journalGroup() group {
 			help: "Number of nodes that keep a journal of what this node writes: 3, of which two must sync an entry, or 1 for a single node. With 1, the loss of the disk loses the entries that are not yet uploaded."},
 		{key: "journal_size", value: sizeOrDefault(&n.JournalBytes, journal.MaxBytesMin, journal.MaxBytesMax), unset: "256MiB",
 			help: "Maximum size of one journal's file. A node keeps its own journal and about two of other nodes. A file grows only as far as needed. When two of a writer's journals are full, its appends wait for the bucket. 0: the default."},
+		{key: "upload_interval", value: duration(&n.Log.UploadInterval, time.Millisecond, 10*time.Minute),
+			help: "Longest time before the upload of an entry that was acknowledged from journals begins. Longer means fewer requests, and more entries that rest on the journals alone."},
 	}}
 }

@@ -21,6 +21,55 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Durability says what an acknowledgement rests on.
+type Durability int32
+
+const (
+	// The entry is in the bucket.
+	Durability_DURABILITY_UNSPECIFIED Durability = 0
+	// The entry is synced in journals on the nodes' disks, and is uploaded later.
+	Durability_DURABILITY_JOURNAL Durability = 1
+)
+
+// Enum value maps for Durability.
+var (
+	Durability_name = map[int32]string{
+		0: "DURABILITY_UNSPECIFIED",
+		1: "DURABILITY_JOURNAL",
+	}
+	Durability_value = map[string]int32{
+		"DURABILITY_UNSPECIFIED": 0,
+		"DURABILITY_JOURNAL":     1,
+	}
+)
+
+func (x Durability) Enum() *Durability {
+	p := new(Durability)
+	*p = x
+	return p
+}
+
+func (x Durability) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Durability) Descriptor() protoreflect.EnumDescriptor {
+	return file_wpd_log_v1_log_proto_enumTypes[0].Descriptor()
+}
+
+func (Durability) Type() protoreflect.EnumType {
+	return &file_wpd_log_v1_log_proto_enumTypes[0]
+}
+
+func (x Durability) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Durability.Descriptor instead.
+func (Durability) EnumDescriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{0}
+}
+
 // ReadFrom says where a read starts.
 type ReadFrom int32
 
@@ -70,11 +119,11 @@ func (x ReadFrom) String() string {
 }
 
 func (ReadFrom) Descriptor() protoreflect.EnumDescriptor {
-	return file_wpd_log_v1_log_proto_enumTypes[0].Descriptor()
+	return file_wpd_log_v1_log_proto_enumTypes[1].Descriptor()
 }
 
 func (ReadFrom) Type() protoreflect.EnumType {
-	return &file_wpd_log_v1_log_proto_enumTypes[0]
+	return &file_wpd_log_v1_log_proto_enumTypes[1]
 }
 
 func (x ReadFrom) Number() protoreflect.EnumNumber {
@@ -83,7 +132,7 @@ func (x ReadFrom) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReadFrom.Descriptor instead.
 func (ReadFrom) EnumDescriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{0}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{1}
 }
 
 type HelloRequest struct {
@@ -136,8 +185,10 @@ type HelloResponse struct {
 	// The node knows retention limits and serves RetentionService. A node that does not
 	// ignores the limits in a LogConfig, so check this before sending one.
 	KnowsRetention bool `protobuf:"varint,6,opt,name=knows_retention,json=knowsRetention,proto3" json:"knows_retention,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The node knows LogConfig.durability. A node that does not ignores it.
+	KnowsDurability bool `protobuf:"varint,10,opt,name=knows_durability,json=knowsDurability,proto3" json:"knows_durability,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HelloResponse) Reset() {
@@ -212,6 +263,13 @@ func (x *HelloResponse) GetKnowsRetention() bool {
 	return false
 }
 
+func (x *HelloResponse) GetKnowsDurability() bool {
+	if x != nil {
+		return x.KnowsDurability
+	}
+	return false
+}
+
 // LogConfig is what can be set per log.
 type LogConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -226,8 +284,10 @@ type LogConfig struct {
 	// How many stored bytes of the newest batches are kept; 0: no limit. If absent,
 	// ConfigureLog keeps the present limit.
 	RetentionBytes *uint64 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// When an append is acknowledged. If absent, ConfigureLog keeps the present one.
+	Durability    *Durability `protobuf:"varint,6,opt,name=durability,proto3,enum=wpd.log.v1.Durability,oneof" json:"durability,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogConfig) Reset() {
@@ -293,6 +353,13 @@ func (x *LogConfig) GetRetentionBytes() uint64 {
 		return *x.RetentionBytes
 	}
 	return 0
+}
+
+func (x *LogConfig) GetDurability() Durability {
+	if x != nil && x.Durability != nil {
+		return *x.Durability
+	}
+	return Durability_DURABILITY_UNSPECIFIED
 }
 
 // Hold keeps a log's entries from an LSN on from being trimmed, and the log from being deleted.
@@ -448,7 +515,11 @@ type Log struct {
 	// When retention last trimmed the log; 0: never.
 	ExpiredMicros int64 `protobuf:"varint,16,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
 	// Ordinary writers can be opened although generation is not 0.
-	Released      bool `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
+	Released bool `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
+	// How many entries before tail_lsn rest on journals alone.
+	NotUploaded uint64 `protobuf:"varint,20,opt,name=not_uploaded,json=notUploaded,proto3" json:"not_uploaded,omitempty"`
+	// The log has DURABILITY_JOURNAL, and is acknowledged from the bucket for now.
+	Fallback      bool `protobuf:"varint,21,opt,name=fallback,proto3" json:"fallback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -598,6 +669,20 @@ func (x *Log) GetExpiredMicros() int64 {
 func (x *Log) GetReleased() bool {
 	if x != nil {
 		return x.Released
+	}
+	return false
+}
+
+func (x *Log) GetNotUploaded() uint64 {
+	if x != nil {
+		return x.NotUploaded
+	}
+	return 0
+}
+
+func (x *Log) GetFallback() bool {
+	if x != nil {
+		return x.Fallback
 	}
 	return false
 }
@@ -1311,7 +1396,10 @@ type Level struct {
 	// All that was acknowledged before the call is seen.
 	Linearizable bool `protobuf:"varint,2,opt,name=linearizable,proto3" json:"linearizable,omitempty"`
 	// Refuse if the answer may be older; 0: no bound.
-	MaxLagMicros  uint64 `protobuf:"varint,3,opt,name=max_lag_micros,json=maxLagMicros,proto3" json:"max_lag_micros,omitempty"`
+	MaxLagMicros uint64 `protobuf:"varint,3,opt,name=max_lag_micros,json=maxLagMicros,proto3" json:"max_lag_micros,omitempty"`
+	// For GetTail alone: count only entries that are in the bucket, also for
+	// at_least_lsn, whose entry is then uploaded at once.
+	Uploaded      bool `protobuf:"varint,4,opt,name=uploaded,proto3" json:"uploaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1365,6 +1453,13 @@ func (x *Level) GetMaxLagMicros() uint64 {
 		return x.MaxLagMicros
 	}
 	return 0
+}
+
+func (x *Level) GetUploaded() bool {
+	if x != nil {
+		return x.Uploaded
+	}
+	return false
 }
 
 type GetTailRequest struct {
@@ -2399,12 +2494,14 @@ func (x *AppendHint) GetWriterAddr() string {
 
 // AppendResult is what became of one batch. Without an error it is durable.
 type AppendResult struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Request       uint64                 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"`
-	FromLsn       uint64                 `protobuf:"varint,2,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
-	ToLsn         uint64                 `protobuf:"varint,3,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
-	TimeMicros    int64                  `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
-	Error         *Error                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Request    uint64                 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"`
+	FromLsn    uint64                 `protobuf:"varint,2,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	ToLsn      uint64                 `protobuf:"varint,3,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	TimeMicros int64                  `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	Error      *Error                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// What the acknowledgement rests on.
+	Durability    Durability `protobuf:"varint,6,opt,name=durability,proto3,enum=wpd.log.v1.Durability" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2472,6 +2569,13 @@ func (x *AppendResult) GetError() *Error {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *AppendResult) GetDurability() Durability {
+	if x != nil {
+		return x.Durability
+	}
+	return Durability_DURABILITY_UNSPECIFIED
 }
 
 type ReadRequest struct {
@@ -2708,7 +2812,10 @@ func (*ReadResponse_Loss) isReadResponse_Kind() {}
 type ReadStart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// LSN of the entry that comes first.
-	Position      uint64 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	Position uint64 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	// The node gets the entries from the one at this host:port, which writes the log
+	// with journals. Reading there saves the detour. Empty: there is none.
+	WriterAddr    string `protobuf:"bytes,2,opt,name=writer_addr,json=writerAddr,proto3" json:"writer_addr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2748,6 +2855,13 @@ func (x *ReadStart) GetPosition() uint64 {
 		return x.Position
 	}
 	return 0
+}
+
+func (x *ReadStart) GetWriterAddr() string {
+	if x != nil {
+		return x.WriterAddr
+	}
+	return ""
 }
 
 // ReadChunk begins a run of batches. The first may begin before from_lsn, the
@@ -2836,7 +2950,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\xbf\x01\n" +
+	"\fHelloRequest\"\xea\x01\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2845,15 +2959,21 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x04addr\x18\x04 \x01(\tR\x04addr\x12\x1f\n" +
 	"\vother_addrs\x18\x05 \x03(\tR\n" +
 	"otherAddrs\x12'\n" +
-	"\x0fknows_retention\x18\x06 \x01(\bR\x0eknowsRetention\"\xf7\x01\n" +
+	"\x0fknows_retention\x18\x06 \x01(\bR\x0eknowsRetention\x12)\n" +
+	"\x10knows_durability\x18\n" +
+	" \x01(\bR\x0fknowsDurability\"\xc3\x02\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x125\n" +
 	"\x14retention_age_micros\x18\x04 \x01(\x03H\x00R\x12retentionAgeMicros\x88\x01\x01\x12,\n" +
-	"\x0fretention_bytes\x18\x05 \x01(\x04H\x01R\x0eretentionBytes\x88\x01\x01B\x17\n" +
+	"\x0fretention_bytes\x18\x05 \x01(\x04H\x01R\x0eretentionBytes\x88\x01\x01\x12;\n" +
+	"\n" +
+	"durability\x18\x06 \x01(\x0e2\x16.wpd.log.v1.DurabilityH\x02R\n" +
+	"durability\x88\x01\x01B\x17\n" +
 	"\x15_retention_age_microsB\x12\n" +
-	"\x10_retention_bytes\"5\n" +
+	"\x10_retention_bytesB\r\n" +
+	"\v_durability\"5\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\bfrom_lsn\x18\x02 \x01(\x04R\afromLsn\"{\n" +
@@ -2864,7 +2984,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xac\x04\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xeb\x04\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -2887,7 +3007,9 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"writerAddr\x12&\n" +
 	"\x05holds\x18\x0f \x03(\v2\x10.wpd.log.v1.HoldR\x05holds\x12%\n" +
 	"\x0eexpired_micros\x18\x10 \x01(\x03R\rexpiredMicros\x12\x1a\n" +
-	"\breleased\x185 \x01(\bR\breleased\"U\n" +
+	"\breleased\x185 \x01(\bR\breleased\x12!\n" +
+	"\fnot_uploaded\x18\x14 \x01(\x04R\vnotUploaded\x12\x1a\n" +
+	"\bfallback\x18\x15 \x01(\bR\bfallback\"U\n" +
 	"\x10CreateLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"6\n" +
@@ -2923,12 +3045,13 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x10GetWriterRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"'\n" +
 	"\x11GetWriterResponse\x12\x12\n" +
-	"\x04addr\x18\x01 \x01(\tR\x04addr\"s\n" +
+	"\x04addr\x18\x01 \x01(\tR\x04addr\"\x8f\x01\n" +
 	"\x05Level\x12 \n" +
 	"\fat_least_lsn\x18\x01 \x01(\x04R\n" +
 	"atLeastLsn\x12\"\n" +
 	"\flinearizable\x18\x02 \x01(\bR\flinearizable\x12$\n" +
-	"\x0emax_lag_micros\x18\x03 \x01(\x04R\fmaxLagMicros\"P\n" +
+	"\x0emax_lag_micros\x18\x03 \x01(\x04R\fmaxLagMicros\x12\x1a\n" +
+	"\buploaded\x18\x04 \x01(\bR\buploaded\"P\n" +
 	"\x0eGetTailRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12'\n" +
 	"\x05level\x18\x02 \x01(\v2\x11.wpd.log.v1.LevelR\x05level\"K\n" +
@@ -3008,14 +3131,17 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"AppendHint\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1f\n" +
 	"\vwriter_addr\x18\x02 \x01(\tR\n" +
-	"writerAddr\"\xa4\x01\n" +
+	"writerAddr\"\xdc\x01\n" +
 	"\fAppendResult\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\x04R\arequest\x12\x19\n" +
 	"\bfrom_lsn\x18\x02 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x03 \x01(\x04R\x05toLsn\x12\x1f\n" +
 	"\vtime_micros\x18\x04 \x01(\x03R\n" +
 	"timeMicros\x12'\n" +
-	"\x05error\x18\x05 \x01(\v2\x11.wpd.log.v1.ErrorR\x05error\"\x96\x02\n" +
+	"\x05error\x18\x05 \x01(\v2\x11.wpd.log.v1.ErrorR\x05error\x126\n" +
+	"\n" +
+	"durability\x18\x06 \x01(\x0e2\x16.wpd.log.v1.DurabilityR\n" +
+	"durability\"\x96\x02\n" +
 	"\vReadRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12(\n" +
 	"\x04from\x18\x02 \x01(\x0e2\x14.wpd.log.v1.ReadFromR\x04from\x12\x14\n" +
@@ -3032,16 +3158,22 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x05chunk\x18\x02 \x01(\v2\x15.wpd.log.v1.ReadChunkH\x00R\x05chunk\x12\x14\n" +
 	"\x04data\x18\x03 \x01(\fH\x00R\x04data\x12'\n" +
 	"\x04loss\x18\x04 \x01(\v2\x11.wpd.log.v1.ErrorH\x00R\x04lossB\x06\n" +
-	"\x04kind\"'\n" +
+	"\x04kind\"H\n" +
 	"\tReadStart\x12\x1a\n" +
-	"\bposition\x18\x01 \x01(\x04R\bposition\"\x8d\x01\n" +
+	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
+	"\vwriter_addr\x18\x02 \x01(\tR\n" +
+	"writerAddr\"\x8d\x01\n" +
 	"\tReadChunk\x12\x19\n" +
 	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x19\n" +
 	"\btail_lsn\x18\x03 \x01(\x04R\atailLsn\x12\x1d\n" +
 	"\n" +
 	"age_micros\x18\x04 \x01(\x04R\tageMicros\x12\x14\n" +
-	"\x05bytes\x18\x05 \x01(\rR\x05bytes*\x8c\x01\n" +
+	"\x05bytes\x18\x05 \x01(\rR\x05bytes*@\n" +
+	"\n" +
+	"Durability\x12\x1a\n" +
+	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12DURABILITY_JOURNAL\x10\x01*\x8c\x01\n" +
 	"\bReadFrom\x12\x19\n" +
 	"\x15READ_FROM_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12READ_FROM_EARLIEST\x10\x01\x12\x12\n" +
@@ -3080,114 +3212,117 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_log_proto_rawDescData
 }
 
-var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_wpd_log_v1_log_proto_goTypes = []any{
-	(ReadFrom)(0),                    // 0: wpd.log.v1.ReadFrom
-	(*HelloRequest)(nil),             // 1: wpd.log.v1.HelloRequest
-	(*HelloResponse)(nil),            // 2: wpd.log.v1.HelloResponse
-	(*LogConfig)(nil),                // 3: wpd.log.v1.LogConfig
-	(*Hold)(nil),                     // 4: wpd.log.v1.Hold
-	(*Extent)(nil),                   // 5: wpd.log.v1.Extent
-	(*Log)(nil),                      // 6: wpd.log.v1.Log
-	(*CreateLogRequest)(nil),         // 7: wpd.log.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),        // 8: wpd.log.v1.CreateLogResponse
-	(*GetLogRequest)(nil),            // 9: wpd.log.v1.GetLogRequest
-	(*GetLogResponse)(nil),           // 10: wpd.log.v1.GetLogResponse
-	(*ListLogsRequest)(nil),          // 11: wpd.log.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),         // 12: wpd.log.v1.ListLogsResponse
-	(*ConfigureLogRequest)(nil),      // 13: wpd.log.v1.ConfigureLogRequest
-	(*ConfigureLogResponse)(nil),     // 14: wpd.log.v1.ConfigureLogResponse
-	(*DeleteLogRequest)(nil),         // 15: wpd.log.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),        // 16: wpd.log.v1.DeleteLogResponse
-	(*TrimLogRequest)(nil),           // 17: wpd.log.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),          // 18: wpd.log.v1.TrimLogResponse
-	(*GetWriterRequest)(nil),         // 19: wpd.log.v1.GetWriterRequest
-	(*GetWriterResponse)(nil),        // 20: wpd.log.v1.GetWriterResponse
-	(*Level)(nil),                    // 21: wpd.log.v1.Level
-	(*GetTailRequest)(nil),           // 22: wpd.log.v1.GetTailRequest
-	(*GetTailResponse)(nil),          // 23: wpd.log.v1.GetTailResponse
-	(*OpenProducerRequest)(nil),      // 24: wpd.log.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),     // 25: wpd.log.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),     // 26: wpd.log.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),    // 27: wpd.log.v1.CloseProducerResponse
-	(*ReleaseExclusiveRequest)(nil),  // 28: wpd.log.v1.ReleaseExclusiveRequest
-	(*ReleaseExclusiveResponse)(nil), // 29: wpd.log.v1.ReleaseExclusiveResponse
-	(*Producer)(nil),                 // 30: wpd.log.v1.Producer
-	(*GetProducerRequest)(nil),       // 31: wpd.log.v1.GetProducerRequest
-	(*GetProducerResponse)(nil),      // 32: wpd.log.v1.GetProducerResponse
-	(*ListProducersRequest)(nil),     // 33: wpd.log.v1.ListProducersRequest
-	(*ListProducersResponse)(nil),    // 34: wpd.log.v1.ListProducersResponse
-	(*AppendRequest)(nil),            // 35: wpd.log.v1.AppendRequest
-	(*AppendPart)(nil),               // 36: wpd.log.v1.AppendPart
-	(*AppendResponse)(nil),           // 37: wpd.log.v1.AppendResponse
-	(*AppendHint)(nil),               // 38: wpd.log.v1.AppendHint
-	(*AppendResult)(nil),             // 39: wpd.log.v1.AppendResult
-	(*ReadRequest)(nil),              // 40: wpd.log.v1.ReadRequest
-	(*ReadResponse)(nil),             // 41: wpd.log.v1.ReadResponse
-	(*ReadStart)(nil),                // 42: wpd.log.v1.ReadStart
-	(*ReadChunk)(nil),                // 43: wpd.log.v1.ReadChunk
-	(*Error)(nil),                    // 44: wpd.log.v1.Error
+	(Durability)(0),                  // 0: wpd.log.v1.Durability
+	(ReadFrom)(0),                    // 1: wpd.log.v1.ReadFrom
+	(*HelloRequest)(nil),             // 2: wpd.log.v1.HelloRequest
+	(*HelloResponse)(nil),            // 3: wpd.log.v1.HelloResponse
+	(*LogConfig)(nil),                // 4: wpd.log.v1.LogConfig
+	(*Hold)(nil),                     // 5: wpd.log.v1.Hold
+	(*Extent)(nil),                   // 6: wpd.log.v1.Extent
+	(*Log)(nil),                      // 7: wpd.log.v1.Log
+	(*CreateLogRequest)(nil),         // 8: wpd.log.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),        // 9: wpd.log.v1.CreateLogResponse
+	(*GetLogRequest)(nil),            // 10: wpd.log.v1.GetLogRequest
+	(*GetLogResponse)(nil),           // 11: wpd.log.v1.GetLogResponse
+	(*ListLogsRequest)(nil),          // 12: wpd.log.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),         // 13: wpd.log.v1.ListLogsResponse
+	(*ConfigureLogRequest)(nil),      // 14: wpd.log.v1.ConfigureLogRequest
+	(*ConfigureLogResponse)(nil),     // 15: wpd.log.v1.ConfigureLogResponse
+	(*DeleteLogRequest)(nil),         // 16: wpd.log.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),        // 17: wpd.log.v1.DeleteLogResponse
+	(*TrimLogRequest)(nil),           // 18: wpd.log.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),          // 19: wpd.log.v1.TrimLogResponse
+	(*GetWriterRequest)(nil),         // 20: wpd.log.v1.GetWriterRequest
+	(*GetWriterResponse)(nil),        // 21: wpd.log.v1.GetWriterResponse
+	(*Level)(nil),                    // 22: wpd.log.v1.Level
+	(*GetTailRequest)(nil),           // 23: wpd.log.v1.GetTailRequest
+	(*GetTailResponse)(nil),          // 24: wpd.log.v1.GetTailResponse
+	(*OpenProducerRequest)(nil),      // 25: wpd.log.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),     // 26: wpd.log.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),     // 27: wpd.log.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),    // 28: wpd.log.v1.CloseProducerResponse
+	(*ReleaseExclusiveRequest)(nil),  // 29: wpd.log.v1.ReleaseExclusiveRequest
+	(*ReleaseExclusiveResponse)(nil), // 30: wpd.log.v1.ReleaseExclusiveResponse
+	(*Producer)(nil),                 // 31: wpd.log.v1.Producer
+	(*GetProducerRequest)(nil),       // 32: wpd.log.v1.GetProducerRequest
+	(*GetProducerResponse)(nil),      // 33: wpd.log.v1.GetProducerResponse
+	(*ListProducersRequest)(nil),     // 34: wpd.log.v1.ListProducersRequest
+	(*ListProducersResponse)(nil),    // 35: wpd.log.v1.ListProducersResponse
+	(*AppendRequest)(nil),            // 36: wpd.log.v1.AppendRequest
+	(*AppendPart)(nil),               // 37: wpd.log.v1.AppendPart
+	(*AppendResponse)(nil),           // 38: wpd.log.v1.AppendResponse
+	(*AppendHint)(nil),               // 39: wpd.log.v1.AppendHint
+	(*AppendResult)(nil),             // 40: wpd.log.v1.AppendResult
+	(*ReadRequest)(nil),              // 41: wpd.log.v1.ReadRequest
+	(*ReadResponse)(nil),             // 42: wpd.log.v1.ReadResponse
+	(*ReadStart)(nil),                // 43: wpd.log.v1.ReadStart
+	(*ReadChunk)(nil),                // 44: wpd.log.v1.ReadChunk
+	(*Error)(nil),                    // 45: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
-	3,  // 0: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
-	5,  // 1: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
-	4,  // 2: wpd.log.v1.Log.holds:type_name -> wpd.log.v1.Hold
-	3,  // 3: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	6,  // 4: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
-	6,  // 5: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
-	6,  // 6: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
-	3,  // 7: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	6,  // 8: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
-	21, // 9: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
-	30, // 10: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
-	30, // 11: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	36, // 12: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	39, // 13: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	38, // 14: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	44, // 15: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
-	0,  // 16: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
-	21, // 17: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	42, // 18: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	43, // 19: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	44, // 20: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	1,  // 21: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
-	7,  // 22: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
-	9,  // 23: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
-	11, // 24: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
-	13, // 25: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
-	15, // 26: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
-	17, // 27: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
-	19, // 28: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
-	22, // 29: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
-	24, // 30: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	26, // 31: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
-	28, // 32: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
-	31, // 33: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	33, // 34: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	35, // 35: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	40, // 36: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	2,  // 37: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	8,  // 38: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	10, // 39: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	12, // 40: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	14, // 41: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	16, // 42: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	18, // 43: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	20, // 44: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	23, // 45: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	25, // 46: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	27, // 47: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
-	29, // 48: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
-	32, // 49: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	34, // 50: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	37, // 51: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	41, // 52: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	37, // [37:53] is the sub-list for method output_type
-	21, // [21:37] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	0,  // 0: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
+	4,  // 1: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
+	6,  // 2: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
+	5,  // 3: wpd.log.v1.Log.holds:type_name -> wpd.log.v1.Hold
+	4,  // 4: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	7,  // 5: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
+	7,  // 6: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
+	7,  // 7: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
+	4,  // 8: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	7,  // 9: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
+	22, // 10: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
+	31, // 11: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
+	31, // 12: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
+	37, // 13: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	40, // 14: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	39, // 15: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	45, // 16: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	0,  // 17: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
+	1,  // 18: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
+	22, // 19: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
+	43, // 20: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	44, // 21: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	45, // 22: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	2,  // 23: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
+	8,  // 24: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
+	10, // 25: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
+	12, // 26: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
+	14, // 27: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
+	16, // 28: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
+	18, // 29: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
+	20, // 30: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
+	23, // 31: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
+	25, // 32: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
+	27, // 33: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
+	29, // 34: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
+	32, // 35: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	34, // 36: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	36, // 37: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	41, // 38: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	3,  // 39: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	9,  // 40: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	11, // 41: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	13, // 42: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	15, // 43: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	17, // 44: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	19, // 45: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	21, // 46: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	24, // 47: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	26, // 48: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	28, // 49: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	30, // 50: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	33, // 51: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	35, // 52: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	38, // 53: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	42, // 54: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	39, // [39:55] is the sub-list for method output_type
+	23, // [23:39] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_log_proto_init() }
@@ -3212,7 +3347,7 @@ func file_wpd_log_v1_log_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -1,0 +1,204 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Only the writer of a journal log has its entries before they are uploaded. So a node passes
+// reads of such a log on to the writer, and serves them from the bucket only if that fails.
+
+// writerPatience is how long a read waits for the writer before this node serves it.
+const writerPatience = time.Second
+
+// journalWriter returns the open journal chain that a log is on, and where its writer
+// serves. The address is empty if there is no such chain, or this node writes it.
+func (n *Node) journalWriter(log fragment.LogID) (epoch fragment.Epoch, addr string) {
+	n.member.View(func(s *fsm.State) {
+		if c, ok := s.Owner(log); ok && c.Kind == fsm.KindJournal && c.Node != n.member.Identity() {
+			epoch, addr = c.Epoch, addressIn(s, c.Node)
+		}
+	})
+	return epoch, addr
+}
+
+// askWriter has f done by the node at addr. False: this node must do it.
+func askWriter[T any](ctx context.Context, s *service, addr string, f func(context.Context, *client.Service) (T, error)) (v T, done bool, err error) {
+	if addr == "" || rpc.Forwarded(ctx) {
+		return v, false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, writerPatience)
+	defer cancel()
+	writer, err := s.remotes.at(ctx, addr)
+	if err == nil {
+		v, err = f(ctx, writer)
+	}
+	return v, err == nil || ctx.Err() == nil && !isTrouble(err), err
+}
+
+// isTrouble reports whether an error is about the other node, not about the request.
+func isTrouble(err error) bool {
+	return errors.Is(err, api.ErrUnavailable) || errors.Is(err, api.ErrClosed) || errors.Is(err, api.ErrMoved)
+}
+
+// routedStream reads a log at this node or, while it is a journal log of another, at that one.
+// It implements api.Stream.
+type routedStream struct {
+	s    *service
+	logs *wal.Service
+	r    api.ReadRequest // what is still to come
+
+	src   api.Stream // nil: it is to be opened again
+	ended bool
+
+	// Of a source at another node.
+	addr  string
+	left  context.Context // ends when the log leaves that node's journal chain
+	leave context.CancelFunc
+}
+
+// read implements service.Read.
+func (s *service) read(ctx context.Context, logs *wal.Service, r api.ReadRequest) (api.Stream, error) {
+	if rpc.Forwarded(ctx) {
+		return logs.Read(ctx, r)
+	}
+	st := &routedStream{s: s, logs: logs, r: r}
+	done, err := st.openThere(ctx)
+	if !done {
+		err = st.openHere(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return st, nil
+}
+
+func (st *routedStream) openHere(ctx context.Context) (err error) {
+	st.src, err = st.logs.ReadUntilMoved(ctx, st.r)
+	return err
+}
+
+// openThere replaces the source with one at the log's writer. False: there is none to read at.
+func (st *routedStream) openThere(ctx context.Context) (done bool, err error) {
+	n, log := st.s.n, st.r.Log
+	epoch, addr := n.journalWriter(log)
+	src, done, err := askWriter(ctx, st.s, addr, func(ctx context.Context, writer *client.Service) (api.Stream, error) {
+		return writer.Read(ctx, st.r)
+	})
+	if !done || err != nil {
+		return done, err
+	}
+	st.drop()
+	left, leave := context.WithCancel(n.closing)
+	st.src, st.addr, st.left, st.leave = src, addr, left, leave
+	go func() {
+		defer leave()
+		for left.Err() == nil {
+			changed := n.member.Changed()
+			if now, _ := n.journalWriter(log); now != epoch {
+				return
+			}
+			select {
+			case <-changed:
+			case <-left.Done():
+			}
+		}
+	}()
+	return true, nil
+}
+
+// drop closes the source.
+func (st *routedStream) drop() {
+	if st.src != nil {
+		st.mark()
+		_ = st.src.Close() // it only frees
+	}
+	if st.leave != nil {
+		st.leave()
+	}
+	st.src, st.addr, st.left, st.leave = nil, "", nil, nil
+}
+
+// mark makes the request begin where the source stands.
+func (st *routedStream) mark() {
+	st.r.From, st.r.Value, st.r.Time = api.FromLSN, uint64(st.src.Position()), 0
+}
+
+// Next implements api.Stream.
+func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
+	for try := 0; !st.ended; try++ {
+		if st.src == nil {
+			err := st.openHere(ctx)
+			// A follower waits for a takeover, as it does at the tail.
+			_, lags := errors.AsType[*api.LagError](err)
+			if st.r.Follow && !lags && errors.Is(err, api.ErrUnavailable) {
+				err = retry.Sleep(ctx, retry.Backoff{Min: movePause, Max: movePauseMax}.Delay(try))
+			}
+			if err != nil {
+				return api.Chunk{}, err
+			}
+			continue
+		}
+		c, err := st.next(ctx)
+		_, redirected := errors.AsType[*api.ElsewhereError](err)
+		switch {
+		case err == nil && st.r.Limit != 0:
+			st.r.Limit -= uint64(c.To - c.From)
+			st.ended = st.r.Limit == 0
+			return c, nil
+		case err == nil, ctx.Err() != nil:
+			return c, err
+		case st.addr != "" && (isTrouble(err) || errors.Is(err, context.Canceled)):
+			st.drop()
+			if err := retry.Sleep(ctx, retry.Backoff{Min: movePause, Max: movePauseMax}.Delay(try)); err != nil {
+				return c, err
+			}
+		case redirected:
+			st.mark()
+			_, _ = st.openThere(ctx) // if that fails, the entries come here after their upload
+		default:
+			return c, err
+		}
+	}
+	return api.Chunk{}, io.EOF
+}
+
+// next is Next of the source, which ends early if the log leaves the source's node.
+func (st *routedStream) next(ctx context.Context) (api.Chunk, error) {
+	if st.left == nil {
+		return st.src.Next(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(st.left, cancel)()
+	return st.src.Next(ctx)
+}
+
+// Position implements api.Stream.
+func (st *routedStream) Position() fragment.LSN {
+	if st.src == nil {
+		return fragment.LSN(st.r.Value)
+	}
+	return st.src.Position()
+}
+
+// ReadsAt returns the address of the node that the entries come from; empty: this one. The
+// gRPC server tells its client, which can go there itself.
+func (st *routedStream) ReadsAt() string { return st.addr }
+
+// Close implements api.Stream.
+func (st *routedStream) Close() error {
+	st.drop()
+	st.ended = true
+	return nil
+}

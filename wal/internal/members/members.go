@@ -1,0 +1,113 @@
+// Package members chooses the nodes that keep a chain's journals, and remembers which
+// nodes' journals have failed lately.
+package members
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/journal"
+)
+
+// Node is a node of the cluster.
+type Node struct {
+	Identity string
+	Boot     uint64
+	Zone     string
+	Up       bool // it renews its lease and, as far as the caller knows, takes records
+}
+
+// Choose returns the members of a new chain, the writer first. nodes must be in a fixed order
+// and include the writer. It prefers nodes that are up, then further zones, then those that
+// follow the writer in nodes, which spreads the journals evenly. A node that is down is chosen
+// only if there is no other, and catches up when it returns.
+func Choose(nodes []Node, writer string, copies int) ([]Node, error) {
+	at := slices.IndexFunc(nodes, func(n Node) bool { return n.Identity == writer })
+	if at < 0 || len(nodes) < copies {
+		return nil, fmt.Errorf("journals need %d nodes, the cluster has %d; a single node needs journal_copies 1", copies, len(nodes))
+	}
+	chosen, rest := []Node{nodes[at]}, slices.Concat(nodes[at+1:], nodes[:at])
+	for len(chosen) < copies {
+		best := 0
+		for i := range rest {
+			if Better(append(slices.Clip(chosen), rest[i]), append(slices.Clip(chosen), rest[best])) {
+				best = i
+			}
+		}
+		chosen = append(chosen, rest[best])
+		rest = slices.Delete(rest, best, best+1)
+	}
+	if up, _ := score(chosen); up < journal.Quorum(copies) {
+		return nil, fmt.Errorf("%d of %d journals must work, and %d do", journal.Quorum(copies), copies, up)
+	}
+	return chosen, nil
+}
+
+// Better reports whether a has more nodes that are up than b, or as many in more zones.
+func Better(a, b []Node) bool {
+	upA, zonesA := score(a)
+	upB, zonesB := score(b)
+	return upA > upB || upA == upB && zonesA > zonesB
+}
+
+func score(nodes []Node) (up, zones int) {
+	var seen []string
+	for _, n := range nodes {
+		if !n.Up {
+			continue
+		}
+		if up++; !slices.Contains(seen, n.Zone) {
+			seen = append(seen, n.Zone)
+		}
+	}
+	return up, len(seen)
+}
+
+// A node whose journal fails is avoided for a time that doubles with each failure, because
+// every try costs a chain.
+const (
+	avoidMin = 10 * time.Second
+	avoidMax = 10 * time.Minute
+)
+
+// Failures remembers the nodes whose journals have failed. A restart of a node clears its
+// record. The zero value is ready. Safe for concurrent use.
+type Failures struct {
+	mu    sync.Mutex
+	nodes map[string]failure
+}
+
+type failure struct {
+	boot  uint64
+	at    time.Time
+	pause time.Duration
+}
+
+// Add records that a node's journal has failed.
+func (f *Failures) Add(n Node) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.nodes == nil {
+		f.nodes = make(map[string]failure)
+	}
+	next := failure{boot: n.Boot, at: time.Now(), pause: avoidMin}
+	if old, ok := f.nodes[n.Identity]; ok && old.boot == n.Boot {
+		switch age := time.Since(old.at); {
+		case age < old.pause:
+			return // the same failure, seen by another chain
+		case age < old.pause+avoidMax:
+			next.pause = min(2*old.pause, avoidMax)
+		}
+	}
+	f.nodes[n.Identity] = next
+}
+
+// Recent reports whether a node is to be avoided now.
+func (f *Failures) Recent(n Node) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	old, ok := f.nodes[n.Identity]
+	return ok && old.boot == n.Boot && time.Since(old.at) < old.pause
+}

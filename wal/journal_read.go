@@ -1,0 +1,189 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// recentChunkBytes bounds a chunk of batches that are not uploaded, as a fragment bounds a slice.
+const recentChunkBytes = 1 << 20
+
+// commitAnswer is the answer to a new batch on a journal chain. Readers get the batch first.
+type commitAnswer struct {
+	answer
+	log   *log
+	chain *chain
+	batch fragment.Batch
+}
+
+// Settled implements segment.Waiter.
+func (a *commitAnswer) Settled(err error) {
+	if l := a.log; err == nil {
+		l.mu.Lock()
+		if l.chain == a.chain {
+			l.recent, l.durable = append(l.recent, a.batch), a.batch.To()
+			l.wakeLocked()
+		}
+		l.mu.Unlock()
+	}
+	a.answer.Settled(err)
+}
+
+// recentAt returns the place of the first recent batch that ends after lsn.
+func (l *log) recentAt(lsn fragment.LSN) int {
+	return sort.Search(len(l.recent), func(i int) bool { return l.recent[i].To() > lsn })
+}
+
+// uploadedLocked is the LSN after the last entry that is known to be in the bucket.
+func (l *log) uploadedLocked() fragment.LSN {
+	if len(l.recent) > 0 {
+		return l.recent[0].From()
+	}
+	return l.durable
+}
+
+func (l *log) uploaded() fragment.LSN {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.uploadedLocked()
+}
+
+// recentFrom returns some batches from lsn on, if that is not uploaded; and the uploaded tail.
+func (l *log) recentFrom(lsn fragment.LSN) (batches []fragment.Batch, uploaded fragment.LSN) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if uploaded = l.uploadedLocked(); lsn < uploaded {
+		return nil, uploaded
+	}
+	from := l.recentAt(lsn)
+	to := from
+	for bytes := 0; to < len(l.recent) && bytes < recentChunkBytes; to++ {
+		bytes += l.recent[to].Len()
+	}
+	return slices.Clone(l.recent[from:to]), uploaded
+}
+
+// recentAtTime narrows the range [lo, hi) in which the first entry of time t or later lies, to
+// one that is uploaded or empty.
+func (l *log) recentAtTime(lo, hi fragment.LSN, t fragment.Micros) (fragment.LSN, fragment.LSN) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.recent) == 0 {
+		return lo, hi
+	}
+	i := sort.Search(len(l.recent), func(i int) bool { return l.recent[i].Time() >= t })
+	if i == 0 {
+		return lo, min(hi, max(lo, l.recent[0].From()))
+	}
+	lsn := min(hi, max(lo, l.recent[i-1].To()))
+	return lsn, lsn
+}
+
+// upload starts the upload of a log's entries that rest on journals, if some lie before lsn.
+func (l *log) upload(lsn fragment.LSN) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c := l.chain; c != nil && c.journal != nil && l.uploadedLocked() < min(lsn, l.assigned) {
+		c.writer.Upload(l.last)
+	}
+}
+
+// awaitUploaded waits until the entries before lsn are in the bucket.
+func (s *Service) awaitUploaded(ctx context.Context, l *log, lsn fragment.LSN) error {
+	err := s.awaitTail(ctx, l, 0, func(fragment.LSN) bool {
+		l.upload(lsn)
+		return l.uploaded() >= lsn
+	})
+	if err != nil && ctx.Err() != nil {
+		return unserved(err, "wait until log %q is uploaded up to LSN %d", l.name, lsn-1)
+	}
+	return err
+}
+
+// uploadedTail is level for api.Level.Uploaded.
+func (s *Service) uploadedTail(ctx context.Context, l *log, level api.Level) (fragment.LSN, time.Duration, error) {
+	lsn := level.AtLeast
+	level.Uploaded = false
+	tail, age, err := s.level(ctx, l, level)
+	if err != nil {
+		return 0, 0, err
+	}
+	if lsn != 0 {
+		if err := s.awaitUploaded(ctx, l, lsn+1); err != nil {
+			return 0, 0, err
+		}
+		if err := s.retryStale(ctx, func() error { return s.unlessLost(ctx, l, lsn) }); err != nil {
+			return 0, 0, err
+		}
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.recent) > 0 {
+		return l.uploadedLocked(), age, nil
+	}
+	return max(tail, lsn+1), age, nil
+}
+
+// unlessLost returns an *api.DataLossError if the tail has passed lsn only because it was given up.
+func (s *Service) unlessLost(ctx context.Context, l *log, lsn fragment.LSN) error {
+	at, rows, err := s.rows(ctx, l, lsn, 1)
+	switch {
+	case typed[*api.TrimmedError](err):
+		return nil
+	case err != nil || len(rows) == 0 || !rows[0].Lost:
+		return err
+	}
+	return &api.DataLossError{
+		Log: l.id, From: rows[0].First, To: rows[0].End(), Object: fragment.ChainKey(at.view.Chain.Epoch, rows[0].N),
+		Err: errors.New("the bucket does not have these entries"),
+	}
+}
+
+// ReadUntilMoved is Read for a caller that can also read at other nodes. When a following stream
+// reaches the tail while another node writes the log with journals, Next returns an
+// *api.ElsewhereError: that node has entries before they are uploaded. The stream stays usable.
+func (s *Service) ReadUntilMoved(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	x, err := s.Read(ctx, r)
+	if err == nil {
+		x.(*stream).redirects = true
+	}
+	return x, err
+}
+
+// redirectPause is the time between two redirects of a stream to the same chain.
+const redirectPause = 5 * time.Second
+
+// redirect returns the error that ReadUntilMoved describes, if it is due.
+func (st *stream) redirect() error {
+	if !st.redirects || st.l.home() != nil {
+		return nil
+	}
+	at, err := st.s.stand(st.l.id)
+	if err != nil || at.chain == nil || at.chain.Kind != fsm.KindJournal ||
+		at.chain.Epoch == st.redirectedTo && time.Since(st.redirectedAt) < redirectPause {
+		return nil
+	}
+	if err = st.s.elsewhere(at); err != nil {
+		st.redirectedTo, st.redirectedAt = at.chain.Epoch, time.Now()
+	}
+	return err
+}
+
+// awaitJournalSeal is newestInBucket for a journal chain, whose tail the bucket does not prove:
+// only its writer knows it, or its committed seal.
+func (s *Service) awaitJournalSeal(ctx context.Context, l *log, c *fsm.Chain) error {
+	if c.State == fsm.ChainOpen {
+		return fmt.Errorf("%w: log %q may have entries in the journals of chain %d", errSilent, l.name, uint64(c.Epoch))
+	}
+	ctx, cancel := context.WithTimeout(ctx, attachPatience)
+	defer cancel()
+	return s.awaitSeal(ctx, c.Epoch)
+}
