@@ -97,18 +97,23 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 // cacheSpare returns how many more bytes the disk cache may write. On the disk of the data
 // directory or of a file:// bucket it leaves twice MinFree, so that its writes never make
 // the node refuse appends.
-func (c *Config) cacheSpare() int64 {
+func (c *Config) cacheSpare() int64 { return c.spare(c.CacheDir, 2*c.minFree()) }
+
+func (c *Config) minFree() int64 { return max(cmp.Or(c.MinFree, diskspace.MinFreeDefault), 0) }
+
+// spare returns the free bytes at path, less reserve on the disk of the data directory or of a file:// bucket.
+func (c *Config) spare(path string, reserve int64) int64 {
 	freeSpace := c.FreeSpace
 	if freeSpace == nil {
 		freeSpace = diskspace.Free
 	}
-	free, err := freeSpace(c.CacheDir)
+	free, err := freeSpace(path)
 	if err != nil {
 		return math.MaxInt64 // the write itself reports a disk that fails
 	}
 	spare := int64(min(free, math.MaxInt64))
-	if slices.ContainsFunc([]string{c.DataDir, c.bucketDir()}, func(dir string) bool { return diskspace.Same(c.CacheDir, dir) }) {
-		spare -= 2 * max(cmp.Or(c.MinFree, diskspace.MinFreeDefault), 0)
+	if slices.ContainsFunc([]string{c.DataDir, c.bucketDir()}, func(dir string) bool { return diskspace.Same(path, dir) }) {
+		spare -= reserve
 	}
 	return spare
 }

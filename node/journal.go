@@ -43,6 +43,8 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 		Dir: journal.Dir(c.JournalDir, c.DataDir, me), Registry: cluster.JournalRegistry(n.member), Admit: n.admitJournal,
 		MaxBytes: c.JournalBytes, Logger: c.Logger, NoSync: c.NoSync, Write: c.Write,
 	}
+	// Other nodes' records arrive whatever this disk has left. Raft's store must never be the one to find it full.
+	o.Spare = func() int64 { return c.spare(o.Dir, c.minFree()/2) }
 	if c.DataDir == "" {
 		o.Dir, o.NoSync = filepath.Join(os.TempDir(), "wpd-journal-"+rand.Text()), true
 		n.closers = append(n.closers, func(context.Context) error { return os.RemoveAll(o.Dir) })

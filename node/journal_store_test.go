@@ -82,7 +82,7 @@ func TestJournalSettings(t *testing.T) {
 		"copies is 2, want 3, or 1": {JournalCopies: 2},
 		"want 128 MiB to 4 GiB":     {JournalBytes: 1 << 20},
 		"is inside the bucket":      {JournalDir: filepath.Join(dir, "bucket", "j")},
-		"cannot be used":            {JournalDir: file},
+		"not a directory":           {JournalDir: file},
 	} {
 		c.Bucket, c.DataDir, c.NoSync, c.MinFree = "file://"+filepath.Join(dir, "bucket"), filepath.Join(dir, "data"), true, -1
 		_, err := node.Open(t.Context(), c)

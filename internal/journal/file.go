@@ -151,6 +151,9 @@ func (f *file) grow(n int) error {
 	}
 	h := f.header
 	h.chunks = min(f.chunks+max(n, min(f.chunks, growChunksMax)), f.chunksMax)
+	if spare := f.disk.store.opts.Spare; spare != nil && spare() < int64(h.chunks-f.chunks)*chunkBytes {
+		return fmt.Errorf("%w: its disk is short of space", ErrFull)
+	}
 	chunk := aligned(chunkBytes)
 	blank(chunk)
 	var failed error // for example on a full disk; nothing that the header counts is affected

@@ -51,7 +51,9 @@ type Options struct {
 	Admit func(context.Context, fragment.Epoch) error
 	// MaxBytes bounds one journal's file; 0 means MaxBytesDefault.
 	MaxBytes int64
-	Logger   *slog.Logger // nil: silent
+	// Spare returns by how many bytes the files may still grow; nil: as far as the disk allows.
+	Spare  func() int64
+	Logger *slog.Logger // nil: silent
 
 	// NoSync skips all syncs. It is for tests that end nodes, but never the machine.
 	NoSync bool

@@ -206,3 +206,36 @@ func TestOneSyncPerGroup(t *testing.T) {
 	require.Equal(t, size, s.Stats().FileBytes)
 	require.Equal(t, 1000, syncs)
 }
+
+func TestShortDisk(t *testing.T) {
+	o := journaltest.Options(t)
+	var spare int64
+	o.Spare = func() int64 { return spare }
+	s := journaltest.Open(t, o)
+	_, err := write(t, s, batch(0, 1, 1))
+	require.ErrorIs(t, err, journal.ErrFull)
+	spare = 1 << 20
+	require.EqualValues(t, 1, mustWrite(t, s, batch(0, 1, 1)))
+}
+
+// BenchmarkCommit sends 1 KiB records to one local journal, and uploads every 1,024th. It needs TMPDIR on a real disk.
+func BenchmarkCommit(b *testing.B) {
+	for name, window := range map[string]uint64{"one at a time": 1, "pipelined": 8192} {
+		b.Run(name, func(b *testing.B) {
+			o := journaltest.Options(b)
+			o.NoSync = false
+			store := journaltest.Open(b, o)
+			commits := make(chan uint64, window)
+			s := store.NewSender(journal.SenderConfig{Epoch: epoch, Members: []journal.Member{store}, Committed: func(seq uint64) { commits <- seq }})
+			defer s.Close()
+			body := make([]byte, 1024)
+			b.SetBytes(int64(len(body)))
+			var sent, committed uint64
+			for b.Loop() {
+				for sent = s.Send(sent/1024+1, nil, body); sent-committed >= window; s.Uploaded(committed / 1024) {
+					committed = <-commits
+				}
+			}
+		})
+	}
+}
