@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -216,20 +217,27 @@ func stopSuperseded(ctx context.Context, nodes []node.RunningNode) {
 			continue
 		}
 		asking.Go(func() {
-			for {
-				a, err := connect.AdminAt(ctx, n.Addr)
-				if err != nil {
-					return
-				}
-				_ = a.Health(ctx) // the status below tells
-				s, err := a.Status(ctx)
-				if errors.Join(err, a.Close()) != nil || s.GetFailure() != "" || retry.Sleep(ctx, waitPause) != nil {
+			for stillWorks(ctx, n.Addr) {
+				if retry.Sleep(ctx, waitPause) != nil {
 					return
 				}
 			}
 		})
 	}
 	asking.Wait()
+}
+
+// stillWorks checks a node's health, and reports whether another check may make it stop.
+func stillWorks(ctx context.Context, addr string) bool {
+	if err := client.CheckHealth(ctx, client.Config{Addrs: []string{addr}}); errors.Is(err, wpd.ErrNotAllowed) {
+		return false // it needs TLS
+	}
+	a, err := connect.AdminAt(ctx, addr)
+	if err != nil {
+		return errors.Is(err, wpd.ErrNotAllowed) // it needs a token, but not for its health
+	}
+	s, err := a.Status(ctx)
+	return errors.Join(err, a.Close()) == nil && s.GetFailure() == ""
 }
 
 // runAdvice says what to do about a recovery that was to begin, and has not
