@@ -45,6 +45,8 @@ type RecoveryReport struct {
 	// CollectionPaused says that garbage collection is paused: it was before, or there
 	// are conflicts.
 	CollectionPaused bool `json:"collection_paused"`
+	// TokensSuspended counts the tokens that are not valid until an admin resumes them.
+	TokensSuspended int `json:"tokens_suspended"`
 }
 
 // LostRange is the LSNs [From, To) of a log. To is 0 if nothing says how many entries
@@ -129,4 +131,9 @@ func (r *RecoveryReport) count(s *fsm.State) {
 	slices.Sort(r.Removed)
 	slices.SortFunc(r.Lost, func(a, b LostRange) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From)) })
 	r.FeatureLevel, r.CollectionPaused = s.Cluster().Feature, s.Collection().Paused
+	for _, t := range s.Tokens() {
+		if t.State == fsm.TokenSuspended {
+			r.TokensSuspended++
+		}
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/rpc/peer"
 )
 
@@ -36,6 +37,7 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 	}
 	if n.service == nil {
 		n.member = m // those with company know it since Serve, and calls read it
+		n.auth.Attach(tokenstore.New(m))
 	}
 	n.closers = append(n.closers, func(context.Context) error { return m.Close() })
 	return n.early
@@ -76,6 +78,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	n.closers = append(n.closers, n.service.close)
 	member.Serve = func(m *cluster.Member) {
 		n.member = m // Open is waited for by whoever looks at it outside of calls
+		n.auth.Attach(tokenstore.New(m))
 		n.early = n.serveGRPC(n.service, m)
 	}
 	return nil
@@ -86,7 +89,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 func (n *Node) openService() {
 	n.member.SetReport(n.report)
 	n.server.Ready()
-	n.client = wpd.NewClient(clusterService{n.service, &n.collector})
+	n.client = wpd.NewClient(clusterService{n.service, &n.collector, tokenstore.New(n.member)})
 	n.closers = append(n.closers, n.closeClient, n.leave)
 	n.wg.Go(n.balance)
 }

@@ -23,10 +23,12 @@ type (
 	singleService struct {
 		*wal.Service
 		*collector
+		api.Tokens
 	}
 	clusterService struct {
 		*service
 		*collector
+		api.Tokens
 	}
 )
 

@@ -107,6 +107,8 @@ type Config struct {
 	HTTPListen string
 	// TLS protects the listeners and the connections to other nodes.
 	TLS TLSConfig
+	// Auth configures tokens and the audit log.
+	Auth AuthConfig
 	// Insecure allows listeners on other addresses than the loopback's,
 	// although TLS is not required: whoever reaches them can read and write
 	// everything. Without it, Open returns an *InsecureError.
@@ -171,6 +173,9 @@ func (c *Config) validate() error {
 		return fmt.Errorf("metrics can't be served: the registerer is a %T, and no prometheus.Gatherer", c.Registerer)
 	}
 	if err := c.validateJournals(); err != nil {
+		return err
+	}
+	if err := c.validateAuth(); err != nil {
 		return err
 	}
 	if err := c.validateDiskCache(); err != nil {

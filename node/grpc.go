@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 )
@@ -16,7 +17,7 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		return nil
 	}
 	c := server.Config{
-		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector, Health: n.Ready,
+		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
 		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),

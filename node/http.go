@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/net/netutil"
 
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -66,7 +67,7 @@ func (n *Node) serveHTTP() {
 
 func (n *Node) httpHandler() http.Handler {
 	gatherer := n.cfg.Registerer.(prometheus.Gatherer) // validate has looked
-	mux := http.NewServeMux()
+	mux := auth.NewMux(n.auth)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{
 		MaxRequestsInFlight: httpScrapesMax, Timeout: httpReadTimeout,
 		ErrorLog: slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelWarn),

@@ -12,6 +12,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/journal"
@@ -29,8 +31,9 @@ type Node struct {
 	grpcListener, httpListener net.Listener // nil: none
 	grpcAddr                   string       // what others are told; empty: there are none
 
-	certs      *certs.Source   // nil: no TLS
-	gossipKeys func() [][]byte // nil: gossip is plain
+	certs      *certs.Source    // nil: no TLS
+	gossipKeys func() [][]byte  // nil: gossip is plain
+	auth       *auth.Authorizer // nil: calls are neither checked nor audited
 
 	store     *blobstore.Bucket
 	member    *cluster.Member
@@ -92,6 +95,9 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := n.loadCredentials(); err != nil {
 		return nil, &CredentialsError{err}
 	}
+	if err := n.openAuth(); err != nil {
+		return nil, &CredentialsError{err}
+	}
 	if err := n.takeAddresses(); err != nil {
 		return nil, err
 	}
@@ -110,7 +116,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if n.service != nil {
 		n.openService()
 	} else {
-		n.client = wpd.NewClient(singleService{n.logs, &n.collector})
+		n.client = wpd.NewClient(singleService{n.logs, &n.collector, tokenstore.New(n.member)})
 		n.closers = append(n.closers, n.closeClient)
 		if err := n.serveGRPC(n.logs, n.member); err != nil {
 			return nil, err

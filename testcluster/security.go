@@ -46,6 +46,7 @@ func (n *Node) secure(conf *node.Config) error {
 		return nil
 	}
 	conf.TLS = node.TLSConfig{CertFile: c.Credential(n.Name + ".crt"), KeyFile: c.Credential(n.Name + ".key"), CAFile: c.Credential("ca.crt")}
+	conf.Auth.RootTokenFile = c.Credential("root.token")
 	conf.Cluster.GossipKeyFile = c.Credential("gossip.key")
 	if _, err := os.Stat(conf.TLS.CertFile); err == nil {
 		return nil

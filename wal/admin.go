@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -23,7 +24,9 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 		return api.LogInfo{}, err
 	}
 	created := fragment.Micros(time.Now().UnixMicro())
-	r, err := s.proposeAtLevel(ctx, fsm.NewCreateLog(name, config, created))
+	create := fsm.NewCreateLog(name, config, created)
+	create.GetCreateLog().Creator = auth.From(ctx).Creator()
+	r, err := s.proposeAtLevel(ctx, create)
 	if err != nil {
 		return api.LogInfo{}, refusal(err)
 	}

@@ -19,6 +19,7 @@ func refusal(err error) error {
 	var invalid *fsm.InvalidError
 	var held *fsm.HeldError
 	var level *fsm.LevelError
+	var quota *fsm.QuotaError
 	switch {
 	case err == nil:
 		return nil
@@ -26,6 +27,8 @@ func refusal(err error) error {
 		return &api.HeldError{Log: held.Log, Hold: api.Hold(held.Hold)}
 	case errors.As(err, &level):
 		return &api.LevelError{Need: level.Need, Have: level.Have}
+	case errors.As(err, &quota):
+		return (*api.LimitError)(quota)
 	case errors.As(err, &missing):
 		if missing.Deleted {
 			return fmt.Errorf("%w: %w", err, api.ErrDeleted)

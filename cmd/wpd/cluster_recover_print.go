@@ -78,6 +78,9 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	case r.CollectionPaused:
 		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
 	}
+	if r.TokensSuspended > 0 {
+		fmt.Fprintf(w, "%s suspended, because these metadata may lack a revocation: with the root token, run wpd token list, then wpd token resume NAME\n", output.Plural(r.TokensSuspended, "token"))
+	}
 	_, err = fmt.Fprint(w, cantKnow(r))
 	return err
 }

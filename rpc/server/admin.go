@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -82,7 +83,11 @@ func (a *adminService) exclusive(ctx context.Context, f func(ctx context.Context
 }
 
 func (a *adminService) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
-	return a.admin().Status(ctx)
+	s, err := a.admin().Status(ctx)
+	if caller := auth.From(ctx); s.GetScrub() != nil && !caller.IsAdmin() {
+		s.Scrub.Problems = slices.DeleteFunc(s.Scrub.Problems, func(p *adminv1.ScrubProblem) bool { return !caller.Sees(p.GetLog()) })
+	}
+	return s, err
 }
 
 func (a *adminService) GetConfig(context.Context, *adminv1.GetConfigRequest) (*adminv1.GetConfigResponse, error) {

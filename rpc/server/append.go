@@ -66,6 +66,8 @@ func (a *appending) run() error {
 		a.s.appends.Add(-1)
 		a.s.metrics.appends.Dec()
 	}()
+	// Batches that were taken are still answered, so the client knows that the others were not.
+	defer a.call.auth.Watch(func(err error) { a.end(err, false) })()
 	a.s.receivers.Go(a.receive)
 	drained := a.s.drained.Done()
 	for {

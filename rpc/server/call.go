@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/tap"
 
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -39,7 +40,8 @@ type call struct {
 
 	answered atomic.Bool // something was sent
 
-	refused error // it must not begin
+	refused error      // it must not begin
+	auth    *auth.Call // nil: nothing is checked, or it has not begun
 
 	halfway atomic.Bool // it has begun a batch of which parts are missing
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -61,11 +62,13 @@ type Measuring interface {
 
 // Config is what a Server works with.
 type Config struct {
-	Logs      Logs          // required
-	Admin     Admin         // nil: there is no AdminService
-	Cluster   Cluster       // nil: there is no ClusterService; needs Admin
-	Collector api.Collector // nil: there is no GCService; needs Admin
-	ClusterID string        // UUID of the cluster; required
+	Logs      Logs             // required
+	Admin     Admin            // nil: there is no AdminService
+	Cluster   Cluster          // nil: there is no ClusterService; needs Admin
+	Collector api.Collector    // nil: there is no GCService; needs Admin
+	Tokens    api.Tokens       // nil: there is no TokenService
+	Auth      *auth.Authorizer // nil: every call is allowed
+	ClusterID string           // UUID of the cluster; required
 	NodeID    string
 	Version   string // of the program, for people
 	// Addr is where the node tells others that it serves, host:port; empty:

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -34,6 +35,9 @@ func (g *gcService) GetGCStatus(ctx context.Context, _ *adminv1.GetGCStatusReque
 		m.CollectedMicros = s.Collected.UnixMicro()
 	}
 	for _, n := range s.Nodes {
+		if n.LastError != "" && !auth.From(ctx).IsAdmin() {
+			n.LastError = "the cycle failed; an admin can see why" // the text may name any log
+		}
 		m.Nodes = append(m.Nodes, &adminv1.GCNode{
 			NodeId: n.Name, Unreachable: validText(n.Unreachable), Running: n.Running, LastError: validText(n.LastError), Requests: ratesTo(n.Requests),
 		})

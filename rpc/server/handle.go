@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -26,7 +27,10 @@ func (s *Server) unary(handle grpc.MethodHandler) grpc.MethodHandler {
 		if err := c.begin(ctx); err != nil {
 			return nil, err
 		}
-		return handle(impl, ctx, func(v any) error { return c.receive(decode, v) }, nil)
+		if c.auth.Waits() {
+			defer c.auth.Watch(c.cancel)()
+		}
+		return handle(impl, auth.With(ctx, c.auth), func(v any) error { return c.receive(ctx, decode, v) }, nil)
 	}
 }
 
@@ -42,7 +46,10 @@ func (s *Server) streaming(handle grpc.StreamHandler) grpc.StreamHandler {
 		if c.m.foreign {
 			defer context.AfterFunc(c.s.closing, func() { c.cancel(api.ErrClosed) })()
 		}
-		return handle(impl, &callStream{stream, c})
+		if c.m.name != appendMethod {
+			defer c.auth.Watch(c.cancel)()
+		}
+		return handle(impl, &callStream{stream, c, auth.With(ctx, c.auth)})
 	}
 }
 
@@ -50,13 +57,20 @@ func (s *Server) streaming(handle grpc.StreamHandler) grpc.StreamHandler {
 type callStream struct {
 	grpc.ServerStream
 	call *call
+	ctx  context.Context
 }
 
+// Context implements grpc.ServerStream.
+func (x *callStream) Context() context.Context { return x.ctx }
+
 // RecvMsg implements grpc.ServerStream.
-func (x *callStream) RecvMsg(v any) error { return x.call.receive(x.ServerStream.RecvMsg, v) }
+func (x *callStream) RecvMsg(v any) error { return x.call.receive(x.ctx, x.ServerStream.RecvMsg, v) }
 
 // SendMsg implements grpc.ServerStream.
 func (x *callStream) SendMsg(v any) error {
+	if err := x.call.maySend(); err != nil {
+		return err
+	}
 	err := x.ServerStream.SendMsg(v)
 	if err == nil {
 		x.call.answered.Store(true)
@@ -86,6 +100,9 @@ func (c *call) mayBegin(ctx context.Context) error {
 		return ctx.Err() // the client was faster
 	}
 	md, _ := metadata.FromIncomingContext(ctx)
+	if err := c.authorize(ctx, md); err != nil {
+		return err
+	}
 	for _, cluster := range md.Get(rpc.MetadataCluster) {
 		if cluster != c.s.cfg.ClusterID {
 			return &api.WrongClusterError{Have: c.s.cfg.ClusterID}
@@ -98,7 +115,7 @@ func (c *call) mayBegin(ctx context.Context) error {
 }
 
 // receive receives a message of the call.
-func (c *call) receive(receive func(any) error, v any) error {
+func (c *call) receive(ctx context.Context, receive func(any) error, v any) error {
 	c.asks()
 	in := received{message: v}
 	err := receive(&in)
@@ -110,7 +127,10 @@ func (c *call) receive(receive func(any) error, v any) error {
 		err = fmt.Errorf("%w: malformed message: %w", api.ErrInvalid, in.err)
 	}
 	c.throttleMalformed(err)
-	return err
+	if err != nil {
+		return err
+	}
+	return c.auth.Request(ctx, v)
 }
 
 // end settles what the call had, and puts its outcome into gRPC's terms.
@@ -138,6 +158,7 @@ func (c *call) told(ctx context.Context, err error) error {
 	code := status.Code(answer)
 	c.s.metrics.calls.WithLabelValues(c.m.label, code.String()).Inc()
 	c.log(ctx, code, err)
+	c.audit(code, err)
 	return answer
 }
 

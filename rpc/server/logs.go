@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -86,7 +87,7 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 }
 
 func (l *logService) ListLogs(ctx context.Context, r *logv1.ListLogsRequest) (*logv1.ListLogsResponse, error) {
-	all, err := l.logs().List(ctx, r.GetPrefix(), r.GetAfter(), page(r.GetLimit()))
+	all, err := auth.From(ctx).List(ctx, l.logs(), r.GetPrefix(), r.GetAfter(), page(r.GetLimit()))
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 
 // method is a method that the server has.
 type method struct {
+	name       string // in full, as the rules of package auth have it
 	label      string // for metrics and logs: service and method, without the package
 	oneRequest bool   // exactly one message comes
 	always     bool   // also while the node drains
@@ -50,6 +51,7 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 func (r registrar) method(service, name string) *method {
 	full := service + "/" + name
 	m := &method{
+		name:    full,
 		label:   service[strings.LastIndexByte(service, '.')+1:] + "/" + name,
 		always:  r.peers || slices.Contains(always, full),
 		foreign: r.peers || strings.HasPrefix(service, "grpc."),

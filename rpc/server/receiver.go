@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
@@ -163,6 +164,10 @@ func (r *receiver) begin(h rpc.AppendHead) error {
 
 // admit looks at what a batch says of itself.
 func (r *receiver) admit(b *incoming) (err error) {
+	caller := r.a.call.auth
+	if err := caller.AllowID(r.a.ctx, auth.Append, b.id.log); err != nil {
+		return err
+	}
 	if err := r.a.fly(0); err != nil {
 		return err
 	}
@@ -172,7 +177,7 @@ func (r *receiver) admit(b *incoming) (err error) {
 	if most := b.limits.BatchBytesMax(); b.bytes > most {
 		return &api.LimitError{What: "batch bytes", Limit: uint64(most), Value: uint64(b.bytes)}
 	}
-	return nil
+	return caller.Charge(r.a.ctx, b.bytes) // before the batch takes memory that all callers share
 }
 
 // A batch that no log could ever take is passed over at this pace, all of them

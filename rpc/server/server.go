@@ -124,6 +124,9 @@ func New(c Config) (*Server, error) {
 			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector})
 		}
 	}
+	if c.Tokens != nil {
+		adminv1.RegisterTokenServiceServer(r, &tokenService{tokens: c.Tokens})
+	}
 	if c.Register != nil {
 		c.Register(registrar{Server: s.grpc, s: s, peers: true})
 	}

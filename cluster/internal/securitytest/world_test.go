@@ -99,7 +99,7 @@ func appendSteadily(t *testing.T, client *wpd.Client, name string) (stop func())
 func inModes(modes []string) testcluster.Option {
 	return testcluster.WithConfig(func(i int, c *node.Config) {
 		if c.TLS.Mode = modes[i]; modes[i] == "" {
-			c.TLS, c.Cluster.GossipKeyFile = node.TLSConfig{}, ""
+			c.TLS, c.Auth, c.Cluster.GossipKeyFile = node.TLSConfig{}, node.AuthConfig{}, ""
 		}
 	})
 }

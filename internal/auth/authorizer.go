@@ -1,0 +1,185 @@
+package auth
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// A revocation that was committed after a confirmation began is unknown to the node for at
+// most trustFor, and an idle stream notices within sweepEvery. Together they are below the
+// promised 5 s. A leader election fits between two confirmations.
+const (
+	trustFor       = 4500 * time.Millisecond
+	sweepEvery     = 250 * time.Millisecond
+	confirmEvery   = 500 * time.Millisecond
+	confirmTimeout = 2 * time.Second
+	filesEvery     = time.Second
+)
+
+// Mode says which calls need credentials.
+type Mode int
+
+// The modes.
+const (
+	// Required denies calls without credentials.
+	Required Mode = iota
+	// Optional checks the credentials that a call has, and allows every call that has none.
+	// It is for the rolling move from a plain cluster.
+	Optional
+	// Off ignores credentials, and only writes the audit log.
+	Off
+)
+
+// Config configures an Authorizer.
+type Config struct {
+	Mode          Mode
+	RootTokenFile string // empty: there is no root token
+	AuditLog      string // empty: there is none
+	Logger        *slog.Logger
+}
+
+// Metadata is the cluster's metadata as this node has it.
+type Metadata interface {
+	// Tokens returns the stored tokens if they have changed since the last call. Calls do not overlap.
+	Tokens() (all []Token, changed bool)
+	// LogName finds a log by id. If there is none, deleted says whether there was one.
+	LogName(id fragment.LogID) (name string, deleted bool)
+	// Confirm returns nil once the metadata has all that was committed before the call.
+	Confirm(ctx context.Context) error
+}
+
+// Authorizer authorizes the calls of one node. Safe for concurrent use.
+type Authorizer struct {
+	cfg   Config
+	audit *auditLog // nil: there is none
+
+	started      time.Time
+	trustedUntil atomic.Int64 // nanoseconds after started
+
+	mu        sync.Mutex
+	meta      Metadata             // nil until Attach
+	roots     map[string]*identity // by hash
+	stored    map[string]*identity // by Token.key
+	watches   map[*Call]func(error)
+	rootError string // the last one that was logged
+
+	ctx  context.Context
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+}
+
+// New reads the root tokens and opens the audit log. Until Attach, only root tokens and
+// nodes are accepted. Close must follow.
+func New(c Config) (_ *Authorizer, err error) {
+	a := &Authorizer{cfg: c, started: time.Now(), watches: make(map[*Call]func(error))}
+	if err := a.loadRoots(); err != nil {
+		return nil, err
+	}
+	if c.AuditLog != "" {
+		if a.audit, err = openAuditLog(c.AuditLog, c.Logger); err != nil {
+			return nil, err
+		}
+	}
+	a.ctx, a.stop = context.WithCancel(context.Background())
+	a.every(filesEvery, func() {
+		a.reloadRoots()
+		a.audit.reopenIfMoved()
+	})
+	if c.Mode != Off {
+		a.every(sweepEvery, a.sweep)
+		a.every(confirmEvery, a.keepConfirmed)
+	}
+	return a, nil
+}
+
+// Attach gives the authorizer the metadata, once the node has it.
+func (a *Authorizer) Attach(m Metadata) {
+	if a == nil {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.meta = m
+}
+
+// Close stops the background work and closes the audit log.
+func (a *Authorizer) Close() error {
+	a.stop()
+	a.wg.Wait()
+	return a.audit.close()
+}
+
+func (a *Authorizer) every(d time.Duration, f func()) {
+	a.wg.Go(func() {
+		tick := time.NewTicker(d)
+		defer tick.Stop()
+		for {
+			select {
+			case <-tick.C:
+				f()
+			case <-a.ctx.Done():
+				return
+			}
+		}
+	})
+}
+
+func (a *Authorizer) metadata() Metadata {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.meta
+}
+
+// keepConfirmed asks the leader only while there are tokens that could be revoked.
+func (a *Authorizer) keepConfirmed() {
+	a.mu.Lock()
+	n := len(a.stored)
+	a.mu.Unlock()
+	if n == 0 {
+		return
+	}
+	if err := a.confirm(a.ctx); err != nil {
+		a.cfg.Logger.Debug("confirm the tokens", "err", err)
+	}
+}
+
+// confirm brings the metadata and the tokens up to date.
+func (a *Authorizer) confirm(ctx context.Context) error {
+	meta := a.metadata()
+	if meta == nil {
+		return errUnconfirmed
+	}
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	until := int64(time.Since(a.started) + trustFor)
+	if err := meta.Confirm(ctx); err != nil {
+		return err
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.syncLocked() // first: the trust is in the tokens as they are now
+	a.trustedUntil.Store(max(until, a.trustedUntil.Load()))
+	return nil
+}
+
+// sweep ends the open calls whose credentials are no longer valid.
+func (a *Authorizer) sweep() {
+	var ends []func()
+	a.mu.Lock()
+	a.syncLocked()
+	for c, end := range a.watches {
+		if err := c.Valid(); err != nil {
+			ends = append(ends, func() { end(err) })
+			delete(a.watches, c)
+		}
+	}
+	a.mu.Unlock()
+	for _, end := range ends {
+		end()
+	}
+}

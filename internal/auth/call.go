@@ -1,0 +1,235 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Call is one RPC or HTTP request, and its caller. Safe for concurrent use.
+type Call struct {
+	a           *Authorizer
+	action      string
+	rule        rule
+	who         *identity
+	peer        string
+	forwarded   bool
+	certExpires time.Time // of the client certificate that who stands for; zero: there is none
+
+	mu      sync.Mutex
+	target  target
+	request map[string]any // of an administrative call
+	denial  error          // the last one that the audit log has
+}
+
+// target is the log that a call is about, as far as that is known.
+type target struct {
+	name string
+	id   fragment.LogID
+}
+
+type callKey struct{}
+
+// With returns a context in which From finds the call.
+func With(ctx context.Context, c *Call) context.Context { return context.WithValue(ctx, callKey{}, c) }
+
+// From returns the call of a handler's context. It is nil if the node checks nothing.
+func From(ctx context.Context) *Call {
+	c, _ := ctx.Value(callKey{}).(*Call)
+	return c
+}
+
+// Begin authenticates a call, and applies its rule as far as that needs no request. action is
+// the RPC's full name or the route's pattern. End must follow, also after an error. Errors:
+// api.ErrUnauthenticated, api.ErrNotAllowed, api.ErrUnavailable.
+func (a *Authorizer) Begin(ctx context.Context, action string, cred Credentials) (_ *Call, err error) {
+	r := ruleOf(action)
+	if a == nil || r.kind == kindOpen {
+		return nil, nil
+	}
+	c := &Call{a: a, action: action, rule: r, peer: cred.Peer, forwarded: cred.Forwarded}
+	if c.who, err = a.authenticate(ctx, cred); err != nil || c.who == anonymous {
+		return c, err
+	}
+	if c.who.kind == byCertificate {
+		c.certExpires = cred.Certificate.Expires
+	}
+	switch {
+	case r.kind == kindNone:
+		return c, fmt.Errorf("%w: %s has no authorization rule", api.ErrNotAllowed, action)
+	case (r.kind == kindNodes || cred.Forwarded) && c.who.kind != byNode:
+		return c, fmt.Errorf("%w: only a node's certificate allows peer calls and forwarded calls", api.ErrNotAllowed)
+	case r.kind == kindCluster && !c.who.grants.allowEverywhere(r.need):
+		return c, fmt.Errorf("%w: %s lacks the permission %s on the cluster", api.ErrNotAllowed, c.who, r.need)
+	}
+	return c, c.Valid()
+}
+
+// Valid returns an error once the caller's credentials have ended, or this node cannot tell.
+// It costs one reading of the clock.
+func (c *Call) Valid() error {
+	if c == nil {
+		return nil
+	}
+	now := time.Now()
+	if !c.certExpires.IsZero() && now.After(c.certExpires) {
+		return fmt.Errorf("%w: the client %s expired at %s", api.ErrUnauthenticated, c.who, c.certExpires.UTC().Format(time.RFC3339))
+	}
+	return c.a.check(c.who, now)
+}
+
+// Waits reports whether a unary call should be watched like a stream.
+func (c *Call) Waits() bool { return c != nil && c.rule.waits }
+
+// Watch calls end once when Valid begins to fail, until stop is called. end must not block.
+func (c *Call) Watch(end func(error)) (stop func()) {
+	if c == nil || !c.who.stored() && c.who.kind != byRoot {
+		return func() {}
+	}
+	c.a.mu.Lock()
+	defer c.a.mu.Unlock()
+	c.a.watches[c] = end
+	return func() {
+		c.a.mu.Lock()
+		defer c.a.mu.Unlock()
+		delete(c.a.watches, c)
+	}
+}
+
+// Request applies the call's rule to a request, before the handler sees it.
+func (c *Call) Request(ctx context.Context, request any) error {
+	if c == nil || c.rule.kind != kindLog && c.rule.kind != kindCluster {
+		return nil
+	}
+	message, ok := request.(proto.Message)
+	if !ok {
+		return fmt.Errorf("%w: the rule of %s does not fit its request", api.ErrNotAllowed, c.action)
+	}
+	m := message.ProtoReflect()
+	if c.a.audit != nil && c.rule.administrative() {
+		c.note(m)
+	}
+	if c.rule.kind == kindCluster {
+		return nil
+	}
+	for _, name := range c.rule.fields {
+		switch f := m.Descriptor().Fields().ByName(protoreflect.Name(name)); {
+		case f == nil || !m.Has(f):
+		case f.Kind() == protoreflect.StringKind:
+			return c.Allow(c.rule.need, m.Get(f).String())
+		default:
+			return c.AllowID(ctx, c.rule.need, fragment.LogID(m.Get(f).Uint()))
+		}
+	}
+	if c.who.grants.allowEverywhere(c.rule.need) {
+		return nil // the handler has the usual error
+	}
+	return fmt.Errorf("%w: the request names no log", api.ErrInvalid)
+}
+
+// Allow returns an error unless the caller has one of the permissions on the log of that name.
+// A denial goes to the audit log.
+func (c *Call) Allow(need Permission, name string) error {
+	if c == nil {
+		return nil
+	}
+	return c.allow(need, target{name: name})
+}
+
+// AllowID is Allow for a log's id. Further errors: api.ErrDeleted, api.ErrNotFound.
+func (c *Call) AllowID(ctx context.Context, need Permission, id fragment.LogID) error {
+	if c == nil {
+		return nil
+	}
+	everywhere := c.who.grants.allowEverywhere(need)
+	if everywhere && !c.rule.administrative() {
+		return c.allow(need, target{id: id})
+	}
+	name, err := c.a.logName(ctx, id)
+	if err != nil && !everywhere {
+		// The handler must not see the id: another caller may create that log meanwhile.
+		return err
+	}
+	return c.allow(need, target{name, id})
+}
+
+func (a *Authorizer) logName(ctx context.Context, id fragment.LogID) (string, error) {
+	meta := a.metadata()
+	if meta == nil {
+		return "", errUnconfirmed
+	}
+	for confirmed := false; ; confirmed = true {
+		switch name, deleted := meta.LogName(id); {
+		case name != "":
+			return name, nil
+		case deleted:
+			return "", fmt.Errorf("log %d: %w", id, api.ErrDeleted)
+		case confirmed:
+			return "", fmt.Errorf("log %d: %w", id, api.ErrNotFound)
+		case a.confirm(ctx) != nil:
+			return "", errUnconfirmed
+		}
+	}
+}
+
+func (c *Call) allow(need Permission, t target) error {
+	err := c.Valid()
+	if err == nil && !c.who.grants.allow(need, t.name) {
+		what, log := "lacks the permission "+need.String(), fmt.Sprintf("%.300q", t.name)
+		if need == Any {
+			what = "has no permission"
+		}
+		if t.id != 0 && !c.Sees(t.name) {
+			log = fmt.Sprint(uint64(t.id)) // the name is a secret from this caller
+		}
+		err = fmt.Errorf("%w: %s %s on log %s", api.ErrNotAllowed, c.who, what, log)
+	}
+	denied := errors.Is(err, api.ErrNotAllowed)
+	if denied || c.rule.kind == kindLog {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.target = t
+	}
+	if denied {
+		c.denial = err
+		c.auditLocked(err)
+	}
+	return err
+}
+
+// Sees reports whether the caller may know of a log.
+func (c *Call) Sees(name string) bool { return c == nil || c.who.grants.allow(Any, name) }
+
+// IsAdmin reports whether the caller may see everything, such as texts that may name any log.
+func (c *Call) IsAdmin() bool { return c == nil || c.who.grants.allowEverywhere(Admin) }
+
+// Creator returns the token whose quota a new log counts against; empty: none.
+func (c *Call) Creator() string {
+	if c == nil || !c.who.stored() {
+		return ""
+	}
+	return c.who.name
+}
+
+// End writes an administrative or a denied call to the audit log, with its result.
+func (c *Call) End(err error) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.denial != nil && errors.Is(err, c.denial) {
+		return
+	}
+	if c.rule.administrative() || errors.Is(err, api.ErrNotAllowed) {
+		c.auditLocked(err)
+	}
+}

@@ -1,0 +1,145 @@
+package auth
+
+import "strings"
+
+// rules has the rule of every RPC, by its full name, and of every HTTP route, by its
+// pattern. docs/tokens.md lists the same for users.
+var rules = map[string]rule{
+	"grpc.health.v1.Health/Check": open,
+	"grpc.health.v1.Health/List":  open,
+	"grpc.health.v1.Health/Watch": open,
+
+	"grpc.reflection.v1.ServerReflection/ServerReflectionInfo":      authenticated,
+	"grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo": authenticated,
+
+	"wpd.log.v1.LogService/Hello":         authenticated,
+	"wpd.log.v1.LogService/CreateLog":     onLog(Create, "name"),
+	"wpd.log.v1.LogService/GetLog":        onLog(Any, "name", "id"),
+	"wpd.log.v1.LogService/ListLogs":      inHandler,
+	"wpd.log.v1.LogService/ConfigureLog":  onLog(Admin, "log_id"),
+	"wpd.log.v1.LogService/DeleteLog":     onLog(Delete, "log_id"),
+	"wpd.log.v1.LogService/TrimLog":       onLog(Trim, "log_id"),
+	"wpd.log.v1.LogService/GetWriter":     onLog(Any, "log_id"),
+	"wpd.log.v1.LogService/GetTail":       onLog(Any, "log_id").waiting(),
+	"wpd.log.v1.LogService/OpenProducer":  onLog(Append, "log_id"),
+	"wpd.log.v1.LogService/GetProducer":   onLog(Append|Read, "log_id"),
+	"wpd.log.v1.LogService/ListProducers": onLog(Append|Read, "log_id"),
+	"wpd.log.v1.LogService/Append":        inHandler,
+	"wpd.log.v1.LogService/Read":          onLog(Read, "log_id"),
+
+	"wpd.log.v1.RetentionService/TrimLogByTime": onLog(Trim, "log_id"),
+	"wpd.log.v1.RetentionService/SetHold":       onLog(Trim, "log_id"),
+	"wpd.log.v1.RetentionService/ReleaseHold":   onLog(Trim, "log_id"),
+
+	"wpd.admin.v1.AdminService/GetStatus":   onCluster(Metrics),
+	"wpd.admin.v1.AdminService/WatchStats":  onCluster(Metrics),
+	"wpd.admin.v1.AdminService/GetConfig":   onCluster(Admin),
+	"wpd.admin.v1.AdminService/SetLogLevel": onCluster(Admin),
+	"wpd.admin.v1.AdminService/ReadObject":  onCluster(Admin), // an object holds entries of any log
+	"wpd.admin.v1.AdminService/Verify":      onCluster(Admin),
+	"wpd.admin.v1.AdminService/MeasureRaw":  onCluster(Admin),
+
+	"wpd.admin.v1.ClusterService/GetCluster":     onCluster(Metrics),
+	"wpd.admin.v1.ClusterService/ListNodes":      onCluster(Metrics),
+	"wpd.admin.v1.ClusterService/MoveLog":        onCluster(Admin),
+	"wpd.admin.v1.ClusterService/DrainNode":      onCluster(Admin),
+	"wpd.admin.v1.ClusterService/FillNode":       onCluster(Admin),
+	"wpd.admin.v1.ClusterService/RemoveNode":     onCluster(Admin),
+	"wpd.admin.v1.ClusterService/TransferLeader": onCluster(Admin),
+	"wpd.admin.v1.ClusterService/SaveSnapshot":   onCluster(Admin),
+	"wpd.admin.v1.ClusterService/UpgradeCluster": onCluster(Admin),
+
+	"wpd.admin.v1.GCService/GetGCStatus": onCluster(Metrics),
+	"wpd.admin.v1.GCService/SetGCPaused": onCluster(Admin),
+	"wpd.admin.v1.GCService/RunGC":       onCluster(Admin),
+	"wpd.admin.v1.GCService/StartGC":     onCluster(Admin),
+	"wpd.admin.v1.GCService/PlanGC":      onCluster(Admin),
+	"wpd.admin.v1.GCService/GetUsage":    onCluster(Admin),
+
+	"wpd.admin.v1.TokenService/CreateToken": onCluster(Admin),
+	"wpd.admin.v1.TokenService/ListTokens":  onCluster(Admin),
+	"wpd.admin.v1.TokenService/RevokeToken": onCluster(Admin),
+	"wpd.admin.v1.TokenService/ResumeToken": onCluster(Admin),
+
+	"wpd.peer.v1.PeerService/*":    nodesOnly,
+	"wpd.peer.v1.JournalService/*": nodesOnly,
+
+	"GET /healthz":             open,
+	"GET /readyz":              open,
+	"GET /{$}":                 authenticated,
+	"/":                        authenticated, // answers 404 or 405
+	"GET /metrics":             onCluster(Metrics),
+	"GET /loglevel":            onCluster(Admin),
+	"PUT /loglevel":            onCluster(Admin),
+	"GET /debug/pprof/":        onCluster(Admin),
+	"GET /debug/pprof/cmdline": onCluster(Admin),
+	"GET /debug/pprof/profile": onCluster(Admin),
+	"GET /debug/pprof/symbol":  onCluster(Admin),
+	"POST /debug/pprof/symbol": onCluster(Admin),
+	"GET /debug/pprof/trace":   onCluster(Admin),
+}
+
+// rule says who may make a call. The zero rule allows nobody.
+type rule struct {
+	kind   ruleKind
+	need   Permission // any one of these
+	fields []string   // that may name the log
+	waits  bool
+}
+
+type ruleKind int
+
+const (
+	kindNone ruleKind = iota
+	kindOpen
+	kindAuthenticated
+	kindLog
+	kindCluster
+	kindNodes
+)
+
+var (
+	// open needs no credentials. Only health checks are open.
+	open = rule{kind: kindOpen}
+	// authenticated needs valid credentials, and no permission.
+	authenticated = rule{kind: kindAuthenticated}
+	// inHandler is authenticated for a call that names many logs. Its handler must check
+	// each of them with the methods of Call.
+	inHandler = authenticated
+	// nodesOnly needs a node's certificate. Only this rule may cover a whole service.
+	nodesOnly = rule{kind: kindNodes}
+)
+
+// onLog needs one of the permissions on a log. The first of the request's fields that is set
+// names the log: a string by name, a number by id. For an HTTP route, the field is a wildcard
+// of its pattern.
+func onLog(need Permission, fields ...string) rule {
+	return rule{kind: kindLog, need: need, fields: fields}
+}
+
+// onCluster needs Admin on all logs, or Metrics.
+func onCluster(need Permission) rule { return rule{kind: kindCluster, need: need} }
+
+// waiting marks a unary call that may wait for long and changes nothing. Like a stream, it
+// ends when its token does. Other unary calls run to their end, so that their outcome is known.
+func (r rule) waiting() rule {
+	r.waits = true
+	return r
+}
+
+// administrative reports whether the audit log gets a call that was allowed.
+func (r rule) administrative() bool { return r.need != 0 && r.need&(Append|Read|Metrics) == 0 }
+
+func ruleOf(action string) rule {
+	if r, ok := rules[action]; ok {
+		return r
+	}
+	service, _, _ := strings.Cut(action, "/")
+	if r := rules[service+"/*"]; r.kind == kindNodes {
+		return r
+	}
+	return rule{}
+}
+
+// HasRule reports whether an RPC or an HTTP route has a rule.
+func HasRule(action string) bool { return ruleOf(action).kind != kindNone }

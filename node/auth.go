@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/wpd-io/wpd/internal/auth"
+)
+
+// AuthConfig configures tokens and the audit log. With TLS or a root token, every call at a
+// listener needs a token or a mapped client certificate. Calls through [Node.Client] need none,
+// and are not audited.
+type AuthConfig struct {
+	// RootTokenFile has tokens that may do everything, one on each line. It is read again when
+	// it changes. Without TLS, it is only for a single node on the loopback.
+	RootTokenFile string
+	// AuditLog is a file that gets a line of JSON for each administrative and each denied call.
+	AuditLog string
+}
+
+func (c *Config) validateAuth() error {
+	if c.Auth.RootTokenFile != "" && !c.TLS.on() && (c.Insecure || c.Cluster.on()) {
+		return errors.New("a root token needs TLS, except for a single node on the loopback: tokens would cross the network in plain text, and nodes could not be told from clients")
+	}
+	return nil
+}
+
+func (n *Node) openAuth() (err error) {
+	c := &n.cfg
+	config := auth.Config{RootTokenFile: c.Auth.RootTokenFile, AuditLog: c.Auth.AuditLog, Logger: c.Logger}
+	switch {
+	case c.TLS.transitional():
+		config.Mode = auth.Optional
+		c.Logger.Warn("calls without a token may do everything until the TLS mode is require", "tls_mode", c.TLS.Mode)
+	case c.Auth.RootTokenFile != "":
+	case c.TLS.on():
+		c.Logger.Warn("there is no root token: only stored tokens and nodes' certificates are accepted; --root-token-file gives one")
+	case c.Auth.AuditLog != "":
+		config.Mode = auth.Off
+	default:
+		return nil
+	}
+	if n.auth, err = auth.New(config); err != nil {
+		return err
+	}
+	n.closers = append(n.closers, func(context.Context) error { return n.auth.Close() })
+	return nil
+}

@@ -1,0 +1,71 @@
+package client
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+var _ api.Tokens = (*Service)(nil)
+
+func tokensOf(c *conn) adminv1.TokenServiceClient { return adminv1.NewTokenServiceClient(c) }
+
+// sendable replaces what protobuf cannot carry. The node then refuses the text with the reason.
+func sendable(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+
+// CreateToken implements api.Tokens.
+func (s *Service) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
+	r := &adminv1.CreateTokenRequest{
+		Name: sendable(name), SecretHash: secretHash, ClientCertificate: c.ClientCertificate,
+		LifetimeMicros: c.Lifetime.Microseconds(), AppendBytesPerSec: c.AppendBytesPerSec, LogsMax: c.LogsMax,
+	}
+	if r.LifetimeMicros == 0 {
+		r.LifetimeMicros = int64(min(c.Lifetime, 1)) // 0 would mean for ever
+	}
+	for _, grant := range c.Allow {
+		r.Allow = append(r.Allow, sendable(grant))
+	}
+	m, err := ask(ctx, s.pool, changes, r, tokensOf, adminv1.TokenServiceClient.CreateToken)
+	if err != nil {
+		return api.Token{}, err
+	}
+	return tokenFrom(m.GetToken()), nil
+}
+
+// ListTokens implements api.Tokens.
+func (s *Service) ListTokens(ctx context.Context, after string) (page []api.Token, err error) {
+	m, err := ask(ctx, s.pool, harmless, &adminv1.ListTokensRequest{After: sendable(after)}, tokensOf, adminv1.TokenServiceClient.ListTokens)
+	for _, t := range m.GetTokens() {
+		if t.GetName() <= after {
+			return nil, nonsense("tokens that are not in order")
+		}
+		page, after = append(page, tokenFrom(t)), t.GetName()
+	}
+	return page, err
+}
+
+// RevokeToken implements api.Tokens.
+func (s *Service) RevokeToken(ctx context.Context, name string) error {
+	_, err := ask(ctx, s.pool, changes, &adminv1.RevokeTokenRequest{Name: sendable(name)}, tokensOf, adminv1.TokenServiceClient.RevokeToken)
+	return err
+}
+
+// ResumeToken implements api.Tokens.
+func (s *Service) ResumeToken(ctx context.Context, name string) error {
+	_, err := ask(ctx, s.pool, changes, &adminv1.ResumeTokenRequest{Name: sendable(name)}, tokensOf, adminv1.TokenServiceClient.ResumeToken)
+	return err
+}
+
+func tokenFrom(m *adminv1.Token) api.Token {
+	t := api.Token{
+		Name: m.GetName(), Allow: m.GetAllow(), ClientCertificate: m.GetClientCertificate(), State: api.TokenState(m.GetState()),
+		Created: time.UnixMicro(m.GetCreatedMicros()).UTC(), AppendBytesPerSec: m.GetAppendBytesPerSec(), LogsMax: m.GetLogsMax(), Logs: m.GetLogs(),
+	}
+	if us := m.GetExpiresMicros(); us != 0 {
+		t.Expires = time.UnixMicro(us).UTC()
+	}
+	return t
+}

@@ -1,0 +1,51 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// appendMethod is the one stream that is not cut off when its token ends: see appending.run.
+const appendMethod = "wpd.log.v1.LogService/Append"
+
+// authorize applies the call's rule, as far as that needs no request.
+func (c *call) authorize(ctx context.Context, md metadata.MD) (err error) {
+	if c.s.cfg.Auth == nil {
+		return nil
+	}
+	cred := auth.Credentials{Authorization: strings.Join(md.Get("authorization"), ","), Forwarded: rpc.Forwarded(ctx), Peer: c.from()}
+	if c.conn != nil {
+		cred.Certificate, _ = certs.PeerOf(c.conn.tls)
+	}
+	c.auth, err = c.s.cfg.Auth.Begin(ctx, c.m.name, cred)
+	if c.conn != nil && errors.Is(err, api.ErrNotAllowed) {
+		c.s.throttle(c.conn, true)
+	}
+	return err
+}
+
+// maySend keeps a stream from sending after its token has ended, also before the watch notices.
+func (c *call) maySend() error {
+	if c.m.name == appendMethod {
+		return nil
+	}
+	return c.auth.Valid()
+}
+
+// audit passes the call's result to the audit log.
+func (c *call) audit(code codes.Code, err error) {
+	if c.auth == nil && (code == codes.Unauthenticated || code == codes.PermissionDenied) {
+		c.s.cfg.Auth.Denied(c.m.name, c.from(), errors.New(status.Convert(err).Message()))
+	}
+	c.auth.End(err)
+}

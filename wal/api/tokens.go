@@ -1,0 +1,63 @@
+package api
+
+import (
+	"context"
+	"time"
+)
+
+// Tokens is an optional part of a Service: the management of tokens. Changes need feature
+// level 3, or they return a *LevelError.
+type Tokens interface {
+	// CreateToken stores a token with the SHA-256 of its secret, which is nil for a client
+	// certificate. Errors: ErrExists, ErrInvalid, *LimitError.
+	CreateToken(ctx context.Context, name string, secretHash []byte, c TokenConfig) (Token, error)
+	// ListTokens returns some of the tokens whose names come after the given one, by name.
+	// An empty page is the end.
+	ListTokens(ctx context.Context, after string) ([]Token, error)
+	// RevokeToken ends a token for ever. Errors: ErrNotFound.
+	RevokeToken(ctx context.Context, name string) error
+	// ResumeToken makes a suspended token active. Errors: ErrNotFound; ErrInvalid if it is revoked.
+	ResumeToken(ctx context.Context, name string) error
+}
+
+// TokenConfig says what a new token may do.
+type TokenConfig struct {
+	// Allow has 1 to 64 grants, such as "read,append:orders/*", "create:jobs", "admin" or
+	// "metrics". Everything else is denied.
+	Allow []string
+	// Lifetime is how long the token is valid. 0 means for ever.
+	Lifetime time.Duration
+	// ClientCertificate gives the permissions to client certificates whose common name is
+	// the token's name. Such a token has no secret.
+	ClientCertificate bool
+	// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
+	// over it wait. 0 means no limit.
+	AppendBytesPerSec uint64
+	// LogsMax limits how many of the logs that tokens of this name have created may exist at a
+	// time. 0 means no limit.
+	LogsMax uint64
+}
+
+// TokenState says whether a token is valid.
+type TokenState string
+
+// The states of a token. Only an active one is valid.
+const (
+	TokenActive    TokenState = "active"
+	TokenExpired   TokenState = "expired"
+	TokenSuspended TokenState = "suspended" // by a restore or a recovery, until it is resumed
+	TokenRevoked   TokenState = "revoked"
+)
+
+// Token describes a token. It has neither the secret nor its hash.
+type Token struct {
+	Name              string
+	Allow             []string
+	ClientCertificate bool
+	State             TokenState
+	Created           time.Time
+	Expires           time.Time // zero: never
+	AppendBytesPerSec uint64
+	LogsMax           uint64
+	Logs              uint64 // that count against LogsMax
+}
