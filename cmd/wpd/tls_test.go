@@ -35,6 +35,7 @@ func openWithTLS(t *testing.T, mode string) *node.Node {
 	c := node.Config{Bucket: "mem://", Listen: "127.0.0.1:0", HTTPListen: "127.0.0.1:0"}
 	if mode != "" {
 		c.TLS = node.TLSConfig{CertFile: "n1.crt", KeyFile: "n1.key", CAFile: "ca.crt", Mode: mode}
+		c.Auth.RootTokenFile = "root.token"
 	}
 	n, err := node.Open(t.Context(), c)
 	require.NoError(t, err)

@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -25,13 +24,11 @@ func TestTokens(t *testing.T) {
 	rootFile, audit := clitest.InputFile(t, root+"\n"), filepath.Join(t.TempDir(), "audit")
 	settings := []string{"--bucket", "mem://", "--root-token-file", rootFile, "--audit-log", audit, "--log-level", "debug"}
 	plain := &clitest.World{T: t}
-	plain.Fails(exit.Usage, append([]string{"config", "validate", "--insecure"}, settings...)...)
+	require.Contains(t, plain.Fails(exit.Usage, append([]string{"serve", "--insecure"}, settings...)...), "needs TLS")
 	server := plain.Start(append([]string{"serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"}, settings...)...)
-	var addrs []string
-	require.Eventually(t, func() bool {
-		addrs = regexp.MustCompile(`(?s)grpc\W+(127.0.0.1:[1-9]\d*).*http\W+(127.0.0.1:[1-9]\d*)`).FindStringSubmatch(server.Said())
-		return addrs != nil
-	}, time.Minute, 10*time.Millisecond)
+	addrs := regexp.MustCompile(`ready grpc=(\S+) http=(\S+)`).FindStringSubmatch(server.Line())
+	require.NotNil(t, addrs)
+	input := clitest.InputFile(t, payload+"\n")
 	as := func(token string) *clitest.World {
 		return &clitest.World{T: t, Flags: []string{"--addr", addrs[1], "--token-file", clitest.InputFile(t, token)}}
 	}
@@ -62,15 +59,15 @@ func TestTokens(t *testing.T) {
 	shop := as(shopSecret)
 	admin.OK("log", "create", "private")
 	for range 2 { // the second finds the log there, although the quota is used up
-		shop.OK("append", "orders/eu", payload, "--create")
+		shop.OK("append", "orders/eu", input, "--create")
 	}
 	require.Contains(t, shop.OK("read", "orders/eu"), payload)
 	require.NotContains(t, shop.OK("log", "list"), "private")
 	appender := as(admin.OK("token", "create", "appender", "--allow", "append:orders/eu"))
-	appender.OK("append", "orders/eu", payload)
+	appender.OK("append", "orders/eu", input)
 	show(appender.Fails(exit.NotAllowed, "read", "orders/eu"))
 	show(shop.Fails(exit.Limit, "log", "create", "orders/us"))
-	show(shop.Fails(exit.NotAllowed, "append", "private", payload))
+	show(shop.Fails(exit.NotAllowed, "append", "private", input))
 	show(shop.Fails(exit.NotAllowed, "token", "list"))
 	show(as(monitor).OK("status"))
 	require.Contains(t, show(plain.Fails(exit.NotAllowed, "log", "list", "--addr", addrs[1])), "no token")
