@@ -132,7 +132,7 @@ func newTokenListCommand() *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List tokens",
-		Long:    `List the tokens with their state, expiry, quotas and grants. Secrets are not stored, so none is shown.`,
+		Long:    `List the tokens with their state, expiry, quotas and grants. Secrets are not stored.`,
 		Example: `  wpd token list
   wpd token list --all -o json`,
 		Args: cobra.NoArgs,

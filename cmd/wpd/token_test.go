@@ -9,12 +9,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/auth/secret"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/compat"
+	"github.com/wpd-io/wpd/node"
 )
 
 // TestTokens uses tokens as docs/tokens.md says, and then looks for the secrets in all output.
@@ -26,8 +29,11 @@ func TestTokens(t *testing.T) {
 	plain := &clitest.World{T: t}
 	require.Contains(t, plain.Fails(exit.Usage, append([]string{"serve", "--insecure"}, settings...)...), "needs TLS")
 	server := plain.Start(append([]string{"serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0"}, settings...)...)
-	addrs := regexp.MustCompile(`ready grpc=(\S+) http=(\S+)`).FindStringSubmatch(server.Line())
-	require.NotNil(t, addrs)
+	var addrs []string
+	require.Eventually(t, func() bool {
+		addrs = regexp.MustCompile(`ready grpc=(\S+) http=(\S+)\n`).FindStringSubmatch(server.Said())
+		return addrs != nil
+	}, time.Minute, 10*time.Millisecond)
 	input := clitest.InputFile(t, payload+"\n")
 	as := func(token string) *clitest.World {
 		return &clitest.World{T: t, Flags: []string{"--addr", addrs[1], "--token-file", clitest.InputFile(t, token)}}
@@ -109,4 +115,16 @@ func TestTokens(t *testing.T) {
 	for _, planted := range []string{root, wrong, shopSecret, monitor, payload} {
 		require.NotContains(t, shown.String(), planted)
 	}
+}
+
+func TestRootTokenWorksBeforeTheUpgrade(t *testing.T) {
+	data, root := compat.ReleasedData(t), clitest.InputFile(t, "0123456789abcdef")
+	n, err := node.Open(t.Context(), node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Listen: "127.0.0.1:0", Auth: node.AuthConfig{RootTokenFile: root}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String(), "--token-file", root}}
+	w.OK("log", "create", "by-root")
+	require.Contains(t, w.Fails(exit.Conflict, "token", "create", "a", "--allow", "admin"), "needs feature level 3")
+	w.OK("cluster", "upgrade")
+	w.OK("token", "create", "a", "--allow", "admin")
 }

@@ -23,7 +23,7 @@ func (a *Authorizer) loadRoots() error {
 	}
 	hashes, err := readRoots(a.cfg.RootTokenFile)
 	if err != nil {
-		return fmt.Errorf("%w: root token file %s: %v; make one with: openssl rand -hex 32", api.ErrInvalid, secret.Redact(a.cfg.RootTokenFile), err)
+		return fmt.Errorf("%w: root token file %s: %v; make one with: openssl rand -hex 32", api.ErrInvalid, a.cfg.RootTokenFile, err)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
