@@ -218,7 +218,7 @@ func TestShortDisk(t *testing.T) {
 	require.EqualValues(t, 1, mustWrite(t, s, batch(0, 1, 1)))
 }
 
-// BenchmarkCommit sends 1 KiB records to one local journal, and uploads every 1,024th. It needs TMPDIR on a real disk.
+// BenchmarkCommit sends 1 KiB records to one local journal, and uploads every 1,024th. The temporary directory should be on a real disk.
 func BenchmarkCommit(b *testing.B) {
 	for name, window := range map[string]uint64{"one at a time": 1, "pipelined": 8192} {
 		b.Run(name, func(b *testing.B) {
