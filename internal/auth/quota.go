@@ -30,11 +30,14 @@ func newByteQuota(perSecond uint64) *byteQuota {
 	return &byteQuota{limiter: rate.NewLimiter(rate.Limit(perSecond), int(min(perSecond, math.MaxInt32)))}
 }
 
+// HasQuota reports whether Charge may hold the caller back.
+func (c *Call) HasQuota() bool { return c != nil && c.who.quota != nil }
+
 // Charge takes bytes from the caller's quota, and waits until the quota has them. Errors: an
 // *api.BusyError with the time to wait, if that would pass ctx's deadline or too many calls
 // wait; the cause of ctx; those of Valid.
 func (c *Call) Charge(ctx context.Context, bytes int) error {
-	if c == nil || c.who.quota == nil || c.who.quota.limiter.AllowN(time.Now(), bytes) {
+	if !c.HasQuota() || c.who.quota.limiter.AllowN(time.Now(), bytes) {
 		return nil
 	}
 	l, waiters := c.who.quota.limiter, &c.who.quota.waiters

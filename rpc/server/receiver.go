@@ -177,6 +177,9 @@ func (r *receiver) admit(b *incoming) (err error) {
 	if most := b.limits.BatchBytesMax(); b.bytes > most {
 		return &api.LimitError{What: "batch bytes", Limit: uint64(most), Value: uint64(b.bytes)}
 	}
+	if caller.HasQuota() {
+		b.ready = 0 // what it has ready may come late, and a fragment that others share must not wait for it
+	}
 	return caller.Charge(r.a.ctx, b.bytes) // before the batch takes memory that all callers share
 }
 

@@ -99,7 +99,7 @@ var kinds = []kind{
 	{IsType[*node.BucketError], Unavailable, CheckAccess},
 	{IsType[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
-	{anyOf(wpd.ErrNotAllowed), NotAllowed, "use a token with that permission; an admin sees them with wpd token list"},
+	{anyOf(wpd.ErrNotAllowed), NotAllowed, "ask an admin for a token with that permission"},
 	{IsType[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
