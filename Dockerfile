@@ -4,8 +4,8 @@
 #   docker run -v wpd:/var/lib/wpd -p 127.0.0.1:7070:7070 wpd \
 #     serve --bucket file:///var/lib/wpd/objects --listen 0.0.0.0:7070 --insecure
 #
-# There is no TLS yet: --insecure says that whoever reaches the port may do
-# everything, so publish it to a loopback or private address only.
+# --insecure says that whoever reaches the port may do everything, so publish it
+# to a loopback or private address only. docs/security.md sets up TLS instead.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./

@@ -45,6 +45,13 @@ func TestReadmeCluster(t *testing.T) {
 	require.Regexp(t, `(?m)^ +`+writer[2]+` +\d+ +\d{5,7} +2000001$`, out, "the last extent of log show")
 }
 
+// TestReadmeSecured runs README's secured cluster as it is written.
+func TestReadmeSecured(t *testing.T) {
+	out := runReadme(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create")
+	require.Contains(t, out, "\norder 1\n", "what read prints")
+	require.Contains(t, out, "exit code 9")
+}
+
 // runReadme runs the script below a title of README, which must have some words,
 // and returns what it said.
 func runReadme(t *testing.T, title string, must ...string) string {
