@@ -18,7 +18,7 @@ func TestInbound(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(want)
 	for _, aborted := range []bool{false, true} {
 		here, there := net.Pipe()
-		c := &conn{Conn: here, s: s}
+		c := &conn{Conn: here, stream: here, s: s}
 		go func() {
 			for rest := want; len(rest) > 0; { // now much at a time, now little
 				n := min(1+rand.IntN(300<<rand.IntN(11)), len(rest))
@@ -60,7 +60,7 @@ func TestInboundNarrow(t *testing.T) {
 	s, err := New(Config{Logs: noLogs{}, ClusterID: "c"})
 	require.NoError(t, err)
 	here, there := net.Pipe()
-	c := &conn{Conn: here, s: s}
+	c := &conn{Conn: here, stream: here, s: s}
 	b := make([]byte, 2*readBufferBytes)
 	say := func(n int) {
 		go func() { _, _ = there.Write(make([]byte, n)) }()
