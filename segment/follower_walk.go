@@ -27,7 +27,7 @@ func (f *Follower) Walk(ctx context.Context, store Store) error {
 
 // WalkChecked is Walk for a chain whose objects may be collected. A hole, a seal or a gap
 // may then stand where a fragment was. So it calls fresh after it has read anything but a
-// fragment, and takes that in only if fresh returns nil. fresh is the staleness check of the
+// fragment of the writer, and takes that in only if fresh returns nil. fresh is the staleness check of the
 // metadata whose cuts the caller has passed to Committed.
 func (f *Follower) WalkChecked(ctx context.Context, store Store, fresh func(context.Context) error) error {
 	select {
@@ -133,6 +133,9 @@ func (f *Follower) leap(ctx context.Context, store Store, fresh func(context.Con
 }
 
 // needsCheck reports whether the link is anything but a fragment of the chain's writer.
-func (l link) needsCheck() bool { return l.damage != nil || l.head.Kind != fragment.KindFragment }
+// A slow sealer can create a recovered fragment in a collected key, from records that never committed.
+func (l link) needsCheck() bool {
+	return l.damage != nil || l.head.Kind != fragment.KindFragment || l.recovered()
+}
 
 var errInTheWay = errors.New("an object is missing that was durable once")
