@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 )
@@ -152,7 +153,7 @@ func (f *file) grow(n int) error {
 	h := f.header
 	h.chunks = min(f.chunks+max(n, min(f.chunks, growChunksMax)), f.chunksMax)
 	if spare := f.disk.store.opts.Spare; spare != nil && spare() < int64(h.chunks-f.chunks)*chunkBytes {
-		return fmt.Errorf("%w: its disk is short of space", ErrFull)
+		return errors.New("the journal cannot grow: its disk is short of space")
 	}
 	chunk := aligned(chunkBytes)
 	blank(chunk)
@@ -167,7 +168,7 @@ func (f *file) grow(n int) error {
 		return err
 	}
 	if failed != nil {
-		return fmt.Errorf("%w: %w", ErrFull, failed)
+		return fmt.Errorf("the journal cannot grow: %w", failed)
 	}
 	return f.setHeader(h)
 }

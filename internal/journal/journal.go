@@ -26,7 +26,8 @@ var (
 	// ErrDamaged means that the journal takes no more records, because its file is missing or
 	// corrupt, or a write to it failed.
 	ErrDamaged = errors.New("the journal is damaged")
-	// ErrFull means that the journal has no room until more of it is uploaded.
+	// ErrFull means that the journal has no room until more of it is uploaded. A full disk is
+	// another error: no upload may come, so the writer must not wait for one.
 	ErrFull = errors.New("the journal is full")
 	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("the journals are closed")

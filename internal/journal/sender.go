@@ -65,7 +65,7 @@ type replica struct {
 	next      uint64    // the next record to send
 	told      uint64    // the last Uploaded that was sent
 	held      uint64    // the last record that the member has acknowledged
-	since     time.Time // of its last progress, or when it last had all records
+	since     time.Time // of its last progress, or when it was last connected and had all records
 	err       error     // why the last attempt ended, until the member makes progress
 }
 
@@ -74,7 +74,7 @@ func (s *Store) NewSender(c SenderConfig) *Sender {
 	ctx, cancel := context.WithCancel(context.Background())
 	x := &Sender{SenderConfig: c, store: s, cancel: cancel, first: 1}
 	for range c.Members {
-		x.replicas = append(x.replicas, &replica{s: x, wake: make(chan struct{}, 1)})
+		x.replicas = append(x.replicas, &replica{s: x, wake: make(chan struct{}, 1), since: time.Now()})
 	}
 	for i := range c.Members {
 		x.wg.Go(func() { x.replicate(ctx, i) })
@@ -101,7 +101,7 @@ func (s *Sender) Send(n uint64, head, body []byte) uint64 {
 	p.records++
 	p.bytes += int64(len(head) + len(body))
 	for _, r := range s.replicas {
-		if r.held == seq-1 {
+		if r.connected && r.held == seq-1 {
 			r.since = now
 		}
 		r.signal()
@@ -142,7 +142,7 @@ func (s *Sender) Held() Held {
 type MemberStatus struct {
 	Connected bool
 	Held      uint64        // the last record that it has acknowledged
-	Stalled   time.Duration // for how long it has lacked records and made no progress
+	Stalled   time.Duration // for how long it has lacked records or a connection, and made no progress
 	Err       error         // why the last attempt failed; nil once the member makes progress
 }
 
@@ -153,7 +153,7 @@ func (s *Sender) Status() []MemberStatus {
 	all := make([]MemberStatus, len(s.replicas))
 	for i, r := range s.replicas {
 		all[i] = MemberStatus{Connected: r.connected, Held: r.held, Err: r.err}
-		if r.held < s.lastLocked() {
+		if r.held < s.lastLocked() || !r.connected {
 			all[i].Stalled = time.Since(r.since)
 		}
 	}
@@ -179,6 +179,9 @@ func (s *Sender) replicate(ctx context.Context, i int) {
 		}
 		s.mu.Lock()
 		fresh := r.err == nil
+		if r.connected && r.held == s.lastLocked() {
+			r.since = time.Now()
+		}
 		r.connected, r.err = false, err
 		s.mu.Unlock()
 		if errors.Is(err, ErrFenced) || errors.Is(err, ErrDamaged) {

@@ -213,7 +213,8 @@ func TestShortDisk(t *testing.T) {
 	o.Spare = func() int64 { return spare }
 	s := journaltest.Open(t, o)
 	_, err := write(t, s, batch(0, 1, 1))
-	require.ErrorIs(t, err, journal.ErrFull)
+	require.ErrorContains(t, err, "short of space")
+	require.NotErrorIs(t, err, journal.ErrFull, "a writer would wait for ever")
 	spare = 1 << 20
 	require.EqualValues(t, 1, mustWrite(t, s, batch(0, 1, 1)))
 }
