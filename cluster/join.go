@@ -91,7 +91,7 @@ func (m *Member) judgeJoin(ctx context.Context, term uint64, r JoinRequest) (Joi
 		case alive:
 			return Joined{Refusal: RefusalName, Holder: holder}, nil
 		}
-		if err := m.Remove(ctx, holder); err != nil {
+		if err := m.remove(ctx, holder, false); err != nil {
 			return Joined{}, err
 		}
 		m.logger.Warn("a node was replaced by a new one of its name", "identity", holder, "by", r.Identity)

@@ -190,9 +190,15 @@ func (a *adoption) begin() error {
 	if err := a.do(fsm.NewRegisterBoot(fsm.Node{Identity: me, Name: a.r.me.Name, Boot: b.Number, Nonce: b.nonce, Feature: fsm.FeatureLevel})); err != nil {
 		return fmt.Errorf("register node %s: %w", me, err)
 	}
-	if have := a.Cluster().Feature; have < a.r.level {
-		if err := a.do(fsm.NewSetFeature(have, a.r.level)); err != nil {
-			return fmt.Errorf("go on at feature level %d: %w", a.r.level, err)
+	level := a.r.level
+	for _, c := range a.found.Chains {
+		if c.Opening != nil && c.Opening.Type == fragment.OpeningJournal {
+			level = max(level, fsm.LevelJournal)
+		}
+	}
+	if have := a.Cluster().Feature; have < level {
+		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {
+			return fmt.Errorf("go on at feature level %d: %w", level, err)
 		}
 	}
 	a.report.Incarnation = a.Cluster().Incarnation

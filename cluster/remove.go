@@ -22,13 +22,25 @@ import (
 // fs.ErrNotExist for an unknown node, *QuorumError if too few voters that
 // answer would be left, *MemberError for the only voter, and those of Propose.
 // Removing again changes nothing.
+//
+// The chains of which the node keeps a journal are sealed first; *MemberError if one is not.
 func (m *Member) Remove(ctx context.Context, identity string) error {
+	return m.remove(ctx, identity, true)
+}
+
+// remove is Remove. keepsJournals is false for a node that has lost its disk.
+func (m *Member) remove(ctx context.Context, identity string, keepsJournals bool) error {
 	// So that it judges by what is committed, and as the leader.
 	if _, err := m.confirmHere(ctx); err != nil {
 		return err
 	}
 	if err := m.awaitMayRemove(ctx, identity); err != nil {
 		return err
+	}
+	if keepsJournals {
+		if err := m.sealJournaled(ctx, identity); err != nil {
+			return err
+		}
 	}
 	if _, err := m.Propose(ctx, fsm.NewRemoveNode(identity)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove node %s: %w", identity, err)

@@ -39,6 +39,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		s.Refusal = starting
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
+		s.Journals = n.journalStatus(logs)
 		if err := logs.Err(); err != nil {
 			s.Failure = err.Error()
 		}

@@ -42,6 +42,12 @@ type RecoverConfig struct {
 	AliveConcurrent bool
 	// Force goes on although nodes run. They stop, and must join as new nodes.
 	Force bool
+	// JournalDirs are journal directories of the cluster's stopped nodes, beside the one in
+	// DataDir. A chain that acknowledged from journals needs those of two of its three nodes.
+	JournalDirs []string
+	// AcceptJournalLoss goes on with too few journals, and gives up what they alone held.
+	// Without it, Run returns a *JournalLossError.
+	AcceptJournalLoss bool
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	// the caller closes it.
 	Store *blobstore.Bucket
@@ -62,13 +68,15 @@ func (e *AliveError) Error() string {
 // Recovery brings a cluster's metadata back, offline: see [OpenRecovery].
 type Recovery struct {
 	*cluster.Recovery
-	cfg    RecoverConfig
-	store  *blobstore.Bucket
-	view   segment.Store // store or, if that is a backup copy, its last committed backup
-	close  func() error
-	finder *offline.Finder
-	found  cluster.Found // by Look
-	ends   chainEnds     // as Look left them
+	cfg      RecoverConfig
+	store    *blobstore.Bucket
+	view     segment.Store // store or, if that is a backup copy, its last committed backup
+	close    func() error
+	finder   *offline.Finder
+	found    cluster.Found // by Look
+	journals oldJournals
+	skipped  []cluster.LostRange // for lack of journals, by the seals so far
+	ends     chainEnds           // as Look left them
 }
 
 // OpenRecovery takes a data directory, and reads the metadata that a cluster is
@@ -101,20 +109,23 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error)
 	if err := r.alone(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.openOldJournals(); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
 	r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: c.Progress})
 	return r, err
 }
 
 // Close gives the data directory free.
 func (r *Recovery) Close() error {
-	var errs []error
+	errs := []error{r.journals.close()}
 	if r.Recovery != nil {
 		errs = append(errs, r.Recovery.Close())
 	}
 	if r.close != nil {
 		errs = append(errs, r.close())
 	}
-	r.Recovery, r.close = nil, nil
+	r.Recovery, r.close, r.journals = nil, nil, nil
 	return errors.Join(errs...)
 }
 
@@ -130,7 +141,9 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 	}
-	return r.Preview(ctx, r.found)
+	report, err := r.Preview(ctx, r.found)
+	addLost(report, r.previewJournalLoss())
+	return report, err
 }
 
 // Run makes the next incarnation, after Look: from its first step on there is no
@@ -138,9 +151,12 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 // what the bucket holds, and leaves a data directory that a node starts on, as
 // the only member. It may be interrupted anywhere, and another Recovery on the same
 // data directory, or on another, be run then. Entries that the bucket lacks are no
-// error: the report lists them under Lost.
+// error: the report lists them under Lost. For those in journals, see [JournalLossError].
 func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.alone(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.checkJournals(ctx); err != nil {
 		return nil, err
 	}
 	if v, isCopy := r.view.(*backup.View); isCopy {
@@ -173,7 +189,9 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 			_, sealed := seals[x.Epoch]
 			return x.Written() && !known && !sealed
 		}) {
-			return r.Finish(ctx, found)
+			report, err := r.Finish(ctx, found)
+			addLost(report, r.skipped)
+			return report, err
 		}
 	}
 }
@@ -307,9 +325,15 @@ func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoc
 		q.Chain.Cluster = r.ClusterID()
 		q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
 		q.Applied, q.Logger = r.Applied(), r.cfg.Logger
+		if err := r.withJournals(ctx, &q, x, f); err != nil {
+			return err
+		}
 		sealed, err := segment.Seal(ctx, r.store, q)
 		if err != nil {
 			return err
+		}
+		if q.Tail != nil {
+			r.skipped = append(r.skipped, skippedIn(sealed)...)
 		}
 		seals[q.Chain.Epoch] = fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}
 		return nil

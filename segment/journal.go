@@ -2,7 +2,6 @@ package segment
 
 import (
 	"sync"
-	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -158,25 +157,6 @@ func (w *Writer) Upload(n uint64) {
 	defer w.mu.Unlock()
 	w.flush = max(w.flush, min(n, w.open.n))
 	w.flushLocked()
-}
-
-// Backlog is what a Writer has taken and not uploaded.
-type Backlog struct {
-	Bytes int64         // of batches
-	Age   time.Duration // of the oldest
-}
-
-// Backlog tells what is not in the bucket yet.
-func (w *Writer) Backlog() (b Backlog) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for n := w.durable + 1; w.unsettled[n] != nil; n++ {
-		f := w.unsettled[n]
-		if b.Bytes += f.reserved; !f.since.IsZero() {
-			b.Age = max(b.Age, time.Since(f.since))
-		}
-	}
-	return b
 }
 
 // openingType is the fragment.Opening.Type of a chain with these options.

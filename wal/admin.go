@@ -146,7 +146,8 @@ func (s *Service) tryInfo(ctx context.Context, id fragment.LogID) (api.LogInfo, 
 		info.Fallback = m.Config.Journal && st.chain.Kind != fsm.KindJournal
 	}
 	info.Tail = l.tailBy(m)
-	info.NotUploaded = uint64(info.Tail - min(info.Tail, max(l.uploaded(), m.First)))
+	uploaded, recentBytes := l.backlog()
+	info.NotUploaded, info.Bytes = uint64(info.Tail-min(info.Tail, max(uploaded, m.First))), recentBytes
 	for i, x := range m.Extents {
 		to := info.Tail
 		if i+1 < len(m.Extents) {
@@ -156,7 +157,7 @@ func (s *Service) tryInfo(ctx context.Context, id fragment.LogID) (api.LogInfo, 
 			continue
 		}
 		info.Extents = append(info.Extents, api.Extent{Chain: x.Epoch, Attachment: x.Attachment, From: x.First, To: to})
-		if err := s.measure(ctx, &info, x, to); err != nil {
+		if err := s.measure(ctx, &info, x, min(to, info.Tail-fragment.LSN(info.NotUploaded))); err != nil {
 			return api.LogInfo{}, err
 		}
 	}

@@ -70,6 +70,11 @@ func (c *chain) wakeCuts() {
 
 // serveCuts answers an fsm RequestCuts.
 func (s *Service) serveCuts(ctx context.Context, c *chain, request uint64) error {
+	if c.journal != nil { // a snapshot or backup that follows is to have all acknowledged entries
+		if err := c.writer.Flush(ctx); err != nil {
+			return err
+		}
+	}
 	if err := c.writer.MakeCompactable(ctx); err != nil {
 		return err
 	}

@@ -228,7 +228,7 @@ func (s *Service) tendJournals(c *chain) {
 		}
 		// Replacing a chain needs the bucket. Without it, appends go on only on this one.
 		next, err := s.chooseMembers()
-		if err != nil || !members.Better(next, working) || c.writer.Backlog().Age > s.cfg.UploadInterval+journalStall {
+		if err != nil || !members.Better(next, working) || s.cfg.Journals.Store.Stats().OldestAge > s.cfg.UploadInterval+journalStall {
 			best = time.Now()
 		} else if time.Since(best) >= journalReplace && c.alive() {
 			s.cfg.Logger.Info("replace a journal chain to get better members", "chain", c.epoch)

@@ -56,6 +56,16 @@ func (l *log) uploaded() fragment.LSN {
 	return l.uploadedLocked()
 }
 
+// backlog returns the uploaded tail, and the size of the batches behind it.
+func (l *log) backlog() (uploaded fragment.LSN, bytes uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, b := range l.recent {
+		bytes += uint64(b.Len())
+	}
+	return l.uploadedLocked(), bytes
+}
+
 // recentFrom returns some batches from lsn on, if that is not uploaded; and the uploaded tail.
 func (l *log) recentFrom(lsn fragment.LSN) (batches []fragment.Batch, uploaded fragment.LSN) {
 	l.mu.Lock()

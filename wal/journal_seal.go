@@ -33,6 +33,9 @@ func (s *Service) journalTail(ctx context.Context, c *fsm.Chain, attached bool) 
 	fencing, cancel := context.WithTimeout(ctx, fenceTimeout)
 	defer cancel()
 	held, err := journal.Recover(fencing, c.Epoch, s.cfg.Journals.Members(c.Journals))
+	s.journals.mu.Lock()
+	defer s.journals.mu.Unlock()
+	delete(s.journals.blocked, c.Epoch)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil:
@@ -43,8 +46,6 @@ func (s *Service) journalTail(ctx context.Context, c *fsm.Chain, attached bool) 
 		held = journal.Held{Intact: true} // no log needs its records
 	default:
 		err = fmt.Errorf("%w (members: %v)", err, c.Journals)
-		s.journals.mu.Lock()
-		defer s.journals.mu.Unlock()
 		s.journals.blocked[c.Epoch] = err
 		return nil, fmt.Errorf("%w; start the missing nodes, or give up their entries with: wpd cluster accept-loss %d", err, uint64(c.Epoch))
 	}

@@ -97,6 +97,8 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 			func() float64 { n, _ := s.tally(); return float64(n) }),
 		gauge("lapsed_leases", "Chains of these whose lease has lapsed: nothing is written to them until the leader renews it. Not 0 for long, while the node runs, means that it is cut off from the others.",
 			func() float64 { _, n := s.tally(); return float64(n) }),
+		gauge("journal_fallback_logs", "Logs with durability journal that this node acknowledges from the bucket, because too few journals work. wpd status says why.",
+			func() float64 { return float64(s.fallbackLogs()) }),
 		gauge("producers", "Producers in the tables of logs in use. A rise means more writers, or named ones that nobody removes; each takes memory.",
 			func() float64 { _, n := s.population(); return float64(n) }),
 		gauge("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.followed()) }),

@@ -29,7 +29,7 @@ You can ask any node. It forwards requests that need the leader or another node.
 	}
 	cmd.AddCommand(newClusterStatusCommand(), newClusterNodesCommand(), newClusterMoveCommand(), newClusterDrainCommand(),
 		newClusterFillCommand(), newClusterRemoveCommand(), newClusterLeaderCommand(), newClusterUpgradeCommand(),
-		newClusterSnapshotCommand(), newClusterRecoverCommand(), newClusterWaitCommand())
+		newClusterSnapshotCommand(), newClusterRecoverCommand(), newClusterAcceptLossCommand(), newClusterWaitCommand())
 	return cmd
 }
 

@@ -44,6 +44,10 @@ and asks for confirmation; --dry-run stops after the findings.
 If the metadata knows of entries that the bucket lacks, the command lists them and exits
 with 7, also with --dry-run. The recovery is still complete, and their LSNs are not reused.
 
+Logs with durability journal may have entries that are only in the nodes' journals. Give
+the journal directories of other stopped nodes with --journal-dir: each chain needs two of
+its three. With fewer, the command refuses unless --accept-journal-loss is given.
+
 It cannot recover facts that only the lost metadata held. Its report lists them under
 "it can't know". You can interrupt it at any point and run it again.`
 
@@ -88,6 +92,8 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	name := f.String("node-id", "", "name of that node (default: the name in the data directory, or n1)")
 	dry := f.Bool("dry-run", false, "print the findings and the plan, then stop")
 	force := f.Bool("force", false, "go on although nodes of the cluster are running; they stop, and must rejoin as new nodes")
+	journals := f.StringArray("journal-dir", nil, "journal directory of a stopped node, beside the one in the data directory; may be repeated")
+	acceptLoss := f.Bool("accept-journal-loss", false, "go on with too few journals, and give up the entries that were not uploaded")
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -96,7 +102,10 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		case *dir == "":
 			return exit.Usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one")
 		}
-		return recoverCluster(cmd, node.RecoverConfig{Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry}, args, *dry)
+		return recoverCluster(cmd, node.RecoverConfig{
+			Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry,
+			JournalDirs: *journals, AcceptJournalLoss: *acceptLoss,
+		}, args, *dry)
 	}
 	return cmd
 }
@@ -245,6 +254,9 @@ func stillWorks(ctx context.Context, addr string) bool {
 func runAdvice(err error) error {
 	if exit.IsType[*node.AliveError](err) {
 		return recoverAdvice(err)
+	}
+	if exit.IsType[*node.JournalLossError](err) {
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "add --journal-dir with the journal directory of another node, or give those entries up with --accept-journal-loss")
 	}
 	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
 }

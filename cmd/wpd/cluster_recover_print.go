@@ -134,13 +134,13 @@ func cantKnow(r *cluster.RecoveryReport) string {
 		return `it can't know, as there are no metadata:
   - which logs were deleted: all that have entries are back, but for those whose name another log got
   - how far logs were trimmed since a node took them last: that is readable again
-  - logs without any entry, and which logs had a chain of their own, a zone, retention or holds
+  - logs without any entry, and which logs had a chain of their own, a zone, retention, holds or durability journal
 `
 	}
 	return `it can't know, of what came after these metadata:
   - which logs were deleted: they are back
   - how far logs were trimmed since a node took them last: that is readable again
-  - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own, no zone and no retention
+  - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own, no zone, no retention and durability bucket
   - new holds and longer retention: set them again at once, before the old retention trims those entries
 `
 }

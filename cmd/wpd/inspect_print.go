@@ -162,6 +162,9 @@ func (p *inspectPrinter) directory(d *fragment.Directory) {
 	if s := d.Seal; s != nil {
 		p.table("Sealer", []string{"<node", "boot"}, [][]string{{s.Node, num(s.Boot)}})
 	}
+	if r := d.Recovered; r != nil {
+		p.table("Recovered from journals", []string{"<node", "boot", "final"}, [][]string{{r.Node, num(r.Boot), strconv.FormatBool(r.Final)}})
+	}
 	var rows [][]string
 	for _, s := range d.Slices {
 		rows = append(rows, []string{num(s.Log), num(s.Attachment), num(s.First), num(s.End()), num(s.Count), num(s.Offset), num(s.Length),

@@ -94,6 +94,10 @@ type logJSON struct {
 	RetentionBytes      uint64     `json:"retention_bytes"`       // 0: no limit
 	Holds               []holdJSON `json:"holds"`
 	Expired             time.Time  `json:"expired,omitzero"` // when retention last trimmed the log
+
+	Durability  string  `json:"durability"`
+	Fallback    bool    `json:"fallback"`          // it has durability journal, and is acknowledged from the bucket for now
+	UploadedLSN wpd.LSN `json:"uploaded_tail_lsn"` // the entries from here on rest on journals alone
 }
 
 type holdJSON struct {
@@ -115,6 +119,7 @@ func makeLogJSON(info wpd.LogInfo) logJSON {
 		EntryBytesMax: entryBytesMax(info), ConfigVersion: info.ConfigVersion, Generation: info.Generation, Created: info.Created.UTC(),
 		Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []holdJSON{}, Expired: info.Expired.UTC(),
+		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
 	}
 	for _, h := range info.Holds {
 		j.Holds = append(j.Holds, holdJSON{h.Name, h.From})

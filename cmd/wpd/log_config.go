@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -18,6 +19,7 @@ type logConfigFlags struct {
 	zone           string
 	retentionAge   cmdline.Duration
 	retentionBytes cmdline.ByteSize
+	durability     durabilityFlag
 }
 
 func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
@@ -28,12 +30,14 @@ func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 	flags.StringVar(&f.zone, "zone", "", "preferred zone of the log's writer (\"\": any)")
 	flags.Var(&f.retentionAge, "retention-age", "trim entries older than this, for example 12h, 7d or 2w (0: no limit)")
 	flags.Var(&f.retentionBytes, "retention-bytes", "trim the oldest entries beyond this stored size, for example 10GiB (0: no limit)")
+	flags.Var(&f.durability, "durability", "acknowledge appends from the bucket, or sooner from the nodes' journals: bucket or journal")
+	_ = cmd.RegisterFlagCompletionFunc("durability", cobra.FixedCompletions([]string{"bucket", "journal"}, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 	return f
 }
 
 // given says whether any of the flags was.
 func (f *logConfigFlags) given(cmd *cobra.Command) bool {
-	return slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "retention-age", "retention-bytes"}, cmd.Flags().Changed)
+	return slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "retention-age", "retention-bytes", "durability"}, cmd.Flags().Changed)
 }
 
 // check refuses what no log can have.
@@ -61,4 +65,19 @@ func (f *logConfigFlags) apply(cmd *cobra.Command, c *wpd.LogConfig) {
 	if cmd.Flags().Changed("retention-bytes") {
 		c.RetentionBytes = uint64(f.retentionBytes)
 	}
+	if cmd.Flags().Changed("durability") {
+		c.Durability = f.durability.Durability
+	}
+}
+
+// durabilityFlag is a pflag.Value.
+type durabilityFlag struct{ wpd.Durability }
+
+func (*durabilityFlag) Type() string { return "word" }
+
+func (f *durabilityFlag) Set(name string) (err error) {
+	if f.Durability, err = wpd.ParseDurability(name); err != nil {
+		return errors.New("want bucket or journal")
+	}
+	return nil
 }

@@ -19,6 +19,7 @@ func newLogCreateCommand() *cobra.Command {
 unless --if-not-exists is given. Without a retention limit the log keeps every entry.
 -o json prints the log.`,
 		Example: `  wpd log create orders
+  wpd log create commits --durability journal
   wpd log create photos --entry-bytes-max 8MiB -o json
   wpd log create clicks --dedicated --retention-age 7d --retention-bytes 10GiB`,
 	}
@@ -73,12 +74,13 @@ keep the limits they were opened with. A retention limit takes effect with the n
 garbage collection cycle, and 0 removes it. -o json prints the changed log.`,
 		Example: `  wpd log set orders --entry-bytes-max 4MiB
   wpd log set orders --dedicated=false
+  wpd log set orders --durability journal
   wpd log set orders --retention-age 30d --retention-bytes 0`,
 	}
 	flags := addLogConfigFlags(cmd)
 	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		if !flags.given(cmd) {
-			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated, --zone, --retention-age or --retention-bytes")
+			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated, --zone, --durability, --retention-age or --retention-bytes")
 		}
 		if err := flags.check(); err != nil {
 			return err

@@ -74,6 +74,9 @@ func offlineLogInfo(l *offline.Log) wpd.LogInfo {
 			Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
 			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
 		}
+		if m.Config.Journal {
+			info.Config.Durability = wpd.DurabilityJournal
+		}
 		for _, h := range m.Holds {
 			info.Holds = append(info.Holds, wpd.Hold(h))
 		}

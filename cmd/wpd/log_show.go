@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -141,7 +142,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"exclusive", map[bool]string{false: "no", true: "yes"}[info.Exclusive]},
 		{"created", momentText(info.Created)},
 	}
-	if err := output.Fields(w, ink, append(fields, retentionFields(info)...)); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -152,6 +153,19 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		return err
 	}
 	return output.Table(w, ink, []output.Column{{Title: "chain"}, {Title: "attachment"}, {Title: "from"}, {Title: "to"}}, rows)
+}
+
+// durabilityFields are the lines of wpd log show about what acknowledgements rest on.
+func durabilityFields(info wpd.LogInfo) [][2]string {
+	durability := info.Config.Durability.String()
+	if info.Fallback {
+		durability += ", but acknowledged from the bucket for now; wpd status at its writer says why"
+	}
+	fields := [][2]string{{"durability", durability}}
+	if info.Config.Durability == wpd.DurabilityJournal || info.NotUploaded > 0 {
+		fields = append(fields, [2]string{"tails", fmt.Sprintf("%d acknowledged, %d in the bucket", info.Tail, info.Tail-wpd.LSN(info.NotUploaded))})
+	}
+	return fields
 }
 
 // retentionFields are the lines of wpd log show about retention limits and holds.

@@ -46,6 +46,7 @@ type nodeStatus struct {
 	Chain       uint64         `json:"chain_epoch"` // 0: none is open
 	Logs        uint64         `json:"logs"`
 	Scrub       *scrubStatus   `json:"scrub,omitempty"`
+	Journal     *journalStatus `json:"journal,omitempty"`
 	Totals      statusTotals   `json:"since_start"`
 	Rates       rates          `json:"now"`
 	Cost        *requestCost   `json:"cost,omitempty"`
@@ -139,6 +140,7 @@ func statusOf(s *adminv1.GetStatusResponse, r rates) *nodeStatus {
 		Started: time.UnixMicro(s.GetStartedMicros()).UTC(), UptimeS: output.Round(float64(s.GetNowMicros()-s.GetStartedMicros()) / 1e6),
 		Bucket: s.GetBucket(), DataDir: s.GetDataDir(), Listeners: []listenerJSON{}, Boot: s.GetBoot(), Incarnation: s.GetIncarnation(),
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub()), Rates: r,
+		Journal: journalOf(s.GetJournals()),
 	}
 	switch {
 	case n.Failure != "":
@@ -200,6 +202,11 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	line("now", "%s entries/s, %s MB/s, %s creates/s%s; %s in flight", output.Count(int64(r.EntriesPerS+0.5)), output.Digits(r.MBPerS), output.Digits(r.CreatesPerS), ack, output.Size(int64(r.InFlight)))
 	line("", "%s of writers, %s of readers, read %s MB/s", output.Plural(int(r.Appenders), "stream"), output.Plural(int(r.Readers), "stream"), output.Digits(r.ReadMBPerS))
+	title := "journal"
+	for _, l := range s.Journal.lines(ink) {
+		line(title, "%s", l)
+		title = ""
+	}
 	if s.Cost != nil {
 		line("cost", "%s", s.Cost.text(ink))
 	}

@@ -89,3 +89,10 @@ func (a *Admin) UpgradeCluster(ctx context.Context) (from, level uint64, err err
 	r, err := askCluster(ctx, a, harmless, &adminv1.UpgradeClusterRequest{}, adminv1.ClusterServiceClient.UpgradeCluster)
 	return r.GetFromLevel(), r.GetLevel(), err
 }
+
+// AcceptJournalLoss lets a chain be sealed although too few of its journals answer, and returns
+// the ranges that readers now find lost. Errors: ErrNotFound, ErrInvalid.
+func (a *Admin) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error) {
+	r, err := askCluster(ctx, a, harmless, &adminv1.AcceptJournalLossRequest{ChainEpoch: chain}, adminv1.ClusterServiceClient.AcceptJournalLoss)
+	return r.GetLost(), err
+}

@@ -121,6 +121,20 @@ func (c *clusterService) UpgradeCluster(ctx context.Context, _ *adminv1.UpgradeC
 	return &adminv1.UpgradeClusterResponse{FromLevel: from, Level: level}, err
 }
 
+// journalLoss is an optional part of a Cluster.
+type journalLoss interface {
+	AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error)
+}
+
+func (c *clusterService) AcceptJournalLoss(ctx context.Context, r *adminv1.AcceptJournalLossRequest) (*adminv1.AcceptJournalLossResponse, error) {
+	j, ok := c.cluster.(journalLoss)
+	if !ok {
+		return c.UnimplementedClusterServiceServer.AcceptJournalLoss(ctx, r)
+	}
+	lost, err := j.AcceptJournalLoss(ctx, r.GetChainEpoch())
+	return &adminv1.AcceptJournalLossResponse{Lost: lost}, err
+}
+
 // named refuses what is left empty; fields are names and values in turn.
 func named(fields ...string) error {
 	for i := 0; i < len(fields); i += 2 {

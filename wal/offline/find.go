@@ -129,10 +129,11 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		if x.Incarnation == 0 {
 			x.Incarnation, x.Time = h.Incarnation, h.Time
 		}
-		if h.Incarnation > x.Highest {
+		byWriter := o.Directory.Recovered == nil
+		if byWriter && h.Incarnation > x.Highest {
 			x.Highest, x.Applied = h.Incarnation, 0
 		}
-		if h.Incarnation == x.Highest {
+		if byWriter && h.Incarnation == x.Highest {
 			x.Applied = max(x.Applied, h.Applied)
 		}
 		if !o.Beyond && o.Kind == fragment.KindFragment {

@@ -84,8 +84,9 @@ type GetStatusResponse struct {
 	Stats    *Stats `protobuf:"bytes,18,opt,name=stats,proto3" json:"stats,omitempty"`
 	// Why the node takes no appends for now, though it will again; empty: it
 	// takes them.
-	Refusal       string `protobuf:"bytes,19,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	Scrub         *Scrub `protobuf:"bytes,20,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Refusal       string    `protobuf:"bytes,19,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Scrub         *Scrub    `protobuf:"bytes,20,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Journals      *Journals `protobuf:"bytes,40,opt,name=journals,proto3" json:"journals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +261,200 @@ func (x *GetStatusResponse) GetScrub() *Scrub {
 	return nil
 }
 
+func (x *GetStatusResponse) GetJournals() *Journals {
+	if x != nil {
+		return x.Journals
+	}
+	return nil
+}
+
+// Journals tells about a node's journals, and the logs that it acknowledges from journals.
+type Journals struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Logs that the node writes and acknowledges from journals.
+	Logs uint64 `protobuf:"varint,1,opt,name=logs,proto3" json:"logs,omitempty"`
+	// Logs with that durability that it acknowledges from the bucket for now, and why.
+	FallbackLogs   uint64 `protobuf:"varint,2,opt,name=fallback_logs,json=fallbackLogs,proto3" json:"fallback_logs,omitempty"`
+	FallbackReason string `protobuf:"bytes,3,opt,name=fallback_reason,json=fallbackReason,proto3" json:"fallback_reason,omitempty"`
+	// Its journal files, of its own chains and of other nodes'.
+	Files     uint64 `protobuf:"varint,4,opt,name=files,proto3" json:"files,omitempty"`
+	FileBytes uint64 `protobuf:"varint,5,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"`
+	// Moving average of the time to write and sync.
+	FsyncMicros uint64 `protobuf:"varint,6,opt,name=fsync_micros,json=fsyncMicros,proto3" json:"fsync_micros,omitempty"`
+	// Records of its own chains that are not in the bucket, and the age of the oldest.
+	NotUploadedBytes uint64 `protobuf:"varint,7,opt,name=not_uploaded_bytes,json=notUploadedBytes,proto3" json:"not_uploaded_bytes,omitempty"`
+	OldestMicros     uint64 `protobuf:"varint,8,opt,name=oldest_micros,json=oldestMicros,proto3" json:"oldest_micros,omitempty"`
+	// Members of its chains that take no records, each with the reason.
+	Failing []string `protobuf:"bytes,9,rep,name=failing,proto3" json:"failing,omitempty"`
+	// The cluster's journal chains that are being sealed.
+	Sealing       []*SealingChain `protobuf:"bytes,10,rep,name=sealing,proto3" json:"sealing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Journals) Reset() {
+	*x = Journals{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Journals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Journals) ProtoMessage() {}
+
+func (x *Journals) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Journals.ProtoReflect.Descriptor instead.
+func (*Journals) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Journals) GetLogs() uint64 {
+	if x != nil {
+		return x.Logs
+	}
+	return 0
+}
+
+func (x *Journals) GetFallbackLogs() uint64 {
+	if x != nil {
+		return x.FallbackLogs
+	}
+	return 0
+}
+
+func (x *Journals) GetFallbackReason() string {
+	if x != nil {
+		return x.FallbackReason
+	}
+	return ""
+}
+
+func (x *Journals) GetFiles() uint64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *Journals) GetFileBytes() uint64 {
+	if x != nil {
+		return x.FileBytes
+	}
+	return 0
+}
+
+func (x *Journals) GetFsyncMicros() uint64 {
+	if x != nil {
+		return x.FsyncMicros
+	}
+	return 0
+}
+
+func (x *Journals) GetNotUploadedBytes() uint64 {
+	if x != nil {
+		return x.NotUploadedBytes
+	}
+	return 0
+}
+
+func (x *Journals) GetOldestMicros() uint64 {
+	if x != nil {
+		return x.OldestMicros
+	}
+	return 0
+}
+
+func (x *Journals) GetFailing() []string {
+	if x != nil {
+		return x.Failing
+	}
+	return nil
+}
+
+func (x *Journals) GetSealing() []*SealingChain {
+	if x != nil {
+		return x.Sealing
+	}
+	return nil
+}
+
+// SealingChain is a journal chain whose logs wait for its seal.
+type SealingChain struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	ChainEpoch uint64                 `protobuf:"varint,1,opt,name=chain_epoch,json=chainEpoch,proto3" json:"chain_epoch,omitempty"`
+	// Identities of the nodes that keep its journals.
+	Members []string `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
+	// Why it cannot be sealed, if the node that answers is its sealer.
+	Problem       string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SealingChain) Reset() {
+	*x = SealingChain{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SealingChain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SealingChain) ProtoMessage() {}
+
+func (x *SealingChain) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SealingChain.ProtoReflect.Descriptor instead.
+func (*SealingChain) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SealingChain) GetChainEpoch() uint64 {
+	if x != nil {
+		return x.ChainEpoch
+	}
+	return 0
+}
+
+func (x *SealingChain) GetMembers() []string {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *SealingChain) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 // Scrub is how far the node is with reading what it holds against the bucket,
 // and what it knows to be wrong.
 type Scrub struct {
@@ -290,7 +485,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -302,7 +497,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -315,7 +510,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Scrub) GetOff() bool {
@@ -414,7 +609,7 @@ type ScrubProblem struct {
 
 func (x *ScrubProblem) Reset() {
 	*x = ScrubProblem{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +621,7 @@ func (x *ScrubProblem) String() string {
 func (*ScrubProblem) ProtoMessage() {}
 
 func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +634,7 @@ func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubProblem.ProtoReflect.Descriptor instead.
 func (*ScrubProblem) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ScrubProblem) GetKind() string {
@@ -517,7 +712,7 @@ type Listener struct {
 
 func (x *Listener) Reset() {
 	*x = Listener{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -529,7 +724,7 @@ func (x *Listener) String() string {
 func (*Listener) ProtoMessage() {}
 
 func (x *Listener) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -542,7 +737,7 @@ func (x *Listener) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listener.ProtoReflect.Descriptor instead.
 func (*Listener) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Listener) GetName() string {
@@ -595,7 +790,7 @@ type Stats struct {
 
 func (x *Stats) Reset() {
 	*x = Stats{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -607,7 +802,7 @@ func (x *Stats) String() string {
 func (*Stats) ProtoMessage() {}
 
 func (x *Stats) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -620,7 +815,7 @@ func (x *Stats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stats.ProtoReflect.Descriptor instead.
 func (*Stats) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Stats) GetNowMicros() int64 {
@@ -784,7 +979,7 @@ type RequestCounts struct {
 
 func (x *RequestCounts) Reset() {
 	*x = RequestCounts{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -796,7 +991,7 @@ func (x *RequestCounts) String() string {
 func (*RequestCounts) ProtoMessage() {}
 
 func (x *RequestCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -809,7 +1004,7 @@ func (x *RequestCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCounts.ProtoReflect.Descriptor instead.
 func (*RequestCounts) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RequestCounts) GetCreate() uint64 {
@@ -850,7 +1045,7 @@ type WatchStatsRequest struct {
 
 func (x *WatchStatsRequest) Reset() {
 	*x = WatchStatsRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +1057,7 @@ func (x *WatchStatsRequest) String() string {
 func (*WatchStatsRequest) ProtoMessage() {}
 
 func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +1070,7 @@ func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsRequest.ProtoReflect.Descriptor instead.
 func (*WatchStatsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WatchStatsRequest) GetIntervalMicros() uint64 {
@@ -894,7 +1089,7 @@ type WatchStatsResponse struct {
 
 func (x *WatchStatsResponse) Reset() {
 	*x = WatchStatsResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1101,7 @@ func (x *WatchStatsResponse) String() string {
 func (*WatchStatsResponse) ProtoMessage() {}
 
 func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1114,7 @@ func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsResponse.ProtoReflect.Descriptor instead.
 func (*WatchStatsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchStatsResponse) GetStats() *Stats {
@@ -937,7 +1132,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -949,7 +1144,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -962,7 +1157,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 type GetConfigResponse struct {
@@ -974,7 +1169,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1181,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1194,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -1022,7 +1217,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1229,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1242,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Setting) GetKey() string {
@@ -1081,7 +1276,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1288,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1301,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -1126,7 +1321,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1333,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1346,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -1171,7 +1366,7 @@ type ReadObjectRequest struct {
 
 func (x *ReadObjectRequest) Reset() {
 	*x = ReadObjectRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1378,7 @@ func (x *ReadObjectRequest) String() string {
 func (*ReadObjectRequest) ProtoMessage() {}
 
 func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1391,7 @@ func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectRequest.ProtoReflect.Descriptor instead.
 func (*ReadObjectRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadObjectRequest) GetKey() string {
@@ -1218,7 +1413,7 @@ type ReadObjectResponse struct {
 
 func (x *ReadObjectResponse) Reset() {
 	*x = ReadObjectResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1425,7 @@ func (x *ReadObjectResponse) String() string {
 func (*ReadObjectResponse) ProtoMessage() {}
 
 func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1438,7 @@ func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectResponse.ProtoReflect.Descriptor instead.
 func (*ReadObjectResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadObjectResponse) GetSize() uint64 {
@@ -1268,7 +1463,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1280,7 +1475,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1293,7 +1488,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 type VerifyResponse struct {
@@ -1309,7 +1504,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1321,7 +1516,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1334,7 +1529,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *VerifyResponse) GetKind() isVerifyResponse_Kind {
@@ -1389,7 +1584,7 @@ type VerifyProgress struct {
 
 func (x *VerifyProgress) Reset() {
 	*x = VerifyProgress{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1596,7 @@ func (x *VerifyProgress) String() string {
 func (*VerifyProgress) ProtoMessage() {}
 
 func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1609,7 @@ func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyProgress.ProtoReflect.Descriptor instead.
 func (*VerifyProgress) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *VerifyProgress) GetObjects() uint64 {
@@ -1445,7 +1640,7 @@ type MeasureRawRequest struct {
 
 func (x *MeasureRawRequest) Reset() {
 	*x = MeasureRawRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1652,7 @@ func (x *MeasureRawRequest) String() string {
 func (*MeasureRawRequest) ProtoMessage() {}
 
 func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1665,7 @@ func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRawRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MeasureRawRequest) GetObjectBytes() uint32 {
@@ -1510,7 +1705,7 @@ type MeasureRawResponse struct {
 
 func (x *MeasureRawResponse) Reset() {
 	*x = MeasureRawResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1522,7 +1717,7 @@ func (x *MeasureRawResponse) String() string {
 func (*MeasureRawResponse) ProtoMessage() {}
 
 func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1535,7 +1730,7 @@ func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawResponse.ProtoReflect.Descriptor instead.
 func (*MeasureRawResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MeasureRawResponse) GetElapsedMicros() uint64 {
@@ -1571,7 +1766,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\"\x12\n" +
-	"\x10GetStatusRequest\"\xf8\x04\n" +
+	"\x10GetStatusRequest\"\xac\x05\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -1597,7 +1792,26 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x04logs\x18\x11 \x01(\x04R\x04logs\x12)\n" +
 	"\x05stats\x18\x12 \x01(\v2\x13.wpd.admin.v1.StatsR\x05stats\x12\x18\n" +
 	"\arefusal\x18\x13 \x01(\tR\arefusal\x12)\n" +
-	"\x05scrub\x18\x14 \x01(\v2\x13.wpd.admin.v1.ScrubR\x05scrub\"\xbf\x02\n" +
+	"\x05scrub\x18\x14 \x01(\v2\x13.wpd.admin.v1.ScrubR\x05scrub\x122\n" +
+	"\bjournals\x18( \x01(\v2\x16.wpd.admin.v1.JournalsR\bjournals\"\xe7\x02\n" +
+	"\bJournals\x12\x12\n" +
+	"\x04logs\x18\x01 \x01(\x04R\x04logs\x12#\n" +
+	"\rfallback_logs\x18\x02 \x01(\x04R\ffallbackLogs\x12'\n" +
+	"\x0ffallback_reason\x18\x03 \x01(\tR\x0efallbackReason\x12\x14\n" +
+	"\x05files\x18\x04 \x01(\x04R\x05files\x12\x1d\n" +
+	"\n" +
+	"file_bytes\x18\x05 \x01(\x04R\tfileBytes\x12!\n" +
+	"\ffsync_micros\x18\x06 \x01(\x04R\vfsyncMicros\x12,\n" +
+	"\x12not_uploaded_bytes\x18\a \x01(\x04R\x10notUploadedBytes\x12#\n" +
+	"\roldest_micros\x18\b \x01(\x04R\foldestMicros\x12\x18\n" +
+	"\afailing\x18\t \x03(\tR\afailing\x124\n" +
+	"\asealing\x18\n" +
+	" \x03(\v2\x1a.wpd.admin.v1.SealingChainR\asealing\"c\n" +
+	"\fSealingChain\x12\x1f\n" +
+	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
+	"chainEpoch\x12\x18\n" +
+	"\amembers\x18\x02 \x03(\tR\amembers\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\"\xbf\x02\n" +
 	"\x05Scrub\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\x12\x16\n" +
 	"\x06passes\x18\x02 \x01(\x04R\x06passes\x12!\n" +
@@ -1719,58 +1933,62 @@ func file_wpd_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_admin_proto_rawDescData
 }
 
-var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),    // 0: wpd.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),   // 1: wpd.admin.v1.GetStatusResponse
-	(*Scrub)(nil),               // 2: wpd.admin.v1.Scrub
-	(*ScrubProblem)(nil),        // 3: wpd.admin.v1.ScrubProblem
-	(*Listener)(nil),            // 4: wpd.admin.v1.Listener
-	(*Stats)(nil),               // 5: wpd.admin.v1.Stats
-	(*RequestCounts)(nil),       // 6: wpd.admin.v1.RequestCounts
-	(*WatchStatsRequest)(nil),   // 7: wpd.admin.v1.WatchStatsRequest
-	(*WatchStatsResponse)(nil),  // 8: wpd.admin.v1.WatchStatsResponse
-	(*GetConfigRequest)(nil),    // 9: wpd.admin.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),   // 10: wpd.admin.v1.GetConfigResponse
-	(*Setting)(nil),             // 11: wpd.admin.v1.Setting
-	(*SetLogLevelRequest)(nil),  // 12: wpd.admin.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil), // 13: wpd.admin.v1.SetLogLevelResponse
-	(*ReadObjectRequest)(nil),   // 14: wpd.admin.v1.ReadObjectRequest
-	(*ReadObjectResponse)(nil),  // 15: wpd.admin.v1.ReadObjectResponse
-	(*VerifyRequest)(nil),       // 16: wpd.admin.v1.VerifyRequest
-	(*VerifyResponse)(nil),      // 17: wpd.admin.v1.VerifyResponse
-	(*VerifyProgress)(nil),      // 18: wpd.admin.v1.VerifyProgress
-	(*MeasureRawRequest)(nil),   // 19: wpd.admin.v1.MeasureRawRequest
-	(*MeasureRawResponse)(nil),  // 20: wpd.admin.v1.MeasureRawResponse
+	(*Journals)(nil),            // 2: wpd.admin.v1.Journals
+	(*SealingChain)(nil),        // 3: wpd.admin.v1.SealingChain
+	(*Scrub)(nil),               // 4: wpd.admin.v1.Scrub
+	(*ScrubProblem)(nil),        // 5: wpd.admin.v1.ScrubProblem
+	(*Listener)(nil),            // 6: wpd.admin.v1.Listener
+	(*Stats)(nil),               // 7: wpd.admin.v1.Stats
+	(*RequestCounts)(nil),       // 8: wpd.admin.v1.RequestCounts
+	(*WatchStatsRequest)(nil),   // 9: wpd.admin.v1.WatchStatsRequest
+	(*WatchStatsResponse)(nil),  // 10: wpd.admin.v1.WatchStatsResponse
+	(*GetConfigRequest)(nil),    // 11: wpd.admin.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),   // 12: wpd.admin.v1.GetConfigResponse
+	(*Setting)(nil),             // 13: wpd.admin.v1.Setting
+	(*SetLogLevelRequest)(nil),  // 14: wpd.admin.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil), // 15: wpd.admin.v1.SetLogLevelResponse
+	(*ReadObjectRequest)(nil),   // 16: wpd.admin.v1.ReadObjectRequest
+	(*ReadObjectResponse)(nil),  // 17: wpd.admin.v1.ReadObjectResponse
+	(*VerifyRequest)(nil),       // 18: wpd.admin.v1.VerifyRequest
+	(*VerifyResponse)(nil),      // 19: wpd.admin.v1.VerifyResponse
+	(*VerifyProgress)(nil),      // 20: wpd.admin.v1.VerifyProgress
+	(*MeasureRawRequest)(nil),   // 21: wpd.admin.v1.MeasureRawRequest
+	(*MeasureRawResponse)(nil),  // 22: wpd.admin.v1.MeasureRawResponse
 }
 var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
-	4,  // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
-	5,  // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
-	2,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
-	3,  // 3: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	6,  // 4: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
-	5,  // 5: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	11, // 6: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	18, // 7: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 8: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	7,  // 9: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	9,  // 10: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	12, // 11: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	14, // 12: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	16, // 13: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	19, // 14: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 15: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	8,  // 16: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	10, // 17: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	13, // 18: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	15, // 19: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	17, // 20: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	20, // 21: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	15, // [15:22] is the sub-list for method output_type
-	8,  // [8:15] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	6,  // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
+	7,  // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
+	4,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
+	2,  // 3: wpd.admin.v1.GetStatusResponse.journals:type_name -> wpd.admin.v1.Journals
+	3,  // 4: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
+	5,  // 5: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
+	8,  // 6: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	7,  // 7: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	13, // 8: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	20, // 9: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 10: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	9,  // 11: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	11, // 12: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	14, // 13: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	16, // 14: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	18, // 15: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	21, // 16: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 17: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	10, // 18: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	12, // 19: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	15, // 20: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	17, // 21: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	19, // 22: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	22, // 23: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	17, // [17:24] is the sub-list for method output_type
+	10, // [10:17] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }
@@ -1778,7 +1996,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 	if File_wpd_admin_v1_admin_proto != nil {
 		return
 	}
-	file_wpd_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{
+	file_wpd_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{
 		(*VerifyResponse_Progress)(nil),
 		(*VerifyResponse_Report)(nil),
 	}
@@ -1788,7 +2006,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_admin_proto_rawDesc), len(file_wpd_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

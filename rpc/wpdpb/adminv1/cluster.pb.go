@@ -1089,6 +1089,163 @@ func (x *UpgradeClusterResponse) GetLevel() uint64 {
 	return 0
 }
 
+type AcceptJournalLossRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ChainEpoch    uint64                 `protobuf:"varint,1,opt,name=chain_epoch,json=chainEpoch,proto3" json:"chain_epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptJournalLossRequest) Reset() {
+	*x = AcceptJournalLossRequest{}
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptJournalLossRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptJournalLossRequest) ProtoMessage() {}
+
+func (x *AcceptJournalLossRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptJournalLossRequest.ProtoReflect.Descriptor instead.
+func (*AcceptJournalLossRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *AcceptJournalLossRequest) GetChainEpoch() uint64 {
+	if x != nil {
+		return x.ChainEpoch
+	}
+	return 0
+}
+
+type AcceptJournalLossResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lost          []*LostRange           `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptJournalLossResponse) Reset() {
+	*x = AcceptJournalLossResponse{}
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptJournalLossResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptJournalLossResponse) ProtoMessage() {}
+
+func (x *AcceptJournalLossResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptJournalLossResponse.ProtoReflect.Descriptor instead.
+func (*AcceptJournalLossResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *AcceptJournalLossResponse) GetLost() []*LostRange {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+// LostRange is the LSNs [from_lsn, to_lsn) of a log, for which readers get data loss.
+type LostRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LogName       string                 `protobuf:"bytes,1,opt,name=log_name,json=logName,proto3" json:"log_name,omitempty"`
+	LogId         uint64                 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	FromLsn       uint64                 `protobuf:"varint,3,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	ToLsn         uint64                 `protobuf:"varint,4,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostRange) Reset() {
+	*x = LostRange{}
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostRange) ProtoMessage() {}
+
+func (x *LostRange) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
+func (*LostRange) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *LostRange) GetLogName() string {
+	if x != nil {
+		return x.LogName
+	}
+	return ""
+}
+
+func (x *LostRange) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *LostRange) GetFromLsn() uint64 {
+	if x != nil {
+		return x.FromLsn
+	}
+	return 0
+}
+
+func (x *LostRange) GetToLsn() uint64 {
+	if x != nil {
+		return x.ToLsn
+	}
+	return 0
+}
+
 var File_wpd_admin_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
@@ -1169,7 +1326,17 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\x16UpgradeClusterResponse\x12\x1d\n" +
 	"\n" +
 	"from_level\x18\x01 \x01(\x04R\tfromLevel\x12\x14\n" +
-	"\x05level\x18\x02 \x01(\x04R\x05level2\xf6\x05\n" +
+	"\x05level\x18\x02 \x01(\x04R\x05level\";\n" +
+	"\x18AcceptJournalLossRequest\x12\x1f\n" +
+	"\vchain_epoch\x18\x01 \x01(\x04R\n" +
+	"chainEpoch\"H\n" +
+	"\x19AcceptJournalLossResponse\x12+\n" +
+	"\x04lost\x18\x01 \x03(\v2\x17.wpd.admin.v1.LostRangeR\x04lost\"o\n" +
+	"\tLostRange\x12\x19\n" +
+	"\blog_name\x18\x01 \x01(\tR\alogName\x12\x15\n" +
+	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12\x19\n" +
+	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn2\xdc\x06\n" +
 	"\x0eClusterService\x12O\n" +
 	"\n" +
 	"GetCluster\x12\x1f.wpd.admin.v1.GetClusterRequest\x1a .wpd.admin.v1.GetClusterResponse\x12L\n" +
@@ -1181,7 +1348,8 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"RemoveNode\x12\x1f.wpd.admin.v1.RemoveNodeRequest\x1a .wpd.admin.v1.RemoveNodeResponse\x12[\n" +
 	"\x0eTransferLeader\x12#.wpd.admin.v1.TransferLeaderRequest\x1a$.wpd.admin.v1.TransferLeaderResponse\x12W\n" +
 	"\fSaveSnapshot\x12!.wpd.admin.v1.SaveSnapshotRequest\x1a\".wpd.admin.v1.SaveSnapshotResponse0\x01\x12[\n" +
-	"\x0eUpgradeCluster\x12#.wpd.admin.v1.UpgradeClusterRequest\x1a$.wpd.admin.v1.UpgradeClusterResponseB1Z/github.com/wpd-io/wpd/rpc/wpdpb/adminv1;adminv1b\x06proto3"
+	"\x0eUpgradeCluster\x12#.wpd.admin.v1.UpgradeClusterRequest\x1a$.wpd.admin.v1.UpgradeClusterResponse\x12d\n" +
+	"\x11AcceptJournalLoss\x12&.wpd.admin.v1.AcceptJournalLossRequest\x1a'.wpd.admin.v1.AcceptJournalLossResponseB1Z/github.com/wpd-io/wpd/rpc/wpdpb/adminv1;adminv1b\x06proto3"
 
 var (
 	file_wpd_admin_v1_cluster_proto_rawDescOnce sync.Once
@@ -1195,53 +1363,59 @@ func file_wpd_admin_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_cluster_proto_rawDescData
 }
 
-var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_wpd_admin_v1_cluster_proto_goTypes = []any{
-	(*GetClusterRequest)(nil),      // 0: wpd.admin.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),     // 1: wpd.admin.v1.GetClusterResponse
-	(*ListNodesRequest)(nil),       // 2: wpd.admin.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),      // 3: wpd.admin.v1.ListNodesResponse
-	(*Node)(nil),                   // 4: wpd.admin.v1.Node
-	(*MoveLogRequest)(nil),         // 5: wpd.admin.v1.MoveLogRequest
-	(*MoveLogResponse)(nil),        // 6: wpd.admin.v1.MoveLogResponse
-	(*DrainNodeRequest)(nil),       // 7: wpd.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),      // 8: wpd.admin.v1.DrainNodeResponse
-	(*FillNodeRequest)(nil),        // 9: wpd.admin.v1.FillNodeRequest
-	(*FillNodeResponse)(nil),       // 10: wpd.admin.v1.FillNodeResponse
-	(*RemoveNodeRequest)(nil),      // 11: wpd.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),     // 12: wpd.admin.v1.RemoveNodeResponse
-	(*TransferLeaderRequest)(nil),  // 13: wpd.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil), // 14: wpd.admin.v1.TransferLeaderResponse
-	(*SaveSnapshotRequest)(nil),    // 15: wpd.admin.v1.SaveSnapshotRequest
-	(*SaveSnapshotResponse)(nil),   // 16: wpd.admin.v1.SaveSnapshotResponse
-	(*UpgradeClusterRequest)(nil),  // 17: wpd.admin.v1.UpgradeClusterRequest
-	(*UpgradeClusterResponse)(nil), // 18: wpd.admin.v1.UpgradeClusterResponse
+	(*GetClusterRequest)(nil),         // 0: wpd.admin.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),        // 1: wpd.admin.v1.GetClusterResponse
+	(*ListNodesRequest)(nil),          // 2: wpd.admin.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),         // 3: wpd.admin.v1.ListNodesResponse
+	(*Node)(nil),                      // 4: wpd.admin.v1.Node
+	(*MoveLogRequest)(nil),            // 5: wpd.admin.v1.MoveLogRequest
+	(*MoveLogResponse)(nil),           // 6: wpd.admin.v1.MoveLogResponse
+	(*DrainNodeRequest)(nil),          // 7: wpd.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),         // 8: wpd.admin.v1.DrainNodeResponse
+	(*FillNodeRequest)(nil),           // 9: wpd.admin.v1.FillNodeRequest
+	(*FillNodeResponse)(nil),          // 10: wpd.admin.v1.FillNodeResponse
+	(*RemoveNodeRequest)(nil),         // 11: wpd.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),        // 12: wpd.admin.v1.RemoveNodeResponse
+	(*TransferLeaderRequest)(nil),     // 13: wpd.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),    // 14: wpd.admin.v1.TransferLeaderResponse
+	(*SaveSnapshotRequest)(nil),       // 15: wpd.admin.v1.SaveSnapshotRequest
+	(*SaveSnapshotResponse)(nil),      // 16: wpd.admin.v1.SaveSnapshotResponse
+	(*UpgradeClusterRequest)(nil),     // 17: wpd.admin.v1.UpgradeClusterRequest
+	(*UpgradeClusterResponse)(nil),    // 18: wpd.admin.v1.UpgradeClusterResponse
+	(*AcceptJournalLossRequest)(nil),  // 19: wpd.admin.v1.AcceptJournalLossRequest
+	(*AcceptJournalLossResponse)(nil), // 20: wpd.admin.v1.AcceptJournalLossResponse
+	(*LostRange)(nil),                 // 21: wpd.admin.v1.LostRange
 }
 var file_wpd_admin_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: wpd.admin.v1.ListNodesResponse.nodes:type_name -> wpd.admin.v1.Node
-	0,  // 1: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
-	2,  // 2: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
-	5,  // 3: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
-	7,  // 4: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
-	9,  // 5: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
-	11, // 6: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
-	13, // 7: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
-	15, // 8: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
-	17, // 9: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
-	1,  // 10: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
-	3,  // 11: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
-	6,  // 12: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
-	8,  // 13: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
-	10, // 14: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
-	12, // 15: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
-	14, // 16: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
-	16, // 17: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
-	18, // 18: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
-	10, // [10:19] is the sub-list for method output_type
-	1,  // [1:10] is the sub-list for method input_type
-	1,  // [1:1] is the sub-list for extension type_name
-	1,  // [1:1] is the sub-list for extension extendee
-	0,  // [0:1] is the sub-list for field type_name
+	21, // 1: wpd.admin.v1.AcceptJournalLossResponse.lost:type_name -> wpd.admin.v1.LostRange
+	0,  // 2: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
+	2,  // 3: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
+	5,  // 4: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
+	7,  // 5: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
+	9,  // 6: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
+	11, // 7: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
+	13, // 8: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
+	15, // 9: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
+	17, // 10: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
+	19, // 11: wpd.admin.v1.ClusterService.AcceptJournalLoss:input_type -> wpd.admin.v1.AcceptJournalLossRequest
+	1,  // 12: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
+	3,  // 13: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
+	6,  // 14: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
+	8,  // 15: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
+	10, // 16: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
+	12, // 17: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
+	14, // 18: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
+	16, // 19: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
+	18, // 20: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
+	20, // 21: wpd.admin.v1.ClusterService.AcceptJournalLoss:output_type -> wpd.admin.v1.AcceptJournalLossResponse
+	12, // [12:22] is the sub-list for method output_type
+	2,  // [2:12] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_cluster_proto_init() }
@@ -1255,7 +1429,7 @@ func file_wpd_admin_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_cluster_proto_rawDesc), len(file_wpd_admin_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

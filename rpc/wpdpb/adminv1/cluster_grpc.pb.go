@@ -23,15 +23,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	ClusterService_GetCluster_FullMethodName     = "/wpd.admin.v1.ClusterService/GetCluster"
-	ClusterService_ListNodes_FullMethodName      = "/wpd.admin.v1.ClusterService/ListNodes"
-	ClusterService_MoveLog_FullMethodName        = "/wpd.admin.v1.ClusterService/MoveLog"
-	ClusterService_DrainNode_FullMethodName      = "/wpd.admin.v1.ClusterService/DrainNode"
-	ClusterService_FillNode_FullMethodName       = "/wpd.admin.v1.ClusterService/FillNode"
-	ClusterService_RemoveNode_FullMethodName     = "/wpd.admin.v1.ClusterService/RemoveNode"
-	ClusterService_TransferLeader_FullMethodName = "/wpd.admin.v1.ClusterService/TransferLeader"
-	ClusterService_SaveSnapshot_FullMethodName   = "/wpd.admin.v1.ClusterService/SaveSnapshot"
-	ClusterService_UpgradeCluster_FullMethodName = "/wpd.admin.v1.ClusterService/UpgradeCluster"
+	ClusterService_GetCluster_FullMethodName        = "/wpd.admin.v1.ClusterService/GetCluster"
+	ClusterService_ListNodes_FullMethodName         = "/wpd.admin.v1.ClusterService/ListNodes"
+	ClusterService_MoveLog_FullMethodName           = "/wpd.admin.v1.ClusterService/MoveLog"
+	ClusterService_DrainNode_FullMethodName         = "/wpd.admin.v1.ClusterService/DrainNode"
+	ClusterService_FillNode_FullMethodName          = "/wpd.admin.v1.ClusterService/FillNode"
+	ClusterService_RemoveNode_FullMethodName        = "/wpd.admin.v1.ClusterService/RemoveNode"
+	ClusterService_TransferLeader_FullMethodName    = "/wpd.admin.v1.ClusterService/TransferLeader"
+	ClusterService_SaveSnapshot_FullMethodName      = "/wpd.admin.v1.ClusterService/SaveSnapshot"
+	ClusterService_UpgradeCluster_FullMethodName    = "/wpd.admin.v1.ClusterService/UpgradeCluster"
+	ClusterService_AcceptJournalLoss_FullMethodName = "/wpd.admin.v1.ClusterService/AcceptJournalLoss"
 )
 
 // ClusterServiceClient is the client API for ClusterService service.
@@ -59,6 +60,9 @@ type ClusterServiceClient interface {
 	// UpgradeCluster raises the feature level to the highest that every node
 	// knows.
 	UpgradeCluster(ctx context.Context, in *UpgradeClusterRequest, opts ...grpc.CallOption) (*UpgradeClusterResponse, error)
+	// AcceptJournalLoss lets a chain be sealed although too few of its journals
+	// answer, and returns once it is sealed.
+	AcceptJournalLoss(ctx context.Context, in *AcceptJournalLossRequest, opts ...grpc.CallOption) (*AcceptJournalLossResponse, error)
 }
 
 type clusterServiceClient struct {
@@ -177,6 +181,16 @@ func (c *clusterServiceClient) UpgradeCluster(ctx context.Context, in *UpgradeCl
 	return out, nil
 }
 
+func (c *clusterServiceClient) AcceptJournalLoss(ctx context.Context, in *AcceptJournalLossRequest, opts ...grpc.CallOption) (*AcceptJournalLossResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcceptJournalLossResponse)
+	err := c.cc.Invoke(ctx, ClusterService_AcceptJournalLoss_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServiceServer is the server API for ClusterService service.
 // All implementations must embed UnimplementedClusterServiceServer
 // for forward compatibility.
@@ -202,6 +216,9 @@ type ClusterServiceServer interface {
 	// UpgradeCluster raises the feature level to the highest that every node
 	// knows.
 	UpgradeCluster(context.Context, *UpgradeClusterRequest) (*UpgradeClusterResponse, error)
+	// AcceptJournalLoss lets a chain be sealed although too few of its journals
+	// answer, and returns once it is sealed.
+	AcceptJournalLoss(context.Context, *AcceptJournalLossRequest) (*AcceptJournalLossResponse, error)
 	mustEmbedUnimplementedClusterServiceServer()
 }
 
@@ -238,6 +255,9 @@ func (UnimplementedClusterServiceServer) SaveSnapshot(*SaveSnapshotRequest, grpc
 }
 func (UnimplementedClusterServiceServer) UpgradeCluster(context.Context, *UpgradeClusterRequest) (*UpgradeClusterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpgradeCluster not implemented")
+}
+func (UnimplementedClusterServiceServer) AcceptJournalLoss(context.Context, *AcceptJournalLossRequest) (*AcceptJournalLossResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcceptJournalLoss not implemented")
 }
 func (UnimplementedClusterServiceServer) mustEmbedUnimplementedClusterServiceServer() {}
 func (UnimplementedClusterServiceServer) testEmbeddedByValue()                        {}
@@ -408,6 +428,24 @@ func _ClusterService_UpgradeCluster_Handler(srv interface{}, ctx context.Context
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_AcceptJournalLoss_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcceptJournalLossRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).AcceptJournalLoss(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_AcceptJournalLoss_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).AcceptJournalLoss(ctx, req.(*AcceptJournalLossRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // ClusterService_ServiceDesc is the grpc.ServiceDesc for ClusterService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -442,6 +480,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "UpgradeCluster",
 			Handler:    _ClusterService_UpgradeCluster_Handler,
+		},
+		{
+			MethodName: "AcceptJournalLoss",
+			Handler:    _ClusterService_AcceptJournalLoss_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -1,0 +1,206 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// JournalLossError means that a recovery would give up entries that were acknowledged from
+// journals, because it has too few of those. Nothing was changed in the bucket.
+type JournalLossError struct {
+	Chains []string // for each chain, what is missing
+}
+
+func (e *JournalLossError) Error() string {
+	return "acknowledged entries may be in journals that this recovery does not have: " + strings.Join(e.Chains, "; ")
+}
+
+// oldJournals are the journals that a recovery has, by the identity of their node.
+type oldJournals map[string]*journal.Store
+
+// openOldJournals opens the journals in the data directory and in RecoverConfig.JournalDirs.
+func (r *Recovery) openOldJournals() error {
+	r.journals = oldJournals{}
+	for i, dir := range append([]string{filepath.Join(r.cfg.DataDir, journal.DirName)}, r.cfg.JournalDirs...) {
+		entries, err := os.ReadDir(dir)
+		if err != nil && (i > 0 || !errors.Is(err, fs.ErrNotExist)) {
+			return fmt.Errorf("read the journal directory: %w", err)
+		}
+		for _, e := range entries {
+			identity, err := url.PathUnescape(e.Name())
+			// Two copies of one node's journal must not count as two journals.
+			if err != nil || !e.IsDir() || fsm.CheckNodeName("identity", identity) != nil || r.journals[identity] != nil {
+				continue
+			}
+			store, err := journal.Open(journal.Options{Dir: filepath.Join(dir, e.Name()), Logger: r.cfg.Logger})
+			if err != nil {
+				return err
+			}
+			r.journals[identity] = store
+		}
+	}
+	return nil
+}
+
+func (o oldJournals) close() (err error) {
+	for _, store := range o {
+		err = errors.Join(err, store.Close())
+	}
+	return err
+}
+
+// journaled reports whether a chain acknowledged from journals, and the metadata lack its seal.
+func (r *Recovery) journaled(x *offline.FoundChain) bool {
+	if _, isCopy := r.view.(*backup.View); isCopy || x == nil {
+		return false // a backup copy ends where it was taken, like that of a bucket chain
+	}
+	if c, known := r.State().Chain(x.Epoch); known {
+		return c.Kind == fsm.KindJournal && c.State != fsm.ChainSealed
+	}
+	return x.Opening != nil && x.Opening.Type == fragment.OpeningJournal
+}
+
+// needsJournals reports whether a chain may have acknowledged entries that the bucket lacks.
+// A log takes no appends on a journal chain before the bucket has its attach record.
+func (r *Recovery) needsJournals(x *offline.FoundChain, f cluster.Found) bool {
+	return r.journaled(x) && !x.Sealed && len(r.exposed(x, f)) > 0
+}
+
+// exposed returns the stays on a chain that nothing shows to be over. A log leaves a chain
+// only after all of it is uploaded.
+func (r *Recovery) exposed(x *offline.FoundChain, f cluster.Found) []offline.FoundStay {
+	last := make(map[fragment.LogID]fragment.Attachment)
+	for _, c := range f.Chains {
+		for _, stay := range c.Stays {
+			last[stay.Log] = max(last[stay.Log], stay.Attachment)
+		}
+	}
+	s := r.State()
+	return slices.DeleteFunc(slices.Clone(x.Stays), func(stay offline.FoundStay) bool {
+		_, exists := s.Log(stay.Log)
+		return stay.Attachment < last[stay.Log] || ended(s, stay) || !exists && stay.Log <= s.HighestLog()
+	})
+}
+
+// membersOf returns a chain's members, and how many of them have a journal here. Without
+// metadata the members are not known, and three are assumed.
+func (r *Recovery) membersOf(e fragment.Epoch) (members []journal.Member, present int) {
+	size := 3
+	if c, known := r.State().Chain(e); known {
+		size = len(c.Journals)
+	}
+	for _, store := range r.journals {
+		if len(members) < size && slices.Contains(store.Epochs(), e) {
+			members = append(members, store)
+		}
+	}
+	for present = len(members); len(members) < size; {
+		members = append(members, journal.Absent(errors.New("its journal directory was not given")))
+	}
+	return members, present
+}
+
+// checkJournals fences the journals, and refuses to give up entries unless the caller accepts that.
+func (r *Recovery) checkJournals(ctx context.Context) error {
+	var short JournalLossError
+	for _, x := range r.found.Chains {
+		if r.cfg.AcceptJournalLoss || !r.needsJournals(x, r.found) {
+			continue
+		}
+		members, _ := r.membersOf(x.Epoch)
+		if _, err := journal.Recover(ctx, x.Epoch, members); err != nil {
+			short.Chains = append(short.Chains, err.Error())
+		}
+	}
+	if len(short.Chains) > 0 && ctx.Err() == nil {
+		return &short
+	}
+	return ctx.Err()
+}
+
+// withJournals completes the request to seal a chain that needs journals. A chain that was
+// opened after checkJournals may lack them too: the report then lists its logs as lost.
+func (r *Recovery) withJournals(ctx context.Context, q *segment.SealRequest, x *offline.FoundChain, f cluster.Found) error {
+	if !r.journaled(x) {
+		return nil
+	}
+	if r.needsJournals(x, f) {
+		members, _ := r.membersOf(x.Epoch)
+		held, _ := journal.Recover(ctx, x.Epoch, members) // held says whether it is intact
+		q.Tail = segment.TailOf(held)
+	}
+	// Also for a chain that has its seal already: every run must arrive at the same index.
+	exposed := r.exposed(x, f)
+	q.Attached = slices.DeleteFunc(q.Attached, func(k segment.Stay) bool {
+		is := func(stay offline.FoundStay) bool { return stay.Attachment == k.Attachment }
+		return slices.ContainsFunc(x.Stays, is) && !slices.ContainsFunc(exposed, is)
+	})
+	return ctx.Err()
+}
+
+// previewJournalLoss lists the logs on chains of which too few journal files are here. It
+// writes nothing, so it does not find a damaged journal.
+func (r *Recovery) previewJournalLoss() (lost []cluster.LostRange) {
+	for _, x := range r.found.Chains {
+		if !r.needsJournals(x, r.found) {
+			continue
+		}
+		if members, present := r.membersOf(x.Epoch); present < journal.Quorum(len(members)) {
+			for _, stay := range r.exposed(x, r.found) {
+				lost = append(lost, cluster.LostRange{ID: stay.Log, From: max(stay.End, stay.First)})
+			}
+		}
+	}
+	return lost
+}
+
+// skippedIn lists where the seal of a journal chain made logs skip LSNs.
+func skippedIn(s segment.Sealed) (lost []cluster.LostRange) {
+	for _, l := range s.Content.Logs {
+		if n := len(l.Rows); n > 0 && l.Rows[n-1].Lost {
+			lost = append(lost, cluster.LostRange{ID: l.Log, From: l.Rows[n-1].First})
+		}
+	}
+	return lost
+}
+
+// addLost adds ranges without an end to a report, unless it has them.
+func addLost(report *cluster.RecoveryReport, lost []cluster.LostRange) {
+	if report == nil || len(lost) == 0 {
+		return
+	}
+	names := make(map[fragment.LogID]string)
+	for _, l := range report.Logs {
+		names[l.ID] = l.Name
+	}
+	for _, l := range report.Lost {
+		if l.To == 0 {
+			delete(names, l.ID)
+		}
+	}
+	for _, l := range lost {
+		if l.Name = names[l.ID]; l.Name != "" {
+			report.Lost = append(report.Lost, l)
+			delete(names, l.ID)
+		}
+	}
+	slices.SortFunc(report.Lost, func(a, b cluster.LostRange) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From))
+	})
+}

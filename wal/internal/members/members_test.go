@@ -1,0 +1,52 @@
+package members
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestChoose(t *testing.T) {
+	// A node is its name and zone, in capitals if it is down.
+	for _, c := range []struct{ nodes, writer, want string }{
+		{"a1 b1 c1 d1", "c", "cda"},
+		{"a1 b1 c2 d2 e3", "a", "ace"},
+		{"a1 b1 c2 d2 E3", "a", "acb"},
+		{"a1 B2 c3", "a", "acb"},
+		{"a1 B2 C3", "a", "2 of 3 journals must work, and 1 do"},
+		{"a1 b2", "a", "journals need 3 nodes, the cluster has 2; a single node needs journal_copies 1"},
+	} {
+		var nodes []Node
+		for word := range strings.FieldsSeq(c.nodes) {
+			nodes = append(nodes, Node{Identity: strings.ToLower(word[:1]), Zone: word[1:], Up: word == strings.ToLower(word)})
+		}
+		chosen, err := Choose(nodes, c.writer, 3)
+		got := ""
+		for _, n := range chosen {
+			got += n.Identity
+		}
+		if err != nil {
+			got = err.Error()
+		}
+		require.Equal(t, c.want, got, c.nodes)
+	}
+}
+
+func TestFailuresBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f Failures
+		n := Node{Identity: "a", Boot: 1}
+		for _, pause := range []time.Duration{avoidMin, 2 * avoidMin, 4 * avoidMin} {
+			f.Add(n)
+			f.Add(n)
+			time.Sleep(pause - time.Second)
+			require.True(t, f.Recent(n))
+			require.False(t, f.Recent(Node{Identity: "a", Boot: 2}))
+			time.Sleep(time.Second)
+			require.False(t, f.Recent(n))
+		}
+	})
+}

@@ -1,0 +1,91 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// JournalStatus tells about the logs with api.DurabilityJournal that this node writes.
+type JournalStatus struct {
+	Logs     int    // acknowledged from journals
+	Fallback int    // acknowledged from the bucket for now
+	Reason   string // for the fallback
+	// Failing names each member that takes no records of one of this node's chains, and why.
+	Failing []string
+	// Blocked says why this node cannot seal some chains.
+	Blocked map[fragment.Epoch]error
+}
+
+// JournalStatus returns the current status. It looks at every attached log.
+func (s *Service) JournalStatus() (st JournalStatus) {
+	for _, c := range s.liveChains() {
+		if c.journal == nil {
+			continue
+		}
+		st.Logs += int(max(c.logs.Load(), 0))
+		for i, m := range c.journal.Status() {
+			if memberFailed(m) {
+				st.Failing = append(st.Failing, fmt.Sprintf("node %s, chain %d: %v", c.journal.members[i].Identity, uint64(c.epoch), memberProblem(m)))
+			}
+		}
+	}
+	if st.Fallback = s.fallbackLogs(); st.Fallback > 0 {
+		st.Reason = "they are about to move to a journal chain"
+		if _, err := s.chooseMembers(); err != nil {
+			st.Reason = err.Error()
+		}
+	}
+	s.journals.mu.Lock()
+	defer s.journals.mu.Unlock()
+	st.Blocked = maps.Clone(s.journals.blocked)
+	return st
+}
+
+func (s *Service) fallbackLogs() (n int) {
+	for _, l := range s.attachedLogs() {
+		if l.fallsBack() {
+			n++
+		}
+	}
+	return n
+}
+
+// AcceptJournalLoss lets a journal chain be sealed although too few of its journals answer, and
+// waits for the seal. It returns the ranges that readers now find lost. Each begins after a log's
+// last certain entry, and is longer than what can have been acknowledged. If enough journals
+// answer after all, nothing is lost. Errors: ErrNotFound, ErrInvalid, ErrUnavailable, ErrUncertain.
+func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]api.DataLossError, error) {
+	_, err := s.proposeAtLevel(ctx, fsm.NewAcceptJournalLoss(e))
+	if typed[*fsm.ChainStateError](err) {
+		return nil, fmt.Errorf("%w: chain %d does not wait for journals: %w", api.ErrInvalid, uint64(e), err)
+	}
+	if err != nil {
+		return nil, refusal(err)
+	}
+	if err := s.awaitSeal(ctx, e); err != nil {
+		return nil, err
+	}
+	v, err := s.view(e)
+	if err != nil {
+		return nil, unserved(err, "look at the seal of chain %d", uint64(e))
+	}
+	x, err := segment.ReadIndex(ctx, s.cfg.Store, v.Chain, append(v.Cuts, *v.Sealed))
+	if err != nil {
+		return nil, unserved(err, "read the index of chain %d", uint64(e))
+	}
+	var lost []api.DataLossError
+	for _, l := range x.Logs {
+		for _, r := range l.Rows {
+			if r.Lost {
+				lost = append(lost, api.DataLossError{Log: l.Log, From: r.First, To: r.End(), Object: fragment.ChainKey(e, r.N)})
+			}
+		}
+	}
+	return lost, nil
+}
