@@ -29,7 +29,7 @@ type Config struct {
 	// is probed like any other; [blobstore.FromGoCloud] says what its driver
 	// must do. The caller closes it, after the node.
 	GoCloudBucket *blobstore.GoCloudBucket
-	// DataDir holds the node's own state: a few MB, no entries. It is made
+	// DataDir holds the node's own state, and by default its journals. It is made
 	// if it is not there, belongs to one node, and must not be copied. Empty
 	// only with mem://: then all is lost at Close.
 	DataDir string

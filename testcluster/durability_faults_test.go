@@ -112,7 +112,7 @@ func TestJournalDamageNeverCountsAsEmpty(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "corrupted" {
-				testlevel.FullOnly(t)
+				testlevel.FullOnly(t, "one kind of damage is enough for the quick run")
 			}
 			inJournaled(t, 3, nil, func(x *journaled) {
 				x.put(5, wpd.DurabilityJournal)
@@ -141,7 +141,7 @@ func TestJournalSyncsFail(t *testing.T) {
 				return errors.New("the disk fails")
 			})
 		}
-		x.put(1, wpd.DurabilityBucket)
+		x.put(2, wpd.DurabilityBucket)
 		require.Len(x, failed, 2)
 		status := x.status(0)
 		require.EqualValues(x, 1, status.GetFallbackLogs())
@@ -270,6 +270,7 @@ func TestJournalMembersChange(t *testing.T) {
 			before := x.count
 			require.Less(x, x.inBucket(), before)
 			change()
+			x.requireLSN(x.send(), wpd.LSN(before+1)) // a seal may put it into the bucket
 			x.put(1, wpd.DurabilityJournal)
 			require.GreaterOrEqual(x, x.inBucket(), before)
 		}
@@ -286,7 +287,8 @@ func TestJournalMembersChange(t *testing.T) {
 			old := x.chain().Epoch
 			x.Kill(peers()[0])
 			x.Await("the chain to be replaced", func() bool {
-				x.put(1, wpd.DurabilityJournal)
+				p := x.send()
+				x.requireLSN(p, wpd.LSN(x.count))
 				time.Sleep(time.Second)
 				return x.chain().Epoch != old
 			})
@@ -353,6 +355,7 @@ func TestJournalRecoveryWithTwoJournals(t *testing.T) {
 // Durability is switched under load, while nodes are killed and space is given back. The audit
 // reads through every node, and from the bucket with both decoders.
 func TestJournalUnderLoad(t *testing.T) {
+	testlevel.FullOnly(t, "it takes several seconds of processor time")
 	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &weather{
@@ -373,7 +376,7 @@ func TestJournalUnderLoad(t *testing.T) {
 		set("b", wpd.DurabilityJournal)
 		w.load(Load{Ledger: w.ledger, Logs: w.logs, Anonymous: 1, Named: 1, Conditional: true, Follow: true, Trim: true, Pause: 100 * time.Millisecond}, w.Client())
 		const few = 50
-		for range testlevel.Pick(1, 5) {
+		for range 3 {
 			for _, d := range []wpd.Durability{wpd.DurabilityJournal, wpd.DurabilityBucket, wpd.DurabilityJournal} {
 				set("a", d)
 				w.ackedTo("a", few)

@@ -82,7 +82,7 @@ func (s *Settings) nodeGroup() group {
 	n := &s.Node
 	return group{"The node", "The node's identity, storage and timeouts.", []*setting{
 		{key: "node_id", value: nodeName(&n.Name), unset: "the name in the data directory, or n1 for a new one", help: "Name of the node. A data directory keeps the name it was created with and refuses any other."},
-		{key: "data_dir", value: text(&n.DataDir, "dir", "a directory; it is made if it is not there"), help: "Directory for the node's own state, required unless the bucket is `mem://`. It holds a few MB of metadata and, during a compaction, a temporary file. It belongs to one node and one bucket; never copy it."},
+		{key: "data_dir", value: text(&n.DataDir, "dir", "a directory; it is made if it is not there"), help: "Directory for the node's own state, required unless the bucket is `mem://`. It holds a few MB of metadata, by default the journals and, during a compaction, a temporary file. It belongs to one node and one bucket; never copy it."},
 		{key: "min_free", value: sizeOrDefault(&n.MinFree, 1, 1024*giB), unset: "256MiB", help: "Free space required on the disk of the data directory. Below it, the node refuses appends, takes no new logs, hands over its logs and its leadership, and reports this until there is space again. 0: the default."},
 		{key: "bucket", value: text(&n.Bucket, "URL", "file:///abs/path, s3://NAME, gs://NAME, azblob://NAME, mem://"), show: blobstore.Redact,
 			help: "URL of the bucket that stores the entries (required). `?prefix=a/b/` puts all objects below a prefix; other parameters are those of gocloud.dev/blob. If the URL holds secrets, set it in the environment or the file, because other users can see flags."},
