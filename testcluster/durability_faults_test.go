@@ -270,7 +270,8 @@ func TestJournalMembersChange(t *testing.T) {
 			before := x.count
 			require.Less(x, x.inBucket(), before)
 			change()
-			x.requireLSN(x.send(), wpd.LSN(before+1)) // a seal may put it into the bucket
+			p := x.send()
+			x.requireLSN(p, wpd.LSN(x.count)) // a seal may put it into the bucket
 			x.put(1, wpd.DurabilityJournal)
 			require.GreaterOrEqual(x, x.inBucket(), before)
 		}

@@ -90,14 +90,14 @@ type logJSON struct {
 	Epoch         fragment.Epoch      `json:"epoch"`     // of the chain that it is attached to; 0: none
 	Extents       []extentJSON        `json:"extents"`
 
+	Durability  string  `json:"durability"`
+	Fallback    bool    `json:"fallback"`          // it has durability journal, and is acknowledged from the bucket for now
+	UploadedLSN wpd.LSN `json:"uploaded_tail_lsn"` // the entries from here on rest on journals alone
+
 	RetentionAgeSeconds float64    `json:"retention_age_seconds"` // 0: no limit
 	RetentionBytes      uint64     `json:"retention_bytes"`       // 0: no limit
 	Holds               []holdJSON `json:"holds"`
 	Expired             time.Time  `json:"expired,omitzero"` // when retention last trimmed the log
-
-	Durability  string  `json:"durability"`
-	Fallback    bool    `json:"fallback"`          // it has durability journal, and is acknowledged from the bucket for now
-	UploadedLSN wpd.LSN `json:"uploaded_tail_lsn"` // the entries from here on rest on journals alone
 }
 
 type holdJSON struct {
