@@ -47,7 +47,7 @@ func LogTo(l api.LogInfo) *logv1.Log {
 		Generation: uint64(l.Generation), CreatedMicros: microsTo(l.Created),
 		FirstLsn: uint64(l.First), TailLsn: uint64(l.Tail), Bytes: l.Bytes, TrimmedBytes: l.TrimmedBytes,
 		Writer: l.Writer, ChainEpoch: uint64(l.Epoch), ExpiredMicros: microsTo(l.Expired),
-		Released: l.Generation != 0 && !l.Exclusive,
+		Released:    l.Generation != 0 && !l.Exclusive,
 		NotUploaded: l.NotUploaded, Fallback: l.Fallback,
 	}
 	for _, h := range l.Holds {
@@ -67,7 +67,7 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		Generation: fragment.Generation(m.GetGeneration()), Created: microsFrom(m.GetCreatedMicros()),
 		First: fragment.LSN(m.GetFirstLsn()), Tail: fragment.LSN(m.GetTailLsn()), Bytes: m.GetBytes(), TrimmedBytes: m.GetTrimmedBytes(),
 		Writer: m.GetWriter(), Epoch: fragment.Epoch(m.GetChainEpoch()), Expired: microsFrom(m.GetExpiredMicros()),
-		Exclusive: m.GetGeneration() != 0 && !m.GetReleased(),
+		Exclusive:   m.GetGeneration() != 0 && !m.GetReleased(),
 		NotUploaded: m.GetNotUploaded(), Fallback: m.GetFallback(),
 	}
 	for _, h := range m.GetHolds() {
