@@ -46,6 +46,9 @@ func (c *Cluster) Audit(ctx context.Context, l *Ledger, expect Expect) (Report, 
 			errs = append(errs, err)
 		}
 	}
+	uploading, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	errs = append(errs, AwaitUploads(uploading, c.Node(fresh).Client(), names))
 	c.Remove(fresh)
 	c.Node(fresh).Kill()
 	bucket := blobstore.New(keepOpen{c.Store}, blobstore.Options{})
@@ -56,6 +59,25 @@ func (c *Cluster) Audit(ctx context.Context, l *Ledger, expect Expect) (Report, 
 		return ReadSecond(ctx, bucket, names, l)
 	})
 	return report, errors.Join(append(errs, err, err2)...)
+}
+
+// AwaitUploads waits until the bucket has the entries of some logs that rest on journals, so that
+// it can be read alone. Nobody may write meanwhile.
+func AwaitUploads(ctx context.Context, client *wpd.Client, names []string) error {
+	for _, name := range names {
+		var info wpd.LogInfo
+		log, err := client.Log(ctx, name)
+		if err == nil {
+			info, err = log.Info(ctx)
+		}
+		if err == nil && info.NotUploaded > 0 {
+			err = log.WaitUploaded(ctx, info.Tail-1)
+		}
+		if err != nil && !errors.Is(err, wpd.ErrNotFound) {
+			return fmt.Errorf("wait for the upload of log %s: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // calm ends all faults and starts what does not run.

@@ -107,6 +107,8 @@ type Ledger struct {
 	seen    map[string]map[wpd.LSN]uint32 // checksums of what was read once
 	trims   map[string]wpd.LSN
 	faults  map[string]int
+
+	journaled int // entries whose acknowledgement said that it rests on journals
 }
 
 // NewLedger makes an empty one. Every event is also written to out as one
@@ -192,6 +194,23 @@ func (l *Ledger) settle(nonce uint64, o Outcome, lsn wpd.LSN, reason string) {
 		return
 	}
 	a.Outcome, a.LSN, a.Reason, a.settled = o, lsn, reason, l.events
+}
+
+// rested notes what the acknowledgement of so many entries has said that it rests on.
+func (l *Ledger) rested(on wpd.Durability, entries int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if on == wpd.DurabilityJournal && l.eventLocked("j %d", entries) {
+		l.journaled += entries
+	}
+}
+
+// Journaled counts the entries of a [Load] whose acknowledgement said that it rests on journals.
+// It is a lower bound, because [wpd.Writer.Append] does not say.
+func (l *Ledger) Journaled() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.journaled
 }
 
 // Resumed notes that a producer was opened, and had so many entries stored.
@@ -355,6 +374,10 @@ func (l *Ledger) line(base int, line string) (err error) {
 	case "o":
 		if _, err = fmt.Sscanf(rest, "%x %d %d %s", &n, &o, &lsn, &name); err == nil {
 			l.settle(n, o, lsn, name)
+		}
+	case "j":
+		if _, err = fmt.Sscanf(rest, "%d", &n); err == nil {
+			l.rested(wpd.DurabilityJournal, int(n))
 		}
 	case "r":
 		if _, err = fmt.Sscanf(rest, "%s %s %d", &log, &name, &n); err == nil {

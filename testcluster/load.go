@@ -220,6 +220,9 @@ func (p *producing) run(ctx context.Context, rounds int) int {
 		for s := range outcomes {
 			lsn, err := s.pending.Wait(context.WithoutCancel(ctx)) // whatever becomes of it is told
 			p.Ledger.Settle(s.nonce, lsn, err)
+			if err == nil {
+				p.Ledger.rested(s.pending.Durability(), 1)
+			}
 			if err != nil && !p.sick {
 				p.sick = true
 				close(sick)
@@ -253,6 +256,7 @@ func (p *producing) run(ctx context.Context, rounds int) int {
 			a := p.intend(2 + p.rnd.IntN(4))
 			ack, err := p.w.AppendBatch(ctx, a.Entries(p.Ledger.Run))
 			p.Ledger.Settle(a.Nonce, ack.From, err)
+			p.Ledger.rested(ack.Durability, int(ack.To-ack.From))
 			failed = err != nil
 		default: // many at a time
 			for range 1 + p.rnd.IntN(6) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
@@ -24,6 +25,8 @@ var chaosLogs = map[string]testcluster.Load{
 	"a": {Anonymous: 2, Named: 2, Conditional: true, Follow: true},
 	"b": {Anonymous: 1, Named: 2, Follow: true},
 	"c": {Anonymous: 2, Named: 1, Trim: true},
+
+	chaosJournalLog: {Anonymous: 1, Named: 1, Conditional: true, Follow: true},
 }
 
 // chaos is a cluster of real processes on an object store behind a proxy, and
@@ -53,8 +56,10 @@ func TestChaos(t *testing.T) {
 		"kill of a client":          figures.Scale(1, 4),
 	}
 	c := newChaos(t, figures.Scale(2000, 50_000))
+	stop := c.switchDurability("c")
 	c.happen(want)
 	c.recover()
+	stop()
 	c.acked(max(stormSome, c.enough-c.count()))
 	c.steady()
 	for _, x := range c.users {
@@ -70,6 +75,9 @@ func TestChaos(t *testing.T) {
 	figures.Record(t, figures.Outages, c.faults["outage"])
 	figures.Record(t, figures.Deaths, c.faults["death of all"])
 	figures.Record(t, figures.Acked, c.count())
+	require.Positive(t, c.journaled(), "entries that were acknowledged from journals")
+	figures.Record(t, figures.ChaosJournaled, c.journaled())
+	figures.Record(t, figures.ChaosRecovered, c.store.recovered())
 }
 
 // newChaos starts the store, the nodes and the clients. All that they leave is
@@ -95,6 +103,8 @@ func newChaos(t *testing.T, enough int) *chaos {
 			t.Logf("the nodes say:\n%s", s.said())
 		}
 	})
+	_, err := c.client.Create(ctx, c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal})
+	require.NoError(t, err)
 	for _, name := range slices.Sorted(maps.Keys(chaosLogs)) {
 		c.users = append(c.users, newChaosClient(c.storm, c.log(name), chaosLogs[name]))
 	}

@@ -234,6 +234,7 @@ func (w *storm) audit() {
 	for _, i := range w.up() {
 		w.through(i)
 	}
+	require.NoError(w, testcluster.AwaitUploads(w.Context(), w.client, slices.Collect(maps.Keys(w.ledgers))))
 	w.stop(fresh)
 	w.remove(fresh)
 	w.nodes = slices.Delete(w.nodes, fresh, fresh+1)

@@ -24,10 +24,17 @@ var (
 	SimCompactions = Figure{Name: "simulation: compactions", Min: 10_000, Test: simulation}
 	SimDeletions   = Figure{Name: "simulation: objects deleted, each of them checked", Min: 150_000, Test: simulation}
 
+	SimJournaled = Figure{Name: "simulation: entries acknowledged from journals", Min: 60_000, Test: simulation}
+	SimRecovered = Figure{Name: "simulation: chains sealed from journals, with entries not uploaded", Min: 300, Test: simulation}
+	SimRuined    = Figure{Name: "simulation: damaged journals that a node met", Min: 300, Test: simulation}
+
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
 	Undecided = Figure{Name: "linearizability: undecided", Zero: true, Test: linear}
 	Planted   = Figure{Name: "linearizability: planted violations found, of 50", Min: 50, Max: 50, Test: planted}
+
+	LinearJournaled = Figure{Name: "linearizability: appends acknowledged from journals", Min: 50_000, Test: linear}
+	LinearRecovered = Figure{Name: "linearizability: chains sealed from journals, with entries not uploaded", Min: 10, Test: linear}
 
 	CrashPoints = Figure{Name: "crash points", Min: 1000, Test: crashes}
 	Mutants     = Figure{Name: "corruption: mutants", Min: 10_000, Test: corruption}
@@ -39,6 +46,9 @@ var (
 	Outages = Figure{Name: "real processes: outages of the store", Min: 3, Test: chaos}
 	Deaths  = Figure{Name: "real processes: kills of the whole cluster", Min: 2, Test: chaos}
 	Acked   = Figure{Name: "real processes: acknowledged entries", Min: 50_000, Test: chaos}
+
+	ChaosJournaled = Figure{Name: "real processes: entries acknowledged from journals", Min: 5000, Test: chaos}
+	ChaosRecovered = Figure{Name: "real processes: chains sealed from journals, with entries not uploaded", Min: 2, Test: chaos}
 )
 
 // The tests behind them.
@@ -56,9 +66,10 @@ const (
 func All() []Figure {
 	return []Figure{
 		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
-		Histories, Illegal, Undecided, Planted,
+		SimJournaled, SimRecovered, SimRuined,
+		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
-		Kills, Pauses, Outages, Deaths, Acked,
+		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered,
 	}
 }
 

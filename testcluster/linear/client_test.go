@@ -20,6 +20,10 @@ const (
 	// impatient is how long it waits for some, at most: about as long as an
 	// append takes when nothing is wrong. That makes unknown outcomes.
 	impatient = 60 * time.Millisecond
+	// Journals answer so many times faster. Clients of their logs are that much more impatient,
+	// and pause between calls, so that their histories last through as many faults.
+	journalSpeed = 5
+	journalPause = 25 * time.Millisecond // at most
 )
 
 // client is one of those whose calls make a history. It makes one at a time.
@@ -31,11 +35,16 @@ type client struct {
 	rnd      *rand.Rand
 	done     []operation
 	appended int
+	// journaled counts the acknowledgements that said that they rest on journals.
+	journaled int
 }
 
 // play makes so many calls.
 func (c *client) play(ctx context.Context, calls int) error {
 	for range calls {
+		if c.journals {
+			time.Sleep(time.Duration(c.rnd.Int64N(int64(journalPause))))
+		}
 		if err := c.call(ctx); err != nil {
 			return fmt.Errorf("client %d of log %s: %w", c.id, c.log.Name(), err)
 		}
@@ -48,6 +57,9 @@ func (c *client) call(ctx context.Context) error {
 	wait := patient
 	if c.rnd.IntN(12) == 0 {
 		wait = time.Duration(c.rnd.Int64N(int64(impatient)))
+		if c.journals {
+			wait /= journalSpeed
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -94,6 +106,9 @@ func (c *client) append(ctx context.Context, o *operation, ifTail wpd.LSN) {
 	}
 	ack, err := c.w.AppendBatch(ctx, entries, opts...)
 	o.ifTail, o.outcome, o.lsn = ifTail, testcluster.OutcomeOf(err), ack.From
+	if err == nil && ack.Durability == wpd.DurabilityJournal {
+		c.journaled++
+	}
 	if refused, ok := errors.AsType[*wpd.TailError](err); ok && o.outcome == testcluster.Refused {
 		o.tail = refused.Tail
 	}

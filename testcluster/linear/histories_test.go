@@ -33,6 +33,7 @@ const (
 type tally struct {
 	mu                            sync.Mutex
 	histories, illegal, undecided int
+	journaled, recovered          int
 	faults                        map[string]int
 }
 
@@ -40,8 +41,12 @@ type tally struct {
 func (y *tally) judge(t *testing.T, hs histories) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
+	journaled := 0
 	for _, h := range hs.all {
 		y.histories++
+		for _, c := range h.clients {
+			journaled += c.journaled
+		}
 		switch h.check() {
 		case porcupine.Illegal:
 			y.illegal++
@@ -56,6 +61,8 @@ func (y *tally) judge(t *testing.T, hs histories) {
 		}
 	}
 	t.Logf("%d histories; faults that took effect: %v", len(hs.all), hs.faults)
+	y.journaled, y.recovered = y.journaled+journaled, y.recovered+hs.recovered
+	require.GreaterOrEqual(t, journaled, ackedMin, "appends that were acknowledged from journals")
 	for what, n := range hs.faults {
 		y.faults[what] += n
 	}
@@ -86,4 +93,6 @@ func TestHistories(t *testing.T) {
 	figures.Record(t, figures.Histories, y.histories)
 	figures.Record(t, figures.Illegal, y.illegal)
 	figures.Record(t, figures.Undecided, y.undecided)
+	figures.Record(t, figures.LinearJournaled, y.journaled)
+	figures.Record(t, figures.LinearRecovered, y.recovered)
 }

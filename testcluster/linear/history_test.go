@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -29,6 +30,9 @@ type history struct {
 	last    atomic.Int64  // what now has returned last
 	latest  atomic.Uint64 // the highest tail that was told, or so
 	ops     []operation   // the last is a read of everything, after all others
+
+	journals bool // the log begins with journal durability
+	switches bool // its durability changes while the clients call
 }
 
 // newHistory opens the clients of a log, each with a connection of its own. It
@@ -77,9 +81,28 @@ func (h *history) play(ctx context.Context) error {
 	for _, f := range h.readers {
 		followers.Go(func() error { return f.play(reading) })
 	}
+	if h.switches {
+		followers.Go(func() error { return h.switchDurability(reading) })
+	}
 	err := clients.Wait()
 	stop()
 	return errors.Join(err, followers.Wait())
+}
+
+// switchDurability changes the log's durability now and then, until ctx ends.
+func (h *history) switchDurability(ctx context.Context) error {
+	rnd := rand.New(rand.NewPCG(h.seed, 1<<32))
+	for retry.Sleep(ctx, time.Duration(rnd.Int64N(int64(patient)))) == nil {
+		limited, cancel := context.WithTimeout(ctx, patient)
+		err := h.clients[0].log.Configure(limited, func(c *wpd.LogConfig) {
+			c.Durability = wpd.DurabilityBucket + wpd.DurabilityJournal - c.Durability
+		})
+		cancel()
+		if ctx.Err() == nil && !errors.Is(err, wpd.ErrUncertain) && unlessWeather(err) != nil {
+			return fmt.Errorf("change the durability of log %s: %w", h.name, err)
+		}
+	}
+	return nil
 }
 
 // end reads everything, once nothing is wrong any more.

@@ -10,9 +10,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -27,20 +29,30 @@ var (
 type histories struct {
 	all    []*history
 	faults map[string]int // that took effect
+	// recovered counts the chains that were sealed from journals, with entries that were not uploaded.
+	recovered int
 }
 
 // live has a cluster of three, in a bubble, and plays the histories of so many
-// logs on it at the same time, each with some followers.
+// logs on it at the same time, each with some followers. Every other log has journals,
+// and half of those change their durability all the time.
 func live(t *testing.T, seed uint64, logs, followers int) (hs histories) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		c := testcluster.New(t, 3, testcluster.WithSeed(seed), testcluster.WithLinks(peers, store),
+		seals := recoveries.Watch(blobtest.NewMem())
+		c := testcluster.New(t, 3, testcluster.WithSeed(seed), testcluster.WithLinks(peers, store), testcluster.WithStore(seals),
 			testcluster.WithConfig(func(_ int, c *node.Config) { c.Log = wal.Config{Window: 4, CutFragments: 64} }))
 		via := dial(c, "client", clientCount)
 		own := dial(c, "follower", followers) // a client leaves a node that can't say what is new
 		for i := range logs {
-			h, err := newHistory(t.Context(), fmt.Sprint("log-", i), seed<<16+uint64(i), via)
+			name, journals := fmt.Sprint("log-", i), i%2 == 1
+			if journals {
+				_, err := via[0].Create(t.Context(), name, wpd.LogConfig{Durability: wpd.DurabilityJournal})
+				require.NoError(t, err)
+			}
+			h, err := newHistory(t.Context(), name, seed<<16+uint64(i), via)
 			require.NoError(t, err)
+			h.journals, h.switches = journals, i%4 == 3
 			for _, v := range own {
 				require.NoError(t, h.follow(t.Context(), v))
 			}
@@ -66,6 +78,7 @@ func live(t *testing.T, seed uint64, logs, followers int) (hs histories) {
 		require.NoError(t, g.Wait())
 		hs.faults = c.Faults()
 		hs.faults["store"] = w.hits
+		hs.recovered, _ = seals.Chains()
 	})
 	return hs
 }

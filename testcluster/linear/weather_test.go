@@ -20,7 +20,7 @@ type weather struct {
 // rage lets one thing after the other happen, in all kinds of orders, until it
 // is over. Then nothing is wrong any more.
 func (w *weather) rage() {
-	events := []func(int){w.kill, w.pause, w.isolate, w.depose, w.failStore, w.delayCreates}
+	events := []func(int){w.kill, w.killAll, w.pause, w.isolate, w.depose, w.failStore, w.delayCreates}
 	for {
 		for _, i := range w.rnd.Perm(len(events)) {
 			if !w.lasts(time.Second / 2) {
@@ -51,6 +51,12 @@ func (w *weather) kill(i int) {
 	w.Kill(i)
 	w.lasts(lease)
 	w.Start(i)
+}
+
+// killAll leaves entries that are not uploaded on the disks alone.
+func (w *weather) killAll(int) {
+	w.Kill(w.All()...)
+	w.Start(w.All()...)
 }
 
 func (w *weather) pause(i int) {

@@ -137,13 +137,18 @@ func (c *caller) list(ctx context.Context) error {
 }
 
 // create makes a log. Every other one expires, so that idle logs release their chains.
+// Every third one has journals.
 func (c *caller) create(ctx context.Context) error {
 	if len(c.own) == ownLogsMax {
 		return nil
 	}
 	x := &ownLog{name: fmt.Sprintf("own-%d", len(c.own))}
 	c.own = append(c.own, x)
-	_, err := c.client.Create(ctx, x.name, wpd.LogConfig{RetentionAge: time.Duration(len(c.own)%2) * retentionAge})
+	config := wpd.LogConfig{RetentionAge: time.Duration(len(c.own)%2) * retentionAge}
+	if len(c.own)%3 == 0 {
+		config.Durability = wpd.DurabilityJournal
+	}
+	_, err := c.client.Create(ctx, x.name, config)
 	return err
 }
 

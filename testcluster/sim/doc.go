@@ -2,13 +2,16 @@
 //
 // A seed decides which faults happen, where, when and for how long ([Run]):
 //
-//   - Nodes are killed, paused, stopped or removed, and lose their disks or unsynced data.
+//   - Nodes are killed, paused, stopped or removed, and lose their disks or unsynced data. All lose power at once.
+//   - A node's journals are deleted, truncated or corrupted. No storm takes more than one disk, and the
+//     chains that have lost a journal must be replaced before the next.
 //   - The network partitions, delays, drops and reorders.
 //   - The store refuses, throttles, hangs, loses responses, and applies requests long after they
 //     were abandoned.
 //   - Disks fill up, clocks jump, and leadership moves to slow nodes.
 //
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
+// Logs change between bucket and journal durability.
 // Retention, compaction and collection run every few seconds. Operators run whole cycles on random
 // nodes, and pause and resume collection. A run fails at any delete of an object that is needed, and at
 // any report of damage or data loss. Then all faults end, the cluster must make progress, and package

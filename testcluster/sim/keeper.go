@@ -63,6 +63,7 @@ func (k *keeper) wait(ctx context.Context, failed <-chan struct{}) bool {
 
 // start starts the node, or finds out why it refuses to.
 func (k *keeper) start(ctx context.Context) {
+	k.take(&k.broken)
 	err := k.node.Start(ctx)
 	if err == nil || ctx.Err() != nil {
 		return
@@ -105,6 +106,16 @@ func (k *keeper) failed(err error) {
 		k.w.Errorf("%s has failed, though its disk works, and it was not removed: %v", k.node.Name, err)
 	}
 	k.node.Kill()
+}
+
+// rebootIfBroken restarts a node that has outlived a failed write. Its journal would otherwise
+// be a second lost disk.
+func (k *keeper) rebootIfBroken() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.broken {
+		k.node.Kill()
+	}
 }
 
 // take returns a flag and takes it back.

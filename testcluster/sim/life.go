@@ -34,6 +34,7 @@ func (d dice) life(kind string, begin func(x *ending)) fault {
 		end: func(*world) int {
 			x.work.Wait()
 			x.node.Disk.Next(nil)
+			x.rebootIfBroken()
 			x.release()
 			return int(x.hits.Load())
 		},
@@ -53,7 +54,7 @@ func (d dice) kill() fault {
 	return d.life("kill", (*ending).kill)
 }
 
-// powerCut kills a node in the middle of a write of its metadata. What was not
+// powerCut kills a node in the middle of a write of its metadata or of a journal. What was not
 // synced by then is lost, or by chance is not.
 func (d dice) powerCut() fault {
 	lost := d.IntN(3) > 0
@@ -105,8 +106,8 @@ func (d dice) pause() fault {
 	}
 }
 
-// badDisk fails a write of the metadata: there is no space, or no disk. The node
-// can't go on then, and must say so.
+// badDisk fails a write: there is no space, or no disk. If it is one of the metadata, the node
+// can't go on, and must say so. A journal no longer counts as a copy until the node restarts.
 func (d dice) badDisk() fault {
 	err := []error{syscall.ENOSPC, syscall.EIO}[d.IntN(2)]
 	return d.life("disk-error", func(x *ending) {
@@ -118,7 +119,7 @@ func (d dice) badDisk() fault {
 	})
 }
 
-// slowDisk has a write of the metadata take long.
+// slowDisk has a write of the metadata or of a journal take long.
 func (d dice) slowDisk() fault {
 	late := time.Second + d.under(9*time.Second)
 	return d.life("slow-disk", func(x *ending) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/nodestate"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 )
@@ -75,7 +77,15 @@ func (w *world) collectAll(ctx context.Context) {
 			fragments = append(fragments, key)
 		}
 	}
-	if len(fragments) > len(w.keepers)*cutFragments {
+	chains := len(w.keepers)
+	nodestate.View(up, func(s *fsm.State) {
+		for c := range s.Unsealed() {
+			if c.Kind == fsm.KindJournal {
+				chains++
+			}
+		}
+	})
+	if len(fragments) > chains*cutFragments {
 		w.Errorf("a whole cycle has left %d fragments: %s", len(fragments), strings.Join(fragments, " "))
 	}
 }

@@ -50,8 +50,14 @@ func draw(rnd *rand.Rand, nodes int) (all []event) {
 	d := dice{rnd, nodes}
 	for storm := range storms {
 		start := time.Duration(storm) * (stormSpan + calmSpan)
+		// Each storm takes one disk, or its journals: that is what journals survive.
 		if storm == 1 {
 			all = append(all, d.event(start, d.newcomer()))
+		} else {
+			all = append(all, d.event(start, d.damagedJournals()))
+		}
+		if e := d.event(start, d.blackout()); d.IntN(3) == 0 && !slices.ContainsFunc(all, e.collides) {
+			all = append(all, e)
 		}
 		for range faultsMax {
 			if e := d.event(start, d.fault()); !slices.ContainsFunc(all, e.collides) {

@@ -113,7 +113,7 @@ func TestSimulation(t *testing.T) {
 			require.Positive(t, all.faults[kind], "no %s took effect", kind)
 		}
 		require.Positive(t, all.merges, "no cuts were merged")
-		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads} {
+		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads, switches} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
 		}
 	}
@@ -125,6 +125,9 @@ func TestSimulation(t *testing.T) {
 	figures.Record(t, figures.SimExpired, all.space[expired])
 	figures.Record(t, figures.SimCompactions, all.space[compactions])
 	figures.Record(t, figures.SimDeletions, all.space[deletions])
+	figures.Record(t, figures.SimJournaled, all.space[journaled])
+	figures.Record(t, figures.SimRecovered, all.space[fromJournals])
+	figures.Record(t, figures.SimRuined, all.space[ruinsMet])
 }
 
 // seeds are those to run.

@@ -15,12 +15,20 @@ func (w *world) storm(events []event) {
 		do func()
 	}
 	var all []moment
+	var late time.Duration // by how much repairs have delayed the plan
+	for storm := 1; storm < storms; storm++ {
+		at := time.Duration(storm) * (stormSpan + calmSpan)
+		all = append(all, moment{at, func() {
+			w.awaitRepair()
+			late = time.Since(w.start) - at
+		}})
+	}
 	for _, e := range events {
 		all = append(all, moment{e.at, func() { w.begin(e) }}, moment{e.until, func() { w.end(e) }})
 	}
 	slices.SortStableFunc(all, func(a, b moment) int { return cmp.Compare(a.at, b.at) })
 	for _, m := range all {
-		_ = retry.Sleep(w.Context(), m.at-time.Since(w.start))
+		_ = retry.Sleep(w.Context(), m.at+late-time.Since(w.start))
 		m.do()
 	}
 }

@@ -13,12 +13,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/nodestate"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -32,7 +34,7 @@ type Result struct {
 	Merges   int            // of cuts
 	Installs int            // of snapshots, at nodes that were behind
 	Events   string         // what went wrong, in order
-	Space    map[string]int // what retention, compaction and collection did, and what met them
+	Space    map[string]int // what retention, compaction, collection and journals did, and what met them
 }
 
 // The keys of Result.Space, beside the names of the operators' actions.
@@ -43,6 +45,11 @@ const (
 	holdsReached = "holds that stopped retention"
 	retired      = "retired chains"
 	wholeReads   = "reads of a whole log"
+	switches     = "changes of durability"
+	journaled    = "entries acknowledged from journals"
+	fromJournals = "chains sealed from journals"
+	fromMemory   = "chains sealed from their writer's memory"
+	ruinsMet     = "damaged journals met"
 )
 
 // FaultCount is how many faults took effect, whichever.
@@ -64,6 +71,8 @@ type world struct {
 	result  *Result
 
 	retention *retention
+	seals     *recoveries.Store
+	ruined    sync.Map // the epochs of the chains of which a fault has damaged a journal
 
 	closing sync.WaitGroup // of writers
 
@@ -81,7 +90,8 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	w := &world{
 		TB: t, seed: seed, ledger: testcluster.NewLedger(seed, nil), start: time.Now(), result: result, nonces: rand.New(rand.NewPCG(seed, 1<<63)),
 	}
-	w.Cluster = testcluster.New(t, nodes, testcluster.WithSeed(seed), testcluster.WithConfig(w.configure),
+	w.seals = recoveries.Watch(blobtest.NewMem())
+	w.Cluster = testcluster.New(t, nodes, testcluster.WithSeed(seed), testcluster.WithConfig(w.configure), testcluster.WithStore(w.seals),
 		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithLogger(slog.New(alarms{w})))
 	result.Nodes, result.Faults, result.Vain, result.Space = nodes, make(map[string]int), make(map[string]int), make(map[string]int)
 	defer func() {
@@ -103,7 +113,7 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	w.tally()
 }
 
-// tally checks that the run has compacted and deleted, and that no reader was told of a loss.
+// tally checks that the run has compacted, deleted and used journals, and that no reader was told of a loss.
 func (w *world) tally() {
 	w.did(compactions, w.count("wpd_gc_compactions_total"))
 	w.did(deletions, w.count("wpd_gc_deleted_objects_total"))
@@ -116,6 +126,13 @@ func (w *world) tally() {
 	})
 	if space := w.result.Space; space[compactions] < compactionsMin || space[deletions] < deletionsMin {
 		w.Errorf("too little was compacted or deleted: %v", space)
+	}
+	journals, memory := w.seals.Chains()
+	w.did(fromJournals, journals)
+	w.did(fromMemory, memory)
+	w.did(journaled, w.ledger.Journaled())
+	if n := w.ledger.Journaled(); n < journaledMin {
+		w.Errorf("only %d entries were acknowledged from journals", n)
 	}
 	if n := w.count("wpd_wal_lost_ranges_total"); n > 0 {
 		w.Errorf("readers were told of %d lost ranges", n)
@@ -132,6 +149,7 @@ func (w *world) did(what string, n int) {
 // What every run does at least.
 const (
 	ackedMin       = 500 // entries
+	journaledMin   = 5   // entries
 	compactionsMin = 5
 	deletionsMin   = 200 // objects
 )
@@ -164,7 +182,7 @@ const slowness = 8
 // With most seeds, cycles are so frequent that a node can miss several of them in one fault.
 // With some, reads have no cache.
 func (w *world) configure(_ int, c *node.Config) {
-	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, ScrubInterval: 2 * time.Minute}
+	c.Log = wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: cutFragments, ScrubInterval: 2 * time.Minute, UploadInterval: w.uploadInterval()}
 	c.GC = node.GCConfig{Interval: time.Duration(8+w.seed%7*3) * time.Second, CompactionDelay: time.Second}
 	if w.rareCycles() {
 		c.GC = node.GCConfig{Interval: 3 * time.Minute}
@@ -266,7 +284,7 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 	})
 	calls := &caller{w: w, client: w.Dial("caller"), rnd: rand.New(rand.NewPCG(w.seed, 1<<63|1))}
 	all.Go(func() { calls.run(ctx) })
-	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp} {
+	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, w.switchDurability} {
 		all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|uint64(2+i)))) })
 	}
 	return calls
