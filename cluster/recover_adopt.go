@@ -195,6 +195,9 @@ func (a *adoption) begin() error {
 		if c.Opening != nil && c.Opening.Type == fragment.OpeningJournal {
 			level = max(level, fsm.LevelJournal)
 		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Fork != nil }) {
+			level = max(level, fsm.LevelForks)
+		}
 	}
 	if have := a.Cluster().Feature; have < level {
 		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {

@@ -68,7 +68,7 @@ func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
 	}
 	last, _ := known.Last()
 	since := slices.DeleteFunc(slices.Clone(stays), func(s offline.FoundStay) bool { return s.Attachment <= last.Attachment })
-	next := fsm.Log{ID: id, First: facts.First, Generation: leapt(max(facts.Generation, known.Generation)), Extents: extentsOf(since, last)}
+	next := fsm.Log{ID: id, First: facts.First, Generation: leapt(max(facts.Generation, known.Generation)), Extents: extentsOf(since, cmp.Or(last, fsm.Extent{First: known.Fork.Start()}))}
 	if err := a.do(fsm.NewAdoptExtents(next, last.Attachment, a.blank(last, since))); err != nil {
 		return a.rebuild(known, facts, stays)
 	}
@@ -100,7 +100,7 @@ func (a *adoption) strip(l *fsm.Log) error {
 	}
 	next := *l
 	if next.Extents = l.Extents[:i]; i == 0 {
-		next.First, next.Generation = 1, 0 // of a log that was never attached
+		next.First, next.Generation = min(l.First, l.Fork.Start()), 0 // of a log that was never attached
 	}
 	if err := a.remove(l); err != nil {
 		return err
@@ -156,6 +156,7 @@ func factsOf(id fragment.LogID, stays []offline.FoundStay) facts {
 	for _, s := range stays {
 		if at := s.Attached; at != nil {
 			f.Name, f.First = at.Name, max(f.First, at.Trim)
+			f.Fork = cmp.Or(at.Fork, f.Fork)
 			if at.EntryBytesMax > 0 {
 				f.Config.EntryBytesMax = min(at.EntryBytesMax, fsm.EntryBytesMaxLimit)
 			}
@@ -198,7 +199,8 @@ func (a *adoption) adoptLog(f facts, stays []offline.FoundStay) error {
 	}
 	f.Created = a.opened[stays[0].Epoch]
 	f.Generation = leapt(f.Generation)
-	f.Extents = keptExtents(extentsOf(stays, fsm.Extent{}), f.First)
+	f.Fork = a.reachable(f)
+	f.Extents = keptExtents(extentsOf(stays, fsm.Extent{}), f.OwnFirst())
 	if err := a.do(fsm.NewAdoptLog(f.Log)); err != nil {
 		a.report.conflict("log %s (%d) can't be taken in: %v", f.Name, f.ID, err)
 		return nil
@@ -237,7 +239,7 @@ func (a *adoption) rebuild(known *fsm.Log, f facts, stays []offline.FoundStay) e
 	again.Name = cmp.Or(f.Name, known.Name)
 	again.First = max(f.First, known.First)
 	again.Generation = leapt(max(f.Generation, known.Generation))
-	again.Extents = keptExtents(extentsOf(all, fsm.Extent{}), again.First)
+	again.Extents = keptExtents(extentsOf(all, fsm.Extent{}), again.OwnFirst())
 	if err := a.remove(known); err != nil {
 		return err
 	}

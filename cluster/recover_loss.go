@@ -61,7 +61,7 @@ func (v inventory) has(id fragment.ObjectID) bool {
 func (a *adoption) losses(ctx context.Context) error {
 	logs := make(map[fragment.Epoch][]*fsm.Log)
 	for l := range a.Logs("") {
-		for _, x := range l.Extents {
+		for _, x := range storedExtents(l) {
 			if n := len(logs[x.Epoch]); n == 0 || logs[x.Epoch][n-1] != l {
 				logs[x.Epoch] = append(logs[x.Epoch], l)
 			}
@@ -107,7 +107,7 @@ func (a *adoption) chainLosses(ctx context.Context, c *fsm.Chain, logs []*fsm.Lo
 	defer reader.Close()
 	view, before := a.view(c), len(a.report.Lost)
 	for _, l := range logs {
-		for _, x := range l.Extents {
+		for _, x := range storedExtents(l) {
 			if x.Epoch != c.Epoch {
 				continue
 			}
@@ -159,8 +159,8 @@ func (a *adoption) view(c *fsm.Chain) segment.View {
 	return v
 }
 
-func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, l *fsm.Log, x fsm.Extent) error {
-	stay := segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First}
+func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, l *fsm.Log, x fragment.SharedExtent) error {
+	stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
 	for from := max(x.First, l.First); x.End == 0 || from < x.End; {
 		rows, err := reader.Rows(ctx, v, stay, from, lossRows)
 		switch {

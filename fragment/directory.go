@@ -79,8 +79,9 @@ type Attached struct {
 	Name          string
 	EntryBytesMax uint32 // its configuration
 	Generation    Generation
-	First         LSN // of the extent
-	Trim          LSN // the first LSN left when the log was attached
+	First         LSN   // of the extent
+	Trim          LSN   // the first LSN left when the log was attached
+	Fork          *Fork // nil unless this is the first attachment of a fork
 }
 
 // Tags of the directory's sections. A reader skips an unknown section, unless
@@ -95,6 +96,7 @@ const (
 	sectionIndex     = 0x87
 	sectionCompacted = 0x88
 	sectionRecovered = 0x89
+	sectionForks     = 0x8a
 )
 
 func (d *Directory) encode() []byte {
@@ -113,6 +115,7 @@ func (d *Directory) encode() []byte {
 	section(sectionIndex, d.Index != nil && !d.Index.Compacted, func(b []byte) []byte { return appendIndex(b, d.Index) })
 	section(sectionCompacted, d.Index != nil && d.Index.Compacted, func(b []byte) []byte { return appendCompacted(b, d.Index) })
 	section(sectionRecovered, d.Recovered != nil, d.appendRecovered)
+	section(sectionForks, d.forks() > 0, d.appendForks)
 	return out
 }
 
@@ -132,11 +135,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionRecovered:
+		case tag >= sectionOpening && tag <= sectionForks:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionRecovered, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionForks, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -174,6 +177,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 			c.fail("an index and a compacted index")
 		}
 		d.Index = c.compacted()
+	case sectionForks:
+		d.decodeForks(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

@@ -56,6 +56,7 @@ func (s *State) adoptLog(c *fsmpb.AdoptLog) (Result, error) {
 		First:         fragment.LSN(c.GetFirst()),
 		Created:       fragment.Micros(c.GetCreatedMicros()),
 		Extents:       extentsOf(c.GetExtents()),
+		Fork:          forkOf(c.GetFork(), c.GetAncestors(), c.GetShared()).Trimmed(fragment.LSN(c.GetFirst())),
 	}
 	adopted.attach()
 	if old, ok := s.taken(adopted); ok {
@@ -92,7 +93,7 @@ func (s *State) taken(l *Log) (*Log, bool) {
 
 func (l *Log) equal(o *Log) bool {
 	return l.ID == o.ID && l.Name == o.Name && l.Config == o.Config && l.ConfigVersion == o.ConfigVersion &&
-		l.Generation == o.Generation && l.First == o.First && l.Created == o.Created && slices.Equal(l.Extents, o.Extents)
+		l.Generation == o.Generation && l.First == o.First && l.Created == o.Created && slices.Equal(l.Extents, o.Extents) && l.Fork.Equal(o.Fork)
 }
 
 func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
@@ -131,7 +132,7 @@ func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
 			return Result{}, err
 		}
 	}
-	next.Extents = untrimmed(next.Extents, next.First)
+	next = *next.trimmed(next.First)
 	next.attach()
 	if err := s.checkAdopted(&next, adopted); err != nil {
 		return Result{}, &InvalidError{Field: old.of(), Reason: err.Error()}

@@ -74,6 +74,8 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.seal(k.Seal)
 	case *fsmpb.Command_CreateLog:
 		return s.createLog(k.CreateLog)
+	case *fsmpb.Command_ForkLog:
+		return s.forkLog(k.ForkLog)
 	case *fsmpb.Command_DeleteLog:
 		return s.deleteLog(k.DeleteLog)
 	case *fsmpb.Command_ConfigureLog:

@@ -70,14 +70,14 @@ func (s *State) attach(c *fsmpb.Attach) (Result, error) {
 func (c *Chain) takes(id fragment.LogID) bool { return c.Log == 0 || c.Log == id }
 
 // nextFirst returns the range that the next extent's first LSN must lie in. A
-// log without extents begins at its trim point, which is 1. After a seal the
+// log without extents begins at 1, or at its fork point. After a seal the
 // end is the proposer's word, but what was trimmed was once there, so its LSNs
 // are never given out again.
 func (l *Log) nextFirst() (from, to fragment.LSN) {
 	last, ok := l.Last()
 	switch {
 	case !ok:
-		return l.First, l.First + 1
+		return l.OwnFirst(), l.OwnFirst() + 1
 	case last.End != 0:
 		return last.End, last.End + 1
 	}

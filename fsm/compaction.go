@@ -156,6 +156,9 @@ func (s *State) Retirable() []fragment.Epoch {
 		for _, x := range l.Extents {
 			named[x.Epoch] = true
 		}
+		for _, x := range l.Shared() {
+			named[x.Epoch] = true
+		}
 	}
 	var epochs []fragment.Epoch
 	for c := range s.Chains() {

@@ -181,7 +181,7 @@ func (s *State) checkFacts(l *Log) error {
 	case l.First == 0 || l.First > lsnMax:
 		return fmt.Errorf("its trim point is %d", l.First)
 	}
-	if err := cmp.Or(CheckName(l.Name), checkConfig(l.Config), l.checkHolds()); err != nil {
+	if err := cmp.Or(CheckName(l.Name), checkConfig(l.Config), l.checkHolds(), s.checkFork(l)); err != nil {
 		return err
 	}
 	for i, x := range l.Extents {
@@ -191,7 +191,7 @@ func (s *State) checkFacts(l *Log) error {
 	}
 	last, ok := l.Last()
 	switch {
-	case !ok && (l.Attachment != 0 || l.First != 1 || l.Generation != 0):
+	case !ok && (l.Attachment != 0 || l.First > l.Fork.Start() || l.Generation != 0):
 		return fmt.Errorf("it has no extent, but attachment %d, trim point %d and generation %d", l.Attachment, l.First, l.Generation)
 	case ok && last.End == 0 && l.Attachment != last.Attachment:
 		return fmt.Errorf("its attachment is %d, that of its open extent %d", l.Attachment, last.Attachment)
@@ -226,7 +226,7 @@ func (s *State) checkExtent(l *Log, i int) error {
 		return fmt.Errorf("its range [%d, %d) is empty and not among the last two", x.First, x.End)
 	case !stays && x.End <= l.First:
 		return fmt.Errorf("its range [%d, %d) is below the trim point %d", x.First, x.End, l.First)
-	case i == 0 && x.First > l.First:
+	case i == 0 && x.First > l.OwnFirst():
 		return fmt.Errorf("it begins at %d, above the trim point %d", x.First, l.First)
 	}
 	if i == 0 {

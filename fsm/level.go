@@ -24,6 +24,9 @@ const LevelTokens uint64 = 3
 // LevelReleaseExclusive is the feature level at which an exclusive log can be released.
 const LevelReleaseExclusive uint64 = 3
 
+// LevelForks is the feature level of forks.
+const LevelForks uint64 = 3
+
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. Who adds one raises FeatureLevel and puts its full name here.
 var levels = map[protoreflect.FullName]uint64{
@@ -43,6 +46,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.LogConfig.journal":              LevelJournal,
 	"wpd.fsm.v1.GrantChain.journals":            LevelJournal,
 	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,
+
+	"wpd.fsm.v1.Command.fork_log": LevelForks,
 
 	"wpd.fsm.v1.Command.create_token": LevelTokens,
 	"wpd.fsm.v1.Command.revoke_token": LevelTokens,

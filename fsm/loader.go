@@ -48,6 +48,10 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.extent(k.Extent)
 	case *fsmpb.Record_Hold:
 		err = l.hold(k.Hold)
+	case *fsmpb.Record_Ancestor:
+		err = l.ancestor(k.Ancestor)
+	case *fsmpb.Record_SharedExtent:
+		err = l.sharedExtent(k.SharedExtent)
 	case *fsmpb.Record_Token:
 		err = l.enter(stageToken)
 		l.s.tokens = append(l.s.tokens, tokenOf(k.Token))
@@ -180,6 +184,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Created:       fragment.Micros(p.GetCreatedMicros()),
 		Expired:       fragment.Micros(p.GetExpiredMicros()),
 		Creator:       p.GetCreator(),
+		Fork:          forkOf(p.GetFork(), nil, nil),
 	}
 	if last, ok := l.s.logs.Max(); ok && last.ID >= g.ID {
 		return errOrder

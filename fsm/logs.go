@@ -116,7 +116,7 @@ func (s *State) trim(c *fsmpb.Trim) (Result, error) {
 func (l *Log) endMax() fragment.LSN {
 	switch x, ok := l.Last(); {
 	case !ok:
-		return l.First
+		return l.OwnFirst()
 	case x.End != 0:
 		return x.End
 	}
@@ -128,6 +128,7 @@ func (l *Log) trimmed(first fragment.LSN) *Log {
 	next := *l
 	next.First = first
 	next.Extents = untrimmed(l.Extents, first)
+	next.Fork = l.Fork.Trimmed(first)
 	return &next
 }
 

@@ -79,6 +79,7 @@ func (l *Log) proto() *fsmpb.Log {
 		CreatedMicros: int64(l.Created),
 		ExpiredMicros: int64(l.Expired),
 		Creator:       l.Creator,
+		Fork:          forkProto(l.Fork),
 	}
 }
 

@@ -65,15 +65,14 @@ func (l *Log) LowestHold() (Hold, bool) {
 	return slices.MinFunc(l.Holds, func(a, b Hold) int { return cmp.Compare(a.From, b.From) }), true
 }
 
-// Floor returns the lowest LSN that is still needed of what a log stored under an
-// attachment. It is false if nothing of that is needed. A floor only rises.
+// Floor returns the lowest LSN that the log or a fork still needs of what a log stored under
+// an attachment. It is false if nothing of that is needed. A floor only rises.
 func (s *State) Floor(id fragment.LogID, a fragment.Attachment) (fragment.LSN, bool) {
-	l, ok := s.Log(id)
-	if !ok {
+	needed := Union(s.Uses(id, a))
+	if len(needed) == 0 {
 		return 0, false
 	}
-	_, ok = slices.BinarySearchFunc(l.Extents, a, func(x Extent, a fragment.Attachment) int { return cmp.Compare(x.Attachment, a) })
-	return l.First, ok
+	return needed[0].From, true
 }
 
 func (l *Log) findHold(name string) (int, bool) {

@@ -47,6 +47,7 @@ func (s *State) Freeze() *Frozen {
 	f.unsealed = s.unsealed.Clone()
 	f.logs = s.logs.Clone()
 	f.names = s.names.Clone()
+	f.forks = s.forks.Clone()
 	f.created = s.created.Clone()
 	return &Frozen{s: &f}
 }
@@ -99,6 +100,9 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 			if !put(&fsmpb.Record{Record: &fsmpb.Record_Hold{Hold: &fsmpb.Hold{Name: h.Name, From: uint64(h.From)}}}) {
 				return
 			}
+		}
+		if !putForkLists(l.Fork, put) {
+			return
 		}
 	}
 	for _, t := range s.tokens {

@@ -33,6 +33,7 @@ type State struct {
 
 	tokens  []*Token                   // by name; replaced as a whole, never changed in place
 	created *btree.BTreeG[createdLogs] // derived from logs, for the tokens' quotas
+	forks   *btree.BTreeG[forkLink]    // derived from logs
 
 	// holders says which log has an extent under an attachment, so that what
 	// adopts logs one by one need not look at all of them each time. The first
@@ -49,6 +50,7 @@ func New() *State {
 		chains:   btree.NewG(degree, byEpoch),
 		unsealed: btree.NewG(degree, byEpoch),
 		logs:     btree.NewG(degree, func(a, b *Log) bool { return a.ID < b.ID }),
+		forks:    btree.NewG(degree, forkLink.less),
 		created:  btree.NewG(degree, func(a, b createdLogs) bool { return a.creator < b.creator }),
 		names:    btree.NewG(degree, func(a, b *Log) bool { return a.Name < b.Name }),
 	}
@@ -224,11 +226,13 @@ func (s *State) putChain(c *Chain) {
 func (s *State) putLog(l *Log) {
 	if old, ok := s.logs.ReplaceOrInsert(l); ok {
 		s.release(old)
+		old.eachLink(s.forks.Delete)
 	} else {
 		s.countCreated(l.Creator, 1)
 	}
 	s.names.ReplaceOrInsert(l)
 	s.hold(l)
+	l.eachLink(s.forks.ReplaceOrInsert)
 }
 
 func (s *State) dropLog(l *Log) {
@@ -236,6 +240,7 @@ func (s *State) dropLog(l *Log) {
 	s.names.Delete(l)
 	s.countCreated(l.Creator, -1)
 	s.release(l)
+	l.eachLink(s.forks.Delete)
 }
 
 // hold notes what attachments a log has, if that is kept; release takes it back.

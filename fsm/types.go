@@ -148,6 +148,8 @@ type Log struct {
 	Holds   []Hold          // by name; First is never above the From of any
 	Expired fragment.Micros // when retention last trimmed the log; 0: never
 	Creator string          // name of the token that created it; empty: none did
+	// Fork is nil unless the log is one. Then Extents begin at Fork.At or later.
+	Fork *fragment.Fork
 }
 
 // Last returns the extent that the log grows in, or grew in last.

@@ -275,6 +275,11 @@ func markShortChains(s *fsm.State, found []*offline.FoundChain) {
 		}
 	}
 	for l := range s.Logs("") {
+		for _, e := range l.Shared() { // a log is forked only at an LSN that is durable
+			if x := unsealed[e.Epoch]; x != nil && e.End > ends[e.Attachment] && (ends[e.Attachment] > 0 || !compacted(s, e.Epoch)) {
+				x.Durable = max(x.Durable, x.End, 1)
+			}
+		}
 		for _, e := range l.Extents {
 			x := unsealed[e.Epoch]
 			if x == nil {
@@ -287,6 +292,12 @@ func markShortChains(s *fsm.State, found []*offline.FoundChain) {
 			}
 		}
 	}
+}
+
+// compacted reports whether a chain has a compacted cut. Stays that lie in those are not always found.
+func compacted(s *fsm.State, e fragment.Epoch) bool {
+	c, ok := s.Chain(e)
+	return ok && slices.ContainsFunc(c.Cuts, fsm.Cut.Compacted)
 }
 
 // ended reports whether the metadata know that a stay is over. Its log needs no LSNs skipped

@@ -50,6 +50,9 @@ func LogTo(l api.LogInfo) *logv1.Log {
 		Released:    l.Generation != 0 && !l.Exclusive,
 		NotUploaded: l.NotUploaded, Fallback: l.Fallback,
 	}
+	if f := l.Fork; f.At != 0 {
+		m.Fork = &logv1.Fork{Source: f.Source, SourceId: uint64(f.SourceID), AtLsn: uint64(f.At), SharedBytes: f.SharedBytes}
+	}
 	for _, h := range l.Holds {
 		m.Holds = append(m.Holds, HoldTo(h))
 	}
@@ -70,6 +73,8 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		Exclusive:   m.GetGeneration() != 0 && !m.GetReleased(),
 		NotUploaded: m.GetNotUploaded(), Fallback: m.GetFallback(),
 	}
+	f := m.GetFork()
+	l.Fork = api.ForkInfo{Source: f.GetSource(), SourceID: fragment.LogID(f.GetSourceId()), At: fragment.LSN(f.GetAtLsn()), SharedBytes: f.GetSharedBytes()}
 	for _, h := range m.GetHolds() {
 		l.Holds = append(l.Holds, HoldFrom(h))
 	}

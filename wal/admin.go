@@ -70,6 +70,9 @@ func infoOf(m *fsm.Log) api.LogInfo {
 	if m.Config.Journal {
 		info.Config.Durability = api.DurabilityJournal
 	}
+	if f := m.Fork; f != nil {
+		info.Fork = api.ForkInfo{Source: f.Ancestors[0].Name, SourceID: f.Ancestors[0].Log, At: f.At}
+	}
 	for _, h := range m.Holds {
 		info.Holds = append(info.Holds, api.Hold(h))
 	}
@@ -148,6 +151,9 @@ func (s *Service) tryInfo(ctx context.Context, id fragment.LogID) (api.LogInfo, 
 	info.Tail = l.tailBy(m)
 	uploaded, recentBytes := l.backlog()
 	info.NotUploaded, info.Bytes = uint64(info.Tail-min(info.Tail, max(uploaded, m.First))), recentBytes
+	if info.Fork.SharedBytes, err = s.sharedBytes(ctx, l, m); err != nil {
+		return api.LogInfo{}, err
+	}
 	for i, x := range m.Extents {
 		to := info.Tail
 		if i+1 < len(m.Extents) {

@@ -188,7 +188,7 @@ func (l *log) enter(c *chain, r fsm.Result) {
 	l.generation, l.released = r.Log.Generation, r.Log.Released
 	n, err := c.writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
-		Generation: l.generation, First: l.durable, Trim: r.Log.First,
+		Generation: l.generation, First: l.durable, Trim: r.Log.First, Fork: attachedFork(r.Log),
 	}, fragment.LogState{
 		Log: l.id, Attachment: r.Attachment, End: l.durable, Time: l.time,
 		Dropped: l.producers.Dropped(), Producers: l.producers.States(),

@@ -75,5 +75,5 @@ func (l *log) tail() (fragment.LSN, error) {
 func (l *log) tailBy(m *fsm.Log) fragment.LSN {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return max(l.durable, m.First)
+	return max(l.durable, m.OwnFirst())
 }

@@ -98,7 +98,7 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 // extent before. empty says that the last extent holds nothing: if the log is
 // attached nowhere, so that the next may replace it.
 func (s *Service) stateOf(ctx context.Context, m *fsm.Log) (state fragment.LogState, empty bool, err error) {
-	end := m.First
+	end := m.OwnFirst()
 	for i := len(m.Extents) - 1; i >= 0; i-- {
 		x := m.Extents[i]
 		end = max(end, x.First, x.End)

@@ -57,10 +57,14 @@ type log struct {
 }
 
 func newLog(m *fsm.Log) *log {
-	return &log{
+	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Config.Journal,
 		moved: make(chan struct{}), gate: make(gate, 1),
 	}
+	if m.Fork != nil {
+		l.time = m.Fork.Time // times never decrease, across the fork point too
+	}
+	return l
 }
 
 // gate is a lock that one can stop waiting for: who holds it may wait for the

@@ -142,7 +142,10 @@ func (s *Service) searchTime(ctx context.Context, l *log, lo, hi fragment.LSN, t
 					lo = max(lo, b.To())
 				}
 			}
-			return min(max(lo, row.First), hi), nil
+			if lo < row.End() {
+				return min(max(lo, row.First), hi), nil
+			}
+			lo = min(row.End(), hi) // the row's later entries lie beyond a fork point
 		}
 	}
 	return lo, nil

@@ -44,6 +44,9 @@ type place struct {
 	view chainView
 	stay segment.Stay
 	to   fragment.LSN // where the next extent begins; 0 for the last
+	// Of a shared extent: the log that reads it, and the row that was cut short at to.
+	fork  fragment.LogID
+	whole fragment.Row
 }
 
 // fetch is one slice, asked for.
@@ -210,8 +213,8 @@ func (p *prefetcher) ask(f *fetch) {
 	row, at := f.row, p.at
 	p.queue = append(p.queue, f)
 	p.bytes += int64(row.Length)
-	if batches := p.s.cache.Row(at.view.Chain.Epoch, at.stay, row); batches != nil {
-		f.slice.Batches = batches
+	if batches := p.s.cache.Row(at.view.Chain.Epoch, at.stay, at.stored(row)); batches != nil {
+		f.slice = at.forFork(segment.Slice{Batches: batches})
 		close(f.done)
 		return
 	}
@@ -227,6 +230,9 @@ func (s *Service) rows(ctx context.Context, l *log, lsn fragment.LSN, most int) 
 	m, err := s.meta(l.id)
 	if err != nil {
 		return place{}, nil, err
+	}
+	if shared := m.Fork.From(lsn); len(shared) > 0 && shared[0].First <= lsn {
+		return s.sharedRows(ctx, l, shared[0], lsn, most)
 	}
 	x, to, ok := extentOf(m, lsn)
 	if !ok {

@@ -74,7 +74,8 @@ func (s *Service) retryStale(ctx context.Context, f func() error) error {
 // readSlice reads the slice of a row. Damage in the result is real. Errors: errStale if the
 // row has to be looked up again; the store's.
 func (s *Service) readSlice(ctx context.Context, at place, row fragment.Row) (segment.Slice, error) {
-	slice, err := s.reader.SliceIn(ctx, at.view.View, at.stay, row)
+	slice, err := s.reader.SliceIn(ctx, at.view.View, at.stay, at.stored(row))
+	slice = at.forFork(slice)
 	if err != nil || len(slice.Damage) == 0 || row.Lost { // a lost row was checked when it was looked up
 		return slice, err
 	}

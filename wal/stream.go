@@ -176,6 +176,7 @@ func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration
 	if err := st.lost(st.have.slice.Damage); err != nil {
 		return api.Chunk{}, err
 	}
+	end = min(end, st.have.row.End()) // a fork point may lie inside the last batch
 	chunk := api.Chunk{From: st.next, Tail: tail, Age: age}
 	to := st.next
 	for _, b := range st.have.slice.Batches {

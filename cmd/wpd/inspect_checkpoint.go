@@ -73,7 +73,11 @@ func (p *inspectPrinter) metadata(s *fsm.State) {
 			cuts = append(cuts, []string{num(c.Epoch), num(x.From), num(x.To), x.Index.Key})
 		}
 	}
+	var shared [][]string
 	for l := range s.Logs("") {
+		for _, x := range l.Shared() {
+			shared = append(shared, []string{num(l.ID), num(x.Log), num(x.Attachment), num(x.Epoch), num(x.First), num(x.End)})
+		}
 		logs = append(logs, []string{num(l.ID), l.Name, num(l.First), num(l.Generation), num(uint64(len(l.Holds))), timestamp(l.Created)})
 		for _, x := range l.Extents {
 			end := "-"
@@ -87,4 +91,5 @@ func (p *inspectPrinter) metadata(s *fsm.State) {
 	p.table("Cuts", []string{"chain", "from", "to", "<index"}, cuts)
 	p.table("Logs", []string{"log", "<name", "first left", "generation", "holds", "<created"}, logs)
 	p.table("Extents", []string{"log", "attachment", "chain", "from", "to"}, extents)
+	p.table("Shared extents", []string{"fork", "of log", "attachment", "chain", "from", "to"}, shared)
 }

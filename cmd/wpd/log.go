@@ -31,7 +31,7 @@ of the next entry.`,
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newLogCreateCommand(), newLogListCommand(), newLogShowCommand(), newLogSetCommand(),
+	cmd.AddCommand(newLogCreateCommand(), newLogForkCommand(), newLogListCommand(), newLogShowCommand(), newLogSetCommand(),
 		newLogTrimCommand(), newLogHoldCommand(), newLogReleaseCommand(), newLogDeleteCommand(), newLogProducersCommand())
 	return cmd
 }
@@ -98,6 +98,8 @@ type logJSON struct {
 	RetentionBytes      uint64     `json:"retention_bytes"`       // 0: no limit
 	Holds               []holdJSON `json:"holds"`
 	Expired             time.Time  `json:"expired,omitzero"` // when retention last trimmed the log
+
+	Fork forkJSON `json:"fork,omitzero"`
 }
 
 type holdJSON struct {
@@ -120,6 +122,7 @@ func makeLogJSON(info wpd.LogInfo) logJSON {
 		Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []holdJSON{}, Expired: info.Expired.UTC(),
 		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
+		Fork: makeForkJSON(info.Fork),
 	}
 	for _, h := range info.Holds {
 		j.Holds = append(j.Holds, holdJSON{h.Name, h.From})

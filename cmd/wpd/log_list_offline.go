@@ -68,6 +68,9 @@ func offlineLogInfo(l *offline.Log) wpd.LogInfo {
 	for _, x := range l.Extents {
 		info.Extents = append(info.Extents, wpd.Extent(x))
 	}
+	if f := l.Fork; f != nil {
+		info.Fork = wpd.ForkInfo{Source: f.Ancestors[0].Name, SourceID: f.Ancestors[0].Log, At: f.At}
+	}
 	if m := l.Metadata; m != nil {
 		info.ConfigVersion, info.Created, info.Expired = m.ConfigVersion, momentOf(m.Created), momentOf(m.Expired)
 		info.Config = wpd.LogConfig{

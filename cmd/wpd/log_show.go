@@ -142,7 +142,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"exclusive", map[bool]string{false: "no", true: "yes"}[info.Exclusive]},
 		{"created", momentText(info.Created)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, forkFields(info.Fork), durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string

@@ -69,6 +69,7 @@ type Command struct {
 	//	*Command_RevokeToken
 	//	*Command_ResumeToken
 	//	*Command_ReleaseExclusive
+	//	*Command_ForkLog
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -435,6 +436,15 @@ func (x *Command) GetReleaseExclusive() *OpenExclusive {
 	return nil
 }
 
+func (x *Command) GetForkLog() *ForkLog {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ForkLog); ok {
+			return x.ForkLog
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -587,6 +597,11 @@ type Command_ReleaseExclusive struct {
 	ReleaseExclusive *OpenExclusive `protobuf:"bytes,53,opt,name=release_exclusive,json=releaseExclusive,proto3,oneof"`
 }
 
+type Command_ForkLog struct {
+	// Feature level 3: forks.
+	ForkLog *ForkLog `protobuf:"bytes,65,opt,name=fork_log,json=forkLog,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -658,6 +673,8 @@ func (*Command_RevokeToken) isCommand_Command() {}
 func (*Command_ResumeToken) isCommand_Command() {}
 
 func (*Command_ReleaseExclusive) isCommand_Command() {}
+
+func (*Command_ForkLog) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -1541,6 +1558,75 @@ func (x *CreateLog) GetCreator() string {
 	return ""
 }
 
+// ForkLog creates a log that shares the entries of another before "at".
+type ForkLog struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Create        *CreateLog             `protobuf:"bytes,1,opt,name=create,proto3" json:"create,omitempty"`
+	Source        uint64                 `protobuf:"varint,2,opt,name=source,proto3" json:"source,omitempty"`
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                   // LSN
+	TimeMicros    int64                  `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"` // no shared entry is later
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForkLog) Reset() {
+	*x = ForkLog{}
+	mi := &file_fsm_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForkLog) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForkLog) ProtoMessage() {}
+
+func (x *ForkLog) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForkLog.ProtoReflect.Descriptor instead.
+func (*ForkLog) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ForkLog) GetCreate() *CreateLog {
+	if x != nil {
+		return x.Create
+	}
+	return nil
+}
+
+func (x *ForkLog) GetSource() uint64 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+func (x *ForkLog) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *ForkLog) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
 type DeleteLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -1550,7 +1636,7 @@ type DeleteLog struct {
 
 func (x *DeleteLog) Reset() {
 	*x = DeleteLog{}
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1562,7 +1648,7 @@ func (x *DeleteLog) String() string {
 func (*DeleteLog) ProtoMessage() {}
 
 func (x *DeleteLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1575,7 +1661,7 @@ func (x *DeleteLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLog.ProtoReflect.Descriptor instead.
 func (*DeleteLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{14}
+	return file_fsm_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteLog) GetLog() uint64 {
@@ -1597,7 +1683,7 @@ type ConfigureLog struct {
 
 func (x *ConfigureLog) Reset() {
 	*x = ConfigureLog{}
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1609,7 +1695,7 @@ func (x *ConfigureLog) String() string {
 func (*ConfigureLog) ProtoMessage() {}
 
 func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1622,7 +1708,7 @@ func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLog.ProtoReflect.Descriptor instead.
 func (*ConfigureLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{15}
+	return file_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ConfigureLog) GetLog() uint64 {
@@ -1662,7 +1748,7 @@ type Attach struct {
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1760,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1773,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{16}
+	return file_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Attach) GetLog() uint64 {
@@ -1737,7 +1823,7 @@ type Detach struct {
 
 func (x *Detach) Reset() {
 	*x = Detach{}
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1749,7 +1835,7 @@ func (x *Detach) String() string {
 func (*Detach) ProtoMessage() {}
 
 func (x *Detach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1762,7 +1848,7 @@ func (x *Detach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detach.ProtoReflect.Descriptor instead.
 func (*Detach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{17}
+	return file_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Detach) GetLog() uint64 {
@@ -1798,7 +1884,7 @@ type OpenExclusive struct {
 
 func (x *OpenExclusive) Reset() {
 	*x = OpenExclusive{}
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1810,7 +1896,7 @@ func (x *OpenExclusive) String() string {
 func (*OpenExclusive) ProtoMessage() {}
 
 func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1823,7 +1909,7 @@ func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExclusive.ProtoReflect.Descriptor instead.
 func (*OpenExclusive) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{18}
+	return file_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OpenExclusive) GetLog() uint64 {
@@ -1859,7 +1945,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1871,7 +1957,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1884,7 +1970,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{19}
+	return file_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Trim) GetLog() uint64 {
@@ -1925,7 +2011,7 @@ type NextIncarnation struct {
 
 func (x *NextIncarnation) Reset() {
 	*x = NextIncarnation{}
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1937,7 +2023,7 @@ func (x *NextIncarnation) String() string {
 func (*NextIncarnation) ProtoMessage() {}
 
 func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1950,7 +2036,7 @@ func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextIncarnation.ProtoReflect.Descriptor instead.
 func (*NextIncarnation) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{20}
+	return file_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NextIncarnation) GetFrom() uint64 {
@@ -2013,7 +2099,7 @@ type AdoptChain struct {
 
 func (x *AdoptChain) Reset() {
 	*x = AdoptChain{}
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2111,7 @@ func (x *AdoptChain) String() string {
 func (*AdoptChain) ProtoMessage() {}
 
 func (x *AdoptChain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2124,7 @@ func (x *AdoptChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptChain.ProtoReflect.Descriptor instead.
 func (*AdoptChain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AdoptChain) GetEpoch() uint64 {
@@ -2114,13 +2200,17 @@ type AdoptLog struct {
 	CreatedMicros int64                  `protobuf:"varint,5,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	Generation    uint64                 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
 	Extents       []*Extent              `protobuf:"bytes,7,rep,name=extents,proto3" json:"extents,omitempty"`
+	// Feature level 3; of a fork.
+	Fork          *Fork           `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
+	Ancestors     []*Ancestor     `protobuf:"bytes,66,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	Shared        []*SharedExtent `protobuf:"bytes,67,rep,name=shared,proto3" json:"shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdoptLog) Reset() {
 	*x = AdoptLog{}
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2132,7 +2222,7 @@ func (x *AdoptLog) String() string {
 func (*AdoptLog) ProtoMessage() {}
 
 func (x *AdoptLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2145,7 +2235,7 @@ func (x *AdoptLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptLog.ProtoReflect.Descriptor instead.
 func (*AdoptLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AdoptLog) GetLog() uint64 {
@@ -2197,6 +2287,27 @@ func (x *AdoptLog) GetExtents() []*Extent {
 	return nil
 }
 
+func (x *AdoptLog) GetFork() *Fork {
+	if x != nil {
+		return x.Fork
+	}
+	return nil
+}
+
+func (x *AdoptLog) GetAncestors() []*Ancestor {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
+func (x *AdoptLog) GetShared() []*SharedExtent {
+	if x != nil {
+		return x.Shared
+	}
+	return nil
+}
+
 // AdoptExtents puts where the bucket says that a log went on into metadata
 // that know it only up to the attachment "previous".
 type AdoptExtents struct {
@@ -2214,7 +2325,7 @@ type AdoptExtents struct {
 
 func (x *AdoptExtents) Reset() {
 	*x = AdoptExtents{}
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2226,7 +2337,7 @@ func (x *AdoptExtents) String() string {
 func (*AdoptExtents) ProtoMessage() {}
 
 func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2239,7 +2350,7 @@ func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptExtents.ProtoReflect.Descriptor instead.
 func (*AdoptExtents) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AdoptExtents) GetLog() uint64 {
@@ -2296,7 +2407,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2419,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2432,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SetHold) GetLog() uint64 {
@@ -2356,7 +2467,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2479,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2492,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReleaseHold) GetLog() uint64 {
@@ -2409,7 +2520,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2421,7 +2532,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2434,7 +2545,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Expire) GetLogs() []*Expiry {
@@ -2463,7 +2574,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2586,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2599,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Expiry) GetLog() uint64 {
@@ -2523,7 +2634,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2646,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2659,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Job) GetIncarnation() uint64 {
@@ -2578,7 +2689,7 @@ type BeginCompaction struct {
 
 func (x *BeginCompaction) Reset() {
 	*x = BeginCompaction{}
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2701,7 @@ func (x *BeginCompaction) String() string {
 func (*BeginCompaction) ProtoMessage() {}
 
 func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2714,7 @@ func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
 func (*BeginCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *BeginCompaction) GetEpoch() uint64 {
@@ -2646,7 +2757,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2658,7 +2769,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2671,7 +2782,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Compact) GetEpoch() uint64 {
@@ -2705,7 +2816,7 @@ type RetireChains struct {
 
 func (x *RetireChains) Reset() {
 	*x = RetireChains{}
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2828,7 @@ func (x *RetireChains) String() string {
 func (*RetireChains) ProtoMessage() {}
 
 func (x *RetireChains) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2841,7 @@ func (x *RetireChains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
 func (*RetireChains) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RetireChains) GetEpochs() []uint64 {
@@ -2749,7 +2860,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2872,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2885,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -2788,7 +2899,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +2911,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +2924,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -2840,7 +2951,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2852,7 +2963,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2865,7 +2976,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{34}
+	return file_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -2884,7 +2995,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3007,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3020,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{35}
+	return file_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -2925,7 +3036,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3048,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3061,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{36}
+	return file_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -2991,7 +3102,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3003,7 +3114,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3016,7 +3127,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{37}
+	return file_fsm_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -3036,7 +3147,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3048,7 +3159,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3061,7 +3172,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{38}
+	return file_fsm_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -3081,7 +3192,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3204,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3217,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{39}
+	return file_fsm_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -3132,7 +3243,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3144,7 +3255,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3157,7 +3268,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{40}
+	return file_fsm_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Token) GetName() string {
@@ -3218,8 +3329,8 @@ func (x *Token) GetState() uint32 {
 
 // Record is one piece of a snapshot. Records come in this order: head, then
 // nodes by identity, then chains by epoch, each followed by its cuts, then
-// logs by id, each followed by its extents and its holds, then tokens by name,
-// then end.
+// logs by id, each followed by its extents, its holds, its ancestors and its
+// shared extents, then tokens by name, then end.
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Record:
@@ -3233,6 +3344,8 @@ type Record struct {
 	//	*Record_End
 	//	*Record_Hold
 	//	*Record_Token
+	//	*Record_Ancestor
+	//	*Record_SharedExtent
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3240,7 +3353,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3252,7 +3365,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3265,7 +3378,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{41}
+	return file_fsm_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -3356,6 +3469,24 @@ func (x *Record) GetToken() *Token {
 	return nil
 }
 
+func (x *Record) GetAncestor() *Ancestor {
+	if x != nil {
+		if x, ok := x.Record.(*Record_Ancestor); ok {
+			return x.Ancestor
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetSharedExtent() *SharedExtent {
+	if x != nil {
+		if x, ok := x.Record.(*Record_SharedExtent); ok {
+			return x.SharedExtent
+		}
+	}
+	return nil
+}
+
 type isRecord_Record interface {
 	isRecord_Record()
 }
@@ -3396,6 +3527,14 @@ type Record_Token struct {
 	Token *Token `protobuf:"bytes,9,opt,name=token,proto3,oneof"`
 }
 
+type Record_Ancestor struct {
+	Ancestor *Ancestor `protobuf:"bytes,12,opt,name=ancestor,proto3,oneof"`
+}
+
+type Record_SharedExtent struct {
+	SharedExtent *SharedExtent `protobuf:"bytes,13,opt,name=shared_extent,json=sharedExtent,proto3,oneof"`
+}
+
 func (*Record_Head) isRecord_Record() {}
 
 func (*Record_Node) isRecord_Record() {}
@@ -3414,6 +3553,10 @@ func (*Record_Hold) isRecord_Record() {}
 
 func (*Record_Token) isRecord_Record() {}
 
+func (*Record_Ancestor) isRecord_Record() {}
+
+func (*Record_SharedExtent) isRecord_Record() {}
+
 type Head struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Applied           uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
@@ -3430,7 +3573,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3442,7 +3585,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3455,7 +3598,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{42}
+	return file_fsm_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -3529,7 +3672,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3684,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3697,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{43}
+	return file_fsm_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -3626,7 +3769,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3638,7 +3781,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3651,7 +3794,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Node) GetIdentity() string {
@@ -3763,7 +3906,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3775,7 +3918,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3788,7 +3931,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -3922,7 +4065,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3934,7 +4077,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3947,7 +4090,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -3989,7 +4132,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4144,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4157,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -4051,13 +4194,14 @@ type Log struct {
 	ExpiredMicros int64                  `protobuf:"varint,9,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
 	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"`
 	Released      bool                   `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
+	Fork          *Fork                  `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"` // absent unless it is one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4069,7 +4213,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4082,7 +4226,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{48}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Log) GetId() uint64 {
@@ -4162,6 +4306,195 @@ func (x *Log) GetReleased() bool {
 	return false
 }
 
+func (x *Log) GetFork() *Fork {
+	if x != nil {
+		return x.Fork
+	}
+	return nil
+}
+
+type Fork struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	At            uint64                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`                                   // LSN of its first own entry
+	TimeMicros    int64                  `protobuf:"varint,2,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"` // no shared entry is later
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fork) Reset() {
+	*x = Fork{}
+	mi := &file_fsm_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fork) ProtoMessage() {}
+
+func (x *Fork) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fork.ProtoReflect.Descriptor instead.
+func (*Fork) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Fork) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Fork) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+// Ancestor is a log that a fork descends from. The source comes first.
+type Ancestor struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Ancestor) Reset() {
+	*x = Ancestor{}
+	mi := &file_fsm_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ancestor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ancestor) ProtoMessage() {}
+
+func (x *Ancestor) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
+func (*Ancestor) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *Ancestor) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *Ancestor) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// SharedExtent is a range of a fork that another log stored.
+type SharedExtent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Attachment    uint64                 `protobuf:"varint,3,opt,name=attachment,proto3" json:"attachment,omitempty"`
+	First         uint64                 `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"`
+	End           uint64                 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharedExtent) Reset() {
+	*x = SharedExtent{}
+	mi := &file_fsm_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharedExtent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharedExtent) ProtoMessage() {}
+
+func (x *SharedExtent) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
+func (*SharedExtent) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *SharedExtent) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *SharedExtent) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *SharedExtent) GetAttachment() uint64 {
+	if x != nil {
+		return x.Attachment
+	}
+	return 0
+}
+
+func (x *SharedExtent) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *SharedExtent) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
 type Hold struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4172,7 +4505,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4184,7 +4517,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4197,7 +4530,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{49}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Hold) GetName() string {
@@ -4227,7 +4560,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4239,7 +4572,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4252,7 +4585,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -4300,7 +4633,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4312,7 +4645,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4325,7 +4658,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -4340,7 +4673,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xec\x10\n" +
+	"wpd.fsm.v1\"\x9e\x11\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -4386,7 +4719,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\fcreate_token\x18  \x01(\v2\x17.wpd.fsm.v1.CreateTokenH\x00R\vcreateToken\x12<\n" +
 	"\frevoke_token\x18! \x01(\v2\x17.wpd.fsm.v1.RevokeTokenH\x00R\vrevokeToken\x12<\n" +
 	"\fresume_token\x18\" \x01(\v2\x17.wpd.fsm.v1.ResumeTokenH\x00R\vresumeToken\x12H\n" +
-	"\x11release_exclusive\x185 \x01(\v2\x19.wpd.fsm.v1.OpenExclusiveH\x00R\x10releaseExclusiveB\t\n" +
+	"\x11release_exclusive\x185 \x01(\v2\x19.wpd.fsm.v1.OpenExclusiveH\x00R\x10releaseExclusive\x120\n" +
+	"\bfork_log\x18A \x01(\v2\x13.wpd.fsm.v1.ForkLogH\x00R\aforkLogB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -4454,7 +4788,13 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
 	"\x0ecreated_micros\x18\x03 \x01(\x03R\rcreatedMicros\x12\x18\n" +
-	"\acreator\x18  \x01(\tR\acreator\"\x1d\n" +
+	"\acreator\x18  \x01(\tR\acreator\"\x81\x01\n" +
+	"\aForkLog\x12-\n" +
+	"\x06create\x18\x01 \x01(\v2\x15.wpd.fsm.v1.CreateLogR\x06create\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\x04R\x06source\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
+	"\vtime_micros\x18\x04 \x01(\x03R\n" +
+	"timeMicros\"\x1d\n" +
 	"\tDeleteLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\"i\n" +
 	"\fConfigureLog\x12\x10\n" +
@@ -4503,7 +4843,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04kind\x18\x06 \x01(\rR\x04kind\x12\x10\n" +
 	"\x03log\x18\a \x01(\x04R\x03log\x12\x16\n" +
 	"\x06sealer\x18\b \x01(\tR\x06sealer\x12#\n" +
-	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"\xea\x01\n" +
+	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"\xf6\x02\n" +
 	"\bAdoptLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -4513,7 +4853,10 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x06 \x01(\x04R\n" +
 	"generation\x12,\n" +
-	"\aextents\x18\a \x03(\v2\x12.wpd.fsm.v1.ExtentR\aextents\"\xb6\x01\n" +
+	"\aextents\x18\a \x03(\v2\x12.wpd.fsm.v1.ExtentR\aextents\x12$\n" +
+	"\x04fork\x18A \x01(\v2\x10.wpd.fsm.v1.ForkR\x04fork\x122\n" +
+	"\tancestors\x18B \x03(\v2\x14.wpd.fsm.v1.AncestorR\tancestors\x120\n" +
+	"\x06shared\x18C \x03(\v2\x18.wpd.fsm.v1.SharedExtentR\x06shared\"\xb6\x01\n" +
 	"\fAdoptExtents\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\x04R\bprevious\x12\x14\n" +
@@ -4579,7 +4922,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\x05 \x01(\x03R\rexpiresMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\x06 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
 	"\blogs_max\x18\a \x01(\x04R\alogsMax\x12\x14\n" +
-	"\x05state\x18\b \x01(\rR\x05state\"\xfd\x02\n" +
+	"\x05state\x18\b \x01(\rR\x05state\"\xf2\x03\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -4589,7 +4932,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\x06extent\x18\x06 \x01(\v2\x12.wpd.fsm.v1.ExtentH\x00R\x06extent\x12#\n" +
 	"\x03end\x18\a \x01(\v2\x0f.wpd.fsm.v1.EndH\x00R\x03end\x12&\n" +
 	"\x04hold\x18\b \x01(\v2\x10.wpd.fsm.v1.HoldH\x00R\x04hold\x12)\n" +
-	"\x05token\x18\t \x01(\v2\x11.wpd.fsm.v1.TokenH\x00R\x05tokenB\b\n" +
+	"\x05token\x18\t \x01(\v2\x11.wpd.fsm.v1.TokenH\x00R\x05token\x122\n" +
+	"\bancestor\x18\f \x01(\v2\x14.wpd.fsm.v1.AncestorH\x00R\bancestor\x12?\n" +
+	"\rshared_extent\x18\r \x01(\v2\x18.wpd.fsm.v1.SharedExtentH\x00R\fsharedExtentB\b\n" +
 	"\x06record\"\xa3\x02\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
@@ -4658,7 +5003,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xd9\x02\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xff\x02\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -4674,7 +5019,23 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0ecreated_micros\x18\b \x01(\x03R\rcreatedMicros\x12%\n" +
 	"\x0eexpired_micros\x18\t \x01(\x03R\rexpiredMicros\x12\x18\n" +
 	"\acreator\x18  \x01(\tR\acreator\x12\x1a\n" +
-	"\breleased\x185 \x01(\bR\breleased\".\n" +
+	"\breleased\x185 \x01(\bR\breleased\x12$\n" +
+	"\x04fork\x18A \x01(\v2\x10.wpd.fsm.v1.ForkR\x04fork\"7\n" +
+	"\x04Fork\x12\x0e\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x1f\n" +
+	"\vtime_micros\x18\x02 \x01(\x03R\n" +
+	"timeMicros\"0\n" +
+	"\bAncestor\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"~\n" +
+	"\fSharedExtent\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1e\n" +
+	"\n" +
+	"attachment\x18\x03 \x01(\x04R\n" +
+	"attachment\x12\x14\n" +
+	"\x05first\x18\x04 \x01(\x04R\x05first\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\x04R\x03end\".\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\"\x82\x01\n" +
@@ -4701,7 +5062,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -4717,44 +5078,48 @@ var file_fsm_proto_goTypes = []any{
 	(*Ref)(nil),               // 11: wpd.fsm.v1.Ref
 	(*LogConfig)(nil),         // 12: wpd.fsm.v1.LogConfig
 	(*CreateLog)(nil),         // 13: wpd.fsm.v1.CreateLog
-	(*DeleteLog)(nil),         // 14: wpd.fsm.v1.DeleteLog
-	(*ConfigureLog)(nil),      // 15: wpd.fsm.v1.ConfigureLog
-	(*Attach)(nil),            // 16: wpd.fsm.v1.Attach
-	(*Detach)(nil),            // 17: wpd.fsm.v1.Detach
-	(*OpenExclusive)(nil),     // 18: wpd.fsm.v1.OpenExclusive
-	(*Trim)(nil),              // 19: wpd.fsm.v1.Trim
-	(*NextIncarnation)(nil),   // 20: wpd.fsm.v1.NextIncarnation
-	(*AdoptChain)(nil),        // 21: wpd.fsm.v1.AdoptChain
-	(*AdoptLog)(nil),          // 22: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),      // 23: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),           // 24: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),       // 25: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),            // 26: wpd.fsm.v1.Expire
-	(*Expiry)(nil),            // 27: wpd.fsm.v1.Expiry
-	(*Job)(nil),               // 28: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil),   // 29: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),           // 30: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),      // 31: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),       // 32: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),          // 33: wpd.fsm.v1.CutsDone
-	(*PauseCollection)(nil),   // 34: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),   // 35: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),         // 36: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),       // 37: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),       // 38: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),       // 39: wpd.fsm.v1.ResumeToken
-	(*Token)(nil),             // 40: wpd.fsm.v1.Token
-	(*Record)(nil),            // 41: wpd.fsm.v1.Record
-	(*Head)(nil),              // 42: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 43: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 44: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 45: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 46: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 47: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 48: wpd.fsm.v1.Log
-	(*Hold)(nil),              // 49: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 50: wpd.fsm.v1.Extent
-	(*End)(nil),               // 51: wpd.fsm.v1.End
+	(*ForkLog)(nil),           // 14: wpd.fsm.v1.ForkLog
+	(*DeleteLog)(nil),         // 15: wpd.fsm.v1.DeleteLog
+	(*ConfigureLog)(nil),      // 16: wpd.fsm.v1.ConfigureLog
+	(*Attach)(nil),            // 17: wpd.fsm.v1.Attach
+	(*Detach)(nil),            // 18: wpd.fsm.v1.Detach
+	(*OpenExclusive)(nil),     // 19: wpd.fsm.v1.OpenExclusive
+	(*Trim)(nil),              // 20: wpd.fsm.v1.Trim
+	(*NextIncarnation)(nil),   // 21: wpd.fsm.v1.NextIncarnation
+	(*AdoptChain)(nil),        // 22: wpd.fsm.v1.AdoptChain
+	(*AdoptLog)(nil),          // 23: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),      // 24: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),           // 25: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),       // 26: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),            // 27: wpd.fsm.v1.Expire
+	(*Expiry)(nil),            // 28: wpd.fsm.v1.Expiry
+	(*Job)(nil),               // 29: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),   // 30: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),           // 31: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),      // 32: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),       // 33: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),          // 34: wpd.fsm.v1.CutsDone
+	(*PauseCollection)(nil),   // 35: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),   // 36: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),         // 37: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),       // 38: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),       // 39: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),       // 40: wpd.fsm.v1.ResumeToken
+	(*Token)(nil),             // 41: wpd.fsm.v1.Token
+	(*Record)(nil),            // 42: wpd.fsm.v1.Record
+	(*Head)(nil),              // 43: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 44: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 45: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 46: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 47: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 48: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 49: wpd.fsm.v1.Log
+	(*Fork)(nil),              // 50: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),          // 51: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),      // 52: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),              // 53: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 54: wpd.fsm.v1.Extent
+	(*End)(nil),               // 55: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -4764,68 +5129,76 @@ var file_fsm_proto_depIdxs = []int32{
 	8,  // 4: wpd.fsm.v1.Command.add_cut:type_name -> wpd.fsm.v1.AddCut
 	10, // 5: wpd.fsm.v1.Command.seal:type_name -> wpd.fsm.v1.Seal
 	13, // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
-	14, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
-	15, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
-	16, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
-	17, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
-	18, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	19, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
+	15, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
+	16, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
+	17, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
+	18, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
+	19, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	20, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
 	2,  // 13: wpd.fsm.v1.Command.set_feature:type_name -> wpd.fsm.v1.SetFeature
 	4,  // 14: wpd.fsm.v1.Command.remove_node:type_name -> wpd.fsm.v1.RemoveNode
 	9,  // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
-	20, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
-	21, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
-	22, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
-	23, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	24, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
-	25, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
-	26, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
-	29, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
-	30, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
-	31, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	32, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	33, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	34, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	35, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	36, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	21, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
+	22, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
+	23, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
+	24, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
+	25, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	26, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	27, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	30, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	31, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	32, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	33, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	34, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	35, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	36, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	37, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,  // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	37, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	38, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	39, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	18, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	11, // 36: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 37: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11, // 38: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	12, // 39: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	12, // 40: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	47, // 41: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12, // 42: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	50, // 43: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	50, // 44: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	27, // 45: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	28, // 46: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11, // 47: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	40, // 48: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	42, // 49: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	44, // 50: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	45, // 51: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	47, // 52: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	48, // 53: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	50, // 54: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	51, // 55: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	49, // 56: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	40, // 57: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	43, // 58: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	11, // 59: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	46, // 60: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	28, // 61: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11, // 62: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12, // 63: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	38, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	39, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	40, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	19, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	14, // 36: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
+	11, // 37: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 38: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11, // 39: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	12, // 40: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	13, // 41: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	12, // 42: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	48, // 43: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12, // 44: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	54, // 45: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	50, // 46: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	51, // 47: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	52, // 48: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	54, // 49: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	28, // 50: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	29, // 51: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11, // 52: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	41, // 53: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	43, // 54: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	45, // 55: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	46, // 56: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	48, // 57: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	49, // 58: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	54, // 59: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	55, // 60: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	53, // 61: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	41, // 62: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	51, // 63: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	52, // 64: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	44, // 65: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	11, // 66: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	47, // 67: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	29, // 68: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 69: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 70: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	50, // 71: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	72, // [72:72] is the sub-list for method output_type
+	72, // [72:72] is the sub-list for method input_type
+	72, // [72:72] is the sub-list for extension type_name
+	72, // [72:72] is the sub-list for extension extendee
+	0,  // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -4870,8 +5243,9 @@ func file_fsm_proto_init() {
 		(*Command_RevokeToken)(nil),
 		(*Command_ResumeToken)(nil),
 		(*Command_ReleaseExclusive)(nil),
+		(*Command_ForkLog)(nil),
 	}
-	file_fsm_proto_msgTypes[41].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[42].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -4881,6 +5255,8 @@ func file_fsm_proto_init() {
 		(*Record_End)(nil),
 		(*Record_Hold)(nil),
 		(*Record_Token)(nil),
+		(*Record_Ancestor)(nil),
+		(*Record_SharedExtent)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4888,7 +5264,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   52,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

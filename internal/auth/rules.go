@@ -33,6 +33,8 @@ var rules = map[string]rule{
 	"wpd.log.v1.RetentionService/SetHold":       onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/ReleaseHold":   onLog(Trim, "log_id"),
 
+	"wpd.log.v1.ForkService/ForkLog": onLog(Create, "name"), // the handler checks Read on the source
+
 	"wpd.admin.v1.AdminService/GetStatus":   onCluster(Metrics),
 	"wpd.admin.v1.AdminService/WatchStats":  onCluster(Metrics),
 	"wpd.admin.v1.AdminService/GetConfig":   onCluster(Admin),

@@ -151,28 +151,34 @@ func (p *pass) reach(log fragment.LogID, a fragment.Attachment, end fragment.LSN
 // checkEnds reports entries that the metadata know of and a tail does not hold. Nothing
 // else shows that the newest fragments of a chain are lost.
 func (p *pass) checkEnds() {
-	for l := range p.state.Logs("") {
-		for _, x := range l.Extents {
-			n, unsealed := p.tails[uint64(x.Epoch)]
-			have, want := max(p.ends[x.Attachment], x.First), cmp.Or(x.End, l.First)
-			if unsealed && have < want {
-				p.addDamage(Damage{
-					Object: fragment.ChainKey(x.Epoch, n), Reason: "the chain ends here, but the metadata know of later entries",
-					Ranges: p.appendLive([]Range{}, l.ID, x.Attachment, have, want),
-				})
+	check := func(l *fsm.Log, e fragment.Epoch, a fragment.Attachment, first, want fragment.LSN) {
+		n, unsealed := p.tails[uint64(e)]
+		if have := max(p.ends[a], first); unsealed && have < want {
+			d := Damage{Object: fragment.ChainKey(e, n), Reason: "the chain ends here, but the metadata know of later entries", Ranges: []Range{}}
+			if want > l.First {
+				d.Ranges = append(d.Ranges, Range{Log: l.Name, First: max(have, l.First), End: want})
 			}
+			p.addDamage(d)
+		}
+	}
+	for l := range p.state.Logs("") {
+		for _, x := range l.Shared() {
+			check(l, x.Epoch, x.Attachment, x.First, x.End)
+		}
+		for _, x := range l.Extents {
+			check(l, x.Epoch, x.Attachment, x.First, cmp.Or(x.End, l.First))
 		}
 	}
 }
 
-// appendLive adds the untrimmed part of a range of an extent, if there is one.
+// appendLive adds the part of a range of an extent that its log needs, and that each fork does.
 func (p *pass) appendLive(all []Range, log fragment.LogID, a fragment.Attachment, first, end fragment.LSN) []Range {
-	floor, live := p.state.Floor(log, a)
-	if !live || end <= floor {
-		return all
+	for _, u := range p.state.Uses(log, a) {
+		if u.Count(first, end) > 0 {
+			all = append(all, Range{Log: u.Log.Name, First: max(first, u.From), End: min(end, u.To)})
+		}
 	}
-	l, _ := p.state.Log(log)
-	return append(all, Range{Log: l.Name, First: max(first, floor), End: end})
+	return all
 }
 
 func (p *pass) addDamage(d Damage) {

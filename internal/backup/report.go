@@ -75,7 +75,7 @@ func (p *pass) fill(r *Report) {
 	r.Logs = make([]Range, 0, p.state.LogCount())
 	for l := range p.state.Logs("") {
 		x, _ := l.Last()
-		r.Logs = append(r.Logs, Range{Log: l.Name, First: l.First, End: max(l.First, x.First, x.End, p.ends[x.Attachment])})
+		r.Logs = append(r.Logs, Range{Log: l.Name, First: l.First, End: max(l.OwnFirst(), x.First, x.End, p.ends[x.Attachment])})
 	}
 	r.Damaged, r.DamagedTotal = append([]Damage{}, p.damaged...), p.damagedTotal
 	slices.SortFunc(r.Damaged, func(a, b Damage) int { return cmp.Compare(a.Object, b.Object) })

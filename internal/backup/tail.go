@@ -139,14 +139,18 @@ func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row
 		p.reach(s.Log, s.Attachment, s.End)
 	}
 	for _, e := range next.directory.PrevEnds {
-		l, live := p.state.Log(e.Log)
-		if !live {
+		needed := fsm.Union(p.state.Uses(e.Log, e.Attachment))
+		if len(needed) == 0 {
 			continue
 		}
-		for _, extent := range l.Extents {
-			if first := max(extent.First, p.ends[e.Attachment]); extent.Attachment == e.Attachment && first < e.LSN {
-				rows = append(rows, row{e.Log, e.Attachment, fragment.Row{First: first, Count: uint64(e.LSN - first), Lost: true}})
+		first := max(needed[0].From, p.ends[e.Attachment])
+		if l, live := p.state.Log(e.Log); live {
+			if i := slices.IndexFunc(l.Extents, func(x fsm.Extent) bool { return x.Attachment == e.Attachment }); i >= 0 {
+				first = max(l.Extents[i].First, p.ends[e.Attachment])
 			}
+		}
+		if first < e.LSN {
+			rows = append(rows, row{e.Log, e.Attachment, fragment.Row{First: first, Count: uint64(e.LSN - first), Lost: true}})
 		}
 	}
 	return rows, nil

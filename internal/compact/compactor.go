@@ -207,7 +207,7 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		case r == nil:
 			r = newRun(cluster, chain, cut)
 		}
-		if !r.add(cut, x, logsOf(p.cfg.Meta, x)) {
+		if !r.add(cut, x, needsOf(p.cfg.Meta, x)) {
 			break
 		}
 	}

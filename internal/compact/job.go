@@ -125,6 +125,6 @@ func (j *job) layOut() (size int64) {
 }
 
 func compareRetention(a, b *stay) int {
-	x, y := a.meta.Config, b.meta.Config
+	x, y := a.need.uses[0].Log.Config, b.need.uses[0].Log.Config
 	return cmp.Or(cmp.Compare(x.RetentionAge, y.RetentionAge), cmp.Compare(x.RetentionBytes, y.RetentionBytes))
 }

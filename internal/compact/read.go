@@ -101,7 +101,7 @@ func (j *job) readObject(ctx context.Context, o *object, from, to int64) (live u
 			return 0, fragment.At(err, key, 0)
 		}
 		for _, batch := range batches {
-			if batch.To() > p.stay.meta.First {
+			if p.stay.need.has(batch.From(), batch.To()) {
 				live += uint64(batch.Len())
 			}
 		}

@@ -2,8 +2,6 @@ package compact
 
 import (
 	"math"
-	"slices"
-	"sort"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -45,7 +43,7 @@ type stayKey struct {
 // stay holds the live rows of a log under one attachment, in order.
 type stay struct {
 	stayKey
-	meta *fsm.Log
+	need need // never empty
 	rows []fragment.Row
 }
 
@@ -69,27 +67,13 @@ func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *ru
 	}
 }
 
-// logsOf returns the log of each element of x.Logs; nil where nothing of that stay is needed.
-// The metadata are viewed after the cut was committed, so they know all its attachments.
-func logsOf(meta Meta, x *fragment.Index) []*fsm.Log {
-	logs := make([]*fsm.Log, len(x.Logs))
-	meta.View(func(s *fsm.State) {
-		for i, l := range x.Logs {
-			if _, needed := s.Floor(l.Log, l.Attachment); needed {
-				logs[i], _ = s.Log(l.Log)
-			}
-		}
-	})
-	return logs
-}
-
 // add takes in the next cut, whose index is x. It reports false, and marks the run as full,
 // if the cut does not fit.
-func (r *run) add(cut segment.Cut, x *fragment.Index, logs []*fsm.Log) bool {
+func (r *run) add(cut segment.Cut, x *fragment.Index, needs []need) bool {
 	rows := 0
 	for i, l := range x.Logs {
 		if x.Compacted {
-			l.Rows = liveRows(l.Rows, logs[i])
+			l.Rows = needs[i].liveRows(l.Rows)
 		}
 		rows += len(l.Rows)
 	}
@@ -111,19 +95,11 @@ func (r *run) add(cut segment.Cut, x *fragment.Index, logs []*fsm.Log) bool {
 				r.oldest = min(r.oldest, row.TimeMin)
 			}
 		}
-		if live := liveRows(l.Rows, logs[i]); len(live) > 0 {
-			r.addLive(r.stay(stayKey{l.Log, l.Attachment}, logs[i]), live, now)
+		if live := needs[i].liveRows(l.Rows); len(live) > 0 {
+			r.addLive(r.stay(stayKey{l.Log, l.Attachment}, needs[i]), live, now)
 		}
 	}
 	return true
-}
-
-// liveRows returns the rows that hold an entry which is not trimmed. l is nil if none does.
-func liveRows(rows []fragment.Row, l *fsm.Log) []fragment.Row {
-	if l == nil {
-		return nil
-	}
-	return slices.Clip(rows[sort.Search(len(rows), func(i int) bool { return rows[i].End() > l.First }):])
 }
 
 func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
@@ -136,17 +112,12 @@ func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
 		if row.Lost {
 			continue
 		}
-		live := liveBytes(row, s.meta.First)
+		live := s.need.liveBytes(row)
 		o := r.object(row.Object())
 		o.slices, o.rowBytes, o.live = o.slices+1, o.rowBytes+uint64(row.Length), o.live+live
-		o.lasting = o.lasting || !expiresSoon(s.meta, row, now)
+		o.lasting = o.lasting || s.need.lasting(row, now)
 		r.live += live
 	}
-}
-
-// liveBytes estimates the bytes of a row from LSN first on, as if its entries were of one size.
-func liveBytes(row fragment.Row, first fragment.LSN) uint64 {
-	return uint64(row.Length) * uint64(row.End()-max(row.First, first)) / row.Count
 }
 
 func (r *run) object(id fragment.ObjectID) *object {
@@ -158,12 +129,12 @@ func (r *run) object(id fragment.ObjectID) *object {
 	return o
 }
 
-// stay returns the stay of a key. It keeps the metadata that the stay was first seen with:
-// the floor in them is at most that of any later view, so no live entry is dropped.
-func (r *run) stay(k stayKey, meta *fsm.Log) *stay {
+// stay returns the stay of a key. It keeps the need that the stay was first seen with:
+// that includes the need of any later view, so no live entry is dropped.
+func (r *run) stay(k stayKey, n need) *stay {
 	s := r.stays[k]
 	if s == nil {
-		s = &stay{stayKey: k, meta: meta}
+		s = &stay{stayKey: k, need: n}
 		r.stays[k] = s
 	}
 	return s

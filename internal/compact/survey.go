@@ -221,13 +221,13 @@ func overlap(ranges []segment.Run, from, to uint64) (n uint64) {
 // add takes a cut into the run, or begins a new run with it. A job holds no dead rows, but a
 // survey does, so they count towards the size of a run here.
 func (c *chainSurvey) add(cut segment.Cut, x *fragment.Index) error {
-	logs := logsOf(privateMeta{c.State}, x)
-	if c.run == nil || c.run.to != cut.From || c.rows > 2*runRowsMax || !c.run.add(cut, x, logs) {
+	needs := needsOf(privateMeta{c.State}, x)
+	if c.run == nil || c.run.to != cut.From || c.rows > 2*runRowsMax || !c.run.add(cut, x, needs) {
 		if err := c.flush(); err != nil {
 			return err
 		}
 		c.run, c.slices = newRun(c.id.Cluster, c.chain, cut), make(map[fragment.ObjectID][]Slice)
-		c.run.add(cut, x, logs)
+		c.run.add(cut, x, needs)
 	}
 	if cut.Index.Key != "" && cut.Index.Key != c.chain.Seal.Index.Key {
 		c.indexes = append(c.indexes, cut)
@@ -237,10 +237,7 @@ func (c *chainSurvey) add(cut segment.Cut, x *fragment.Index) error {
 			if row.Lost {
 				continue
 			}
-			s := Slice{Log: l.Log, Row: row}
-			if logs[i] != nil && row.End() > logs[i].First {
-				s.Live = liveBytes(row, logs[i].First)
-			}
+			s := Slice{Log: needs[i].owner(row, l.Log), Row: row, Live: needs[i].liveBytes(row)}
 			c.slices[row.Object()] = append(c.slices[row.Object()], s)
 			c.rows++
 		}

@@ -64,7 +64,7 @@ func (w *packWriter) copyRow(ctx context.Context, s *stay, row fragment.Row, at 
 		return fmt.Errorf("read the scratch file: %w", err)
 	}
 	for _, batch := range batches {
-		if batch.To() <= s.meta.First {
+		if !s.need.has(batch.From(), batch.To()) {
 			continue
 		}
 		if w.pack.Len()+batch.Len() > fragment.FragmentBytes {

@@ -132,7 +132,7 @@ func (s *Service) choose(all bool) (chosen []*trimmer) {
 	limited := map[fragment.LogID]bool{}
 	s.meta.View(func(m *fsm.State) {
 		for l := range m.Logs("") {
-			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 || len(l.Extents) == 0 {
+			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 || len(l.Extents)+len(l.Shared()) == 0 {
 				continue
 			}
 			limited[l.ID] = true

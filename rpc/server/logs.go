@@ -28,6 +28,7 @@ func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloRe
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr}
 	_, m.KnowsRetention = c.Logs.(api.Retention)
+	_, m.KnowsForks = c.Logs.(api.Forks)
 	m.KnowsDurability = true
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
@@ -44,7 +45,10 @@ func (s *Server) writer(log fragment.LogID) string {
 }
 
 // logTo makes the message that tells about a log.
-func (l *logService) logTo(info api.LogInfo) *logv1.Log {
+func (l *logService) logTo(ctx context.Context, info api.LogInfo) *logv1.Log {
+	if info.Fork.Source != "" && !auth.From(ctx).Sees(info.Fork.Source) {
+		info.Fork.Source = ""
+	}
 	m := rpc.LogTo(info)
 	m.WriterAddr = l.s.writer(info.ID)
 	return m
@@ -59,7 +63,7 @@ func (l *logService) CreateLog(ctx context.Context, r *logv1.CreateLogRequest) (
 	if err != nil {
 		return nil, err
 	}
-	return &logv1.CreateLogResponse{Log: l.logTo(info)}, nil
+	return &logv1.CreateLogResponse{Log: l.logTo(ctx, info)}, nil
 }
 
 func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1.GetLogResponse, error) {
@@ -83,7 +87,7 @@ func (l *logService) GetLog(ctx context.Context, r *logv1.GetLogRequest) (*logv1
 	if err != nil {
 		return nil, err
 	}
-	return &logv1.GetLogResponse{Log: l.logTo(info)}, nil
+	return &logv1.GetLogResponse{Log: l.logTo(ctx, info)}, nil
 }
 
 func (l *logService) ListLogs(ctx context.Context, r *logv1.ListLogsRequest) (*logv1.ListLogsResponse, error) {
@@ -93,7 +97,7 @@ func (l *logService) ListLogs(ctx context.Context, r *logv1.ListLogsRequest) (*l
 	}
 	answer, bytes := &logv1.ListLogsResponse{}, 0
 	for _, info := range all {
-		m := l.logTo(info)
+		m := l.logTo(ctx, info)
 		if bytes += proto.Size(m); bytes > pageBytes && len(answer.Logs) > 0 {
 			break // the client asks for what comes after the last
 		}
@@ -119,7 +123,7 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 	if err != nil {
 		return nil, err
 	}
-	return &logv1.ConfigureLogResponse{Log: l.logTo(info)}, nil
+	return &logv1.ConfigureLogResponse{Log: l.logTo(ctx, info)}, nil
 }
 
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {

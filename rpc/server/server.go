@@ -114,6 +114,9 @@ func New(c Config) (*Server, error) {
 	if logs, ok := c.Logs.(api.Retention); ok {
 		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: logs})
 	}
+	if logs, ok := c.Logs.(api.Forks); ok {
+		logv1.RegisterForkServiceServer(r, &forkService{logs: logs})
+	}
 	if c.Admin != nil {
 		admin := newAdminService(s)
 		adminv1.RegisterAdminServiceServer(r, admin)

@@ -36,6 +36,7 @@ type logRecord struct {
 	name    string
 	trim    uint64
 	extents []extent
+	fork    *Fork // nil: it is none
 }
 
 type extent struct{ epoch, attachment, first, end uint64 }
@@ -97,6 +98,8 @@ const (
 	recordEnd
 	recordHold
 	recordToken
+	recordAncestor = 12
+	recordShared   = 13
 )
 
 type record struct {
@@ -131,7 +134,7 @@ func newCheckpoint(head message, records []record) *checkpoint {
 	var log *logRecord
 	for _, r := range records {
 		switch r.kind {
-		case recordNode, recordHold, recordToken:
+		case recordNode, recordHold, recordAncestor, recordToken:
 		case recordChain:
 			chain = &chainRecord{durable: r.number(8), sealAt: r.number(10), retired: r.number(13) == 1}
 			must((r.number(7) == 3) == (chain.sealAt > 0), "state and seal of chain %d", r.number(1))
@@ -143,6 +146,12 @@ func newCheckpoint(head message, records []record) *checkpoint {
 		case recordLog:
 			log = &logRecord{name: r.text(2), trim: r.number(7)}
 			c.logs[r.number(1)] = log
+			if at := r.nested(65).number(1); at > 0 {
+				log.fork = &Fork{At: at}
+			}
+		case recordShared:
+			must(log != nil && log.fork != nil, "a shared extent of no fork")
+			log.fork.Shared = append(log.fork.Shared, SharedExtent{r.number(1), r.number(2), r.number(3), r.number(4), r.number(5)})
 		case recordExtent:
 			must(log != nil, "an extent of no log")
 			log.extents = append(log.extents, extent{r.number(1), r.number(2), r.number(4), r.number(5)})

@@ -35,6 +35,7 @@ type (
 		Name                        string
 		EntryMax, Generation, First uint64
 		Trim                        uint64
+		Fork                        *Fork // nil: the record has none
 	}
 )
 
@@ -57,7 +58,7 @@ func (o *Object) directory(b []byte) {
 			o.Ends = list(s, func() End { return End{s.uvarint(), s.uvarint(), s.uvarint()} })
 		case 0x85:
 			o.Attached = list(s, func() Attached {
-				return Attached{s.uvarint(), s.uvarint(), s.text(), s.uvarint(), s.uvarint(), s.uvarint(), s.uvarint()}
+				return Attached{s.uvarint(), s.uvarint(), s.text(), s.uvarint(), s.uvarint(), s.uvarint(), s.uvarint(), nil}
 			})
 		case 0x86:
 			o.States = list(s, s.state)
@@ -69,6 +70,8 @@ func (o *Object) directory(b []byte) {
 		case 0x89:
 			o.Recovered = &Recovered{Boot{s.text(), s.uvarint()}, s.uvarint()}
 			must(o.Kind == Fragment && o.Recovered.Final <= 1, "a section for recovered fragments")
+		case 0x8a:
+			o.forks(s)
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

@@ -54,6 +54,7 @@ func (b *bucket) logs() (logs []*Log) {
 	all := make(map[uint64]*Log)
 	for id, r := range b.base.logs {
 		l := &Log{ID: id, Name: r.name, First: r.trim, Next: 1}
+		b.share(l, r.fork)
 		for _, x := range r.extents {
 			l.reach(x.first, x.epoch)
 			if s := b.stays[x.attachment]; s != nil {
@@ -70,6 +71,9 @@ func (b *bucket) logs() (logs []*Log) {
 		s := b.stays[attachment]
 		if all[s.log] == nil && s.log > b.base.highestLog {
 			all[s.log] = &Log{ID: s.log, First: 1, Next: 1}
+			if s.attached != nil {
+				b.share(all[s.log], s.attached.Fork)
+			}
 		}
 		if l := all[s.log]; l != nil && attachment > b.base.highestAttachment {
 			l.add(s)

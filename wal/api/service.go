@@ -108,6 +108,7 @@ type LogInfo struct {
 	NotUploaded uint64
 	// Fallback says that the log has DurabilityJournal, and is acknowledged from the bucket for now.
 	Fallback bool
+	Fork     ForkInfo
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.

@@ -25,7 +25,10 @@ type Log struct {
 	// Metadata is the log as of the checkpoint, with its settings and holds. It is nil if
 	// the log was created later, or if there is no checkpoint.
 	Metadata *fsm.Log
-	places   []*place // of the extents
+	// Fork is nil unless the log is one. Then Extents hold only its own entries.
+	Fork   *fragment.Fork
+	places []*place // of the extents
+	shared []sharedPlace
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
@@ -41,7 +44,9 @@ func (l *Log) Ref() string { return fmt.Sprintf("%s@%d", l.Name, l.ID) }
 // assemble makes logs of the metadata and of the places that the chains told of.
 func (b *Bucket) assemble(found []*place) []*Log {
 	places := make(map[fragment.LogID][]*place)
+	all := make(map[fragment.Attachment]*place, len(found))
 	for _, p := range found {
+		all[p.attachment] = p
 		if b.meta.floor(p.log, p.attachment) != nothingNeeded {
 			places[p.log] = append(places[p.log], p)
 		}
@@ -53,7 +58,9 @@ func (b *Bucket) assemble(found []*place) []*Log {
 	for _, id := range slices.Sorted(maps.Keys(places)) {
 		// Attachments are given out in ascending order, so theirs is the order of the extents.
 		slices.SortFunc(places[id], func(a, b *place) int { return cmp.Compare(a.attachment, b.attachment) })
-		logs = append(logs, b.assembleLog(id, places[id]))
+		l := b.assembleLog(id, places[id])
+		b.share(l, all)
+		logs = append(logs, l)
 	}
 	return logs
 }
@@ -85,7 +92,8 @@ func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 	if m := l.Metadata; m != nil {
 		l.Name, l.EntryBytesMax, l.Generation, l.First = m.Name, m.Config.EntryBytesMax, m.Generation, m.First
 	}
-	end := fragment.LSN(1)
+	l.Fork = forkOf(l.Metadata, places)
+	end := l.Fork.Start()
 	for i, p := range places {
 		if a := p.attached; a != nil && a.Attachment > b.meta.highestAttachment {
 			l.Name, l.EntryBytesMax, l.Generation, l.First = a.Name, a.EntryBytesMax, a.Generation, max(l.First, a.Trim)

@@ -18,6 +18,8 @@ type metadata struct {
 	chains            map[fragment.Epoch]*fsm.Chain
 	logs              map[fragment.LogID]*fsm.Log
 	extents           map[fragment.Attachment]fsm.Extent
+	forks             map[fragment.Attachment][]fsm.Use // what forks need of each
+	sharedChains      []fragment.Epoch                  // that hold shared extents
 	highestLog        fragment.LogID
 	highestAttachment fragment.Attachment
 	collection        fsm.Collection
@@ -30,6 +32,7 @@ func metadataOf(s *fsm.State) metadata {
 		chains:  make(map[fragment.Epoch]*fsm.Chain),
 		logs:    make(map[fragment.LogID]*fsm.Log),
 		extents: make(map[fragment.Attachment]fsm.Extent),
+		forks:   make(map[fragment.Attachment][]fsm.Use),
 	}
 	for c := range s.Chains() {
 		m.chains[c.Epoch] = c
@@ -39,6 +42,12 @@ func metadataOf(s *fsm.State) metadata {
 		for _, x := range l.Extents {
 			m.extents[x.Attachment] = x
 		}
+		for _, x := range l.Shared() {
+			if m.forks[x.Attachment] == nil {
+				m.sharedChains = append(m.sharedChains, x.Epoch)
+			}
+			m.forks[x.Attachment] = append(m.forks[x.Attachment], fsm.Use{Log: l, Range: fsm.Range{From: max(x.First, l.First), To: x.End}})
+		}
 	}
 	return m
 }
@@ -46,7 +55,7 @@ func metadataOf(s *fsm.State) metadata {
 // nothingNeeded is the floor of a deleted log, and of an extent that was dropped.
 const nothingNeeded = fragment.LSN(math.MaxUint64)
 
-// floor returns the lowest LSN that is still needed of what a log stored under an attachment.
+// floor returns the lowest LSN that a log itself still needs of what it stored under an attachment.
 func (m *metadata) floor(log fragment.LogID, a fragment.Attachment) fragment.LSN {
 	l := m.logs[log]
 	if l == nil && log > m.highestLog {
@@ -67,7 +76,7 @@ func (m *metadata) liveEpochs(listed []fragment.Epoch) []fragment.Epoch {
 			listed = append(listed, e)
 		}
 	}
-	listed = slices.DeleteFunc(listed, m.retired)
+	listed = append(slices.DeleteFunc(listed, m.retired), m.sharedChains...)
 	for _, x := range m.extents {
 		listed = append(listed, x.Epoch)
 	}

@@ -83,6 +83,9 @@ func (b *Bucket) Read(ctx context.Context, l *Log, o ReadOptions) iter.Seq2[Entr
 func (r *reading) run(o ReadOptions) error {
 	l := r.log
 	r.halted = nil
+	if err := r.shared(); err != nil {
+		return err
+	}
 	for i, p := range l.places {
 		x := l.Extents[i]
 		if x.To <= r.next || r.over() {

@@ -87,6 +87,7 @@ func (v *verifier) run(ctx context.Context) error {
 	for _, l := range v.Bucket.logs {
 		v.logs[l.ID] = newLogCheck(l)
 		v.bounds(l)
+		v.sharedEnds(l)
 	}
 	for _, c := range v.chains {
 		if err := v.chain(ctx, c); err != nil {
@@ -110,7 +111,7 @@ func (v *verifier) bounds(l *Log) {
 		if l.Metadata != nil {
 			from = l.First
 		}
-		if p.first > from {
+		if from = max(from, l.Fork.Start()); p.first > from {
 			v.lost(Problem{
 				Kind: KindMissing, Object: fragment.ChainsPrefix(), Log: l.ID, Name: l.Name,
 				From: from, To: p.first, Detail: "the chain that held these entries is gone",

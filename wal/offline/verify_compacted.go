@@ -206,8 +206,15 @@ func (cc *chainCheck) account(x *fragment.Index) {
 	cc.g.settle(0)
 }
 
-// advance says that a stay was at lsn at the end of object n. What lies below its floor needs no row.
+// advance says that a stay was at lsn at the end of object n. What no log needs has no row.
 func (cc *chainCheck) advance(st *stand, lsn fragment.LSN, n uint64) {
-	st.next = max(st.next, cc.meta.extents[st.attachment].First, min(lsn, cc.meta.floor(st.log, st.attachment)))
+	st.next = max(st.next, cc.meta.extents[st.attachment].First)
+	for _, r := range cc.meta.needed(st.log, st.attachment) {
+		if r.From < lsn {
+			st.next = max(st.next, r.From)
+			cc.g.tellStand(st, min(r.To, lsn), n)
+		}
+	}
+	st.next = max(st.next, lsn)
 	cc.g.tellStand(st, lsn, n)
 }

@@ -27,12 +27,13 @@ func (cc *chainCheck) ordered(st *stand, key string, all []fragment.Batch) {
 	}
 }
 
-// lost implements sink. Entries below the floor are not lost: nothing needs them.
+// lost implements sink. Entries that neither their log nor a fork needs are not lost.
 func (cc *chainCheck) lost(st *stand, from, to fragment.LSN, at []*loss) {
 	floor := cc.meta.floor(st.log, st.attachment)
 	p := Problem{Object: cc.at, Log: st.log, Name: cc.name(st.log), From: max(from, floor), To: to}
+	needed := cc.meta.needed(st.log, st.attachment).Count(from, to) > 0
 	switch {
-	case len(at) > 0 && p.From >= to:
+	case len(at) > 0 && !needed:
 		return // the damaged objects are reported by themselves
 	case len(at) > 0:
 		p.Kind, p.Object, p.Detail = kindOf(at[0].err), at[0].key, reason(at[0].err)
@@ -50,7 +51,11 @@ func (cc *chainCheck) lost(st *stand, from, to fragment.LSN, at []*loss) {
 	default:
 		p.Kind, p.Detail = KindHole, "goes on behind these entries, which are nowhere"
 	}
+	cc.lostToForks(st, from, p)
 	if p.From >= to {
+		if needed {
+			return
+		}
 		p.From, p.To = 0, 0
 		p.Detail += fmt.Sprintf("; LSNs [%d, %d) are trimmed or deleted, so no entry is lost", from, to)
 	}

@@ -187,8 +187,10 @@ type HelloResponse struct {
 	KnowsRetention bool `protobuf:"varint,6,opt,name=knows_retention,json=knowsRetention,proto3" json:"knows_retention,omitempty"`
 	// The node knows LogConfig.durability. A node that does not ignores it.
 	KnowsDurability bool `protobuf:"varint,10,opt,name=knows_durability,json=knowsDurability,proto3" json:"knows_durability,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The node has ForkService.
+	KnowsForks    bool `protobuf:"varint,65,opt,name=knows_forks,json=knowsForks,proto3" json:"knows_forks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HelloResponse) Reset() {
@@ -266,6 +268,13 @@ func (x *HelloResponse) GetKnowsRetention() bool {
 func (x *HelloResponse) GetKnowsDurability() bool {
 	if x != nil {
 		return x.KnowsDurability
+	}
+	return false
+}
+
+func (x *HelloResponse) GetKnowsForks() bool {
+	if x != nil {
+		return x.KnowsForks
 	}
 	return false
 }
@@ -519,7 +528,9 @@ type Log struct {
 	// How many entries before tail_lsn rest on journals alone.
 	NotUploaded uint64 `protobuf:"varint,20,opt,name=not_uploaded,json=notUploaded,proto3" json:"not_uploaded,omitempty"`
 	// The log has DURABILITY_JOURNAL, and is acknowledged from the bucket for now.
-	Fallback      bool `protobuf:"varint,21,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	Fallback bool `protobuf:"varint,21,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// Absent unless the log is a fork.
+	Fork          *Fork `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -687,6 +698,86 @@ func (x *Log) GetFallback() bool {
 	return false
 }
 
+func (x *Log) GetFork() *Fork {
+	if x != nil {
+		return x.Fork
+	}
+	return nil
+}
+
+// Fork says where a log was forked.
+type Fork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The log that it was forked from, which may be deleted. The name is empty if the caller has
+	// no permission on it.
+	Source   string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
+	SourceId uint64 `protobuf:"varint,2,opt,name=source_id,json=sourceId,proto3" json:"source_id,omitempty"`
+	// The LSN of its first own entry.
+	AtLsn uint64 `protobuf:"varint,3,opt,name=at_lsn,json=atLsn,proto3" json:"at_lsn,omitempty"`
+	// About how many stored bytes hold the entries left before at_lsn; not part of Log.bytes.
+	SharedBytes   uint64 `protobuf:"varint,4,opt,name=shared_bytes,json=sharedBytes,proto3" json:"shared_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fork) Reset() {
+	*x = Fork{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fork) ProtoMessage() {}
+
+func (x *Fork) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fork.ProtoReflect.Descriptor instead.
+func (*Fork) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Fork) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *Fork) GetSourceId() uint64 {
+	if x != nil {
+		return x.SourceId
+	}
+	return 0
+}
+
+func (x *Fork) GetAtLsn() uint64 {
+	if x != nil {
+		return x.AtLsn
+	}
+	return 0
+}
+
+func (x *Fork) GetSharedBytes() uint64 {
+	if x != nil {
+		return x.SharedBytes
+	}
+	return 0
+}
+
 type CreateLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -697,7 +788,7 @@ type CreateLogRequest struct {
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -709,7 +800,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -722,7 +813,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -748,7 +839,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +851,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +864,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CreateLogResponse) GetLog() *Log {
@@ -799,7 +890,7 @@ type GetLogRequest struct {
 
 func (x *GetLogRequest) Reset() {
 	*x = GetLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +902,7 @@ func (x *GetLogRequest) String() string {
 func (*GetLogRequest) ProtoMessage() {}
 
 func (x *GetLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +915,7 @@ func (x *GetLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLogRequest.ProtoReflect.Descriptor instead.
 func (*GetLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetLogRequest) GetLog() isGetLogRequest_Log {
@@ -884,7 +975,7 @@ type GetLogResponse struct {
 
 func (x *GetLogResponse) Reset() {
 	*x = GetLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +987,7 @@ func (x *GetLogResponse) String() string {
 func (*GetLogResponse) ProtoMessage() {}
 
 func (x *GetLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +1000,7 @@ func (x *GetLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLogResponse.ProtoReflect.Descriptor instead.
 func (*GetLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetLogResponse) GetLog() *Log {
@@ -933,7 +1024,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1036,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1049,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -992,7 +1083,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1004,7 +1095,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1017,7 +1108,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListLogsResponse) GetLogs() []*Log {
@@ -1038,7 +1129,7 @@ type ConfigureLogRequest struct {
 
 func (x *ConfigureLogRequest) Reset() {
 	*x = ConfigureLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1141,7 @@ func (x *ConfigureLogRequest) String() string {
 func (*ConfigureLogRequest) ProtoMessage() {}
 
 func (x *ConfigureLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1154,7 @@ func (x *ConfigureLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLogRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConfigureLogRequest) GetLogId() uint64 {
@@ -1096,7 +1187,7 @@ type ConfigureLogResponse struct {
 
 func (x *ConfigureLogResponse) Reset() {
 	*x = ConfigureLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1108,7 +1199,7 @@ func (x *ConfigureLogResponse) String() string {
 func (*ConfigureLogResponse) ProtoMessage() {}
 
 func (x *ConfigureLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1121,7 +1212,7 @@ func (x *ConfigureLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLogResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ConfigureLogResponse) GetLog() *Log {
@@ -1140,7 +1231,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1243,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1256,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{14}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteLogRequest) GetLogId() uint64 {
@@ -1183,7 +1274,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1286,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1299,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{15}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{16}
 }
 
 type TrimLogRequest struct {
@@ -1221,7 +1312,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1324,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[16]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1337,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{16}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TrimLogRequest) GetLogId() uint64 {
@@ -1271,7 +1362,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1374,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[17]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1387,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{17}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{18}
 }
 
 type GetWriterRequest struct {
@@ -1308,7 +1399,7 @@ type GetWriterRequest struct {
 
 func (x *GetWriterRequest) Reset() {
 	*x = GetWriterRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1411,7 @@ func (x *GetWriterRequest) String() string {
 func (*GetWriterRequest) ProtoMessage() {}
 
 func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[18]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1424,7 @@ func (x *GetWriterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterRequest.ProtoReflect.Descriptor instead.
 func (*GetWriterRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{18}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GetWriterRequest) GetLogId() uint64 {
@@ -1353,7 +1444,7 @@ type GetWriterResponse struct {
 
 func (x *GetWriterResponse) Reset() {
 	*x = GetWriterResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1365,7 +1456,7 @@ func (x *GetWriterResponse) String() string {
 func (*GetWriterResponse) ProtoMessage() {}
 
 func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[19]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1378,7 +1469,7 @@ func (x *GetWriterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriterResponse.ProtoReflect.Descriptor instead.
 func (*GetWriterResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{19}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetWriterResponse) GetAddr() string {
@@ -1406,7 +1497,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1509,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[20]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1522,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{20}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Level) GetAtLeastLsn() uint64 {
@@ -1472,7 +1563,7 @@ type GetTailRequest struct {
 
 func (x *GetTailRequest) Reset() {
 	*x = GetTailRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1575,7 @@ func (x *GetTailRequest) String() string {
 func (*GetTailRequest) ProtoMessage() {}
 
 func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[21]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1588,7 @@ func (x *GetTailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailRequest.ProtoReflect.Descriptor instead.
 func (*GetTailRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{21}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetTailRequest) GetLogId() uint64 {
@@ -1525,7 +1616,7 @@ type GetTailResponse struct {
 
 func (x *GetTailResponse) Reset() {
 	*x = GetTailResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1628,7 @@ func (x *GetTailResponse) String() string {
 func (*GetTailResponse) ProtoMessage() {}
 
 func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[22]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1641,7 @@ func (x *GetTailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTailResponse.ProtoReflect.Descriptor instead.
 func (*GetTailResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{22}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GetTailResponse) GetTailLsn() uint64 {
@@ -1589,7 +1680,7 @@ type OpenProducerRequest struct {
 
 func (x *OpenProducerRequest) Reset() {
 	*x = OpenProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1692,7 @@ func (x *OpenProducerRequest) String() string {
 func (*OpenProducerRequest) ProtoMessage() {}
 
 func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[23]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1705,7 @@ func (x *OpenProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerRequest.ProtoReflect.Descriptor instead.
 func (*OpenProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *OpenProducerRequest) GetLogId() uint64 {
@@ -1688,7 +1779,7 @@ type OpenProducerResponse struct {
 
 func (x *OpenProducerResponse) Reset() {
 	*x = OpenProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1791,7 @@ func (x *OpenProducerResponse) String() string {
 func (*OpenProducerResponse) ProtoMessage() {}
 
 func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[24]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1804,7 @@ func (x *OpenProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenProducerResponse.ProtoReflect.Descriptor instead.
 func (*OpenProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *OpenProducerResponse) GetProducerId() uint64 {
@@ -1791,7 +1882,7 @@ type CloseProducerRequest struct {
 
 func (x *CloseProducerRequest) Reset() {
 	*x = CloseProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1803,7 +1894,7 @@ func (x *CloseProducerRequest) String() string {
 func (*CloseProducerRequest) ProtoMessage() {}
 
 func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[25]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1816,7 +1907,7 @@ func (x *CloseProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerRequest.ProtoReflect.Descriptor instead.
 func (*CloseProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CloseProducerRequest) GetLogId() uint64 {
@@ -1848,7 +1939,7 @@ type CloseProducerResponse struct {
 
 func (x *CloseProducerResponse) Reset() {
 	*x = CloseProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +1951,7 @@ func (x *CloseProducerResponse) String() string {
 func (*CloseProducerResponse) ProtoMessage() {}
 
 func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[26]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +1964,7 @@ func (x *CloseProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseProducerResponse.ProtoReflect.Descriptor instead.
 func (*CloseProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 type ReleaseExclusiveRequest struct {
@@ -1885,7 +1976,7 @@ type ReleaseExclusiveRequest struct {
 
 func (x *ReleaseExclusiveRequest) Reset() {
 	*x = ReleaseExclusiveRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1988,7 @@ func (x *ReleaseExclusiveRequest) String() string {
 func (*ReleaseExclusiveRequest) ProtoMessage() {}
 
 func (x *ReleaseExclusiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[27]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2001,7 @@ func (x *ReleaseExclusiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseExclusiveRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseExclusiveRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReleaseExclusiveRequest) GetLogId() uint64 {
@@ -1928,7 +2019,7 @@ type ReleaseExclusiveResponse struct {
 
 func (x *ReleaseExclusiveResponse) Reset() {
 	*x = ReleaseExclusiveResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2031,7 @@ func (x *ReleaseExclusiveResponse) String() string {
 func (*ReleaseExclusiveResponse) ProtoMessage() {}
 
 func (x *ReleaseExclusiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[28]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2044,7 @@ func (x *ReleaseExclusiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseExclusiveResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseExclusiveResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 // Producer tells about a named producer.
@@ -1972,7 +2063,7 @@ type Producer struct {
 
 func (x *Producer) Reset() {
 	*x = Producer{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1984,7 +2075,7 @@ func (x *Producer) String() string {
 func (*Producer) ProtoMessage() {}
 
 func (x *Producer) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[29]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1997,7 +2088,7 @@ func (x *Producer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Producer.ProtoReflect.Descriptor instead.
 func (*Producer) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Producer) GetName() string {
@@ -2052,7 +2143,7 @@ type GetProducerRequest struct {
 
 func (x *GetProducerRequest) Reset() {
 	*x = GetProducerRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2064,7 +2155,7 @@ func (x *GetProducerRequest) String() string {
 func (*GetProducerRequest) ProtoMessage() {}
 
 func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[30]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2077,7 +2168,7 @@ func (x *GetProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerRequest.ProtoReflect.Descriptor instead.
 func (*GetProducerRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetProducerRequest) GetLogId() uint64 {
@@ -2103,7 +2194,7 @@ type GetProducerResponse struct {
 
 func (x *GetProducerResponse) Reset() {
 	*x = GetProducerResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2115,7 +2206,7 @@ func (x *GetProducerResponse) String() string {
 func (*GetProducerResponse) ProtoMessage() {}
 
 func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[31]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2128,7 +2219,7 @@ func (x *GetProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProducerResponse.ProtoReflect.Descriptor instead.
 func (*GetProducerResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *GetProducerResponse) GetProducer() *Producer {
@@ -2151,7 +2242,7 @@ type ListProducersRequest struct {
 
 func (x *ListProducersRequest) Reset() {
 	*x = ListProducersRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2254,7 @@ func (x *ListProducersRequest) String() string {
 func (*ListProducersRequest) ProtoMessage() {}
 
 func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[32]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2267,7 @@ func (x *ListProducersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersRequest.ProtoReflect.Descriptor instead.
 func (*ListProducersRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListProducersRequest) GetLogId() uint64 {
@@ -2210,7 +2301,7 @@ type ListProducersResponse struct {
 
 func (x *ListProducersResponse) Reset() {
 	*x = ListProducersResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2222,7 +2313,7 @@ func (x *ListProducersResponse) String() string {
 func (*ListProducersResponse) ProtoMessage() {}
 
 func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[33]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2235,7 +2326,7 @@ func (x *ListProducersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListProducersResponse.ProtoReflect.Descriptor instead.
 func (*ListProducersResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListProducersResponse) GetProducers() []*Producer {
@@ -2256,7 +2347,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2268,7 +2359,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[34]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2281,7 +2372,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AppendRequest) GetParts() []*AppendPart {
@@ -2314,7 +2405,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2417,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[35]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2430,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AppendPart) GetRequest() uint64 {
@@ -2396,7 +2487,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2499,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[36]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2512,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -2450,7 +2541,7 @@ type AppendHint struct {
 
 func (x *AppendHint) Reset() {
 	*x = AppendHint{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2553,7 @@ func (x *AppendHint) String() string {
 func (*AppendHint) ProtoMessage() {}
 
 func (x *AppendHint) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2566,7 @@ func (x *AppendHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendHint.ProtoReflect.Descriptor instead.
 func (*AppendHint) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AppendHint) GetLogId() uint64 {
@@ -2508,7 +2599,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2611,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2624,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AppendResult) GetRequest() uint64 {
@@ -2599,7 +2690,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2611,7 +2702,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2624,7 +2715,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadRequest) GetLogId() uint64 {
@@ -2708,7 +2799,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2720,7 +2811,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2733,7 +2824,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReadResponse) GetKind() isReadResponse_Kind {
@@ -2822,7 +2913,7 @@ type ReadStart struct {
 
 func (x *ReadStart) Reset() {
 	*x = ReadStart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +2925,7 @@ func (x *ReadStart) String() string {
 func (*ReadStart) ProtoMessage() {}
 
 func (x *ReadStart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +2938,7 @@ func (x *ReadStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStart.ProtoReflect.Descriptor instead.
 func (*ReadStart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReadStart) GetPosition() uint64 {
@@ -2881,7 +2972,7 @@ type ReadChunk struct {
 
 func (x *ReadChunk) Reset() {
 	*x = ReadChunk{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +2984,7 @@ func (x *ReadChunk) String() string {
 func (*ReadChunk) ProtoMessage() {}
 
 func (x *ReadChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +2997,7 @@ func (x *ReadChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunk.ProtoReflect.Descriptor instead.
 func (*ReadChunk) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReadChunk) GetFromLsn() uint64 {
@@ -2950,7 +3041,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\xea\x01\n" +
+	"\fHelloRequest\"\x8b\x02\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -2961,7 +3052,9 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"otherAddrs\x12'\n" +
 	"\x0fknows_retention\x18\x06 \x01(\bR\x0eknowsRetention\x12)\n" +
 	"\x10knows_durability\x18\n" +
-	" \x01(\bR\x0fknowsDurability\"\xc3\x02\n" +
+	" \x01(\bR\x0fknowsDurability\x12\x1f\n" +
+	"\vknows_forks\x18A \x01(\bR\n" +
+	"knowsForks\"\xc3\x02\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -2984,7 +3077,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xeb\x04\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x91\x05\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -3009,7 +3102,13 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0eexpired_micros\x18\x10 \x01(\x03R\rexpiredMicros\x12\x1a\n" +
 	"\breleased\x185 \x01(\bR\breleased\x12!\n" +
 	"\fnot_uploaded\x18\x14 \x01(\x04R\vnotUploaded\x12\x1a\n" +
-	"\bfallback\x18\x15 \x01(\bR\bfallback\"U\n" +
+	"\bfallback\x18\x15 \x01(\bR\bfallback\x12$\n" +
+	"\x04fork\x18A \x01(\v2\x10.wpd.log.v1.ForkR\x04fork\"u\n" +
+	"\x04Fork\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
+	"\tsource_id\x18\x02 \x01(\x04R\bsourceId\x12\x15\n" +
+	"\x06at_lsn\x18\x03 \x01(\x04R\x05atLsn\x12!\n" +
+	"\fshared_bytes\x18\x04 \x01(\x04R\vsharedBytes\"U\n" +
 	"\x10CreateLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"6\n" +
@@ -3213,7 +3312,7 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
 var file_wpd_log_v1_log_proto_goTypes = []any{
 	(Durability)(0),                  // 0: wpd.log.v1.Durability
 	(ReadFrom)(0),                    // 1: wpd.log.v1.ReadFrom
@@ -3223,106 +3322,108 @@ var file_wpd_log_v1_log_proto_goTypes = []any{
 	(*Hold)(nil),                     // 5: wpd.log.v1.Hold
 	(*Extent)(nil),                   // 6: wpd.log.v1.Extent
 	(*Log)(nil),                      // 7: wpd.log.v1.Log
-	(*CreateLogRequest)(nil),         // 8: wpd.log.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),        // 9: wpd.log.v1.CreateLogResponse
-	(*GetLogRequest)(nil),            // 10: wpd.log.v1.GetLogRequest
-	(*GetLogResponse)(nil),           // 11: wpd.log.v1.GetLogResponse
-	(*ListLogsRequest)(nil),          // 12: wpd.log.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),         // 13: wpd.log.v1.ListLogsResponse
-	(*ConfigureLogRequest)(nil),      // 14: wpd.log.v1.ConfigureLogRequest
-	(*ConfigureLogResponse)(nil),     // 15: wpd.log.v1.ConfigureLogResponse
-	(*DeleteLogRequest)(nil),         // 16: wpd.log.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),        // 17: wpd.log.v1.DeleteLogResponse
-	(*TrimLogRequest)(nil),           // 18: wpd.log.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),          // 19: wpd.log.v1.TrimLogResponse
-	(*GetWriterRequest)(nil),         // 20: wpd.log.v1.GetWriterRequest
-	(*GetWriterResponse)(nil),        // 21: wpd.log.v1.GetWriterResponse
-	(*Level)(nil),                    // 22: wpd.log.v1.Level
-	(*GetTailRequest)(nil),           // 23: wpd.log.v1.GetTailRequest
-	(*GetTailResponse)(nil),          // 24: wpd.log.v1.GetTailResponse
-	(*OpenProducerRequest)(nil),      // 25: wpd.log.v1.OpenProducerRequest
-	(*OpenProducerResponse)(nil),     // 26: wpd.log.v1.OpenProducerResponse
-	(*CloseProducerRequest)(nil),     // 27: wpd.log.v1.CloseProducerRequest
-	(*CloseProducerResponse)(nil),    // 28: wpd.log.v1.CloseProducerResponse
-	(*ReleaseExclusiveRequest)(nil),  // 29: wpd.log.v1.ReleaseExclusiveRequest
-	(*ReleaseExclusiveResponse)(nil), // 30: wpd.log.v1.ReleaseExclusiveResponse
-	(*Producer)(nil),                 // 31: wpd.log.v1.Producer
-	(*GetProducerRequest)(nil),       // 32: wpd.log.v1.GetProducerRequest
-	(*GetProducerResponse)(nil),      // 33: wpd.log.v1.GetProducerResponse
-	(*ListProducersRequest)(nil),     // 34: wpd.log.v1.ListProducersRequest
-	(*ListProducersResponse)(nil),    // 35: wpd.log.v1.ListProducersResponse
-	(*AppendRequest)(nil),            // 36: wpd.log.v1.AppendRequest
-	(*AppendPart)(nil),               // 37: wpd.log.v1.AppendPart
-	(*AppendResponse)(nil),           // 38: wpd.log.v1.AppendResponse
-	(*AppendHint)(nil),               // 39: wpd.log.v1.AppendHint
-	(*AppendResult)(nil),             // 40: wpd.log.v1.AppendResult
-	(*ReadRequest)(nil),              // 41: wpd.log.v1.ReadRequest
-	(*ReadResponse)(nil),             // 42: wpd.log.v1.ReadResponse
-	(*ReadStart)(nil),                // 43: wpd.log.v1.ReadStart
-	(*ReadChunk)(nil),                // 44: wpd.log.v1.ReadChunk
-	(*Error)(nil),                    // 45: wpd.log.v1.Error
+	(*Fork)(nil),                     // 8: wpd.log.v1.Fork
+	(*CreateLogRequest)(nil),         // 9: wpd.log.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),        // 10: wpd.log.v1.CreateLogResponse
+	(*GetLogRequest)(nil),            // 11: wpd.log.v1.GetLogRequest
+	(*GetLogResponse)(nil),           // 12: wpd.log.v1.GetLogResponse
+	(*ListLogsRequest)(nil),          // 13: wpd.log.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),         // 14: wpd.log.v1.ListLogsResponse
+	(*ConfigureLogRequest)(nil),      // 15: wpd.log.v1.ConfigureLogRequest
+	(*ConfigureLogResponse)(nil),     // 16: wpd.log.v1.ConfigureLogResponse
+	(*DeleteLogRequest)(nil),         // 17: wpd.log.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),        // 18: wpd.log.v1.DeleteLogResponse
+	(*TrimLogRequest)(nil),           // 19: wpd.log.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),          // 20: wpd.log.v1.TrimLogResponse
+	(*GetWriterRequest)(nil),         // 21: wpd.log.v1.GetWriterRequest
+	(*GetWriterResponse)(nil),        // 22: wpd.log.v1.GetWriterResponse
+	(*Level)(nil),                    // 23: wpd.log.v1.Level
+	(*GetTailRequest)(nil),           // 24: wpd.log.v1.GetTailRequest
+	(*GetTailResponse)(nil),          // 25: wpd.log.v1.GetTailResponse
+	(*OpenProducerRequest)(nil),      // 26: wpd.log.v1.OpenProducerRequest
+	(*OpenProducerResponse)(nil),     // 27: wpd.log.v1.OpenProducerResponse
+	(*CloseProducerRequest)(nil),     // 28: wpd.log.v1.CloseProducerRequest
+	(*CloseProducerResponse)(nil),    // 29: wpd.log.v1.CloseProducerResponse
+	(*ReleaseExclusiveRequest)(nil),  // 30: wpd.log.v1.ReleaseExclusiveRequest
+	(*ReleaseExclusiveResponse)(nil), // 31: wpd.log.v1.ReleaseExclusiveResponse
+	(*Producer)(nil),                 // 32: wpd.log.v1.Producer
+	(*GetProducerRequest)(nil),       // 33: wpd.log.v1.GetProducerRequest
+	(*GetProducerResponse)(nil),      // 34: wpd.log.v1.GetProducerResponse
+	(*ListProducersRequest)(nil),     // 35: wpd.log.v1.ListProducersRequest
+	(*ListProducersResponse)(nil),    // 36: wpd.log.v1.ListProducersResponse
+	(*AppendRequest)(nil),            // 37: wpd.log.v1.AppendRequest
+	(*AppendPart)(nil),               // 38: wpd.log.v1.AppendPart
+	(*AppendResponse)(nil),           // 39: wpd.log.v1.AppendResponse
+	(*AppendHint)(nil),               // 40: wpd.log.v1.AppendHint
+	(*AppendResult)(nil),             // 41: wpd.log.v1.AppendResult
+	(*ReadRequest)(nil),              // 42: wpd.log.v1.ReadRequest
+	(*ReadResponse)(nil),             // 43: wpd.log.v1.ReadResponse
+	(*ReadStart)(nil),                // 44: wpd.log.v1.ReadStart
+	(*ReadChunk)(nil),                // 45: wpd.log.v1.ReadChunk
+	(*Error)(nil),                    // 46: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	0,  // 0: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
 	4,  // 1: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
 	6,  // 2: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
 	5,  // 3: wpd.log.v1.Log.holds:type_name -> wpd.log.v1.Hold
-	4,  // 4: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	7,  // 5: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
-	7,  // 6: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
-	7,  // 7: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
-	4,  // 8: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	7,  // 9: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
-	22, // 10: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
-	31, // 11: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
-	31, // 12: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	37, // 13: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	40, // 14: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	39, // 15: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	45, // 16: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
-	0,  // 17: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
-	1,  // 18: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
-	22, // 19: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	43, // 20: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	44, // 21: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	45, // 22: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	2,  // 23: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
-	8,  // 24: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
-	10, // 25: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
-	12, // 26: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
-	14, // 27: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
-	16, // 28: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
-	18, // 29: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
-	20, // 30: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
-	23, // 31: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
-	25, // 32: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	27, // 33: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
-	29, // 34: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
-	32, // 35: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	34, // 36: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	36, // 37: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	41, // 38: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	3,  // 39: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	9,  // 40: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	11, // 41: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	13, // 42: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	15, // 43: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	17, // 44: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	19, // 45: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	21, // 46: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	24, // 47: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	26, // 48: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	28, // 49: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
-	30, // 50: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
-	33, // 51: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	35, // 52: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	38, // 53: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	42, // 54: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	39, // [39:55] is the sub-list for method output_type
-	23, // [23:39] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	8,  // 4: wpd.log.v1.Log.fork:type_name -> wpd.log.v1.Fork
+	4,  // 5: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	7,  // 6: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
+	7,  // 7: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
+	7,  // 8: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
+	4,  // 9: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	7,  // 10: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
+	23, // 11: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
+	32, // 12: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
+	32, // 13: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
+	38, // 14: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	41, // 15: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	40, // 16: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	46, // 17: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	0,  // 18: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
+	1,  // 19: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
+	23, // 20: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
+	44, // 21: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	45, // 22: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	46, // 23: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	2,  // 24: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
+	9,  // 25: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
+	11, // 26: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
+	13, // 27: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
+	15, // 28: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
+	17, // 29: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
+	19, // 30: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
+	21, // 31: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
+	24, // 32: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
+	26, // 33: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
+	28, // 34: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
+	30, // 35: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
+	33, // 36: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	35, // 37: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	37, // 38: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	42, // 39: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	3,  // 40: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	10, // 41: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	12, // 42: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	14, // 43: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	16, // 44: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	18, // 45: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	20, // 46: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	22, // 47: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	25, // 48: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	27, // 49: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	29, // 50: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	31, // 51: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	34, // 52: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	36, // 53: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	39, // 54: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	43, // 55: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	40, // [40:56] is the sub-list for method output_type
+	24, // [24:40] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_log_proto_init() }
@@ -3332,11 +3433,11 @@ func file_wpd_log_v1_log_proto_init() {
 	}
 	file_wpd_log_v1_error_proto_init()
 	file_wpd_log_v1_log_proto_msgTypes[2].OneofWrappers = []any{}
-	file_wpd_log_v1_log_proto_msgTypes[8].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[9].OneofWrappers = []any{
 		(*GetLogRequest_Name)(nil),
 		(*GetLogRequest_Id)(nil),
 	}
-	file_wpd_log_v1_log_proto_msgTypes[40].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[41].OneofWrappers = []any{
 		(*ReadResponse_Start)(nil),
 		(*ReadResponse_Chunk)(nil),
 		(*ReadResponse_Data)(nil),
@@ -3348,7 +3449,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   43,
+			NumMessages:   44,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

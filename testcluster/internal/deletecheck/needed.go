@@ -46,7 +46,7 @@ type view struct {
 	name  string
 	id    checkpoint.ID
 	chain *fsm.Chain // nil: unknown
-	live  []span     // the object's entries that are neither trimmed nor deleted
+	live  []span     // the object's entries that their log, or a fork of it, has neither trimmed nor deleted
 }
 
 // span is the entries [from, to) of a log.
@@ -62,6 +62,19 @@ func viewOf(m *fsm.State, name string, o object) view {
 		end := x.First + fragment.LSN(x.Count)
 		if l, ok := m.Log(x.Log); ok && end > l.First {
 			v.live = append(v.live, span{x.Log, max(x.First, l.First), end})
+		}
+	}
+	// Not by State.Uses, which is what the compactor relies on.
+	for l := range m.Logs("") {
+		if l.Fork == nil {
+			continue
+		}
+		for _, shared := range l.Fork.Shared {
+			for _, x := range o.slices {
+				if from, to := max(x.First, l.First), min(x.End(), shared.End); x.Attachment == shared.Attachment && from < to {
+					v.live = append(v.live, span{x.Log, from, to})
+				}
+			}
 		}
 	}
 	return v

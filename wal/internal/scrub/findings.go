@@ -1,6 +1,7 @@
 package scrub
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 	"time"
@@ -71,11 +72,15 @@ func (x *Scrubber) matters(p *offline.Problem) bool {
 		return true
 	}
 	var m *fsm.Log
-	x.cfg.Meta.View(func(st *fsm.State) { m, _ = st.Log(p.Log) })
+	x.cfg.Meta.View(func(st *fsm.State) {
+		if m, _ = st.Log(p.Log); m == nil || p.To <= m.First {
+			m = cmp.Or(st.ForkSharing(p.Log, p.From, p.To), m)
+		}
+	})
 	if m == nil {
 		return false // deleted
 	}
-	p.Name = m.Name
+	p.Log, p.Name = m.ID, m.Name
 	return p.To > m.First
 }
 

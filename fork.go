@@ -1,0 +1,39 @@
+package wpd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// ForkInfo says where a log was forked; see LogInfo.Fork.
+type ForkInfo = api.ForkInfo
+
+// ForkOptions say where and how to fork a log. The zero value forks at the tail.
+type ForkOptions struct {
+	// At is the LSN of the fork's first own entry. 0 means the tail, so that the fork has all
+	// entries that were acknowledged before the call.
+	At LSN
+	// Config is the fork's configuration. nil means the source's, with its retention limits.
+	Config *LogConfig
+}
+
+// Fork creates a log that begins with this log's entries before o.At, at the same LSNs. No
+// entry is copied. From then on the two are independent: appending to, trimming or deleting one
+// does not change the other. The fork has no producers, holds or exclusive writer. Errors:
+// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, *LevelError, ErrInvalid.
+func (l *Log) Fork(ctx context.Context, name string, o ForkOptions) (*Log, error) {
+	forks, ok := l.client.service.(api.Forks)
+	if !ok {
+		return nil, fmt.Errorf("%w: the service %T does not implement api.Forks", ErrInvalid, l.client.service)
+	}
+	if err := l.client.check(); err != nil {
+		return nil, err
+	}
+	info, err := forks.Fork(ctx, api.ForkRequest{Source: l.id, Name: name, At: o.At, Config: o.Config})
+	if err != nil {
+		return nil, err
+	}
+	return &Log{client: l.client, name: info.Name, id: info.ID}, nil
+}

@@ -1,0 +1,263 @@
+package fsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+)
+
+// A fork has its own list of the extents that it shares, so it does not depend on its source's
+// record. It takes only what its source still needs. So what is needed of an attachment never
+// grows, and a compaction that began before the fork keeps enough.
+
+// Limits of a fork; see limits.go for what it takes to change them.
+const (
+	SharedExtentsMax = 4096 // that many fit into an AdoptLog
+	AncestorsMax     = 32   // older ones are forgotten, which changes no entry
+)
+
+// NewForkLog creates a log that shares the source's entries before at. The proposer vouches
+// that these are in the bucket, and that none of them is later than last. Result.Log is the
+// fork. Refused with *RangeError, *NotFoundError, *InvalidError, and as NewCreateLog is.
+func NewForkLog(create *fsmpb.CreateLog, source fragment.LogID, at fragment.LSN, last fragment.Micros) *fsmpb.Command {
+	return &fsmpb.Command{Command: &fsmpb.Command_ForkLog{ForkLog: &fsmpb.ForkLog{
+		Create: create, Source: uint64(source), At: uint64(at), TimeMicros: int64(last),
+	}}}
+}
+
+func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
+	source, err := s.log(fragment.LogID(c.GetSource()))
+	if err != nil {
+		return Result{}, err
+	}
+	at := fragment.LSN(c.GetAt())
+	if end := source.endMax(); at < source.First || at > end {
+		return Result{}, &RangeError{What: "fork point", Of: source.of(), Value: uint64(at), From: uint64(source.First), To: uint64(end) + 1}
+	}
+	f := &fragment.Fork{At: at, Time: fragment.Micros(c.GetTimeMicros()), Ancestors: []fragment.Ancestor{{Log: source.ID, Name: source.Name}}}
+	if older := source.Fork; older != nil {
+		f.Ancestors = append(f.Ancestors, older.Ancestors[:min(len(older.Ancestors), AncestorsMax-1)]...)
+	}
+	share := func(x fragment.SharedExtent) {
+		if x.End = min(x.End, at); x.End > max(x.First, source.First) {
+			f.Shared = append(f.Shared, x)
+		}
+	}
+	for _, x := range source.Shared() {
+		share(x)
+	}
+	for _, x := range source.Extents {
+		share(fragment.SharedExtent{Log: source.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at)})
+	}
+	if len(f.Shared) > SharedExtentsMax {
+		return Result{}, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
+			"log %q has %d extents before LSN %d, the limit is %d: trim it, or fork at a lower LSN", source.Name, len(f.Shared), at, SharedExtentsMax)}
+	}
+	r, err := s.createLog(c.GetCreate())
+	if err != nil {
+		return Result{}, err
+	}
+	l := *r.Log
+	l.First, l.Fork = source.First, f
+	s.putLog(&l)
+	return Result{Log: &l}, nil
+}
+
+// Shared returns the extents of other logs that hold untrimmed entries of a fork.
+func (l *Log) Shared() []fragment.SharedExtent { return l.Fork.From(l.First) }
+
+// OwnFirst returns the lowest LSN that is left of the entries appended to the log itself.
+func (l *Log) OwnFirst() fragment.LSN { return max(l.First, l.Fork.Start()) }
+
+// forkLink leads from a log to one of its forks. With a name, log is an ancestor of that name.
+// Without one, the fork shares extents of log.
+type forkLink struct {
+	name      string
+	log, fork fragment.LogID
+}
+
+func (a forkLink) less(b forkLink) bool {
+	return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.log, b.log), cmp.Compare(a.fork, b.fork)) < 0
+}
+
+// eachLink calls Delete or ReplaceOrInsert of State.forks for each link to a log.
+func (l *Log) eachLink(do func(forkLink) (forkLink, bool)) {
+	if l.Fork == nil {
+		return
+	}
+	for _, a := range l.Fork.Ancestors {
+		do(forkLink{name: a.Name, log: a.Log, fork: l.ID})
+	}
+	for i, x := range l.Fork.Shared {
+		if i == 0 || l.Fork.Shared[i-1].Log != x.Log {
+			do(forkLink{log: x.Log, fork: l.ID})
+		}
+	}
+}
+
+// DeletedSource reports whether a log of that name was deleted, and a fork still descends from it.
+func (s *State) DeletedSource(name string) (found bool) {
+	s.forks.AscendGreaterOrEqual(forkLink{name: name}, func(k forkLink) bool {
+		if k.name != name || name == "" {
+			return false
+		}
+		_, exists := s.Log(k.log)
+		found = !exists
+		return exists
+	})
+	return found
+}
+
+// Use is the range of LSNs that one log needs of an attachment.
+type Use struct {
+	Log *Log
+	Range
+}
+
+// Uses returns who needs what a log stored under an attachment: first the log itself, whose range
+// has no end, then its forks by id. The union of the ranges never grows.
+func (s *State) Uses(id fragment.LogID, a fragment.Attachment) (uses []Use) {
+	if l, ok := s.Log(id); ok {
+		if _, ok := slices.BinarySearchFunc(l.Extents, a, func(x Extent, a fragment.Attachment) int { return cmp.Compare(x.Attachment, a) }); ok {
+			uses = append(uses, Use{l, Range{l.First, NoEnd}})
+		}
+	}
+	s.forks.AscendRange(forkLink{log: id}, forkLink{log: id + 1}, func(k forkLink) bool {
+		l, _ := s.Log(k.fork)
+		shared := l.Shared()
+		i, ok := slices.BinarySearchFunc(shared, a, func(x fragment.SharedExtent, a fragment.Attachment) int { return cmp.Compare(x.Attachment, a) })
+		if ok && shared[i].Log == id {
+			uses = append(uses, Use{l, Range{max(shared[i].First, l.First), shared[i].End}})
+		}
+		return true
+	})
+	return uses
+}
+
+// ForkSharing returns the oldest fork that needs any of a log's entries [from, to); nil if none does.
+func (s *State) ForkSharing(id fragment.LogID, from, to fragment.LSN) (fork *Log) {
+	s.forks.AscendRange(forkLink{log: id}, forkLink{log: id + 1}, func(k forkLink) bool {
+		l, _ := s.Log(k.fork)
+		if slices.ContainsFunc(l.Shared(), func(x fragment.SharedExtent) bool {
+			return x.Log == id && Range{max(x.First, l.First), x.End}.Count(from, to) > 0
+		}) {
+			fork = l
+		}
+		return fork == nil
+	})
+	return fork
+}
+
+func (s *State) checkFork(l *Log) error {
+	f := l.Fork
+	switch {
+	case f == nil:
+		return nil
+	case !f.Valid() || f.At > lsnMax || len(f.Ancestors) > AncestorsMax || len(f.Shared) > SharedExtentsMax:
+		return errors.New("its ancestors or shared extents are out of order or range")
+	case len(f.Shared) != len(l.Shared()):
+		return fmt.Errorf("it shares an extent below its trim point %d", l.First)
+	case l.First < f.At && (len(f.Shared) == 0 || f.Shared[0].First > l.First):
+		return fmt.Errorf("no shared extent holds its trim point %d", l.First)
+	case len(l.Extents) > 0 && l.Extents[0].First < f.At:
+		return fmt.Errorf("its first extent begins before its fork point %d", f.At)
+	}
+	for _, a := range f.Ancestors {
+		if err := CheckName(a.Name); err != nil {
+			return fmt.Errorf("its ancestor %d: %w", a.Log, err)
+		}
+	}
+	for _, x := range f.Shared {
+		if c, ok := s.Chain(x.Epoch); !ok || c.Retired {
+			return fmt.Errorf("the chain %s of its shared attachment %d is unknown or retired", x.Epoch, x.Attachment)
+		}
+		if x.Log == 0 || x.Log >= l.ID {
+			return fmt.Errorf("it shares an extent of log %d, which is not older", x.Log)
+		}
+	}
+	return nil
+}
+
+// forkProto leaves out the lists, which a snapshot has as records of their own.
+func forkProto(f *fragment.Fork) *fsmpb.Fork {
+	if f == nil {
+		return nil
+	}
+	return &fsmpb.Fork{At: uint64(f.At), TimeMicros: int64(f.Time)}
+}
+
+func forkLists(f *fragment.Fork) (ancestors []*fsmpb.Ancestor, shared []*fsmpb.SharedExtent) {
+	if f == nil {
+		return nil, nil
+	}
+	for _, a := range f.Ancestors {
+		ancestors = append(ancestors, &fsmpb.Ancestor{Log: uint64(a.Log), Name: a.Name})
+	}
+	for _, x := range f.Shared {
+		shared = append(shared, &fsmpb.SharedExtent{
+			Log: uint64(x.Log), Epoch: uint64(x.Epoch), Attachment: uint64(x.Attachment), First: uint64(x.First), End: uint64(x.End),
+		})
+	}
+	return ancestors, shared
+}
+
+// putForkLists is Frozen.records for the lists of a fork.
+func putForkLists(f *fragment.Fork, put func(*fsmpb.Record) bool) bool {
+	ancestors, shared := forkLists(f)
+	for _, a := range ancestors {
+		if !put(&fsmpb.Record{Record: &fsmpb.Record_Ancestor{Ancestor: a}}) {
+			return false
+		}
+	}
+	for _, x := range shared {
+		if !put(&fsmpb.Record{Record: &fsmpb.Record_SharedExtent{SharedExtent: x}}) {
+			return false
+		}
+	}
+	return true
+}
+
+func forkOf(p *fsmpb.Fork, ancestors []*fsmpb.Ancestor, shared []*fsmpb.SharedExtent) *fragment.Fork {
+	if p == nil {
+		return nil
+	}
+	f := &fragment.Fork{At: fragment.LSN(p.GetAt()), Time: fragment.Micros(p.GetTimeMicros())}
+	for _, a := range ancestors {
+		f.Ancestors = append(f.Ancestors, ancestorOf(a))
+	}
+	for _, x := range shared {
+		f.Shared = append(f.Shared, sharedExtentOf(x))
+	}
+	return f
+}
+
+func ancestorOf(p *fsmpb.Ancestor) fragment.Ancestor {
+	return fragment.Ancestor{Log: fragment.LogID(p.GetLog()), Name: p.GetName()}
+}
+
+func sharedExtentOf(p *fsmpb.SharedExtent) fragment.SharedExtent {
+	return fragment.SharedExtent{
+		Log: fragment.LogID(p.GetLog()), Epoch: fragment.Epoch(p.GetEpoch()), Attachment: fragment.Attachment(p.GetAttachment()),
+		First: fragment.LSN(p.GetFirst()), End: fragment.LSN(p.GetEnd()),
+	}
+}
+
+func (l *loader) ancestor(p *fsmpb.Ancestor) error {
+	if l.log == nil || l.log.Fork == nil || len(l.log.Fork.Shared) > 0 {
+		return errOrder
+	}
+	l.log.Fork.Ancestors = append(l.log.Fork.Ancestors, ancestorOf(p))
+	return nil
+}
+
+func (l *loader) sharedExtent(p *fsmpb.SharedExtent) error {
+	if l.log == nil || l.log.Fork == nil {
+		return errOrder
+	}
+	l.log.Fork.Shared = append(l.log.Fork.Shared, sharedExtentOf(p))
+	return nil
+}

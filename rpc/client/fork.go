@@ -1,0 +1,31 @@
+package client
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+var _ api.Forks = (*Service)(nil)
+
+func forksOf(c *conn) logv1.ForkServiceClient { return logv1.NewForkServiceClient(c.ClientConn) }
+
+// Fork implements api.Forks.
+func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
+	hello, err := askLog(ctx, s.pool, harmless, &logv1.HelloRequest{}, logv1.LogServiceClient.Hello)
+	if err != nil {
+		return api.LogInfo{}, err
+	}
+	if !hello.GetKnowsForks() {
+		return api.LogInfo{}, fmt.Errorf("node %s runs version %s, which has no forks: %w", hello.GetNodeId(), hello.GetVersion(), &api.LevelError{Need: 3, Have: 1})
+	}
+	q := &logv1.ForkLogRequest{LogId: uint64(r.Source), Name: sendable(r.Name), AtLsn: uint64(r.At)}
+	if r.Config != nil {
+		q.Config = rpc.ConfigTo(*r.Config)
+	}
+	a, err := ask(ctx, s.pool, changes, q, forksOf, logv1.ForkServiceClient.ForkLog)
+	return s.logOf(a.GetLog(), err)
+}

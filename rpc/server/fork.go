@@ -1,0 +1,33 @@
+package server
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// forkService is wpd.log.v1.ForkService.
+type forkService struct {
+	logv1.UnimplementedForkServiceServer
+	logs api.Forks
+}
+
+// ForkLog checks the permission on the source. Its rule has checked that on the new name.
+func (s *forkService) ForkLog(ctx context.Context, r *logv1.ForkLogRequest) (*logv1.ForkLogResponse, error) {
+	q := api.ForkRequest{Source: fragment.LogID(r.GetLogId()), Name: r.GetName(), At: fragment.LSN(r.GetAtLsn())}
+	if err := auth.From(ctx).AllowID(ctx, auth.Read, q.Source); err != nil {
+		return nil, err
+	}
+	if r.GetConfig() != nil {
+		q.Config = new(rpc.ConfigFrom(r.GetConfig()))
+	}
+	info, err := s.logs.Fork(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.ForkLogResponse{Log: rpc.LogTo(info)}, nil
+}

@@ -1,0 +1,55 @@
+package second
+
+type (
+	// Fork is what a log has from the log that it was forked from.
+	Fork struct {
+		At        uint64
+		Time      int64
+		Ancestors []Ancestor
+		Shared    []SharedExtent
+	}
+	// Ancestor is a log that a fork descends from.
+	Ancestor struct {
+		Log  uint64
+		Name string
+	}
+	// SharedExtent is a range of a fork that another log stored.
+	SharedExtent struct{ Log, Epoch, Attachment, First, End uint64 }
+)
+
+// forks reads the section that adds forks to attach records.
+func (o *Object) forks(c *cursor) {
+	var next uint64
+	list(c, func() *Fork {
+		i := c.uvarint()
+		must(next <= i && i < uint64(len(o.Attached)), "a fork for attach record %d", i)
+		f := &Fork{At: c.uvarint(), Time: c.zigzag()}
+		f.Ancestors = list(c, func() Ancestor { return Ancestor{c.uvarint(), c.text()} })
+		for range c.uvarint() {
+			f.Shared = append(f.Shared, SharedExtent{c.uvarint(), c.uvarint(), c.uvarint(), c.uvarint(), c.uvarint()})
+		}
+		o.Attached[i].Fork, next = f, i+1
+		return f
+	})
+}
+
+// share begins a log with the entries of its shared extents. f is nil if it is no fork.
+func (b *bucket) share(l *Log, f *Fork) {
+	if f == nil {
+		return
+	}
+	for _, x := range f.Shared {
+		l.reach(x.First, x.Epoch)
+		if s := b.stays[x.Attachment]; s != nil {
+			must(s.log == x.Log && s.epoch == x.Epoch, "attachment %d is not where fork %d says", x.Attachment, l.ID)
+			for _, e := range s.entries {
+				if e.LSN < x.End {
+					l.reach(e.LSN, x.Epoch)
+					l.Entries, l.Next = append(l.Entries, e), e.LSN+1
+				}
+			}
+		}
+		l.reach(x.End, x.Epoch)
+	}
+	l.reach(f.At, 0)
+}

@@ -1,0 +1,34 @@
+package api
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Forks is an optional part of a Service.
+type Forks interface {
+	// Fork creates a log that shares entries of another without copying them. Errors:
+	// ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, *LevelError, ErrInvalid.
+	Fork(ctx context.Context, r ForkRequest) (LogInfo, error)
+}
+
+// ForkRequest asks for a log that begins with the entries of Source before At.
+type ForkRequest struct {
+	Source fragment.LogID
+	Name   string       // of the new log
+	At     fragment.LSN // the LSN of its first own entry; 0: the source's tail
+	Config *LogConfig   // nil: the source's
+}
+
+// ForkInfo says where a log was forked. It is zero for a log that is no fork.
+type ForkInfo struct {
+	// Source is the name of the log that it was forked from, which may be deleted. It is
+	// empty if the caller has no permission on that name.
+	Source   string
+	SourceID fragment.LogID
+	At       fragment.LSN // the LSN of its first own entry
+	// SharedBytes is about how many stored bytes hold the entries left before At. They are
+	// not part of LogInfo.Bytes.
+	SharedBytes uint64
+}

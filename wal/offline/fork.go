@@ -1,0 +1,90 @@
+package offline
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+// forkOf returns what the metadata, or else a log's first attach record, say of its fork.
+func forkOf(m *fsm.Log, places []*place) *fragment.Fork {
+	if m != nil {
+		return m.Fork
+	}
+	for _, p := range places {
+		if p.attached != nil && p.attached.Fork != nil {
+			return p.attached.Fork
+		}
+	}
+	return nil
+}
+
+// share finds the places of a fork's shared extents. found has those of deleted logs too.
+func (b *Bucket) share(l *Log, found map[fragment.Attachment]*place) {
+	for _, x := range l.Fork.From(l.First) {
+		p := place{stand: &stand{log: x.Log, attachment: x.Attachment, next: x.First}, chain: &chain{epoch: x.Epoch}}
+		if there := found[x.Attachment]; there != nil && there.log == x.Log {
+			p = *there
+		} else if i, ok := slices.BinarySearchFunc(b.chains, x.Epoch, func(c *chain, e fragment.Epoch) int { return cmp.Compare(c.epoch, e) }); ok {
+			p.chain = b.chains[i]
+		}
+		p.first = x.First
+		l.shared = append(l.shared, sharedPlace{&p, x.End})
+	}
+}
+
+// sharedPlace is another log's place that holds a fork's entries before end.
+type sharedPlace struct {
+	*place
+	end fragment.LSN
+}
+
+// shared reads on through the log's shared extents.
+func (r *reading) shared() error {
+	to := r.to
+	defer func() { r.to = to }()
+	for _, p := range r.log.shared {
+		if r.to = min(to, p.end); r.over() {
+			continue
+		}
+		// r.to ends the read, because a limit would drop the batch that the fork point lies in.
+		if err := r.place(r.ctx, p.place, fsm.NoEnd); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sharedEnds checks that the chains reach the ends of a fork's shared extents. Nothing else
+// shows that the newest objects of a deleted source are missing.
+func (v *verifier) sharedEnds(l *Log) {
+	for _, p := range l.shared {
+		// A place that no object spoke of lies in compacted cuts, and is checked with them.
+		if from := max(p.next, l.First); from < p.end && (p.last > 0 || p.chain.start == 0) {
+			v.lost(Problem{
+				Kind: KindMissing, Object: fragment.ChainPrefix(p.chain.epoch), Log: l.ID, Name: l.Name, From: from, To: p.end,
+				Detail: fmt.Sprintf("does not hold these entries, which the log shares with log %d", p.log),
+			})
+		}
+	}
+}
+
+// lostToForks reports a loss for each fork that needs some of the entries [from, p.To).
+func (cc *chainCheck) lostToForks(st *stand, from fragment.LSN, p Problem) {
+	for _, u := range cc.meta.forks[st.attachment] {
+		if u.Count(from, p.To) > 0 {
+			own := p
+			own.Log, own.Name, own.From, own.To = u.Log.ID, u.Log.Name, max(from, u.From), min(p.To, u.To)
+			cc.verifier.lost(own)
+		}
+	}
+}
+
+// needed returns what a log and its forks need of what it stored under an attachment.
+func (m *metadata) needed(log fragment.LogID, a fragment.Attachment) fsm.Ranges {
+	own := fsm.Use{Range: fsm.Range{From: m.floor(log, a), To: fsm.NoEnd}}
+	return fsm.Union(append([]fsm.Use{own}, m.forks[a]...))
+}
