@@ -22,6 +22,12 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 	if x := dir.Seal; x != nil {
 		o.Seal = &second.Boot{Node: x.Node, Number: x.Boot}
 	}
+	if x := dir.Recovered; x != nil {
+		o.Recovered = &second.Recovered{Boot: second.Boot{Node: x.Node, Number: x.Boot}}
+		if x.Final {
+			o.Recovered.Final = 1
+		}
+	}
 	for i, s := range dir.Slices {
 		x := second.Slice{
 			Log: uint64(s.Log), Attachment: uint64(s.Attachment), First: uint64(s.First), Count: uint64(s.Count), TimeMin: int64(s.TimeMin), TimeMax: int64(s.TimeMax),
