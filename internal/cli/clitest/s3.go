@@ -164,8 +164,9 @@ func (s *S3) list(w http.ResponseWriter, r *http.Request) {
 		LastModified time.Time
 	}
 	result := struct {
-		XMLName  xml.Name `xml:"ListBucketResult"`
-		Contents []content
+		XMLName     xml.Name `xml:"ListBucketResult"`
+		IsTruncated bool
+		Contents    []content
 	}{}
 	q := r.URL.Query()
 	s.mu.Lock()
