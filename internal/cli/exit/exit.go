@@ -95,7 +95,7 @@ var kinds = []kind{
 	{IsType[*UnsafeError], DataLoss, "use another store; docs/stores.md says which are known, and what to set"},
 	{IsType[*node.UnsafeBucketError], DataLoss, tryUnsafe},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR"},
-	{IsType[*node.CredentialsError], Usage, "wpd cert --help makes certificates and gossip keys; docs/security.md says what they must contain"},
+	{IsType[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/security.md says what they must contain"},
 	{IsType[*node.BucketError], Unavailable, CheckAccess},
 	{IsType[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
