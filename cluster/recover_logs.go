@@ -157,6 +157,7 @@ func factsOf(id fragment.LogID, stays []offline.FoundStay) facts {
 		if at := s.Attached; at != nil {
 			f.Name, f.First = at.Name, max(f.First, at.Trim)
 			f.Fork = cmp.Or(at.Fork, f.Fork)
+			f.Config.Attributes = at.Attributes
 			if at.EntryBytesMax > 0 {
 				f.Config.EntryBytesMax = min(at.EntryBytesMax, fsm.EntryBytesMaxLimit)
 			}

@@ -79,9 +79,10 @@ type Attached struct {
 	Name          string
 	EntryBytesMax uint32 // its configuration
 	Generation    Generation
-	First         LSN   // of the extent
-	Trim          LSN   // the first LSN left when the log was attached
-	Fork          *Fork // nil unless this is the first attachment of a fork
+	First         LSN    // of the extent
+	Trim          LSN    // the first LSN left when the log was attached
+	Fork          *Fork  // nil unless this is the first attachment of a fork
+	Attributes    string // of a log that was created over HTTP
 }
 
 // Tags of the directory's sections. A reader skips an unknown section, unless
@@ -97,6 +98,7 @@ const (
 	sectionCompacted = 0x88
 	sectionRecovered = 0x89
 	sectionForks     = 0x8a
+	sectionStreams   = 0x8b
 )
 
 func (d *Directory) encode() []byte {
@@ -116,6 +118,7 @@ func (d *Directory) encode() []byte {
 	section(sectionCompacted, d.Index != nil && d.Index.Compacted, func(b []byte) []byte { return appendCompacted(b, d.Index) })
 	section(sectionRecovered, d.Recovered != nil, d.appendRecovered)
 	section(sectionForks, d.forks() > 0, d.appendForks)
+	section(sectionStreams, d.hasStreams(), d.appendStreams)
 	return out
 }
 
@@ -135,11 +138,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionForks:
+		case tag >= sectionOpening && tag <= sectionStreams:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionForks, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionStreams, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -179,6 +182,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.Index = c.compacted()
 	case sectionForks:
 		d.decodeForks(c)
+	case sectionStreams:
+		d.decodeStreams(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

@@ -17,6 +17,7 @@ type LogState struct {
 	Time       Micros     // of the last batch
 	Dropped    ProducerID // the highest anonymous producer forgotten so far
 	Producers  []ProducerState
+	Stream     *StreamState // nil: appends over HTTP left nothing
 }
 
 // ProducerState is where a producer stands in a log.
@@ -51,6 +52,7 @@ func (s LogState) Merge(later LogState) LogState {
 	s.End = max(s.End, later.End)
 	s.Time = max(s.Time, later.Time)
 	s.Dropped = max(s.Dropped, later.Dropped)
+	s.Stream = s.Stream.Merge(later.Stream)
 	if len(later.Producers) == 0 {
 		return s
 	}

@@ -18,6 +18,9 @@ const LevelCollection uint64 = 2
 // LevelJournal is the feature level of acknowledgements from journals.
 const LevelJournal uint64 = 3
 
+// LevelStreams is the feature level of the HTTP API: attributes, closing and its producers.
+const LevelStreams uint64 = 3
+
 // LevelTokens is the feature level of stored tokens and their quotas.
 const LevelTokens uint64 = 3
 
@@ -43,6 +46,7 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.cuts_done":              LevelCollection,
 	"wpd.fsm.v1.Command.pause_collection":       LevelCollection,
 	"wpd.fsm.v1.Command.begin_collection":       LevelCollection,
+	"wpd.fsm.v1.LogConfig.attributes":           LevelStreams,
 	"wpd.fsm.v1.LogConfig.journal":              LevelJournal,
 	"wpd.fsm.v1.GrantChain.journals":            LevelJournal,
 	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,

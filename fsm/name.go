@@ -88,6 +88,8 @@ func checkRef(field string, r Ref) error {
 	return nil
 }
 
+const attributesBytesMax = 1 << 10
+
 func checkConfig(c LogConfig) error {
 	if c.EntryBytesMax == 0 || c.EntryBytesMax > EntryBytesMaxLimit {
 		return &InvalidError{
@@ -97,6 +99,9 @@ func checkConfig(c LogConfig) error {
 	}
 	if c.RetentionAge < 0 {
 		return &InvalidError{Field: "retention_age", Reason: "is negative"}
+	}
+	if err := checkText("attributes", c.Attributes, attributesBytesMax, ' '); err != nil {
+		return err
 	}
 	return checkLabel("zone", c.Zone)
 }

@@ -131,6 +131,7 @@ func (c LogConfig) proto() *fsmpb.LogConfig {
 	return &fsmpb.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
 		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes, Journal: c.Journal,
+		Attributes: c.Attributes,
 	}
 }
 
@@ -138,6 +139,7 @@ func configOf(c *fsmpb.LogConfig) LogConfig {
 	return LogConfig{
 		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
 		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(), Journal: c.GetJournal(),
+		Attributes: c.GetAttributes(),
 	}
 }
 

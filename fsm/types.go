@@ -123,6 +123,9 @@ type LogConfig struct {
 	RetentionAge   fragment.Micros
 	RetentionBytes uint64
 	Journal        bool // written to a KindJournal chain where there can be one; needs feature level 3
+	// Attributes are what a log was created with over HTTP, such as its content type: at most
+	// 1 KiB of printable ASCII. ConfigureLog keeps them. They need feature level 3.
+	Attributes string
 }
 
 // Log is a named sequence of entries.

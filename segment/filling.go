@@ -102,7 +102,9 @@ func (f *filling) add(log fragment.LogID, b fragment.Batch) {
 	f.latest = b.Len()
 	t := f.log(log, b.Attachment())
 	t.state.End, t.state.Time = b.To(), b.Time()
-	t.producer(b.Producer()).Remember(b)
+	if b.Producer() != 0 { // one that was posted over HTTP has none
+		t.producer(b.Producer()).Remember(b)
+	}
 }
 
 // note adds a state that comes with no batch: that of a log when it is
@@ -113,6 +115,7 @@ func (f *filling) note(s fragment.LogState) {
 	t.state.End = max(t.state.End, s.End)
 	t.state.Time = max(t.state.Time, s.Time)
 	t.state.Dropped = max(t.state.Dropped, s.Dropped)
+	t.state.Stream = t.state.Stream.Merge(s.Stream)
 	for _, p := range s.Producers {
 		have := t.producer(p.ID)
 		if have.Epoch == 0 { // nothing of it yet
@@ -129,7 +132,7 @@ func (f *filling) note(s fragment.LogState) {
 
 // noteBytes is about how much a state takes in a directory.
 func noteBytes(s fragment.LogState) int {
-	n := 32
+	n := 32 + s.Stream.EncodedMax()
 	for _, p := range s.Producers {
 		n += 64 + len(p.Name) + 16*len(p.Batches)
 	}

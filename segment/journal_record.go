@@ -10,9 +10,10 @@ import (
 
 // The first byte of a journal record; docs/format.md, "Journal records".
 const (
-	recordEmpty = 0 // adds nothing; it proves that its fragment was begun
-	recordBatch = 1 // the log's id as a uvarint, and a stamped batch
-	recordNote  = 2 // a fragment without slices that holds the arguments of one Writer.Note
+	recordEmpty  = 0 // adds nothing; it proves that its fragment was begun
+	recordBatch  = 1 // the log's id as a uvarint, and a stamped batch
+	recordNote   = 2 // a fragment without slices that holds the arguments of one Writer.Note
+	recordAtomic = 3 // the length of such a fragment, the fragment, and the batches of one Writer.AppendAtomic
 )
 
 func emptyRecord() []byte { return []byte{recordEmpty} }
@@ -50,6 +51,8 @@ func (f *filling) replay(record []byte) error {
 			return err
 		}
 		f.add(fragment.LogID(log), b)
+	case recordAtomic:
+		return f.replayAtomic(body)
 	case recordNote:
 		o, err := fragment.Decode(body)
 		if err != nil {

@@ -92,6 +92,12 @@ func (s *Service) append(ctx context.Context, r api.AppendRequest, done func(api
 	if err != nil {
 		return err
 	}
+	return s.offer(ctx, l, r.Batch.Len(), func(c *chain, sure bool) (decided, error) { return l.decide(c, r, done, sure) })
+}
+
+// offer attaches a log, reserves size bytes on its chain, and calls decide until that takes or
+// answers the append.
+func (s *Service) offer(ctx context.Context, l *log, size int, decide func(c *chain, sure bool) (decided, error)) error {
 	turn := l.visit()
 	var sure *chain // surely wrote the log at some moment since the call
 	for {
@@ -99,7 +105,7 @@ func (s *Service) append(ctx context.Context, r api.AppendRequest, done func(api
 		if err != nil {
 			return err
 		}
-		if err := s.reserve(ctx, c, r.Batch.Len()); err != nil {
+		if err := s.reserve(ctx, c, size); err != nil {
 			if !c.alive() && ctx.Err() == nil {
 				continue
 			}
@@ -108,9 +114,9 @@ func (s *Service) append(ctx context.Context, r api.AppendRequest, done func(api
 			}
 			return fmt.Errorf("%w: no room, too much is not durable yet: %w", api.ErrUnavailable, err)
 		}
-		d, err := l.decide(c, r, done, c == sure)
+		d, err := decide(c, c == sure)
 		if d != decidedTaken {
-			c.writer.Unreserve(r.Batch.Len())
+			c.writer.Unreserve(size)
 		}
 		switch d {
 		case decidedTaken, decidedAnswered:
@@ -191,14 +197,9 @@ const (
 	decidedMisplaced                // nothing: the log is on a journal chain, and must be acknowledged from the bucket
 )
 
-// decide gives a batch its LSNs and hands it to the chain, or decides what
-// else becomes of it. sure says that the chain was open, and the log on it, at
-// some moment since the batch came.
-func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), sure bool) (decided, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	b := r.Batch
-	switch most := l.limits.BatchBytesMax(); {
+// obstacle says why the log takes no append on a chain now; decidedTaken: it does. l.mu is held.
+func (l *log) obstacle(c *chain) (decided, error) {
+	switch {
 	case l.deleted:
 		return decidedAnswered, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
 	case l.shut != nil:
@@ -209,6 +210,21 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 		return decidedMisplaced, nil
 	case l.entering:
 		return decidedEntering, nil
+	}
+	return decidedTaken, nil
+}
+
+// decide gives a batch its LSNs and hands it to the chain, or decides what
+// else becomes of it. sure says that the chain was open, and the log on it, at
+// some moment since the batch came.
+func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), sure bool) (decided, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	b := r.Batch
+	if d, err := l.obstacle(c); d != decidedTaken {
+		return d, err
+	}
+	switch most := l.limits.BatchBytesMax(); {
 	case b.Len() > most && !sure:
 		return decidedUnsure, nil
 	case b.Len() > most:
@@ -268,6 +284,9 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 
 // admit says why a batch that its producer may send is refused all the same.
 func (l *log) admit(r api.AppendRequest) error {
+	if l.stream.closed() {
+		return errLogClosed
+	}
 	if g := r.Batch.Generation(); l.generation != 0 && g != l.generation {
 		return &api.FencedError{What: "generation", Have: uint64(g), Want: uint64(l.generation)}
 	}

@@ -189,9 +189,11 @@ func (l *log) enter(c *chain, r fsm.Result) {
 	n, err := c.writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
 		Generation: l.generation, First: l.durable, Trim: r.Log.First, Fork: attachedFork(r.Log),
+		Attributes: r.Log.Config.Attributes,
 	}, fragment.LogState{
 		Log: l.id, Attachment: r.Attachment, End: l.durable, Time: l.time,
 		Dropped: l.producers.Dropped(), Producers: l.producers.States(),
+		Stream: l.stream.state,
 	})
 	if err != nil {
 		return // load and attach again

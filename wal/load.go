@@ -88,6 +88,7 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	// It may have been attached elsewhere since, and be known to be longer.
 	l.assigned, l.durable, l.time = state.End, max(l.durable, state.End), max(l.time, state.Time)
 	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)
+	l.stream.state = state.Stream
 	l.wakeLocked()
 	return nil
 }

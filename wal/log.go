@@ -46,6 +46,7 @@ type log struct {
 	// from the bucket alone then knows every log that may have lost entries.
 	entering  bool
 	producers producers.Table
+	stream    streamLog
 	shut      chan struct{} // while not nil, appends wait for its close
 	turn      uint64        // counts how often the log was handed over to another node
 	tended    time.Time     // when upkeep last did something about it

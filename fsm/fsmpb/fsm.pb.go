@@ -1414,6 +1414,7 @@ type LogConfig struct {
 	RetentionAgeMicros int64                  `protobuf:"varint,4,opt,name=retention_age_micros,json=retentionAgeMicros,proto3" json:"retention_age_micros,omitempty"` // feature level 2; 0: no limit
 	RetentionBytes     uint64                 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`               // feature level 2; 0: no limit
 	Journal            bool                   `protobuf:"varint,6,opt,name=journal,proto3" json:"journal,omitempty"`                                                   // feature level 3; acknowledge from journals
+	Attributes         string                 `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`                                              // feature level 3; set at creation, and kept by ConfigureLog
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1488,6 +1489,13 @@ func (x *LogConfig) GetJournal() bool {
 		return x.Journal
 	}
 	return false
+}
+
+func (x *LogConfig) GetAttributes() string {
+	if x != nil {
+		return x.Attributes
+	}
+	return ""
 }
 
 type CreateLog struct {
@@ -4776,14 +4784,17 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Ref\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xda\x01\n" +
+	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xfa\x01\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\x120\n" +
 	"\x14retention_age_micros\x18\x04 \x01(\x03R\x12retentionAgeMicros\x12'\n" +
 	"\x0fretention_bytes\x18\x05 \x01(\x04R\x0eretentionBytes\x12\x18\n" +
-	"\ajournal\x18\x06 \x01(\bR\ajournal\"\x8f\x01\n" +
+	"\ajournal\x18\x06 \x01(\bR\ajournal\x12\x1e\n" +
+	"\n" +
+	"attributes\x18\a \x01(\tR\n" +
+	"attributes\"\x8f\x01\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +

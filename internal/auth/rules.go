@@ -68,6 +68,7 @@ var rules = map[string]rule{
 
 	"wpd.peer.v1.PeerService/*":    nodesOnly,
 	"wpd.peer.v1.JournalService/*": nodesOnly,
+	"wpd.peer.v1.StreamService/*":  nodesOnly,
 
 	"GET /healthz":             open,
 	"GET /readyz":              open,

@@ -36,6 +36,7 @@ type (
 		EntryMax, Generation, First uint64
 		Trim                        uint64
 		Fork                        *Fork // nil: the record has none
+		Attributes                  string
 	}
 )
 
@@ -58,7 +59,7 @@ func (o *Object) directory(b []byte) {
 			o.Ends = list(s, func() End { return End{s.uvarint(), s.uvarint(), s.uvarint()} })
 		case 0x85:
 			o.Attached = list(s, func() Attached {
-				return Attached{s.uvarint(), s.uvarint(), s.text(), s.uvarint(), s.uvarint(), s.uvarint(), s.uvarint(), nil}
+				return Attached{Log: s.uvarint(), Attachment: s.uvarint(), Name: s.text(), EntryMax: s.uvarint(), Generation: s.uvarint(), First: s.uvarint(), Trim: s.uvarint()}
 			})
 		case 0x86:
 			o.States = list(s, s.state)
@@ -72,6 +73,8 @@ func (o *Object) directory(b []byte) {
 			must(o.Kind == Fragment && o.Recovered.Final <= 1, "a section for recovered fragments")
 		case 0x8a:
 			o.forks(s)
+		case 0x8b:
+			o.streams(s)
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

@@ -7,6 +7,7 @@ type (
 		Time                 int64
 		Dropped              uint64
 		Producers            []Producer
+		Stream               *Stream
 	}
 	// Producer is how far one producer was.
 	Producer struct {

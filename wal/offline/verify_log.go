@@ -60,6 +60,9 @@ func (c *logCheck) next(b fragment.Batch) (wrong []string) {
 	}
 	c.time, c.timeAt = max(c.time, b.Time()), c.losses
 	id := b.Producer()
+	if id == 0 { // posted over HTTP
+		return wrong
+	}
 	p := c.producers[id]
 	switch first := b.FirstSeq(); {
 	case p == nil && c.losses == 0 && first != 1:

@@ -1,0 +1,136 @@
+// Package streams has what the log's writer needs to serve the Durable Streams protocol: a
+// stream's attributes, the request that reaches the writer, and the rules by which the writer
+// accepts an append. It knows nothing of HTTP; package httpapi does.
+package streams
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Writer answers requests. Errors are those of package api. Only ErrUncertain leaves it open
+// whether a Post was stored.
+type Writer interface {
+	Do(ctx context.Context, r Request) (Result, error)
+}
+
+// Request asks for the state of a log as of the call, or changes it.
+type Request struct {
+	Log   fragment.LogID
+	Post  *Post // nil: nothing is appended
+	Renew bool  // the request starts the log's time to live anew
+	// Wait delays the answer, for at most this long, while the log is open and its tail is at Tail.
+	Wait time.Duration
+	Tail fragment.LSN
+}
+
+// Repeatable reports whether the request has its effect once, however often it is made.
+func (r Request) Repeatable() bool {
+	return r.Post == nil || r.Post.Producer != "" || len(r.Post.Messages) == 0
+}
+
+// Post is an append that takes effect as a whole or not at all.
+type Post struct {
+	Messages        [][]byte // one entry each
+	Close           bool
+	Seq             string // must be above the last one; empty: none
+	Producer        string // empty: none
+	Epoch, Sequence uint64
+	IfTail          fragment.LSN // 0: any
+}
+
+// Verdict is what became of a Post. Only Stored changed anything.
+type Verdict uint32
+
+// The verdicts. Their numbers travel between nodes.
+const (
+	Stored     Verdict = iota
+	Duplicate          // it was stored before, or it closes a closed log
+	Closed             // the log takes no more
+	StaleEpoch         // the producer is at a higher epoch
+	EpochStart         // a new epoch does not begin with sequence 0
+	Gap                // the sequence is not the producer's next
+	SeqBehind          // Seq is not above the last one
+	TailMoved          // the tail is not at IfTail
+)
+
+// Result is the answer to a request. All that it says is durable.
+type Result struct {
+	Verdict Verdict
+	Tail    fragment.LSN
+	Closed  bool
+	// Epoch and Next are the producer's epoch and its next sequence.
+	Epoch, Next uint64
+	// Expires is when the log expires unless it is renewed; 0: never.
+	Expires fragment.Micros
+}
+
+// Decide applies the protocol's rules to a post. state may be nil. For a post that is to be
+// stored, change is what it adds to the state; nil: nothing.
+func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, change *fragment.StreamState) {
+	if state == nil {
+		state = &fragment.StreamState{}
+	}
+	r = Result{Tail: tail, Closed: state.Closed != 0, Epoch: p.Epoch}
+	var last *fragment.StreamProducer
+	if p.Producer != "" {
+		if i := slices.IndexFunc(state.Producers, func(x fragment.StreamProducer) bool { return x.Name == p.Producer }); i >= 0 {
+			last = &state.Producers[i]
+			r.Epoch, r.Next = last.Epoch, last.Sequence+1
+		}
+	}
+	sameEpoch := last != nil && p.Epoch == last.Epoch
+	switch {
+	case p.Epoch < r.Epoch:
+		r.Verdict = StaleEpoch
+	case r.Closed && sameEpoch && p.Sequence == last.Sequence && last.Version == state.Closed,
+		r.Closed && p.Producer == "" && len(p.Messages) == 0:
+		r.Verdict = Duplicate
+	case r.Closed:
+		r.Verdict = Closed
+	case sameEpoch && p.Sequence < r.Next:
+		r.Verdict = Duplicate
+	case p.Epoch > r.Epoch && p.Sequence != 0:
+		r.Verdict = EpochStart
+	case p.Epoch == r.Epoch && p.Sequence != r.Next:
+		r.Verdict = Gap
+	case p.Seq != "" && p.Seq <= state.Seq:
+		r.Verdict = SeqBehind
+	case p.IfTail != 0 && p.IfTail != tail:
+		r.Verdict = TailMoved
+	}
+	if r.Verdict != Stored {
+		return r, nil
+	}
+	r.Tail, r.Closed, r.Epoch, r.Next = tail+fragment.LSN(len(p.Messages)), p.Close, p.Epoch, p.Sequence+1
+	if !p.Close && p.Seq == "" && p.Producer == "" {
+		return r, nil
+	}
+	change = &fragment.StreamState{Version: state.Version + 1, Seq: p.Seq}
+	if p.Close {
+		change.Closed = change.Version
+	}
+	if p.Producer != "" {
+		change.Producers = []fragment.StreamProducer{{Name: p.Producer, Epoch: p.Epoch, Sequence: p.Sequence, Version: change.Version}}
+	}
+	return r, change
+}
+
+// Batches encodes the post's messages. The batches have no producer: the log's StreamState
+// recognises a repeated post. Errors: *fragment.LimitError.
+func (p *Post) Batches(limits fragment.Limits, g fragment.Generation) ([]fragment.Batch, error) {
+	var all []fragment.Batch
+	b := fragment.BatchBuilder{Limits: limits}
+	for i, m := range p.Messages {
+		if err := b.Add(nil, m); err != nil {
+			return nil, err
+		}
+		if i+1 == len(p.Messages) || !b.Fits(nil, p.Messages[i+1]) {
+			all = append(all, b.Finish(fragment.BatchMeta{Generation: g}))
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,122 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/rpc"
+	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Stream makes a request of the HTTP API at the node at addr. It is for package node. It uses
+// the connections of feeds, so that large and waiting requests delay no renewal of a lease.
+// Errors: those of wal/api, *BrokenError.
+func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (streams.Result, error) {
+	q := &peerv1.StreamRequest{LogId: uint64(r.Log), Renew: r.Renew, WaitMicros: r.Wait.Microseconds(), TailLsn: uint64(r.Tail)}
+	if p := r.Post; p != nil {
+		q.Post = &peerv1.StreamPost{
+			Messages: p.Messages, Close: p.Close, Seq: []byte(p.Seq), Producer: []byte(p.Producer),
+			Epoch: p.Epoch, Sequence: p.Sequence, IfTailLsn: uint64(p.IfTail),
+		}
+	}
+	rest, err := proto.Marshal(q)
+	if err != nil {
+		return streams.Result{}, err
+	}
+	x, _, err := c.acquire(addr, true)
+	if err != nil {
+		return streams.Result{}, &BrokenError{Addr: addr, Err: err}
+	}
+	defer c.release(x, false)
+	calling, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var call grpc.ClientStreamingClient[peerv1.DoRequest, peerv1.DoResponse]
+	if calling, err = c.outgoing(calling); err == nil {
+		call, err = peerv1.NewStreamServiceClient(x).Do(calling)
+	}
+	if err != nil {
+		return streams.Result{}, c.broken(ctx, addr, false, err)
+	}
+	for len(rest) > 0 {
+		n := min(len(rest), rpc.AppendFrameBytes)
+		if call.Send(&peerv1.DoRequest{Part: rest[:n], Last: n == len(rest)}) != nil {
+			break // CloseAndRecv says why
+		}
+		rest = rest[n:]
+	}
+	a, err := call.CloseAndRecv()
+	if err != nil {
+		if said := fromStatus(err); said != nil {
+			return streams.Result{}, said
+		}
+		return streams.Result{}, c.broken(ctx, addr, true, err)
+	}
+	return streams.Result{
+		Verdict: streams.Verdict(a.GetVerdict()), Tail: fragment.LSN(a.GetTailLsn()), Closed: a.GetClosed(),
+		Epoch: a.GetEpoch(), Next: a.GetNext(), Expires: fragment.Micros(a.GetExpiresMicros()),
+	}, nil
+}
+
+// RegisterStreams returns what registers wpd.peer.v1.StreamService. It is for package node.
+func RegisterStreams(cluster string, w streams.Writer) func(grpc.ServiceRegistrar) {
+	return func(r grpc.ServiceRegistrar) {
+		peerv1.RegisterStreamServiceServer(r, &streamService{peers: service{cluster: cluster}, writer: w})
+	}
+}
+
+type streamService struct {
+	peerv1.UnimplementedStreamServiceServer
+	peers  service // checks the caller
+	writer streams.Writer
+}
+
+// streamRequestBytesMax is above any request of the HTTP API, and fits into one fragment.
+const streamRequestBytesMax = 14 << 20
+
+func (s *streamService) Do(call grpc.ClientStreamingServer[peerv1.DoRequest, peerv1.DoResponse]) error {
+	ctx, err := s.peers.enter(call.Context())
+	if err != nil {
+		return err
+	}
+	var encoded []byte
+	for last := false; !last; {
+		m, err := call.Recv()
+		if errors.Is(err, io.EOF) {
+			return fmt.Errorf("%w: the request ends before its last part", api.ErrInvalid)
+		} else if err != nil {
+			return err
+		}
+		if encoded, last = append(encoded, m.GetPart()...), m.GetLast(); len(encoded) > streamRequestBytesMax {
+			return &api.LimitError{What: "request bytes", Limit: streamRequestBytesMax, Value: uint64(len(encoded))}
+		}
+	}
+	var q peerv1.StreamRequest
+	if err := proto.Unmarshal(encoded, &q); err != nil {
+		return fmt.Errorf("%w: %w", api.ErrInvalid, err)
+	}
+	r := streams.Request{
+		Log: fragment.LogID(q.GetLogId()), Renew: q.GetRenew(), Wait: time.Duration(q.GetWaitMicros()) * time.Microsecond, Tail: fragment.LSN(q.GetTailLsn()),
+	}
+	if p := q.GetPost(); p != nil {
+		r.Post = &streams.Post{
+			Messages: p.GetMessages(), Close: p.GetClose(), Seq: string(p.GetSeq()), Producer: string(p.GetProducer()),
+			Epoch: p.GetEpoch(), Sequence: p.GetSequence(), IfTail: fragment.LSN(p.GetIfTailLsn()),
+		}
+	}
+	a, err := s.writer.Do(rpc.WithForwarded(ctx), r)
+	if err != nil {
+		return err
+	}
+	return call.SendAndClose(&peerv1.DoResponse{
+		Verdict: uint32(a.Verdict), TailLsn: uint64(a.Tail), Closed: a.Closed, Epoch: a.Epoch, Next: a.Next, ExpiresMicros: int64(a.Expires),
+	})
+}
