@@ -105,6 +105,8 @@ type Config struct {
 	// HTTPListen is the address of metrics, health and profiles. Empty:
 	// nowhere.
 	HTTPListen string
+	// HTTPAPI serves the logs at that address too.
+	HTTPAPI HTTPAPIConfig
 	// TLS protects the listeners and the connections to other nodes.
 	TLS TLSConfig
 	// Auth configures tokens and the audit log.
@@ -176,6 +178,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.validateAuth(); err != nil {
+		return err
+	}
+	if err := c.validateHTTPAPI(); err != nil {
 		return err
 	}
 	if err := c.validateDiskCache(); err != nil {

@@ -27,6 +27,7 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		c.Register = both(
 			peer.Register(c.ClusterID, &handlers{member: m, here: n.here}),
 			peer.RegisterJournals(c.ClusterID, m.Identity(), n.localJournals))
+		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.streams))
 	}
 	n.server, err = server.New(c)
 	if err != nil {

@@ -19,8 +19,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// What the HTTP listener bears. It is for one machine's operators and their
-// tools, so little is enough.
+// What the HTTP listener bears. Operators and their tools need little. The API
+// raises the connections and the timeouts for itself.
 const (
 	httpConnectionsMax = 64
 	httpHeaderBytesMax = 16 << 10
@@ -38,6 +38,7 @@ const httpPaths = `/metrics        for Prometheus
 /readyz         200 while the node can append and read; otherwise 503, and why not
 /loglevel       GET tells what is logged, PUT changes it: debug, info, warn or error
 /debug/pprof/   profiles of the process
+/v1/stream/NAME a log, if the node runs with --http-api: PUT creates, POST appends, GET reads, DELETE deletes
 `
 
 // serveHTTP serves what operators want to see, also before the node is open: then
@@ -46,13 +47,15 @@ func (n *Node) serveHTTP() {
 	if n.httpListener == nil {
 		return
 	}
+	mux := n.httpHandler()
 	s := &http.Server{
-		Handler:           n.httpHandler(),
+		Handler:           mux,
 		ReadHeaderTimeout: httpReadTimeout, ReadTimeout: httpReadTimeout,
 		WriteTimeout: httpWriteTimeout, IdleTimeout: httpIdleTimeout,
 		MaxHeaderBytes: httpHeaderBytesMax,
 		ErrorLog:       slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelDebug),
 	}
+	connections := n.serveAPI(s, mux)
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, httpCloseTimeout)
 		defer cancel()
@@ -61,11 +64,11 @@ func (n *Node) serveHTTP() {
 		}
 		return s.Close()
 	})
-	l := n.secureHTTP(s, netutil.LimitListener(n.httpListener, httpConnectionsMax))
+	l := n.secureHTTP(s, netutil.LimitListener(n.httpListener, connections))
 	n.serve(httpListener, func() error { return s.Serve(l) })
 }
 
-func (n *Node) httpHandler() http.Handler {
+func (n *Node) httpHandler() *auth.Mux {
 	gatherer := n.cfg.Registerer.(prometheus.Gatherer) // validate has looked
 	mux := auth.NewMux(n.auth)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(gatherer, promhttp.HandlerOpts{
@@ -92,7 +95,10 @@ func (n *Node) httpHandler() http.Handler {
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		get := r.Clone(r.Context())
 		if get.Method = http.MethodGet; r.Method != http.MethodGet && r.Method != http.MethodHead {
-			if _, pattern := mux.Handler(get); pattern != "/" {
+			if _, pattern := mux.Handler(get); strings.HasPrefix(pattern, "GET /v1/") {
+				answer(w, http.StatusMethodNotAllowed, fmt.Sprintf("%.20q is not what %.200q takes: OPTIONS lists the methods", r.Method, r.URL.Path))
+				return
+			} else if pattern != "/" {
 				answer(w, http.StatusMethodNotAllowed, fmt.Sprintf("%.20q is not what %.200q takes: GET, and PUT for /loglevel", r.Method, r.URL.Path))
 				return
 			}

@@ -46,6 +46,7 @@ type Node struct {
 	server    *server.Server // nil without a listener
 	early     error          // why it could not be served before the node was open
 	ready     chan struct{}  // closed once calls can come for what is above
+	streams   *streamLogs
 	job       exclusiveJob
 	check     storeCheck
 	drained   atomic.Bool // it takes no logs: see setDraining
@@ -85,6 +86,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n := &Node{cfg: c, started: time.Now(), ready: make(chan struct{}), measurements: measurements{swept: make(chan struct{})}}
 	n.journalsOpen = make(chan struct{})
 	n.collector.init(n)
+	n.streams = newStreamLogs(n)
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
 	defer func() {
@@ -113,6 +115,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n.sampleRequests()
 	close(n.ready)
+	n.wg.Go(n.streams.sweep)
 	if n.service != nil {
 		n.openService()
 	} else {

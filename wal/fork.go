@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -46,6 +47,7 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, edit func(*fsm.Lo
 			return api.LogInfo{}, err
 		}
 	}
+	config.Attributes = streams.Inherited(source.Config.Attributes)
 	edit(&config)
 	create := fsm.NewCreateLog(r.Name, config, fragment.Micros(time.Now().UnixMicro())).GetCreateLog()
 	create.Creator = auth.From(ctx).Creator()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -30,7 +31,23 @@ func (s *streamLog) closed() bool { return s.state != nil && s.state.Closed != 0
 type streamWriter struct{ s *Service }
 
 // Streams returns the service's side of the HTTP API. It is for package node.
-func (s *Service) Streams() streams.Writer { return streamWriter{s} }
+func (s *Service) Streams() streams.Local { return streamWriter{s} }
+
+// Create implements streams.Local.
+func (w streamWriter) Create(ctx context.Context, c streams.Creation) (fragment.LogID, error) {
+	attributes := c.Attributes.String()
+	if c.Source != 0 {
+		info, err := w.s.fork(ctx, api.ForkRequest{Source: c.Source, Name: c.Name, At: c.Start}, func(config *fsm.LogConfig) { config.Attributes = attributes })
+		return info.ID, err
+	}
+	create := fsm.NewCreateLog(c.Name, fsm.LogConfig{EntryBytesMax: c.EntryBytesMax, Attributes: attributes}, fragment.Micros(time.Now().UnixMicro()))
+	create.GetCreateLog().Creator = auth.From(ctx).Creator()
+	r, err := w.s.proposeAtLevel(ctx, create)
+	if err != nil {
+		return 0, refusal(err)
+	}
+	return r.Log.ID, nil
+}
 
 // Do implements streams.Writer. Further errors: *api.ElsewhereError.
 func (w streamWriter) Do(ctx context.Context, r streams.Request) (res streams.Result, err error) {

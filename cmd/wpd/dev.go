@@ -22,7 +22,7 @@ import (
 
 func newDevCommand() *cobra.Command {
 	d := &dev{Settings: config.New()}
-	d.LogLevel = "warn"
+	d.LogLevel, d.Node.HTTPAPI.Enabled = "warn", true
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a development server",
@@ -35,7 +35,8 @@ their pids. Kill one to watch the others take over.
 
 The server logs only warnings and errors. It prints its addresses on stderr, then
 "ready". Clients may benchmark its bucket (wpd bench --addr). A single node also
-offers gRPC reflection. An interrupt or SIGTERM shuts it down gracefully.`,
+offers gRPC reflection. The HTTP API is on, at /v1/stream/NAME.
+An interrupt or SIGTERM shuts it down gracefully.`,
 		Example: `  wpd dev
   wpd dev --dir ./wpd-data
   wpd dev --nodes 3
@@ -45,7 +46,7 @@ offers gRPC reflection. An interrupt or SIGTERM shuts it down gracefully.`,
 	}
 	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "number of nodes, 1 to 9; several nodes run in separate processes, on ports 10 apart")
 	cmd.Flags().StringVar(&d.dir, "dir", "", "directory for all data; created if missing (default: a temporary directory)")
-	d.AddFlagsOf(cmd, "listen", "http_listen", "insecure", config.UnsafeKey, "log_level", "log_format")
+	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "insecure", config.UnsafeKey, "log_level", "log_format")
 	return cmd
 }
 
@@ -85,6 +86,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	n := &d.Node
 	n.Bucket, n.DataDir = connect.FileURL(d.objects), filepath.Join(d.dir, "node")
 	n.AllowBench, n.Reflection, n.JournalCopies = true, true, 1
+	n.HTTPAPI.Enabled = n.HTTPAPI.Enabled && n.HTTPListen != ""
 	d.Derive()
 	d.NoteFlags(cmd)
 	w := cmd.ErrOrStderr()
@@ -130,7 +132,7 @@ func keptText(lost bool) string {
 // runNodes runs a cluster, each node of it in a process of its own, until ctx
 // ends or all nodes have.
 func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
-	nodes, err := devcluster.Plan{Listen: d.Node.Listen, Dir: d.dir, Objects: d.objects, LogLevel: d.LogLevel, UnsafeBucket: d.Node.UnsafeBucket}.Nodes(n)
+	nodes, err := devcluster.Plan{Listen: d.Node.Listen, Dir: d.dir, Objects: d.objects, LogLevel: d.LogLevel, UnsafeBucket: d.Node.UnsafeBucket, HTTPAPI: d.Node.HTTPAPI.Enabled, CORSOrigins: d.Node.HTTPAPI.CORSOrigins}.Nodes(n)
 	if err != nil {
 		return err
 	}

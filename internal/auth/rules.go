@@ -70,6 +70,11 @@ var rules = map[string]rule{
 	"wpd.peer.v1.JournalService/*": nodesOnly,
 	"wpd.peer.v1.StreamService/*":  nodesOnly,
 
+	"PUT /v1/stream/{name...}":    onLog(Create, "name"), // and append for content, read for a fork's source
+	"POST /v1/stream/{name...}":   onLog(Append, "name"),
+	"GET /v1/stream/{name...}":    onLog(Read, "name"),
+	"DELETE /v1/stream/{name...}": onLog(Delete, "name"),
+
 	"GET /healthz":             open,
 	"GET /readyz":              open,
 	"GET /{$}":                 authenticated,

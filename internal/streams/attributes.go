@@ -21,6 +21,8 @@ type Attributes struct {
 	// a repeated request to create the stream from a different one.
 	Fork    string `json:"fork,omitempty"`
 	Content string `json:"content,omitempty"`
+	// Start is the LSN of the first content.
+	Start fragment.LSN `json:"start,omitempty"`
 }
 
 // String returns the form that the metadata store.
@@ -41,6 +43,16 @@ func ParseAttributes(s string) (a Attributes, err error) {
 		return a, fmt.Errorf("the log's attributes %q: %w", s, err)
 	}
 	return a, nil
+}
+
+// Inherited returns the stored attributes of a fork that is not created over HTTP. It has the
+// source's content type, and no expiry that its creator has not asked for.
+func Inherited(source string) string {
+	a, err := ParseAttributes(source)
+	if err != nil || a.ContentType == "" {
+		return ""
+	}
+	return Attributes{ContentType: a.ContentType}.String()
 }
 
 // MayExpire reports, without parsing them, whether stored attributes can have an expiry.

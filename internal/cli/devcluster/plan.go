@@ -19,6 +19,8 @@ type Plan struct {
 	Dir          string // holds the bucket and the data directories
 	LogLevel     string
 	UnsafeBucket bool
+	HTTPAPI      bool
+	CORSOrigins  string
 }
 
 // Nodes returns n nodes that are not started yet, on ports PortSpacing apart.
@@ -47,6 +49,12 @@ func (p Plan) Nodes(n int) ([]*Node, error) {
 		}
 		if p.UnsafeBucket {
 			x.Args = append(x.Args, exit.UnsafeFlag)
+		}
+		if p.HTTPAPI {
+			x.Args = append(x.Args, "--http-api")
+		}
+		if p.CORSOrigins != "" {
+			x.Args = append(x.Args, "--http-cors-origin", p.CORSOrigins)
 		}
 		nodes[i] = x
 	}

@@ -1,0 +1,107 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+type statusError struct {
+	code int
+	text string
+}
+
+func (e *statusError) Error() string { return e.text }
+
+// Errorf returns an error that is answered with a status code and the text.
+func Errorf(code int, format string, args ...any) error {
+	return &statusError{code, fmt.Sprintf(format, args...)}
+}
+
+func badRequest(format string, args ...any) error {
+	return Errorf(http.StatusBadRequest, format, args...)
+}
+
+func conflict(format string, args ...any) error { return Errorf(http.StatusConflict, format, args...) }
+
+func is[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+// statusOf returns the status code of an error; 0: the error is not for clients.
+func statusOf(err error) int {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return e.code
+	}
+	switch {
+	case errors.Is(err, api.ErrUncertain):
+		return http.StatusGatewayTimeout
+	case errors.Is(err, api.ErrUnauthenticated):
+		return http.StatusUnauthorized
+	case errors.Is(err, api.ErrNotAllowed), errors.Is(err, api.ErrForbidden):
+		return http.StatusForbidden
+	case is[*api.DataLossError](err):
+		return http.StatusInternalServerError
+	case errors.Is(err, api.ErrUnavailable), errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrClosed),
+		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return http.StatusServiceUnavailable
+	case errors.Is(err, streams.ErrGone), is[*api.TrimmedError](err):
+		return http.StatusGone
+	case errors.Is(err, api.ErrNotFound):
+		return http.StatusNotFound
+	case errors.Is(err, api.ErrInvalid), is[*api.BeyondTailError](err):
+		return http.StatusBadRequest
+	case is[*fragment.LimitError](err):
+		return http.StatusRequestEntityTooLarge
+	case is[*api.LimitError](err):
+		return http.StatusTooManyRequests
+	case errors.Is(err, api.ErrExists), is[*api.FencedError](err), is[*api.HeldError](err), is[*api.StaleError](err):
+		return http.StatusConflict
+	case is[*api.LevelError](err):
+		return http.StatusNotImplemented
+	}
+	return 0
+}
+
+// describe returns the status code and the text for an error of a request.
+func (s *Server) describe(r *http.Request, err error) (code int, text string) {
+	if cause := context.Cause(r.Context()); errors.Is(cause, api.ErrNotAllowed) {
+		err = cause // the token has ended
+	}
+	if code = statusOf(err); code == 0 {
+		s.cfg.Logger.Error("serve an HTTP request", "method", r.Method, "path", r.URL.Path, "err", err)
+		return http.StatusInternalServerError, "internal error; the node's log has the reason"
+	}
+	text = err.Error()
+	if e, ok := errors.AsType[*api.TrimmedError](err); ok {
+		text += "; what is left begins at offset " + Offset(e.First)
+	} else if e, ok := errors.AsType[*api.DataLossError](err); ok {
+		text += "; the stream continues at offset " + Offset(e.To)
+	}
+	return code, text
+}
+
+func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
+	code, text := s.describe(r, err)
+	h := w.Header()
+	if busy, ok := errors.AsType[*api.BusyError](err); ok || code == http.StatusServiceUnavailable {
+		wait := time.Duration(0)
+		if ok {
+			wait = busy.RetryAfter
+		}
+		h.Set("Retry-After", strconv.Itoa(int(wait/time.Second)+1))
+	}
+	if code == http.StatusUnauthorized {
+		h.Set("WWW-Authenticate", `Bearer realm="wpd"`)
+	}
+	h.Set("Cache-Control", "no-store")
+	http.Error(w, text, code)
+}

@@ -1,0 +1,110 @@
+package httpapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/streams"
+)
+
+const (
+	watchWait    = 20 * time.Second
+	watchWaitMin = 100 * time.Millisecond
+)
+
+// watch waits at a log's writer on behalf of all live readers of that log at this node. An
+// idle reader so holds no reader of the log, and causes no request to the bucket.
+// Guarded by Server.mu.
+type watch struct {
+	s       *Server
+	readers int
+	state   streams.Result
+	err     error         // final
+	changed chan struct{} // closed and replaced when state or err changes
+}
+
+// follow joins the watch of a log that was seen in a state. stop must follow.
+func (s *Server) follow(st stream, seen streams.Result) *watch {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w := s.watches[st.ID]
+	if w == nil {
+		w = &watch{s: s, state: seen, changed: make(chan struct{})}
+		if s.ctx.Err() == nil && !seen.Closed {
+			s.watches[st.ID] = w
+			s.watchers.Go(func() { w.run(st, seen) })
+		}
+	}
+	w.readers++
+	return w
+}
+
+// stop leaves the watch. Its call is not cancelled: a long-polling client is back soon.
+func (w *watch) stop() {
+	w.s.mu.Lock()
+	defer w.s.mu.Unlock()
+	w.readers--
+}
+
+func (w *watch) run(st stream, state streams.Result) {
+	s := w.s
+	for over := false; !over; {
+		wait := watchWait
+		if state.Expires != 0 { // in time to renew the stream, or to see it expire
+			wait = min(wait, max(time.Until(time.UnixMicro(int64(state.Expires)))/3, watchWaitMin))
+		}
+		if st.TTL != nil {
+			wait = min(wait, max(time.Duration(*st.TTL)*time.Second/3, watchWaitMin))
+		}
+		ctx, cancel := context.WithTimeout(s.ctx, wait+callTimeout)
+		next, err := s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.TTL != nil, Wait: wait, Tail: state.Tail})
+		cancel()
+		switch {
+		case err == nil:
+			state = next
+		case statusOf(err) == http.StatusServiceUnavailable: // readers wait through an outage
+			if err = nil; retry.Sleep(s.ctx, watchWaitMin) != nil {
+				err = errShutdown
+			}
+		}
+		s.mu.Lock()
+		if state.Tail != w.state.Tail || state.Closed || err != nil {
+			w.state, w.err = state, err
+			close(w.changed)
+			w.changed = make(chan struct{})
+		}
+		if over = w.readers == 0 || state.Closed || err != nil; over {
+			delete(s.watches, st.ID)
+		}
+		s.mu.Unlock()
+	}
+}
+
+// next returns the log's state once it is ahead of seen, or seen itself after a time or with
+// an error.
+func (w *watch) next(ctx context.Context, seen streams.Result, most time.Duration) (streams.Result, error) {
+	timer := time.NewTimer(most)
+	defer timer.Stop()
+	for {
+		w.s.mu.Lock()
+		state, err, changed := w.state, w.err, w.changed
+		w.s.mu.Unlock()
+		switch {
+		case state.Tail > seen.Tail || state.Closed:
+			return state, nil
+		case err != nil:
+			return seen, err
+		}
+		select {
+		case <-changed:
+		case <-timer.C:
+			return seen, nil
+		case <-w.s.ctx.Done():
+			return seen, errShutdown
+		case <-ctx.Done():
+			return seen, context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package streams
+
+import (
+	"context"
+	"errors"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// ErrGone means that a log was deleted and forks of it remain. The protocol reserves its name.
+var ErrGone = errors.New("the stream was deleted, and forks of it remain")
+
+// Log is what the metadata say of a log.
+type Log struct {
+	ID            fragment.LogID
+	Created       fragment.Micros
+	First         fragment.LSN
+	EntryBytesMax int
+	Attributes
+}
+
+// Creation describes a new log.
+type Creation struct {
+	Name string
+	Attributes
+	// Source is the log to fork before Start, whose settings the new log gets; 0: none.
+	Source        fragment.LogID
+	EntryBytesMax uint32 // of a log that is no fork
+}
+
+// Local is one node's logs. Its Do answers only for logs that no other node writes.
+type Local interface {
+	Writer
+	Create(ctx context.Context, c Creation) (fragment.LogID, error)
+}

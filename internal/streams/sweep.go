@@ -1,0 +1,46 @@
+package streams
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	sweepEvery   = time.Minute
+	sweepTimeout = 20 * time.Second // for one log
+)
+
+// Sweep deletes expired logs that no request comes for, until ctx ends. expiring returns the
+// logs with an expiry that this node looks after. A log's writer deletes it when it is asked
+// for its state, so Sweep only asks, and not before the time that the last answer gave.
+func Sweep(ctx context.Context, w Writer, expiring func() []Log, logger *slog.Logger) {
+	tick := time.NewTicker(sweepEvery)
+	defer tick.Stop()
+	var due map[fragment.LogID]fragment.Micros
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		next := make(map[fragment.LogID]fragment.Micros)
+		for _, l := range expiring() {
+			next[l.ID] = max(due[l.ID], l.Expiry(l.Created))
+			if next[l.ID] > fragment.Micros(time.Now().UnixMicro()) || ctx.Err() != nil {
+				continue
+			}
+			asking, cancel := context.WithTimeout(ctx, sweepTimeout)
+			r, err := w.Do(asking, Request{Log: l.ID})
+			cancel()
+			if next[l.ID] = r.Expires; err != nil && !errors.Is(err, api.ErrNotFound) {
+				logger.Debug("check whether a log has expired", "log", l.ID, "err", err)
+			}
+		}
+		due = next
+	}
+}

@@ -1,0 +1,87 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/httpapi"
+)
+
+// HTTPAPIConfig configures reading and writing logs at the HTTP listener, by the Durable
+// Streams protocol.
+type HTTPAPIConfig struct {
+	// Enabled serves the API below /v1/.
+	Enabled bool
+	// CORSOrigins are the origins whose pages may call it, separated by commas. "*" allows
+	// all, and needs tokens.
+	CORSOrigins string
+	// Requests bounds the requests in progress, open event streams included; default 10,000.
+	Requests int
+}
+
+// httpSpareConnections is how many connections the listener has beyond the API's requests.
+const httpSpareConnections = 256
+
+func (c *Config) tokensRequired() bool {
+	return c.TLS.required() || c.Auth.RootTokenFile != "" && !c.TLS.transitional()
+}
+
+func (c *Config) validateHTTPAPI() error {
+	origins, err := httpapi.ParseOrigins(c.HTTPAPI.CORSOrigins)
+	switch {
+	case err != nil:
+		return err
+	case c.HTTPAPI.Requests < 0:
+		return errors.New("the limit of HTTP requests is negative")
+	case c.HTTPAPI.Enabled && c.HTTPListen == "":
+		return errors.New("the HTTP API needs the HTTP listener: give it an address")
+	case slices.Contains(origins, httpapi.AnyOrigin) && !c.tokensRequired():
+		return errors.New("the CORS origin * needs tokens, or any web page could read and write every log: name the origins instead")
+	}
+	return nil
+}
+
+// serveAPI adds the API to the listener's server, and returns how many connections that bears.
+func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
+	c := &n.cfg
+	if !c.HTTPAPI.Enabled {
+		return httpConnectionsMax
+	}
+	config := httpapi.Config{
+		Logs: n.streams, Ready: n.readyForAPI, TokensRequired: c.tokensRequired(),
+		Requests: cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault), Logger: c.Logger,
+	}
+	config.Origins, _ = httpapi.ParseOrigins(c.HTTPAPI.CORSOrigins) // validate has looked
+	for _, addr := range []string{c.HTTPListen, c.Cluster.AdvertiseHTTP} {
+		if host, _, err := net.SplitHostPort(addr); err == nil && host != "" {
+			config.Hosts = append(config.Hosts, strings.ToLower(host))
+		}
+	}
+	front := httpapi.New(n.draining, mux, config)
+	n.apiRoutes(front)
+	n.closers = append(n.closers, func(context.Context) error {
+		front.Wait()
+		return nil
+	})
+	s.Handler, s.ConnState = front, httpapi.EvictIdle(config.Requests+httpSpareConnections)
+	return config.Requests + 2*httpSpareConnections
+}
+
+// apiRoutes adds the routes that are not about streams.
+func (n *Node) apiRoutes(*httpapi.Server) {}
+
+func (n *Node) readyForAPI(ctx context.Context) error {
+	if n.opened() != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, httpReadTimeout)
+	defer cancel()
+	_, err := n.here(ctx)
+	return err
+}

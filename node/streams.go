@@ -1,0 +1,198 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/peer"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// The calls that a node has open at other nodes for the HTTP API. They share those nodes' limit
+// of peer calls with leases and feeds.
+const (
+	forwardedCallsMax = 192
+	forwardedWaitsMax = 128
+)
+
+// streamLogs implements httpapi.Logs. It passes each request to the log's writer.
+type streamLogs struct {
+	n            *Node
+	calls, waits chan struct{}
+}
+
+func newStreamLogs(n *Node) *streamLogs {
+	return &streamLogs{n: n, calls: make(chan struct{}, forwardedCallsMax), waits: make(chan struct{}, forwardedWaitsMax)}
+}
+
+func (s *streamLogs) logs() api.Service {
+	if s.n.service != nil {
+		return s.n.service
+	}
+	return s.n.logs
+}
+
+func (s *streamLogs) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	return s.logs().Read(ctx, r)
+}
+
+func (s *streamLogs) Delete(ctx context.Context, log fragment.LogID) error {
+	return s.logs().Delete(ctx, log)
+}
+
+func (s *streamLogs) Create(ctx context.Context, c streams.Creation) (fragment.LogID, error) {
+	return s.n.logs.Streams().Create(ctx, c)
+}
+
+func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
+	l = streams.Log{ID: m.ID, Created: m.Created, First: m.First, EntryBytesMax: int(m.Config.EntryBytesMax)}
+	l.Attributes, err = streams.ParseAttributes(m.Config.Attributes)
+	return l, err
+}
+
+func (s *streamLogs) Find(ctx context.Context, name string, fresh bool) (streams.Log, error) {
+	for ; ; fresh = true {
+		if fresh {
+			if err := s.n.member.Confirm(ctx); err != nil {
+				return streams.Log{}, fmt.Errorf("%w: look up log %q: %w", api.ErrUnavailable, name, err)
+			}
+		}
+		var m *fsm.Log
+		var level uint64
+		var gone bool
+		s.n.member.View(func(st *fsm.State) {
+			m, _ = st.LogByName(name)
+			level, gone = st.Cluster().Feature, fresh && m == nil && st.DeletedSource(name)
+		})
+		switch {
+		case m != nil && level >= fsm.LevelStreams:
+			return streamLogOf(m)
+		case !fresh:
+		case level < fsm.LevelStreams:
+			return streams.Log{}, &api.LevelError{Need: fsm.LevelStreams, Have: max(level, 1)}
+		case gone:
+			return streams.Log{}, streams.ErrGone
+		default:
+			return streams.Log{}, fmt.Errorf("stream %q: %w; PUT creates it", name, api.ErrNotFound)
+		}
+	}
+}
+
+// Do implements streams.Writer. It repeats a request that had no effect, or that may have its
+// effect twice, until ctx ends. A request of another node is tried once.
+func (s *streamLogs) Do(ctx context.Context, r streams.Request) (streams.Result, error) {
+	if _, err := s.n.here(ctx); err != nil {
+		return streams.Result{}, err
+	}
+	var uncertain error
+	for try := 0; ; try++ {
+		result, err := s.try(ctx, r, try == 0)
+		again := errors.Is(err, api.ErrMoved) || errors.Is(err, api.ErrUnavailable) && !typed[*api.BusyError](err) || errors.Is(err, api.ErrClosed)
+		if errors.Is(err, api.ErrUncertain) {
+			uncertain, again = err, r.Repeatable()
+		}
+		if !again || rpc.Forwarded(ctx) || s.n.draining.Err() != nil ||
+			retry.Sleep(ctx, retry.Backoff{Min: movePause, Max: movePauseMax}.Delay(try)) != nil {
+			if err != nil && uncertain != nil && !errors.Is(err, api.ErrNotFound) {
+				err = uncertain
+			}
+			return result, err
+		}
+	}
+}
+
+func typed[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+func (s *streamLogs) try(ctx context.Context, r streams.Request, first bool) (result streams.Result, err error) {
+	n, addr := s.n, ""
+	if n.service != nil {
+		// Any node can tell the state of a log that has no writer, unless it has a time to live
+		// and this node takes no logs.
+		if owner, _ := n.ownerOf(r.Log); owner != "" || r.Post != nil || r.Renew || !first {
+			if addr, err = n.service.writerOf(ctx, r.Log); err != nil {
+				return result, s.unlessDeleted(ctx, r.Log, err)
+			}
+		}
+	}
+	if addr == "" {
+		return n.logs.Streams().Do(ctx, r)
+	}
+	if rpc.Forwarded(ctx) {
+		return result, fmt.Errorf("%w: another node writes the log", api.ErrMoved)
+	}
+	if r.Wait > 0 {
+		select {
+		case s.waits <- struct{}{}:
+			defer func() { <-s.waits }()
+		default:
+			s.waitHere(ctx, r)
+			r.Wait = 0
+		}
+	}
+	if r.Wait == 0 {
+		select {
+		case s.calls <- struct{}{}:
+			defer func() { <-s.calls }()
+		case <-ctx.Done():
+			return result, &api.BusyError{What: "too many requests wait for other nodes"}
+		}
+	}
+	// A paused writer would hold the call for long after its takeover.
+	_ = n.service.untilTakeover(ctx, addr, true, func(ctx context.Context) error {
+		result, err = n.peers.client.Stream(ctx, addr, r)
+		return nil
+	})
+	if broken, ok := errors.AsType[*peer.BrokenError](err); ok && broken.Sent && r.Post != nil {
+		return result, fmt.Errorf("%w: the append was not acknowledged: %v", api.ErrUncertain, err)
+	}
+	return result, toWal(err)
+}
+
+// unlessDeleted explains why no writer was found for a log.
+func (s *streamLogs) unlessDeleted(ctx context.Context, log fragment.LogID, err error) error {
+	if s.n.member.Confirm(ctx) == nil && !s.n.hasLog(log) {
+		return fmt.Errorf("log %d: %w", log, api.ErrDeleted)
+	}
+	return err
+}
+
+// waitHere waits for entries by this node's feed of the writer's chain, which all logs share.
+// It sees a close without entries only when the wait is over, and entries only once they are uploaded.
+func (s *streamLogs) waitHere(ctx context.Context, r streams.Request) {
+	ctx, cancel := context.WithTimeout(ctx, r.Wait)
+	defer cancel()
+	if _, err := s.n.logs.Tail(ctx, r.Log, api.Level{AtLeast: r.Tail}); errors.Is(err, api.ErrUnavailable) {
+		_ = retry.Sleep(ctx, time.Second) // the writer is asked next, and has the last word
+	}
+}
+
+// sweep deletes expired logs that this node writes, or that no node does.
+func (s *streamLogs) sweep() {
+	n := s.n
+	streams.Sweep(n.draining, s, func() (logs []streams.Log) {
+		n.member.View(func(st *fsm.State) {
+			for m := range st.Logs("") {
+				if !streams.MayExpire(m.Config.Attributes) {
+					continue
+				}
+				if c, ok := st.Owner(m.ID); ok && c.Node != n.member.Identity() {
+					continue
+				}
+				if l, err := streamLogOf(m); err == nil { // a request for it reports the error
+					logs = append(logs, l)
+				}
+			}
+		})
+		return logs
+	}, n.cfg.Logger)
+}
