@@ -59,8 +59,10 @@ func (s *Store) Stats() Stats {
 	for x := range s.senders {
 		x.mu.Lock()
 		for _, p := range x.pending {
-			st.PendingBytes += p.bytes
-			st.OldestAge = max(st.OldestAge, time.Since(p.since))
+			if !p.since.IsZero() {
+				st.PendingBytes += p.bytes
+				st.OldestAge = max(st.OldestAge, time.Since(p.since))
+			}
 		}
 		x.mu.Unlock()
 	}

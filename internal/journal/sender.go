@@ -53,7 +53,9 @@ type backlog struct {
 	fragment uint64
 	records  int
 	bytes    int64
-	since    time.Time
+	// since is when the first record with content came. A single byte only marks a fragment, and
+	// a chain that gets nothing else never uploads it.
+	since time.Time
 }
 
 // replica is the Source of one member.
@@ -95,9 +97,12 @@ func (s *Sender) Send(n uint64, head, body []byte) uint64 {
 	seq := s.lastLocked() + 1
 	s.records = append(s.records, Record{Seq: seq, Fragment: n, Head: head, Body: body})
 	if len(s.pending) == 0 || s.pending[len(s.pending)-1].fragment != n {
-		s.pending = append(s.pending, backlog{fragment: n, since: now})
+		s.pending = append(s.pending, backlog{fragment: n})
 	}
 	p := &s.pending[len(s.pending)-1]
+	if p.since.IsZero() && len(head)+len(body) > 1 {
+		p.since = now
+	}
 	p.records++
 	p.bytes += int64(len(head) + len(body))
 	for _, r := range s.replicas {

@@ -127,6 +127,20 @@ func TestCommitWaitsForMajority(t *testing.T) {
 	}
 }
 
+// A chain that no log uses must not look like an outage of the bucket.
+func TestEmptyRecordHasNoAge(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newChain(t, 1, small)
+		store := c.nodes[0].store.Load()
+		c.Send(1, []byte{0}, nil)
+		time.Sleep(time.Hour)
+		require.Zero(t, store.Stats().OldestAge)
+		c.Send(1, []byte{1}, []byte("entry"))
+		time.Sleep(time.Second)
+		require.Equal(t, time.Second, store.Stats().OldestAge)
+	})
+}
+
 func TestLaggingMemberRestarts(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newChain(t, 3, small, 2)
