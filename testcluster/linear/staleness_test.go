@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 )
 
@@ -100,7 +101,7 @@ func tailAt(acked []operation, at int64) wpd.LSN {
 // longer ago than it says, or than the caller has allowed, and shows nothing that
 // is not there at last.
 func TestStaleness(t *testing.T) {
-	hs := live(t, *seedFlag, 4, 6)
+	hs := live(t, *seedFlag, testlevel.Pick(2, 4), 6)
 	told, behind := 0, make(map[bool]int)
 	for _, h := range hs.all {
 		acked := h.acked()
