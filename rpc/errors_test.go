@@ -212,9 +212,9 @@ func TestBroken(t *testing.T) {
 func TestConvert(t *testing.T) {
 	when := time.UnixMicro(1_700_000_000_123_456).UTC()
 	log := api.LogInfo{
-		Name: "a", ID: 2, Config: api.LogConfig{EntryBytesMax: 3, Dedicated: true, Zone: "z", RetentionAge: time.Hour, RetentionBytes: 16}, ConfigVersion: 4, Generation: 5, Created: when, First: 6, Tail: 7,
+		Name: "a", ID: 2, Config: api.LogConfig{EntryBytesMax: 3, Dedicated: true, Zone: "z", RetentionAge: time.Hour, RetentionBytes: 16, Durability: api.DurabilityJournal}, ConfigVersion: 4, Generation: 5, Created: when, First: 6, Tail: 7,
 		Bytes: 8, TrimmedBytes: 9, Extents: []api.Extent{{Chain: 10, Attachment: 11, From: 12, To: 13}},
-		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when, Exclusive: true,
+		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when, Exclusive: true, NotUploaded: 1, Fallback: true,
 	}
 	filled(t, log)
 	filled(t, log.Config)
@@ -230,7 +230,7 @@ func TestConvert(t *testing.T) {
 	opened := api.Opened{ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true}
 	filled(t, opened)
 	require.Equal(t, opened, OpenedFrom(OpenedTo(opened)))
-	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second}
+	level := api.Level{AtLeast: 1, Linearizable: true, MaxLag: time.Second, Uploaded: true}
 	filled(t, level)
 	require.Equal(t, level, LevelFrom(LevelTo(level)))
 	require.Nil(t, LevelTo(api.Level{}))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -278,5 +279,34 @@ func TestJournalEmptierPeerAnswersFirst(t *testing.T) {
 		x.put(1, wpd.DurabilityJournal)
 		x.requireAll(x.log, wpd.Linearizable())
 		x.verify()
+	})
+}
+
+// Retention goes by what is uploaded, and a backup has what is acknowledged.
+func TestJournalWithRetentionAndBackup(t *testing.T) {
+	inJournaled(t, 1, func(_ int, c *node.Config) { c.JournalCopies = 1 }, func(x *journaled) {
+		require.NoError(x, x.log.Configure(x.soon(), func(c *wpd.LogConfig) { c.RetentionAge = time.Second }))
+		x.put(2, wpd.DurabilityJournal)
+		require.NoError(x, x.log.WaitUploaded(x.soon(), 2))
+		time.Sleep(2 * time.Second)
+		x.put(1, wpd.DurabilityJournal)
+		_, err := x.Client().RunGC(x.soon())
+		require.NoError(x, err)
+		require.EqualValues(x, 3, x.info().First)
+
+		x.put(2, wpd.DurabilityJournal)
+		require.EqualValues(x, 2, x.info().NotUploaded)
+		copied := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+		_, err = node.Backup(x.soon(), x.Node(0).Node(), node.BackupConfig{ToStore: copied})
+		require.NoError(x, err)
+		r, err := node.OpenRecovery(x.soon(), node.RecoverConfig{Store: copied, DataDir: x.TempDir()})
+		require.NoError(x, err)
+		defer func() { require.NoError(x, r.Close()) }()
+		_, err = r.Look(x.soon())
+		require.NoError(x, err)
+		report, err := r.Run(x.soon())
+		require.NoError(x, err, "a copy needs no journals")
+		require.Empty(x, report.Lost)
+		require.EqualValues(x, 6, report.Logs[0].Tail)
 	})
 }

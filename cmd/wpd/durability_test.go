@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/compat"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -47,4 +48,18 @@ func TestStatusTellsOfFallback(t *testing.T) {
 	w.OK("append", "a", clitest.InputFile(t, "1\n"))
 	require.Contains(t, w.OK("status"), "1 log acknowledged from the bucket instead: journals need 3 nodes")
 	require.Contains(t, w.OK("log", "show", "a"), "journal, but acknowledged from the bucket")
+}
+
+func TestDurabilityNeedsAnUpgrade(t *testing.T) {
+	t.Parallel()
+	data := compat.ReleasedData(t)
+	n, err := node.Open(t.Context(), node.Config{Bucket: data.Bucket, DataDir: data.DataDir, Listen: "127.0.0.1:0", JournalCopies: 1})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
+	require.Contains(t, w.Fails(exit.Conflict, "log", "create", "new", "--durability", "journal"), "needs feature level 3")
+	w.OK("cluster", "upgrade")
+	w.OK("log", "create", "new", "--durability", "journal")
+	w.OK("append", "new", clitest.InputFile(t, "1\n"))
+	require.Contains(t, w.OK("status", "-o", "json"), `"journal":{"logs":1,"fallback_logs":0,`)
 }

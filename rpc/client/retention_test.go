@@ -31,4 +31,7 @@ func TestRetentionIsNotSentToAnOlderNode(t *testing.T) {
 		require.ErrorAs(t, err, new(*api.LevelError))
 		require.ErrorContains(t, err, "node n1 runs version v, which has no retention")
 	}
+	_, err = s.Create(ctx, "fast", api.LogConfig{Durability: api.DurabilityJournal})
+	require.ErrorAs(t, err, new(*api.LevelError))
+	require.ErrorContains(t, err, "which has no journals")
 }

@@ -176,6 +176,12 @@ func (r *reading) objects(ctx context.Context, g *ledger, st *stand, from, to ui
 		if err != nil {
 			return err
 		}
+		// A slow sealer can create a recovered fragment in a collected key, from records that never committed.
+		if x.Directory != nil && x.Directory.Recovered != nil {
+			if err := b.checkFresh(ctx); err != nil {
+				return err
+			}
+		}
 		if err := enter(ctx, b.store, g, x); err != nil {
 			return err
 		}
