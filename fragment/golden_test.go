@@ -118,10 +118,15 @@ func goldens(t testing.TB) map[string]Frozen {
 		"fragment":  fragment(3, &Directory{PrevEnds: ends, Attached: attached, States: goldenStates(t)}, 1, 2, 900),
 		"sum":       fragment(64, &Directory{Index: sum}, 1),
 		"recovered": fragment(5, &Directory{States: goldenStates(t)[:1], Recovered: &Recovered{Node: "node-b-77aa", Boot: 300, Final: true}}, 1),
-		"opening":   {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
-		"seal":      {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
-		"gap":       {Object: Encode(goldenHead(KindGap, 12), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
-		"index":     {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: lost})},
+		"fork": {Object: Encode(goldenHead(KindFragment, 6), &Directory{Attached: []Attached{attached[0], {
+			Log: 4, Attachment: 14, Name: "fork", First: 120, Trim: 60, Fork: &Fork{
+				At: 120, Time: 3000, Ancestors: []Ancestor{{3, "source"}, {2, "deleted"}}, Shared: []SharedExtent{{2, 0x29, 9, 50, 101}, {3, 0x2a, 13, 101, 120}},
+			},
+		}}})},
+		"opening": {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
+		"seal":    {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
+		"gap":     {Object: Encode(goldenHead(KindGap, 12), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
+		"index":   {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: lost})},
 	}
 }
 
@@ -219,7 +224,12 @@ func dump(t testing.TB, f Frozen) []byte {
 		fmt.Fprintf(&out, "end before %+v\n", e)
 	}
 	for _, a := range d.Attached {
-		fmt.Fprintf(&out, "attached %+v\n", a)
+		fork := a.Fork
+		a.Fork = nil
+		fmt.Fprintln(&out, strings.Replace(fmt.Sprintf("attached %+v", a), " Fork:<nil>", "", 1))
+		if fork != nil {
+			fmt.Fprintf(&out, "  fork %+v\n", *fork)
+		}
 	}
 	dumpStates(&out, d.States)
 	if d.Index != nil {

@@ -47,7 +47,7 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 	for _, a := range dir.Attached {
 		o.Attached = append(o.Attached, second.Attached{
 			Log: uint64(a.Log), Attachment: uint64(a.Attachment), Name: a.Name, EntryMax: uint64(a.EntryBytesMax),
-			Generation: uint64(a.Generation), First: uint64(a.First), Trim: uint64(a.Trim),
+			Generation: uint64(a.Generation), First: uint64(a.First), Trim: uint64(a.Trim), Fork: forkInSecond(a.Fork),
 		})
 	}
 	if x := dir.Index; x != nil {
@@ -127,4 +127,20 @@ func TestSecondDecoder(t *testing.T) {
 			b[bit/8] ^= 1 << (bit % 8)
 		}
 	}
+}
+
+func forkInSecond(f *fragment.Fork) *second.Fork {
+	if f == nil {
+		return nil
+	}
+	x := &second.Fork{At: uint64(f.At), Time: int64(f.Time)}
+	for _, a := range f.Ancestors {
+		x.Ancestors = append(x.Ancestors, second.Ancestor{Log: uint64(a.Log), Name: a.Name})
+	}
+	for _, s := range f.Shared {
+		x.Shared = append(x.Shared, second.SharedExtent{
+			Log: uint64(s.Log), Epoch: uint64(s.Epoch), Attachment: uint64(s.Attachment), First: uint64(s.First), End: uint64(s.End),
+		})
+	}
+	return x
 }

@@ -27,6 +27,12 @@ func TestScripts(t *testing.T) {
 			if d.Cmd == "state" {
 				return dump(s)
 			}
+			if d.Cmd == "uses" {
+				var log, a uint64
+				d.ScanArgs(t, "log", &log)
+				d.ScanArgs(t, "a", &a)
+				return fmt.Sprintf("needed %v\n", Union(s.Uses(fragment.LogID(log), fragment.Attachment(a))))
+			}
 			c, err := scripted(t, d)
 			if err != nil {
 				require.ErrorIs(t, err, ErrStop)
@@ -142,6 +148,8 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 		return NewRevokeToken(str("name"))
 	case "resume":
 		return NewResumeToken(str("name"))
+	case "fork":
+		return NewForkLog(NewCreateLog(str("name"), config, 0).GetCreateLog(), log, fragment.LSN(num("at")), 7)
 	case "delete":
 		return NewDeleteLog(log)
 	case "configure":
@@ -283,6 +291,9 @@ func dump(s *State) string {
 		}
 		if c := l.Config; c.RetentionAge != 0 || c.RetentionBytes != 0 {
 			fmt.Fprintf(&b, " age=%d bytes=%d expired=%d", c.RetentionAge, c.RetentionBytes, l.Expired)
+		}
+		if l.Fork != nil {
+			fmt.Fprintf(&b, " fork%v", *l.Fork)
 		}
 		for _, h := range l.Holds {
 			fmt.Fprintf(&b, " hold(%s)=%d", h.Name, h.From)

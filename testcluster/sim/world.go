@@ -71,6 +71,7 @@ type world struct {
 	result  *Result
 
 	retention *retention
+	forks     *forks
 	seals     *recoveries.Store
 	ruined    sync.Map // the epochs of the chains of which a fault has damaged a journal
 
@@ -255,6 +256,7 @@ func (w *world) live(events []event) {
 	if w.rareCycles() || w.seed%8 < 2 { // otherwise the audit meets the bucket as the faults have left it
 		w.collectAll(last)
 	}
+	w.forks.end(last)
 }
 
 // logs are those that clients write to. The load trims the last.
@@ -284,7 +286,8 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 	})
 	calls := &caller{w: w, client: w.Dial("caller"), rnd: rand.New(rand.NewPCG(w.seed, 1<<63|1))}
 	all.Go(func() { calls.run(ctx) })
-	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, w.switchDurability} {
+	w.forks = &forks{w: w, client: w.Dial("forker")}
+	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, w.switchDurability, w.forks.run} {
 		all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|uint64(2+i)))) })
 	}
 	return calls

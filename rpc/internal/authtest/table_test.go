@@ -72,6 +72,8 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 		}
 	case "CreateLog":
 		return []proto.Message{&logv1.CreateLogRequest{Name: log.Name()}}
+	case "ForkLog":
+		return []proto.Message{&logv1.ForkLogRequest{LogId: uint64(log.ID()), Name: log.Name()}}
 	case "Append":
 		var b fragment.BatchBuilder
 		require.NoError(t, b.Add(nil, []byte("x")))
@@ -143,9 +145,9 @@ func TestEveryRPC(t *testing.T) {
 		}{
 			{w.token("near", never, "admin:orders/a/*", "admin:orders", "admin:orders/ab", "admin:orders/A*", "admin:rders/*"), "valid"},
 			{w.token("metrics", never, "metrics"), "valid|metrics"},
-			{w.token("create", never, "create:*"), "valid|any|create"},
+			{w.token("create", never, "create:*"), "valid|any|create$"},
 			{w.token("append", never, "append:orders/*"), "valid|any|append"},
-			{w.token("read", never, "read:orders/a"), "valid|any|read"},
+			{w.token("read", never, "read:orders/a"), "valid|any|read$"},
 			{w.token("trim", never, "trim:orders/a*"), "valid|any|trim"},
 			{w.token("delete", never, "delete:o*"), "valid|any|delete"},
 			{w.token("owner", never, "admin:orders/*"), "valid|any|create|append|read|trim|delete|admin on the log"},
