@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/buildinfo"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
@@ -125,7 +126,7 @@ func TestClusterCommands(t *testing.T) {
 	require.Equal(t, object{"node": writer}, objectOf[object](w, "cluster", "fill", writer))
 
 	require.NotEmpty(t, objectOf[object](w, "cluster", "transfer-leader")["leader"])
-	require.EqualValues(t, 2, objectOf[object](w, "cluster", "upgrade")["feature_level"])
+	require.EqualValues(t, fsm.FeatureLevel, objectOf[object](w, "cluster", "upgrade")["feature_level"])
 
 	file := filepath.Join(t.TempDir(), "metadata")
 	saved := objectOf[object](w, "cluster", "snapshot", "save", file)

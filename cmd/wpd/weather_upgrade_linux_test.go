@@ -15,6 +15,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/compat"
@@ -93,7 +94,7 @@ func TestWeatherReleased(t *testing.T) {
 		require.NotEmpty(w, second)
 		first := filepath.Join(filepath.Dir(second[0]), fmt.Sprintf("%016x", 1))
 		require.FileExists(w, first)
-		require.EqualValues(w, 2, objectOf[object](upgraded, "cluster", "upgrade")["feature_level"])
+		require.EqualValues(w, fsm.FeatureLevel, objectOf[object](upgraded, "cluster", "upgrade")["feature_level"])
 		_, err = w.client.RunGC(w.Context())
 		require.NoError(w, err)
 		require.NoFileExists(w, first)
