@@ -198,6 +198,9 @@ func (a *adoption) begin() error {
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Fork != nil }) {
 			level = max(level, fsm.LevelForks)
 		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && fsm.Internal(s.Attached.Name) }) {
+			level = max(level, fsm.LevelCursors)
+		}
 	}
 	if have := a.Cluster().Feature; have < level {
 		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {

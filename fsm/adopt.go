@@ -65,7 +65,7 @@ func (s *State) adoptLog(c *fsmpb.AdoptLog) (Result, error) {
 		}
 		return Result{Log: old}, nil
 	}
-	if err := CheckName(adopted.Name); err != nil {
+	if err := checkStoredName(adopted.Name); err != nil {
 		return Result{}, err
 	}
 	if err := s.checkAdopted(adopted, adopted.Extents); err != nil {

@@ -21,6 +21,9 @@ const LevelJournal uint64 = 3
 // LevelStreams is the feature level of the HTTP API: attributes, closing and its producers.
 const LevelStreams uint64 = 3
 
+// LevelCursors is the feature level of internal logs, which keep the cursors.
+const LevelCursors uint64 = 3
+
 // LevelTokens is the feature level of stored tokens and their quotas.
 const LevelTokens uint64 = 3
 
@@ -51,7 +54,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.GrantChain.journals":            LevelJournal,
 	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,
 
-	"wpd.fsm.v1.Command.fork_log": LevelForks,
+	"wpd.fsm.v1.Command.fork_log":   LevelForks,
+	"wpd.fsm.v1.CreateLog.internal": LevelCursors,
 
 	"wpd.fsm.v1.Command.create_token": LevelTokens,
 	"wpd.fsm.v1.Command.revoke_token": LevelTokens,

@@ -8,7 +8,7 @@ import (
 )
 
 func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
-	if err := CheckName(c.GetName()); err != nil {
+	if err := checkNewName(c); err != nil {
 		return Result{}, err
 	}
 	config := configOf(c.GetConfig())

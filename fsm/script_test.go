@@ -137,6 +137,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "create":
 		c := NewCreateLog(str("name"), config, fragment.Micros(num("created")))
 		c.GetCreateLog().Creator = str("by")
+		c.GetCreateLog().Internal = num("internal") != 0
 		return c
 	case "token": // the hash is 32 times the byte given
 		x := Token{Name: str("name"), Allow: str("allow"), Created: fragment.Micros(num("created")), LogsMax: num("logs")}

@@ -34,7 +34,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	if err := n.member.Space(); err != nil {
 		s.Refusal = err.Error()
 	}
-	n.member.View(func(m *fsm.State) { s.Logs = uint64(m.LogCount()) })
+	n.member.View(func(m *fsm.State) { s.Logs = uint64(m.UserLogCount()) })
 	if logs := n.opened(); logs == nil {
 		s.Refusal = starting
 	} else {

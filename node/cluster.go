@@ -79,6 +79,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	member.Serve = func(m *cluster.Member) {
 		n.member = m // Open is waited for by whoever looks at it outside of calls
 		n.auth.Attach(tokenstore.New(m))
+		n.openCursors(n.service)
 		n.early = n.serveGRPC(n.service, m)
 	}
 	return nil
@@ -89,7 +90,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 func (n *Node) openService() {
 	n.member.SetReport(n.report)
 	n.server.Ready()
-	n.client = wpd.NewClient(clusterService{n.service, &n.collector, tokenstore.New(n.member)})
+	n.client = wpd.NewClient(clusterService{n.service, &n.collector, tokenstore.New(n.member), n.cursors})
 	n.closers = append(n.closers, n.closeClient, n.leave)
 	n.wg.Go(n.balance)
 }

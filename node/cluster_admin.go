@@ -35,7 +35,7 @@ func (n *Node) Cluster(context.Context) (*adminv1.GetClusterResponse, error) {
 	}
 	m.View(func(s *fsm.State) {
 		c := s.Cluster()
-		r.Incarnation, r.FeatureLevel, r.RaftIndex, r.Logs = c.Incarnation, c.Feature, s.AppliedIndex(), uint64(s.LogCount())
+		r.Incarnation, r.FeatureLevel, r.RaftIndex, r.Logs = c.Incarnation, c.Feature, s.AppliedIndex(), uint64(s.UserLogCount())
 		r.FeatureLevelMax = featureMax(s)
 		for x := range s.Nodes() {
 			if !x.Removed {

@@ -24,12 +24,15 @@ type (
 		*wal.Service
 		*collector
 		api.Tokens
+		cursorCalls
 	}
 	clusterService struct {
 		*service
 		*collector
 		api.Tokens
+		cursorCalls
 	}
+	cursorCalls = api.Cursors // as a field named Cursors, it would hide its own method
 )
 
 // collector implements api.Collector for a node.

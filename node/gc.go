@@ -46,7 +46,7 @@ func (n *Node) openGC() error {
 	}
 	n.retention = retention.New(n.member, n.logs)
 	n.gc = gc.New(gc.Config{
-		Retention: n.retention.Run,
+		Retention: n.expire,
 		Store:     n.store.Background(), Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: compact.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
 	})

@@ -20,6 +20,7 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
+		Cursors: n.cursors, Internal: n.isInternal,
 		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
 	}
 	if n.service != nil {

@@ -24,6 +24,7 @@ func (n *Node) registerMetrics() error {
 		}
 	}
 	return n.register(
+		n.cursors,
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "wpd_node_info", Help: "Always 1; the labels say who answers.",
 			ConstLabels: prometheus.Labels{

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/retention"
@@ -40,6 +41,7 @@ type Node struct {
 	logs      *wal.Service
 	gc        *gc.Service
 	retention *retention.Service
+	cursors   *cursors.Service
 	service   *service // what is served by a node that is one of several; nil: logs
 	peers     *peers   // nil: there are none
 	client    *wpd.Client
@@ -107,6 +109,9 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := n.openLogs(blobstore.Patient(ctx)); err != nil {
 		return nil, err
 	}
+	if n.service == nil {
+		n.openCursors(n.logs)
+	}
 	if err := n.registerMetrics(); err != nil {
 		return nil, err
 	}
@@ -119,7 +124,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if n.service != nil {
 		n.openService()
 	} else {
-		n.client = wpd.NewClient(singleService{n.logs, &n.collector, tokenstore.New(n.member)})
+		n.client = wpd.NewClient(singleService{n.logs, &n.collector, tokenstore.New(n.member), n.cursors})
 		n.closers = append(n.closers, n.closeClient)
 		if err := n.serveGRPC(n.logs, n.member); err != nil {
 			return nil, err

@@ -10,6 +10,8 @@ const (
 	MetadataRequest = "wpd-request"
 	// MetadataHealth is a trailer of a health check. It says why the node does not serve.
 	MetadataHealth = "wpd-health-bin"
+	// MetadataError is a trailer of a failed call of wpd.log.v1. It has the encoded Error.
+	MetadataError = "wpd-error-bin"
 	// MetadataForwarded is "1" on a call that a node makes for a client of its
 	// own: the node called does not pass it on.
 	MetadataForwarded = "wpd-forwarded"

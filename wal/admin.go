@@ -88,7 +88,7 @@ func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, erro
 		var m *fsm.Log
 		s.cfg.Meta.View(func(st *fsm.State) { m, _ = st.LogByName(name) })
 		switch {
-		case m != nil:
+		case m != nil && !fsm.Internal(name):
 			return m.ID, nil
 		case sure:
 			return 0, fmt.Errorf("log %q: %w", name, api.ErrNotFound)
@@ -212,7 +212,9 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 			if len(ids) == limit {
 				return
 			}
-			ids = append(ids, m.ID)
+			if !fsm.Internal(m.Name) {
+				ids = append(ids, m.ID)
+			}
 		}
 	})
 	all := make([]api.LogInfo, len(ids))

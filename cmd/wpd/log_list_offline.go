@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -42,7 +43,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 		logs := b.Logs()
 		for i, l := range logs {
 			// Of several logs with one name, all but the last were deleted.
-			if !strings.HasPrefix(l.Name, prefix) || l.Name != "" && i+1 < len(logs) && logs[i+1].Name == l.Name {
+			if !strings.HasPrefix(l.Name, prefix) || fsm.Internal(l.Name) || l.Name != "" && i+1 < len(logs) && logs[i+1].Name == l.Name {
 				continue
 			}
 			info := offlineLogInfo(l)

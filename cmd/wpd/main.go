@@ -60,7 +60,7 @@ Exit codes:
 	}
 	root.Flags().Bool("version", false, "print the version, as wpd version does")
 	cmdline.InitRoot(root)
-	addGroup(root, "Logs and entries", newLogCommand(), newAppendCommand(), newReadCommand(), newTailCommand())
+	addGroup(root, "Logs and entries", newLogCommand(), newAppendCommand(), newReadCommand(), newTailCommand(), newCursorCommand())
 	addGroup(root, "Servers", newDevCommand(), newServeCommand(), newConfigCommand(),
 		newStatusCommand(), newHealthCommand(), newStatCommand())
 	addGroup(root, "Space and cost", newDuCommand(), newGCCommand())

@@ -23,6 +23,7 @@ type readCommand struct {
 	from, until, format  string
 	to, limit            uint64
 	follow, linearizable bool
+	cursor               cursorFlags
 }
 
 const readFormatsLong = `Formats:
@@ -60,11 +61,12 @@ then names the newest log of that name; NAME@ID or @ID selects a specific one. T
 command knows deletions and trims as of the bucket's newest checkpoint, so it may still
 return entries that were removed since.
 
-` + readFormatsLong,
+` + readCursorLong + readFormatsLong,
 		Example: `  wpd read orders
   wpd read orders --from -100 --format json | jq .data
   wpd read orders --from 2026-01-31T00:00:00Z --until 2026-02-01T00:00:00Z
   wpd read orders --from 1000 --to 2000 --format length > part
+  wpd read orders --cursor billing --follow --exec ./bill.sh
   wpd read --bucket file:///var/lib/wpd/objects orders`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeLogs,
@@ -76,6 +78,7 @@ return entries that were removed since.
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new entries at the end of the log")
+	c.cursor.add(cmd)
 	return cmd
 }
 
@@ -169,10 +172,16 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 
 func (c *readCommand) run(cmd *cobra.Command, log string) error {
 	s, err := c.parse(cmd, time.Now())
+	if err == nil {
+		err = c.cursor.check(cmd)
+	}
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	cmdline.SayZone(cmd, "from", "until")
+	if c.cursor.name != "" {
+		return s.readCursor(cmd, log, c.cursor)
+	}
 	if bucket := offlineBucket(cmd); bucket != "" {
 		return s.readOffline(cmd, bucket, log)
 	}

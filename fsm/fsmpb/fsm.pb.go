@@ -1503,7 +1503,8 @@ type CreateLog struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Config        *LogConfig             `protobuf:"bytes,2,opt,name=config,proto3" json:"config,omitempty"`
 	CreatedMicros int64                  `protobuf:"varint,3,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
-	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"` // feature level 3; the token whose quota the log counts against
+	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"`    // feature level 3; the token whose quota the log counts against
+	Internal      bool                   `protobuf:"varint,70,opt,name=internal,proto3" json:"internal,omitempty"` // feature level 3; the name may begin with "$"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1564,6 +1565,13 @@ func (x *CreateLog) GetCreator() string {
 		return x.Creator
 	}
 	return ""
+}
+
+func (x *CreateLog) GetInternal() bool {
+	if x != nil {
+		return x.Internal
+	}
+	return false
 }
 
 // ForkLog creates a log that shares the entries of another before "at".
@@ -4794,12 +4802,13 @@ const file_fsm_proto_rawDesc = "" +
 	"\ajournal\x18\x06 \x01(\bR\ajournal\x12\x1e\n" +
 	"\n" +
 	"attributes\x18\a \x01(\tR\n" +
-	"attributes\"\x8f\x01\n" +
+	"attributes\"\xab\x01\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
 	"\x0ecreated_micros\x18\x03 \x01(\x03R\rcreatedMicros\x12\x18\n" +
-	"\acreator\x18  \x01(\tR\acreator\"\x81\x01\n" +
+	"\acreator\x18  \x01(\tR\acreator\x12\x1a\n" +
+	"\binternal\x18F \x01(\bR\binternal\"\x81\x01\n" +
 	"\aForkLog\x12-\n" +
 	"\x06create\x18\x01 \x01(\v2\x15.wpd.fsm.v1.CreateLogR\x06create\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\x04R\x06source\x12\x0e\n" +

@@ -29,6 +29,16 @@ var rules = map[string]rule{
 	"wpd.log.v1.LogService/Append":           inHandler,
 	"wpd.log.v1.LogService/Read":             onLog(Read, "log_id"),
 
+	"wpd.log.v1.EntryService/AppendEntries": onLog(Append, "log", "log_id"),
+	"wpd.log.v1.EntryService/ReadEntries":   onLog(Read, "log", "log_id"),
+
+	"wpd.log.v1.CursorService/OpenCursor":   onLog(Read, "log", "log_id"),
+	"wpd.log.v1.CursorService/CommitCursor": onLog(Read, "log", "log_id"),
+	"wpd.log.v1.CursorService/SetCursor":    onLog(Read, "log", "log_id"), // and Trim for a hold
+	"wpd.log.v1.CursorService/DeleteCursor": onLog(Read, "log", "log_id"),
+	"wpd.log.v1.CursorService/GetCursor":    onLog(Read, "log", "log_id"),
+	"wpd.log.v1.CursorService/ListCursors":  onLog(Read, "log", "log_id"),
+
 	"wpd.log.v1.RetentionService/TrimLogByTime": onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/SetHold":       onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/ReleaseHold":   onLog(Trim, "log_id"),

@@ -67,6 +67,7 @@ type Config struct {
 	Cluster   Cluster          // nil: there is no ClusterService; needs Admin
 	Collector api.Collector    // nil: there is no GCService; needs Admin
 	Tokens    api.Tokens       // nil: there is no TokenService
+	Cursors   api.Cursors      // nil: there is no CursorService
 	Auth      *auth.Authorizer // nil: every call is allowed
 	ClusterID string           // UUID of the cluster; required
 	NodeID    string
@@ -81,6 +82,9 @@ type Config struct {
 	// one; empty: not known. It is asked for every batch, and must not wait for
 	// anything. nil: nobody is told.
 	Writer func(fragment.LogID) string
+	// Internal reports whether a log is internal, so that only nodes may use it. It is
+	// asked for every batch, and must not wait for anything. nil: none is.
+	Internal func(fragment.LogID) bool
 	// Register registers services that only other nodes call, on connections
 	// that begin with rpc.PeerPreamble. They have limits of their own, and are
 	// served while the server drains, until Close: then their streams end with

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -130,7 +131,10 @@ func (c *call) receive(ctx context.Context, receive func(any) error, v any) erro
 	if err != nil {
 		return err
 	}
-	return c.auth.Request(ctx, v)
+	if err := c.auth.Request(ctx, v); err != nil {
+		return err
+	}
+	return c.visibleIn(ctx, v)
 }
 
 // end settles what the call had, and puts its outcome into gRPC's terms.
@@ -149,7 +153,19 @@ func (c *call) end(ctx context.Context, err error, panicked any) error {
 	case cause != nil && errors.Is(cause, context.Canceled):
 		c.takenBack()
 	}
-	return c.told(ctx, err)
+	answer := c.told(ctx, err)
+	if answer != nil && strings.HasPrefix(c.m.name, "wpd.log.") {
+		repeatError(ctx, answer)
+	}
+	return answer
+}
+
+// repeatError puts the Error of a status into a trailer too. To find it in the status, a client
+// needs google.rpc.Status, which is not among our proto files.
+func repeatError(ctx context.Context, answer error) {
+	for _, detail := range status.Convert(answer).Proto().GetDetails() {
+		_ = grpc.SetTrailer(ctx, metadata.Pairs(rpc.MetadataError, string(detail.GetValue()))) // fails only if the client has left
+	}
 }
 
 // told returns the outcome of the call as the client is told it.

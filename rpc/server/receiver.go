@@ -168,6 +168,9 @@ func (r *receiver) admit(b *incoming) (err error) {
 	if err := caller.AllowID(r.a.ctx, auth.Append, b.id.log); err != nil {
 		return err
 	}
+	if err := r.a.s.visible(r.a.ctx, b.id.log); err != nil {
+		return err
+	}
 	if err := r.a.fly(0); err != nil {
 		return err
 	}

@@ -117,6 +117,10 @@ func New(c Config) (*Server, error) {
 	if logs, ok := c.Logs.(api.Forks); ok {
 		logv1.RegisterForkServiceServer(r, &forkService{logs: logs})
 	}
+	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: semaphore.NewWeighted(l.ReceiveBytes)})
+	if c.Cursors != nil {
+		logv1.RegisterCursorServiceServer(r, &cursorService{s: s, cursors: c.Cursors})
+	}
 	if c.Admin != nil {
 		admin := newAdminService(s)
 		adminv1.RegisterAdminServiceServer(r, admin)

@@ -72,6 +72,7 @@ type world struct {
 
 	retention *retention
 	forks     *forks
+	consumer  *consumer
 	seals     *recoveries.Store
 	ruined    sync.Map // the epochs of the chains of which a fault has damaged a journal
 
@@ -253,6 +254,9 @@ func (w *world) live(events []event) {
 	if err := w.retention.end(last); err != nil {
 		w.Errorf("log %s: %v", expiring, err)
 	}
+	if err := w.consumer.end(last); err != nil {
+		w.Errorf("cursor %s: %v", cursorName, err)
+	}
 	if w.rareCycles() || w.seed%8 < 2 { // otherwise the audit meets the bucket as the faults have left it
 		w.collectAll(last)
 	}
@@ -267,6 +271,9 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 	var err error
 	if w.retention, err = newRetention(ctx, w); err != nil {
 		w.Fatalf("create log %s: %v", expiring, err)
+	}
+	if w.consumer, err = newConsumer(ctx, w); err != nil {
+		w.Fatalf("create log %s and its cursor: %v", consumed, err)
 	}
 	for _, name := range logs {
 		if _, err := testcluster.OpenLog(ctx, w.Client(), name); err != nil {
@@ -287,7 +294,7 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 	calls := &caller{w: w, client: w.Dial("caller"), rnd: rand.New(rand.NewPCG(w.seed, 1<<63|1))}
 	all.Go(func() { calls.run(ctx) })
 	w.forks = &forks{w: w, client: w.Dial("forker")}
-	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, w.switchDurability, w.forks.run} {
+	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, w.switchDurability, w.forks.run, w.consumer.run} {
 		all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|uint64(2+i)))) })
 	}
 	return calls

@@ -49,7 +49,8 @@ const (
 // "wpd-request": an id of at most 64 printable characters that the node's logs
 // repeat; and "wpd-forwarded": with the value 1, a node makes the call for a
 // client of its own, and the node called does not pass it on to a third. A
-// failed call has one Error in its status details, if the node said so itself.
+// failed call has one Error in its status details, if the node said so itself,
+// and the same Error in the trailer "wpd-error-bin".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the
@@ -290,7 +291,8 @@ type LogService_ReadClient = grpc.ServerStreamingClient[ReadResponse]
 // "wpd-request": an id of at most 64 printable characters that the node's logs
 // repeat; and "wpd-forwarded": with the value 1, a node makes the call for a
 // client of its own, and the node called does not pass it on to a third. A
-// failed call has one Error in its status details, if the node said so itself.
+// failed call has one Error in its status details, if the node said so itself,
+// and the same Error in the trailer "wpd-error-bin".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the

@@ -1,0 +1,241 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+const readCursorLong = `With --cursor, the read starts where that cursor stands, and moves it behind the entries
+that were written to stdout. --from applies only if the cursor does not exist yet. A newer
+read of the cursor fences this one (exit code 4). After a crash, entries may come again.
+
+With --exec, entries go to the stdin of a shell command instead, up to --batch at a time.
+The cursor moves only after the command has succeeded. If it fails, wpd ends with exit
+code 1. The command finds CURSOR_LOG, CURSOR_NAME, CURSOR_FROM (the first entry's LSN) and
+CURSOR_TO (the LSN after the last) in its environment.
+
+`
+
+const (
+	// groupBytes ends a group of entries, whatever --batch allows.
+	groupBytes = 4 << 20
+	// commitEvery is how often a read to stdout commits.
+	commitEvery = 250 * time.Millisecond
+	// lastCommitPatience bounds the commit of what was done before an interrupt or an error.
+	lastCommitPatience = 10 * time.Second
+)
+
+// cursorFlags are the flags of wpd read that are about a cursor.
+type cursorFlags struct {
+	name, exec string
+	batch      uint64
+}
+
+func (c *cursorFlags) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&c.name, "cursor", "", "go on where this cursor stands, and move it")
+	f.StringVar(&c.exec, "exec", "", "with --cursor: hand entries to this shell command, and commit after it has succeeded")
+	f.Uint64Var(&c.batch, "batch", 1000, "with --exec: the most entries for one run of the command")
+}
+
+func (c *cursorFlags) check(cmd *cobra.Command) error {
+	switch f := cmd.Flags(); {
+	case f.Changed("cursor") && c.name == "":
+		return errors.New("--cursor is empty; want the name of a cursor")
+	case f.Changed("exec") && (c.exec == "" || c.name == ""):
+		return errors.New("--exec needs a command, and --cursor")
+	case f.Changed("batch") && (c.batch == 0 || c.exec == ""):
+		return errors.New("--batch needs a number from 1, and --exec")
+	case c.name != "" && offlineBucket(cmd) != "":
+		return errors.New("--cursor needs a server or --data-dir: a read from the bucket alone writes nothing")
+	}
+	return nil
+}
+
+// cursorRead is one wpd read --cursor.
+type cursorRead struct {
+	cursorFlags
+	*selection
+	cmd *cobra.Command
+	log string
+	r   *wpd.CursorReader
+	out *readOutput
+
+	done      atomic.Uint64 // the entries before this LSN are handed over
+	committed wpd.LSN
+}
+
+func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlags) error {
+	return withClient(cmd, func(ctx context.Context, client *wpd.Client) error {
+		log, err := findLog(ctx, client, name)
+		if err != nil {
+			return err
+		}
+		c := &cursorRead{cursorFlags: flags, selection: s, cmd: cmd, log: name, out: newReadOutput(cmd, s)}
+		if c.r, err = log.CursorReader(ctx, flags.name, s.from.position(), s.options()...); err != nil {
+			return c.advise(err)
+		}
+		defer c.r.Close() //nolint:errcheck // it only frees
+		defer c.out.progress.Clear()
+		c.committed = c.r.Position()
+		if err := c.run(ctx); err != nil {
+			return c.advise(err)
+		}
+		return c.out.end(name, c.r.Position(), nil)
+	})
+}
+
+// run reads, and commits what was handed over, also after an error.
+func (c *cursorRead) run(ctx context.Context) error {
+	reading, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var background sync.WaitGroup
+	if c.exec == "" {
+		if c.follow {
+			defer watchReaderOf(c.cmd.OutOrStdout(), cancel)()
+		}
+		background.Go(func() {
+			for retry.Sleep(reading, commitEvery) == nil {
+				if err := c.commit(reading); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	err := c.copy(reading)
+	cancel(nil)
+	background.Wait()
+	last, stop := context.WithTimeout(context.WithoutCancel(ctx), lastCommitPatience)
+	defer stop()
+	if failed := c.commit(last); failed != nil && (err == nil || ctx.Err() != nil) {
+		return failed
+	}
+	return err
+}
+
+// commit commits what was handed over. It outlasts a server that goes away only if it follows.
+func (c *cursorRead) commit(ctx context.Context) error {
+	for next := wpd.LSN(c.done.Load()); next > c.committed; {
+		err := c.r.CommitTo(ctx, next)
+		transient := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
+		if err == nil {
+			c.committed = next
+		} else if !transient || !c.follow || retry.Sleep(ctx, time.Second) != nil {
+			return fmt.Errorf("commit cursor %s at LSN %d: %w", c.name, next, err)
+		}
+	}
+	return nil
+}
+
+func (c *cursorRead) copy(ctx context.Context) error {
+	for ctx.Err() == nil {
+		entries, err := c.group(ctx)
+		if len(entries) > 0 && ctx.Err() == nil {
+			if err := c.handOver(ctx, entries); err != nil {
+				return err
+			}
+		}
+		switch {
+		case err == nil, ctx.Err() != nil:
+		case errors.Is(err, io.EOF):
+			return nil
+		case exit.IsType[*wpd.DataLossError](err):
+			if err := c.out.lost(err); err != nil {
+				return err
+			}
+			c.done.Store(uint64(c.r.Position()))
+		case c.follow && errors.Is(err, wpd.ErrUnavailable):
+			if err := c.out.unavailable(ctx, err); err != nil {
+				return err
+			}
+		default:
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// group returns the entries that are there without waiting at the tail. The error comes after them.
+func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error) {
+	for size := 0; uint64(len(entries)) < c.batch && size < groupBytes; {
+		e, err := c.r.Next(ctx)
+		if err != nil {
+			return entries, err
+		}
+		entries, size = append(entries, e), size+len(e.Data)
+		if tail, _ := c.r.Tail(); c.r.Position() >= tail {
+			break
+		}
+	}
+	return entries, nil
+}
+
+func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err error) {
+	if c.exec != "" {
+		err = c.runCommand(entries)
+	} else if err = c.out.write(entries); err == nil {
+		err = c.out.w.Flush()
+	}
+	if err != nil {
+		return err
+	}
+	c.done.Store(uint64(entries[len(entries)-1].LSN + 1))
+	if c.exec != "" {
+		return c.commit(ctx)
+	}
+	return nil
+}
+
+// runCommand runs the command of --exec to its end, also after an interrupt: a success must be committed.
+func (c *cursorRead) runCommand(entries []wpd.Entry) error {
+	var input bytes.Buffer
+	w := bufio.NewWriter(&input)
+	encoder := newEntryWriter(w, c.format, false)
+	for _, e := range entries {
+		if err := encoder.write(e); err != nil {
+			return err
+		}
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	from, to := entries[0].LSN, entries[len(entries)-1].LSN+1
+	command := exec.Command("sh", "-c", c.exec)
+	command.Stdin, command.Stdout, command.Stderr = &input, c.cmd.OutOrStdout(), c.cmd.ErrOrStderr()
+	command.Env = append(os.Environ(), "CURSOR_LOG="+c.log, "CURSOR_NAME="+c.name, fmt.Sprintf("CURSOR_FROM=%d", from), fmt.Sprintf("CURSOR_TO=%d", to))
+	if err := command.Run(); err != nil {
+		return exit.Advise(fmt.Errorf("the command failed for the LSNs [%d, %d): %v", from, to, err),
+			fmt.Sprintf("the next read gets these entries again; wpd cursor set %s %s %d skips them", c.log, c.name, to))
+	}
+	c.out.count, c.out.away = c.out.count+uint64(len(entries)), false
+	return nil
+}
+
+func (c *cursorRead) advise(err error) error {
+	switch code, _ := exit.Classify(err); {
+	case exit.IsType[*wpd.TrimmedError](err):
+		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.log, c.name))
+	case exit.IsType[*wpd.FencedError](err):
+		return exit.Advise(err, "a cursor has one reader at a time; give each consumer its own")
+	case code == exit.Unknown:
+		return exit.Advise(err, "the same command goes on at the cursor; the last entries may come again")
+	case code == exit.Unavailable && c.out.count > 0:
+		return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{c.out.count, err}), "the same command goes on at the cursor")
+	}
+	return err
+}

@@ -1,0 +1,141 @@
+package wpd
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Cursor is a named, durable position of a consumer in a log.
+type Cursor = api.Cursor
+
+// CursorReader is a Reader that starts at a cursor and can move it. Close does not commit.
+// CommitTo may be called from any goroutine.
+type CursorReader struct {
+	*Reader
+	log   *Log
+	name  string
+	epoch uint64
+}
+
+// CursorReader opens a reader where the cursor stands, and fences the cursor's earlier readers:
+// their commits fail from now on. A cursor that does not exist is created at start. Its name has
+// 1 to 128 characters of A-Z a-z 0-9 . _ -, and does not begin with a dot. Errors: those of Reader,
+// with a *TrimmedError if the log was trimmed past the cursor; *LimitError; *LevelError.
+func (l *Log) CursorReader(ctx context.Context, name string, start Position, opts ...ReadOption) (*CursorReader, error) {
+	cursors, at, err := l.cursorsAt(start)
+	if err != nil {
+		return nil, err
+	}
+	c, err := cursors.OpenCursor(ctx, l.id, name, at)
+	if err != nil {
+		return nil, err
+	}
+	r, err := l.Reader(ctx, From(c.Next), opts...)
+	if err != nil {
+		return nil, fmt.Errorf("cursor %s: %w", name, err)
+	}
+	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch}, nil
+}
+
+// Commit moves the cursor behind all entries that the reader has returned, and behind losses
+// that it has reported. Errors: those of CommitTo.
+func (r *CursorReader) Commit(ctx context.Context) error { return r.CommitTo(ctx, r.Position()) }
+
+// CommitTo moves the cursor forward to next, the LSN of the first entry that is not consumed.
+// It is durable on return. A position behind the cursor changes nothing. Errors: *FencedError (a
+// newer reader or SetCursor came), ErrNotFound (the cursor was deleted), *BeyondTailError,
+// ErrDeleted; ErrUnavailable and ErrUncertain, after which the call can be repeated.
+func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
+	cursors, err := r.log.cursors()
+	if err == nil {
+		_, err = cursors.CommitCursor(ctx, r.log.id, r.name, r.epoch, next)
+	}
+	return err
+}
+
+// SetCursor creates a cursor or moves it, also backward, and fences its reader. Errors:
+// *TrimmedError, *BeyondTailError, *LimitError, *LevelError, ErrInvalid, ErrDeleted, ErrUncertain.
+func (l *Log) SetCursor(ctx context.Context, name string, to Position) (Cursor, error) {
+	cursors, at, err := l.cursorsAt(to)
+	if err != nil {
+		return Cursor{}, err
+	}
+	return cursors.SetCursor(ctx, l.id, name, at, nil)
+}
+
+// HoldCursor says whether a cursor holds back retention. While it does, the entries from the
+// cursor on are not trimmed, and the log can't be deleted. Errors: ErrNotFound, *TrimmedError,
+// ErrDeleted, ErrUncertain.
+func (l *Log) HoldCursor(ctx context.Context, name string, hold bool) (Cursor, error) {
+	cursors, err := l.cursors()
+	if err != nil {
+		return Cursor{}, err
+	}
+	return cursors.SetCursor(ctx, l.id, name, api.CursorStays, &hold)
+}
+
+// DeleteCursor removes a cursor. Errors: ErrNotFound, ErrDeleted, ErrUncertain.
+func (l *Log) DeleteCursor(ctx context.Context, name string) error {
+	cursors, err := l.cursors()
+	if err != nil {
+		return err
+	}
+	return cursors.DeleteCursor(ctx, l.id, name)
+}
+
+// Cursor returns a cursor with its lag. Errors: ErrNotFound, ErrDeleted.
+func (l *Log) Cursor(ctx context.Context, name string) (Cursor, error) {
+	cursors, err := l.cursors()
+	if err != nil {
+		return Cursor{}, err
+	}
+	return cursors.Cursor(ctx, l.id, name)
+}
+
+// Cursors lists the log's cursors by name, with their lag. It ends after an error.
+func (l *Log) Cursors(ctx context.Context) iter.Seq2[Cursor, error] {
+	return func(yield func(Cursor, error) bool) {
+		for after := ""; ; {
+			var page []Cursor
+			cursors, err := l.cursors()
+			if err == nil {
+				page, err = cursors.Cursors(ctx, l.id, after, 0)
+			}
+			if err != nil {
+				yield(Cursor{}, err)
+			}
+			if err != nil || len(page) == 0 {
+				return
+			}
+			for _, c := range page {
+				if !yield(c, nil) {
+					return
+				}
+			}
+			after = page[len(page)-1].Name
+		}
+	}
+}
+
+func (l *Log) cursors() (api.Cursors, error) {
+	c, ok := l.client.service.(api.Cursors)
+	if !ok {
+		return nil, fmt.Errorf("%w: the service %T does not implement api.Cursors", ErrInvalid, l.client.service)
+	}
+	return c, l.client.check()
+}
+
+func (l *Log) cursorsAt(p Position) (api.Cursors, api.CursorStart, error) {
+	at := api.CursorStart{From: p.from, Value: p.value}
+	if p.from == api.FromTime {
+		at.Time = max(microsOf(p.time), 0)
+	}
+	if at == api.CursorStays {
+		return nil, at, fmt.Errorf("%w: From(0); LSNs start at 1", ErrInvalid)
+	}
+	cursors, err := l.cursors()
+	return cursors, at, err
+}

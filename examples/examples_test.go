@@ -1,0 +1,69 @@
+package examples_test
+
+import (
+	"errors"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/examples/consumer"
+	"github.com/wpd-io/wpd/examples/kvstore"
+	"github.com/wpd-io/wpd/node"
+)
+
+func newLog(t *testing.T) *wpd.Log {
+	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://"})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	log, err := n.Client().Create(t.Context(), "example", wpd.LogConfig{})
+	require.NoError(t, err)
+	return log
+}
+
+func TestKVStoreLosesNoUpdate(t *testing.T) {
+	ctx, log := t.Context(), newLog(t)
+	open := func() *kvstore.Store {
+		store, err := kvstore.Open(ctx, log)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, store.Close()) })
+		return store
+	}
+	var all sync.WaitGroup
+	for range 3 {
+		store := open()
+		all.Go(func() {
+			for range 3 {
+				assert.NoError(t, store.Update(ctx, "k", func(old string) string { return old + "x" }))
+			}
+		})
+	}
+	all.Wait()
+	value, err := open().Get(ctx, "k")
+	require.NoError(t, err)
+	require.Equal(t, "xxxxxxxxx", value)
+}
+
+func TestConsumerGoesOnWhereItFailed(t *testing.T) {
+	ctx, log := t.Context(), newLog(t)
+	writer, err := log.Writer(ctx)
+	require.NoError(t, err)
+	for _, data := range []string{"a", "b", "c"} {
+		_, err := writer.Append(ctx, []byte(data))
+		require.NoError(t, err)
+	}
+	require.NoError(t, writer.Close())
+
+	seen, failure := "", errors.New("failure")
+	for _, last := range []string{"b", "c"} {
+		require.ErrorIs(t, consumer.Run(ctx, log, "mailer", func(e wpd.Entry) error {
+			if seen += string(e.Data); string(e.Data) == last {
+				return failure
+			}
+			return nil
+		}), failure)
+	}
+	require.Equal(t, "abbc", seen)
+}

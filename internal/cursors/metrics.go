@@ -1,0 +1,110 @@
+package cursors
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// seriesMax bounds the cursors whose lag a node exports.
+	seriesMax = 100
+	// scrapePatience bounds a scrape's wait for shards and tails.
+	scrapePatience = 3 * time.Second
+	tailsAtOnce    = 16
+)
+
+var (
+	countDesc = prometheus.NewDesc("wpd_cursors", "Cursors that this node keeps. Their sum over all nodes is the cluster's.", nil, nil)
+	lagDesc   = prometheus.NewDesc("wpd_cursor_lag_entries",
+		fmt.Sprintf("Entries from a cursor to its log's tail, for the %d cursors of this node that lag the most. Where tokens are required, log is @ and the log's id.", seriesMax),
+		[]string{"log", "cursor"}, nil)
+	errorsDesc = prometheus.NewDesc("wpd_cursor_scrape_errors", "Shards and logs that did not answer for this scrape, so that their cursors have no lag in it.", nil, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (s *Service) Describe(out chan<- *prometheus.Desc) {
+	out <- countDesc
+	out <- lagDesc
+	out <- errorsDesc
+}
+
+type lag struct {
+	key
+	entries uint64
+}
+
+// Collect implements prometheus.Collector.
+func (s *Service) Collect(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(s.ctx, scrapePatience)
+	defer cancel()
+	failed, count := 0, 0
+	byLog := map[fragment.LogID][]record{}
+	for _, sh := range s.choose(false) {
+		some, err := inRound(ctx, sh, false, func(_ context.Context, t *table) (map[fragment.LogID][]record, error) {
+			some := map[fragment.LogID][]record{}
+			for log, names := range t.logs {
+				if !s.deleted(log) {
+					some[log] = slices.Collect(maps.Values(names))
+				}
+			}
+			return some, nil
+		})
+		if maps.Copy(byLog, some); err != nil {
+			failed++
+		}
+	}
+	var (
+		g    errgroup.Group
+		mu   sync.Mutex
+		lags []lag
+	)
+	g.SetLimit(tailsAtOnce)
+	for log, records := range byLog {
+		count += len(records)
+		g.Go(func() error {
+			tail, err := s.cfg.Logs.Tail(ctx, log, api.Level{})
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				for _, r := range records {
+					lags = append(lags, lag{r.key, uint64(tail - min(tail, r.next))})
+				}
+			} else if !errors.Is(err, api.ErrDeleted) {
+				failed++
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // they return no error
+	slices.SortFunc(lags, func(a, b lag) int {
+		return cmp.Or(cmp.Compare(b.entries, a.entries), cmp.Compare(a.log, b.log), cmp.Compare(a.name, b.name))
+	})
+	for _, l := range lags[:min(len(lags), seriesMax)] {
+		out <- prometheus.MustNewConstMetric(lagDesc, prometheus.GaugeValue, float64(l.entries), s.label(l.log), l.name)
+	}
+	out <- prometheus.MustNewConstMetric(countDesc, prometheus.GaugeValue, float64(count))
+	out <- prometheus.MustNewConstMetric(errorsDesc, prometheus.GaugeValue, float64(failed))
+}
+
+func (s *Service) label(log fragment.LogID) string {
+	label := fmt.Sprintf("@%d", uint64(log))
+	s.cfg.Meta.View(func(m *fsm.State) {
+		if l, ok := m.Log(log); ok && !s.cfg.HideNames {
+			label = l.Name
+		}
+	})
+	return label
+}

@@ -1,0 +1,86 @@
+package server
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// cursorService is wpd.log.v1.CursorService.
+type cursorService struct {
+	logv1.UnimplementedCursorServiceServer
+	s       *Server
+	cursors api.Cursors
+}
+
+func (x *cursorService) OpenCursor(ctx context.Context, r *logv1.OpenCursorRequest) (*logv1.OpenCursorResponse, error) {
+	log, err := x.s.logOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	start, err := rpc.CursorStartFrom(r.GetStart())
+	if err != nil {
+		return nil, err
+	}
+	c, err := x.cursors.OpenCursor(ctx, log, r.GetName(), start)
+	return &logv1.OpenCursorResponse{Cursor: rpc.CursorTo(c)}, err
+}
+
+func (x *cursorService) CommitCursor(ctx context.Context, r *logv1.CommitCursorRequest) (*logv1.CommitCursorResponse, error) {
+	log, err := x.s.logOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	c, err := x.cursors.CommitCursor(ctx, log, r.GetName(), r.GetEpoch(), fragment.LSN(r.GetNextLsn()))
+	return &logv1.CommitCursorResponse{Cursor: rpc.CursorTo(c)}, err
+}
+
+func (x *cursorService) SetCursor(ctx context.Context, r *logv1.SetCursorRequest) (*logv1.SetCursorResponse, error) {
+	log, err := x.s.logOf(ctx, r)
+	if err == nil && r.GetHold() {
+		err = auth.From(ctx).AllowID(ctx, auth.Trim, log)
+	}
+	if err != nil {
+		return nil, err
+	}
+	to, err := rpc.CursorStartFrom(r.GetTo())
+	if err != nil {
+		return nil, err
+	}
+	c, err := x.cursors.SetCursor(ctx, log, r.GetName(), to, r.Hold)
+	return &logv1.SetCursorResponse{Cursor: rpc.CursorTo(c)}, err
+}
+
+func (x *cursorService) DeleteCursor(ctx context.Context, r *logv1.DeleteCursorRequest) (*logv1.DeleteCursorResponse, error) {
+	log, err := x.s.logOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.DeleteCursorResponse{}, x.cursors.DeleteCursor(ctx, log, r.GetName())
+}
+
+func (x *cursorService) GetCursor(ctx context.Context, r *logv1.GetCursorRequest) (*logv1.GetCursorResponse, error) {
+	log, err := x.s.logOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	c, err := x.cursors.Cursor(ctx, log, r.GetName())
+	return &logv1.GetCursorResponse{Cursor: rpc.CursorTo(c)}, err
+}
+
+func (x *cursorService) ListCursors(ctx context.Context, r *logv1.ListCursorsRequest) (*logv1.ListCursorsResponse, error) {
+	log, err := x.s.logOf(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	all, err := x.cursors.Cursors(ctx, log, r.GetAfter(), page(r.GetLimit()))
+	answer := &logv1.ListCursorsResponse{}
+	for _, c := range all {
+		answer.Cursors = append(answer.Cursors, rpc.CursorTo(c))
+	}
+	return answer, err
+}

@@ -1,0 +1,50 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// logRequest is a request that names its log in either way.
+type logRequest interface {
+	GetLog() string
+	GetLogId() uint64
+}
+
+// logOf finds the log of a request. The name takes precedence, as in the call's rule.
+func (s *Server) logOf(ctx context.Context, r logRequest) (fragment.LogID, error) {
+	switch {
+	case r.GetLog() != "":
+		return s.cfg.Logs.Lookup(ctx, r.GetLog())
+	case r.GetLogId() == 0:
+		return 0, fmt.Errorf("%w: the request has neither log nor log_id", api.ErrInvalid)
+	}
+	return fragment.LogID(r.GetLogId()), nil
+}
+
+// visible refuses an internal log as if it did not exist, unless a node makes the call.
+func (s *Server) visible(ctx context.Context, log fragment.LogID) error {
+	if log == 0 || s.cfg.Internal == nil || rpc.Forwarded(ctx) || !s.cfg.Internal(log) {
+		return nil
+	}
+	return fmt.Errorf("log %d: %w", log, api.ErrNotFound)
+}
+
+// visibleIn applies visible to the log that a client's request names by its id.
+func (c *call) visibleIn(ctx context.Context, request any) error {
+	if c.m.peers {
+		return nil
+	}
+	switch r := request.(type) {
+	case interface{ GetLogId() uint64 }:
+		return c.s.visible(ctx, fragment.LogID(r.GetLogId()))
+	case *logv1.GetLogRequest:
+		return c.s.visible(ctx, fragment.LogID(r.GetId()))
+	}
+	return nil
+}
