@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/httpapi"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // HTTPAPIConfig configures reading and writing logs at the HTTP listener, by the Durable
@@ -64,7 +65,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 		}
 	}
 	front := httpapi.New(n.draining, mux, config)
-	n.apiRoutes(front)
+	front.HandleCursors(func() api.Cursors { return n.cursors })
 	n.closers = append(n.closers, func(context.Context) error {
 		front.Wait()
 		return nil
@@ -72,9 +73,6 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 	s.Handler, s.ConnState = front, httpapi.EvictIdle(config.Requests+httpSpareConnections)
 	return config.Requests + 2*httpSpareConnections
 }
-
-// apiRoutes adds the routes that are not about streams.
-func (n *Node) apiRoutes(*httpapi.Server) {}
 
 func (n *Node) readyForAPI(ctx context.Context) error {
 	if n.opened() != nil {

@@ -85,6 +85,12 @@ var rules = map[string]rule{
 	"GET /v1/stream/{name...}":    onLog(Read, "name"),
 	"DELETE /v1/stream/{name...}": onLog(Delete, "name"),
 
+	"GET /v1/cursors/{name...}":            onLog(Read, "name"),
+	"GET /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"),
+	"POST /v1/cursor/{cursor}/{name...}":   onLog(Read, "name"),
+	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"), // and Trim for a hold
+	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Read, "name"),
+
 	"GET /healthz":             open,
 	"GET /readyz":              open,
 	"GET /{$}":                 authenticated,

@@ -82,6 +82,9 @@ func (s *Service) resolve(ctx context.Context, log fragment.LogID, p api.CursorS
 	if p.From != api.FromLSN && p.From != api.FromLast && p.Value != 0 || p.From != api.FromTime && p.Time != 0 {
 		return 0, fmt.Errorf("%w: the position has a value or a time that its kind does not use", api.ErrInvalid)
 	}
+	if err := s.confirm(ctx); err != nil {
+		return 0, err
+	}
 	stream, err := s.cfg.Logs.Read(ctx, api.ReadRequest{Log: log, From: p.From, Value: p.Value, Time: p.Time, Level: api.Level{Linearizable: true}})
 	if err != nil {
 		return 0, err
@@ -287,6 +290,9 @@ func (s *Service) Cursors(ctx context.Context, log fragment.LogID, after string,
 func (s *Service) addLag(ctx context.Context, log fragment.LogID, all []api.Cursor) error {
 	if rpc.Forwarded(ctx) {
 		return nil
+	}
+	if err := s.confirm(ctx); err != nil {
+		return err
 	}
 	tail, err := s.cfg.Logs.Tail(ctx, log, api.Level{Linearizable: true})
 	first := s.first(log)

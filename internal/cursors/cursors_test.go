@@ -103,8 +103,10 @@ const shardLog = "$cursors/01"
 // moveShard has a node write the shard of the log.
 func (w *world) moveShard(to int) {
 	w.Helper()
-	_, err := w.Node(to).Node().MoveLog(w.ctx, shardLog, w.Node(to).Name)
-	require.NoError(w, err)
+	w.Await("the move of the shard", func() bool { // others may not reach a restarted node yet
+		_, err := w.Node(to).Node().MoveLog(w.ctx, shardLog, w.Node(to).Name)
+		return err == nil
+	})
 }
 
 func (w *world) gc() {

@@ -121,8 +121,8 @@ func (s *Service) shardLog(ctx context.Context, log fragment.LogID, create bool)
 		case exists && found != nil:
 			return found.ID, nil
 		case !confirmed:
-			if err := s.cfg.Meta.Confirm(ctx); err != nil {
-				return 0, fmt.Errorf("%w: find the cursors of log %d: %v", api.ErrUnavailable, log, err)
+			if err := s.confirm(ctx); err != nil {
+				return 0, err
 			}
 			continue
 		case !exists && s.deleted(log):
@@ -142,6 +142,16 @@ func (s *Service) shardLog(ctx context.Context, log fragment.LogID, create bool)
 		}
 		return r.Log.ID, nil
 	}
+}
+
+// confirm makes this node know all logs and trims that were committed before the call.
+func (s *Service) confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, callPatience)
+	defer cancel()
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
+		return fmt.Errorf("%w: ask the leader: %v", api.ErrUnavailable, err)
+	}
+	return nil
 }
 
 // deleted reports whether this node knows that a log was deleted.

@@ -159,6 +159,7 @@ func TestPlainAppendAndRead(t *testing.T) {
 		require.Equal(t, "e", <-later)
 
 		require.NoError(t, p.log.Trim(p.world.ctx, 3))
+		time.Sleep(time.Second) // until this node has applied it
 		_, err = p.read(&logv1.ReadEntriesRequest{From: logv1.ReadFrom_READ_FROM_LSN, Value: 1, Level: &logv1.Level{Linearizable: true}}, 0)
 		require.Equal(t, &api.TrimmedError{LSN: 1, First: 3}, err)
 	})

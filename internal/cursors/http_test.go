@@ -1,0 +1,74 @@
+package cursors_test
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/node"
+)
+
+func TestOverHTTP(t *testing.T) {
+	const root = "a-root-token-for-a-test"
+	ctx, file := t.Context(), filepath.Join(t.TempDir(), "root.token")
+	require.NoError(t, os.WriteFile(file, []byte(root), 0o600))
+	n, err := node.Open(ctx, node.Config{
+		Bucket: "mem://", HTTPListen: "127.0.0.1:0", Registerer: prometheus.NewRegistry(),
+		HTTPAPI: node.HTTPAPIConfig{Enabled: true}, Auth: node.AuthConfig{RootTokenFile: file},
+	})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	log, err := n.Client().Create(ctx, "shop/orders", wpd.LogConfig{})
+	require.NoError(t, err)
+	(&world{T: t, ctx: ctx, log: log}).add(10)
+	token := func(name string, allow ...string) string {
+		_, secret, err := n.Client().CreateToken(ctx, name, wpd.TokenConfig{Allow: allow})
+		require.NoError(t, err)
+		return secret
+	}
+	reader, other := token("reader", "read:shop/*"), token("other", "create,append,trim,delete:*", "read:shop")
+	do := func(secret, request string, status int, want string) string {
+		t.Helper()
+		method, path, _ := strings.Cut(request, " ")
+		r, err := http.NewRequestWithContext(ctx, method, "http://"+n.HTTPAddr().String()+path, nil)
+		require.NoError(t, err)
+		r.Header.Set("Authorization", "Bearer "+secret)
+		response, err := http.DefaultClient.Do(r)
+		require.NoError(t, err)
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		require.NoError(t, err)
+		require.Equal(t, status, response.StatusCode, "%s: %s", request, body)
+		require.Contains(t, string(body), want, request)
+		return string(body)
+	}
+	const c, zero = " /v1/cursor/billing/shop/orders", "0000000000000000_00000000000000"
+	for _, request := range []string{"GET /v1/cursors/shop/orders", "GET" + c, "POST" + c, "PUT" + c + "?offset=now", "DELETE" + c} {
+		do("wrong", request, 401, "")
+		do(other, request, 403, "lacks the permission read")
+	}
+	do(reader, "GET /v1/cursors/shop/orders", 200, "[]")
+	do(reader, "GET"+c, 404, "billing")
+	do(reader, "POST"+c, 200, `"offset":"`+zero+`00","epoch":1,`)
+	do(reader, "PUT"+c+"?epoch=1&offset="+zero+"04", 200, zero+"04")
+	do(reader, "GET"+c, 200, `"lag":6`)
+	do(reader, "POST"+c+"?offset=now", 200, `"offset":"`+zero+`04","epoch":2,`)
+	do(reader, "PUT"+c+"?epoch=1&offset="+zero+"05", 409, "fenced")
+	for _, query := range []string{"", "?epoch=2", "?epoch=&offset=" + zero + "05", "?epok=2&offset=now", "?offset=5", "?offset=" + zero + "11", "?hold=yes"} {
+		do(reader, "PUT"+c+query, 400, "")
+	}
+	do(reader, "PUT"+c+"?hold=true", 403, "trim")
+	do(root, "PUT"+c+"?hold=true&offset=-1", 200, `"hold":true`)
+	do(reader, "GET /v1/cursors/shop/orders", 200, `"lag":10`)
+	require.NotContains(t, do(root, "GET /metrics", 200, `wpd_cursor_lag_entries{cursor="billing",log="@1"} 10`), "orders")
+	do(root, "GET /v1/stream/$cursors/01", 400, "")
+	do(reader, "DELETE"+c, 204, "")
+	do(reader, "DELETE"+c, 404, "")
+}
