@@ -69,6 +69,14 @@ func TestScrubRaisesNoFalseAlarm(t *testing.T) {
 			c.Start(hit)
 			c.AwaitReady()
 		}
+		c.Await("merged cuts", func() bool {
+			for e := range fragment.Epoch(100) {
+				if len(indexes(mem, e, 16*4)) > 0 {
+					return true
+				}
+			}
+			return false
+		})
 		end()
 		loads.Wait()
 		scrubbedAgain(c)
@@ -80,11 +88,6 @@ func TestScrubRaisesNoFalseAlarm(t *testing.T) {
 		}
 		require.NotZero(t, deleted)
 		t.Logf("%d entries, %d logs deleted", ledger.Entries(testcluster.Acknowledged), deleted)
-		merged := 0
-		for e := range fragment.Epoch(100) {
-			merged += len(indexes(mem, e, 16*4))
-		}
-		require.NotZero(t, merged, "no cuts were merged")
 		trimmed, err := c.Client().Log(t.Context(), "c")
 		require.NoError(t, err)
 		info, err := trimmed.Info(t.Context())
