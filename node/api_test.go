@@ -306,7 +306,8 @@ func TestErrors(t *testing.T) {
 			// TestAnotherCluster and package rpc/server have these: no call of a
 			// program meets them in its own process.
 			// LevelError needs released data: cmd/wpd's TestRetentionNeedsUpgrade has it.
-			if name != "WrongClusterError" && name != "BusyError" && name != "LevelError" {
+			// The last two need a secured cluster: TestEveryRPC has them.
+			if !slices.Contains([]string{"WrongClusterError", "BusyError", "LevelError", "ErrNotAllowed", "ErrUnauthenticated"}, name) {
 				require.True(s, met[name], "%s was not met", name)
 			}
 		}
