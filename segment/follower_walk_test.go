@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -173,7 +174,7 @@ func TestWalkErrors(t *testing.T) {
 // begins behind what a walk has found.
 func TestWalkAndFeedAtOnce(t *testing.T) {
 	r, _ := newRand(t)
-	for range 10 {
+	for range testlevel.Pick(2, 10) {
 		bubble.Test(t, func(t *testing.T) {
 			s, made := newStore(), &commits{}
 			s.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: fragment.ChainPrefix(testChain.Epoch), Delay: time.Millisecond})
