@@ -112,7 +112,16 @@ func goldens(t testing.TB) map[string]Frozen {
 			{Job: job, N: 1, Offset: 612, Length: 127, First: 50, Count: 1, TimeMin: 3000, TimeMax: 3000},
 		}},
 	}}
+	streamed := goldenStates(t)
+	streamed[1].Stream = &StreamState{Version: 300, Closed: 300, Seq: "0042", Used: 1_790_000_000_000_007, Producers: []StreamProducer{
+		{Name: "checkout", Epoch: 2, Sequence: 17, Version: 298}, {Name: "billing", Version: 300},
+	}}
+	streams := &Directory{
+		Attached: []Attached{attached[0], {Log: 2, Attachment: 12, Name: "s", First: 1, Trim: 1, Attributes: `{"type":"text/plain"}`}},
+		States:   streamed, Index: &Index{From: 1, To: 65, States: streamed[1:]},
+	}
 	return map[string]Frozen{
+		"streams":   fragment(64, streams, 1),
 		"pack":      pack.Freeze(goldenHead(KindPack, 1).Cluster, 0x2a, job, 1),
 		"compacted": {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: compacted})},
 		"fragment":  fragment(3, &Directory{PrevEnds: ends, Attached: attached, States: goldenStates(t)}, 1, 2, 900),
@@ -251,6 +260,9 @@ func dump(t testing.TB, f Frozen) []byte {
 func dumpStates(out *bytes.Buffer, states []LogState) {
 	for _, s := range states {
 		fmt.Fprintf(out, "state log=%d attachment=%d end=%d time=%d dropped=%#x\n", s.Log, s.Attachment, s.End, s.Time, uint64(s.Dropped))
+		if s.Stream != nil {
+			fmt.Fprintf(out, "  stream %+v\n", *s.Stream)
+		}
 		for _, p := range s.Producers {
 			fmt.Fprintf(out, "  producer %#x %q epoch=%d last=%d lowest=%d time=%d\n", uint64(p.ID), p.Name, p.Epoch, p.Last, p.Lowest, p.Time)
 			for _, b := range p.Batches {

@@ -48,6 +48,7 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		o.Attached = append(o.Attached, second.Attached{
 			Log: uint64(a.Log), Attachment: uint64(a.Attachment), Name: a.Name, EntryMax: uint64(a.EntryBytesMax),
 			Generation: uint64(a.Generation), First: uint64(a.First), Trim: uint64(a.Trim), Fork: forkInSecond(a.Fork),
+			Attributes: a.Attributes,
 		})
 	}
 	if x := dir.Index; x != nil {
@@ -78,6 +79,12 @@ func statesInSecond(states []fragment.LogState) (all []second.State) {
 				y.Stored = append(y.Stored, second.Stored{First: b.First, Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time), Sum: b.Sum})
 			}
 			x.Producers = append(x.Producers, y)
+		}
+		if t := s.Stream; t != nil {
+			x.Stream = &second.Stream{Version: t.Version, Closed: t.Closed, Seq: t.Seq, Used: int64(t.Used)}
+			for _, p := range t.Producers {
+				x.Stream.Producers = append(x.Stream.Producers, second.StreamProducer(p))
+			}
 		}
 		all = append(all, x)
 	}

@@ -100,7 +100,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	log := fragment.LogID(num("log"))
 	epoch := fragment.Epoch(num("epoch"))
 	ref := Ref{Key: str("key"), Size: 9, Checksum: 0xc0ffee}
-	config := LogConfig{EntryBytesMax: uint32(num("max")), Dedicated: num("dedicated") == 1, Zone: str("zone"), Journal: num("journal") == 1}
+	config := LogConfig{EntryBytesMax: uint32(num("max")), Dedicated: num("dedicated") == 1, Zone: str("zone"), Journal: num("journal") == 1, Attributes: str("attributes")}
 	config.RetentionAge, config.RetentionBytes = fragment.Micros(num("age")), num("bytes")
 	extents := scriptedExtents(t, d)
 	switch d.Cmd {
@@ -286,6 +286,9 @@ func dump(s *State) string {
 		}
 		if l.Config.Journal {
 			b.WriteString(" journal")
+		}
+		if l.Config.Attributes != "" {
+			fmt.Fprintf(&b, " attributes=%s", l.Config.Attributes)
 		}
 		if l.Config.Zone != "" {
 			fmt.Fprintf(&b, " zone=%s", l.Config.Zone)

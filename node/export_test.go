@@ -1,6 +1,9 @@
 package node
 
 import (
+	"net/http"
+
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/rpc/server"
 )
@@ -17,4 +20,18 @@ func Journals(n *Node) *journal.Store { return n.journals }
 // RemoteJournals returns the journals of another node as n reaches them.
 func RemoteJournals(n, other *Node) journal.Member {
 	return n.peers.client.Journals(other.member.Identity(), n.peers.find)
+}
+
+// APIHandler returns the HTTP API of a node that has no HTTP listener. Call it once for a node.
+func APIHandler(n *Node) http.Handler {
+	var s http.Server
+	n.cfg.HTTPAPI.Enabled = true
+	n.serveAPI(&s, auth.NewMux(n.auth))
+	return s.Handler
+}
+
+// StoreRequests counts the node's requests to the bucket.
+func StoreRequests(n *Node) uint64 {
+	r := n.store.Requests()
+	return uint64(r.Create + r.Read + r.List + r.Delete)
 }

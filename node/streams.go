@@ -147,12 +147,19 @@ func (s *streamLogs) try(ctx context.Context, r streams.Request, first bool) (re
 			return result, &api.BusyError{What: "too many requests wait for other nodes"}
 		}
 	}
+	if deadline, ok := ctx.Deadline(); ok && r.Wait == 0 {
+		// The other node closes a connection on which many calls are cancelled, and clients may leave at any time.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline)
+		defer cancel()
+	}
 	// A paused writer would hold the call for long after its takeover.
 	_ = n.service.untilTakeover(ctx, addr, true, func(ctx context.Context) error {
 		result, err = n.peers.client.Stream(ctx, addr, r)
 		return nil
 	})
-	if broken, ok := errors.AsType[*peer.BrokenError](err); ok && broken.Sent && r.Post != nil {
+	// A node that stops ends its calls with ErrClosed, whatever they have done.
+	if broken, ok := errors.AsType[*peer.BrokenError](err); r.Post != nil && (ok && broken.Sent || errors.Is(err, api.ErrClosed)) {
 		return result, fmt.Errorf("%w: the append was not acknowledged: %v", api.ErrUncertain, err)
 	}
 	return result, toWal(err)

@@ -139,7 +139,8 @@ func writeIndex(ctx context.Context, store Store, cluster fragment.ClusterID, e 
 
 // encodeIndex encodes an index in at most so many bytes, if it can: where it
 // is too large, fewer batches per producer are remembered. A retry of one that
-// is forgotten is refused as stored; it is never stored again.
+// is forgotten is refused as stored; it is never stored again. Likewise,
+// a stream then remembers fewer producers.
 func encodeIndex(cluster fragment.ClusterID, e fragment.Epoch, x *fragment.Index, bytesMax int) fragment.Object {
 	head := fragment.Head{Kind: fragment.KindIndex, Epoch: e, N: x.To, Cluster: cluster}
 	o := fragment.Encode(head, &fragment.Directory{Index: x})
@@ -151,6 +152,11 @@ func encodeIndex(cluster fragment.ClusterID, e fragment.Epoch, x *fragment.Index
 			for j := range s.Producers {
 				p := &s.Producers[j]
 				p.Batches = p.Batches[max(0, len(p.Batches)-keep):]
+			}
+			if s.Stream != nil {
+				stream := *s.Stream
+				stream.Producers = stream.Producers[max(0, len(stream.Producers)-16*keep):]
+				s.Stream = &stream
 			}
 			less.States[i] = s
 		}

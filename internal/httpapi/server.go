@@ -32,7 +32,7 @@ const (
 	bodyTimeout   = time.Minute
 	writeTimeout  = time.Minute
 	callTimeout   = 20 * time.Second // covers a takeover
-	longPollWait  = 15 * time.Second
+	longPollWait  = 10 * time.Second
 	eventsTimeMax = time.Hour
 )
 

@@ -1,0 +1,50 @@
+package examples_test
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/node"
+)
+
+// serveHTTP starts a node with the HTTP API for a test that runs curl, and returns its URL.
+func serveHTTP(t *testing.T) string {
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("curl is not installed")
+	}
+	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", HTTPListen: "127.0.0.1:0", HTTPAPI: node.HTTPAPIConfig{Enabled: true}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	t.Setenv("no_proxy", "127.0.0.1")
+	return "http://" + n.HTTPAddr().String()
+}
+
+func TestCurl(t *testing.T) {
+	t.Setenv("WPD_URL", serveHTTP(t))
+	out, err := exec.CommandContext(t.Context(), "sh", "curl/follow.sh").CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), `[{"hello":"world"},1,2]`+"\n")
+	require.Contains(t, string(out), "event: data\ndata:[\"bye\"]\n")
+}
+
+// TestReadmeCurl runs README's curl commands. It closes the stream before the last, which follows it.
+func TestReadmeCurl(t *testing.T) {
+	url := serveHTTP(t)
+	readme, err := os.ReadFile("../README.md")
+	require.NoError(t, err)
+	var commands []string
+	for line := range strings.Lines(string(readme)) {
+		if strings.HasPrefix(line, "curl ") {
+			commands = append(commands, strings.ReplaceAll(line, "http://127.0.0.1:7073", url))
+		}
+	}
+	require.Len(t, commands, 3)
+	script := commands[0] + commands[1] + "curl -X POST -H 'Stream-Closed: true' " + url + "/v1/stream/orders\n" + commands[2]
+	out, err := exec.CommandContext(t.Context(), "sh", "-e", "-c", script).Output()
+	require.NoError(t, err)
+	require.Contains(t, string(out), "event: data\ndata:[{\"id\":1}]\n")
+}

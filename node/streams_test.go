@@ -1,0 +1,336 @@
+package node_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/httpapi"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// streamCluster calls the HTTP API of a cluster in fake time.
+type streamCluster struct {
+	*testcluster.Cluster
+	t        *testing.T
+	mu       sync.Mutex
+	handlers map[*node.Node]http.Handler
+}
+
+func newStreamCluster(t *testing.T, nodes int, opts ...testcluster.Option) *streamCluster {
+	return &streamCluster{Cluster: testcluster.New(t, nodes, opts...), t: t, handlers: make(map[*node.Node]http.Handler)}
+}
+
+// do makes a request at node i. headers are keys and values in turn.
+func (c *streamCluster) do(i int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
+	n := c.Node(i).Node()
+	c.mu.Lock()
+	if c.handlers[n] == nil {
+		c.handlers[n] = node.APIHandler(n)
+	}
+	h := c.handlers[n]
+	c.mu.Unlock()
+	w, r := httptest.NewRecorder(), httptest.NewRequest(method, "http://localhost/v1/stream/"+path, strings.NewReader(body))
+	r.Header.Set("Content-Type", "application/json")
+	for ; len(headers) > 0; headers = headers[2:] {
+		r.Header.Set(headers[0], headers[1])
+	}
+	h.ServeHTTP(w, r)
+	return w
+}
+
+func (c *streamCluster) want(code, i int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
+	c.t.Helper()
+	w := c.do(i, method, path, body, headers...)
+	require.Equal(c.t, code, w.Code, "%s %s: %.300s", method, path, w.Body)
+	return w
+}
+
+func (c *streamCluster) log(name string) *wpd.Log {
+	l, err := c.Client().Log(c.t.Context(), name)
+	require.NoError(c.t, err)
+	return l
+}
+
+// create makes a JSON stream with one message, 0, and returns its writer and another node.
+func (c *streamCluster) create(name string, d wpd.Durability) (writer, other int) {
+	c.want(201, 0, "PUT", name, "")
+	require.NoError(c.t, c.log(name).Configure(c.t.Context(), func(config *wpd.LogConfig) { config.Durability = d }))
+	c.want(204, 0, "POST", name, "0")
+	info, err := c.log(name).Info(c.t.Context())
+	require.NoError(c.t, err)
+	require.False(c.t, info.Fallback)
+	writer = c.Writer(name)
+	return writer, (writer + 1) % 3
+}
+
+func producerHeaders(epoch, seq int, more ...string) []string {
+	return append(more, "Producer-Id", "p", "Producer-Epoch", strconv.Itoa(epoch), "Producer-Seq", strconv.Itoa(seq))
+}
+
+func withBothDurabilities(t *testing.T, f func(t *testing.T, d wpd.Durability)) {
+	for _, d := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
+		t.Run(d.String(), func(t *testing.T) { bubble.Test(t, func(t *testing.T) { f(t, d) }) })
+	}
+}
+
+// TestStreamCloseAcrossTakeover kills the writer at several moments of an append that closes
+// the stream and needs three batches. The retry stores all of it once.
+func TestStreamCloseAcrossTakeover(t *testing.T) {
+	withBothDurabilities(t, func(t *testing.T, d wpd.Durability) {
+		c := newStreamCluster(t, 3)
+		last := strings.Repeat("7,", 2499) + "7"
+		interrupted := 0
+		for _, after := range []time.Duration{100, 700, 1300, 2500, 50_000} {
+			name := fmt.Sprint("s", int(after))
+			writer, other := c.create(name, d)
+			c.want(200, other, "POST", name, "1", producerHeaders(3, 0, "Stream-Seq", "a")...)
+			closing := producerHeaders(3, 1, "Stream-Seq", "b", "Stream-Closed", "true")
+			began, first := time.Now(), make(chan int)
+			go func() { first <- c.do(other, "POST", name, "["+last+"]", closing...).Code }()
+			time.Sleep(after * time.Microsecond)
+			c.Kill(writer)
+			require.Contains(t, []int{200, 204}, <-first, "the node retries a producer's request by itself")
+			if time.Since(began) > time.Second {
+				interrupted++
+			}
+			w := c.want(204, other, "POST", name, "["+last+"]", closing...)
+			require.Equal(t, "true", w.Header().Get("Stream-Closed"))
+			require.NotEqual(t, writer, c.Writer(name))
+			c.want(403, other, "POST", name, "9", producerHeaders(2, 0)...)
+			c.want(409, other, "POST", name, "9")
+			w = c.want(200, other, "GET", name, "")
+			require.Equal(t, "[0,1,"+last+"]", w.Body.String())
+			require.Equal(t, "true", w.Header().Get("Stream-Closed"))
+			c.Start(writer)
+			c.AwaitReady()
+		}
+		require.GreaterOrEqual(t, interrupted, 2, "requests that had to wait for the takeover")
+	})
+}
+
+// TestStreamStateSurvives takes a stream's state through a takeover and a restart of all nodes.
+func TestStreamStateSurvives(t *testing.T) {
+	withBothDurabilities(t, func(t *testing.T, d wpd.Durability) {
+		c := newStreamCluster(t, 3)
+		writer, other := c.create("s", d)
+		c.want(204, other, "POST", "s", "1", "Stream-Seq", "m")
+		c.want(200, other, "POST", "s", "2", producerHeaders(0, 0)...)
+		c.Kill(writer)
+		c.want(200, other, "HEAD", "s", "") // it waits for the takeover
+		c.want(409, other, "POST", "s", "9", "Stream-Seq", "m")
+		c.want(204, other, "POST", "s", "2", producerHeaders(0, 0)...)
+		c.Start(writer)
+		c.AwaitReady()
+
+		other = (c.Writer("s") + 1) % 3
+		polled := make(chan *httptest.ResponseRecorder)
+		go func() { polled <- c.do(other, "GET", "s?live=long-poll&offset=now", "") }()
+		time.Sleep(time.Second)
+		began := time.Now()
+		c.want(204, other, "POST", "s", "", "Stream-Closed", "true")
+		require.Equal(t, "true", (<-polled).Header().Get("Stream-Closed"))
+		require.Less(t, time.Since(began), time.Second, "a close without entries wakes readers at other nodes")
+
+		c.Kill(c.All()...)
+		c.Start(c.All()...)
+		c.AwaitReady()
+		require.Equal(t, "true", c.want(200, 0, "HEAD", "s", "").Header().Get("Stream-Closed"))
+		w, err := c.log("s").Writer(t.Context())
+		require.NoError(t, err)
+		_, err = w.Append(t.Context(), []byte("9"))
+		require.ErrorContains(t, err, "the log was closed")
+		_ = w.Close() // it may repeat the refusal
+		var got []string
+		for e, err := range c.log("s").Read(t.Context(), wpd.From(1)) {
+			require.NoError(t, err)
+			got = append(got, string(e.Data))
+		}
+		require.Equal(t, []string{"0", "1", "2"}, got, "closing adds no entry")
+	})
+}
+
+// TestStreamPlainAppendIsNeverRepeated: without a producer, a lost answer is reported as unknown.
+func TestStreamPlainAppendIsNeverRepeated(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 3, testcluster.WithLinks(testcluster.Link{Delay: time.Millisecond}, testcluster.Link{Delay: 20 * time.Millisecond}))
+		writer, other := c.create("s", wpd.DurabilityBucket)
+		c.want(204, other, "POST", "s", "1")
+		answer := make(chan int)
+		go func() { answer <- c.do(other, "POST", "s", "2").Code }()
+		time.Sleep(30 * time.Millisecond) // the bucket has it, and its answer is on the way
+		c.Kill(writer)
+		require.Equal(t, 504, <-answer)
+		require.Equal(t, "[0,1,2]", c.want(200, other, "GET", "s", "").Body.String())
+	})
+}
+
+func TestStreamTimeToLive(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 1)
+		exists := func(name string) bool {
+			_, err := c.Client().Log(t.Context(), name)
+			return err == nil
+		}
+		c.want(201, 0, "PUT", "read", "1", "Stream-TTL", "100")
+		c.want(201, 0, "PUT", "unused", "", "Stream-TTL", "100")
+		c.want(201, 0, "PUT", "held", "", "Stream-TTL", "100")
+		_, err := c.log("held").Hold(t.Context(), "audit", 1)
+		require.NoError(t, err)
+		for range 50 {
+			time.Sleep(4 * time.Second)
+			c.want(200, 0, "GET", "read", "")
+		}
+		require.False(t, exists("unused"), "it is deleted without a request")
+		c.want(200, 0, "HEAD", "held", "")
+
+		c.Kill(0)
+		c.Start(0)
+		time.Sleep(90 * time.Second)
+		c.want(200, 0, "HEAD", "read", "") // a crash does not undo the renewals
+		time.Sleep(22 * time.Second)
+		c.want(404, 0, "HEAD", "read", "")
+		require.False(t, exists("read"))
+	})
+}
+
+// TestStreamIdleReaders: readers that wait at a node that is not the writer cost no request to
+// the bucket, and go on through a takeover.
+func TestStreamIdleReaders(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 3)
+		_, other := c.create("s", wpd.DurabilityBucket)
+		var readers sync.WaitGroup
+		bodies := make([]string, 100)
+		for i := range bodies {
+			readers.Go(func() { bodies[i] = c.do(other, "GET", "s?live=sse&offset=-1", "").Body.String() })
+		}
+		time.Sleep(5 * time.Second)
+		requests := func() (n uint64) {
+			for _, i := range c.All() {
+				n += node.StoreRequests(c.Node(i).Node())
+			}
+			return n
+		}
+		before := requests()
+		require.NotZero(t, before)
+		time.Sleep(45 * time.Second)
+		require.Equal(t, before, requests())
+		c.Kill(c.Writer("s"))
+		c.want(200, other, "POST", "s", "1", producerHeaders(0, 0, "Stream-Closed", "true")...)
+		readers.Wait()
+		for _, body := range bodies {
+			require.Contains(t, body, "data:[0]\n")
+			require.Contains(t, body, "data:[1]\n")
+			require.Contains(t, body, `"streamClosed":true`)
+		}
+	})
+}
+
+// TestStreamIsALog mixes HTTP with the Go client, trimming and a check of the bucket.
+func TestStreamIsALog(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, ctx := newStreamCluster(t, 1), t.Context()
+		c.want(201, 0, "PUT", "s", `[ {"a": 1} , "x" ]`)
+		w, err := c.log("s").Writer(ctx)
+		require.NoError(t, err)
+		for _, data := range []string{`{"go":true}`, `1],"no JSON`} {
+			_, err = w.Append(ctx, []byte(data))
+			require.NoError(t, err)
+		}
+		require.NoError(t, w.Close())
+		c.want(204, 0, "POST", "s", "5")
+		require.JSONEq(t, `[{"a":1},"x",{"go":true},"1],\"no JSON",5]`, c.want(200, 0, "GET", "s", "").Body.String())
+
+		require.NoError(t, c.log("s").Trim(ctx, 5))
+		require.Contains(t, c.want(410, 0, "GET", "s?offset="+httpapi.Offset(2), "").Body.String(), httpapi.Offset(5))
+		require.Equal(t, "[5]", c.want(200, 0, "GET", "s?offset=-1", "").Body.String())
+		c.want(400, 0, "GET", "s?offset="+httpapi.Offset(7), "")
+
+		plain, err := c.Client().Create(ctx, "plain", wpd.LogConfig{EntryBytesMax: 4})
+		require.NoError(t, err)
+		c.want(204, 0, "POST", "plain", "any", "Content-Type", "text/html")
+		c.want(413, 0, "POST", "plain", "12345")
+		require.Equal(t, "application/octet-stream", c.want(200, 0, "GET", "plain", "").Header().Get("Content-Type"))
+		w, err = plain.Writer(ctx, wpd.Exclusive())
+		require.NoError(t, err)
+		c.want(409, 0, "POST", "plain", "no")
+		require.NoError(t, w.Close())
+
+		text, err := c.Node(0).Node().Verify(ctx, func(uint64, uint64) {})
+		require.NoError(t, err)
+		var report struct{ Problems []any }
+		require.NoError(t, json.Unmarshal(text, &report))
+		require.Empty(t, report.Problems)
+	})
+}
+
+// TestStreamCreationIsFinishedByARetry: the log is created while the bucket is away.
+func TestStreamCreationIsFinishedByARetry(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 1)
+		c.Cut(testcluster.Broken, c.Node(0).Name, testcluster.StoreHost)
+		require.GreaterOrEqual(t, c.do(0, "PUT", "s", "[1,2]", "Stream-Closed", "true").Code, 500)
+		c.Kill(0)
+		c.Heal()
+		c.Start(0)
+		require.Equal(t, "[]", c.want(200, 0, "GET", "s", "").Body.String())
+		for range 2 {
+			c.want(200, 0, "PUT", "s", "[1,2]", "Stream-Closed", "true")
+		}
+		require.Equal(t, "[1,2]", c.want(200, 0, "GET", "s", "").Body.String())
+	})
+}
+
+// TestStreamRoutesNeedTheirPermission tries each route with each permission.
+func TestStreamRoutesNeedTheirPermission(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 3, testcluster.WithSecurity())
+		bearer := func(name string, quota uint64, grants ...string) []string {
+			_, secret, err := c.Client().CreateToken(t.Context(), name, wpd.TokenConfig{Allow: grants, AppendBytesPerSec: quota})
+			require.NoError(t, err)
+			return []string{"Authorization", "Bearer " + secret}
+		}
+		tokens := map[string][]string{"elsewhere": bearer("elsewhere", 0, "admin:other/*")}
+		for _, p := range []string{"create", "append", "read", "delete"} {
+			tokens[p] = bearer(p, 0, p+":a/*")
+		}
+		for _, route := range []struct {
+			method, body, needs string
+			code                int
+		}{{"PUT", "", "create", 201}, {"POST", "1", "append", 204}, {"GET", "", "read", 200}, {"HEAD", "", "read", 200}, {"DELETE", "", "delete", 204}} {
+			for i := range 3 {
+				name := fmt.Sprint("a/", i)
+				c.want(401, i, route.method, name, route.body)
+				for p, token := range tokens {
+					if p != route.needs {
+						c.want(403, i, route.method, name, route.body, token...)
+					}
+				}
+				c.want(route.code, (i+1)%3, route.method, name, route.body, tokens[route.needs]...)
+			}
+		}
+		c.want(204, 0, "OPTIONS", "a/0", "")
+		c.want(403, 0, "PUT", "a/s", "1", tokens["create"]...)
+		c.want(201, 0, "PUT", "a/s", "", tokens["create"]...)
+		c.want(403, 0, "PUT", "a/f", "", append(tokens["create"], "Stream-Forked-From", "/v1/stream/a/s")...)
+		c.want(429, 0, "POST", "a/s", `"`+strings.Repeat("x", 1000)+`"`, bearer("slow", 10, "append:a/*")...)
+
+		ended := make(chan string)
+		go func() { ended <- c.do(1, "GET", "a/s?offset=now&live=sse", "", tokens["read"]...).Body.String() }()
+		time.Sleep(time.Second)
+		require.NoError(t, c.Client().RevokeToken(t.Context(), "read"))
+		require.Contains(t, <-ended, "was revoked")
+	})
+}
