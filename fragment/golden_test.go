@@ -121,7 +121,7 @@ func goldens(t testing.TB) map[string]Frozen {
 		States:   streamed, Index: &Index{From: 1, To: 65, States: streamed[1:]},
 	}
 	return map[string]Frozen{
-		"streams":   fragment(64, streams, 1),
+		"streams":   {Object: Encode(goldenHead(KindFragment, 64), streams)},
 		"pack":      pack.Freeze(goldenHead(KindPack, 1).Cluster, 0x2a, job, 1),
 		"compacted": {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: compacted})},
 		"fragment":  fragment(3, &Directory{PrevEnds: ends, Attached: attached, States: goldenStates(t)}, 1, 2, 900),
@@ -235,7 +235,7 @@ func dump(t testing.TB, f Frozen) []byte {
 	for _, a := range d.Attached {
 		fork := a.Fork
 		a.Fork = nil
-		fmt.Fprintln(&out, strings.Replace(fmt.Sprintf("attached %+v", a), " Fork:<nil>", "", 1))
+		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes:}", "}").Replace(fmt.Sprintf("attached %+v", a)))
 		if fork != nil {
 			fmt.Fprintf(&out, "  fork %+v\n", *fork)
 		}
