@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -27,7 +28,7 @@ func openAPINode(t testing.TB, c node.Config) *apiNode {
 	}
 	n, err := node.Open(t.Context(), c)
 	require.NoError(t, err)
-	a := &apiNode{n, t, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}}}
+	a := &apiNode{n, t, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true, ExpectContinueTimeout: time.Minute}}}
 	t.Cleanup(func() {
 		a.client.CloseIdleConnections()
 		require.NoError(t, n.Close())
