@@ -11,11 +11,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -481,6 +483,39 @@ func TestForkReportsLoss(t *testing.T) {
 		require.Len(f, report.Problems, 1)
 		p := report.Problems[0]
 		require.Equal(f, []any{"b", wpd.LSN(1), wpd.LSN(15)}, []any{p.Name, p.From, p.To})
+	})
+}
+
+// TestForkOvertakesOfflineReader: a fork is made and written between the listings of its source's
+// chain and its own. Its shared entries are not taken for lost.
+func TestForkOvertakesOfflineReader(t *testing.T) {
+	inFamily(t, 1, func(f *family) {
+		f.create("older-chain", wpd.LogConfig{})
+		f.write("older-chain", 1)
+		f.create("a", wpd.LogConfig{Dedicated: true})
+		f.write("a", 1)
+		older, err := f.logs["older-chain"].Info(f.ctx())
+		require.NoError(f, err)
+		slow := blobtest.NewFaults(keepOpen{f.mem})
+		held := slow.Add(blobtest.Fault{Kind: blobtest.List, Hang: true, Count: 1, Match: func(op blobtest.Op) bool {
+			return op.Key == fragment.ChainPrefix(older.Epoch)
+		}})
+		reports := make(chan *offline.Report, 1)
+		go func() {
+			report, err := offline.Verify(f.ctx(), blobstore.New(slow, blobstore.Options{}), offline.VerifyOptions{})
+			assert.NoError(f, err)
+			reports <- report
+		}()
+		require.NoError(f, held.Wait(f.ctx(), 1))
+		f.write("a", 1)
+		log, err := f.logs["a"].Fork(f.ctx(), "b", wpd.ForkOptions{Config: &wpd.LogConfig{}})
+		require.NoError(f, err)
+		f.forked(f.logs["a"], log, 0)
+		f.write("b", 1)
+		held.Release()
+		report := <-reports
+		require.Empty(f, report.Problems)
+		require.Equal(f, [2]uint64{3, 40}, [2]uint64{report.Logs, report.Entries})
 	})
 }
 

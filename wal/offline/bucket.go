@@ -82,7 +82,7 @@ func (b *Bucket) open(ctx context.Context) error {
 	if _, damaged := errors.AsType[*jsonError](b.clusterErr); b.clusterErr != nil && !damaged && !errors.Is(b.clusterErr, fs.ErrNotExist) {
 		return b.clusterErr
 	}
-	for {
+	for again := overtakenTries; ; {
 		if err := b.loadMetadata(ctx); err != nil {
 			return err
 		}
@@ -90,6 +90,8 @@ func (b *Bucket) open(ctx context.Context) error {
 			return err
 		}
 		switch err := b.checkFresh(ctx); {
+		case err == nil && again > 0 && b.overtaken():
+			again--
 		case err == nil:
 			return b.checkDescribed(ctx)
 		case !isStale(err):

@@ -36,6 +36,21 @@ func (b *Bucket) share(l *Log, found map[fragment.Attachment]*place) {
 	}
 }
 
+// overtakenTries is how often a bucket is surveyed again because of a new fork.
+const overtakenTries = 2
+
+// overtaken reports whether a fork that is newer than the metadata shares more than the survey
+// found. Either that is lost, or it was appended after the source's chain was listed.
+func (b *Bucket) overtaken() bool {
+	return slices.ContainsFunc(b.logs, func(l *Log) bool {
+		return l.Metadata == nil && slices.ContainsFunc(l.shared, func(p sharedPlace) bool { return !p.chain.sealed && p.endsShort() })
+	})
+}
+
+// endsShort reports whether the chain ends before the fork's entries do. A place that no object
+// spoke of may lie in compacted cuts, and is checked with them.
+func (p sharedPlace) endsShort() bool { return p.next < p.end && (p.last > 0 || p.chain.start == 0) }
+
 // sharedPlace is another log's place that holds a fork's entries before end.
 type sharedPlace struct {
 	*place
@@ -62,10 +77,9 @@ func (r *reading) shared() error {
 // shows that the newest objects of a deleted source are missing.
 func (v *verifier) sharedEnds(l *Log) {
 	for _, p := range l.shared {
-		// A place that no object spoke of lies in compacted cuts, and is checked with them.
-		if from := max(p.next, l.First); from < p.end && (p.last > 0 || p.chain.start == 0) {
+		if p.endsShort() {
 			v.lost(Problem{
-				Kind: KindMissing, Object: fragment.ChainPrefix(p.chain.epoch), Log: l.ID, Name: l.Name, From: from, To: p.end,
+				Kind: KindMissing, Object: fragment.ChainPrefix(p.chain.epoch), Log: l.ID, Name: l.Name, From: max(p.next, l.First), To: p.end,
 				Detail: fmt.Sprintf("does not hold these entries, which the log shares with log %d", p.log),
 			})
 		}
