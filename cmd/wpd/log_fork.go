@@ -55,9 +55,12 @@ where flags say otherwise. -o json prints the new log.`,
 				flags.apply(cmd, o.Config)
 			}
 			log, err := source.Fork(ctx, args[1], o)
-			if errors.Is(err, wpd.ErrUncertain) {
+			switch {
+			case errors.Is(err, wpd.ErrUncertain):
 				return exit.Advise(err, "wpd log show "+args[1]+" tells whether it was done")
-			} else if err != nil {
+			case errors.As(err, new(*wpd.BeyondTailError)), errors.As(err, new(*wpd.TrimmedError)):
+				return exit.Advise(err, "choose an LSN from the first left to the tail, or leave --at out")
+			case err != nil:
 				return err
 			}
 			return tellLog(ctx, cmd, log, fmt.Sprintf("forked log %s as %s, id %d", source.Name(), log.Name(), log.ID()))

@@ -16,6 +16,7 @@ func TestLogFork(t *testing.T) {
 		w.Fails(exit.NotFound, "log", "fork", "nothing", "b")
 		w.Fails(exit.Usage, "log", "fork", "a", "b", "--at", "0")
 		w.Fails(exit.Usage, "log", "fork", "a")
+		require.Contains(t, w.Fails(exit.NotFound, "log", "fork", "a", "b", "--at", "6"), "leave --at out")
 		require.Contains(t, w.OK("log", "fork", "a", "b", "--at", "3", "-o", "json"), `"fork":{"source":"a","source_id":1,"at_lsn":3,`)
 		w.OK("log", "fork", "a", "c", "--retention-age", "0")
 		w.OK("append", "b", clitest.InputFile(t, "other\n"))
