@@ -36,7 +36,7 @@ func TestCursorCommands(t *testing.T) {
 
 	w.OK("cursor", "set", "jobs", "c", "2", "--hold")
 	require.True(t, cursor().Hold)
-	w.Fails(exit.Conflict, "log", "trim", "jobs", "--before", "4", "--yes")
+	require.Contains(t, w.Fails(exit.Conflict, "log", "trim", "jobs", "--before", "4", "--yes"), "--hold=false")
 	w.OK("cursor", "set", "jobs", "c", "--hold=false")
 	w.OK("log", "trim", "jobs", "--before", "4", "--yes")
 	require.True(t, cursor().Trimmed)

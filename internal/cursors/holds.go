@@ -24,7 +24,10 @@ import (
 //
 // A late proposal can then only keep more than is needed, until the next pass.
 
-const holdName = "wpd.cursors/%d-%d"
+// HoldPrefix begins the names of these holds.
+const HoldPrefix = "wpd.cursors/"
+
+const holdName = HoldPrefix + "%d-%d"
 
 type hold struct {
 	asOf fragment.LSN // tail of the shard's log

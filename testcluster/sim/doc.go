@@ -11,6 +11,7 @@
 //   - Disks fill up, clocks jump, and leadership moves to slow nodes.
 //
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
+// A consumer commits a cursor that holds back retention.
 // Logs change between bucket and journal durability.
 // Retention, compaction and collection run every few seconds. Operators run whole cycles on random
 // nodes, and pause and resume collection. A run fails at any delete of an object that is needed, and at

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -83,6 +84,11 @@ type kind struct {
 	try  string
 }
 
+func heldByCursors(err error) bool {
+	held, ok := errors.AsType[*wpd.HeldError](err)
+	return ok && strings.HasPrefix(held.Hold.Name, cursors.HoldPrefix)
+}
+
 // kinds is the one table from errors to exit codes; the first that fits
 // counts. An unknown outcome and lost data go first: they must not hide behind
 // what they wrap.
@@ -111,6 +117,7 @@ var kinds = []kind{
 	{IsType[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
 	{IsType[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
 	{IsType[*wpd.StaleError], Conflict, "try again"},
+	{heldByCursors, Conflict, "cursors keep this hold: wpd cursor list LOG shows them, and wpd cursor set LOG NAME --hold=false ends one"},
 	{IsType[*wpd.HeldError], Conflict, "wpd log show lists the holds of a log"},
 	{anyOf(wpd.ErrGCPaused), Conflict, "wpd gc resume"},
 	{IsType[*wpd.LevelError], Conflict, "wpd cluster upgrade"},
