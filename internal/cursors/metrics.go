@@ -27,7 +27,7 @@ const (
 )
 
 var (
-	countDesc = prometheus.NewDesc("wpd_cursors", "Cursors that this node keeps. Their sum over all nodes is the cluster's.", nil, nil)
+	countDesc = prometheus.NewDesc("wpd_cursor_kept", "Cursors that this node keeps. Their sum over all nodes is the cluster's.", nil, nil)
 	lagDesc   = prometheus.NewDesc("wpd_cursor_lag_entries",
 		fmt.Sprintf("Entries from a cursor to its log's tail, for the %d cursors of this node that lag the most. Where tokens are required, log is @ and the log's id.", seriesMax),
 		[]string{"log", "cursor"}, nil)
