@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/httpapi"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -332,5 +333,34 @@ func TestStreamRoutesNeedTheirPermission(t *testing.T) {
 		time.Sleep(time.Second)
 		require.NoError(t, c.Client().RevokeToken(t.Context(), "read"))
 		require.Contains(t, <-ended, "was revoked")
+	})
+}
+
+// TestStreamReadersOfManyLogs: a node has more followed logs than it may wait for at other nodes.
+func TestStreamReadersOfManyLogs(t *testing.T) {
+	testlevel.FullOnly(t, "it creates 300 logs")
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 2)
+		var readers sync.WaitGroup
+		var bodies [150]string
+		n := 0
+		for i := 0; n < len(bodies); i++ {
+			name, k := fmt.Sprint("s", i), n
+			if c.want(201, 0, "PUT", name, "0"); c.Writer(name) == 0 {
+				continue
+			}
+			n++
+			readers.Go(func() { bodies[k] = c.do(0, "GET", name+"?live=sse&offset=now", "").Body.String() })
+			readers.Go(func() {
+				time.Sleep(time.Minute)
+				c.do(0, "POST", name, "1", "Stream-Closed", "true")
+			})
+		}
+		began := time.Now()
+		readers.Wait()
+		require.Less(t, time.Since(began), time.Minute+time.Second, "no reader waited for its next look at the writer")
+		for _, body := range bodies {
+			require.Contains(t, body, "data:[1]\n")
+		}
 	})
 }

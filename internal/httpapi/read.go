@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -218,6 +219,11 @@ func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN) (*c
 	}
 	if isJSON {
 		c.data = append(c.data, ']')
+	}
+	if cap(c.data) > 4*max(len(c.data), freeBytes) { // a slow reader must not keep far more than the budget counts
+		large := c.data
+		c.data = bytes.Clone(large)
+		chunks.Put(&chunk{data: large[:0]})
 	}
 	return c, nil
 }

@@ -52,10 +52,10 @@ func (w *watch) run(st stream, state streams.Result) {
 	s := w.s
 	for over := false; !over; {
 		wait := watchWait
-		if state.Expires != 0 { // in time to renew the stream, or to see it expire
-			wait = min(wait, max(time.Until(time.UnixMicro(int64(state.Expires)))/3, watchWaitMin))
+		if left := time.Until(time.UnixMicro(int64(state.Expires))); left > 0 { // in time to see it expire
+			wait = min(wait, max(left/3, watchWaitMin))
 		}
-		if st.TTL != nil {
+		if st.TTL != nil { // in time to renew it
 			wait = min(wait, max(time.Duration(*st.TTL)*time.Second/3, watchWaitMin))
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, wait+callTimeout)
