@@ -69,9 +69,10 @@ func (c *streamCluster) create(name string, d wpd.Durability) (writer, other int
 	c.want(201, 0, "PUT", name, "")
 	require.NoError(c.t, c.log(name).Configure(c.t.Context(), func(config *wpd.LogConfig) { config.Durability = d }))
 	c.want(204, 0, "POST", name, "0")
-	info, err := c.log(name).Info(c.t.Context())
-	require.NoError(c.t, err)
-	require.False(c.t, info.Fallback)
+	c.Await("the log has its durability", func() bool { // journals take a moment after a restart
+		info, err := c.log(name).Info(c.t.Context())
+		return err == nil && info.Writer != "" && !info.Fallback
+	})
 	writer = c.Writer(name)
 	return writer, (writer + 1) % 3
 }
