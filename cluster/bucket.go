@@ -49,8 +49,9 @@ type bootObject struct {
 	Cluster  string  `json:"cluster"`
 	Identity string  `json:"identity"`
 	Boot     uint64  `json:"boot"`
-	Nonce    string  `json:"nonce"`
 	Process  process `json:"process,omitzero"`
+	// Nonce must come last: a create compares only the length and both ends of an existing object.
+	Nonce string `json:"nonce"`
 }
 
 // createJSON creates an object; see Objects.Create for its error.

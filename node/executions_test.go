@@ -469,6 +469,19 @@ func TestRestoredDataDirectory(t *testing.T) {
 			require.Equal(s, []string{"a"}, s.read())
 		})
 	})
+	// The two boot objects then differ in nothing but their nonces.
+	t.Run("another boot since, restored in place", func(t *testing.T) {
+		inScenes(t, func(s *scene) {
+			stop(s, s.p)
+			copied := copyDir(s, s.w.Dir)
+			s.open()
+			stop(s, s.p)
+			require.NoError(s, os.RemoveAll(s.w.Dir))
+			require.NoError(s, os.CopyFS(s.w.Dir, os.DirFS(copied)))
+			_, err := s.w.Start(s.Context())
+			requireAs[*cluster.CopiedError](s, err)
+		})
+	})
 	t.Run("the same boot, a new chain since", func(t *testing.T) {
 		inScenes(t, func(s *scene) {
 			copied := copyDir(s, s.w.Dir)
