@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // handJournal keeps every record, and commits when the test says so.
@@ -53,7 +54,7 @@ func (j *handJournal) tail(last uint64, intact bool) *Tail {
 }
 
 func TestJournalCommitComesBeforeAckAndUpload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, j, lease := newStore(), &handJournal{}, true
 		w := create(t, s, Options{Journal: j.start, Lease: func() bool { return lease }})
 		a := newAppender(t, w)
@@ -97,7 +98,7 @@ func TestJournalSealersRace(t *testing.T) {
 	seen := map[string]int{}
 	for range testlevel.Pick(300, 5000) {
 		seed := rnd.Uint64()
-		synctest.Test(t, func(t *testing.T) { raceSealers(t, rand.New(rand.NewPCG(seed, 2)), seen) })
+		bubble.Test(t, func(t *testing.T) { raceSealers(t, rand.New(rand.NewPCG(seed, 2)), seen) })
 	}
 	for _, what := range []string{"final", "complete", "writer's behind a recovered one", "gap"} {
 		require.Positive(t, seen[what], what)

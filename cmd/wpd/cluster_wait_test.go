@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 // TestAwaitTolerance: two voters are healthy, and the third node is as each case says.
@@ -24,7 +24,7 @@ func TestAwaitTolerance(t *testing.T) {
 			n.LeaseHeld, n.LeaseAgeMicros = waited < 3*time.Second, uint64(waited.Microseconds())+1
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 			defer cancel()
 			began := time.Now()
