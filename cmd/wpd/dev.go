@@ -86,7 +86,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	n := &d.Node
 	n.Bucket, n.DataDir = connect.FileURL(d.objects), filepath.Join(d.dir, "node")
 	n.AllowBench, n.Reflection, n.JournalCopies = true, true, 1
-	n.HTTPAPI.Enabled = n.HTTPAPI.Enabled && n.HTTPListen != ""
+	n.HTTPAPI.Enabled = n.HTTPAPI.Enabled && d.Config().HTTPListen != ""
 	d.Derive()
 	d.NoteFlags(cmd)
 	w := cmd.ErrOrStderr()

@@ -114,7 +114,9 @@ func (d *devServer) kill() {
 		return
 	}
 	_ = d.cmd.Process.Kill() // it may be gone
-	<-d.ended
+	if d.ended != nil { // nil: it never became ready
+		<-d.ended
+	}
 	_ = d.cmd.Wait() // killed
 	d.cmd = nil
 }
