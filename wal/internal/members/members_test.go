@@ -3,10 +3,11 @@ package members
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 func TestChoose(t *testing.T) {
@@ -36,7 +37,7 @@ func TestChoose(t *testing.T) {
 }
 
 func TestFailuresBackOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var f Failures
 		n := Node{Identity: "a", Boot: 1}
 		for _, pause := range []time.Duration{avoidMin, 2 * avoidMin, 4 * avoidMin} {
