@@ -114,7 +114,7 @@ func (d *devServer) kill() {
 		return
 	}
 	_ = d.cmd.Process.Kill() // it may be gone
-	if d.ended != nil { // nil: it never became ready
+	if d.ended != nil {      // nil: it never became ready
 		<-d.ended
 	}
 	_ = d.cmd.Wait() // killed

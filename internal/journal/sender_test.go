@@ -119,7 +119,7 @@ func TestCommitWaitsForMajority(t *testing.T) {
 			time.Sleep(want - 1)
 			synctest.Wait()
 			require.EqualValues(t, 1, c.committed.Load())
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			synctest.Wait()
 			require.EqualValues(t, 2, c.committed.Load())
 			require.Equal(t, want, c.nodes[0].store.Load().Stats().OldestAge)
