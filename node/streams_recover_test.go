@@ -1,0 +1,66 @@
+package node_test
+
+import (
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// TestStreamStateIsRecovered loses the data directory. A stream's producers, Stream-Seq and
+// closing come back from the bucket, also when compaction has replaced their fragments.
+func TestStreamStateIsRecovered(t *testing.T) {
+	for name, compacted := range map[string]bool{"from fragments": false, "after compaction": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				w := quietWorld(t, blobtest.NewMem())
+				p := start(t, w)
+				api := node.APIHandler(p.Node)
+				want := func(code int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
+					t.Helper()
+					got, r := httptest.NewRecorder(), httptest.NewRequest(method, "http://localhost/v1/stream/"+path, strings.NewReader(body))
+					r.Header.Set("Content-Type", "application/json")
+					for ; len(headers) > 0; headers = headers[2:] {
+						r.Header.Set(headers[0], headers[1])
+					}
+					api.ServeHTTP(got, r)
+					require.Equal(t, code, got.Code, "%s %s: %s", method, path, got.Body)
+					return got
+				}
+				want(201, "PUT", "open", "")
+				want(200, "POST", "open", "1", producerHeaders(2, 0, "Stream-Seq", "m")...)
+				want(201, "PUT", "closed", "[1,2]", "Stream-Closed", "true")
+				if compacted {
+					report, err := p.Client().RunGC(t.Context())
+					require.NoError(t, err)
+					require.NotZero(t, report.DeletedObjects)
+				}
+				p.Crash()
+
+				w.Dir = filepath.Join(t.TempDir(), "recovered")
+				recovered(t, w, nil)
+				p = start(t, w)
+				api = node.APIHandler(p.Node)
+				if !compacted { // no checkpoint tells the feature level
+					want(501, "HEAD", "open", "")
+					_, _, err := p.Node.UpgradeCluster(t.Context())
+					require.NoError(t, err)
+				}
+				want(204, "POST", "open", "1", producerHeaders(2, 0, "Stream-Seq", "m")...)
+				want(403, "POST", "open", "9", producerHeaders(1, 0)...)
+				want(409, "POST", "open", "9", "Stream-Seq", "m")
+				want(200, "POST", "open", "2", producerHeaders(2, 1)...)
+				want(409, "POST", "closed", "9")
+				require.Equal(t, "[1,2]", want(200, "GET", "open", "").Body.String())
+				require.Equal(t, "[1,2]", want(200, "GET", "closed", "").Body.String())
+				stop(t, p)
+			})
+		})
+	}
+}
