@@ -60,7 +60,12 @@ func (w *world) onSomeNode(ctx context.Context, rnd *rand.Rand, what string, f f
 // fragments than the last cuts of the open chains hold.
 func (w *world) collectAll(ctx context.Context) {
 	up := w.keepers[0].node.Node()
-	if err := errors.Join(resume(ctx, up), wholeCycle(ctx, up)); err != nil {
+	err := errors.Join(resume(ctx, up), wholeCycle(ctx, up))
+	// A node trusts its clock again only some seconds after a step has ended.
+	for err != nil && strings.Contains(err.Error(), "trims nothing by age") && retry.Sleep(ctx, time.Second) == nil {
+		err = wholeCycle(ctx, up)
+	}
+	if err != nil {
 		w.Errorf("a whole cycle after all faults have ended: %v", err)
 		return
 	}
