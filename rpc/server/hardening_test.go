@@ -243,8 +243,13 @@ func TestHalfMessages(t *testing.T) {
 	testlevel.FullOnly(t, "measures memory under a flood")
 	x := besiege(t, server.Limits{})
 	reports := make(chan attacks.Report, 1)
+	config := attacks.Config{Addr: x.addr, Attack: "half messages", Time: 5 * time.Second, Log: 1}
+	if p, ok := siegePKI(); ok {
+		config.TLS = clientTLS(t, p.files(""))()
+		config.TLS.ServerName, config.TLS.NextProtos = "node", []string{"h2"}
+	}
 	go func() {
-		r, err := attacks.Run(t.Context(), attacks.Config{Addr: x.addr, Attack: "half messages", Time: 5 * time.Second, Log: 1}, func() {})
+		r, err := attacks.Run(t.Context(), config, func() {})
 		assert.NoError(t, err)
 		reports <- r
 	}()

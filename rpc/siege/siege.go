@@ -2,6 +2,7 @@ package siege
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -43,6 +44,7 @@ type Config struct {
 	Attack string // name of one of Attacks
 	Time   time.Duration
 	Log    fragment.LogID // that entries are meant for
+	TLS    *tls.Config    // nil: the server takes plain connections
 }
 
 // Report says what was done.
@@ -58,6 +60,7 @@ type Report struct {
 type siege struct {
 	addr string
 	log  fragment.LogID
+	tls  *tls.Config
 	wg   sync.WaitGroup
 
 	connections, refused, streams, ended, bytes atomic.Int64
@@ -74,7 +77,7 @@ func Run(ctx context.Context, c Config, begun func()) (Report, error) {
 	}
 	for _, a := range Attacks() {
 		if a.Name == c.Attack {
-			s := &siege{addr: c.Addr, log: c.Log}
+			s := &siege{addr: c.Addr, log: c.Log, tls: c.TLS}
 			ctx, cancel := context.WithTimeout(ctx, c.Time)
 			defer cancel()
 			begun()
@@ -126,6 +129,9 @@ func (s *siege) dial(ctx context.Context) (net.Conn, error) {
 	}
 	s.connections.Add(1)
 	context.AfterFunc(ctx, func() { _ = c.Close() })
+	if s.tls != nil {
+		return tls.Client(c, s.tls), nil
+	}
 	return c, nil
 }
 
