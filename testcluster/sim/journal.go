@@ -38,8 +38,7 @@ func (w *world) uploadInterval() time.Duration {
 }
 
 // switchDurability changes the durability of random logs until ctx ends.
-func (w *world) switchDurability(ctx context.Context, rnd *rand.Rand) {
-	client := w.Dial("switcher")
+func (w *world) switchDurability(ctx context.Context, client *wpd.Client, rnd *rand.Rand) {
 	set := func(name string, to wpd.Durability) {
 		ctx, cancel := context.WithTimeout(ctx, callSpan)
 		defer cancel()

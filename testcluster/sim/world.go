@@ -294,7 +294,9 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 	calls := &caller{w: w, client: w.Dial("caller"), rnd: rand.New(rand.NewPCG(w.seed, 1<<63|1))}
 	all.Go(func() { calls.run(ctx) })
 	w.forks = &forks{w: w, client: w.Dial("forker")}
-	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, w.switchDurability, w.forks.run, w.consumer.run} {
+	switcher := w.Dial("switcher") // before the first fault, which may stop all nodes
+	switching := func(ctx context.Context, rnd *rand.Rand) { w.switchDurability(ctx, switcher, rnd) }
+	for i, f := range []func(context.Context, *rand.Rand){w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, switching, w.forks.run, w.consumer.run} {
 		all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|uint64(2+i)))) })
 	}
 	return calls
