@@ -143,7 +143,7 @@ func TestMetadata(t *testing.T) {
 			see(ctx)
 			return &logv1.GetTailResponse{}, nil
 		},
-		onRead: func(_ *logv1.ReadRequest, s readStream) error { see(s.Context()); return api.ErrInvalid },
+		onRead: func(_ *logv1.ReadRequest, s readStream) error { see(s.Context()); return rpc.Status(api.ErrInvalid) },
 		onAppend: func(s appendStream) error {
 			see(s.Context())
 			return receiveBatches(s, nil, func(b received) error { return send(s, acked(b, 1)) })
