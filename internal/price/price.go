@@ -26,7 +26,7 @@ type List struct {
 }
 
 // lists are the public prices of each provider's first region, by the scheme of a bucket's
-// URL. docs/operations.md has the same ones.
+// URL. docs/operations/cost.md has the same ones.
 var lists = map[string]List{
 	"s3":     {"Amazon S3 Standard, 2025", 0.005, 0.0004, 0.005, 0, 0.023},
 	"azblob": {"Azure Blob, Hot, LRS, 2025", 0.0055, 0.00044, 0.0055, 0, 0.018},

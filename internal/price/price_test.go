@@ -41,9 +41,9 @@ func TestPrices(t *testing.T) {
 	}
 }
 
-// The prices are those of docs/operations.md.
+// The prices are those of docs/operations/cost.md.
 func TestPricesDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/operations/cost.md")
 	require.NoError(t, err)
 	for scheme, row := range map[string]string{"s3": "S3 Standard", "azblob": "Azure Blob, Hot, LRS", "gs": "GCS Standard, one region"} {
 		p := lists[scheme]
