@@ -26,9 +26,10 @@ import (
 const loadEnv = "WPD_TEST_LOAD"
 
 type loadSpec struct {
-	Addrs string
-	Run   uint64
-	Load  testcluster.Load
+	Addrs  string
+	Run    uint64
+	Load   testcluster.Load
+	Secure credentials
 }
 
 func init() {
@@ -51,7 +52,7 @@ func runLoad(text string) error {
 	var client *wpd.Client
 	for client == nil {
 		var err error
-		if client, err = wpd.Dial(ctx, spec.Addrs); ctx.Err() != nil {
+		if client, err = wpd.Dial(ctx, spec.Addrs, spec.Secure.options()...); ctx.Err() != nil {
 			return err
 		}
 	}
@@ -90,7 +91,7 @@ func (x *chaosClient) start() {
 	x.w.lives++
 	load := x.load
 	load.Logs, load.Life, load.Seed, load.Pause = []string{x.log}, x.w.lives, *seedFlag, stormPause
-	spec, err := json.Marshal(loadSpec{strings.Join(x.w.addrs(x.w.all()...), ","), *seedFlag, load})
+	spec, err := json.Marshal(loadSpec{strings.Join(x.w.addrs(x.w.all()...), ","), *seedFlag, load, x.w.secure})
 	require.NoError(x.w, err)
 	file, err := os.OpenFile(filepath.Join(x.w.dir, "ledger-"+filepath.Base(x.log)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	require.NoError(x.w, err)

@@ -45,7 +45,15 @@ type chaos struct {
 // and holds what is left against all that was promised.
 func TestChaos(t *testing.T) {
 	testlevel.FullOnly(t, "faults on real processes, in real time")
-	t.Logf("seed %d", *seedFlag)
+	c := newChaos(t, nil)
+	c.run()
+	c.audit()
+	c.record()
+	figures.Record(t, figures.ChaosRecovered, c.store.recovered())
+}
+
+// run lets all faults happen, waits for the cluster to recover, and ends the clients.
+func (c *chaos) run() {
 	want := map[string]int{
 		"kill":                      figures.Scale(3, 20),
 		"pause beyond the lease":    figures.Scale(1, 5),
@@ -55,7 +63,6 @@ func TestChaos(t *testing.T) {
 		"late create behind a seal": figures.Scale(0, 1),
 		"kill of a client":          figures.Scale(1, 4),
 	}
-	c := newChaos(t, figures.Scale(2000, 50_000))
 	stop := c.switchDurability("c")
 	c.happen(want)
 	c.recover()
@@ -66,31 +73,36 @@ func TestChaos(t *testing.T) {
 		x.end()
 	}
 	c.areWell()
-	c.audit()
 	for name, n := range want {
-		require.GreaterOrEqual(t, c.faults[name], n, name)
+		require.GreaterOrEqual(c, c.faults[name], n, name)
 	}
-	figures.Record(t, figures.Kills, c.faults["kill"])
-	figures.Record(t, figures.Pauses, c.faults["pause beyond the lease"])
-	figures.Record(t, figures.Outages, c.faults["outage"])
-	figures.Record(t, figures.Deaths, c.faults["death of all"])
-	figures.Record(t, figures.Acked, c.count())
-	require.Positive(t, c.journaled(), "entries that were acknowledged from journals")
-	figures.Record(t, figures.ChaosJournaled, c.journaled())
-	figures.Record(t, figures.ChaosRecovered, c.store.recovered())
+	require.Positive(c, c.journaled(), "entries that were acknowledged from journals")
+}
+
+func (c *chaos) record() {
+	figures.Record(c.T, figures.Kills, c.faults["kill"])
+	figures.Record(c.T, figures.Pauses, c.faults["pause beyond the lease"])
+	figures.Record(c.T, figures.Outages, c.faults["outage"])
+	figures.Record(c.T, figures.Deaths, c.faults["death of all"])
+	figures.Record(c.T, figures.Acked, c.count())
+	figures.Record(c.T, figures.ChaosJournaled, c.journaled())
 }
 
 // newChaos starts the store, the nodes and the clients. All that they leave is
-// in the test's directory of artifacts.
-func newChaos(t *testing.T, enough int) *chaos {
+// in the test's directory of artifacts. change may be nil.
+func newChaos(t *testing.T, change func(s *sky)) *chaos {
+	t.Logf("seed %d", *seedFlag)
 	dir := t.ArtifactDir()
 	c := &chaos{rnd: rand.New(rand.NewPCG(*seedFlag, 0)), store: newChaosStore(t)}
 	s := newSky(t, 3, func(s *sky) {
-		s.dir, s.binary, s.enough = dir, wpdBinary(t), enough
+		s.dir, s.binary, s.enough = dir, wpdBinary(t), figures.Scale(2000, 50_000)
 		if figures.ForTheRecord() {
 			s.binary = builtBinary(t)
 		}
 		s.bucket, s.seen = c.store.url, c.store.way
+		if change != nil {
+			change(s)
+		}
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)

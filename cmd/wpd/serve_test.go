@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -43,6 +42,7 @@ type served struct {
 	t          *testing.T
 	cmd        *exec.Cmd
 	grpc, http string // addresses, once it is ready
+	secure     credentials
 
 	mu     sync.Mutex
 	stderr strings.Builder
@@ -179,7 +179,7 @@ func (s *served) get(path string) string {
 
 // tryGet is get of a node that may be about to end.
 func (s *served) tryGet(path string) (code int, text string, err error) {
-	resp, err := http.Get("http://" + s.http + path)
+	resp, err := s.secure.get(s.http + path)
 	if err != nil {
 		return 0, "", err
 	}

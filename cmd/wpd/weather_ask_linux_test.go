@@ -19,7 +19,7 @@ import (
 func (s *sky) ask(f func(ctx context.Context, a *client.Admin) error) error {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Second)
 	defer cancel()
-	a, err := client.DialAdmin(ctx, client.Config{Addrs: s.addrs(s.up()...)})
+	a, err := client.DialAdmin(ctx, s.secure.config(s.addrs(s.up()...)))
 	if err != nil {
 		return err
 	}

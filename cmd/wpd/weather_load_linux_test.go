@@ -96,7 +96,7 @@ func (s *sky) weather(t *testing.T, name string, faults map[string]int, script f
 // dial makes a client of some nodes, which lasts as long as the scenario.
 func (w *storm) dial(which ...int) *wpd.Client {
 	w.Helper()
-	c, err := wpd.Dial(w.ctx, strings.Join(w.addrs(which...), ","))
+	c, err := wpd.Dial(w.ctx, strings.Join(w.addrs(which...), ","), w.secure.options()...)
 	require.NoError(w, err)
 	w.clients = append(w.clients, c)
 	return c
@@ -272,7 +272,7 @@ func (w *storm) through(i int) {
 	w.Helper()
 	x := w.nodes[i]
 	before := w.metric(i, "wpd_rpc_sent_bytes_total")
-	client, err := wpd.Dial(w.Context(), x.grpc) // which keeps to it as long as it answers
+	client, err := wpd.Dial(w.Context(), x.grpc, w.secure.options()...) // which keeps to it as long as it answers
 	require.NoError(w, err)
 	defer client.Close() //nolint:errcheck // it was only read
 	entries := 0

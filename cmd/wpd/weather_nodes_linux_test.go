@@ -45,6 +45,7 @@ type sky struct {
 	disk   string                           // directory of the data directories; empty: dir
 	binary string                           // of the nodes that are started from now on
 	more   []string                         // flags of every node
+	secure credentials                      // empty: no TLS and no tokens
 	enough int                              // entries that a scenario has to see acknowledged
 	nodes  []*skyNode
 	made   int // nodes, those that are gone included: names are not used twice
@@ -115,7 +116,7 @@ func (s *sky) addAt(port int) (i int) {
 		"serve", "--node-id", x.name, "--data-dir", x.dir, "--bucket", bucket, "--log-level", "warn",
 		"--listen", x.grpc, "--raft-listen", at(1), "--gossip-listen", x.gossip, "--http-listen", x.http,
 		"--lease-ttl", skyTTL.String(),
-	}, s.more...)
+	}, slices.Concat(s.more, s.secure.issue(s.t, x.name, host))...)
 	return i
 }
 
@@ -150,7 +151,7 @@ func (s *sky) launch(which ...int) {
 	for _, i := range which {
 		x := s.nodes[i]
 		require.Nil(s.t, x.life, "%s runs", x.name)
-		x.life = &served{t: s.t, ready: make(chan struct{}), ended: make(chan struct{})}
+		x.life = &served{t: s.t, ready: make(chan struct{}), ended: make(chan struct{}), secure: s.secure}
 		cmd := exec.Command(s.binary, append(slices.Clone(x.args), "--join", strings.Join(join, ","))...)
 		cmd.Env = slices.DeleteFunc(os.Environ(), func(kv string) bool {
 			return strings.HasPrefix(kv, figures.Env+"=") // which wpd would take for a setting

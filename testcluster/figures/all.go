@@ -49,6 +49,9 @@ var (
 
 	ChaosJournaled = Figure{Name: "real processes: entries acknowledged from journals", Min: 5000, Test: chaos}
 	ChaosRecovered = Figure{Name: "real processes: chains sealed from journals, with entries not uploaded", Min: 2, Test: chaos}
+
+	// ChaosDeletions is counted by the soak test only, so All leaves it out.
+	ChaosDeletions = Figure{Name: "real processes: objects deleted during faults, with TLS and tokens", Test: chaos + "Secured"}
 )
 
 // The tests behind them.

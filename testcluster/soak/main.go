@@ -32,7 +32,12 @@ type job struct {
 }
 
 // jobs are done in turn.
-var jobs = []job{{test: figures.Kills.Test}, {figures.Seeds.Test, []string{"-seeds=60"}}}
+var jobs = []job{
+	{test: figures.ChaosDeletions.Test},
+	{figures.Seeds.Test, []string{"-seeds=30"}},
+	{test: figures.ChaosDeletions.Test},
+	{test: figures.Kills.Test},
+}
 
 // seedsPerRound is how far the seeds of two rounds are apart: some jobs use several.
 const seedsPerRound = 1001
