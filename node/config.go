@@ -139,6 +139,9 @@ type Config struct {
 	// any other exports none. With HTTPListen it must be a
 	// prometheus.Gatherer too.
 	Registerer prometheus.Registerer
+	// LogMetrics is how many of the logs that this node writes get metrics of
+	// their own, the busiest first; at most 10,000. Default 0: none.
+	LogMetrics int
 }
 
 // Setting is an effective setting, and where it came from: default, file,
@@ -181,6 +184,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.validateHTTPAPI(); err != nil {
+		return err
+	}
+	if err := c.validateLogMetrics(); err != nil {
 		return err
 	}
 	if err := c.validateDiskCache(); err != nil {

@@ -13,7 +13,7 @@ import (
 
 // openCursors makes the cursor service. Its rounds end as soon as the node begins to close.
 func (n *Node) openCursors(logs cursors.Logs) {
-	c := cursors.Config{Meta: n.member, Logs: logs, HideNames: n.cfg.TLS.on() || n.cfg.Auth.RootTokenFile != "", Logger: n.cfg.Logger}
+	c := cursors.Config{Meta: n.member, Logs: logs, HideNames: n.cfg.hidesLogNames(), Logger: n.cfg.Logger}
 	if n.service != nil {
 		c.AtWriter = n.service.cursorsAtWriter
 	}

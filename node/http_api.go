@@ -71,6 +71,8 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 		return nil
 	})
 	s.Handler, s.ConnState = front, httpapi.EvictIdle(config.Requests+httpSpareConnections)
+	metrics := httpapi.NewMetrics()
+	s.Handler, n.httpMetrics = metrics.Wrap(s.Handler), metrics.Collectors()
 	return config.Requests + 2*httpSpareConnections
 }
 

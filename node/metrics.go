@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/wpd-io/wpd/fsm"
 )
 
 // registerMetrics exports who the node is, and how.
@@ -23,8 +25,14 @@ func (n *Node) registerMetrics() error {
 			return err
 		}
 	}
+	if err := errors.Join(n.register(n.httpMetrics...), n.registerLogMetrics()); err != nil {
+		return err
+	}
 	return n.register(
 		n.cursors,
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "wpd_cluster_sealing_chains", Help: "Chains of the whole cluster that wait for their seal. Their logs take no appends meanwhile; it normally takes seconds.",
+		}, n.sealingChains),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "wpd_node_info", Help: "Always 1; the labels say who answers.",
 			ConstLabels: prometheus.Labels{
@@ -39,6 +47,17 @@ func (n *Node) registerMetrics() error {
 			func() bool { return n.logs.Ready() == nil && !n.isDraining() }),
 		flag("draining", "1 once the node is about to stop.", n.isDraining),
 	)
+}
+
+func (n *Node) sealingChains() (count float64) {
+	n.member.View(func(s *fsm.State) {
+		for c := range s.Unsealed() {
+			if c.State == fsm.ChainSealing {
+				count++
+			}
+		}
+	})
+	return count
 }
 
 // register exports metrics until the node is closed.

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
@@ -35,6 +37,8 @@ type Node struct {
 	certs      *certs.Source    // nil: no TLS
 	gossipKeys func() [][]byte  // nil: gossip is plain
 	auth       *auth.Authorizer // nil: calls are neither checked nor audited
+
+	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
 	store     *blobstore.Bucket
 	member    *cluster.Member

@@ -277,7 +277,7 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 	}
 	l.assigned, l.time, l.last = b.To(), now, n
 	l.producers.Remember(b)
-	l.load.add(clock, b.Len())
+	l.countLocked(clock, uint64(b.Count()), b.Len())
 	c.taken.Add(uint64(b.Len()))
 	return decidedTaken, nil
 }

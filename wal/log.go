@@ -51,6 +51,7 @@ type log struct {
 	turn      uint64        // counts how often the log was handed over to another node
 	tended    time.Time     // when upkeep last did something about it
 	load      meter
+	accepted  struct{ entries, bytes uint64 }
 	moved     chan struct{} // closed and replaced whenever a follower may go on
 	heard     heard         // where durable comes from while chain is nil
 	current   time.Time     // when durable was all there was, at the latest that is sure

@@ -38,6 +38,13 @@ func (m *meter) left(now time.Time) float64 {
 // perSec is the rate, in bytes per second.
 func (m *meter) perSec(now time.Time) uint64 { return uint64(m.left(now) / loadSpan.Seconds()) }
 
+// countLocked counts an append that the log has accepted.
+func (l *log) countLocked(now time.Time, entries uint64, bytes int) {
+	l.load.add(now, bytes)
+	l.accepted.entries += entries
+	l.accepted.bytes += uint64(bytes)
+}
+
 // Report is what a node tells with each renewal of its lease.
 type Report struct {
 	Chains      []ChainReport // that it writes, by epoch
@@ -100,6 +107,9 @@ type Owned struct {
 	Epoch       fragment.Epoch // of its chain
 	Dedicated   bool           // nothing else is on that
 	BytesPerSec uint64         // appended within the last seconds
+
+	Tail           fragment.LSN // follows the last acknowledged entry
+	Entries, Bytes uint64       // accepted by this node since it was opened
 }
 
 // Owned yields the logs that this node writes, in no order.
@@ -109,7 +119,7 @@ func (s *Service) Owned() iter.Seq[Owned] {
 		for _, l := range s.attachedLogs() {
 			l.mu.Lock()
 			c := l.chain
-			o := Owned{Log: l.id, Name: l.name, BytesPerSec: l.load.perSec(now)}
+			o := Owned{Log: l.id, Name: l.name, BytesPerSec: l.load.perSec(now), Tail: l.durable, Entries: l.accepted.entries, Bytes: l.accepted.bytes}
 			l.mu.Unlock()
 			if c == nil {
 				continue // meanwhile

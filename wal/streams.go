@@ -238,7 +238,7 @@ func (p *posting) decide(c *chain, sure bool) (d decided, err error) {
 	}
 	l.assigned, l.time, l.last = state.End, state.Time, n
 	l.stream.state = l.stream.state.Merge(change)
-	l.load.add(clock, size)
+	l.countLocked(clock, uint64(p.ack.To-p.ack.From), size)
 	c.taken.Add(uint64(size))
 	if p.Close {
 		l.wakeLocked() // the tail may never move again
