@@ -29,6 +29,9 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if err != nil {
 		return nil, err
 	}
+	if err := l.checkFilter(ctx, makeOptions(opts)); err != nil {
+		return nil, err
+	}
 	c, err := cursors.OpenCursor(ctx, l.id, name, at)
 	if err != nil {
 		return nil, err
@@ -40,8 +43,8 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch}, nil
 }
 
-// Commit moves the cursor behind all entries that the reader has returned, and behind losses
-// that it has reported. Errors: those of CommitTo.
+// Commit moves the cursor behind all entries that the reader has returned or filtered out, and
+// behind losses that it has reported. Errors: those of CommitTo.
 func (r *CursorReader) Commit(ctx context.Context) error { return r.CommitTo(ctx, r.Position()) }
 
 // CommitTo moves the cursor forward to next, the LSN of the first entry that is not consumed.

@@ -96,6 +96,7 @@ var bans = map[string]map[string]string{
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 		"github.com/prometheus/":    "a program that only dials links no metrics",
+		"cel.dev/":                  "a program that only dials leaves filters to the node",
 	},
 	"rpc/server": {
 		module:                      "the server is below who puts a node together",
@@ -121,6 +122,7 @@ var bans = map[string]map[string]string{
 		"github.com/hashicorp/raft": "a program that only dials links no raft",
 		"gocloud.dev/":              "a program that only dials links no object store",
 		"github.com/prometheus/":    "a program that only dials links no metrics",
+		"cel.dev/":                  "a program that only dials leaves filters to the node",
 	},
 	"rpc/peer": {
 		module:                      "what nodes ask each other is below who puts a node together",
@@ -149,6 +151,7 @@ var bans = map[string]map[string]string{
 		"github.com/hashicorp/raft": "a program that only dials links no raft",
 		"gocloud.dev/":              "a program that only dials links no object store",
 		"github.com/prometheus/":    "a program that only dials links no metrics",
+		"cel.dev/":                  "a program that only dials leaves filters to the node",
 	},
 }
 
@@ -180,6 +183,7 @@ var known = map[string]struct{ room, except string }{
 	"google.golang.org/grpc":    {"rpc", "testcluster"}, // its network is gRPC's own, in memory
 	"github.com/hashicorp/raft": {"cluster", ""},
 	"gocloud.dev":               {"blobstore", ""},
+	"cel.dev/cel-go":            {"internal/filter", ""},
 }
 
 // TestKnownInOneRoom: whoever else needs one of these libraries, asks the room

@@ -62,7 +62,7 @@ func (l *Log) Tail(ctx context.Context, opts ...ReadOption) (LSN, error) {
 	}
 	o := makeOptions(opts)
 	level := o.request.Level
-	if o.request != (api.ReadRequest{Level: level}) {
+	if o != (readOptions{request: api.ReadRequest{Level: level}}) {
 		return 0, fmt.Errorf("%w: Tail takes only AtLeast, Linearizable and MaxLag", ErrInvalid)
 	}
 	return l.client.service.Tail(ctx, l.id, level)

@@ -90,7 +90,9 @@ func IfTail(lsn LSN) AppendOption {
 type ReadOption func(*readOptions)
 
 type readOptions struct {
-	request api.ReadRequest
+	request   api.ReadRequest
+	where     string
+	countOnly bool
 }
 
 // To ends the read before this LSN. 0 means no end. Any read ends at the

@@ -11,8 +11,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Reader reads the entries of a log in order, without a gap. Not safe for
-// concurrent use.
+// Reader reads the entries of a log in order, without a gap unless it has a filter
+// (see Where). Not safe for concurrent use.
 //
 // Batches are checked against their checksums once more when they are opened,
 // so that bytes that were damaged on the way, or in memory, are not given out
@@ -20,6 +20,7 @@ import (
 type Reader struct {
 	log    LogID
 	stream api.Stream
+	filter *filtering // in the place of stream, with Where or CountOnly
 
 	// A stream from a time beyond the log's last entry starts at the tail, and may
 	// bring entries from before that time. The reader skips them.
@@ -56,6 +57,9 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 	case api.FromTime:
 		r.Time = microsOf(p.time)
 	}
+	if o.filters() {
+		return openFiltered(ctx, l, api.FilterRequest{ReadRequest: r, Where: o.where, CountOnly: o.countOnly})
+	}
 	stream, err := l.client.service.Read(ctx, r)
 	if err != nil {
 		return nil, err
@@ -77,6 +81,9 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 // trimmed past the reader); ErrDeleted; ErrClosed; ErrUnavailable and
 // ctx.Err(), after which the call may be repeated.
 func (r *Reader) Next(ctx context.Context) (Entry, error) {
+	if r.filter != nil {
+		return r.nextMatch(ctx)
+	}
 	for r.pos >= r.end {
 		if err := r.advance(ctx); err != nil {
 			return Entry{}, err
@@ -87,8 +94,12 @@ func (r *Reader) Next(ctx context.Context) (Entry, error) {
 
 // NextBatch returns the entries that come next, at least one and at most
 // 1,000. The slice is used again by the next call; the entries in it may be
-// kept. Errors: those of Next.
+// kept. With Where or CountOnly it may return none, so that the caller sees
+// Position advance while nothing matches. Errors: those of Next.
 func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
+	if r.filter != nil {
+		return r.nextMatches(ctx)
+	}
 	for r.pos >= r.end {
 		if err := r.advance(ctx); err != nil {
 			return nil, err
@@ -122,6 +133,10 @@ func (r *Reader) Close() error {
 		return nil
 	}
 	r.done, r.end, r.chunk = ErrClosed, 0, api.Chunk{}
+	if r.filter != nil {
+		r.filter.page.Matches = nil
+		return r.filter.stream.Close()
+	}
 	return r.stream.Close()
 }
 

@@ -96,7 +96,7 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 			if until.IsZero() {
 				until = time.Now().Add(resumeWait)
 			}
-			if err := st.resume(ctx, until); err != nil {
+			if err := st.pool.resume(ctx, &st.pause, until, st.open); err != nil {
 				return api.Chunk{}, err
 			}
 		}
@@ -137,9 +137,14 @@ func (st *stream) take(x item) (again bool, err error) {
 		st.ended = true
 		return false, io.EOF
 	}
-	reason := reasonOf(x.err)
-	n.judge(context.Background(), true, x.err)
-	switch err := st.pool.foreign(n, st.pool.meaning(context.Background(), x.err, false)); {
+	return st.pool.streamEnded(n, x.err)
+}
+
+// streamEnded says whether a stream that failed at a node may be resumed, or else what the error means.
+func (p *pool) streamEnded(n *node, failure error) (again bool, err error) {
+	reason := reasonOf(failure)
+	n.judge(context.Background(), true, failure)
+	switch err := p.foreign(n, p.meaning(context.Background(), failure, false)); {
 	case !errors.Is(err, api.ErrUnavailable):
 		return false, err
 	case reason == logv1.ErrorReason_ERROR_REASON_UNSPECIFIED, reason == logv1.ErrorReason_ERROR_REASON_CLOSING:
@@ -153,21 +158,21 @@ func (st *stream) take(x item) (again bool, err error) {
 // comes and goes must not be missed again and again.
 const unreachedPauseMax = 100 * time.Millisecond
 
-// resume opens a feed in the place of one that broke.
-func (st *stream) resume(ctx context.Context, until time.Time) error {
+// resume opens a stream in the place of one that broke.
+func (p *pool) resume(ctx context.Context, pause *pauses, until time.Time, open func(context.Context, *node) error) error {
 	limited, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
 	var why error
 	for {
 		// The first time at once; a feed that breaks before it gave anything, as
 		// often as one that can't be opened, makes the pause longer.
-		if st.pause.last == 0 || st.pause.wait(limited, why) {
-			st.pause.last = max(st.pause.last, 1)
-			n, _, err := st.pool.reach(limited)
+		if pause.last == 0 || pause.wait(limited, why) {
+			pause.last = max(pause.last, 1)
+			n, _, err := p.reach(limited)
 			if err == nil {
-				err = st.open(limited, n)
+				err = open(limited, n)
 			} else {
-				st.pause.last = min(st.pause.last, unreachedPauseMax)
+				pause.last = min(pause.last, unreachedPauseMax)
 			}
 			if !errors.Is(err, api.ErrUnavailable) {
 				return err
@@ -182,7 +187,7 @@ func (st *stream) resume(ctx context.Context, until time.Time) error {
 		case limited.Err() == nil:
 			continue
 		case why == nil: // there was no connection all the while
-			why = st.pool.unreachable(ctx, errors.New("no answer"))
+			why = p.unreachable(ctx, errors.New("no answer"))
 		}
 		return fmt.Errorf("the stream broke, and could not go on for %v: %w", resumeWait, why)
 	}

@@ -6,65 +6,107 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"time"
 	"unicode/utf8"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// entryReading is one ReadEntries stream. Like a Read stream, it sends copies, and gives up
-// what it has fetched while the client does not read.
-type entryReading struct {
-	s      *Server
-	r      api.ReadRequest // as the source is opened
-	stream logv1.EntryService_ReadEntriesServer
-	since  fragment.Micros // a read from a future time starts at the tail, and skips what is earlier
-	at     fragment.LSN    // of the next entry
-	left   uint64          // entries until the limit
-
-	src     api.Stream       // nil: to be opened again
-	chunk   api.Chunk        // with the batches that are not opened yet
-	entries fragment.Entries // of the open batch; it stands at "at"
-	end     fragment.LSN     // of the open batch; none is open if at >= end
-	time    fragment.Micros  // of the open batch
-}
-
 func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.EntryService_ReadEntriesServer) error {
-	s := x.s
-	ctx, cancel := context.WithCancelCause(stream.Context())
-	defer cancel(nil)
-	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
-	r, err := rpc.ReadFrom(&logv1.ReadRequest{
-		From: m.GetFrom(), Value: m.GetValue(), TimeMicros: m.GetTimeMicros(), ToLsn: m.GetToLsn(), UntilMicros: m.GetUntilMicros(),
-		Follow: m.GetFollow(), Level: m.GetLevel(),
-	})
+	r, err := x.s.readOf(stream.Context(), m, false)
 	if err != nil {
 		return err
 	}
-	if r.From != api.FromLSN && r.From != api.FromLast && r.Value != 0 || r.From != api.FromTime && r.Time != 0 {
-		return fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
-	}
-	if r.Log, err = s.logOf(ctx, m); err != nil {
+	return x.s.scan(stream, api.FilterRequest{ReadRequest: r}, func(p api.FilterPage) proto.Message {
+		if first := p.Tail == 0; !first && len(p.Matches) == 0 {
+			return nil
+		}
+		return &logv1.ReadEntriesResponse{Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail)}
+	})
+}
+
+// filterService is wpd.log.v1.FilterService.
+type filterService struct {
+	logv1.UnimplementedFilterServiceServer
+	s *Server
+}
+
+func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv1.FilterService_FilterEntriesServer) error {
+	r, err := x.s.readOf(stream.Context(), m, m.GetFrom() == logv1.ReadFrom_READ_FROM_LSN)
+	if err != nil {
 		return err
 	}
-	reading := &entryReading{s: s, r: r, stream: stream, since: r.Time, left: m.GetLimit()}
-	if reading.left == 0 {
-		reading.left = math.MaxUint64
-	} else if r.From != api.FromTime { // the source would count skipped entries
-		reading.r.Limit = reading.left
+	request := api.FilterRequest{ReadRequest: r, Where: m.GetWhere(), CountOnly: m.GetCountOnly()}
+	return x.s.scan(stream, request, func(p api.FilterPage) proto.Message {
+		return &logv1.FilterEntriesResponse{
+			Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), AgeMicros: uint64(max(p.Age, 0).Microseconds()),
+			Counts: &logv1.FilterCounts{
+				Scanned: p.Counts.Scanned, ScannedBytes: p.Counts.ScannedBytes, Matched: p.Counts.Matched,
+				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
+			},
+		}
+	})
+}
+
+// entriesRequest is what the requests of ReadEntries and FilterEntries have in common.
+type entriesRequest interface {
+	logRequest
+	GetFrom() logv1.ReadFrom
+	GetValue() uint64
+	GetTimeMicros() int64
+	GetToLsn() uint64
+	GetUntilMicros() int64
+	GetLimit() uint64
+	GetFollow() bool
+	GetLevel() *logv1.Level
+}
+
+// readOf checks a request, and finds its log. timeAllowed admits a time with another position.
+func (s *Server) readOf(ctx context.Context, m entriesRequest, timeAllowed bool) (api.ReadRequest, error) {
+	r, err := rpc.ReadFrom(&logv1.ReadRequest{
+		From: m.GetFrom(), Value: m.GetValue(), TimeMicros: m.GetTimeMicros(), ToLsn: m.GetToLsn(), UntilMicros: m.GetUntilMicros(),
+		Limit: m.GetLimit(), Follow: m.GetFollow(), Level: m.GetLevel(),
+	})
+	if err != nil {
+		return r, err
 	}
+	if r.From != api.FromLSN && r.From != api.FromLast && r.Value != 0 || r.From != api.FromTime && r.Time != 0 && !timeAllowed {
+		return r, fmt.Errorf("%w: value needs from READ_FROM_LSN or READ_FROM_LAST, and time_micros needs READ_FROM_TIME", api.ErrInvalid)
+	}
+	r.Log, err = s.logOf(ctx, m)
+	return r, err
+}
+
+// scan sends the response to each page of a scan, unless that is nil. The first page has only
+// the position. Like a Read stream, it sends copies, and gives up what it has fetched while the
+// client does not read.
+func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response func(api.FilterPage) proto.Message) (err error) {
+	ctx, cancel := context.WithCancelCause(stream.Context())
+	defer cancel(nil)
+	defer context.AfterFunc(s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })()
 	s.reads.Add(1)
 	s.metrics.reads.Inc()
 	defer s.reads.Add(-1)
 	defer s.metrics.reads.Dec()
-	defer reading.letGo()
-	if err = reading.run(ctx); err == io.EOF {
+	scan, err := filter.Open(ctx, s.cfg.Logs, r)
+	if err == nil {
+		defer scan.Release()
+		for page := (api.FilterPage{Next: scan.Position()}); err == nil; {
+			if m := response(page); m != nil {
+				err = s.sendPage(stream, m, scan)
+			}
+			if err == nil {
+				page, err = scan.Next(ctx)
+			}
+		}
+	}
+	if err == io.EOF {
 		return nil
 	}
 	if cause := context.Cause(ctx); errors.Is(cause, api.ErrClosed) {
@@ -73,160 +115,46 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 	return err
 }
 
-// run sends until the end, which is io.EOF, or an error.
-func (x *entryReading) run(ctx context.Context) error {
-	src, err := x.s.cfg.Logs.Read(ctx, x.r)
-	if err != nil {
-		return err
-	}
-	x.src, x.at = src, src.Position()
-	err = x.send(&logv1.ReadEntriesResponse{NextLsn: uint64(x.at)}, 0)
-	for err == nil {
-		if err = x.fetch(ctx); err != nil {
-			break
-		}
-		m := &logv1.ReadEntriesResponse{TailLsn: uint64(x.chunk.Tail)}
-		size, lost := x.fill(m)
-		if m.NextLsn = uint64(x.at); len(m.Entries) > 0 {
-			err = x.send(m, size)
-		}
-		if err == nil {
-			err = lost
-		}
-	}
-	return err
-}
-
-// fetch makes sure that the chunk has the next entry.
-func (x *entryReading) fetch(ctx context.Context) (err error) {
-	switch {
-	case x.left == 0:
-		return io.EOF
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case x.at < x.chunk.To:
-		return nil
-	case x.src == nil:
-		r := x.r
-		r.From, r.Value, r.Time, r.Level, r.Limit = api.FromLSN, uint64(x.at), 0, api.Level{}, min(r.Limit, x.left)
-		src, err := x.s.cfg.Logs.Read(ctx, r)
-		if err != nil {
-			return err
-		}
-		x.src = src
-	}
-	x.chunk = api.Chunk{} // do not keep it while waiting
-	x.chunk, err = x.src.Next(ctx)
-	return err
-}
-
-// fill adds entries of the chunk to m, and returns their size. The error is about what
-// comes after them.
-func (x *entryReading) fill(m *logv1.ReadEntriesResponse) (size int, err error) {
-	for x.at < x.chunk.To && x.left > 0 {
-		if x.at >= x.end {
-			if err := x.openBatch(); err != nil {
-				return size, err
+func entriesTo(matches []api.Match) []*logv1.Entry {
+	entries := make([]*logv1.Entry, len(matches))
+	for i, e := range matches {
+		m := &logv1.Entry{Data: bytes.Clone(e.Data), Lsn: uint64(e.LSN), TimeMicros: int64(e.Time)}
+		for _, h := range e.Headers {
+			header := &logv1.Header{Key: h.Key, Value: bytes.Clone(h.Value)}
+			if !utf8.ValidString(h.Key) {
+				header.Key, header.BinaryKey = "", []byte(h.Key)
 			}
-			continue
+			m.Headers = append(m.Headers, header)
 		}
-		rest := x.entries
-		e, ok := rest.Next()
-		if !ok {
-			return size, x.lost(x.end, rest.Err())
-		}
-		if size > 0 && size+len(e.Data) > rpc.ReadFrameBytes {
-			break
-		}
-		entry := entryTo(e, x.at, x.time)
-		m.Entries, size = append(m.Entries, entry), size+proto.Size(entry)
-		x.entries, x.at, x.left = rest, x.at+1, x.left-1
+		entries[i] = m
 	}
-	if x.at >= x.end {
-		x.entries = fragment.Entries{}
-	}
-	return size, nil
-}
-
-var errLeftOut = errors.New("the answer left it out")
-
-// openBatch opens the chunk's next batch at the next entry, or skips it.
-func (x *entryReading) openBatch() error {
-	if len(x.chunk.Batches) == 0 {
-		return x.lost(x.chunk.To, errLeftOut)
-	}
-	b := x.chunk.Batches[0]
-	if b.From() > x.at {
-		return x.lost(min(b.From(), x.chunk.To), errLeftOut)
-	}
-	x.chunk.Batches = x.chunk.Batches[1:]
-	end := min(b.To(), x.chunk.To)
-	err := b.Verify(x.r.Log)
-	if end <= x.at || err == nil && b.Time() < x.since {
-		x.at = max(x.at, end)
-		return nil
-	}
-	if err == nil {
-		x.entries, err = b.Entries()
-	}
-	for skip := b.From(); err == nil && skip < x.at; skip++ {
-		if _, ok := x.entries.Next(); !ok {
-			err = x.entries.Err()
-		}
-	}
-	if err != nil {
-		return x.lost(end, err)
-	}
-	x.end, x.time = end, b.Time()
-	return nil
-}
-
-func (x *entryReading) lost(to fragment.LSN, err error) error {
-	return &api.DataLossError{Log: x.r.Log, From: x.at, To: to, Err: err}
-}
-
-func entryTo(e fragment.Entry, lsn fragment.LSN, t fragment.Micros) *logv1.Entry {
-	m := &logv1.Entry{Data: bytes.Clone(e.Data), Lsn: uint64(lsn), TimeMicros: int64(t)}
-	for _, h := range e.Headers {
-		header := &logv1.Header{Key: h.Key, Value: bytes.Clone(h.Value)}
-		if !utf8.ValidString(h.Key) {
-			header.Key, header.BinaryKey = "", []byte(h.Key)
-		}
-		m.Headers = append(m.Headers, header)
-	}
-	return m
+	return entries
 }
 
 var errSlowReader = &api.BusyError{What: "too many large entries wait for readers that do not read", RetryAfter: time.Second}
 
-// send sends one message of about size bytes. If that stalls, the source is given up. A large
+// sendPage sends one message. If that stalls, the scan gives up what it has fetched. A large
 // message then counts against Limits.SlowBytes, and the call ends if that is used up.
-func (x *entryReading) send(m *logv1.ReadEntriesResponse, size int) error {
+func (s *Server) sendPage(stream grpc.ServerStream, m proto.Message, scan *filter.Scan) error {
 	var held int64
+	size := proto.Size(m)
 	stalled := make(chan struct{})
 	timer := time.AfterFunc(readStall, func() {
 		defer close(stalled)
-		x.s.metrics.stalledReads.Inc()
-		x.letGo()
+		s.metrics.stalledReads.Inc()
+		scan.Release()
 		switch cost := 2 * int64(size); { // the message and its encoding
 		case size <= 2*rpc.ReadFrameBytes:
-		case x.s.slow.TryAcquire(cost):
+		case s.slow.TryAcquire(cost):
 			held = cost
 		default:
-			callOf(x.stream.Context()).cancel(errSlowReader)
+			callOf(stream.Context()).cancel(errSlowReader)
 		}
 	})
-	err := x.stream.Send(m)
+	err := stream.SendMsg(m)
 	if !timer.Stop() {
 		<-stalled
-		x.s.slow.Release(held)
+		s.slow.Release(held)
 	}
 	return err
-}
-
-func (x *entryReading) letGo() {
-	if x.src != nil {
-		_ = x.src.Close() // it only frees
-	}
-	x.src, x.chunk, x.entries, x.end = nil, api.Chunk{}, fragment.Entries{}, 0
 }

@@ -118,6 +118,7 @@ func New(c Config) (*Server, error) {
 		logv1.RegisterForkServiceServer(r, &forkService{logs: logs})
 	}
 	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: semaphore.NewWeighted(l.ReceiveBytes)})
+	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
 	if c.Cursors != nil {
 		logv1.RegisterCursorServiceServer(r, &cursorService{s: s, cursors: c.Cursors})
 	}

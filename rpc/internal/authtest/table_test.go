@@ -203,11 +203,12 @@ func TestOpenCallsEnd(t *testing.T) {
 		w := newWorld(t, 3)
 		log := w.log("orders/a")
 		open := map[protoreflect.Name]proto.Message{
-			"Read":        &logv1.ReadRequest{LogId: uint64(log.ID()), Follow: true},
-			"GetTail":     &logv1.GetTailRequest{LogId: uint64(log.ID()), Level: &logv1.Level{AtLeastLsn: 99}},
-			"ReadEntries": &logv1.ReadEntriesRequest{Log: log.Name(), Follow: true},
-			"Append":      nil,
-			"WatchStats":  nil,
+			"Read":          &logv1.ReadRequest{LogId: uint64(log.ID()), Follow: true},
+			"GetTail":       &logv1.GetTailRequest{LogId: uint64(log.ID()), Level: &logv1.Level{AtLeastLsn: 99}},
+			"ReadEntries":   &logv1.ReadEntriesRequest{Log: log.Name(), Follow: true},
+			"FilterEntries": &logv1.FilterEntriesRequest{Log: log.Name(), Follow: true, Where: "false"},
+			"Append":        nil,
+			"WatchStats":    nil,
 		}
 		for _, cause := range []string{"was revoked", "expired"} {
 			ctx := with(w.ctx, w.token("short", wpd.TokenConfig{Lifetime: 2 * time.Second}, "admin"))

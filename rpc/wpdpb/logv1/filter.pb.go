@@ -29,7 +29,8 @@ type FilterEntriesRequest struct {
 	From  ReadFrom               `protobuf:"varint,3,opt,name=from,proto3,enum=wpd.log.v1.ReadFrom" json:"from,omitempty"`
 	// For READ_FROM_LSN and READ_FROM_LAST, which counts all entries, matching or not.
 	Value uint64 `protobuf:"varint,4,opt,name=value,proto3" json:"value,omitempty"`
-	// For READ_FROM_TIME.
+	// For READ_FROM_TIME. With READ_FROM_LSN, earlier entries are skipped: a read from a future
+	// time resumes that way.
 	TimeMicros int64 `protobuf:"varint,5,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
 	// End before this LSN; 0: no.
 	ToLsn uint64 `protobuf:"varint,6,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`

@@ -1,0 +1,121 @@
+package wpd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// FilterCounts says what became of the entries that a filter has scanned.
+type FilterCounts = api.FilterCounts
+
+// Where returns only the entries for which a CEL expression over lsn, time, size, headers, text
+// and json is true, for example
+//
+//	json.status >= 500 && headers["region"] == "eu"
+//
+// The service evaluates it, so only matches travel. An entry that lacks a field or is not JSON
+// does not match, and Reader.Counts counts it. Limit counts matches, and Last counts all entries.
+// The empty expression means no filter. docs/query.md has the details.
+//
+// Opening the reader gives ErrInvalid if the expression is wrong, or the node is too old to filter.
+// Reading gives ErrInvalid if the expression costs too much for the entry at Reader.Position.
+func Where(expression string) ReadOption { return func(o *readOptions) { o.where = expression } }
+
+// CountOnly returns no entries. When the reader has ended, Reader.Counts has the number of matches.
+func CountOnly() ReadOption { return func(o *readOptions) { o.countOnly = true } }
+
+// Counts says what became of the entries scanned so far, including matches that Next has yet to
+// return. It is zero without Where and CountOnly.
+func (r *Reader) Counts() FilterCounts {
+	if r.filter == nil {
+		return FilterCounts{}
+	}
+	return r.filter.page.Counts
+}
+
+func (o readOptions) filters() bool { return o.where != "" || o.countOnly }
+
+// filtering is the source of a Reader with a filter.
+type filtering struct {
+	stream api.FilterStream
+	page   api.FilterPage // with the matches that are not returned yet
+}
+
+func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, error) {
+	filters, ok := l.client.service.(api.Filters)
+	if !ok {
+		return nil, fmt.Errorf("%w: the service %T does not implement api.Filters", ErrInvalid, l.client.service)
+	}
+	stream, err := filters.Filter(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return &Reader{log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}, nil
+}
+
+// checkFilter has the service compile the expression, so that a wrong one fences no cursor.
+func (l *Log) checkFilter(ctx context.Context, o readOptions) error {
+	if !o.filters() {
+		return nil
+	}
+	r, err := openFiltered(ctx, l, api.FilterRequest{ReadRequest: api.ReadRequest{Log: l.id, From: api.FromTail}, Where: o.where, CountOnly: true})
+	if err != nil {
+		return err
+	}
+	return r.Close()
+}
+
+func (r *Reader) nextMatch(ctx context.Context) (Entry, error) {
+	for len(r.filter.page.Matches) == 0 {
+		if err := r.fetchPage(ctx); err != nil {
+			return Entry{}, err
+		}
+	}
+	return r.takeMatch(), nil
+}
+
+func (r *Reader) nextMatches(ctx context.Context) ([]Entry, error) {
+	if len(r.filter.page.Matches) == 0 {
+		if err := r.fetchPage(ctx); err != nil {
+			return nil, err
+		}
+	}
+	r.batch = r.batch[:0]
+	for len(r.filter.page.Matches) > 0 {
+		r.batch = append(r.batch, r.takeMatch())
+	}
+	return r.batch, nil
+}
+
+// takeMatch returns the page's next match. The position never passes one that is not returned.
+func (r *Reader) takeMatch() Entry {
+	page := &r.filter.page
+	m := page.Matches[0]
+	if page.Matches, r.pos = page.Matches[1:], m.LSN+1; len(page.Matches) == 0 {
+		r.pos = page.Next
+	}
+	return Entry{LSN: m.LSN, Time: timeOf(m.Time), Headers: m.Headers, Data: m.Data}
+}
+
+func (r *Reader) fetchPage(ctx context.Context) error {
+	if r.done != nil {
+		return r.done
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	page, err := r.filter.stream.Next(ctx)
+	if err == nil {
+		r.filter.page, r.tail, r.age = page, page.Tail, page.Age
+	} else if errors.Is(err, io.EOF) {
+		r.done = io.EOF
+	}
+	if len(page.Matches) == 0 {
+		r.pos = r.filter.stream.Position()
+	}
+	return err
+}

@@ -1,0 +1,137 @@
+// Package filter selects entries by a CEL expression. docs/query.md describes the expressions
+// for users. Filter judges one entry, and Scan applies one to a log.
+//
+// Programs that only dial must not link this package: the node evaluates their expressions.
+package filter
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	"unsafe"
+
+	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/types"
+	"cel.dev/cel-go/interpreter"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Filter is a compiled expression. Not safe for concurrent use.
+type Filter struct {
+	program cel.Program // nil: every entry matches
+	frame   interpreter.ExecutionFrame
+	vars    variables
+	meter   meter
+	counts  api.FilterCounts
+	work    uint64
+}
+
+// Match reports whether an entry matches, and counts it. The only error is that the expression
+// costs too much for this entry, which is then not counted. It is an api.ErrInvalid.
+func (f *Filter) Match(e api.Match) (bool, error) {
+	f.work += entryCost + uint64(len(e.Data))/bytesPerUnit
+	matched := f.program == nil
+	if !matched {
+		f.vars.reset(e)
+		f.meter.used = 0
+		result, _, err := f.program.Eval(&f.frame)
+		f.work += f.meter.used
+		switch {
+		case f.meter.used > costMax:
+			return false, fmt.Errorf("%w: the filter costs too much for the entry at LSN %d, which has %d bytes: "+
+				"simplify it, or begin it with a cheap condition such as lsn != %[2]d && (...)", api.ErrInvalid, e.LSN, len(e.Data))
+		case err == nil && result.Type() == types.BoolType:
+			matched = result == types.True
+		case errors.Is(err, errNotJSON):
+			f.counts.NotJSON++
+		case isMissing(err):
+			f.counts.MissingField++
+		default:
+			f.counts.Failed++
+		}
+	}
+	f.counts.Scanned++
+	f.counts.ScannedBytes += uint64(len(e.Data))
+	if matched {
+		f.counts.Matched++
+	}
+	return matched, nil
+}
+
+// Counts says what became of the entries so far.
+func (f *Filter) Counts() api.FilterCounts { return f.counts }
+
+// Work grows with the processor time that Match has taken; see StepWork.
+func (f *Filter) Work() uint64 { return f.work }
+
+// release drops the references to the last entry, which keep its whole fragment in memory.
+func (f *Filter) release() {
+	f.vars.reset(api.Match{})
+	clear(f.vars.headers)
+	f.vars.decoder.reset(nil)
+}
+
+// isMissing recognizes two errors of CEL, whose type is not exported.
+func isMissing(err error) bool {
+	if err == nil {
+		return false
+	}
+	text := err.Error()
+	return strings.HasPrefix(text, "no such key") || strings.HasPrefix(text, "index out of bounds")
+}
+
+var errNotJSON = errors.New("the entry is not JSON")
+
+// variables gives an expression the parts of an entry, each only when it asks.
+type variables struct {
+	entry      api.Match
+	headers    map[string]string
+	hasHeaders bool // headers are those of entry
+	json       any  // nil: not decoded yet
+	fields     *fields
+	decoder    decoder
+}
+
+func (v *variables) reset(e api.Match) { v.entry, v.hasHeaders, v.json = e, false, nil }
+
+// ResolveName implements interpreter.Activation.
+func (v *variables) ResolveName(name string) (any, bool) {
+	switch name {
+	case "lsn":
+		return types.Int(v.entry.LSN), true
+	case "time":
+		return types.Timestamp{Time: time.UnixMicro(int64(v.entry.Time)).UTC()}, true
+	case "size":
+		return types.Int(len(v.entry.Data)), true
+	case "text":
+		return types.String(view(v.entry.Data)), true
+	case "headers":
+		if !v.hasHeaders {
+			v.setHeaders(v.entry.Headers)
+		}
+		return v.headers, true
+	case "json":
+		if v.json == nil {
+			v.json = v.decoder.decode(v.entry.Data, v.fields)
+		}
+		return v.json, true
+	}
+	return nil, false
+}
+
+func (v *variables) setHeaders(headers []fragment.Header) {
+	clear(v.headers)
+	for _, h := range headers {
+		v.headers[h.Key] = view(h.Value)
+	}
+	v.hasHeaders = true
+}
+
+// Parent implements interpreter.Activation.
+func (v *variables) Parent() interpreter.Activation { return nil }
+
+// view returns bytes as a string without a copy. That is safe because an entry's bytes never change.
+func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -1,0 +1,234 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+var _ api.Filters = (*Service)(nil)
+
+// filterStream reads the matches of a log, from one connection to the next. A response carries
+// its matches, position and counts together, so a new call repeats none of them.
+type filterStream struct {
+	pool   *pool
+	r      api.FilterRequest // what is still to come: From is where it goes on, Limit is what is left
+	call   *filterCall       // nil: it has ended
+	counts api.FilterCounts
+	pause  pauses // since the last page
+	ended  bool
+	closed bool
+}
+
+// filterCall is one FilterEntries call. A goroutine receives, so that Next can obey its context.
+type filterCall struct {
+	node      *node
+	cancel    context.CancelFunc
+	before    api.FilterCounts // of the stream's earlier calls
+	responses chan *logv1.FilterEntriesResponse
+	err       error // why responses is closed
+}
+
+// Filter implements api.Filters.
+func (s *Service) Filter(ctx context.Context, r api.FilterRequest) (api.FilterStream, error) {
+	switch {
+	case r.From < api.FromEarliest || r.From > api.FromTime:
+		return nil, fmt.Errorf("%w: position %d", api.ErrInvalid, r.From)
+	case !utf8.ValidString(r.Where) || len(r.Where) > rpc.MessageBytesMax/2: // it could not be sent
+		return nil, fmt.Errorf("%w: the filter has %d bytes; want at most 4 KiB of UTF-8", api.ErrInvalid, len(r.Where))
+	}
+	if r.Time = max(r.Time, 0); r.Until < 0 { // as in Read
+		r.Until = 1
+	}
+	st := &filterStream{pool: s.pool, r: r}
+	if err := s.pool.attempt(ctx, anyNode, callTries, func(n *node) error { return st.open(ctx, n) }); err != nil {
+		return nil, err
+	}
+	return st, nil
+}
+
+// open makes a call at a node, and waits for its first response as long as ctx allows.
+func (st *filterStream) open(ctx context.Context, n *node) error {
+	conn, err := n.acquire()
+	if err != nil {
+		return err
+	}
+	p := st.pool
+	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest()))
+	end := func() {
+		cancel()
+		conn.release()
+	}
+	stop := context.AfterFunc(ctx, cancel)
+	in, start, err := st.begin(life, conn)
+	if !stop() && err == nil {
+		err = ctx.Err()
+	}
+	n.judge(ctx, true, err)
+	if status.Code(err) == codes.Unimplemented {
+		err = fmt.Errorf("%w: the node at %s is too old to filter or count entries: upgrade it", api.ErrInvalid, n.addr)
+	} else {
+		err = p.foreign(n, p.meaning(ctx, err, false))
+	}
+	call := &filterCall{node: n, cancel: cancel, before: st.counts, responses: make(chan *logv1.FilterEntriesResponse, 1)}
+	if err == nil {
+		err = p.start(func() {
+			defer end()
+			defer close(call.responses)
+			call.err = call.receive(life, in)
+		})
+	}
+	if err != nil {
+		end()
+		return err
+	}
+	st.call = call
+	st.moved(start)
+	return nil
+}
+
+func (st *filterStream) begin(ctx context.Context, c *conn) (logv1.FilterService_FilterEntriesClient, fragment.LSN, error) {
+	r := rpc.ReadTo(st.r.ReadRequest)
+	in, err := logv1.NewFilterServiceClient(c.ClientConn).FilterEntries(ctx, &logv1.FilterEntriesRequest{
+		LogId: r.GetLogId(), From: r.GetFrom(), Value: r.GetValue(), TimeMicros: r.GetTimeMicros(), ToLsn: r.GetToLsn(), UntilMicros: r.GetUntilMicros(),
+		Limit: r.GetLimit(), Follow: r.GetFollow(), Level: r.GetLevel(), Where: st.r.Where, CountOnly: st.r.CountOnly,
+	}, grpc.MaxCallRecvMsgSize(rpc.ChunkBytesMax))
+	if err != nil {
+		return nil, 0, err
+	}
+	first, err := in.Recv()
+	switch start := first.GetNextLsn(); {
+	case errors.Is(err, io.EOF):
+		err = nonsense("a read ends before it starts")
+	case err == nil && (start == 0 || st.r.From == api.FromLSN && start != st.r.Value):
+		err = nonsense("a read starts at LSN %d", start)
+	}
+	return in, fragment.LSN(first.GetNextLsn()), err
+}
+
+func (c *filterCall) receive(ctx context.Context, in logv1.FilterService_FilterEntriesClient) error {
+	for {
+		m, err := in.Recv()
+		if err != nil {
+			return err
+		}
+		select {
+		case c.responses <- m:
+		case <-ctx.Done():
+			return status.FromContextError(ctx.Err()).Err()
+		}
+	}
+}
+
+// moved notes where the stream stands. Time stays, so that earlier entries are still skipped.
+func (st *filterStream) moved(to fragment.LSN) { st.r.From, st.r.Value = api.FromLSN, uint64(to) }
+
+// Position implements api.FilterStream.
+func (st *filterStream) Position() fragment.LSN { return fragment.LSN(st.r.Value) }
+
+// Next implements api.FilterStream.
+func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
+	var until time.Time // of all tries of this call to resume
+	for {
+		switch {
+		case st.closed:
+			return api.FilterPage{}, api.ErrClosed
+		case st.ended:
+			return api.FilterPage{}, io.EOF
+		case st.call == nil:
+			if until.IsZero() {
+				until = time.Now().Add(resumeWait)
+			}
+			if err := st.pool.resume(ctx, &st.pause, until, st.open); err != nil {
+				return api.FilterPage{}, err
+			}
+		}
+		select {
+		case m, ok := <-st.call.responses:
+			if ok {
+				return st.take(m)
+			}
+			if again, err := st.callEnded(); !again {
+				return api.FilterPage{}, err
+			}
+		case <-ctx.Done():
+			return api.FilterPage{}, ctx.Err()
+		}
+	}
+}
+
+// take checks that a response continues the stream, and moves behind it.
+func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, error) {
+	before, c := st.call.before, m.GetCounts()
+	page := api.FilterPage{
+		Next: fragment.LSN(m.GetNextLsn()), Tail: fragment.LSN(m.GetTailLsn()),
+		Age: time.Duration(min(m.GetAgeMicros(), math.MaxInt64/1000)) * time.Microsecond,
+		Counts: api.FilterCounts{
+			Scanned: before.Scanned + c.GetScanned(), ScannedBytes: before.ScannedBytes + c.GetScannedBytes(), Matched: before.Matched + c.GetMatched(),
+			MissingField: before.MissingField + c.GetMissingField(), NotJSON: before.NotJSON + c.GetNotJson(), Failed: before.Failed + c.GetFailed(),
+		},
+	}
+	next, ordered := st.Position(), true
+	for _, e := range m.GetEntries() {
+		match := api.Match{Entry: fragment.Entry{Data: e.GetData()}, LSN: fragment.LSN(e.GetLsn()), Time: fragment.Micros(e.GetTimeMicros())}
+		for _, h := range e.GetHeaders() {
+			match.Headers = append(match.Headers, fragment.Header{Key: h.GetKey() + string(h.GetBinaryKey()), Value: h.GetValue()})
+		}
+		page.Matches, ordered, next = append(page.Matches, match), ordered && match.LSN >= next, match.LSN+1
+	}
+	matched := page.Counts.Matched - st.counts.Matched
+	if !ordered || page.Next < next || st.r.Limit != 0 && matched > st.r.Limit {
+		st.hangUp()
+		return api.FilterPage{}, nonsense("%d matches up to LSN %d do not continue a read at LSN %d", matched, page.Next, st.Position())
+	}
+	st.pause, st.counts = pauses{}, page.Counts
+	st.moved(page.Next)
+	if st.r.Limit != 0 {
+		st.r.Limit -= matched
+		st.ended = st.r.Limit == 0
+	}
+	return page, nil
+}
+
+// callEnded says whether the stream goes on with another call at once, or else what Next returns.
+func (st *filterStream) callEnded() (again bool, err error) {
+	call := st.call
+	st.call = nil
+	if errors.Is(call.err, io.EOF) {
+		st.ended = true
+		return false, io.EOF
+	}
+	again, err = st.pool.streamEnded(call.node, call.err)
+	if loss, ok := errors.AsType[*api.DataLossError](err); ok && loss.To > st.Position() {
+		st.moved(loss.To)
+		st.pause, st.ended = pauses{}, st.r.To != 0 && loss.To >= st.r.To
+	}
+	return again, err
+}
+
+func (st *filterStream) hangUp() {
+	if st.call != nil {
+		st.call.cancel()
+		st.call = nil
+	}
+}
+
+// Close implements api.FilterStream.
+func (st *filterStream) Close() error {
+	st.closed = true
+	st.hangUp()
+	return nil
+}
