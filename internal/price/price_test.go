@@ -2,10 +2,13 @@ package price
 
 import (
 	"fmt"
+	"math"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -41,7 +44,7 @@ func TestPrices(t *testing.T) {
 	}
 }
 
-// The prices are those of docs/operations/cost.md.
+// The prices are those of docs/operations/cost.md, and its sizing follows from them.
 func TestPricesDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/operations/cost.md")
 	require.NoError(t, err)
@@ -52,6 +55,58 @@ func TestPricesDocumented(t *testing.T) {
 		require.Contains(t, p.Source, strings.TrimPrefix(row, "Amazon "))
 		require.Zero(t, p.Delete)
 	}
+	for _, text := range sizing(lists["s3"]) {
+		assert.True(t, strings.Contains(string(page), text), "the page lacks: %s", text)
+	}
+}
+
+// sizing returns the rows of the sizing table, and the assumptions that they follow from.
+func sizing(p List) (texts []string) {
+	const (
+		month, day                = HoursPerMonth * 3600, 24 * 3600
+		mb, mib, gib              = 1e6, 1 << 20, 1 << 30
+		fragment, small           = 8 * mib, mib
+		days, overhead            = 7, 1.05
+		machine, zonePerGiB       = 70, 0.02
+		readsPerCreate, scrubRate = 2, 8 * mib / (256 << 10)
+	)
+	whole := func(v float64) string {
+		return regexp.MustCompile(`\B(\d{3})$`).ReplaceAllString(fmt.Sprintf("%.0f", v), ",$1")
+	}
+	crossing := mb * month * zonePerGiB / gib
+	texts = []string{
+		fmt.Sprintf("with %d days of retention", days), fmt.Sprintf("| %v times the retained bytes |", overhead),
+		fmt.Sprintf("$%d for a machine and its disk. $%v per GB between zones", machine, zonePerGiB),
+		fmt.Sprintf("| %d reads per create", readsPerCreate), fmt.Sprintf("crosses zones costs $%.0f a month", crossing),
+		fmt.Sprintf("scrub adds at most $%.0f per node", p.Requests(0, scrubRate*month, 0, 0)),
+	}
+	for _, logs := range []struct {
+		name, memory, flushesText   string
+		perNode, flushes, crossings float64
+	}{
+		{"bucket", "512 MiB", "%v by default", 200, 66, 0},
+		{"bucket, `flush_interval: 250ms`", "512 MiB", "%v with `flush_interval: 250ms`", 200, 4, 0},
+		{"journal", "1 GiB", "%v for journal logs", 100, 1.5, 2},
+	} {
+		texts = append(texts, fmt.Sprintf("| %v MB/s per node", logs.perNode), fmt.Sprintf(logs.flushesText, logs.flushes))
+		for _, rate := range []float64{1, 100, 1000} {
+			nodes := max(3, math.Ceil(rate/logs.perNode)+1)
+			full := rate * mb / fragment
+			creates := max(nodes*logs.flushes, full)
+			if rate*mb/creates < small {
+				creates += full
+			}
+			row, total := fmt.Sprintf("| %s | %s | %v | %s |", whole(rate), logs.name, nodes, logs.memory), 0.0
+			for _, cost := range []float64{
+				nodes * machine, p.Requests(creates*month, readsPerCreate*creates*month, 0, 0),
+				p.StoragePerMonth(uint64(rate * mb * days * day * overhead)), rate * logs.crossings * crossing,
+			} {
+				row, total = row+" "+whole(cost)+" |", total+math.Round(cost)
+			}
+			texts = append(texts, row+" **"+whole(total)+"** |")
+		}
+	}
+	return texts
 }
 
 func TestText(t *testing.T) {
