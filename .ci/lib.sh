@@ -45,3 +45,19 @@ tool() {
 }
 
 tool_buf() { tool github.com/bufbuild/buf/cmd/buf@v1.75.0; }
+
+# tool_prometheus puts promtool and prometheus on PATH. It unpacks Debian's package, because
+# installing it would start a server.
+tool_prometheus() {
+  if command -v promtool >/dev/null && command -v prometheus >/dev/null; then return; fi
+  local dir=$wpd_cache/tools/prometheus download
+  if [ ! -e "$dir/unpacked" ]; then
+    apt-get update -qq
+    download=$(mktemp -d)
+    mkdir -p "$dir"
+    (cd "$download" && chmod 755 . && apt-get download -qq prometheus && dpkg -x prometheus_*.deb "$dir")
+    rm -rf "$download"
+    touch "$dir/unpacked"
+  fi
+  export PATH="$dir/usr/bin:$PATH"
+}

@@ -1,0 +1,111 @@
+package prometheus_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+)
+
+// cluster is three nodes with every feature that has metrics. Their HTTP listeners are on the loopback.
+type cluster struct {
+	*testcluster.Cluster
+	http                    *http.Client
+	rootToken, metricsToken string
+	logs                    []*wpd.Log
+}
+
+func startCluster(t *testing.T) *cluster {
+	dir := t.TempDir()
+	c := &cluster{Cluster: testcluster.New(t, 3, testcluster.WithSecurity(), testcluster.WithConfig(func(_ int, conf *node.Config) {
+		conf.Store, conf.Bucket = nil, "file://"+filepath.Join(dir, "bucket") // the harness's store exports no metrics
+		conf.HTTPListen, conf.HTTPAPI.Enabled, conf.LogMetrics = "127.0.0.1:0", true, 10
+		conf.CacheDir, conf.Log.CacheBytes = filepath.Join(dir, conf.Name+"-cache"), -1 // so that reads get to the disk cache
+		conf.GC.Interval, conf.Log.ScrubInterval = 2*time.Second, 2*time.Second
+
+		ca, err := certs.LoadAuthority(filepath.Dir(conf.TLS.CAFile))
+		require.NoError(t, err)
+		pair, err := ca.Node(conf.Name, []string{conf.Name, "127.0.0.1"}, 90*24*time.Hour)
+		require.NoError(t, err)
+		require.NoError(t, pair.Write(dir, conf.Name))
+		conf.TLS.CertFile, conf.TLS.KeyFile = filepath.Join(dir, conf.Name+".crt"), filepath.Join(dir, conf.Name+".key")
+	}))}
+	roots := x509.NewCertPool()
+	require.True(t, roots.AppendCertsFromPEM(read(t, c.Credential("ca.crt"))))
+	c.http = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	t.Cleanup(c.http.CloseIdleConnections)
+
+	var err error
+	c.rootToken = strings.TrimSpace(string(read(t, c.Credential("root.token"))))
+	_, c.metricsToken, err = c.Client().CreateToken(t.Context(), "prometheus", wpd.TokenConfig{Allow: []string{"metrics"}})
+	require.NoError(t, err)
+	for i, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
+		log, err := c.Client().Create(t.Context(), fmt.Sprint("log", i), wpd.LogConfig{Durability: durability})
+		require.NoError(t, err)
+		_, err = log.SetCursor(t.Context(), "consumer", wpd.Earliest)
+		require.NoError(t, err)
+		c.logs = append(c.logs, log)
+	}
+	return c
+}
+
+func (c *cluster) addr(i int) string { return c.Node(i).Node().HTTPAddr().String() }
+
+func (c *cluster) request(t *testing.T, i int, method, path, body string) string {
+	r, err := http.NewRequestWithContext(t.Context(), method, "https://"+c.addr(i)+path, strings.NewReader(body))
+	require.NoError(t, err)
+	r.Header.Set("Authorization", "Bearer "+c.rootToken)
+	r.Header.Set("Content-Type", "text/plain")
+	resp, err := c.http.Do(r)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	require.Less(t, resp.StatusCode, 300, "%s %s: %s", method, path, text)
+	return string(text)
+}
+
+// load appends to each log and reads it, and makes a new log over HTTP.
+func (c *cluster) load(t *testing.T, round int) {
+	for _, log := range c.logs {
+		w, err := log.Writer(t.Context())
+		require.NoError(t, err)
+		for range 10 {
+			_, err = w.Append(t.Context(), make([]byte, 1000))
+			require.NoError(t, err)
+		}
+		require.NoError(t, w.Close())
+		for _, err := range log.Read(t.Context(), wpd.Earliest) {
+			require.NoError(t, err)
+		}
+	}
+	c.request(t, round%3, http.MethodPut, fmt.Sprint("/v1/stream/web", round), "hello")
+}
+
+// exported returns the label names of each metric that some node has.
+func (c *cluster) exported(t *testing.T) map[string][]string {
+	sample := regexp.MustCompile(`(?m)^(\w+)(\{.*\})? `)
+	all := map[string][]string{}
+	for _, i := range c.All() {
+		for _, m := range sample.FindAllStringSubmatch(c.request(t, i, http.MethodGet, "/metrics", ""), -1) {
+			all[m[1]] = nil
+			for _, label := range matcherLabel.FindAllStringSubmatch(m[2], -1) {
+				all[m[1]] = append(all[m[1]], label[1])
+			}
+		}
+	}
+	return all
+}
