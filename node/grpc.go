@@ -11,9 +11,10 @@ import (
 	"github.com/wpd-io/wpd/rpc/server"
 )
 
-// serveGRPC serves the logs, and this node's own side, by gRPC.
+// serveGRPC serves the logs, and this node's own side, by gRPC. The console needs the server
+// even without a listener.
 func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
-	if n.grpcListener == nil {
+	if n.grpcListener == nil && !n.cfg.HTTPAPI.Enabled {
 		return nil
 	}
 	c := server.Config{
@@ -35,7 +36,9 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		return err
 	}
 	n.closers = append(n.closers, n.closeGRPC)
-	n.serve(grpcListener, func() error { return n.server.Serve(n.grpcListener) })
+	if n.grpcListener != nil {
+		n.serve(grpcListener, func() error { return n.server.Serve(n.grpcListener) })
+	}
 	return nil
 }
 

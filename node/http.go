@@ -39,6 +39,7 @@ const httpPaths = `/metrics        for Prometheus
 /loglevel       GET tells what is logged, PUT changes it: debug, info, warn or error
 /debug/pprof/   profiles of the process
 /v1/stream/NAME a log, if the node runs with --http-api: PUT creates, POST appends, GET reads, DELETE deletes
+/ui/            the web console, if the node runs with --http-api
 `
 
 // serveHTTP serves what operators want to see, also before the node is open: then

@@ -17,7 +17,7 @@ import (
 // HTTPAPIConfig configures reading and writing logs at the HTTP listener, by the Durable
 // Streams protocol.
 type HTTPAPIConfig struct {
-	// Enabled serves the API below /v1/.
+	// Enabled serves the API below /v1/, and the web console at /ui/.
 	Enabled bool
 	// CORSOrigins are the origins whose pages may call it, separated by commas. "*" allows
 	// all, and needs tokens.
@@ -56,7 +56,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 	}
 	config := httpapi.Config{
 		Logs: n.streams, Ready: n.readyForAPI, TokensRequired: c.tokensRequired(),
-		Requests: cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault), Logger: c.Logger,
+		Requests: cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault), Console: n.newConsole(), Logger: c.Logger,
 	}
 	config.Origins, _ = httpapi.ParseOrigins(c.HTTPAPI.CORSOrigins) // validate has looked
 	for _, addr := range []string{c.HTTPListen, c.Cluster.AdvertiseHTTP} {

@@ -49,9 +49,10 @@ type Node struct {
 	service   *service // what is served by a node that is one of several; nil: logs
 	peers     *peers   // nil: there are none
 	client    *wpd.Client
-	server    *server.Server // nil without a listener
+	server    *server.Server // nil without a listener and without the console
 	early     error          // why it could not be served before the node was open
 	ready     chan struct{}  // closed once calls can come for what is above
+	served    chan struct{}  // closed once Open has succeeded
 	streams   *streamLogs
 	job       exclusiveJob
 	check     storeCheck
@@ -90,7 +91,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
 	n := &Node{cfg: c, started: time.Now(), ready: make(chan struct{}), measurements: measurements{swept: make(chan struct{})}}
-	n.journalsOpen = make(chan struct{})
+	n.journalsOpen, n.served = make(chan struct{}), make(chan struct{})
 	n.collector.init(n)
 	n.streams = newStreamLogs(n)
 	n.draining, n.drain = context.WithCancel(context.Background())
@@ -134,6 +135,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 			return nil, err
 		}
 	}
+	close(n.served)
 	return n, nil
 }
 

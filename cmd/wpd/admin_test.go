@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/nodestats"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -79,7 +80,7 @@ func TestStatOfServer(t *testing.T) {
 	require.Len(t, strings.Split(w.OK("stat", "-i", "100ms", "-n", "2"), "\n"), 4)
 
 	p := w.Start("stat", "-i", "100ms", "-o", "json")
-	var r rates
+	var r nodestats.Rates
 	require.NoError(t, json.Unmarshal([]byte(p.Line()), &r))
 	require.Zero(t, r.EntriesPerS)
 	require.Positive(t, r.Seconds)

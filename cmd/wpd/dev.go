@@ -35,7 +35,8 @@ their pids. Kill one to watch the others take over.
 
 The server logs only warnings and errors. It prints its addresses on stderr, then
 "ready". Clients may benchmark its bucket (wpd bench --addr). A single node also
-offers gRPC reflection. The HTTP API is on, at /v1/stream/NAME.
+offers gRPC reflection. The HTTP API is on, at /v1/stream/NAME, and the web console is
+at /ui/.
 An interrupt or SIGTERM shuts it down gracefully.`,
 		Example: `  wpd dev
   wpd dev --dir ./wpd-data
@@ -99,6 +100,9 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 		fmt.Fprintf(w, "%s %s\n  %s  %s\n", ink.Bold("wpd dev"), buildinfo.Read().Version, ink.Dim("gRPC"), daemon.AddrText(n.Addr()))
 		if a := n.HTTPAddr(); a != nil {
 			fmt.Fprintf(w, "  %s  http://%s/\n", ink.Dim("HTTP"), a)
+			if d.Node.HTTPAPI.Enabled {
+				fmt.Fprintf(w, "  %s    http://%s/ui/\n", ink.Dim("UI"), a)
+			}
 		}
 		fmt.Fprintf(w, "  %s  %s%s\n", ink.Dim("data"), d.dir, keptText(lost))
 	}
@@ -161,7 +165,7 @@ func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
 		select {
 		case <-ready:
 			if !serving {
-				w.Banner(d.dir+keptText(lost), nodes)
+				w.Banner(d.dir+keptText(lost), nodes, d.Node.HTTPAPI.Enabled)
 			}
 			serving, ready = true, nil
 		case x := <-gone:

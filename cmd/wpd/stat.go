@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/nodestats"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -86,7 +87,7 @@ func (c statCommand) watch(ctx context.Context, cmd *cobra.Command, a statsWatch
 			last = s
 			continue
 		}
-		r := ratesOf(last, s)
+		r := nodestats.Between(last, s)
 		last = s
 		if output.WantsObjects(cmd) {
 			err = output.Object(cmd, r)
@@ -107,30 +108,30 @@ func (c statCommand) watch(ctx context.Context, cmd *cobra.Command, a statsWatch
 var statColumns = []struct {
 	title string
 	width int
-	value func(r rates) string
+	value func(r nodestats.Rates) string
 }{
-	{"time", 8, func(r rates) string { return r.Time.Local().Format(time.TimeOnly) }},
-	{"append/s", 9, func(r rates) string { return statRate(r.EntriesPerS) }},
-	{"MB/s", 6, func(r rates) string { return statNumber(r.MBPerS) }},
-	{"ack p50", 8, func(r rates) string { return statMicros(r.AckP50) }},
-	{"ack p99", 8, func(r rates) string { return statMicros(r.AckP99) }},
-	{"create/s", 8, func(r rates) string { return statRate(r.CreatesPerS) }},
-	{"read MB/s", 9, func(r rates) string { return statNumber(r.ReadMBPerS) }},
-	{"hit %", 5, func(r rates) string {
+	{"time", 8, func(r nodestats.Rates) string { return r.Time.Local().Format(time.TimeOnly) }},
+	{"append/s", 9, func(r nodestats.Rates) string { return statRate(r.EntriesPerS) }},
+	{"MB/s", 6, func(r nodestats.Rates) string { return statNumber(r.MBPerS) }},
+	{"ack p50", 8, func(r nodestats.Rates) string { return statMicros(r.AckP50) }},
+	{"ack p99", 8, func(r nodestats.Rates) string { return statMicros(r.AckP99) }},
+	{"create/s", 8, func(r nodestats.Rates) string { return statRate(r.CreatesPerS) }},
+	{"read MB/s", 9, func(r nodestats.Rates) string { return statNumber(r.ReadMBPerS) }},
+	{"hit %", 5, func(r nodestats.Rates) string {
 		if r.CacheHits == nil {
 			return "-"
 		}
 		return statNumber(*r.CacheHits)
 	}},
-	{"in flight", 9, func(r rates) string { return statBytes(r.InFlight) }},
-	{"writers", 7, func(r rates) string { return output.Count(r.Appenders) }},
-	{"readers", 7, func(r rates) string { return output.Count(r.Readers) }},
-	{"CPU %", 5, func(r rates) string { return statNumber(r.CPU) }},
-	{"RSS", 8, func(r rates) string { return statBytes(r.RSS) }},
+	{"in flight", 9, func(r nodestats.Rates) string { return statBytes(r.InFlight) }},
+	{"writers", 7, func(r nodestats.Rates) string { return output.Count(r.Appenders) }},
+	{"readers", 7, func(r nodestats.Rates) string { return output.Count(r.Readers) }},
+	{"CPU %", 5, func(r nodestats.Rates) string { return statNumber(r.CPU) }},
+	{"RSS", 8, func(r nodestats.Rates) string { return statBytes(r.RSS) }},
 }
 
 // printStatLine prints rates, under the header if it is wanted.
-func printStatLine(w io.Writer, ink output.Ink, r rates, header bool) error {
+func printStatLine(w io.Writer, ink output.Ink, r nodestats.Rates, header bool) error {
 	titles, values := "", ""
 	for i, c := range statColumns {
 		if i > 0 {

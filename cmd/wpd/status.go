@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/nodestats"
 	"github.com/wpd-io/wpd/internal/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -27,29 +28,29 @@ type nodeAdmin interface {
 
 // nodeStatus is a node at a glance.
 type nodeStatus struct {
-	Node        string         `json:"node"`
-	Identity    string         `json:"identity"`
-	State       string         `json:"state"` // serving, refusing, draining or failed
-	Failure     string         `json:"failure,omitempty"`
-	Refusal     string         `json:"refusal,omitempty"` // why it takes no appends for now
-	Cluster     string         `json:"cluster"`
-	Version     string         `json:"version"`
-	Commit      string         `json:"commit,omitempty"`
-	Started     time.Time      `json:"started"`
-	UptimeS     float64        `json:"uptime_seconds"`
-	Bucket      string         `json:"bucket"`
-	DataDir     string         `json:"data_dir,omitempty"`
-	Listeners   []listenerJSON `json:"listeners"`
-	Boot        uint64         `json:"boot"`
-	Incarnation uint64         `json:"incarnation"`
-	RaftIndex   uint64         `json:"raft_index"`
-	Chain       uint64         `json:"chain_epoch"` // 0: none is open
-	Logs        uint64         `json:"logs"`
-	Scrub       *scrubStatus   `json:"scrub,omitempty"`
-	Journal     *journalStatus `json:"journal,omitempty"`
-	Totals      statusTotals   `json:"since_start"`
-	Rates       rates          `json:"now"`
-	Cost        *requestCost   `json:"cost,omitempty"`
+	Node        string          `json:"node"`
+	Identity    string          `json:"identity"`
+	State       string          `json:"state"` // serving, refusing, draining or failed
+	Failure     string          `json:"failure,omitempty"`
+	Refusal     string          `json:"refusal,omitempty"` // why it takes no appends for now
+	Cluster     string          `json:"cluster"`
+	Version     string          `json:"version"`
+	Commit      string          `json:"commit,omitempty"`
+	Started     time.Time       `json:"started"`
+	UptimeS     float64         `json:"uptime_seconds"`
+	Bucket      string          `json:"bucket"`
+	DataDir     string          `json:"data_dir,omitempty"`
+	Listeners   []listenerJSON  `json:"listeners"`
+	Boot        uint64          `json:"boot"`
+	Incarnation uint64          `json:"incarnation"`
+	RaftIndex   uint64          `json:"raft_index"`
+	Chain       uint64          `json:"chain_epoch"` // 0: none is open
+	Logs        uint64          `json:"logs"`
+	Scrub       *scrubStatus    `json:"scrub,omitempty"`
+	Journal     *journalStatus  `json:"journal,omitempty"`
+	Totals      statusTotals    `json:"since_start"`
+	Rates       nodestats.Rates `json:"now"`
+	Cost        *requestCost    `json:"cost,omitempty"`
 }
 
 type listenerJSON struct {
@@ -128,27 +129,19 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 	if err != nil {
 		return nil, err
 	}
-	n := statusOf(s, ratesOf(first, last))
+	n := statusOf(s, nodestats.Between(first, last))
 	n.Cost = costOf(first, last, p)
 	return n, nil
 }
 
-func statusOf(s *adminv1.GetStatusResponse, r rates) *nodeStatus {
+func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 	n := &nodeStatus{
-		Node: s.GetNodeId(), Identity: s.GetIdentity(), State: "serving", Failure: s.GetFailure(), Refusal: s.GetRefusal(), Cluster: s.GetClusterId(),
+		Node: s.GetNodeId(), Identity: s.GetIdentity(), State: nodestats.State(s), Failure: s.GetFailure(), Refusal: s.GetRefusal(), Cluster: s.GetClusterId(),
 		Version: s.GetVersion(), Commit: s.GetCommit(),
 		Started: time.UnixMicro(s.GetStartedMicros()).UTC(), UptimeS: output.Round(float64(s.GetNowMicros()-s.GetStartedMicros()) / 1e6),
 		Bucket: s.GetBucket(), DataDir: s.GetDataDir(), Listeners: []listenerJSON{}, Boot: s.GetBoot(), Incarnation: s.GetIncarnation(),
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub()), Rates: r,
 		Journal: journalOf(s.GetJournals()),
-	}
-	switch {
-	case n.Failure != "":
-		n.State = "failed"
-	case s.GetDraining():
-		n.State = "draining"
-	case n.Refusal != "":
-		n.State = "refusing"
 	}
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})

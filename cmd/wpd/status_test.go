@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/nodestats"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -56,19 +57,19 @@ func (f *fakeNode) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 }
 
 func TestRates(t *testing.T) {
-	r := ratesOf(statsAt(10), statsAt(12))
+	r := nodestats.Between(statsAt(10), statsAt(12))
 	require.Equal(t, time.Unix(12, 0).UTC(), r.Time)
 	hits := 75.0
-	require.Equal(t, rates{
+	require.Equal(t, nodestats.Rates{
 		Time: r.Time, Seconds: 2, EntriesPerS: 1000, MBPerS: 2, BatchesPerS: 10, AckP50: 900, AckP99: 12_000, AckMax: 20_000,
 		ReadMBPerS: 3, CreatesPerS: 4, CreateMBPerS: 2, CacheHits: &hits, InFlight: 1 << 20, Appenders: 2, Readers: 1500, CPU: 25, RSS: 64 << 20,
 	}, r)
 
-	again := ratesOf(statsAt(100), &adminv1.Stats{NowMicros: 101e6, AppendedEntries: 50})
+	again := nodestats.Between(statsAt(100), &adminv1.Stats{NowMicros: 101e6, AppendedEntries: 50})
 	require.EqualValues(t, 50, again.EntriesPerS, "a node that has started anew counts from its start")
 	require.Zero(t, again.CreatesPerS)
 	require.Nil(t, again.CacheHits)
-	still := ratesOf(statsAt(5), statsAt(5))
+	still := nodestats.Between(statsAt(5), statsAt(5))
 	require.Zero(t, still.EntriesPerS, "no time has passed")
 	require.Nil(t, still.CacheHits)
 }
@@ -120,18 +121,18 @@ func TestStatLines(t *testing.T) {
 	require.ErrorIs(t, err, wpd.ErrUnavailable)
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	require.Len(t, lines, 2)
-	var r rates
+	var r nodestats.Rates
 	require.NoError(t, json.Unmarshal([]byte(lines[1]), &r))
-	require.Equal(t, ratesOf(many[1], many[2]), r)
+	require.Equal(t, nodestats.Between(many[1], many[2]), r)
 }
 
 // A node that does nothing shows nothing, and a terminal sees the header again.
 func TestStatLine(t *testing.T) {
 	var out bytes.Buffer
-	require.NoError(t, printStatLine(&out, output.Ink{}, ratesOf(&adminv1.Stats{}, &adminv1.Stats{NowMicros: 1e6}), false))
+	require.NoError(t, printStatLine(&out, output.Ink{}, nodestats.Between(&adminv1.Stats{}, &adminv1.Stats{NowMicros: 1e6}), false))
 	require.Regexp(t, `^\d\d:\d\d:\d\d( +-){8} +0 +0 +- +-\n$`, out.String())
 	out.Reset()
-	require.NoError(t, printStatLine(&out, output.Ink{}, rates{}, true))
+	require.NoError(t, printStatLine(&out, output.Ink{}, nodestats.Rates{}, true))
 	require.Equal(t, 2, strings.Count(out.String(), "\n"))
 	require.Equal(t, "1.50", statRate(1.5))
 	require.Equal(t, "12", statRate(11.6))

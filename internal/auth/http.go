@@ -38,9 +38,14 @@ func (m *Mux) Handler(r *http.Request) (h http.Handler, pattern string) { return
 
 func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) { m.mux.ServeHTTP(w, r) }
 
-func (m *Mux) serve(pattern string, h http.Handler, w http.ResponseWriter, r *http.Request) {
+// CredentialsOf returns what a request arrived with.
+func CredentialsOf(r *http.Request) Credentials {
 	cert, _ := certs.PeerOf(r.TLS)
-	c, err := m.a.Begin(r.Context(), pattern, Credentials{Authorization: r.Header.Get("Authorization"), Certificate: cert, Peer: r.RemoteAddr})
+	return Credentials{Authorization: r.Header.Get("Authorization"), Certificate: cert, Peer: r.RemoteAddr}
+}
+
+func (m *Mux) serve(pattern string, h http.Handler, w http.ResponseWriter, r *http.Request) {
+	c, err := m.a.Begin(r.Context(), pattern, CredentialsOf(r))
 	if c == nil {
 		h.ServeHTTP(w, r)
 		return

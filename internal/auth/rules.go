@@ -93,6 +93,13 @@ var rules = map[string]rule{
 	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"), // and Trim for a hold
 	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Read, "name"),
 
+	// The console's own calls. Its other calls are RPCs, and have the rules above.
+	"console/WhoAmI":     authenticated,
+	"console/SearchLogs": inHandler,
+	"console/GetStorage": inHandler, // calls GetLog
+	"console/Usage":      inHandler, // calls GetUsage
+	"console/Overview":   onCluster(Metrics),
+
 	"GET /healthz":             open,
 	"GET /readyz":              open,
 	"GET /{$}":                 authenticated,

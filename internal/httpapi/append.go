@@ -38,7 +38,7 @@ func (s *Server) append(w http.ResponseWriter, r *http.Request) error {
 		if result, err = s.cfg.Logs.Do(ctx, request); err != nil || refused == nil {
 			return err
 		}
-		if result.Closed && statusOf(refused) == http.StatusConflict {
+		if result.Closed && StatusOf(refused) == http.StatusConflict {
 			result.Verdict = streams.Closed
 			return nil
 		}

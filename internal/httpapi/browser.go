@@ -49,8 +49,8 @@ var safeHeaders = http.Header{
 	"Vary":                         {"Origin, Sec-Fetch-Dest"},
 }
 
-// checkBrowser sets the headers for browsers, and refuses what a web page must not do.
-func (s *Server) checkBrowser(h http.Header, r *http.Request) error {
+// checkHost sets safeHeaders, and refuses a host that is not this node's.
+func (s *Server) checkHost(h http.Header, r *http.Request) error {
 	for key, value := range safeHeaders {
 		h[key] = value
 	}
@@ -58,6 +58,28 @@ func (s *Server) checkBrowser(h http.Header, r *http.Request) error {
 	if !s.cfg.TokensRequired && !s.ownHost(r.Host) && !slices.Contains(s.cfg.Origins, baseURL(r)) {
 		return Errorf(http.StatusForbidden, "host %.300q is refused, because this node needs no token: "+
 			"use localhost or an IP address, or name the server's own URL in --http-cors-origin", r.Host)
+	}
+	return nil
+}
+
+var sameOrigin = http.NewCrossOriginProtection()
+
+// checkConsole lets only the console's own page call the console. Config.Origins does not apply:
+// those pages may use streams, but may not, for example, drain a node.
+func (s *Server) checkConsole(h http.Header, r *http.Request) error {
+	if err := s.checkHost(h, r); err != nil {
+		return err
+	}
+	if sameOrigin.Check(r) != nil {
+		return Errorf(http.StatusForbidden, "origin %.300q is refused: only the console's own page may call the console", r.Header.Get("Origin"))
+	}
+	return nil
+}
+
+// checkBrowser sets the headers for browsers, and refuses what a web page must not do.
+func (s *Server) checkBrowser(h http.Header, r *http.Request) error {
+	if err := s.checkHost(h, r); err != nil {
+		return err
 	}
 	if dest := r.Header.Get("Sec-Fetch-Dest"); dest != "" && dest != "empty" && dest != "document" {
 		return Errorf(http.StatusForbidden, "a stream is not served as a page's %.40q: use fetch or EventSource", dest)

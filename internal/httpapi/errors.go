@@ -36,8 +36,8 @@ func is[E error](err error) bool {
 	return ok
 }
 
-// statusOf returns the status code of an error; 0: the error is not for clients.
-func statusOf(err error) int {
+// StatusOf returns the status code of an error; 0: the error is not for clients.
+func StatusOf(err error) int {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.code
 	}
@@ -76,7 +76,7 @@ func (s *Server) describe(r *http.Request, err error) (code int, text string) {
 	if cause := context.Cause(r.Context()); errors.Is(cause, api.ErrNotAllowed) {
 		err = cause // the token has ended
 	}
-	if code = statusOf(err); code == 0 {
+	if code = StatusOf(err); code == 0 {
 		s.cfg.Logger.Error("serve an HTTP request", "method", r.Method, "path", r.URL.Path, "err", err)
 		return http.StatusInternalServerError, "internal error; the node's log has the reason"
 	}

@@ -22,7 +22,7 @@ func FuzzOffset(f *testing.F) {
 		if lsn, err := ParseOffset(text); err == nil {
 			require.Equal(t, text, Offset(lsn), "a position has one offset")
 		} else {
-			require.Equal(t, http.StatusBadRequest, statusOf(err))
+			require.Equal(t, http.StatusBadRequest, StatusOf(err))
 		}
 		a, b := fragment.LSN(x%(1<<63)+1), fragment.LSN(y%(1<<63)+1)
 		require.Equal(t, a < b, Offset(a) < Offset(b))
@@ -45,7 +45,7 @@ func FuzzHeaders(f *testing.F) {
 		}
 		accepted := func(err error) bool {
 			if err != nil {
-				require.Contains(t, []int{http.StatusBadRequest, http.StatusNotImplemented}, statusOf(err))
+				require.Contains(t, []int{http.StatusBadRequest, http.StatusNotImplemented}, StatusOf(err))
 			}
 			return err == nil
 		}

@@ -67,7 +67,10 @@ type Config struct {
 	TokensRequired bool
 	// Requests bounds the requests in progress, event streams included.
 	Requests int
-	Logger   *slog.Logger
+	// Console, if set, serves /ui/ behind the checks of Origin and Host and the limit of
+	// requests. It authorizes its calls itself.
+	Console http.Handler
+	Logger  *slog.Logger
 }
 
 // Server is the HTTP API of one node.
@@ -85,7 +88,7 @@ type Server struct {
 }
 
 // New adds the routes of the streams to mux. Requests must come through the Server, which
-// passes those outside /v1/ on unchanged. Live reads end with ctx; Wait should follow then.
+// passes those outside /v1/ and /ui/ on unchanged. Live reads end with ctx; Wait should follow then.
 func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
 	s := &Server{
 		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
@@ -122,14 +125,18 @@ func (s *Server) Handle(pattern string, h func(http.ResponseWriter, *http.Reques
 }
 
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !strings.HasPrefix(r.URL.Path, apiPrefix) {
+	next, check := http.Handler(s.mux), s.checkBrowser
+	console := s.cfg.Console != nil && (r.URL.Path == "/ui" || strings.HasPrefix(r.URL.Path, "/ui/"))
+	if console {
+		next, check = s.cfg.Console, s.checkConsole
+	} else if !strings.HasPrefix(r.URL.Path, apiPrefix) {
 		s.mux.ServeHTTP(w, r)
 		return
 	}
-	switch err := s.checkBrowser(w.Header(), r); {
+	switch err := check(w.Header(), r); {
 	case err != nil:
 		s.fail(w, r, err)
-	case r.Method == http.MethodOptions:
+	case r.Method == http.MethodOptions && !console:
 		preflight(w)
 	case s.ctx.Err() != nil:
 		s.fail(w, r, errShutdown)
@@ -138,7 +145,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, r, &api.BusyError{What: fmt.Sprintf("this node has %d requests in progress, which is its limit (http_requests)", s.cfg.Requests)})
 	default:
 		defer s.requests.Release(1)
-		s.mux.ServeHTTP(w, r)
+		next.ServeHTTP(w, r)
 	}
 }
 

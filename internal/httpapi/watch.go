@@ -64,7 +64,7 @@ func (w *watch) run(st stream, state streams.Result) {
 		switch {
 		case err == nil:
 			state = next
-		case statusOf(err) == http.StatusServiceUnavailable: // readers wait through an outage
+		case StatusOf(err) == http.StatusServiceUnavailable: // readers wait through an outage
 			if err = nil; retry.Sleep(s.ctx, watchWaitMin) != nil {
 				err = errShutdown
 			}

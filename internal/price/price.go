@@ -9,10 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/spf13/pflag"
-
-	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // HoursPerMonth is the length of a month of 30 days.
@@ -33,8 +29,13 @@ var lists = map[string]List{
 	"gs":     {"GCS Standard, one region, 2025", 0.005, 0.0004, 0.005, 0, 0.020},
 }
 
+// FlagSet is a *pflag.FlagSet. Nodes link this package, and should link no command-line library.
+type FlagSet interface {
+	StringSliceVar(p *[]string, name string, value []string, usage string)
+}
+
 // AddFlag adds --prices, whose value is for [Of].
-func AddFlag(f *pflag.FlagSet, overrides *[]string) {
+func AddFlag(f FlagSet, overrides *[]string) {
 	f.StringSliceVar(overrides, "prices", nil, "list prices: s3, azblob, gs, or KIND=USD per 1,000 requests (storage: per GiB and month), "+
 		"for example create=0.0054,read=0.00043 (default: those of the bucket's provider)")
 }
@@ -51,7 +52,7 @@ func Of(bucket string, overrides []string) (_ *List, err error) {
 		kind, price, changed := strings.Cut(s, "=")
 		if !changed {
 			if p, known = lists[s]; !known {
-				return nil, fmt.Errorf("--prices: no provider %q: want %s", s, output.OneOf(slices.Sorted(maps.Keys(lists))))
+				return nil, fmt.Errorf("--prices: no provider %q: want one of %s", s, strings.Join(slices.Sorted(maps.Keys(lists)), ", "))
 			}
 			continue
 		}

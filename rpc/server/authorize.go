@@ -27,6 +27,9 @@ func (c *call) authorize(ctx context.Context, md metadata.MD) (err error) {
 	if c.conn != nil {
 		cred.Certificate, _ = certs.PeerOf(c.conn.tls)
 	}
+	if c.local != nil {
+		cred = *c.local
+	}
 	c.auth, err = c.s.cfg.Auth.Begin(ctx, c.m.name, cred)
 	if c.conn != nil && errors.Is(err, api.ErrNotAllowed) {
 		c.s.throttle(c.conn, true)

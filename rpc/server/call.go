@@ -26,6 +26,8 @@ type call struct {
 	conn    *conn    // nil on a listener that is not ours
 	request string   // the id that the client gave it; may be empty
 
+	local *auth.Credentials // of a call that came through Invoke; nil: it came by gRPC
+
 	// What it has of the connection's and the server's calls.
 	quota    *callQuota
 	own      *own
@@ -55,6 +57,9 @@ const (
 
 // from says where the call comes from, for people.
 func (c *call) from() string {
+	if c.local != nil {
+		return c.local.Peer
+	}
 	if c.peer == nil {
 		return ""
 	}

@@ -15,6 +15,9 @@ type method struct {
 	always     bool   // also while the node drains
 	foreign    bool   // its streams know nothing of Drain
 	peers      bool   // only other nodes call it
+
+	// invoke runs the wrapped handler without gRPC's transport; nil: it takes a stream of requests.
+	invoke func(*localStream) error
 }
 
 // always are the methods that tell how the node is.
@@ -37,13 +40,16 @@ func (r registrar) RegisterService(d *grpc.ServiceDesc, impl any) {
 	wrapped.Methods, wrapped.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
 	for i := range wrapped.Methods {
 		m := &wrapped.Methods[i]
-		r.method(d.ServiceName, m.MethodName).oneRequest = true
 		m.Handler = r.s.unary(m.Handler)
+		x := r.method(d.ServiceName, m.MethodName)
+		x.oneRequest, x.invoke = true, invokeUnary(impl, m.Handler)
 	}
 	for i := range wrapped.Streams {
 		m := &wrapped.Streams[i]
-		r.method(d.ServiceName, m.StreamName).oneRequest = !m.ClientStreams
 		m.Handler = r.s.streaming(m.Handler)
+		if x := r.method(d.ServiceName, m.StreamName); !m.ClientStreams {
+			x.oneRequest, x.invoke = true, func(s *localStream) error { return m.Handler(impl, s) }
+		}
 	}
 	r.Server.RegisterService(&wrapped, impl)
 }

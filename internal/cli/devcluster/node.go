@@ -119,8 +119,11 @@ func (w *LineWriter) Say(format string, args ...any) {
 }
 
 // Banner says where everything is, and then that it is ready.
-func (w *LineWriter) Banner(data string, nodes []*Node) {
+func (w *LineWriter) Banner(data string, nodes []*Node, console bool) {
 	w.Say("%s %s", w.Ink.Bold("wpd dev"), buildinfo.Read().Version)
+	if console {
+		w.Say("  %s  http://%s/ui/", w.Ink.Dim("UI"), nodes[0].HTTP)
+	}
 	var addrs []string
 	for _, x := range nodes {
 		w.Say("  %s  pid %d  gRPC %s  HTTP http://%s/", w.Ink.Bold(x.Name), x.Cmd.Process.Pid, x.GRPC, x.HTTP)

@@ -1,14 +1,15 @@
-package main
+// Package nodestats turns a node's counters into rates, for wpd stat, wpd status and the console.
+package nodestats
 
 import (
+	"math"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
-// rates are what a node did between two looks at its counters, and what is now.
-type rates struct {
+// Rates are what a node did between two looks at its counters, and what is now.
+type Rates struct {
 	Time         time.Time `json:"time"`    // of the second look, by the node's clock
 	Seconds      float64   `json:"seconds"` // between the two
 	EntriesPerS  float64   `json:"appended_entries_per_s"`
@@ -28,22 +29,14 @@ type rates struct {
 	RSS          uint64    `json:"rss_bytes"`
 }
 
-// ratesOf compares two looks. Those at a node that has started anew meanwhile
+// Between compares two looks. Those at a node that has started anew meanwhile
 // count from its start.
-func ratesOf(from, to *adminv1.Stats) rates {
-	took := max(float64(to.GetNowMicros()-from.GetNowMicros())/1e6, 1e-6)
-	rose := func(counter func(*adminv1.Stats) uint64) float64 {
-		before, now := counter(from), counter(to)
-		if now < before {
-			before = 0
-		}
-		return float64(now - before)
-	}
+func Between(from, to *adminv1.Stats) Rates {
 	perS := func(counter func(*adminv1.Stats) uint64, unit float64) float64 {
-		return output.Round(rose(counter) / unit / took)
+		return round(PerSecond(from, to, counter) / unit)
 	}
-	r := rates{
-		Time: time.UnixMicro(to.GetNowMicros()).UTC(), Seconds: output.Round(took),
+	r := Rates{
+		Time: time.UnixMicro(to.GetNowMicros()).UTC(), Seconds: round(seconds(from, to)),
 		EntriesPerS:  perS((*adminv1.Stats).GetAppendedEntries, 1),
 		MBPerS:       perS((*adminv1.Stats).GetAppendedBytes, 1e6),
 		BatchesPerS:  perS((*adminv1.Stats).GetAppendedBatches, 1),
@@ -54,10 +47,42 @@ func ratesOf(from, to *adminv1.Stats) rates {
 		AckP50:       to.GetAckP50Micros(), AckP99: to.GetAckP99Micros(), AckMax: to.GetAckMaxMicros(),
 		InFlight: to.GetInFlightBytes(), Appenders: to.GetAppendStreams(), Readers: to.GetReadStreams(), RSS: to.GetRssBytes(),
 	}
-	hits, misses := rose((*adminv1.Stats).GetCacheHits), rose((*adminv1.Stats).GetCacheMisses)
+	hits, misses := rose(from, to, (*adminv1.Stats).GetCacheHits), rose(from, to, (*adminv1.Stats).GetCacheMisses)
 	if hits+misses > 0 {
-		percent := output.Round(100 * hits / (hits + misses))
+		percent := round(100 * hits / (hits + misses))
 		r.CacheHits = &percent
 	}
 	return r
+}
+
+// PerSecond is how fast a counter rose between two looks.
+func PerSecond(from, to *adminv1.Stats, counter func(*adminv1.Stats) uint64) float64 {
+	return rose(from, to, counter) / seconds(from, to)
+}
+
+func seconds(from, to *adminv1.Stats) float64 {
+	return max(float64(to.GetNowMicros()-from.GetNowMicros())/1e6, 1e-6)
+}
+
+func rose(from, to *adminv1.Stats, counter func(*adminv1.Stats) uint64) float64 {
+	before, now := counter(from), counter(to)
+	if now < before {
+		before = 0
+	}
+	return float64(now - before)
+}
+
+func round(v float64) float64 { return math.Round(v*1000) / 1000 }
+
+// State is "serving", "refusing", "draining" or "failed".
+func State(s *adminv1.GetStatusResponse) string {
+	switch {
+	case s.GetFailure() != "":
+		return "failed"
+	case s.GetDraining():
+		return "draining"
+	case s.GetRefusal() != "":
+		return "refusing"
+	}
+	return "serving"
 }

@@ -1,0 +1,120 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+// The severities, which sort by name.
+const (
+	critical = "critical"
+	warning  = "warning"
+)
+
+const (
+	// lagGrace is how much longer than the upload interval an upload may take.
+	lagGrace = 10 * time.Second
+	// scrubProblemsMax is how many of a node's scrub problems are spelled out.
+	scrubProblemsMax = 5
+)
+
+// problem is something that an operator should look at.
+type problem struct {
+	Severity string `json:"severity"`
+	Node     string `json:"node"` // empty: the cluster
+	Text     string `json:"text"`
+
+	// scrub is what a scrub found. As in GetStatus, only who may see its log is told.
+	scrub *adminv1.ScrubProblem
+}
+
+func sortProblems(all []problem) {
+	slices.SortStableFunc(all, func(a, b problem) int { return cmp.Compare(a.Severity, b.Severity) })
+}
+
+func visibleProblems(all []problem, who caller) []problem {
+	return slices.DeleteFunc(append([]problem{}, all...), func(p problem) bool {
+		return p.scrub != nil && !who.IsAdmin() && !who.Sees(p.scrub.GetLog())
+	})
+}
+
+func clusterProblems(s Survey) (all []problem) {
+	add := func(severity, format string, args ...any) {
+		all = append(all, problem{Severity: severity, Text: fmt.Sprintf(format, args...)})
+	}
+	switch leader := s.Cluster.GetLeaderNodeId(); {
+	case leader == "":
+		add(critical, "The cluster has no leader, or this node cannot reach a majority. Logs cannot be created or moved, and appends stop when the leases end.")
+	case s.LeaderErr != nil:
+		add(critical, "The leader, %s, does not answer: %v.", leader, s.LeaderErr)
+	}
+	// Every node lists the chains that are being sealed, but only a chain's sealer knows its problem.
+	for _, m := range s.Members {
+		for _, c := range m.Status.GetJournals().GetSealing() {
+			if c.GetProblem() != "" {
+				add(critical, "Chain %d cannot be sealed, so its logs wait: %s. Start the nodes %s; if their journals are gone, see wpd cluster accept-loss %[1]d.",
+					c.GetChainEpoch(), c.GetProblem(), strings.Join(c.GetMembers(), ", "))
+			}
+		}
+	}
+	return all
+}
+
+// nodeProblems describes one node. waiting is that of its sample.
+func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []problem) {
+	name := m.Node.GetNodeId()
+	add := func(severity, format string, args ...any) {
+		all = append(all, problem{Severity: severity, Node: name, Text: "Node " + name + " " + fmt.Sprintf(format, args...)})
+	}
+	if m.Err != nil {
+		add(warning, "does not answer at %s. Once its lease has ended, other nodes take over its logs.", m.Node.GetGrpcAddr())
+		return all
+	}
+	s, j := m.Status, m.Status.GetJournals()
+	if s.GetFailure() != "" {
+		add(critical, "has stopped writing: %s.", s.GetFailure())
+	}
+	if s.GetRefusal() != "" {
+		add(warning, "takes no appends for now: %s.", s.GetRefusal())
+	}
+	oldest := time.Duration(j.GetOldestMicros()) * time.Microsecond
+	if late := uploadInterval + lagGrace; oldest > late {
+		add(warning, "lags with its uploads: entries have been only in journals for %v. Check the bucket.", oldest.Round(time.Second))
+	} else if waiting > late {
+		add(critical, "has stored nothing in the bucket for %v, and appends are waiting. Check the bucket.", waiting.Round(time.Second))
+	}
+	if j.GetFallbackLogs() > 0 {
+		add(warning, "acknowledges %d of its journal logs from the bucket instead, which is slower: %s.", j.GetFallbackLogs(), j.GetFallbackReason())
+	}
+	for _, member := range j.GetFailing() {
+		add(warning, "has a journal member that takes no records: %s.", member)
+	}
+	if m.GC.LastError != "" { // the text may name any log
+		add(warning, "failed in its last garbage collection. wpd gc status tells an admin why.")
+	}
+	scrub := s.GetScrub()
+	if scrub.GetSkipped() > 0 {
+		add(warning, "could not read %d of the objects in its scrub.", scrub.GetSkipped())
+	}
+	if total := scrub.GetProblemsTotal(); total > 0 {
+		severity := warning
+		if slices.ContainsFunc(scrub.GetProblems(), func(p *adminv1.ScrubProblem) bool { return p.GetKind() != "foreign" }) {
+			severity = critical
+		}
+		add(severity, "found damaged, missing or foreign objects in its scrub (problems: %d). Run wpd verify.", total)
+		for _, p := range scrub.GetProblems()[:min(len(scrub.GetProblems()), scrubProblemsMax)] {
+			lost := ""
+			if p.GetFrom() != 0 {
+				lost = fmt.Sprintf(" It held the entries %d to %d of log %s.", p.GetFrom(), p.GetTo()-1, p.GetLog())
+			}
+			add(severity, "reports the object %s (%s): %s.%s", p.GetObject(), p.GetKind(), p.GetDetail(), lost)
+			all[len(all)-1].scrub = p
+		}
+	}
+	return all
+}

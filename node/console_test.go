@@ -1,0 +1,67 @@
+package node_test
+
+import (
+	"encoding/json"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// TestConsoleOverview: the overview covers all nodes, and comes promptly while they fail.
+func TestConsoleOverview(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3, testcluster.WithSecurity())
+		root, err := os.ReadFile(c.Credential("root.token"))
+		require.NoError(t, err)
+		leader := c.Leader()
+		here, other := (leader+1)%3, (leader+2)%3
+		handler := node.APIHandler(c.Node(here).Node())
+		var o struct {
+			Health   string
+			Problems []struct{ Text string }
+			Nodes    []struct {
+				State string
+				Node  struct{ Role string }
+				Now   struct{ EntriesPerSecond float64 }
+			}
+		}
+		look := func() {
+			time.Sleep(2 * time.Second)
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/ui/api/console/Overview", strings.NewReader("{}"))
+			r.Header.Set("Content-Type", "application/json")
+			r.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(root)))
+			begin := time.Now()
+			handler.ServeHTTP(w, r)
+			require.Less(t, time.Since(begin), 2500*time.Millisecond)
+			require.Equal(t, 200, w.Code, w.Body.String())
+			require.NoError(t, json.Unmarshal(w.Body.Bytes(), &o))
+		}
+		look()
+		requireWrites(t, c, other, "a")
+		look()
+		require.Equal(t, "ok", o.Health, o.Problems)
+		require.Equal(t, "leader", o.Nodes[leader].Node.Role)
+		require.Positive(t, o.Nodes[c.Writer("a")].Now.EntriesPerSecond)
+
+		c.Pause(other) // it accepts connections, and says nothing
+		look()
+		require.Equal(t, "warning", o.Health, o.Problems)
+		require.Equal(t, "unreachable", o.Nodes[other].State)
+		require.Equal(t, "serving", o.Nodes[leader].State)
+
+		c.Kill(leader)
+		look()
+		require.Equal(t, "critical", o.Health, o.Problems)
+		require.Contains(t, o.Problems[0].Text, "leader")
+		require.Equal(t, "unreachable", o.Nodes[leader].State)
+		c.Resume(other)
+	})
+}
