@@ -1,0 +1,107 @@
+// Calls about the cluster. Node and GCStatus are messages of rpc/proto/wpd/admin/v1.
+
+import { call, stream } from "./transport";
+
+export interface Node {
+  nodeId: string;
+  grpcAddr: string;
+  httpAddr: string;
+  zone: string;
+  /** Empty, like the lease, while no leader answers. */
+  role: string;
+  trails: string;
+  leaseHeld: boolean;
+  leaseAgeMicros: string;
+  logs: string;
+  version: string;
+  draining: boolean;
+}
+
+export interface Point {
+  /** Unix seconds. */
+  time: number;
+  entriesPerSecond: number;
+  bytesPerSecond: number;
+  readBytesPerSecond: number;
+  ackP50Ms: number | null;
+  ackP99Ms: number | null;
+  requestsPerSecond: number;
+  createsPerSecond: number;
+}
+
+export interface Member {
+  node: Node;
+  state: "serving" | "draining" | "refusing" | "failed" | "unreachable";
+  uptimeSeconds: number;
+  rssBytes: number;
+  cpuPercent: number;
+  now?: Point;
+}
+
+export interface Problem {
+  severity: "warning" | "critical";
+  node: string;
+  text: string;
+}
+
+/** Assumed: the bucket has no list prices, so those of another store were used. */
+interface Priced {
+  prices: string;
+  assumed: boolean;
+  requestDollarsPerMonth: number;
+}
+
+export interface Overview {
+  cluster: {
+    clusterId: string;
+    leaderNodeId: string;
+    featureLevel: string;
+    featureLevelMax: string;
+    raftIndex: string;
+    voters: number;
+    logs: string;
+    chainsOpen: string;
+    chainsSealing: string;
+    chainsSealed: string;
+  };
+  bucket: string;
+  health: "ok" | "warning" | "critical";
+  problems: Problem[];
+  nodes: Member[];
+  history: Point[];
+  cost: Priced & { requestsPerHour: number };
+}
+
+export interface Usage extends Priced {
+  bytes: number;
+  liveBytes: number;
+  reclaimableBytes: number;
+  objects: number;
+  storageDollarsPerMonth: number;
+  skipped: string[];
+}
+
+export interface GCStatus {
+  paused: boolean;
+  pending: boolean;
+  collectedMicros: string;
+  deletedObjects: string;
+  deletedBytes: string;
+  checkpoints: string[];
+  nodes: { nodeId: string; unreachable: string; running: boolean; lastError: string }[];
+}
+
+const cluster = "wpd.admin.v1.ClusterService/";
+const gc = "wpd.admin.v1.GCService/";
+
+export const getOverview = (signal: AbortSignal) => call<Overview>("console/Overview", {}, { signal });
+
+/** Lists the whole bucket, so it is never polled. */
+export const getUsage = () => call<Usage>("console/Usage", {}, { timeoutMs: 600_000 });
+
+export const drainNode = (nodeId: string, signal: AbortSignal) =>
+  stream<{ logsLeft: string }>(cluster + "DrainNode", { nodeId }, signal);
+export const fillNode = (nodeId: string) => call(cluster + "FillNode", { nodeId });
+export const getGCStatus = (signal: AbortSignal) => call<GCStatus>(gc + "GetGCStatus", {}, { signal });
+export const setGCPaused = (paused: boolean) => call(gc + "SetGCPaused", { paused });
+export const startGC = () => call(gc + "StartGC", {});

@@ -1,0 +1,43 @@
+// Appending and reading. Bytes are base64.
+
+import { call, stream } from "./transport";
+
+export interface Header {
+  key: string;
+  value: string;
+  binaryKey?: string;
+}
+
+export interface Entry {
+  lsn: string;
+  timeMicros: string;
+  headers: Header[];
+  data: string;
+}
+
+export type Start =
+  | { from: "READ_FROM_EARLIEST" }
+  | { from: "READ_FROM_LSN" | "READ_FROM_LAST"; value: bigint }
+  | { from: "READ_FROM_TIME"; timeMicros: bigint };
+
+export type ReadRequest = Start & { logId: string; where?: string; toLsn?: bigint; limit?: number; follow?: boolean };
+
+export const countNames = ["scanned", "matched", "missingField", "notJson", "failed"] as const;
+export type Counts<T> = Record<(typeof countNames)[number], T>;
+
+/** The first response has no entries, and tells where the read starts. */
+export interface ReadResponse {
+  entries: Entry[];
+  nextLsn: string;
+  tailLsn: string;
+  /** Of the whole call so far. Only with a filter. */
+  counts?: Counts<string>;
+}
+
+export function readEntries(request: ReadRequest, signal: AbortSignal): AsyncIterable<ReadResponse> {
+  const name = request.where ? "FilterService/FilterEntries" : "EntryService/ReadEntries";
+  return stream<ReadResponse>(`wpd.log.v1.${name}`, { ...request, where: request.where || undefined }, signal);
+}
+
+export const appendEntry = (logId: string, data: string, headers: Header[]) =>
+  call<{ fromLsn: string }>("wpd.log.v1.EntryService/AppendEntries", { logId, entries: [{ data, headers }] });

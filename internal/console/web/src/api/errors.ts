@@ -1,0 +1,46 @@
+/** The fields of wpd.log.v1.Error that the console uses. */
+export interface ErrorDetail {
+  reason?: string;
+  message?: string;
+  from?: string;
+  to?: string;
+}
+
+export class ApiError extends Error {
+  /** Without the prefix ERROR_REASON_. Empty if the node gave none. */
+  readonly reason: string;
+
+  /** The status is 0 if no answer arrived. */
+  constructor(
+    readonly status: number,
+    readonly detail: ErrorDetail,
+  ) {
+    super(detail.message ?? `The node answered with status ${status}.`);
+    this.reason = detail.reason?.replace(/^ERROR_REASON_(UNSPECIFIED)?/, "") ?? "";
+  }
+}
+
+export function asError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown));
+}
+
+export function hasReason(error: unknown, ...reasons: string[]): boolean {
+  return error instanceof ApiError && reasons.includes(error.reason);
+}
+
+export function isOffline(error: unknown): boolean {
+  return error instanceof ApiError && error.status === 0;
+}
+
+/** Whether a change may have been made although its call failed. */
+export function isUncertain(error: unknown): boolean {
+  const refused = error instanceof ApiError && error.status >= 400 && error.status < 500;
+  return hasReason(error, "UNCERTAIN", "MOVED") || (hasReason(error, "") && !refused);
+}
+
+/** Whether the same read may succeed later. */
+export function isTemporary(error: unknown): boolean {
+  return (
+    isUncertain(error) || hasReason(error, "UNAVAILABLE", "CLOSING", "LAG") || (error instanceof ApiError && error.status === 429)
+  );
+}

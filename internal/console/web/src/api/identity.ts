@@ -1,0 +1,25 @@
+import { call, type Options } from "./transport";
+
+export type Permission = "create" | "append" | "read" | "trim" | "delete" | "admin";
+
+export interface Identity {
+  /** None: the node needs no token. */
+  kind: "none" | "root" | "token" | "certificate" | "node";
+  name: string;
+  grants: string[];
+  admin: boolean;
+  metrics: boolean;
+  /** The caller may create some log. */
+  create: boolean;
+  /** On the log that the request named. */
+  can: Permission[];
+  node: string;
+  clusterId: string;
+  version: string;
+  /** Where the node serves gRPC. */
+  addr: string;
+  tls: boolean;
+}
+
+export const whoAmI = (options: Options, log?: string) =>
+  call<Identity>("console/WhoAmI", { log }, { timeoutMs: 10_000, ...options });

@@ -1,0 +1,105 @@
+// Calls about logs. The messages are those of rpc/proto/wpd/log/v1, with 64-bit numbers as strings.
+
+import { call } from "./transport";
+
+export interface LogConfig {
+  entryBytesMax: number;
+  dedicated: boolean;
+  zone: string;
+  retentionAgeMicros?: string;
+  retentionBytes?: string;
+  durability?: "DURABILITY_UNSPECIFIED" | "DURABILITY_JOURNAL";
+}
+
+export interface Hold {
+  name: string;
+  fromLsn: string;
+}
+
+export interface Log {
+  name: string;
+  id: string;
+  config?: LogConfig;
+  configVersion: string;
+  generation: string;
+  released: boolean;
+  createdMicros: string;
+  expiredMicros: string;
+  firstLsn: string;
+  tailLsn: string;
+  bytes: string;
+  trimmedBytes: string;
+  writer: string;
+  holds: Hold[];
+  fallback: boolean;
+  fork?: { source: string; sourceId: string; atLsn: string };
+}
+
+export interface Cursor {
+  name: string;
+  nextLsn: string;
+  hold: boolean;
+  updatedMicros: string;
+  lag: string;
+  trimmed: boolean;
+}
+
+export interface Producer {
+  name: string;
+  epoch: string;
+  lastSequence: string;
+  lastLsn: string;
+  timeMicros: string;
+}
+
+export interface StoredRange {
+  kind: "trimmed" | "shared" | "compacted" | "fragments" | "journal";
+  fromLsn: string;
+  toLsn: string;
+  bytes: number;
+}
+
+export interface FoundLog {
+  log: Log;
+  /** If it is set, the log has only a name and an id. */
+  error?: string;
+}
+
+export const entryCount = (log: Log) => BigInt(log.tailLsn) - BigInt(log.firstLsn);
+export const usesJournal = (config?: LogConfig) => config?.durability === "DURABILITY_JOURNAL";
+
+/** The most cursors or producers that one call returns. */
+export const listMax = 1000;
+
+const logs = "wpd.log.v1.LogService/";
+const retention = "wpd.log.v1.RetentionService/";
+
+export const searchLogs = (request: { query: string; writer: string; offset: number; limit: number }, signal: AbortSignal) =>
+  call<{ total: number; logs: FoundLog[] }>("console/SearchLogs", request, { signal });
+
+export const getLog = async (which: { name: string } | { id: string }, signal: AbortSignal) =>
+  (await call<{ log: Log }>(logs + "GetLog", which, { signal })).log;
+
+export const getStorage = async (log: string, signal: AbortSignal) =>
+  (await call<{ ranges: StoredRange[] }>("console/GetStorage", { log }, { signal })).ranges;
+
+export const listCursors = async (logId: string, signal: AbortSignal) =>
+  (await call<{ cursors: Cursor[] }>("wpd.log.v1.CursorService/ListCursors", { logId }, { signal })).cursors;
+
+export const listProducers = async (logId: string, signal: AbortSignal) =>
+  (await call<{ producers: Producer[] }>(logs + "ListProducers", { logId }, { signal })).producers;
+
+export const createLog = (name: string, config: LogConfig) => call(logs + "CreateLog", { name, config });
+
+/** Fails if the configuration has changed since log was read. */
+export const configureLog = (log: Log, config: LogConfig) =>
+  call(logs + "ConfigureLog", { logId: log.id, configVersion: log.configVersion, config });
+
+export const deleteLog = (logId: string) => call(logs + "DeleteLog", { logId });
+export const trimLog = (logId: string, beforeLsn: bigint) => call(logs + "TrimLog", { logId, beforeLsn });
+export const trimLogByTime = (logId: string, beforeMicros: bigint) => call(retention + "TrimLogByTime", { logId, beforeMicros });
+export const forkLog = (logId: string, name: string, atLsn?: bigint) =>
+  call("wpd.log.v1.ForkService/ForkLog", { logId, name, atLsn });
+export const setHold = (logId: string, name: string, fromLsn?: bigint) =>
+  call(retention + "SetHold", { logId, hold: { name, fromLsn } });
+export const releaseHold = (logId: string, name: string) => call(retention + "ReleaseHold", { logId, name });

@@ -1,0 +1,84 @@
+import type { ComponentChildren } from "preact";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { isUncertain } from "../api/errors";
+import { useAction } from "../hooks/use-action";
+import { Command } from "./command";
+import { Notice } from "./states";
+
+interface Props {
+  title: string;
+  /** The text of the button that submits. */
+  verb: string;
+  danger?: boolean;
+  disabled?: boolean;
+  command: string;
+  /** What to do if the outcome is unknown. */
+  ifUncertain?: string;
+  /** The user may close the dialog while submit runs. */
+  interruptible?: boolean;
+  /** The dialog closes if it succeeds, and else shows the error. */
+  submit: () => Promise<unknown>;
+  onClose: () => void;
+  children: ComponentChildren;
+}
+
+/** A modal form for one change. */
+export function Dialog({ title, verb, danger, disabled, command, ifUncertain, interruptible, submit, onClose, children }: Props) {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  const { busy, error, run } = useAction();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const close = () => dialog.current?.close();
+
+  function onSubmit(event: Event) {
+    event.preventDefault();
+    run(() => submit().then(close));
+  }
+
+  const locked = busy && !interruptible; // the dialog stays open, so that the outcome is seen
+  return (
+    <dialog ref={dialog} aria-labelledby={id} onClose={onClose} onCancel={(event) => locked && event.preventDefault()}>
+      <form onSubmit={onSubmit}>
+        <h2 id={id}>{title}</h2>
+        {children}
+        <Command text={command} />
+        {error && (
+          <Notice tone="bad">
+            {isUncertain(error) && <strong>The outcome is unknown. {ifUncertain ?? "Check it before you try again."} </strong>}
+            {error.message}
+          </Notice>
+        )}
+        <div class="actions">
+          <button type="button" disabled={locked} onClick={close}>
+            Cancel
+          </button>
+          <button type="submit" class={danger ? "danger" : "primary"} disabled={disabled} aria-busy={busy}>
+            {busy && <span class="spinner" />}
+            {verb}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  );
+}
+
+interface ButtonProps {
+  label: ComponentChildren;
+  /** The accessible name, if the label alone is ambiguous. */
+  name?: string;
+  class?: string;
+  children: (close: () => void) => ComponentChildren;
+}
+
+/** A button that opens a dialog. Each opening starts with a fresh form. */
+export function DialogButton({ label, name, class: className, children }: ButtonProps) {
+  const [open, setOpen] = useState(false);
+  return (
+    <>
+      <button type="button" class={className} aria-label={name} aria-haspopup="dialog" onClick={() => setOpen(true)}>
+        {label}
+      </button>
+      {open && children(() => setOpen(false))}
+    </>
+  );
+}

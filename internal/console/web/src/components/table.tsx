@@ -1,0 +1,47 @@
+import type { ComponentChildren } from "preact";
+
+export interface Column<T> {
+  title: string;
+  cell: (row: T) => ComponentChildren;
+  /** Numbers and buttons are aligned to the right. */
+  right?: boolean;
+}
+
+interface Props<T> {
+  label: string;
+  /** False stands for a column that is left out. */
+  columns: (Column<T> | false)[];
+  rows: T[];
+  rowKey: (row: T) => string;
+}
+
+/** On a narrow screen the table scrolls, also by keyboard. */
+export function Table<T>({ label, columns, rows, rowKey }: Props<T>) {
+  const shown = columns.filter((column) => column !== false);
+  return (
+    <div class="scroll" tabIndex={0} role="group" aria-label={`${label} table`}>
+      <table aria-label={label}>
+        <thead>
+          <tr>
+            {shown.map(({ title, right }) => (
+              <th key={title} scope="col" class={right ? "right" : undefined}>
+                {title}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row) => (
+            <tr key={rowKey(row)}>
+              {shown.map(({ title, right, cell }) => (
+                <td key={title} class={right ? "right" : undefined}>
+                  {cell(row)}
+                </td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </div>
+  );
+}

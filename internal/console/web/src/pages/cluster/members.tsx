@@ -1,0 +1,44 @@
+import type { Member, Node } from "../../api/cluster";
+import { Badge, Card } from "../../components/layout";
+import { NodeRole, NodeState } from "../../components/node-state";
+import { Table } from "../../components/table";
+import { count, duration, plural } from "../../lib/format";
+import { href } from "../../lib/route";
+import { useCli, useIdentity } from "../../session";
+import { DrainButton } from "./drain";
+
+export function Members({ members, onChange }: { members: Member[]; onChange: () => void }) {
+  const { admin } = useIdentity();
+  const cli = useCli();
+  return (
+    <Card title="Members" command={cli("cluster nodes")}>
+      <Table
+        label="Members"
+        rows={members}
+        rowKey={(m) => m.node.nodeId}
+        columns={[
+          { title: "Node", cell: (m) => <strong>{m.node.nodeId}</strong> },
+          { title: "State", cell: (m) => <NodeState member={m} /> },
+          { title: "Role", cell: (m) => <NodeRole member={m} /> },
+          { title: "Lease", cell: (m) => <Lease node={m.node} /> },
+          { title: "Writes", cell: (m) => <a href={href("logs", { writer: m.node.nodeId })}>{plural(m.node.logs, "log")}</a> },
+          { title: "Address", cell: (m) => <code>{m.node.grpcAddr}</code> },
+          members.some((m) => m.node.zone) && { title: "Zone", cell: (m) => m.node.zone || "–" },
+          { title: "Version", cell: (m) => m.node.version },
+          { title: "Raft lag", right: true, cell: (m) => (m.node.role ? count(m.node.trails) : "–") },
+          admin && { title: "Actions", right: true, cell: (m) => <DrainButton node={m.node} onChange={onChange} /> },
+        ]}
+      />
+    </Card>
+  );
+}
+
+function Lease({ node }: { node: Node }) {
+  if (!node.role) return <>unknown</>;
+  if (!node.leaseHeld) return <Badge tone="bad">none</Badge>;
+  return (
+    <>
+      held <small>renewed {duration(Math.round(Number(node.leaseAgeMicros) / 1000) * 1000)} ago</small>
+    </>
+  );
+}

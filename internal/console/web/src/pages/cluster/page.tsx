@@ -1,0 +1,50 @@
+import { getOverview, type Overview } from "../../api/cluster";
+import { Card, Facts, PageHeader } from "../../components/layout";
+import { Loaded } from "../../components/states";
+import { useQuery } from "../../hooks/use-query";
+import { count } from "../../lib/format";
+import { useCli } from "../../session";
+import { GarbageCollection } from "./gc";
+import { Members } from "./members";
+
+export function ClusterPage() {
+  const query = useQuery(getOverview, 2000);
+  return (
+    <>
+      <PageHeader title="Cluster" />
+      <Loaded query={query}>
+        {({ cluster, nodes }) => (
+          <>
+            <Members members={nodes} onChange={query.reload} />
+            <div class="columns">
+              <Metadata cluster={cluster} />
+              <GarbageCollection />
+            </div>
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function Metadata({ cluster }: { cluster: Overview["cluster"] }) {
+  const cli = useCli();
+  const upgrade =
+    Number(cluster.featureLevelMax) > Number(cluster.featureLevel)
+      ? `; wpd cluster upgrade raises it to ${cluster.featureLevelMax}`
+      : "";
+  return (
+    <Card title="Metadata" command={cli("cluster status")}>
+      <Facts
+        items={{
+          "Cluster ID": <code>{cluster.clusterId}</code>,
+          Leader: cluster.leaderNodeId || "none",
+          Voters: count(cluster.voters),
+          "Raft index": count(cluster.raftIndex),
+          "Feature level": cluster.featureLevel + upgrade,
+          Chains: `${count(cluster.chainsOpen)} open, ${count(cluster.chainsSealing)} being sealed, ${count(cluster.chainsSealed)} sealed`,
+        }}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,49 @@
+import { useEffect, useState } from "preact/hooks";
+import { Field } from "../../components/field";
+import { Icon } from "../../components/icon";
+import { withZone } from "../../lib/position";
+import type { Params } from "../../lib/route";
+import type { Format } from "./preview";
+import type { Selection } from "./use-entries";
+
+const formats = { text: "Text", json: "JSON", hex: "Hex" };
+
+interface Props {
+  selection: Selection;
+  format: Format;
+  /** Shows the entries at a position. Without one, it shows the end of the log. */
+  go: (position: Params) => void;
+  onFormat: (format: string) => void;
+  onLive: () => void;
+}
+
+export function Controls({ selection, format, go, onFormat, onLive }: Props) {
+  const [from, setFrom] = useState(selection.from);
+  const [where, setWhere] = useState(selection.where);
+  useEffect(() => setFrom(selection.from), [selection.from]);
+  useEffect(() => setWhere(selection.where), [selection.where]);
+
+  function onSubmit(event: Event) {
+    event.preventDefault();
+    const start = /^(end|tail|latest)$/.test(from.trim()) ? "" : withZone(from.trim());
+    go({ from: start, where: where.trim(), live: selection.live && !start ? "1" : "" });
+  }
+  return (
+    <form class="toolbar entry-controls" aria-label="Select entries" onSubmit={onSubmit}>
+      <Field label="From" value={from} onInput={setFrom} placeholder="LSN, time or -5m" />
+      <Field label="Filter" value={where} onInput={setWhere} placeholder={'json.status >= 500 && headers["region"] == "eu"'} />
+      <button type="submit">Apply</button>
+      <div class="segments" role="group" aria-label="Format">
+        {Object.entries(formats).map(([id, title]) => (
+          <button key={id} type="button" aria-pressed={id === format} onClick={() => onFormat(id)}>
+            {title}
+          </button>
+        ))}
+      </div>
+      <button type="button" aria-pressed={selection.live} onClick={onLive}>
+        <Icon name={selection.live ? "pause" : "play"} />
+        Live tail
+      </button>
+    </form>
+  );
+}

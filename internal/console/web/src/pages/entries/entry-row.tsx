@@ -1,0 +1,94 @@
+import { Component } from "preact";
+import { useState } from "preact/hooks";
+import type { Entry } from "../../api/entries";
+import { byteLength, decode } from "../../lib/bytes";
+import { size, timestamp } from "../../lib/format";
+import type { Token } from "../../lib/json";
+import { logHref } from "../../lib/route";
+import { previewData, previewHeaders, type Format } from "./preview";
+
+const coloredTokensMax = 20_000;
+
+interface Props {
+  entry: Entry;
+  logName: string;
+  format: Format;
+  showHeaders: boolean;
+}
+
+/** Renders again only if its props change: a live tail redraws the table ten times a second. */
+export class EntryRow extends Component<Props> {
+  override shouldComponentUpdate(next: Props) {
+    return (Object.keys(next) as (keyof Props)[]).some((key) => next[key] !== this.props[key]);
+  }
+
+  render() {
+    return <Row {...this.props} />;
+  }
+}
+
+function Row({ entry, logName, format, showHeaders }: Props) {
+  const [all, setAll] = useState(false);
+  const bytes = byteLength(entry.data);
+  const data = previewData(entry.data, format, all);
+  const headers = previewHeaders(entry.headers, all);
+  return (
+    <tr>
+      <td class="right">
+        <a href={logHref(logName, { from: entry.lsn, format: format === "text" ? "" : format })}>{entry.lsn}</a>
+      </td>
+      <td>{timestamp(entry.timeMicros)}</td>
+      {showHeaders && (
+        <td>
+          <ul class="headers">
+            {headers.texts.map((text, i) => (
+              <li key={i}>{text}</li>
+            ))}
+          </ul>
+        </td>
+      )}
+      <td class="data">
+        {bytes === 0 ? (
+          <em class="muted">empty</em>
+        ) : (
+          <pre class={format}>
+            {colored(data.tokens)}
+            {data.cut && " …"}
+          </pre>
+        )}
+        {(data.cut || headers.cut || all) && (
+          <div class="actions">
+            <button type="button" class="link" aria-expanded={all} onClick={() => setAll(!all)}>
+              {all ? "Show less" : "Show all"}
+            </button>
+            <button type="button" class="link" onClick={() => download(entry, logName)}>
+              Download
+            </button>
+          </div>
+        )}
+      </td>
+      <td class="right">{size(bytes)}</td>
+    </tr>
+  );
+}
+
+function colored(tokens: Token[]) {
+  if (tokens.length > coloredTokensMax) return tokens.map((token) => token.text).join("");
+  return tokens.map(({ kind, text }, i) =>
+    kind === "layout" ? (
+      text
+    ) : (
+      <span key={i} class={`json-${kind}`}>
+        {text}
+      </span>
+    ),
+  );
+}
+
+function download(entry: Entry, logName: string) {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob([decode(entry.data)], { type: "application/octet-stream" }));
+  link.download = `${logName.replaceAll("/", "_")}-${entry.lsn}.bin`;
+  link.click();
+  URL.revokeObjectURL(link.href);
+}

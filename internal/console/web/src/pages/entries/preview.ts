@@ -1,0 +1,51 @@
+// An entry has up to 8 MiB. Its row shows the beginning until the user asks for all.
+
+import type { Header } from "../../api/entries";
+import { byteLength, decode, hexDump, toText, visible } from "../../lib/bytes";
+import { indentJson, type Token } from "../../lib/json";
+
+export type Format = "text" | "json" | "hex";
+
+const charactersMax = 1024;
+const linesMax = 24;
+const hexBytesMax = 256;
+const jsonBytesMax = 64 << 10; // JSON can be parsed only whole
+const headersMax = 6;
+const headerCharactersMax = 64;
+
+/** Data that is not JSON is shown as text in that format too. */
+export function previewData(data: string, format: Format, all: boolean): { tokens: Token[]; cut: boolean } {
+  const length = byteLength(data);
+  const json = format === "json" && (all || length <= jsonBytesMax) ? indentJson(toText(decode(data))) : undefined;
+  if (json) {
+    const tokens = json.map(({ kind, text }) => ({ kind, text: visible(text) }));
+    return all ? { tokens, cut: false } : beginning(tokens);
+  }
+  const bytes = decode(data, all ? Infinity : format === "hex" ? hexBytesMax : charactersMax);
+  const text = format === "hex" ? hexDump(bytes) : visible(toText(bytes, bytes.length < length));
+  const shown = all ? text : text.split("\n", linesMax).join("\n");
+  return { tokens: [{ kind: "layout", text: shown }], cut: bytes.length < length || shown.length < text.length };
+}
+
+function beginning(all: Token[]): { tokens: Token[]; cut: boolean } {
+  const tokens = [];
+  let lines = 1;
+  let room = charactersMax;
+  for (const { kind, text } of all) {
+    if (text.includes("\n") && ++lines > linesMax) return { tokens, cut: true };
+    tokens.push({ kind, text: text.slice(0, room) });
+    room -= text.length;
+    if (room < 0) return { tokens, cut: true };
+  }
+  return { tokens, cut: false };
+}
+
+export function previewHeaders(headers: Header[], all: boolean): { texts: string[]; cut: boolean } {
+  const whole = headers
+    .slice(0, all ? undefined : headersMax)
+    .map(({ key, binaryKey, value }) => visible(`${binaryKey ? toText(decode(binaryKey)) : key}=${toText(decode(value))}`));
+  const texts = whole.map((text) =>
+    all || text.length <= headerCharactersMax ? text : `${text.slice(0, headerCharactersMax)}…`,
+  );
+  return { texts, cut: whole.length < headers.length || texts.some((text, i) => text !== whole[i]) };
+}

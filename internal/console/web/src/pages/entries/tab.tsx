@@ -1,0 +1,116 @@
+import { useState } from "preact/hooks";
+import { ApiError, hasReason } from "../../api/errors";
+import { entryCount, type Log } from "../../api/logs";
+import { Command } from "../../components/command";
+import { Empty, Notice } from "../../components/states";
+import { logHref, navigate, type Params } from "../../lib/route";
+import { useCli } from "../../session";
+import { Controls } from "./controls";
+import { EntryTable } from "./entry-table";
+import { pageRows } from "./reader";
+import { Summary } from "./summary";
+import { useEntries, type Entries, type Selection } from "./use-entries";
+
+/** Changes counts what the user did to the log's entries. */
+export function EntriesTab({ log, params, changes }: { log: Log; params: Params; changes: number }) {
+  const cli = useCli();
+  const { from = "", before = "", where = "" } = params;
+  const selection: Selection = { logId: log.id, from, before, where, live: Boolean(params.live) };
+  const format = params.format === "json" || params.format === "hex" ? params.format : "text";
+  const [refreshes, setRefreshes] = useState(0);
+  const entries = useEntries(selection, changes + refreshes);
+  const { page, error } = entries;
+
+  function go(position: Params) {
+    const to = logHref(log.name, { where, format: params.format, ...position });
+    if (new URL(to, location.href).href === location.href) setRefreshes(refreshes + 1);
+    else navigate(to);
+  }
+  const started = page.to > 0n;
+  const range = started ? { from: String(page.from), to: String(page.to) } : { from: from || `-${pageRows}` };
+  const flags = { where, format: format === "json" && "json" };
+
+  return (
+    <div class="card">
+      <Controls
+        selection={selection}
+        format={format}
+        go={go}
+        onFormat={(id) => navigate(logHref(log.name, { ...params, format: id === "text" ? "" : id }), true)}
+        onLive={() => go(selection.live ? { before: started ? String(page.to) : "" } : { live: "1" })}
+      />
+      {error && <ReadError error={error} go={go} />}
+      {page.entries.length > 0 ? (
+        <EntryTable
+          key={[from, before, where, selection.live].join()}
+          entries={page.entries}
+          logName={log.name}
+          format={format}
+          atEnd={selection.live || !from}
+        />
+      ) : (
+        !error && <Empty title={emptyText(log, selection, entries)} />
+      )}
+      <div class="pager">
+        <Summary entries={entries} filtered={where !== ""} />
+        <nav class="actions" aria-label="Pages">
+          <button type="button" class="small" onClick={() => go({ from: "earliest" })}>
+            Start
+          </button>
+          <button
+            type="button"
+            class="small"
+            disabled={page.from <= BigInt(log.firstLsn)}
+            onClick={() => go({ before: String(page.from) })}
+          >
+            Older
+          </button>
+          <button
+            type="button"
+            class="small"
+            disabled={!started || selection.live || page.to >= BigInt(log.tailLsn)}
+            onClick={() => go({ from: String(page.to) })}
+          >
+            Newer
+          </button>
+          <button type="button" class="small" onClick={() => go({})}>
+            End
+          </button>
+        </nav>
+      </div>
+      <Command
+        text={
+          selection.live
+            ? cli("tail", [log.name], { lines: String(pageRows), ...flags })
+            : cli("read", [log.name], { ...range, ...flags })
+        }
+      />
+    </div>
+  );
+}
+
+function emptyText(log: Log, { where, live }: Selection, { phase }: Entries): string {
+  if (phase === "reading") return "Loading…";
+  if (phase === "reconnecting") return "The log cannot be read now. Trying again…";
+  if (live) return where ? "Waiting for entries that match" : "Waiting for entries";
+  if (entryCount(log) === 0n) return "This log has no entries";
+  return where ? "No entry matches" : "There are no entries here";
+}
+
+/** Says why a read ended, and offers a way on. */
+function ReadError({ error, go }: { error: Error; go: (position: Params) => void }) {
+  const lost = error instanceof ApiError && error.reason === "DATA_LOSS" ? error.detail : undefined;
+  const button = (label: string, position: Params) => (
+    <button type="button" class="small" onClick={() => go(position)}>
+      {label}
+    </button>
+  );
+  return (
+    <Notice tone="bad">
+      {error.message}
+      {hasReason(error, "TRIMMED") && button("Go to the first entry left", { from: "earliest" })}
+      {lost && button("Read before the loss", { before: lost.from })}
+      {lost && button("Read after the loss", { from: lost.to })}
+    </Notice>
+  );
+}

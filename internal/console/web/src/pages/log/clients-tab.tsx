@@ -1,0 +1,88 @@
+import { useCallback } from "preact/hooks";
+import { listCursors, listMax, listProducers, type Cursor } from "../../api/logs";
+import { Badge, Card } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { Table } from "../../components/table";
+import { useQuery } from "../../hooks/use-query";
+import { count, moment, plural } from "../../lib/format";
+import { useCli } from "../../session";
+import { LsnLink } from "./lsn-link";
+import type { LogView } from "./view";
+
+export function ClientsTab(view: LogView) {
+  return (
+    <>
+      {view.can("read") && <Cursors {...view} />}
+      <Producers {...view} />
+    </>
+  );
+}
+
+function cutNote(rows?: unknown[]) {
+  return rows?.length === listMax && <small>The first {count(listMax)}. The command below lists all.</small>;
+}
+
+function Lag({ cursor }: { cursor: Cursor }) {
+  if (cursor.trimmed) return <Badge tone="bad">its entries were trimmed</Badge>;
+  return cursor.lag === "0" ? <Badge tone="good">up to date</Badge> : <>{plural(cursor.lag, "entry", "entries")}</>;
+}
+
+function Cursors(view: LogView) {
+  const { id, name } = view.log;
+  const cli = useCli();
+  const query = useQuery(useCallback((signal) => listCursors(id, signal), [id]));
+  return (
+    <Card title="Cursors" actions={cutNote(query.data)} command={cli("cursor list", [name])}>
+      <Loaded query={query}>
+        {(cursors) =>
+          cursors.length === 0 ? (
+            <Empty title="No cursors">A consumer keeps its position here with wpd read --cursor NAME.</Empty>
+          ) : (
+            <Table
+              label="Cursors"
+              rows={cursors}
+              rowKey={(c) => c.name}
+              columns={[
+                { title: "Name", cell: (c) => <strong>{c.name}</strong> },
+                { title: "Next LSN", right: true, cell: (c) => <LsnLink {...view} lsn={c.nextLsn} /> },
+                { title: "Lag", right: true, cell: (c) => <Lag cursor={c} /> },
+                { title: "Holds entries", right: true, cell: (c) => (c.hold ? "yes" : "no") },
+                { title: "Last moved", right: true, cell: (c) => moment(c.updatedMicros) },
+              ]}
+            />
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
+function Producers(view: LogView) {
+  const { id, name } = view.log;
+  const cli = useCli();
+  const query = useQuery(useCallback((signal) => listProducers(id, signal), [id]));
+  return (
+    <Card title="Producers" actions={cutNote(query.data)} command={cli("log producers", [name])}>
+      <Loaded query={query}>
+        {(producers) =>
+          producers.length === 0 ? (
+            <Empty title="No named producers">With wpd append --producer NAME, an import can resume after a crash.</Empty>
+          ) : (
+            <Table
+              label="Producers"
+              rows={producers}
+              rowKey={(p) => p.name}
+              columns={[
+                { title: "Name", cell: (p) => <strong class="wrap">{p.name}</strong> },
+                { title: "Last LSN", right: true, cell: (p) => <LsnLink {...view} lsn={p.lastLsn} /> },
+                { title: "Last sequence", right: true, cell: (p) => p.lastSequence },
+                { title: "Epoch", right: true, cell: (p) => p.epoch },
+                { title: "Last append", right: true, cell: (p) => moment(p.timeMicros) },
+              ]}
+            />
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}

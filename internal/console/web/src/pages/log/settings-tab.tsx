@@ -1,0 +1,93 @@
+import { useState } from "preact/hooks";
+import { configureLog, type Log } from "../../api/logs";
+import { Dialog, DialogButton } from "../../components/dialog";
+import { Card, Facts } from "../../components/layout";
+import { Notice } from "../../components/states";
+import { moment, size } from "../../lib/format";
+import { logHref } from "../../lib/route";
+import { useCli } from "../../session";
+import { changedFlags, formOf, parseForm } from "./config";
+import { ConfigFields } from "./config-fields";
+import { Holds } from "./holds";
+import type { LogDialogProps, LogView } from "./view";
+
+export function SettingsTab(view: LogView) {
+  const { log, can } = view;
+  const cli = useCli();
+  const form = formOf(log.config);
+  const edit = can("admin") && (
+    <DialogButton class="small" label="Edit" name="Edit settings">
+      {(close) => <SettingsDialog {...view} onClose={close} />}
+    </DialogButton>
+  );
+  return (
+    <>
+      <div class="columns">
+        <Card title="Settings" actions={edit}>
+          <Facts
+            items={{
+              "Retention age": form["retention-age"] || "no limit",
+              "Retention size": form["retention-bytes"] || "no limit",
+              Durability: form.durability,
+              Chain: form.chain,
+              "Entry limit": form["entry-bytes-max"] || "1MiB",
+              Zone: form.zone || "any",
+            }}
+          />
+        </Card>
+        <Card title="Details" command={cli("log show", [log.name])}>
+          <Facts
+            items={{
+              ID: log.id,
+              Created: moment(log.createdMicros),
+              LSNs: `first ${log.firstLsn}, tail ${log.tailLsn}`,
+              Stored: size(log.bytes) + (log.trimmedBytes === "0" ? "" : `, ${size(log.trimmedBytes)} of them trimmed`),
+              "Last expiry": moment(log.expiredMicros),
+              "Exclusive writer": log.generation !== "0" && !log.released && `yes, generation ${log.generation}`,
+              "Forked from": log.fork && <Source fork={log.fork} />,
+            }}
+          />
+        </Card>
+      </div>
+      <Holds {...view} />
+    </>
+  );
+}
+
+function Source({ fork }: { fork: NonNullable<Log["fork"]> }) {
+  return (
+    <>
+      {fork.source ? <a href={logHref(fork.source)}>{fork.source}</a> : `log ${fork.sourceId}`} at LSN {fork.atLsn}
+    </>
+  );
+}
+
+function SettingsDialog({ log: current, reload, onClose }: LogDialogProps) {
+  const cli = useCli();
+  const [log] = useState(current); // its version makes the node refuse to overwrite somebody else's change
+  const [form, setForm] = useState(formOf(log.config));
+  const flags = changedFlags(formOf(log.config), form);
+  const limited = (["retention-age", "retention-bytes"] as const).some((key) => flags[key] && flags[key] !== "0");
+
+  async function submit() {
+    await configureLog(log, parseForm(form));
+    reload();
+  }
+  return (
+    <Dialog
+      title={`Settings of ${log.name}`}
+      verb="Save"
+      danger={limited}
+      command={cli("log set", [log.name], flags)}
+      submit={submit}
+      onClose={onClose}
+    >
+      <ConfigFields form={form} onChange={setForm} />
+      {limited && (
+        <Notice tone="warn">
+          Entries of <strong>{log.name}</strong> beyond the new limit will be trimmed. That cannot be undone.
+        </Notice>
+      )}
+    </Dialog>
+  );
+}

@@ -1,0 +1,31 @@
+import { useState } from "preact/hooks";
+import { createLog } from "../../api/logs";
+import { Dialog } from "../../components/dialog";
+import { Field } from "../../components/field";
+import { logHref, navigate } from "../../lib/route";
+import { useCli } from "../../session";
+import { changedFlags, formOf, parseForm } from "../log/config";
+import { ConfigFields } from "../log/config-fields";
+
+export function CreateDialog({ onClose }: { onClose: () => void }) {
+  const cli = useCli();
+  const [name, setName] = useState("");
+  const [form, setForm] = useState(formOf());
+
+  async function submit() {
+    await createLog(name, parseForm(form));
+    navigate(logHref(name));
+  }
+  return (
+    <Dialog
+      title="Create log"
+      verb="Create"
+      command={cli("log create", [name || "LOG"], changedFlags(formOf(), form))}
+      submit={submit}
+      onClose={onClose}
+    >
+      <Field label="Name" value={name} onInput={setName} required placeholder="orders/eu" hint="Letters, digits and . _ - /" />
+      <ConfigFields form={form} onChange={setForm} />
+    </Dialog>
+  );
+}

@@ -1,0 +1,120 @@
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import uPlot from "uplot";
+import type { Point } from "../../api/cluster";
+import { Card } from "../../components/layout";
+import { timestamp } from "../../lib/format";
+
+export interface ChartSpec {
+  title: string;
+  series: Record<string, (point: Point) => number | null>;
+  format: (value: number) => string;
+  /** Ticks are at powers of two. */
+  binary?: boolean;
+}
+
+const gapSeconds = 10;
+const windowSecondsMin = 60;
+const clock = (seconds: number) => timestamp(seconds * 1e6).slice(11, 19);
+
+/** The node samples only while somebody watches. A null breaks the line where it did not. */
+function columns(spec: ChartSpec, history: Point[]): uPlot.AlignedData {
+  const rows = history.flatMap((point, i) => {
+    const afterGap = point.time - (history[i - 1] ?? point).time > gapSeconds;
+    return [...(afterGap ? [{ time: point.time - 1, point: undefined }] : []), { time: point.time, point }];
+  });
+  return [
+    rows.map((row) => row.time),
+    ...Object.values(spec.series).map((value) => rows.map((row) => (row.point ? value(row.point) : null))),
+  ];
+}
+
+function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => void): uPlot.Options {
+  // uPlot calls these for each drawing, so they follow the theme.
+  const color =
+    (name: string, alpha = "") =>
+    () =>
+      getComputedStyle(box).getPropertyValue(name) + alpha;
+  const axis = { stroke: color("--muted"), font: `11px ${getComputedStyle(box).fontFamily}`, ticks: { show: false } };
+  return {
+    width: box.clientWidth,
+    height: box.clientHeight,
+    padding: [8, 8, 0, 0],
+    legend: { show: false },
+    cursor: { y: false, drag: { x: false }, points: { show: false } },
+    scales: {
+      x: { time: false, range: (_, min, max) => [Math.min(min, max - windowSecondsMin), max] },
+      y: { range: (_, __, max) => [0, max > 0 ? max * 1.15 : 1] },
+    },
+    axes: [
+      {
+        ...axis,
+        size: 26,
+        space: 90,
+        grid: { show: false },
+        incrs: [10, 15, 30, 60, 120, 300],
+        values: (_, ticks) => ticks.map(clock),
+      },
+      {
+        ...axis,
+        size: 72,
+        grid: { stroke: color("--line"), width: 1 },
+        ...(spec.binary && { incrs: Array.from({ length: 44 }, (_, i) => 2 ** i) }),
+        values: (_, ticks) => ticks.map(spec.format),
+      },
+    ],
+    series: [
+      {},
+      ...Object.keys(spec.series).map((_, i) => ({
+        stroke: color(`--series-${i + 1}`),
+        fill: i === 0 ? color("--series-1", "1f") : undefined,
+        width: 1.75,
+        points: { show: false },
+      })),
+    ],
+    hooks: { setCursor: [(plot) => onHover(plot.data[0][plot.cursor.idx ?? -1])] },
+  };
+}
+
+/** The legend has the latest values, or those under the pointer. */
+export function Chart({ spec, history }: { spec: ChartSpec; history: Point[] }) {
+  const box = useRef<HTMLDivElement>(null);
+  const plot = useRef<uPlot>();
+  const [hovered, setHovered] = useState<number>();
+
+  useLayoutEffect(() => {
+    const element = box.current;
+    if (!element) return;
+    const chart = (plot.current = new uPlot(options(spec, element, setHovered), columns(spec, []), element));
+    const resizes = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: element.clientHeight }));
+    const redraw = () => chart.redraw();
+    resizes.observe(element);
+    addEventListener("themechange", redraw);
+    return () => {
+      resizes.disconnect();
+      removeEventListener("themechange", redraw);
+      chart.destroy();
+    };
+  }, [spec]);
+  useEffect(() => plot.current?.setData(columns(spec, history)), [spec, history]);
+
+  const pointed = history.find((point) => point.time === hovered);
+  const point = pointed ?? history.at(-1);
+  const legend = (
+    <div class="legend">
+      {pointed && <span class="muted">{clock(pointed.time)}</span>}
+      {Object.entries(spec.series).map(([name, get], i) => {
+        const value = point ? get(point) : null;
+        return (
+          <span key={name} class={`dot series-${i + 1}`}>
+            <span class="muted">{name}</span> <strong>{value === null ? "–" : spec.format(value)}</strong>
+          </span>
+        );
+      })}
+    </div>
+  );
+  return (
+    <Card title={spec.title} actions={legend}>
+      <div ref={box} class="chart" role="img" aria-label={`${spec.title} in the last minutes`} />
+    </Card>
+  );
+}

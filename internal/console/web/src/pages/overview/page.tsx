@@ -1,0 +1,107 @@
+import { getOverview, type Member, type Overview } from "../../api/cluster";
+import { Card, PageHeader, Tile } from "../../components/layout";
+import { NodeRole, NodeState } from "../../components/node-state";
+import { Loaded, Notice } from "../../components/states";
+import { Table } from "../../components/table";
+import { useQuery } from "../../hooks/use-query";
+import { compact, count, dollars, duration, plural, size } from "../../lib/format";
+import { useCli } from "../../session";
+import { Chart, type ChartSpec } from "./chart";
+import { Cost } from "./cost";
+
+const perSecond = (n: number) => `${compact(n)}/s`;
+const bytesPerSecond = (n: number) => `${size(n)}/s`;
+
+const charts: ChartSpec[] = [
+  { title: "Appends", series: { entries: (p) => p.entriesPerSecond }, format: perSecond },
+  {
+    title: "Bytes",
+    series: { appended: (p) => p.bytesPerSecond, read: (p) => p.readBytesPerSecond },
+    format: bytesPerSecond,
+    binary: true,
+  },
+  { title: "Append latency", series: { p50: (p) => p.ackP50Ms, p99: (p) => p.ackP99Ms }, format: (ms) => duration(ms * 1000) },
+  { title: "Store requests", series: { all: (p) => p.requestsPerSecond, creates: (p) => p.createsPerSecond }, format: perSecond },
+];
+
+const healths = { ok: ["good", "Healthy"], warning: ["warn", "Warning"], critical: ["bad", "Critical"] } as const;
+
+export function OverviewPage() {
+  const query = useQuery(getOverview, 2000);
+  return (
+    <>
+      <PageHeader title="Overview" />
+      <Loaded query={query}>
+        {(overview) => (
+          <>
+            <Summary overview={overview} stale={query.error !== undefined} />
+            {overview.problems.length > 0 && (
+              <Card title="Problems">
+                {overview.problems.map(({ severity, node, text }) => (
+                  <Notice key={node + text} tone={severity === "critical" ? "bad" : "warn"}>
+                    {text}
+                  </Notice>
+                ))}
+              </Card>
+            )}
+            <div class="columns">
+              {charts.map((spec) => (
+                <Chart key={spec.title} spec={spec} history={overview.history} />
+              ))}
+            </div>
+            <Nodes members={overview.nodes} />
+            <Cost overview={overview} />
+          </>
+        )}
+      </Loaded>
+    </>
+  );
+}
+
+function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
+  const { cluster, nodes, problems, cost } = overview;
+  const [tone, health] = stale ? ["plain", "Unknown"] : healths[overview.health];
+  const found = problems.length > 0 ? plural(problems.length, "problem") : "No problems";
+  return (
+    <dl class="tiles">
+      <Tile name="Health" note={stale ? "No current answer" : found}>
+        <span class={`dot ${tone}`}>{health}</span>
+      </Tile>
+      <Tile name="Nodes serving" note={cluster.leaderNodeId ? `The leader is ${cluster.leaderNodeId}` : "There is no leader"}>
+        {nodes.filter((member) => member.state === "serving").length} of {nodes.length}
+      </Tile>
+      <Tile name="Logs" note={plural(cluster.chainsOpen, "open chain")}>
+        {count(cluster.logs)}
+      </Tile>
+      <Tile name="Requests per month" note={cost.assumed ? "If the bucket were on S3" : "At list prices"}>
+        {dollars(cost.requestDollarsPerMonth)}
+      </Tile>
+    </dl>
+  );
+}
+
+function Nodes({ members }: { members: Member[] }) {
+  const cli = useCli();
+  const ifReached = (cell: (member: Member) => string) => (member: Member) =>
+    member.state === "unreachable" ? "–" : cell(member);
+  return (
+    <Card title="Nodes" command={cli("cluster nodes")}>
+      <Table
+        label="Nodes"
+        rows={members}
+        rowKey={(m) => m.node.nodeId}
+        columns={[
+          { title: "Node", cell: (m) => <strong>{m.node.nodeId}</strong> },
+          { title: "State", cell: (m) => <NodeState member={m} /> },
+          { title: "Role", cell: (m) => <NodeRole member={m} /> },
+          { title: "Logs", right: true, cell: (m) => count(m.node.logs) },
+          { title: "Entries", right: true, cell: ifReached((m) => perSecond(m.now?.entriesPerSecond ?? 0)) },
+          { title: "Bytes", right: true, cell: ifReached((m) => bytesPerSecond(m.now?.bytesPerSecond ?? 0)) },
+          { title: "CPU", right: true, cell: ifReached((m) => `${count(m.cpuPercent)} %`) },
+          { title: "Memory", right: true, cell: ifReached((m) => size(m.rssBytes)) },
+          { title: "Uptime", right: true, cell: ifReached((m) => duration(m.uptimeSeconds * 1e6)) },
+        ]}
+      />
+    </Card>
+  );
+}

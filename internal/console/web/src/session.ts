@@ -1,0 +1,21 @@
+import { createContext } from "preact";
+import { useContext } from "preact/hooks";
+import type { Identity } from "./api/identity";
+import { command } from "./lib/shell";
+
+export const Session = createContext<Identity | undefined>(undefined);
+
+/** Who is signed in. The node checks every call; the console only hides what it would deny. */
+export function useIdentity(): Identity {
+  const identity = useContext(Session);
+  if (!identity) throw new Error("useIdentity is called outside a Session");
+  return identity;
+}
+
+const defaultAddr = "127.0.0.1:7070";
+
+/** Returns a function that writes CLI commands for this cluster. They never contain the token. */
+export function useCli(): typeof command {
+  const { addr, tls } = useIdentity();
+  return (verb, args, flags) => command(verb, args, { ...flags, addr: addr !== defaultAddr && addr, tls });
+}
