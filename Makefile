@@ -2,6 +2,11 @@
 build:
 	CGO_ENABLED=0 go build -trimpath -buildvcs=auto -o bin/wpd ./cmd/wpd
 
+# Archives, deb and rpm packages, licenses and checksums in dist/. deploy/package/build lists the
+# variables, for example: make dist PLATFORMS=linux/amd64.
+dist:
+	deploy/package/build
+
 # The quick tests. WPD_TEST_FULL=1 adds those that are slow or depend on real time.
 test:
 	go test ./...
@@ -39,6 +44,6 @@ generate:
 	go generate ./...
 
 clean:
-	rm -rf bin
+	rm -rf bin dist
 
-.PHONY: build test test-full test-stores proof seeded-bugs soak ci generate clean
+.PHONY: build dist test test-full test-stores proof seeded-bugs soak ci generate clean

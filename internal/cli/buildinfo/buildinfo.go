@@ -1,6 +1,7 @@
 package buildinfo
 
 import (
+	"cmp"
 	"runtime"
 	"runtime/debug"
 )
@@ -14,6 +15,9 @@ type Info struct {
 	Platform string `json:"platform"`
 }
 
+// version is set by deploy/package/build with -ldflags -X, so that a binary reports its package's version.
+var version string
+
 // Read returns what the Go toolchain recorded in this binary.
 func Read() Info {
 	v := Info{Version: "(devel)", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
@@ -21,9 +25,7 @@ func Read() Info {
 	if !ok {
 		return v
 	}
-	if info.Main.Version != "" {
-		v.Version = info.Main.Version
-	}
+	v.Version = cmp.Or(version, info.Main.Version, v.Version)
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
