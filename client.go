@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -17,6 +18,8 @@ type Client struct {
 	closers []func() error
 	budget  byteBudget   // of all writers together
 	handed  atomic.Int64 // of that, what batches take that the service has, or had
+
+	tracer atomic.Pointer[tracing.Tracer] // for new writers; nil: they do not trace
 
 	mu      sync.Mutex
 	closed  bool

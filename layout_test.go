@@ -3,6 +3,7 @@ package wpd_test
 import (
 	"os/exec"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 
@@ -152,6 +153,10 @@ var bans = map[string]map[string]string{
 		"gocloud.dev/":              "a program that only dials links no object store",
 		"github.com/prometheus/":    "a program that only dials links no metrics",
 		"cel.dev/":                  "a program that only dials leaves filters to the node",
+
+		"go.opentelemetry.io/otel/sdk/":       "a program that only dials brings its own tracer provider",
+		"go.opentelemetry.io/auto/sdk/":       "a program that only dials brings its own tracer provider",
+		"go.opentelemetry.io/otel/exporters/": "a program that only dials links no exporter",
 	},
 }
 
@@ -205,6 +210,19 @@ func TestKnownInOneRoom(t *testing.T) {
 		}
 	}
 	require.Len(t, met, len(known), "go list has shown only %v", met)
+}
+
+// TestOnlyTheCommandExportsTraces: a program that embeds or dials wpd chooses its own exporter.
+func TestOnlyTheCommandExportsTraces(t *testing.T) {
+	var linking []string
+	for pkg, deps := range listAll(t, "Deps") {
+		if slices.ContainsFunc(deps, func(dep string) bool {
+			return strings.HasPrefix(dep, "go.opentelemetry.io/otel/exporters/") || dep == "go.opentelemetry.io/otel/sdk/trace"
+		}) {
+			linking = append(linking, strings.TrimPrefix(pkg, module+"/"))
+		}
+	}
+	require.ElementsMatch(t, []string{"cmd/wpd", "internal/cli/traceexport"}, linking)
 }
 
 // TestTestsStayOutside: nothing that ships links what only tests need. That

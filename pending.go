@@ -40,6 +40,8 @@ type batch struct {
 	cost    int  // bytes it takes of the writer's budget
 	async   bool // it has entries of AppendAsync, whose errors Flush reports
 
+	trace *batchTrace // nil: the writer does not trace
+
 	// Once it is numbered. A number is given once per producer epoch.
 	meta    fragment.BatchMeta
 	encoded fragment.Batch // as sent last; a retry sends the same bytes, unstamped

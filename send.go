@@ -96,8 +96,13 @@ func (w *Writer) send(ctx context.Context, b *batch) {
 		return
 	}
 	r := api.AppendRequest{Log: w.log, Batch: b.encoded, IfTail: b.ifTail, ReadyBytes: w.hand(b)}
-	err = w.service.Append(ctx, r, func(ack api.Ack, err error) { w.answered(b, ack, err, true) })
+	span := b.trace.attempt(r)
+	err = w.service.Append(span.Into(ctx), r, func(ack api.Ack, err error) {
+		span.Answer(ack, err)
+		w.answered(b, ack, err, true)
+	})
 	if err != nil {
+		span.End(err)
 		w.answered(b, api.Ack{}, err, false)
 	}
 }
@@ -159,6 +164,7 @@ func (w *Writer) settleLocked(b *batch, ack api.Ack, err error) {
 		w.client.handed.Add(-int64(b.cost))
 	}
 	w.release(b.cost)
+	b.trace.settled(ack, b.err)
 	close(b.done)
 }
 

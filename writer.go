@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -38,6 +39,9 @@ type Writer struct {
 	exclusive bool
 	closable  bool // Close gives the producer back
 	limits    fragment.Limits
+
+	tracer *tracing.Tracer // nil: it does not trace
+	handle *Log
 
 	wake   chan struct{} // of run: something may be there to do
 	timer  *time.Timer   // the open batch has waited for linger
@@ -83,6 +87,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	w := &Writer{
 		client: l.client, service: service, log: l.id,
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
+		tracer: l.client.tracer.Load(), handle: l,
 		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}),
 		budget:  byteBudget{limit: o.inFlight},
 		stopped: make(chan struct{}),
@@ -147,15 +152,19 @@ func (w *Writer) AppendBatch(ctx context.Context, entries []Entry, opts ...Appen
 		return Ack{}, err
 	}
 	b.ifTail = o.ifTail
+	call := w.traceCall(ctx)
 	if err := w.admit(ctx, b.cost); err != nil {
+		call.refused(err)
 		return Ack{}, err
 	}
 	w.mu.Lock()
 	if err := w.err; err != nil {
 		w.mu.Unlock()
 		w.release(b.cost)
+		call.refused(err)
 		return Ack{}, err
 	}
+	call.joined(b, 0)
 	w.batcher.push(b)
 	w.mu.Unlock()
 	w.signal()
@@ -184,6 +193,7 @@ func (w *Writer) AppendAsync(ctx context.Context, e Entry) *Pending {
 
 // collect puts an entry into the open batch.
 func (w *Writer) collect(ctx context.Context, headers []Header, data []byte, async bool) (*batch, int, error) {
+	call := w.traceCall(ctx)
 	size := entryBytes(headers, data)
 	err := w.checkEntry(headers, data, size)
 	if err == nil {
@@ -199,10 +209,12 @@ func (w *Writer) collect(ctx context.Context, headers []Header, data []byte, asy
 			w.failure = err
 		}
 		w.mu.Unlock()
+		call.refused(err)
 		return nil, 0, err
 	}
 	b, i := w.batcher.add(headers, data, size)
 	b.async = b.async || async
+	call.joined(b, i)
 	if i == 0 && w.batcher.open == b {
 		if linger := w.lingerLocked(); linger <= 0 || w.pipeline.idle() {
 			w.batcher.due = true

@@ -91,6 +91,7 @@ func (n *Node) openService() {
 	n.member.SetReport(n.report)
 	n.server.Ready()
 	n.client = wpd.NewClient(clusterService{n.service, &n.collector, tokenstore.New(n.member), n.cursors})
+	n.client.SetTracerProvider(n.cfg.TracerProvider)
 	n.closers = append(n.closers, n.closeClient, n.leave)
 	n.wg.Go(n.balance)
 }

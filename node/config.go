@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"go.opentelemetry.io/otel/trace"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -142,6 +143,9 @@ type Config struct {
 	// LogMetrics is how many of the logs that this node writes get metrics of
 	// their own, the busiest first; at most 10,000. Default 0: none.
 	LogMetrics int
+	// TracerProvider gets the OpenTelemetry spans of appends, also those of Client's Writers.
+	// nil: there are none. Its span processors must not block, so export through a batching one.
+	TracerProvider trace.TracerProvider
 }
 
 // Setting is an effective setting, and where it came from: default, file,

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -88,11 +89,14 @@ func (s *service) forward(ctx context.Context, addr string, r api.AppendRequest,
 // sendTo sends a batch to another node. The caller has entered the log's route; sendTo
 // leaves it when the batch is answered or refused.
 func (s *service) sendTo(ctx context.Context, at api.Service, r api.AppendRequest, done func(api.Ack, error)) error {
-	err := at.Append(ctx, r, func(a api.Ack, err error) {
+	span := tracing.From(ctx).Child(tracing.Forward)
+	err := at.Append(span.Into(ctx), r, func(a api.Ack, err error) {
+		span.End(err)
 		s.routes.leave(r.Log)
 		done(a, err)
 	})
 	if err != nil {
+		span.End(err)
 		s.routes.leave(r.Log)
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 )
@@ -21,7 +22,7 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
-		Cursors: n.cursors, Internal: n.isInternal,
+		Cursors: n.cursors, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,
 		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
 	}
 	if n.service != nil {
@@ -29,7 +30,7 @@ func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
 		c.Register = both(
 			peer.Register(c.ClusterID, &handlers{member: m, here: n.here}),
 			peer.RegisterJournals(c.ClusterID, m.Identity(), n.localJournals))
-		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.streams))
+		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.streams, tracing.New(c.TracerProvider, c.NodeID)))
 	}
 	n.server, err = server.New(c)
 	if err != nil {

@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/httpapi"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -63,6 +65,9 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 		if host, _, err := net.SplitHostPort(addr); err == nil && host != "" {
 			config.Hosts = append(config.Hosts, strings.ToLower(host))
 		}
+	}
+	if c.TracerProvider != nil {
+		config.Tracer = sync.OnceValue(func() *tracing.Tracer { return tracing.New(c.TracerProvider, n.member.Name()) })
 	}
 	front := httpapi.New(n.draining, mux, config)
 	front.HandleCursors(func() api.Cursors { return n.cursors })

@@ -130,6 +130,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		n.openService()
 	} else {
 		n.client = wpd.NewClient(singleService{n.logs, &n.collector, tokenstore.New(n.member), n.cursors})
+		n.client.SetTracerProvider(c.TracerProvider)
 		n.closers = append(n.closers, n.closeClient)
 		if err := n.serveGRPC(n.logs, n.member); err != nil {
 			return nil, err

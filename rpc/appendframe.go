@@ -32,6 +32,8 @@ type AppendHead struct {
 	BatchBytes int // of the whole batch
 	ReadyBytes int // see api.AppendRequest; 0: not told
 	DataBytes  int // of this part
+
+	trace appendTrace
 }
 
 // AppendFrame is an AppendRequest: parts of batches. One end adds parts and
@@ -49,7 +51,7 @@ type AppendFrame struct {
 // Add puts a part at the end; h.DataBytes is not looked at. data is sent as it
 // is then, and must not change any more.
 func (f *AppendFrame) Add(h AppendHead, data []byte) {
-	head := make([]byte, 0, 56)
+	head := make([]byte, 0, 96)
 	for _, x := range []struct {
 		field protowire.Number
 		value uint64
@@ -59,6 +61,7 @@ func (f *AppendFrame) Add(h AppendHead, data []byte) {
 			head = protowire.AppendVarint(head, x.value)
 		}
 	}
+	head = h.trace.appendTo(head)
 	head = protowire.AppendTag(head, fieldPartData, protowire.BytesType)
 	head = protowire.AppendVarint(head, uint64(len(data)))
 
@@ -87,7 +90,7 @@ func (f *AppendFrame) Next() (h AppendHead, ok bool, err error) {
 	if f.in == nil {
 		return h, false, nil
 	}
-	if err := f.pass(); err != nil {
+	if err := f.Finish(&AppendHead{}); err != nil {
 		return h, false, err
 	}
 	if f.in.Remaining() == 0 {
@@ -136,6 +139,8 @@ func (r wireReader) head(h *AppendHead, end int) error {
 			h.BatchBytes = int(n)
 		case field == fieldReady:
 			h.ReadyBytes = int(min(n, math.MaxInt32))
+		default:
+			h.trace.set(field, n)
 		}
 	}
 	return nil
@@ -156,10 +161,11 @@ func (f *AppendFrame) Copy(to []byte) {
 	}
 }
 
-// pass goes to the end of the part at hand. Behind the data there may be hints,
+// Finish goes to the end of the part at hand. Behind the data there may be hints,
 // as encoders have them there that go by the numbers of fields: it is too late
-// for them then. Anything else there is an error.
-func (f *AppendFrame) pass() error {
+// for them then. A trace there is added to h. Anything else is an error. Next calls
+// Finish if the caller has not.
+func (f *AppendFrame) Finish(h *AppendHead) error {
 	if f.left > 0 {
 		_, _ = f.in.Discard(f.left) // as many are there
 	}
@@ -167,10 +173,10 @@ func (f *AppendFrame) pass() error {
 	r, end := wireReader{f.in}, f.in.Remaining()-f.rest
 	f.rest = 0
 	for f.in.Remaining() > end {
-		switch field, kind, _, err := r.field(); {
+		switch field, kind, n, err := r.field(); {
 		case err != nil:
 			return err
-		case field != fieldReady || kind != protowire.VarintType || f.in.Remaining() < end:
+		case kind != protowire.VarintType || f.in.Remaining() < end || field != fieldReady && !h.trace.set(field, n):
 			return malformed("field %d behind the data of a part", field)
 		}
 	}

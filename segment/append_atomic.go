@@ -27,6 +27,7 @@ func (w *Writer) AppendAtomic(s fragment.LogState, batches []fragment.Batch, wai
 	f := w.touchLocked()
 	w.linger.came(time.Now(), size)
 	f.addAtomic(s, batches)
+	f.observe(waiter)
 	f.reserved += int64(size)
 	if j := w.journal; j != nil {
 		head, body := atomicRecord(f.n, s, batches)

@@ -33,6 +33,8 @@ type filling struct {
 
 	lastRecord uint64 // number of its last journal record
 
+	observers []createObserver
+
 	directory *fragment.Directory // set by prepare, in order of n
 	carryOver *carryOver
 

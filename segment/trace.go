@@ -10,9 +10,27 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 )
 
+// createObserver is a Waiter that wants to know the times of its fragment's create, for a
+// trace. Created is called at most once, without a lock, and must not block.
+type createObserver interface {
+	Created(key string, bytes int, start, end time.Time, err error)
+}
+
+func (f *filling) observe(w Waiter) {
+	if o, ok := w.(createObserver); ok {
+		f.observers = append(f.observers, o)
+	}
+}
+
 // traceCreate tells, at level debug, which LSNs of which logs an object has: the
-// last step for who follows an append.
+// last step for who follows an append. It also calls the fragment's observers.
 func (w *Writer) traceCreate(key string, f *filling, took time.Duration, err error) {
+	if len(f.observers) > 0 {
+		end := time.Now()
+		for _, o := range f.observers {
+			o.Created(key, f.frozen.Size, end.Add(-took), end, err)
+		}
+	}
 	log := w.opts.Logger
 	if !log.Enabled(context.Background(), slog.LevelDebug) {
 		return

@@ -156,6 +156,7 @@ func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter 
 	f := w.touchLocked()
 	w.linger.came(at, b.Len())
 	f.add(log, b)
+	f.observe(waiter)
 	f.reserved += int64(b.Len())
 	if j := w.journal; j != nil {
 		w.recordLocked(f, batchRecordHead(log), b.Bytes())

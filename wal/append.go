@@ -60,12 +60,13 @@ func (s *Service) appendNow(ctx context.Context, r api.AppendRequest, done func(
 	if c == nil || !c.alive() || l.isShut() {
 		return errWouldWait
 	}
+	t := traceOf(ctx)
 	if err := s.reserve(ctx, c, r.Batch.Len()); typed[*api.BusyError](err) {
 		return err
 	} else if err != nil {
 		return errWouldWait
 	}
-	d, err := l.decide(c, r, done, false)
+	d, err := l.decide(c, r, done, false, t)
 	if d != decidedTaken {
 		c.writer.Unreserve(r.Batch.Len())
 	}
@@ -88,11 +89,12 @@ func (s *Service) append(ctx context.Context, r api.AppendRequest, done func(api
 	if err := checkBatch(r.Batch); err != nil {
 		return err
 	}
+	t := traceOf(ctx)
 	l, err := s.log(ctx, r.Log)
 	if err != nil {
 		return err
 	}
-	return s.offer(ctx, l, r.Batch.Len(), func(c *chain, sure bool) (decided, error) { return l.decide(c, r, done, sure) })
+	return s.offer(ctx, l, r.Batch.Len(), func(c *chain, sure bool) (decided, error) { return l.decide(c, r, done, sure, t) })
 }
 
 // offer attaches a log, reserves size bytes on its chain, and calls decide until that takes or
@@ -217,7 +219,7 @@ func (l *log) obstacle(c *chain) (decided, error) {
 // decide gives a batch its LSNs and hands it to the chain, or decides what
 // else becomes of it. sure says that the chain was open, and the log on it, at
 // some moment since the batch came.
-func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), sure bool) (decided, error) {
+func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), sure bool, t *appendTrace) (decided, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	b := r.Batch
@@ -270,7 +272,7 @@ func (l *log) decide(c *chain, r api.AppendRequest, done func(api.Ack, error), s
 		ack.Durability = api.DurabilityJournal
 		waiter = &commitAnswer{answer{done: done, ack: ack}, l, c, b}
 	}
-	n, err := c.writer.Append(l.id, b, r.ReadyBytes, waiter)
+	n, err := c.writer.Append(l.id, b, r.ReadyBytes, t.waiter(c, waiter))
 	if err != nil {
 		b.Unstamp()
 		return decidedOver, err

@@ -145,13 +145,14 @@ type posting struct {
 	done    func(api.Ack, error)
 	ack     api.Ack
 	journal *chain // the journal chain that took the batches; nil: none did
+	trace   *appendTrace
 }
 
 func (w streamWriter) post(ctx context.Context, l *log, post *streams.Post) (_ streams.Result, err error) {
 	l.mu.Lock()
 	limits, generation := l.limits, l.generation
 	l.mu.Unlock()
-	p := &posting{Post: post, log: l}
+	p := &posting{Post: post, log: l, trace: traceOf(ctx)}
 	if p.batches, err = post.Batches(limits, generation); err != nil {
 		return streams.Result{}, err
 	}
@@ -231,7 +232,7 @@ func (p *posting) decide(c *chain, sure bool) (d decided, err error) {
 	if c.journal != nil {
 		p.journal, p.ack.Durability = c, api.DurabilityJournal
 	}
-	n, err := c.writer.AppendAtomic(state, p.batches, p)
+	n, err := c.writer.AppendAtomic(state, p.batches, p.trace.waiter(c, p))
 	if err != nil {
 		p.journal = nil
 		return decidedOver, err

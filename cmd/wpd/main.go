@@ -60,8 +60,8 @@ Exit codes:
 	}
 	root.Flags().Bool("version", false, "print the version, as wpd version does")
 	cmdline.InitRoot(root)
-	addGroup(root, "Logs and entries", newLogCommand(), newAppendCommand(), newReadCommand(), newTailCommand(), newCursorCommand())
-	addGroup(root, "Servers", newDevCommand(), newServeCommand(), newConfigCommand(),
+	addGroup(root, "Logs and entries", newLogCommand(), traced(newAppendCommand()), newReadCommand(), newTailCommand(), newCursorCommand())
+	addGroup(root, "Servers", traced(newDevCommand()), traced(newServeCommand()), newConfigCommand(),
 		newStatusCommand(), newHealthCommand(), newStatCommand())
 	addGroup(root, "Space and cost", newDuCommand(), newGCCommand())
 	addGroup(root, "Clusters", newClusterCommand(), newBackupCommand())

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -71,6 +72,8 @@ type Config struct {
 	// requests. It authorizes its calls itself.
 	Console http.Handler
 	Logger  *slog.Logger
+	// Tracer is called only after Ready, because the node's name is not known before. nil: off.
+	Tracer func() *tracing.Tracer
 }
 
 // Server is the HTTP API of one node.
@@ -94,8 +97,8 @@ func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
 		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
 		bodies: semaphore.NewWeighted(bufferedMax), responses: semaphore.NewWeighted(bufferedMax),
 	}
-	s.Handle("PUT /v1/stream/{name...}", s.create)
-	s.Handle("POST /v1/stream/{name...}", s.append)
+	s.Handle("PUT /v1/stream/{name...}", s.traced(s.create))
+	s.Handle("POST /v1/stream/{name...}", s.traced(s.append))
 	s.Handle("GET /v1/stream/{name...}", s.get)
 	s.Handle("DELETE /v1/stream/{name...}", s.delete)
 	return s

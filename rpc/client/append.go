@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/tracing"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -34,6 +35,7 @@ type batch struct {
 	api.AppendRequest
 	done func(api.Ack, error)
 	cost int64
+	span *tracing.Span // nil: it is not traced
 
 	// Of its stream; only the goroutine that sends looks at them, and, once
 	// that has ended, the one that answers.
@@ -170,5 +172,5 @@ func (s *Service) Append(ctx context.Context, r api.AppendRequest, done func(api
 	if r.Batch.Len() == 0 {
 		return fmt.Errorf("%w: an empty batch", api.ErrInvalid)
 	}
-	return s.pool.routes.take(ctx, &batch{AppendRequest: r, done: done, cost: int64(max(r.Batch.Len(), batchCost))})
+	return s.pool.routes.take(ctx, &batch{AppendRequest: r, done: done, cost: int64(max(r.Batch.Len(), batchCost)), span: tracing.From(ctx)})
 }

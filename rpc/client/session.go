@@ -25,7 +25,7 @@ const (
 	// appended it is told that there is none, and decides.
 	openWait = time.Second
 	// partHeadMax is more than a part has beside its data.
-	partHeadMax = 64
+	partHeadMax = 104
 	// partBytesMin is the least worth beginning a part for, in what is left of
 	// a message.
 	partBytesMin = 4 << 10
@@ -153,6 +153,9 @@ func (s *session) next() *rpc.AppendFrame {
 		data, head := b.Batch.Bytes()[b.sent:], rpc.AppendHead{}
 		if b.sent == 0 {
 			head = rpc.AppendHead{Request: b.number, Log: b.Log, IfTail: b.IfTail, BatchBytes: len(data)}
+			if b.span != nil {
+				head.SetTrace(b.span.Context())
+			}
 			if !told {
 				head.ReadyBytes, told = s.readyBytes(b), true
 			}

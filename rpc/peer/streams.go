@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/rpc"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -20,7 +22,12 @@ import (
 // Stream makes a request of the HTTP API at the node at addr. It is for package node. It uses
 // the connections of feeds, so that large and waiting requests delay no renewal of a lease.
 // Errors: those of wal/api, *BrokenError.
-func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (streams.Result, error) {
+func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ streams.Result, err error) {
+	if parent := tracing.From(ctx); parent != nil && r.Post != nil {
+		span := parent.Child(tracing.Forward)
+		defer func() { span.End(err) }()
+		ctx = metadata.AppendToOutgoingContext(ctx, tracing.Header, span.Traceparent())
+	}
 	q := &peerv1.StreamRequest{LogId: uint64(r.Log), Renew: r.Renew, WaitMicros: r.Wait.Microseconds(), TailLsn: uint64(r.Tail)}
 	if p := r.Post; p != nil {
 		q.Post = &peerv1.StreamPost{
@@ -67,9 +74,9 @@ func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (st
 }
 
 // RegisterStreams returns what registers wpd.peer.v1.StreamService. It is for package node.
-func RegisterStreams(cluster string, w streams.Writer) func(grpc.ServiceRegistrar) {
+func RegisterStreams(cluster string, w streams.Writer, t *tracing.Tracer) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
-		peerv1.RegisterStreamServiceServer(r, &streamService{peers: service{cluster: cluster}, writer: w})
+		peerv1.RegisterStreamServiceServer(r, &streamService{peers: service{cluster: cluster}, writer: w, tracer: t})
 	}
 }
 
@@ -77,6 +84,7 @@ type streamService struct {
 	peerv1.UnimplementedStreamServiceServer
 	peers  service // checks the caller
 	writer streams.Writer
+	tracer *tracing.Tracer // nil: off
 }
 
 // streamRequestBytesMax is above any request of the HTTP API, and fits into one fragment.
@@ -112,7 +120,12 @@ func (s *streamService) Do(call grpc.ClientStreamingServer[peerv1.DoRequest, pee
 			Epoch: p.GetEpoch(), Sequence: p.GetSequence(), IfTail: fragment.LSN(p.GetIfTailLsn()),
 		}
 	}
-	a, err := s.writer.Do(rpc.WithForwarded(ctx), r)
+	var span *tracing.Span
+	if s.tracer != nil && r.Post != nil {
+		span = s.tracer.Receive(tracing.Parse(metadata.ValueFromIncomingContext(ctx, tracing.Header)...), "StreamService", time.Now())
+	}
+	a, err := s.writer.Do(span.Into(rpc.WithForwarded(ctx)), r)
+	span.End(err)
 	if err != nil {
 		return err
 	}

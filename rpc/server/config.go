@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -108,6 +109,8 @@ type Config struct {
 
 	Logger     *slog.Logger          // nil: silent
 	Registerer prometheus.Registerer // nil: metrics are not exported
+	// TracerProvider gets the spans of appends. nil: there are none.
+	TracerProvider trace.TracerProvider
 }
 
 // Limits is what a server grants its clients. Zero fields mean their

@@ -25,7 +25,10 @@ type entryService struct {
 
 var errTooManyEntries = &api.BusyError{What: "too many bytes of AppendEntries calls at a time", RetryAfter: 100 * time.Millisecond}
 
-func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntriesRequest) (*logv1.AppendEntriesResponse, error) {
+func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntriesRequest) (_ *logv1.AppendEntriesResponse, err error) {
+	var ack api.Ack
+	span := x.s.traceCall(ctx, "EntryService")
+	defer func() { span.Answer(ack, err) }()
 	entries, err := entriesFrom(r.GetEntries())
 	if err != nil {
 		return nil, err
@@ -35,6 +38,7 @@ func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntries
 		return nil, err
 	}
 	size := proto.Size(r)
+	span.Describe(log, len(entries), size)
 	if err := auth.From(ctx).Charge(ctx, size); err != nil {
 		return nil, err
 	}
@@ -42,7 +46,7 @@ func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntries
 		return nil, errTooManyEntries
 	}
 	defer x.appending.Release(int64(size))
-	ack, err := x.append(ctx, appender.Request{Log: log, Entries: entries, IfTail: fragment.LSN(r.GetIfTail())}, r.GetProducer())
+	ack, err = x.append(span.Into(ctx), appender.Request{Log: log, Entries: entries, IfTail: fragment.LSN(r.GetIfTail())}, r.GetProducer())
 	return &logv1.AppendEntriesResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),
 	}, err

@@ -38,7 +38,8 @@ type incoming struct {
 	intake  fragment.Intake // of data, as it comes
 	due     time.Time       // when it must be here
 	budget  *semaphore.Weighted
-	doubted bool // it has a place in Server.doubted
+	doubted bool           // it has a place in Server.doubted
+	trace   *incomingTrace // nil: the server does not trace
 }
 
 func newReceiver(a *appending) *receiver {
@@ -123,6 +124,9 @@ func (r *receiver) part(h rpc.AppendHead) error {
 	} else if err := r.passOver(b, h.DataBytes); err != nil {
 		return err
 	}
+	if err := b.trace.read(&r.frame, &h); err != nil {
+		return err
+	}
 	if b.have += h.DataBytes; b.have < b.bytes {
 		return nil
 	}
@@ -146,6 +150,7 @@ func (r *receiver) begin(h rpc.AppendHead) error {
 	b := &incoming{id: batchID{request: h.Request, log: h.Log}, ifTail: h.IfTail, bytes: h.BatchBytes, ready: h.ReadyBytes}
 	r.last, r.batch = h.Request, b
 	a := r.a
+	b.trace = a.s.traceIncoming()
 	a.call.halfway.Store(h.DataBytes < h.BatchBytes)
 	select {
 	case a.slots <- struct{}{}:
@@ -246,10 +251,13 @@ func (r *receiver) complete(b *incoming) {
 		return
 	}
 	a.logTaken(id, batch)
-	err = a.s.cfg.Logs.Append(a.ctx, api.AppendRequest{Log: id.log, Batch: batch, IfTail: b.ifTail, ReadyBytes: b.ready}, func(ack api.Ack, err error) {
+	span := b.trace.start(id.log, batch)
+	err = a.s.cfg.Logs.Append(span.Into(a.ctx), api.AppendRequest{Log: id.log, Batch: batch, IfTail: b.ifTail, ReadyBytes: b.ready}, func(ack api.Ack, err error) {
+		span.Answer(ack, err)
 		a.answer(id, ack, err, true)
 	})
 	if err != nil {
+		span.End(err)
 		a.answer(id, api.Ack{}, err, true)
 	}
 }

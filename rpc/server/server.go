@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/reflection"
 
 	"github.com/wpd-io/wpd/internal/loglimit"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -32,6 +33,7 @@ type Server struct {
 	health  *health.Server
 	methods map[string]*method // by full name; fixed
 	metrics *metrics
+	tracer  *tracing.Tracer // nil: off
 
 	conns   conns
 	clients callQuota
@@ -76,6 +78,7 @@ func New(c Config) (*Server, error) {
 	l := c.Limits
 	s := &Server{
 		cfg: c, methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
+		tracer:         tracing.New(c.TracerProvider, c.NodeID),
 		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, all: make(map[*conn]struct{})},
 		clients:        callQuota{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
 		peers:          callQuota{calls: pool{most: l.PeerCalls}, waiting: pool{most: l.PeerCalls}, backlog: newBacklog(l.ReceiveBytes)},

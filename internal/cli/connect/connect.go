@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 )
@@ -157,6 +158,7 @@ func OfflineContext(cmd *cobra.Command) (context.Context, context.CancelFunc, er
 // of the flags.
 func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
 	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
+	cfg.TracerProvider = tracing.ProviderOf(ctx)
 	memory.Prepare(cfg.Log)
 	return node.Open(ctx, cfg)
 }
@@ -170,7 +172,9 @@ func (t Target) Dial(ctx context.Context) (*wpd.Client, error) {
 	if err != nil {
 		return nil, t.unreachable(err)
 	}
-	return wpd.NewClient(s, s.Close), nil
+	c := wpd.NewClient(s, s.Close)
+	c.SetTracerProvider(tracing.ProviderOf(ctx))
+	return c, nil
 }
 
 // unreachable says what to do about a server that does not answer.

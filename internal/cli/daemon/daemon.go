@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
+	"github.com/wpd-io/wpd/internal/tracing"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -70,6 +71,10 @@ func (s *Service) Run(ctx context.Context) error {
 		"raft_listen", c.Cluster.RaftListen, "gossip_listen", c.Cluster.GossipListen)
 	for _, w := range s.Warnings {
 		log.Warn(w)
+	}
+	c.TracerProvider = tracing.ProviderOf(ctx)
+	if exporter, ok := c.TracerProvider.(interface{ LogTo(*slog.Logger) }); ok {
+		exporter.LogTo(log)
 	}
 	start := time.Now()
 	n, err := node.Open(ctx, c)

@@ -2398,7 +2398,15 @@ type AppendPart struct {
 	// How many bytes of batches, about, the client has ready to send, this one
 	// included; 0: it does not say. A node that knows that much more is on its way
 	// waits for it before it makes an object. Once a message is enough.
-	ReadyBytes    uint64 `protobuf:"varint,6,opt,name=ready_bytes,json=readyBytes,proto3" json:"ready_bytes,omitempty"`
+	ReadyBytes uint64 `protobuf:"varint,6,opt,name=ready_bytes,json=readyBytes,proto3" json:"ready_bytes,omitempty"`
+	// The span that sends the batch, as in a W3C traceparent: the first and the last
+	// eight bytes of the trace id, the span id, all read as big-endian numbers, and the
+	// flags. All 0: none. Nodes of the first release ignore these fields if they are
+	// encoded before data, and end the stream otherwise; see docs/tracing.md.
+	TraceIdHigh   uint64 `protobuf:"varint,7,opt,name=trace_id_high,json=traceIdHigh,proto3" json:"trace_id_high,omitempty"`
+	TraceIdLow    uint64 `protobuf:"varint,8,opt,name=trace_id_low,json=traceIdLow,proto3" json:"trace_id_low,omitempty"`
+	SpanId        uint64 `protobuf:"varint,9,opt,name=span_id,json=spanId,proto3" json:"span_id,omitempty"`
+	TraceFlags    uint32 `protobuf:"varint,10,opt,name=trace_flags,json=traceFlags,proto3" json:"trace_flags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2471,6 +2479,34 @@ func (x *AppendPart) GetData() []byte {
 func (x *AppendPart) GetReadyBytes() uint64 {
 	if x != nil {
 		return x.ReadyBytes
+	}
+	return 0
+}
+
+func (x *AppendPart) GetTraceIdHigh() uint64 {
+	if x != nil {
+		return x.TraceIdHigh
+	}
+	return 0
+}
+
+func (x *AppendPart) GetTraceIdLow() uint64 {
+	if x != nil {
+		return x.TraceIdLow
+	}
+	return 0
+}
+
+func (x *AppendPart) GetSpanId() uint64 {
+	if x != nil {
+		return x.SpanId
+	}
+	return 0
+}
+
+func (x *AppendPart) GetTraceFlags() uint32 {
+	if x != nil {
+		return x.TraceFlags
 	}
 	return 0
 }
@@ -3212,7 +3248,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x15ListProducersResponse\x122\n" +
 	"\tproducers\x18\x01 \x03(\v2\x14.wpd.log.v1.ProducerR\tproducers\"=\n" +
 	"\rAppendRequest\x12,\n" +
-	"\x05parts\x18\x01 \x03(\v2\x16.wpd.log.v1.AppendPartR\x05parts\"\xac\x01\n" +
+	"\x05parts\x18\x01 \x03(\v2\x16.wpd.log.v1.AppendPartR\x05parts\"\xac\x02\n" +
 	"\n" +
 	"AppendPart\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\x04R\arequest\x12\x15\n" +
@@ -3222,7 +3258,14 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"batchBytes\x12\x12\n" +
 	"\x04data\x18\x05 \x01(\fR\x04data\x12\x1f\n" +
 	"\vready_bytes\x18\x06 \x01(\x04R\n" +
-	"readyBytes\"r\n" +
+	"readyBytes\x12\"\n" +
+	"\rtrace_id_high\x18\a \x01(\x04R\vtraceIdHigh\x12 \n" +
+	"\ftrace_id_low\x18\b \x01(\x04R\n" +
+	"traceIdLow\x12\x17\n" +
+	"\aspan_id\x18\t \x01(\x04R\x06spanId\x12\x1f\n" +
+	"\vtrace_flags\x18\n" +
+	" \x01(\rR\n" +
+	"traceFlags\"r\n" +
 	"\x0eAppendResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.wpd.log.v1.AppendResultR\aresults\x12,\n" +
 	"\x05hints\x18\x02 \x03(\v2\x16.wpd.log.v1.AppendHintR\x05hints\"D\n" +

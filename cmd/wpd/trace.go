@@ -1,0 +1,31 @@
+package main
+
+import (
+	"os"
+
+	"github.com/spf13/cobra"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/traceexport"
+	"github.com/wpd-io/wpd/internal/tracing"
+)
+
+// traced makes a command export the spans of its appends if the environment asks for that.
+func traced(cmd *cobra.Command) *cobra.Command {
+	run := cmd.RunE
+	cmd.Long += "\n\nOTEL_EXPORTER_OTLP_ENDPOINT turns on OpenTelemetry traces; see docs/tracing.md."
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		provider, err := traceexport.Start(cmd.Context(), cmd.ErrOrStderr())
+		if err != nil {
+			return exit.Advise(exit.WithCode(exit.Usage, err), "correct the variable, or turn traces off: OTEL_SDK_DISABLED=true")
+		}
+		if provider != nil {
+			defer provider.Close()
+			ctx := trace.ContextWithSpanContext(cmd.Context(), tracing.Parse(os.Getenv("TRACEPARENT")))
+			cmd.SetContext(tracing.WithProvider(ctx, provider))
+		}
+		return run(cmd, args)
+	}
+	return cmd
+}
