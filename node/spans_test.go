@@ -77,7 +77,7 @@ func (c *spanCluster) under(parent trace.SpanContext) context.Context {
 	return trace.ContextWithSpanContext(c.t.Context(), parent)
 }
 
-// writer opens a traced Writer of log "a".
+// writer opens a Writer of log "a".
 func (c *spanCluster) writer(client *wpd.Client) *wpd.Writer {
 	log, err := client.Log(c.t.Context(), "a")
 	require.NoError(c.t, err)
@@ -86,8 +86,17 @@ func (c *spanCluster) writer(client *wpd.Client) *wpd.Writer {
 	return w
 }
 
-func (c *spanCluster) tracedClient(nodes ...int) *wpd.Client {
-	client := c.Dial("app", nodes...)
+// only dials node i whatever the address, as through a proxy. So the client cannot go to the writer itself.
+func (c *spanCluster) only(i int) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, _ string) (net.Conn, error) {
+		return c.Net.Host("app").Dial(ctx, c.Node(i).Addr())
+	}
+}
+
+func (c *spanCluster) tracedClient(dial func(context.Context, string) (net.Conn, error)) *wpd.Client {
+	client, err := wpd.Dial(c.t.Context(), c.Node(1).Addr(), wpd.WithDialer(dial))
+	require.NoError(c.t, err)
+	c.t.Cleanup(func() { require.NoError(c.t, client.Close()) })
 	client.SetTracerProvider(c.provider)
 	return client
 }
@@ -125,8 +134,7 @@ func (c *spanCluster) tree(parent trace.SpanContext) (string, map[string]sdktrac
 }
 
 func (c *spanCluster) conn(i int) *grpc.ClientConn {
-	conn, err := grpc.NewClient("passthrough:///"+c.Node(i).Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return c.Net.Host("plain").Dial(ctx, addr) }))
+	conn, err := grpc.NewClient("passthrough:///"+c.Node(i).Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(c.only(i)))
 	require.NoError(c.t, err)
 	c.t.Cleanup(func() { require.NoError(c.t, conn.Close()) })
 	return conn
@@ -174,12 +182,11 @@ func TestSpansOfOneAppend(t *testing.T) {
 						require.NoError(t, err)
 					}
 				}
-				c.Partition([]string{"app"}, c.Names(0)) // or the client would go to the writer itself
 				for n, api := range []struct {
 					name, want string
 					append     func(trace.SpanContext)
 				}{
-					{"Go client", "append(batch send(" + received + "))", byWriter(c.tracedClient(1))},
+					{"Go client", "append(batch send(" + received + "))", byWriter(c.tracedClient(c.only(1)))},
 					{"embedded client", "append(batch send(forward(receive@n1(" + stages + "))))", byWriter(c.Node(1).Client())},
 					{"generated client", received, func(parent trace.SpanContext) { c.appendAsGenerated(1, parent) }},
 					{"HTTP", received, func(parent trace.SpanContext) {
@@ -231,7 +238,7 @@ func TestSpansOfOneAppend(t *testing.T) {
 func TestSpansOfSharedWork(t *testing.T) {
 	inSpanCluster(t, wpd.DurabilityBucket, func(t *testing.T, c *spanCluster) {
 		const whole = "append(batch send(receive@n1(queue@n1 store@n1)))"
-		client := c.tracedClient(0)
+		client := c.tracedClient(c.only(0))
 		log, err := client.Log(t.Context(), "a")
 		require.NoError(t, err)
 		const linger = 3 * time.Millisecond
@@ -280,7 +287,7 @@ func TestSpansOfFailures(t *testing.T) {
 			require.Equal(t, codes.Error, s.Status().Code)
 			require.Equal(t, errorType, attributeOf(s, "error.type"))
 		}
-		w := c.writer(c.tracedClient())
+		w := c.writer(c.tracedClient(c.Net.Host("app").Dial))
 		parent := caller(1, trace.FlagsSampled)
 		_, err := w.Append(c.under(parent), []byte(spanPayload), wpd.IfTail(1))
 		require.Error(t, err)
@@ -308,13 +315,14 @@ func TestSpansOfFailures(t *testing.T) {
 		require.False(t, root.Parent().IsValid(), "a malformed header begins a new trace")
 
 		// The writer dies while the batch is on its way to the store. Each attempt has a span.
+		_, err = w.Append(t.Context(), nil) // reopens the producer after the refusal
+		require.NoError(t, err)
 		parent = caller(4, trace.FlagsSampled)
 		pending := w.AppendAsync(c.under(parent), wpd.Entry{Data: []byte(spanPayload)})
 		time.Sleep(spanStoreHop / 2)
 		c.Kill(0)
 		_, err = pending.Wait(t.Context())
 		require.NoError(t, err)
-		time.Sleep(time.Minute)
 		shape, spans = c.tree(parent)
 		require.Greater(t, strings.Count(shape, "send"), 1, shape)
 		require.Equal(t, codes.Unset, spans["append"].Status().Code)
