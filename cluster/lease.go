@@ -189,6 +189,9 @@ func (k *keeper) tellLocked(l *Lease, held bool) {
 	l.told = held
 	if !held {
 		k.metrics.lapses.Inc()
+		if k.alone == nil && k.clock.now().since(l.sent) >= k.ttl {
+			k.metrics.timeouts.Inc()
+		}
 	}
 	close(l.changed)
 	l.changed = make(chan struct{})

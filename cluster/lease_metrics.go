@@ -11,6 +11,7 @@ import (
 type leaseMetrics struct {
 	held        prometheus.Gauge
 	lapses      prometheus.Counter
+	timeouts    prometheus.Counter
 	skew        prometheus.Gauge
 	renewals    *prometheus.CounterVec
 	renewSecs   prometheus.Histogram
@@ -29,6 +30,10 @@ func newLeaseMetrics() *leaseMetrics {
 		lapses: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "wpd_cluster_lease_lapses_total",
 			Help: "Leases of this node that lapsed by its own clocks, those that a planned end let lapse included. A rise means pauses of the process, a slow or changing leader, or a clock that jumps.",
+		}),
+		timeouts: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "wpd_cluster_lease_timeouts_total",
+			Help: "Lapses in which no renewal was answered for lease_ttl. The planned end of a chain is not one. A rise means pauses, packet loss, or no leader.",
 		}),
 		skew: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_lease_clock_skew_seconds",
@@ -63,7 +68,7 @@ func newLeaseMetrics() *leaseMetrics {
 }
 
 func (m *leaseMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.held, m.lapses, m.skew, m.renewals, m.renewSecs, m.served, m.takeovers, m.sealers, m.forwardings}
+	return []prometheus.Collector{m.held, m.lapses, m.timeouts, m.skew, m.renewals, m.renewSecs, m.served, m.takeovers, m.sealers, m.forwardings}
 }
 
 func (m *leaseMetrics) forwarded(call string, err error) {

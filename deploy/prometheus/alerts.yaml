@@ -103,7 +103,7 @@ groups:
 
       # One pause lapses the lease of every chain, so this counts occasions.
       - alert: WpdLeasesLapsing
-        expr: changes(wpd_cluster_lease_lapses_total[30m]) >= 3
+        expr: changes(wpd_cluster_lease_timeouts_total[30m]) >= 3
         labels: {severity: warning}
         annotations:
           summary: The leases of {{ $labels.instance }} have lapsed three times within 30 minutes.

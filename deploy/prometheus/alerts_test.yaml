@@ -274,7 +274,7 @@ tests:
   - name: WpdLeasesLapsing fires
     interval: 1m
     input_series:
-      - {series: 'wpd_cluster_lease_lapses_total{job="wpd", instance="n1"}', values: '0 1 1 2 2 3x6'}
+      - {series: 'wpd_cluster_lease_timeouts_total{job="wpd", instance="n1"}', values: '0 1 1 2 2 3x6'}
     alert_rule_test:
       - alertname: WpdLeasesLapsing
         eval_time: 10m
@@ -286,7 +286,7 @@ tests:
   - name: WpdLeasesLapsing ignores one pause of a node with five chains
     interval: 1m
     input_series:
-      - {series: 'wpd_cluster_lease_lapses_total{job="wpd", instance="n1"}', values: '0 0 5x10'}
+      - {series: 'wpd_cluster_lease_timeouts_total{job="wpd", instance="n1"}', values: '0 0 5x10'}
     alert_rule_test:
       - {alertname: WpdLeasesLapsing, eval_time: 10m, exp_alerts: []}
 

@@ -126,3 +126,19 @@ func TestMetricsOfFailedJournalsAndWaitingSeals(t *testing.T) {
 		require.NoError(t, w.Close())
 	})
 }
+
+func TestPlannedEndIsNoLeaseTimeout(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const lapses, timeouts = "wpd_cluster_lease_lapses_total", "wpd_cluster_lease_timeouts_total"
+		c := newMeteredCluster(t, 3, 0)
+		c.fill("a", 1, wpd.LogConfig{Dedicated: true})
+		writer := c.Writer("a")
+		require.NoError(t, c.Client().Delete(t.Context(), "a"))
+		c.Await("the end of the log's chain", func() bool { return c.values(writer, lapses)[""] > 0 })
+		require.Equal(t, map[string]float64{"": 0}, c.values(writer, timeouts))
+
+		c.Partition(c.Names(writer), c.Names((writer+1)%3, (writer+2)%3))
+		c.Await("a timeout", func() bool { return c.values(writer, timeouts)[""] > 0 })
+		c.Heal()
+	})
+}
