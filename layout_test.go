@@ -246,6 +246,17 @@ func TestTestsStayOutside(t *testing.T) {
 	}
 }
 
+// TestOnlyTheCommandLinksParquet keeps a large library out of the programs that import wpd.
+func TestOnlyTheCommandLinksParquet(t *testing.T) {
+	var linkers []string
+	for pkg, deps := range listAll(t, "Deps") {
+		if slices.Contains(deps, "github.com/parquet-go/parquet-go") {
+			linkers = append(linkers, pkg)
+		}
+	}
+	require.ElementsMatch(t, []string{module + "/cmd/wpd", module + "/internal/export"}, linkers)
+}
+
 // listAll returns a field of go list, such as Imports, for each package of the module.
 func listAll(t *testing.T, field string) map[string][]string {
 	t.Helper()

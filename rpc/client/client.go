@@ -54,6 +54,13 @@ func dial(ctx context.Context, c Config, follows bool) (*pool, error) {
 	}
 }
 
+// Cluster returns the UUID of the cluster that answered Dial. Log ids mean something only within it.
+func (s *Service) Cluster() string {
+	s.pool.mu.Lock()
+	defer s.pool.mu.Unlock()
+	return s.pool.cluster
+}
+
 // Close ends all calls, streams and appends. A batch that was handed over and
 // is not answered is ErrUncertain, one that was not is ErrClosed. Idempotent.
 func (s *Service) Close() error {

@@ -77,6 +77,14 @@ func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) 
 	return b, nil
 }
 
+// Cluster returns the UUID of the bucket's cluster, or "" if no object that can be read names it.
+func (b *Bucket) Cluster() string {
+	if b.cluster.IsZero() {
+		return ""
+	}
+	return b.cluster.String()
+}
+
 func (b *Bucket) open(ctx context.Context) error {
 	b.cluster, b.clusterErr = findCluster(ctx, b.store)
 	if _, damaged := errors.AsType[*jsonError](b.clusterErr); b.clusterErr != nil && !damaged && !errors.Is(b.clusterErr, fs.ErrNotExist) {

@@ -100,14 +100,34 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 // or a node in this process. ctx is the command's, and ends with --timeout.
 // done closes everything and must be called, unless there is an error.
 func Client(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, done func() error, err error) {
-	return connect(cmd, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
+	return connect(cmd, Target.Dial, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
 		n, err := t.open(ctx, node.Config{})
 		return n, n.Close, err
 	})
 }
 
-// connect is Client with its own way to open an embedded node, and to close it.
-func connect(cmd *cobra.Command, open func(Target, context.Context) (*node.Node, func() error, error)) (ctx context.Context, c *wpd.Client, done func() error, err error) {
+// ClientAndCluster is Client, and also returns the UUID of the cluster.
+func ClientAndCluster(cmd *cobra.Command) (ctx context.Context, c *wpd.Client, cluster string, done func() error, err error) {
+	ctx, c, done, err = connect(cmd, func(t Target, ctx context.Context) (c *wpd.Client, err error) {
+		c, cluster, err = t.dial(ctx)
+		return c, err
+	}, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
+		n, err := t.open(ctx, node.Config{})
+		if err != nil {
+			return nil, nil, err
+		}
+		status, err := n.Status(ctx)
+		if err != nil {
+			return nil, nil, errors.Join(err, n.Close())
+		}
+		cluster = status.GetClusterId()
+		return n, n.Close, nil
+	})
+	return ctx, c, cluster, done, err
+}
+
+// connect is Client with its own ways to dial a server, and to open and close an embedded node.
+func connect(cmd *cobra.Command, dial func(Target, context.Context) (*wpd.Client, error), open func(Target, context.Context) (*node.Node, func() error, error)) (ctx context.Context, c *wpd.Client, done func() error, err error) {
 	t, err := TargetOf(cmd)
 	if err != nil {
 		return nil, nil, nil, err
@@ -119,7 +139,7 @@ func connect(cmd *cobra.Command, open func(Target, context.Context) (*node.Node,
 		if n, closer, err = open(t, ctx); err == nil {
 			c = n.Client()
 		}
-	} else if c, err = t.Dial(ctx); err == nil {
+	} else if c, err = dial(t, ctx); err == nil {
 		closer = c.Close
 	}
 	if err != nil {
@@ -165,16 +185,21 @@ func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
 
 // Dial connects to a server.
 func (t Target) Dial(ctx context.Context) (*wpd.Client, error) {
+	c, _, err := t.dial(ctx)
+	return c, err
+}
+
+func (t Target) dial(ctx context.Context) (_ *wpd.Client, cluster string, _ error) {
 	memory.TakeBallast(memory.ClientBallast)
 	dialing, cancel := context.WithTimeout(ctx, dialWait)
 	defer cancel()
 	s, err := client.Dial(dialing, t.ClientConfig())
 	if err != nil {
-		return nil, t.unreachable(err)
+		return nil, "", t.unreachable(err)
 	}
 	c := wpd.NewClient(s, s.Close)
 	c.SetTracerProvider(tracing.ProviderOf(ctx))
-	return c, nil
+	return c, s.Cluster(), nil
 }
 
 // unreachable says what to do about a server that does not answer.

@@ -22,7 +22,7 @@ import (
 // already, and runs no cycle and no scrub in the background. It first starts in a sandbox, so
 // that a wrong directory or bucket changes nothing. With readOnly, it stays there.
 func Existing(cmd *cobra.Command, readOnly bool) (ctx context.Context, c *wpd.Client, done func() error, err error) {
-	return connect(cmd, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
+	return connect(cmd, Target.Dial, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
 		cfg := node.Config{DataDir: t.dataDir, GC: node.GCConfig{Interval: -1}, Log: wal.Config{ScrubBytesPerSec: -1}}
 		n, done, err := t.openSandbox(ctx, cfg)
 		if err != nil || readOnly {

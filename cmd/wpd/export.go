@@ -1,0 +1,236 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/export"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// inferColumns is the value of --json-columns without a list.
+const inferColumns = "*"
+
+// exportCommand is what the flags of wpd export say.
+type exportCommand struct {
+	to, format, columns string
+	from                uint64
+	follow              bool
+	interval            time.Duration
+}
+
+func newExportCommand() *cobra.Command {
+	var c exportCommand
+	cmd := &cobra.Command{
+		Use:   "export LOG --to DIR|URL",
+		Short: "Export a log to Parquet files",
+		Long: `Write the entries of a log to Parquet files, for DuckDB, Spark or Trino. The files
+have the columns lsn, time, headers and data, and are named
+day=YYYY-MM-DD/FIRST-LAST.parquet, by the day in UTC and their LSNs.
+
+The destination must be empty, or hold an earlier export of this log. A run adds exactly
+what is missing there, also after a crash or beside another run. A file appears whole or
+not at all. With --follow, the command adds new entries every --flush-interval. When it
+is interrupted, it exports what has arrived and exits with 0.
+
+--json-columns adds typed columns from entries that are JSON objects. Without a list, it
+infers one for each top-level field of the oldest and newest entries. A list has items
+[NAME=]FIELD[:TYPE]. FIELD may be nested, as in user.id. TYPE is string, int, float, bool,
+time or json, and is inferred if left out. A value of another type becomes null and is
+counted; data always has the whole entry. The first run fixes a destination's columns.
+
+Entries that were trimmed or lost before they were exported are reported on stderr and in
+the result. Lost entries give exit code 7.
+
+With --bucket and without --data-dir, the command reads the bucket directly, as wpd read does.`,
+		Example: `  wpd export orders --to orders-export --json-columns
+  duckdb -c "SELECT day, count(*) FROM 'orders-export/*/*.parquet' GROUP BY day"
+  wpd export orders --to typed --json-columns=status:int,amount:float,user=user.id
+  wpd export orders --to 's3://our-lake?prefix=orders/' --follow --flush-interval 5m
+  wpd export orders --to orders-export --bucket file:///var/lib/wpd/objects`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			return cobra.ExactArgs(1)(cmd, c.takeColumns(args))
+		},
+		ValidArgsFunction: completeLogs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 2 && args[0] == c.columns {
+				return c.run(cmd, args[1])
+			}
+			return c.run(cmd, args[0])
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&c.to, "to", "", "destination: a directory, or s3://, gs://, azblob:// with an optional ?prefix=PATH/")
+	f.StringVar(&c.format, "format", "parquet", "file format: parquet")
+	f.StringVar(&c.columns, "json-columns", "", "add typed columns from JSON entries: all fields, or a list of [NAME=]FIELD[:TYPE]")
+	f.Lookup("json-columns").NoOptDefVal = inferColumns
+	f.Uint64Var(&c.from, "from", 1, "leave out the entries before this LSN")
+	f.BoolVarP(&c.follow, "follow", "f", false, "keep exporting new entries")
+	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
+	connect.AddFlags(cmd)
+	cmdline.CompleteValues(cmd, "format", "parquet")
+	return cmd
+}
+
+// takeColumns accepts a list that follows --json-columns after a space, which the flag parser
+// leaves among the arguments. It returns the others. A log's name has none of a list's punctuation.
+func (c *exportCommand) takeColumns(args []string) []string {
+	if c.columns != inferColumns || len(args) != 2 {
+		return args
+	}
+	if strings.ContainsAny(args[0], ":,=") {
+		c.columns = args[0]
+		return args[1:]
+	}
+	c.columns = args[1]
+	return args[:1]
+}
+
+// parse checks the flags, and turns c.to into a URL.
+func (c *exportCommand) parse(cmd *cobra.Command) (cfg export.Config, err error) {
+	switch f := cmd.Flags(); {
+	case c.to == "":
+		return cfg, errors.New("--to is missing; want an empty directory or bucket URL, or an earlier export of this log")
+	case c.format != "parquet":
+		return cfg, fmt.Errorf("--format is %q; want parquet. wpd read writes lines and JSON", c.format)
+	case c.from == 0:
+		return cfg, errors.New("--from is 0; the first LSN is 1")
+	case c.interval <= 0:
+		return cfg, fmt.Errorf("--flush-interval is %v; want a positive time, such as 1m", c.interval)
+	case f.Changed("flush-interval") && !c.follow:
+		return cfg, errors.New("--flush-interval needs --follow")
+	case c.columns == inferColumns:
+		cfg.Infer = true
+	case f.Changed("json-columns"):
+		if cfg.Columns, err = export.ParseColumns(c.columns); err != nil {
+			return cfg, fmt.Errorf("--json-columns: %w", err)
+		}
+	}
+	cfg.From = wpd.LSN(c.from)
+	c.to, err = export.URL(c.to)
+	return cfg, err
+}
+
+func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
+	cfg, err := c.parse(cmd)
+	if err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	say := output.NewProgress(cmd)
+	if bucket := offlineBucket(cmd); bucket != "" {
+		return withOfflineBucket(cmd, bucket, say, func(ctx context.Context, b *offline.Bucket) error {
+			log, err := b.Find(name)
+			if err != nil {
+				return err
+			}
+			if b.Cluster() == "" {
+				return exit.Advise(exit.WithCode(exit.DataLoss, errors.New("no object in the bucket names its cluster, which an export must record")),
+					"restore cluster.json from a copy; wpd read --bucket works without it")
+			}
+			store, err := connect.OpenExistingBucket(ctx, bucket)
+			if err != nil {
+				return err
+			}
+			cfg.Identity = export.Identity{Cluster: b.Cluster(), Log: log.Name, ID: log.ID}
+			cfg.Source = export.FromBucket(b, log, func(ctx context.Context) (*offline.Bucket, error) {
+				return offline.Open(ctx, store, offline.Options{})
+			})
+			return errors.Join(c.export(ctx, cmd, cfg, say), store.Close())
+		})
+	}
+	ctx, client, cluster, done, err := connect.ClientAndCluster(cmd)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	log, err := findLog(ctx, client, name)
+	if err != nil {
+		return err
+	}
+	cfg.Identity, cfg.Source = export.Identity{Cluster: cluster, Log: name, ID: log.ID()}, export.FromLog(log)
+	return c.export(ctx, cmd, cfg, say)
+}
+
+func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg export.Config, say *output.Progress) (err error) {
+	defer func() {
+		if errors.Is(err, export.ErrConflict) {
+			err = exit.Advise(exit.WithCode(exit.Conflict, err), "a new or empty directory or prefix for --to")
+		}
+	}()
+	logger := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	if cfg.To, err = export.Open(ctx, c.to, cfg.Identity.Cluster, logger); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, cfg.To.Close()) }()
+	cfg.Warn = func(err error) {
+		say.Clear()
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %v\n", err)
+	}
+	var said time.Time
+	cfg.Progress = func(p export.Progress) {
+		if p.Left == 0 || time.Since(said) >= 100*time.Millisecond {
+			said = time.Now()
+			say.Say("exporting: %s, %s, %s; %s to go", output.Entries(p.Entries), output.Size(p.EntryBytes), output.Plural(p.Files, "file"), output.Count(p.Left))
+		}
+	}
+	x := export.New(cfg)
+	if c.follow {
+		err = x.Follow(ctx, c.interval)
+	} else {
+		err = x.Pass(ctx)
+	}
+	say.Clear()
+	r := x.Report()
+	switch code, _ := exit.Classify(err); {
+	case err == nil && len(r.Lost) > 0:
+		err = exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("log %s: %s could not be read", r.Log, output.Plural(len(r.Lost), "range"))),
+			"wpd verify says what is damaged; all around it was exported, and a run after a repair adds the rest")
+	case err == nil:
+	case r.Files == 0 && r.Tail == 0:
+		return err
+	case cmd.Context().Err() == nil && (code == exit.Unknown || code == exit.Unavailable && r.Files > 0):
+		err = exit.Advise(exit.WithCode(exit.Unknown, err), "run the command again: it adds what is missing")
+	}
+	return errors.Join(err, output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printExport(w, ink, r) }))
+}
+
+func printExport(w io.Writer, ink output.Ink, r export.Report) error {
+	fields := [][2]string{
+		{"exported", fmt.Sprintf("%s, %s", output.Entries(r.Entries), output.Size(r.EntryBytes))},
+		{"wrote", fmt.Sprintf("%s, %s", output.Plural(r.Files, "file"), output.Size(r.FileBytes))},
+		{"to", r.To},
+	}
+	if r.Tail > 1 {
+		fields = append(fields, [2]string{"up to", fmt.Sprintf("LSN %d", r.Tail-1)})
+	}
+	for _, lsns := range r.Trimmed {
+		fields = append(fields, [2]string{"trimmed", fmt.Sprintf("LSNs %v, not exported", lsns)})
+	}
+	for _, lsns := range r.Lost {
+		fields = append(fields, [2]string{"lost", ink.Red(fmt.Sprintf("LSNs %v, not exported", lsns))})
+	}
+	if r.NotJSON > 0 {
+		fields = append(fields, [2]string{"not JSON objects", output.Entries(r.NotJSON) + ", null in the columns below"})
+	}
+	if err := output.Fields(w, ink, fields); err != nil || len(r.Columns) == 0 {
+		return err
+	}
+	var rows [][]string
+	for _, c := range r.Columns {
+		rows = append(rows, []string{c.Name, string(c.Type), fmt.Sprintf("%q", c.Field), output.Count(r.Misfits[c.Name])})
+	}
+	fmt.Fprintln(w)
+	return output.Table(w, ink, []output.Column{{Title: "COLUMN", Left: true}, {Title: "TYPE", Left: true}, {Title: "FIELD", Left: true}, {Title: "MISMATCHED"}}, rows)
+}

@@ -1,0 +1,239 @@
+package export
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+)
+
+const (
+	// Query engines skip a folder whose name starts with an underscore.
+	manifestKey  = "_wpd/export.json"
+	claimsPrefix = "_wpd/claims/"
+	filesPrefix  = "day="
+
+	manifestVersion = 1
+	recordBytesMax  = 1 << 20
+
+	// A create retries every failure, also denied access, until its context ends.
+	recordTimeout = 30 * time.Second
+	fileTimeout   = 5 * time.Minute
+)
+
+// ErrConflict means that the destination holds something other than this export.
+var ErrConflict = errors.New("the destination cannot be used")
+
+// errOvertaken means that another run has made a claim since this one listed the files.
+var errOvertaken = errors.New("another export wrote to the destination")
+
+func conflictf(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrConflict, fmt.Sprintf(format, args...))
+}
+
+// Identity names a log. A new log of the same name has another ID.
+type Identity struct {
+	Cluster string    `json:"cluster"`
+	Log     string    `json:"log"`
+	ID      wpd.LogID `json:"log_id"`
+}
+
+// manifest says what a destination holds. It never changes.
+type manifest struct {
+	Version int `json:"version"`
+	Identity
+	Columns []Column `json:"json_columns,omitempty"`
+}
+
+// file is a Parquet file. Its LSNs have no gap, unless it was written for an earlier claim after
+// some of them had been trimmed or lost.
+type file struct {
+	day string
+	Range
+}
+
+func (f file) key() string {
+	return fmt.Sprintf("%s%s/%020d-%020d.parquet", filesPrefix, f.day, f.From, f.To-1)
+}
+
+var fileKey = regexp.MustCompile(`^day=(\d{4}-\d\d-\d\d)/(\d{20})-(\d{20})\.parquet$`)
+
+func parseFile(key string) (file, bool) {
+	m := fileKey.FindStringSubmatch(key)
+	if m == nil {
+		return file{}, false
+	}
+	first, err1 := strconv.ParseUint(m[2], 10, 63)
+	last, err2 := strconv.ParseUint(m[3], 10, 63)
+	return file{m[1], Range{wpd.LSN(first), wpd.LSN(last + 1)}}, err1 == nil && err2 == nil && 0 < first && first <= last
+}
+
+func claimKey(n uint64) string { return fmt.Sprintf("%s%020d", claimsPrefix, n) }
+
+// destination is what a run knows of the place that it writes to.
+type destination struct {
+	store   *blobstore.Bucket
+	claims  uint64 // the number of the newest claim
+	files   ranges // the LSNs in files, the pending one included
+	pending *file  // the file of the newest claim, if it is missing
+}
+
+// readManifest returns nil for an empty destination.
+func (d *destination) readManifest(ctx context.Context) (*manifest, error) {
+	// The listing comes first. Whatever another run has written by then, its manifest is older.
+	var other string
+	for key, err := range d.store.List(ctx, "", "") {
+		if err != nil {
+			return nil, err
+		}
+		if !strings.HasPrefix(path.Base(key), ".") && !strings.HasSuffix(key, "/") { // as file managers and consoles leave them
+			other = key
+			break
+		}
+	}
+	data, _, err := d.store.ReadRange(ctx, manifestKey, 0, recordBytesMax)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && other != "":
+		return nil, conflictf("it is not empty and holds no export: it has %q, and no %s", other, manifestKey)
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	var m manifest
+	if err := json.Unmarshal(data, &m); err != nil {
+		return nil, conflictf("%s is damaged: %v", manifestKey, err)
+	}
+	if m.Version != manifestVersion {
+		return nil, conflictf("%s has version %d; this wpd knows version %d", manifestKey, m.Version, manifestVersion)
+	}
+	taken := newNames()
+	for _, c := range m.Columns {
+		if !slices.Contains(types, c.Type) || c.Name == "" || !taken.take(c.Name) {
+			return nil, conflictf("%s is damaged: its column %q has an unknown type, or no name of its own", manifestKey, c)
+		}
+	}
+	return &m, nil
+}
+
+// createManifest returns the manifest that is stored, which may be another run's.
+func (d *destination) createManifest(ctx context.Context, m manifest) (*manifest, error) {
+	data, err := json.MarshalIndent(m, "", "  ")
+	if err != nil {
+		return nil, err
+	}
+	if err := d.create(ctx, manifestKey, append(data, '\n'), recordTimeout); err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, err
+	}
+	// Create compares only the ends of an object that exists, so even success proves nothing.
+	stored, err := d.readManifest(ctx)
+	if err == nil && stored == nil {
+		err = conflictf("%s is gone right after it was written", manifestKey)
+	}
+	return stored, err
+}
+
+func (d *destination) create(ctx context.Context, key string, data []byte, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return d.store.Create(ctx, key, data)
+}
+
+// list finds the newest claim, and then the files. In this order it sees the file of every
+// older claim.
+func (d *destination) list(ctx context.Context) error {
+	claimed, err := d.newestClaim(ctx)
+	if err != nil {
+		return err
+	}
+	d.files, d.pending = nil, nil
+	for key, err := range d.store.List(ctx, filesPrefix, "") {
+		if err != nil {
+			return err
+		}
+		if !strings.HasSuffix(key, ".parquet") {
+			continue
+		}
+		f, ok := parseFile(key)
+		if !ok {
+			return conflictf("wpd export did not write %q, and queries would read it; move it away", key)
+		}
+		if !slices.Equal(d.files.missing(f.Range), []Range{f.Range}) {
+			return conflictf("%q has LSNs that another file has too; remove it, and the next run adds what is missing", key)
+		}
+		d.files.add(f.Range)
+	}
+	if claimed != nil && slices.Equal(d.files.missing(claimed.Range), []Range{claimed.Range}) {
+		d.pending = claimed
+		d.files.add(claimed.Range)
+	}
+	return nil
+}
+
+// newestClaim sets d.claims, and returns the file of that claim; nil if there is none.
+func (d *destination) newestClaim(ctx context.Context) (*file, error) {
+	for key, err := range d.store.List(ctx, claimsPrefix, claimKey(d.claims)) {
+		if err != nil {
+			return nil, err
+		}
+		if n, err := strconv.ParseUint(strings.TrimPrefix(key, claimsPrefix), 10, 63); err == nil && key == claimKey(n) {
+			d.claims = n
+		}
+	}
+	if d.claims == 0 {
+		return nil, nil
+	}
+	data, _, err := d.store.ReadRange(ctx, claimKey(d.claims), 0, recordBytesMax)
+	if err != nil {
+		return nil, err
+	}
+	f, ok := parseFile(strings.TrimSpace(string(data)))
+	if !ok {
+		return nil, conflictf("%s is damaged; remove it while no export runs", claimKey(d.claims))
+	}
+	return &f, nil
+}
+
+// checkCurrent returns errOvertaken if there is a claim that d does not know.
+func (d *destination) checkCurrent(ctx context.Context) error {
+	switch _, _, err := d.store.ReadRange(ctx, claimKey(d.claims+1), 0, 1); {
+	case err == nil:
+		return errOvertaken
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	return nil
+}
+
+// claim reserves the LSNs of a file. Two runs that claim the same name both succeed, and then
+// write the same rows to it. A claim is short enough for Create to compare all of it.
+func (d *destination) claim(ctx context.Context, f file) error {
+	err := d.create(ctx, claimKey(d.claims+1), []byte(f.key()+"\n"), recordTimeout)
+	if errors.Is(err, fs.ErrExist) {
+		return errOvertaken
+	}
+	if err == nil {
+		d.claims++
+		d.files.add(f.Range)
+	}
+	return err
+}
+
+// put stores a file that is claimed, unless another run was first.
+func (d *destination) put(ctx context.Context, f file, data []byte) (stored bool, err error) {
+	err = d.create(ctx, f.key(), data, fileTimeout)
+	if errors.Is(err, fs.ErrExist) {
+		return false, nil
+	}
+	return err == nil, err
+}

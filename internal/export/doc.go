@@ -1,0 +1,20 @@
+// Package export copies a log into Parquet files, incrementally.
+//
+// A destination holds one log:
+//
+//	_wpd/export.json                        the cluster, the log and the columns; written first, once
+//	_wpd/claims/N                           the name of the Nth file that was begun
+//	day=YYYY-MM-DD/FIRST-LAST.parquet       the entries FIRST to LAST, all of that day in UTC
+//
+// Every object is written by one conditional create, so it appears whole or not at all.
+//
+// The names of the files are the only record of what is exported. A run lists them and writes
+// the ranges that none covers, so it also replaces files that were removed.
+//
+// Two runs may cut the log at different LSNs, and their files would overlap under different
+// names. So a run creates claim N+1 before each file, and may do so only if it has listed the
+// files after reading claim N, or wrote claim N itself. A run that loses a claim lists again.
+// Only the file of the newest claim can be unfinished: whoever finds it missing writes it, under
+// the claimed name, before making another claim. No run waits for another, and a killed run
+// leaves no lock.
+package export

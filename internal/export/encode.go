@@ -1,0 +1,226 @@
+package export
+
+import (
+	"bytes"
+	"encoding/binary"
+	"slices"
+
+	"github.com/parquet-go/parquet-go"
+	"github.com/parquet-go/parquet-go/compress/zstd"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+)
+
+const (
+	// fileBytesMax leaves room for the footer, the page index and the headers of the last pages.
+	fileBytesMax = blobstore.ObjectBytesMax - 1<<20
+	// rawBytesMax bounds a file before compression. It is one row group, which some readers
+	// decode at once.
+	rawBytesMax = 128 << 20
+	// typedBytesMax bounds the typed values of one row, so that it fits a file together with the
+	// largest entry.
+	typedBytesMax = 6 << 20
+	// valueOverhead is at least what a value takes beside its bytes: its levels, and its length
+	// or its fixed size.
+	valueOverhead = 10
+)
+
+// The leaf columns of every file. The typed ones follow.
+const (
+	lsnColumn = iota
+	timeColumn
+	keyColumn
+	valueColumn
+	dataColumn
+	firstTypedColumn
+)
+
+var codec = &zstd.Codec{Level: zstd.SpeedFastest}
+
+// orderedGroup keeps columns in our order. A parquet.Group sorts them by name.
+type orderedGroup struct {
+	parquet.Group
+	fields []parquet.Field
+}
+
+func (g *orderedGroup) Fields() []parquet.Field { return g.fields }
+
+func (g *orderedGroup) add(name string, node parquet.Node) {
+	g.Group[name] = node
+	g.fields = append(g.fields, parquet.Group{name: node}.Fields()[0])
+}
+
+func schemaOf(columns []Column) *parquet.Schema {
+	blob, timestamp := parquet.Leaf(parquet.ByteArrayType), parquet.Timestamp(parquet.Microsecond)
+	root := &orderedGroup{Group: parquet.Group{}}
+	root.add("lsn", parquet.Int(64)) // signed, because Spark and Trino have no unsigned type
+	root.add("time", timestamp)
+	// Not a map of strings: keys may repeat, and keys and values may be any bytes.
+	root.add("headers", parquet.List(parquet.Group{"key": blob, "value": blob}))
+	root.add("data", blob)
+	nodes := map[Type]parquet.Node{
+		String: parquet.String(), Int: parquet.Int(64), Float: parquet.Leaf(parquet.DoubleType),
+		Bool: parquet.Leaf(parquet.BooleanType), Time: timestamp, JSON: parquet.JSON(),
+	}
+	for _, c := range columns {
+		root.add(c.Name, parquet.Optional(nodes[c.Type]))
+	}
+	return parquet.NewSchema("entry", root)
+}
+
+// encoder builds one Parquet file at a time, in memory.
+type encoder struct {
+	columns []Column
+	fields  *fields
+	options []parquet.WriterOption
+
+	// The row that prepare made.
+	row        [][]parquet.Value // by leaf column
+	rowBytes   int64             // at least what it adds to a file
+	rowNotJSON bool
+	rowMisfits []int // indexes of columns
+
+	// The open file.
+	out    bytes.Buffer
+	writer *parquet.Writer // nil: none is open
+	size   int64           // an upper bound
+	raw    int64           // its size before compression
+	counts Counts
+}
+
+func newEncoder(columns []Column) *encoder {
+	schema := schemaOf(columns)
+	// Plain encoding and pages of version 1 are what every reader knows.
+	options := []parquet.WriterOption{
+		schema, parquet.Compression(codec), parquet.DataPageVersion(1), parquet.DataPageStatistics(false),
+		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.Plain),
+	}
+	for _, path := range schema.Columns() {
+		// The library does not shorten a minimum or a maximum, which could take megabytes.
+		if leaf, _ := schema.Lookup(path...); leaf.Node.Type().Kind() == parquet.ByteArray {
+			options = append(options, parquet.SkipPageBounds(path...))
+		}
+	}
+	return &encoder{columns: columns, fields: newFields(columns), options: options, row: make([][]parquet.Value, firstTypedColumn+len(columns))}
+}
+
+// prepare turns an entry into the next row.
+func (e *encoder) prepare(entry wpd.Entry) {
+	for i := range e.row {
+		e.row[i] = e.row[i][:0]
+	}
+	e.rowBytes, e.rowMisfits = 0, e.rowMisfits[:0]
+	e.put(lsnColumn, parquet.Int64Value(int64(entry.LSN)), 0, 0)
+	e.put(timeColumn, parquet.Int64Value(entry.Time.UnixMicro()), 0, 0)
+	if len(entry.Headers) == 0 {
+		e.put(keyColumn, parquet.Value{}, 0, 0)
+		e.put(valueColumn, parquet.Value{}, 0, 0)
+	}
+	for i, h := range entry.Headers {
+		e.put(keyColumn, parquet.ByteArrayValue([]byte(h.Key)), min(i, 1), 1)
+		e.put(valueColumn, parquet.ByteArrayValue(h.Value), min(i, 1), 1)
+	}
+	e.put(dataColumn, parquet.ByteArrayValue(entry.Data), 0, 0)
+
+	e.rowNotJSON = len(e.columns) > 0 && !e.fields.extract(entry.Data)
+	room := typedBytesMax
+	for i, field := range e.fields.values {
+		if !isNull(field) {
+			if v, ok := convert(field, e.columns[i].Type); ok && variableBytes(v) <= room {
+				room -= variableBytes(v)
+				e.put(firstTypedColumn+i, v, 0, 1)
+				continue
+			}
+			e.rowMisfits = append(e.rowMisfits, i)
+		}
+		e.put(firstTypedColumn+i, parquet.Value{}, 0, 0)
+	}
+}
+
+func (e *encoder) put(column int, v parquet.Value, repetition, definition int) {
+	e.row[column] = append(e.row[column], v.Level(repetition, definition, column))
+	e.rowBytes += valueOverhead + int64(variableBytes(v))
+}
+
+func variableBytes(v parquet.Value) int {
+	if v.Kind() != parquet.ByteArray {
+		return 0
+	}
+	return len(v.ByteArray())
+}
+
+// fits reports whether the open file stays within limit bytes with the prepared row.
+func (e *encoder) fits(limit int64) bool {
+	if e.size+e.rowBytes > limit {
+		e.size = e.writer.Size() // compression has made room meanwhile
+	}
+	return e.size+e.rowBytes <= limit && e.raw+e.rowBytes <= rawBytesMax
+}
+
+func (e *encoder) open() bool { return e.writer != nil }
+
+// write adds the prepared row to the open file, or to a new one.
+func (e *encoder) write() error {
+	if !e.open() {
+		e.out.Reset()
+		e.writer, e.size, e.raw, e.counts = parquet.NewWriter(&e.out, e.options...), 0, 0, Counts{}
+	}
+	for i, column := range e.writer.ColumnWriters() {
+		if _, err := column.WriteRowValues(e.row[i]); err != nil {
+			return err
+		}
+	}
+	e.size += e.rowBytes
+	e.raw += e.rowBytes
+	e.counts.Entries++
+	e.counts.EntryBytes += int64(variableBytes(e.row[dataColumn][0]))
+	if e.rowNotJSON {
+		e.counts.NotJSON++
+	}
+	for _, i := range e.rowMisfits {
+		e.counts.addMisfits(e.columns[i].Name, 1)
+	}
+	return nil
+}
+
+// discard drops the open file, if there is one.
+func (e *encoder) discard() { e.writer = nil }
+
+// finish closes the open file. Its bytes are valid until the next write.
+func (e *encoder) finish() ([]byte, Counts, error) {
+	defer e.discard()
+	if err := e.writer.Close(); err != nil {
+		return nil, Counts{}, err
+	}
+	file, err := dropPageIndex(e.out.Bytes())
+	e.counts.Files, e.counts.FileBytes = 1, int64(len(file))
+	return file, e.counts, err
+}
+
+// dropPageIndex removes the optional page index from the footer. For a column without bounds, the
+// library writes "" as the minimum and maximum of each page, and a reader that trusts the index
+// would skip rows that match its filter. The library cannot read an index of only some columns.
+func dropPageIndex(file []byte) ([]byte, error) {
+	const magic, trailerBytes = "PAR1", 8 // the trailer is the footer's length and the magic
+	end := len(file) - trailerBytes
+	start := end - int(binary.LittleEndian.Uint32(file[end:]))
+	var meta format.FileMetaData
+	if err := thrift.Unmarshal(new(thrift.CompactProtocol), slices.Clone(file[start:end]), &meta); err != nil {
+		return nil, err
+	}
+	for _, group := range meta.RowGroups {
+		for i := range group.Columns {
+			c := &group.Columns[i]
+			c.ColumnIndexOffset, c.ColumnIndexLength, c.OffsetIndexOffset, c.OffsetIndexLength = 0, 0, 0, 0
+		}
+	}
+	footer, err := thrift.Marshal(new(thrift.CompactProtocol), &meta)
+	if err != nil {
+		return nil, err
+	}
+	file = binary.LittleEndian.AppendUint32(append(file[:start], footer...), uint32(len(footer)))
+	return append(file, magic...), nil
+}

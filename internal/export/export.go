@@ -1,0 +1,302 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+)
+
+// progressBytes is how much is encoded between two calls of Config.Progress.
+const progressBytes = 1 << 20
+
+// Config describes an export.
+type Config struct {
+	Identity Identity
+	Source   Source
+	To       *blobstore.Bucket
+	From     wpd.LSN // earlier entries are neither exported nor reported
+
+	// Columns are the typed columns, and Infer asks for one per field instead. With neither,
+	// a run keeps the columns of its destination.
+	Columns []Column
+	Infer   bool
+
+	Progress func(Progress) // may be nil
+	Warn     func(error)    // is told at once of trimmed and lost entries, and of outages; may be nil
+
+	fileBytes int64 // 0: fileBytesMax
+}
+
+// Exporter writes a log to a destination. It is not safe for concurrent use, but several may
+// write to one destination.
+type Exporter struct {
+	cfg     Config
+	dest    destination
+	listed  bool     // dest is current, unless another run has written since
+	encoder *encoder // nil until the destination has a manifest
+	skipped ranges   // trimmed or lost, and reported
+	report  Report
+	left    uint64 // see Progress
+	untold  int64  // bytes since the last Progress
+}
+
+// New returns an Exporter that has not touched the log or the destination.
+func New(c Config) *Exporter {
+	c.From, c.fileBytes = max(c.From, 1), cmp.Or(c.fileBytes, fileBytesMax)
+	if c.Progress == nil {
+		c.Progress = func(Progress) {}
+	}
+	if c.Warn == nil {
+		c.Warn = func(error) {}
+	}
+	return &Exporter{cfg: c, dest: destination{store: c.To}, report: Report{Identity: c.Identity, To: c.To.URL()}}
+}
+
+// Report says what has been done so far.
+func (x *Exporter) Report() Report { return x.report }
+
+// Pass exports what the log has now and the destination lacks. Trimmed and lost entries are no
+// error; see Report. It may be called again, also after an error.
+// Errors: ErrConflict; wpd.ErrInvalid if there is nothing to infer from; the log's and the store's.
+func (x *Exporter) Pass(ctx context.Context) error {
+	var bounds Range
+	for refresh := true; ; {
+		if refresh {
+			now, err := x.cfg.Source.Bounds(ctx)
+			if err != nil {
+				return err
+			}
+			bounds = now
+		}
+		err := x.tryPass(ctx, bounds)
+		if err == nil {
+			x.report.Tail, x.left = uint64(bounds.To), 0
+			x.tellProgress()
+			return nil
+		}
+		x.listed = false // a claim may lack its file
+		// A trim overtook the inference.
+		trimmed, ok := errors.AsType[*wpd.TrimmedError](err)
+		if refresh = ok && trimmed.First > bounds.From; !refresh && !errors.Is(err, errOvertaken) {
+			return err
+		}
+	}
+}
+
+func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
+	if x.encoder == nil {
+		if err := x.settleColumns(ctx, bounds); err != nil || x.encoder == nil {
+			return err
+		}
+	}
+	defer x.encoder.discard()
+	if !x.listed {
+		if err := x.list(ctx, bounds); err != nil {
+			return err
+		}
+	}
+	var gaps []Range
+	x.left = 0
+	for _, gap := range x.dest.files.missing(Range{x.cfg.From, bounds.To}) {
+		for _, gap := range x.skipped.missing(gap) {
+			gaps = append(gaps, gap)
+			x.left += uint64(gap.To - gap.From)
+		}
+	}
+	for _, gap := range gaps {
+		if err := x.fill(ctx, gap, bounds.From); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settleColumns checks the destination's manifest, or writes it, and sets x.encoder. It does
+// neither while inference has no entry to look at.
+func (x *Exporter) settleColumns(ctx context.Context, bounds Range) error {
+	m, err := x.dest.readManifest(ctx)
+	if err != nil {
+		return err
+	}
+	if m == nil {
+		columns, entries := x.cfg.Columns, Range{max(bounds.From, x.cfg.From), bounds.To}
+		switch untyped := slices.ContainsFunc(columns, func(c Column) bool { return c.Type == "" }); {
+		case (x.cfg.Infer || untyped) && entries.empty():
+			return x.skip(ctx, &x.report.Trimmed, Range{x.cfg.From, bounds.From}, errTrimmed)
+		case x.cfg.Infer:
+			columns, err = inferColumns(ctx, x.cfg.Source, entries)
+		case untyped:
+			columns, err = inferTypes(ctx, x.cfg.Source, entries, columns)
+		}
+		if err != nil {
+			return err
+		}
+		if m, err = x.dest.createManifest(ctx, manifest{manifestVersion, x.cfg.Identity, columns}); err != nil {
+			return err
+		}
+	}
+	switch want := x.cfg.Identity; {
+	case m.Cluster != want.Cluster:
+		return conflictf("it holds log %q of another cluster, %q; this cluster is %s", m.Log, m.Cluster, want.Cluster)
+	case m.ID != want.ID && m.Log == want.Log:
+		return conflictf("it holds another log that had the name %q, with id %d; this one has id %d", m.Log, m.ID, want.ID)
+	case m.ID != want.ID:
+		return conflictf("it holds another log, %q", m.Log)
+	case len(m.Columns) == 0 && (x.cfg.Infer || len(x.cfg.Columns) > 0):
+		return conflictf("its files have no JSON columns, and all files must have the same columns")
+	case len(x.cfg.Columns) > 0 && !satisfies(m.Columns, x.cfg.Columns):
+		return conflictf("its files have other JSON columns, %q, and all files must have the same columns", FormatColumns(m.Columns))
+	}
+	x.encoder, x.report.Columns = newEncoder(m.Columns), m.Columns
+	return nil
+}
+
+// list learns what the destination has, and writes the file of an unfinished claim.
+func (x *Exporter) list(ctx context.Context, bounds Range) error {
+	if err := x.dest.list(ctx); err != nil {
+		return err
+	}
+	if f := x.dest.pending; f != nil {
+		if f.To > bounds.To {
+			// Another run saw more of the log. No claim may follow before this file exists.
+			now, err := x.cfg.Source.Bounds(ctx)
+			if err != nil {
+				return err
+			}
+			if bounds = now; f.To > now.To {
+				return fmt.Errorf("%w: another export began %s, but the log ends before LSN %d here; a bucket lacks entries that are only in journals yet",
+					wpd.ErrUnavailable, f.key(), now.To)
+			}
+		}
+		err := x.read(ctx, f.Range, bounds.From, func(wpd.Entry) error { return x.encoder.write() })
+		if err == nil && x.encoder.open() {
+			err = x.store(ctx, *f)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if beyond := (Range{bounds.To, 1 << 63}); x.report.Tail == 0 && !slices.Equal(x.dest.files.missing(beyond), []Range{beyond}) {
+		x.cfg.Warn(fmt.Errorf("the destination has entries from LSN %d on, which the log did not have when this run began: "+
+			"another export is ahead, or the log was restored from an older copy", bounds.To))
+	}
+	x.listed = true
+	return nil
+}
+
+// fill exports a range that no file covers.
+func (x *Exporter) fill(ctx context.Context, gap Range, first wpd.LSN) error {
+	var f file
+	var day time.Time
+	flush := func() error {
+		if !x.encoder.open() {
+			return nil
+		}
+		if err := x.dest.claim(ctx, f); err != nil {
+			return err
+		}
+		return x.store(ctx, f)
+	}
+	err := x.read(ctx, gap, first, func(e wpd.Entry) error {
+		today := e.Time.Truncate(24 * time.Hour) // in UTC, whatever the time's location
+		if x.encoder.open() && (e.LSN != f.To || !today.Equal(day) || !x.encoder.fits(x.cfg.fileBytes)) {
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+		if !x.encoder.open() {
+			day, f = today, file{today.UTC().Format(time.DateOnly), Range{From: e.LSN}}
+		}
+		f.To, x.left = e.LSN+1, x.left-min(x.left, 1)
+		return x.encoder.write()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+var errTrimmed = errors.New("they were trimmed from the log before they were exported")
+
+// read prepares a row of each entry in r and calls write. It reports the LSNs that the log lacks,
+// which include those before first.
+func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(wpd.Entry) error) error {
+	for !r.empty() {
+		if r.From < first {
+			if err := x.skip(ctx, &x.report.Trimmed, Range{r.From, min(first, r.To)}, errTrimmed); err != nil {
+				return err
+			}
+			r.From = first
+			continue
+		}
+		for e, err := range x.cfg.Source.Read(ctx, r) {
+			if err == nil {
+				x.encoder.prepare(e)
+				r.From, err = e.LSN+1, write(e)
+			} else if lost, ok := errors.AsType[*wpd.DataLossError](err); ok {
+				gone := Range{r.From, min(lost.To, r.To)}
+				if r.empty() { // a bucket has lost the end of the log, whose length nobody knows
+					gone.To = lost.To
+				}
+				r.From, err = max(r.From, lost.To), x.skip(ctx, &x.report.Lost, gone, lost)
+			} else if trimmed, ok := errors.AsType[*wpd.TrimmedError](err); ok && trimmed.First > r.From {
+				first = trimmed.First
+				break
+			}
+			if err != nil {
+				return err
+			}
+			if x.untold += x.encoder.rowBytes; x.untold >= progressBytes {
+				x.tellProgress()
+			}
+		}
+		if !r.empty() && r.From >= first {
+			return fmt.Errorf("%w: the read of LSNs %v returned nothing", wpd.ErrUnavailable, r)
+		}
+	}
+	return nil
+}
+
+// skip adds LSNs that cannot be exported to a list of the report.
+func (x *Exporter) skip(ctx context.Context, list *[]Range, r Range, why error) error {
+	for _, r := range x.skipped.missing(r) {
+		// Another run may have exported them in time.
+		if err := x.dest.checkCurrent(ctx); err != nil {
+			return err
+		}
+		x.skipped.add(r)
+		(*ranges)(list).add(r)
+		x.left -= min(x.left, uint64(r.To-r.From))
+		x.cfg.Warn(fmt.Errorf("LSNs %v are not in the export: %w", r, why))
+	}
+	return nil
+}
+
+// store writes the encoder's open file under a claimed name.
+func (x *Exporter) store(ctx context.Context, f file) error {
+	data, counts, err := x.encoder.finish()
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", f.key(), err)
+	}
+	stored, err := x.dest.put(ctx, f, data)
+	if stored {
+		x.report.add(counts)
+	}
+	return err
+}
+
+func (x *Exporter) tellProgress() {
+	p := Progress{Entries: x.report.Entries, EntryBytes: x.report.EntryBytes, Files: x.report.Files, Left: x.left}
+	if x.encoder != nil && x.encoder.open() {
+		p.Entries += x.encoder.counts.Entries
+		p.EntryBytes += x.encoder.counts.EntryBytes
+	}
+	x.untold = 0
+	x.cfg.Progress(p)
+}

@@ -1,0 +1,44 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// lastPassTimeout bounds how long Follow takes to stop.
+const lastPassTimeout = 10 * time.Second
+
+// Follow makes a pass, waits for interval, and repeats. After its first pass it outlasts outages
+// of the log and of the destination. When ctx is cancelled, it makes a last pass; nil means that
+// this was complete.
+func (x *Exporter) Follow(ctx context.Context, interval time.Duration) error {
+	for failing := false; ctx.Err() == nil; {
+		switch err := x.Pass(ctx); {
+		case err == nil || ctx.Err() != nil:
+			failing = false
+		case x.report.Tail == 0 || !transient(err):
+			return err
+		case !failing:
+			failing = true
+			x.cfg.Warn(fmt.Errorf("%w; trying again every %v", err, interval))
+		}
+		_ = retry.Sleep(ctx, interval) // the loop checks ctx
+	}
+	if !errors.Is(ctx.Err(), context.Canceled) {
+		return context.Cause(ctx)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastPassTimeout)
+	defer cancel()
+	return x.Pass(ctx)
+}
+
+func transient(err error) bool {
+	return errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, blobstore.ErrUnavailable) ||
+		errors.Is(err, blobstore.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+}

@@ -1,0 +1,162 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/wpd-io/wpd"
+)
+
+const (
+	// Inference reads this much at each end of the log.
+	sampleEntries = 5000
+	sampleBytes   = 32 << 20
+	// sampleFieldsMax bounds memory where entries use ids as keys.
+	sampleFieldsMax = 10_000
+)
+
+// votes counts the values of a field by their narrowest type.
+type votes map[Type]int
+
+func (n votes) add(v jsontext.Value) {
+	switch kind := v.Kind(); {
+	case isNull(v):
+	case kind == '0':
+		if _, err := strconv.ParseInt(string(v), 10, 64); err == nil {
+			n[Int]++
+		} else {
+			n[Float]++
+		}
+	case kind == '"':
+		if _, ok := convert(v, Time); ok {
+			n[Time]++
+		} else {
+			n[String]++
+		}
+	case kind == 't' || kind == 'f':
+		n[Bool]++
+	default:
+		n[JSON]++
+	}
+}
+
+func (n votes) total() (sum int) {
+	for _, count := range n {
+		sum += count
+	}
+	return sum
+}
+
+// winner returns the most common kind of value, as the narrowest type that holds all of that kind.
+func (n votes) winner() Type {
+	numbers, texts := n[Int]+n[Float], n[String]+n[Time]
+	switch max(numbers, texts, n[Bool], n[JSON]) {
+	case n[JSON]: // also if there was no value
+		return JSON
+	case texts:
+		if n[String] == 0 {
+			return Time
+		}
+		return String
+	case numbers:
+		if n[Float] == 0 {
+			return Int
+		}
+		return Float
+	}
+	return Bool
+}
+
+// inferColumns chooses a column for each top-level field in a sample, in the order of first
+// appearance. If there are too many, the most common ones win.
+func inferColumns(ctx context.Context, log Source, s Range) ([]Column, error) {
+	var order []string
+	seen := map[string]votes{}
+	err := sample(ctx, log, s, func(data []byte) {
+		if !eachMember(data, func([]byte, jsontext.Value) {}) {
+			return
+		}
+		eachMember(data, func(key []byte, value jsontext.Value) {
+			field := string(key)
+			if seen[field] == nil && len(order) < sampleFieldsMax && field != "" && len(field) <= nameBytesMax {
+				order, seen[field] = append(order, field), votes{}
+			}
+			if n := seen[field]; n != nil {
+				n.add(value)
+			}
+		})
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(order) == 0 {
+		return nil, fmt.Errorf("%w: no columns to infer: none of the oldest and newest entries is a JSON object with fields; "+
+			"name the columns and their types, or export without them", wpd.ErrInvalid)
+	}
+	common := slices.SortedStableFunc(slices.Values(order), func(a, b string) int { return cmp.Compare(seen[b].total(), seen[a].total()) })
+	common = common[:min(len(common), columnsMax)]
+	var columns []Column
+	taken := newNames()
+	for _, field := range order {
+		if slices.Contains(common, field) {
+			columns = append(columns, Column{Name: taken.derive(field), Field: field, Type: seen[field].winner()})
+		}
+	}
+	return columns, nil
+}
+
+// inferTypes gives a type to each column that lacks one.
+func inferTypes(ctx context.Context, log Source, s Range, columns []Column) ([]Column, error) {
+	f, seen := newFields(columns), make([]votes, len(columns))
+	for i := range seen {
+		seen[i] = votes{}
+	}
+	err := sample(ctx, log, s, func(data []byte) {
+		f.extract(data)
+		for i, v := range f.values {
+			seen[i].add(v)
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	columns = slices.Clone(columns)
+	for i, c := range columns {
+		if c.Type == "" && seen[i].total() == 0 {
+			return nil, fmt.Errorf("%w: no type to infer: none of the oldest and newest entries has a value in the field %q; "+
+				"check its spelling, or give its type, as in %q", wpd.ErrInvalid, c.Field, c.Field+":string")
+		}
+		columns[i].Type = cmp.Or(c.Type, seen[i].winner())
+	}
+	return columns, nil
+}
+
+// sample visits the oldest and the newest entries of a range that is not empty.
+func sample(ctx context.Context, log Source, s Range, visit func(data []byte)) error {
+	n := min(sampleEntries, s.To-s.From)
+	for _, part := range []Range{{s.From, s.From + n}, {max(s.From+n, s.To-n), s.To}} {
+		if part.empty() {
+			continue
+		}
+		bytes := 0
+		for e, err := range log.Read(ctx, part) {
+			if _, lost := errors.AsType[*wpd.DataLossError](err); lost {
+				continue // the export reports it
+			}
+			if err != nil {
+				return err
+			}
+			visit(e.Data)
+			if bytes += len(e.Data); bytes >= sampleBytes {
+				break
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package export
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math"
+	"strconv"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
+	"github.com/parquet-go/parquet-go"
+)
+
+type decoder struct {
+	input  bytes.Buffer // a Decoder reads one of these without copying it
+	tokens jsontext.Decoder
+}
+
+var decoders = sync.Pool{New: func() any { return new(decoder) }}
+
+// An escape of half a surrogate pair counts as invalid UTF-8. It becomes U+FFFD.
+var jsonOptions = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
+
+// eachMember reports whether data is one JSON object, and visits its members until it finds that
+// it is not. The values share memory with data.
+func eachMember(data []byte, visit func(key []byte, value jsontext.Value)) bool {
+	if !utf8.Valid(data) { // one such string would fail a whole query
+		return false
+	}
+	d := decoders.Get().(*decoder)
+	defer decoders.Put(d)
+	d.input = *bytes.NewBuffer(data)
+	d.tokens.Reset(&d.input, jsonOptions...)
+	next := func() (jsontext.Value, bool) {
+		v, err := d.tokens.ReadValue() // valid only until the next call
+		if err != nil {
+			return nil, false
+		}
+		end := int(d.tokens.InputOffset())
+		return data[end-len(v) : end], true
+	}
+	if t, err := d.tokens.ReadToken(); err != nil || t.Kind() != '{' {
+		return false
+	}
+	for d.tokens.PeekKind() == '"' {
+		key, ok := next()
+		if !ok {
+			return false
+		}
+		value, ok := next()
+		if !ok {
+			return false
+		}
+		visit(unquote(key), value)
+	}
+	if t, err := d.tokens.ReadToken(); err != nil || t.Kind() != '}' {
+		return false
+	}
+	_, err := d.tokens.ReadToken()
+	return errors.Is(err, io.EOF)
+}
+
+// unquote returns the text of a valid JSON string.
+func unquote(s jsontext.Value) []byte {
+	if bytes.IndexByte(s, '\\') < 0 {
+		return s[1 : len(s)-1]
+	}
+	text, _ := jsontext.AppendUnquote(nil, s) // the only error left is half a surrogate pair
+	return text
+}
+
+// isNull is also true of a missing value.
+func isNull(v jsontext.Value) bool { return len(v) == 0 || v.Kind() == 'n' }
+
+// fields finds the values of many columns in one pass over an object.
+type fields struct {
+	columns map[string][]int // by field
+	parents map[string]bool  // what precedes a dot in some field
+	values  []jsontext.Value // by column, for the last entry
+}
+
+func newFields(columns []Column) *fields {
+	f := &fields{columns: map[string][]int{}, parents: map[string]bool{}, values: make([]jsontext.Value, len(columns))}
+	for i, c := range columns {
+		f.columns[c.Field] = append(f.columns[c.Field], i)
+		for at, r := range c.Field {
+			if r == '.' {
+				f.parents[c.Field[:at]] = true
+			}
+		}
+	}
+	return f
+}
+
+// extract sets f.values, and reports whether data is a JSON object.
+func (f *fields) extract(data []byte) bool {
+	clear(f.values)
+	ok := f.walk("", data)
+	if !ok {
+		clear(f.values)
+	}
+	return ok
+}
+
+// walk finds the field a.b in {"a":{"b":1}} and in {"a.b":1}. The last of repeated fields counts.
+func (f *fields) walk(prefix string, object []byte) bool {
+	return eachMember(object, func(key []byte, value jsontext.Value) {
+		field := prefix + string(key)
+		for _, i := range f.columns[field] {
+			f.values[i] = value
+		}
+		if value.Kind() == '{' && f.parents[field] {
+			f.walk(field+".", value)
+		}
+	})
+}
+
+// convert returns a value that is not null as type t, and whether it has that type.
+func convert(v jsontext.Value, t Type) (parquet.Value, bool) {
+	switch kind := v.Kind(); {
+	case t == JSON:
+		return parquet.ByteArrayValue(v), true
+	case t == String && kind == '"':
+		return parquet.ByteArrayValue(unquote(v)), true
+	case t == Int && kind == '0':
+		n, ok := wholeNumber(v)
+		return parquet.Int64Value(n), ok
+	case t == Float && kind == '0':
+		n, err := strconv.ParseFloat(string(v), 64)
+		return parquet.DoubleValue(n), err == nil
+	case t == Bool && (kind == 't' || kind == 'f'):
+		return parquet.BooleanValue(kind == 't'), true
+	case t == Time && kind == '"':
+		at, err := time.Parse(time.RFC3339, string(unquote(v)))
+		return parquet.Int64Value(at.UnixMicro()), err == nil
+	}
+	return parquet.Value{}, false
+}
+
+// wholeNumber also accepts 3.0 and 1e3, in the range where a float64 holds every integer.
+func wholeNumber(v jsontext.Value) (int64, bool) {
+	if n, err := strconv.ParseInt(string(v), 10, 64); err == nil {
+		return n, true
+	}
+	n, err := strconv.ParseFloat(string(v), 64)
+	return int64(n), err == nil && n == math.Trunc(n) && math.Abs(n) < 1<<53
+}

@@ -1,0 +1,82 @@
+package export
+
+import (
+	"context"
+	"fmt"
+	"iter"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// Source is the log to export.
+type Source interface {
+	// Bounds returns the LSNs that the log has now.
+	Bounds(ctx context.Context) (Range, error)
+	// Read yields the entries of a range. An error ends it, unless it is a *wpd.DataLossError.
+	Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error]
+}
+
+// FromLog reads through a node. It sees every entry that was acknowledged before Bounds was called.
+func FromLog(log *wpd.Log) Source { return logSource{log} }
+
+type logSource struct{ log *wpd.Log }
+
+func (s logSource) Bounds(ctx context.Context) (Range, error) {
+	info, err := s.log.Info(ctx)
+	if err != nil {
+		return Range{}, err
+	}
+	tail, err := s.log.Tail(ctx, wpd.Linearizable())
+	return Range{info.First, tail}, err
+}
+
+func (s logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
+	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1))
+}
+
+// FromBucket reads a log of b without a node. A Bucket shows the logs as they were when it was
+// opened, so every Bounds after the first opens it again.
+func FromBucket(b *offline.Bucket, log *offline.Log, reopen func(context.Context) (*offline.Bucket, error)) Source {
+	return &bucketSource{bucket: b, log: log, reopen: reopen}
+}
+
+type bucketSource struct {
+	bucket *offline.Bucket
+	log    *offline.Log
+	reopen func(context.Context) (*offline.Bucket, error)
+	used   bool
+}
+
+func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
+	if s.used {
+		b, err := s.reopen(ctx)
+		if err != nil {
+			return Range{}, err
+		}
+		if b.Cluster() != s.bucket.Cluster() {
+			return Range{}, &wpd.WrongClusterError{Have: b.Cluster()}
+		}
+		log, err := b.Find(fmt.Sprintf("@%d", s.log.ID))
+		if err != nil {
+			return Range{}, err
+		}
+		s.bucket, s.log = b, log
+	}
+	s.used = true
+	return Range{s.log.First, s.log.End}, nil
+}
+
+func (s *bucketSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
+	o := offline.ReadOptions{From: r.From, To: r.To}
+	if r.To == s.log.End {
+		o.To = 0 // only a read without an end reports that the end of the log is lost
+	}
+	return func(yield func(wpd.Entry, error) bool) {
+		for e, err := range s.bucket.Read(ctx, s.log, o) {
+			if !yield(wpd.Entry{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}, err) {
+				return
+			}
+		}
+	}
+}
