@@ -43,7 +43,11 @@ ci:
 generate:
 	go generate ./...
 
+# The console's front end, whose build is kept in git. It needs npm and node.
+console:
+	.ci/console build
+
 clean:
 	rm -rf bin dist
 
-.PHONY: build dist test test-full test-stores proof seeded-bugs soak ci generate clean
+.PHONY: build dist test test-full test-stores proof seeded-bugs soak ci generate console clean

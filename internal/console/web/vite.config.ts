@@ -31,5 +31,5 @@ export default defineConfig({
   server: {
     proxy: { "/ui/api": { target: process.env.WPD_URL ?? "http://127.0.0.1:7073" } },
   },
-  test: { include: ["src/**/*.test.ts"], isolate: false, fileParallelism: false },
+  test: { include: ["src/**/*.test.ts"], isolate: false, fileParallelism: false, testTimeout: 60_000 },
 });

@@ -12,10 +12,8 @@ export function useIdentity(): Identity {
   return identity;
 }
 
-const defaultAddr = "127.0.0.1:7070";
-
-/** Returns a function that writes CLI commands for this cluster. They never contain the token. */
+/** Returns a function that writes CLI commands. They name this node, because the shell's default may be another cluster. */
 export function useCli(): typeof command {
   const { addr, tls } = useIdentity();
-  return (verb, args, flags) => command(verb, args, { ...flags, addr: addr !== defaultAddr && addr, tls });
+  return (verb, args, flags) => command(verb, args, { ...flags, addr, tls });
 }

@@ -53,7 +53,7 @@ export interface Producer {
 }
 
 export interface StoredRange {
-  kind: "trimmed" | "shared" | "compacted" | "fragments" | "journal";
+  kind: "trimmed" | "shared" | "compacted" | "fragments" | "journal" | "lost";
   fromLsn: string;
   toLsn: string;
   bytes: number;

@@ -1,6 +1,8 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Icon } from "./icon";
 
+const scrollsFrom = 120; // characters, on the narrowest screen
+
 /** The CLI command that does what the view does, with a button to copy it. */
 export function Command({ text }: { text: string }) {
   const code = useRef<HTMLElement>(null);
@@ -23,7 +25,9 @@ export function Command({ text }: { text: string }) {
 
   return (
     <div class="command">
-      <code ref={code}>{text}</code>
+      <code ref={code} tabIndex={text.length > scrollsFrom ? 0 : undefined}>
+        {text}
+      </code>
       <span aria-live="polite">{result}</span>
       <button type="button" class="quiet square" aria-label="Copy command" title="Copy command" onClick={() => void copy()}>
         <Icon name={result === "Copied" ? "check" : "copy"} />

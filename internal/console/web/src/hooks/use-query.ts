@@ -6,8 +6,7 @@ export interface Query<T> {
   /** The last answer. It stays while later attempts fail. */
   data?: T;
   error?: Error;
-  /** The answer is for an earlier load function. */
-  outdated: boolean;
+
   reload: () => void;
 }
 
@@ -41,5 +40,5 @@ export function useQuery<T>(load: Load<T>, everyMs = 3000): Query<T> {
     void poll();
     return () => abort.abort();
   }, [load, everyMs, reloads]);
-  return { data: state.data, error: state.error, outdated: state.load !== load, reload: () => setReloads((n) => n + 1) };
+  return { data: state.data, error: state.error, reload: () => setReloads((n) => n + 1) };
 }

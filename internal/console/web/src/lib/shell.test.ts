@@ -26,6 +26,12 @@ test("a shell reads a quoted word back unchanged", () => {
   expect(printed.split("\0").slice(0, -1)).toEqual(words);
 });
 
+test("control characters are escaped", () => {
+  const word = "a\x03\x1b1\t'\\n\u0085";
+  expect(quote(word)).toMatch(/^[ -~]+$/);
+  expect(execFileSync("bash", ["-c", `printf %s ${quote(word)}`], { encoding: "utf8" })).toBe(word);
+});
+
 test("flags", () => {
   expect(command("read", ["a"], { from: "-5m", where: 'text == "x"', follow: true, to: "", tls: false })).toBe(
     `wpd read a --from -5m --where 'text == "x"' --follow`,

@@ -1,5 +1,11 @@
+function octal(character: string): string {
+  return Array.from(new TextEncoder().encode(character), (byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
+}
+
 /** Quotes one word for a POSIX shell. */
 export function quote(word: string): string {
+  // A terminal acts on a pasted control character even within quotes, and a link may contain one.
+  if (/(?!\n)\p{Cc}/u.test(word)) return `$'${word.replace(/[\p{Cc}'\\]/gu, octal)}'`;
   return /^[\w./:@%+,-][\w./:@%+,=-]*$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 

@@ -3,8 +3,8 @@ import { Field } from "../../components/field";
 import { Icon } from "../../components/icon";
 import { withZone } from "../../lib/position";
 import type { Params } from "../../lib/route";
+import type { Selection } from "./load";
 import type { Format } from "./preview";
-import type { Selection } from "./use-entries";
 
 const formats = { text: "Text", json: "JSON", hex: "Hex" };
 

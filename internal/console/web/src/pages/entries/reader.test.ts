@@ -64,7 +64,10 @@ test("a live tail resumes at its position, keeps the newest rows, and ends on a 
   };
   let last = emptyPage(base);
   let waits = 0;
-  const wait = () => Promise.resolve(void waits++);
+  const wait = () => {
+    waits++;
+    return Promise.resolve();
+  };
   await expect(follow(read, last, { show: (page) => (last = page), wait })).rejects.toBe(denied);
   expect(waits).toBeGreaterThan(10);
   expect(lsns(last)).toEqual(upTo(n).slice(-liveRows));

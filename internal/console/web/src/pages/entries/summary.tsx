@@ -1,23 +1,22 @@
 import { Badge } from "../../components/layout";
 import { count, plural } from "../../lib/format";
+import type { Entries } from "./load";
 import { liveRows, type Page } from "./reader";
-import type { Entries } from "./use-entries";
 
 function scanText({ counts, timedOut }: Page): string {
   const parts = [
-    `${count(counts.matched)} of ${count(counts.scanned)} scanned match`,
+    `Scanned ${count(counts.scanned)}: ${count(counts.matched)} matched`,
     counts.missingField > 0 && `${count(counts.missingField)} without the field`,
     counts.notJson > 0 && `${count(counts.notJson)} not JSON`,
     counts.failed > 0 && `the filter failed on ${count(counts.failed)}`,
-    timedOut && "the scan stopped at its time limit: turn the page to go on",
   ];
-  return parts.filter(Boolean).join(", ");
+  return `${parts.filter(Boolean).join(", ")}.${timedOut ? " The scan stopped at its time limit; turn the page to go on." : ""}`;
 }
 
 /** Says what the page covers, and how the read stands. */
 export function Summary({ entries: { page, phase, behind = 0n }, filtered }: { entries: Entries; filtered: boolean }) {
   return (
-    <div class="actions muted">
+    <div class="actions muted summary">
       <span role="status">
         {phase === "live" && (
           <Badge tone="good">
@@ -28,10 +27,10 @@ export function Summary({ entries: { page, phase, behind = 0n }, filtered }: { e
         {phase === "reading" && <Badge>Reading…</Badge>}
       </span>
       {page.to > page.from && (
-        <span>{`${plural(page.entries.length, "entry", "entries")} in LSN ${page.from} to ${page.to - 1n}`}</span>
+        <span>{`Showing ${plural(page.entries.length, "entry", "entries")} in LSN ${page.from} to ${page.to - 1n}.`}</span>
       )}
       {phase === "live" && behind > liveRows && <Badge tone="warn">{count(behind)} behind</Badge>}
-      {filtered && page.counts.scanned > 0 && <span>· {scanText(page)}</span>}
+      {filtered && page.counts.scanned > 0 && <span>{scanText(page)}</span>}
     </div>
   );
 }

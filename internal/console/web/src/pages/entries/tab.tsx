@@ -2,14 +2,16 @@ import { useState } from "preact/hooks";
 import { ApiError, hasReason } from "../../api/errors";
 import { entryCount, type Log } from "../../api/logs";
 import { Command } from "../../components/command";
+import { PageButton } from "../../components/page-button";
 import { Empty, Notice } from "../../components/states";
 import { logHref, navigate, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { Controls } from "./controls";
 import { EntryTable } from "./entry-table";
+import type { Entries, Selection } from "./load";
 import { pageRows } from "./reader";
 import { Summary } from "./summary";
-import { useEntries, type Entries, type Selection } from "./use-entries";
+import { useEntries } from "./use-entries";
 
 /** Changes counts what the user did to the log's entries. */
 export function EntriesTab({ log, params, changes }: { log: Log; params: Params; changes: number }) {
@@ -54,28 +56,18 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
       <div class="pager">
         <Summary entries={entries} filtered={where !== ""} />
         <nav class="actions" aria-label="Pages">
-          <button type="button" class="small" onClick={() => go({ from: "earliest" })}>
-            Start
-          </button>
-          <button
-            type="button"
-            class="small"
+          <PageButton label="Start" onClick={() => go({ from: "earliest" })} />
+          <PageButton
+            label="Older"
             disabled={page.from <= BigInt(log.firstLsn)}
             onClick={() => go({ before: String(page.from) })}
-          >
-            Older
-          </button>
-          <button
-            type="button"
-            class="small"
+          />
+          <PageButton
+            label="Newer"
             disabled={!started || selection.live || page.to >= BigInt(log.tailLsn)}
             onClick={() => go({ from: String(page.to) })}
-          >
-            Newer
-          </button>
-          <button type="button" class="small" onClick={() => go({})}>
-            End
-          </button>
+          />
+          <PageButton label="End" onClick={() => go({})} />
         </nav>
       </div>
       <Command

@@ -10,6 +10,9 @@ import { useCli } from "../../session";
 import { LsnLink } from "./lsn-link";
 import type { LogDialogProps, LogView } from "./view";
 
+/** The node moves and releases these holds itself. */
+const cursorHoldPrefix = "wpd.cursors/";
+
 export function Holds(view: LogView) {
   const { log, can } = view;
   const add = can("trim") && (
@@ -17,11 +20,14 @@ export function Holds(view: LogView) {
       {(close) => <HoldDialog {...view} onClose={close} />}
     </DialogButton>
   );
-  const release = (hold: Hold) => (
-    <DialogButton class="small" label="Release" name={`Release ${hold.name}`}>
-      {(close) => <ReleaseDialog {...view} hold={hold} onClose={close} />}
-    </DialogButton>
-  );
+  const release = (hold: Hold) =>
+    hold.name.startsWith(cursorHoldPrefix) ? (
+      <span class="muted">follows the cursors</span>
+    ) : (
+      <DialogButton class="small" label="Release" name={`Release ${hold.name}`}>
+        {(close) => <ReleaseDialog {...view} hold={hold} onClose={close} />}
+      </DialogButton>
+    );
   return (
     <Card title="Holds" actions={add}>
       {log.holds.length === 0 ? (

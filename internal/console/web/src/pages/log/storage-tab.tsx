@@ -15,6 +15,7 @@ const kinds: Record<StoredRange["kind"], { color: string; meaning: string }> = {
   compacted: { color: "series-3", meaning: "In the bucket, rewritten into large objects" },
   fragments: { color: "series-1", meaning: "In the bucket, as they were flushed" },
   journal: { color: "series-2", meaning: "On the nodes' disks, not uploaded yet" },
+  lost: { color: "bad", meaning: "Reading these entries reports data loss" },
 };
 
 const rowsMax = 200;

@@ -5,6 +5,7 @@ import { DialogButton } from "../../components/dialog";
 import { Field } from "../../components/field";
 import { Icon } from "../../components/icon";
 import { Badge, PageHeader } from "../../components/layout";
+import { PageButton } from "../../components/page-button";
 import { Empty, Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
@@ -67,17 +68,12 @@ export function LogsPage({ params }: { params: Params }) {
                     {plural(total, "log")}
                   </span>
                   <nav class="actions" aria-label="Pages">
-                    <button
-                      type="button"
-                      class="small"
+                    <PageButton
+                      label="Previous"
                       disabled={page === 1}
                       onClick={() => turnTo(Math.min(page - 1, Math.ceil(total / pageSize)))}
-                    >
-                      Previous
-                    </button>
-                    <button type="button" class="small" disabled={offset + pageSize >= total} onClick={() => turnTo(page + 1)}>
-                      Next
-                    </button>
+                    />
+                    <PageButton label="Next" disabled={offset + pageSize >= total} onClick={() => turnTo(page + 1)} />
                   </nav>
                 </div>
               )}

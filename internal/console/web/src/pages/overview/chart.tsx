@@ -28,6 +28,13 @@ function columns(spec: ChartSpec, history: Point[]): uPlot.AlignedData {
   ];
 }
 
+/** A value between two gaps makes no line, so it is drawn as a dot. */
+function isolated(plot: uPlot, series: number): number[] {
+  const values = Array.from(plot.data[series] ?? []);
+  const has = (i: number) => typeof values[i] === "number";
+  return [...values.keys()].filter((i) => has(i) && !has(i - 1) && !has(i + 1));
+}
+
 function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => void): uPlot.Options {
   // uPlot calls these for each drawing, so they follow the theme.
   const color =
@@ -68,7 +75,7 @@ function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => 
         stroke: color(`--series-${i + 1}`),
         fill: i === 0 ? color("--series-1", "1f") : undefined,
         width: 1.75,
-        points: { show: false },
+        points: { show: false, filter: isolated, size: 5, fill: color(`--series-${i + 1}`) },
       })),
     ],
     hooks: { setCursor: [(plot) => onHover(plot.data[0][plot.cursor.idx ?? -1])] },

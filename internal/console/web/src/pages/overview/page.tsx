@@ -20,8 +20,16 @@ const charts: ChartSpec[] = [
     format: bytesPerSecond,
     binary: true,
   },
-  { title: "Append latency", series: { p50: (p) => p.ackP50Ms, p99: (p) => p.ackP99Ms }, format: (ms) => duration(ms * 1000) },
-  { title: "Store requests", series: { all: (p) => p.requestsPerSecond, creates: (p) => p.createsPerSecond }, format: perSecond },
+  {
+    title: "Append latency",
+    series: { p50: (p) => p.ackP50Ms, p99: (p) => p.ackP99Ms },
+    format: (ms) => (ms === 0 ? "0" : duration(ms * 1000)),
+  },
+  {
+    title: "Store requests",
+    series: { creates: (p) => p.createsPerSecond, other: (p) => Math.max(p.requestsPerSecond - p.createsPerSecond, 0) },
+    format: perSecond,
+  },
 ];
 
 const healths = { ok: ["good", "Healthy"], warning: ["warn", "Warning"], critical: ["bad", "Critical"] } as const;
@@ -73,7 +81,7 @@ function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
       <Tile name="Logs" note={plural(cluster.chainsOpen, "open chain")}>
         {count(cluster.logs)}
       </Tile>
-      <Tile name="Requests per month" note={cost.assumed ? "If the bucket were on S3" : "At list prices"}>
+      <Tile name="Monthly request cost" note={cost.assumed ? "If the bucket were on S3" : "At list prices"}>
         {dollars(cost.requestDollarsPerMonth)}
       </Tile>
     </dl>

@@ -1,0 +1,76 @@
+// Turns what the user selected into reads, and repeats them after temporary errors.
+
+import { readEntries } from "../../api/entries";
+import { isTemporary } from "../../api/errors";
+import { getLog } from "../../api/logs";
+import { pause } from "../../lib/pause";
+import { parseStart } from "../../lib/position";
+import { parseLsn } from "../../lib/units";
+import { follow, readBackward, readForward, type Page, type Read } from "./reader";
+
+/** Without from and before, the page is the log's last. Live ignores both. */
+export interface Selection {
+  logId: string;
+  from: string;
+  before: string;
+  where: string;
+  live: boolean;
+}
+
+export interface Entries {
+  page: Page;
+  phase: "reading" | "done" | "live" | "reconnecting";
+  behind?: bigint;
+  error?: Error;
+}
+
+const retryMs = 1000;
+
+export async function load(
+  { logId, from, before, where, live }: Selection,
+  signal: AbortSignal,
+  update: (change: Partial<Entries>) => void,
+) {
+  const read: Read = (request) => readEntries({ ...request, logId, where }, signal);
+  const show = (page: Page) => update({ page, phase: "reading" });
+  async function wait() {
+    signal.throwIfAborted();
+    update({ phase: "reconnecting" });
+    await pause(retryMs, signal);
+  }
+  async function readPage() {
+    if (from && !live) return readForward(read, parseStart(from), show);
+    const log = await getLog({ id: logId }, signal);
+    const tail = BigInt(log.tailLsn);
+    const end = before && !live ? parseLsn("Before", before) : tail;
+    return readBackward(read, BigInt(log.firstLsn), end < tail ? end : tail, show);
+  }
+
+  let page: Page | undefined;
+  while (!page) {
+    try {
+      page = await readPage();
+    } catch (error) {
+      if (!isTemporary(error)) throw error;
+      await wait();
+    }
+  }
+  update({ page, phase: live ? "reading" : "done" });
+  if (!live) return;
+
+  const readWhileVisible: Read = (request) => whileVisible(signal, (s) => readEntries({ ...request, logId, where }, s));
+  await follow(readWhileVisible, page, { show: (page, behind) => update({ page, behind, phase: "live" }), wait });
+}
+
+/** Ends a stream when the tab is hidden. All tabs share six connections to the node, and hidden ones must not use them up. */
+async function* whileVisible<T>(signal: AbortSignal, open: (signal: AbortSignal) => AsyncIterable<T>): AsyncGenerator<T> {
+  await pause(0, signal);
+  const hidden = new AbortController();
+  const abort = () => hidden.abort();
+  document.addEventListener("visibilitychange", abort);
+  try {
+    yield* open(AbortSignal.any([signal, hidden.signal]));
+  } finally {
+    document.removeEventListener("visibilitychange", abort);
+  }
+}
