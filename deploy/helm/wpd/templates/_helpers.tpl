@@ -1,0 +1,63 @@
+{{/* The name of the StatefulSet, and of the Service that has only ready pods. */}}
+{{- define "wpd.name" -}}
+{{- .Values.fullnameOverride | default (ternary .Release.Name (printf "%s-wpd" .Release.Name) (contains "wpd" .Release.Name)) -}}
+{{- end -}}
+
+{{/* The name of the headless Service. */}}
+{{- define "wpd.headless" -}}
+{{- include "wpd.name" . }}-nodes
+{{- end -}}
+
+{{/* What follows a pod's name in its DNS name. */}}
+{{- define "wpd.podDomain" -}}
+{{- include "wpd.headless" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{- define "wpd.serviceHost" -}}
+{{- include "wpd.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end -}}
+
+{{/* The first three pods at a port; takes (list $ PORT). The list does not depend on replicas, so scaling restarts no pod. */}}
+{{- define "wpd.addresses" -}}
+{{- $root := first . -}}
+{{- range $i := until 3 -}}
+{{- if $i }},{{ end }}{{ include "wpd.name" $root }}-{{ $i }}.{{ include "wpd.podDomain" $root }}:{{ last $ }}
+{{- end -}}
+{{- end -}}
+
+{{- define "wpd.serviceAccount" -}}
+{{- .Values.serviceAccount.name | default (include "wpd.name" .) -}}
+{{- end -}}
+
+{{- define "wpd.selector" -}}
+app.kubernetes.io/name: wpd
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end -}}
+
+{{- define "wpd.labels" -}}
+{{ include "wpd.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- end -}}
+
+{{/* The settings that all nodes share. Those that differ are variables of the pod. */}}
+{{- define "wpd.config" -}}
+bucket: {{ .Values.bucket | quote }}
+journal_dir: /var/lib/wpd-journal/journal
+listen: 0.0.0.0:7070
+raft_listen: 0.0.0.0:7071
+gossip_listen: 0.0.0.0:7072
+http_listen: 0.0.0.0:7073
+join: {{ include "wpd.addresses" (list . 7072) }}
+bootstrap_expect: 3
+close_timeout: {{ int .Values.closeTimeoutSeconds }}s
+insecure: {{ .Values.insecure }}
+{{- if .Values.tls.secret }}
+tls_mode: {{ .Values.tls.mode }}
+gossip_key_file: /etc/wpd/keys/gossip.key
+root_token_file: /etc/wpd/keys/root.token
+{{- end }}
+{{- with .Values.config }}
+{{ toYaml . }}
+{{- end }}
+{{- end -}}

@@ -1,0 +1,81 @@
+{{/* A size in the syntax of wpd or Kubernetes, in bytes; takes (list NAME VALUE). */}}
+{{- define "wpd.bytes" -}}
+{{- $text := last . | toString | lower | replace "," "" | nospace -}}
+{{- $number := regexFind "^[0-9]*\\.?[0-9]+(e\\+?[0-9]+)?" $text -}}
+{{- $unit := trimPrefix $number $text | trimSuffix "b" -}}
+{{- $units := dict "" 1 "k" 1e3 "m" 1e6 "g" 1e9 "t" 1e12 "ki" 1024 "mi" 1048576 "gi" 1073741824 "ti" 1099511627776 -}}
+{{- if not (and $number (hasKey $units $unit)) -}}
+{{- fail (printf "%s is %q; want a size such as 512Mi" (first .) (last . | toString)) -}}
+{{- end -}}
+{{- mulf $number (get $units $unit) | int64 -}}
+{{- end -}}
+
+{{/* A node sizes its heap by its settings, not by the container's limit. Below this sum it would be killed under load. */}}
+{{- define "wpd.validateMemory" -}}
+{{- $c := merge (dict) (.Values.config | default dict) -}}
+{{- $size := dict -}}
+{{- range $key, $default := dict "buffer" 0 "fragment_size" "8MiB" "cache" "96MiB" "prefetch_total" "64MiB" -}}
+{{- $_ := include "wpd.bytes" (list (print "config." $key) (dig $key $default $c)) | int64 | set $size $key -}}
+{{- end -}}
+{{- $buffer := $size.buffer | default (max (mul 24 1048576) (mul (add (dig "window" 8 $c) 4) $size.fragment_size)) -}}
+{{- $need := add $buffer $size.cache $size.prefetch_total (mul 256 1048576) -}}
+{{- with dig "limits" "memory" "" (.Values.resources | default dict) -}}
+{{- if lt (include "wpd.bytes" (list "resources.limits.memory" .) | int64) $need -}}
+{{- fail (printf "resources.limits.memory is %v; want at least %dMi, which is buffer + cache + prefetch_total + 256 MiB" . (div (add $need 1048575) 1048576)) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* values.schema.json checks keys and types. These checks need an explanation, or more than one value. */}}
+{{- define "wpd.validate" -}}
+{{- $v := .Values -}}
+{{- $name := include "wpd.name" . -}}
+{{- if or (gt (len $name) 52) (not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" $name)) -}}
+{{- fail (printf "the name %q cannot name a StatefulSet and its Services; set fullnameOverride to at most 52 of a-z, 0-9 and -, starting with a letter" $name) -}}
+{{- end -}}
+{{- if not (and $v.image.repository $v.image.tag) -}}
+{{- fail "image.repository and image.tag are required: no image is published, so build the Dockerfile and push it to your registry" -}}
+{{- end -}}
+{{- if not $v.bucket -}}
+{{- fail "bucket is required, for example s3://our-wal?region=eu-central-1" -}}
+{{- else if not (regexMatch "^(s3|gs|azblob)://[^/?]" $v.bucket) -}}
+{{- fail "bucket must be s3://NAME, gs://NAME or azblob://NAME: all nodes need the same bucket, and file:// or mem:// would give each pod its own" -}}
+{{- end -}}
+{{- if or (lt (int $v.replicas) 3) (eq (mod $v.replicas 2) 0) -}}
+{{- fail (printf "replicas is %d; want an odd number, at least 3: fewer nodes tolerate no failure, and an even number tolerates no more failures than the odd one below it" (int $v.replicas)) -}}
+{{- end -}}
+{{- if not $v.tls.secret -}}
+{{- if or $v.tls.perNode $v.tls.keysSecret (ne $v.tls.mode "require") -}}
+{{- fail "tls.perNode, tls.keysSecret and tls.mode need tls.secret, the name of the Secret with the certificates" -}}
+{{- else if not $v.insecure -}}
+{{- fail "tls.secret is required: name the Secret with the certificates, or set insecure=true to let whoever reaches a pod do everything" -}}
+{{- end -}}
+{{- else if and (eq $v.tls.mode "require") $v.insecure -}}
+{{- fail "insecure has no effect with tls.secret and tls.mode=require; remove it" -}}
+{{- else if and (ne $v.tls.mode "require") (not $v.insecure) -}}
+{{- fail (printf "tls.mode=%s accepts connections without TLS, so it needs insecure=true" $v.tls.mode) -}}
+{{- end -}}
+{{- if $v.serviceMonitor.enabled -}}
+{{- if and $v.tls.secret (eq $v.tls.mode "require") (not $v.serviceMonitor.tokenSecret) -}}
+{{- fail "serviceMonitor.tokenSecret is required with TLS: name a Secret whose key \"token\" holds the output of wpd token create prometheus --allow metrics" -}}
+{{- else if and $v.serviceMonitor.tokenSecret (not $v.tls.secret) -}}
+{{- fail "serviceMonitor.tokenSecret needs tls.secret: without TLS the token would travel in plain text" -}}
+{{- end -}}
+{{- end -}}
+{{- if not (or $v.serviceAccount.create $v.serviceAccount.name) -}}
+{{- fail "serviceAccount.name is required if serviceAccount.create is false" -}}
+{{- else if and (not $v.serviceAccount.create) $v.serviceAccount.annotations -}}
+{{- fail "serviceAccount.annotations has no effect if serviceAccount.create is false; annotate the existing account" -}}
+{{- end -}}
+{{- range $key := list "app.kubernetes.io/name" "app.kubernetes.io/instance" -}}
+{{- if hasKey ($v.podLabels | default dict) $key -}}
+{{- fail (printf "podLabels must not set %s: the chart selects its pods by it" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- range $v.env -}}
+{{- if hasPrefix "WPD_" .name -}}
+{{- fail (printf "env must not set %s: put wpd's settings under config, where the chart can check them" .name) -}}
+{{- end -}}
+{{- end -}}
+{{- include "wpd.validateMemory" . -}}
+{{- end -}}

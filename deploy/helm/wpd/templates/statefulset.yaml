@@ -1,0 +1,194 @@
+{{- include "wpd.validate" . }}
+{{- $name := include "wpd.name" . }}
+{{- $host := printf "$(POD_NAME).%s" (include "wpd.podDomain" .) }}
+{{- $scheme := .Values.tls.secret | empty | ternary "HTTP" "HTTPS" -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "wpd.labels" . | nindent 4 }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ include "wpd.headless" . }}
+  # A pod is ready only with a majority, so the first must not wait to be ready alone.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+  # Lets DNS caches learn a pod's new address before the next pod stops. The majority does not
+  # depend on it: a voter is ready only once it has caught up with the leader.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      {{- include "wpd.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "wpd.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      annotations:
+        checksum/config: {{ include "wpd.config" . | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      serviceAccountName: {{ include "wpd.serviceAccount" . | quote }}
+      # wpd does not call the Kubernetes API. Workload identity mounts a token of its own.
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ add .Values.closeTimeoutSeconds 15 }}
+      {{- range $field, $value := dict "securityContext" .Values.podSecurityContext "imagePullSecrets" .Values.imagePullSecrets "nodeSelector" .Values.nodeSelector "tolerations" .Values.tolerations "priorityClassName" .Values.priorityClassName }}
+      {{- with $value }}
+      {{- dict $field . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      affinity:
+        podAntiAffinity:
+          {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "wpd.selector" . | fromYaml)) }}
+          {{- if eq .Values.spread.machines "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            {{- list $apart | toYaml | nindent 12 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- list (dict "weight" 100 "podAffinityTerm" $apart) | toYaml | nindent 12 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector:
+            matchLabels:
+              {{- include "wpd.selector" . | nindent 14 }}
+      containers:
+        - name: wpd
+          image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [serve]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: WPD_CONFIG
+              value: /etc/wpd/config/wpd.yaml
+            - name: WPD_NODE_ID
+              value: $(POD_NAME)
+            # A variable, because the image's own would override the file.
+            - name: WPD_DATA_DIR
+              value: /var/lib/wpd/node
+            # Empty, and so unset, where Kubernetes does not copy the machine's zone to the pod.
+            - name: WPD_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: WPD_ADVERTISE_LISTEN
+              value: {{ $host }}:7070
+            - name: WPD_ADVERTISE_RAFT_LISTEN
+              value: {{ $host }}:7071
+            # Gossip resolves its own name once, when DNS may still have the previous pod's
+            # address. The brackets suit IPv4 and IPv6.
+            - name: WPD_ADVERTISE_GOSSIP_LISTEN
+              value: "[$(POD_IP)]:7072"
+            - name: WPD_ADVERTISE_HTTP_LISTEN
+              value: {{ $host }}:7073
+            # With this and the TLS variables, a command in kubectl exec needs no flags.
+            - name: WPD_ADDR
+              value: {{ $host }}:7070
+            {{- if .Values.tls.secret }}
+            {{- $pair := .Values.tls.perNode | ternary "$(POD_NAME)" "tls" }}
+            - name: WPD_TLS_CA
+              value: /etc/wpd/tls/ca.crt
+            - name: WPD_TLS_CERT
+              value: /etc/wpd/tls/{{ $pair }}.crt
+            - name: WPD_TLS_KEY
+              value: /etc/wpd/tls/{{ $pair }}.key
+            {{- end }}
+            {{- with .Values.env }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          {{- with .Values.envFrom }}
+          envFrom:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          ports:
+            - {name: grpc, containerPort: 7070}
+            - {name: raft, containerPort: 7071}
+            - {name: gossip, containerPort: 7072}
+            - {name: gossip-udp, containerPort: 7072, protocol: UDP}
+            - {name: http, containerPort: 7073}
+          # /healthz answers while the node waits for the others, so no startup probe is needed.
+          livenessProbe:
+            httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # /readyz waits up to 2 s for the leader and 3 s for the bucket.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 5
+            timeoutSeconds: 6
+            failureThreshold: 2
+          {{- with .Values.resources }}
+          resources:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
+          securityContext:
+            readOnlyRootFilesystem: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/wpd}
+            - {name: journal, mountPath: /var/lib/wpd-journal}
+            - {name: tmp, mountPath: /tmp}
+            - {name: config, mountPath: /etc/wpd/config, readOnly: true}
+            {{- if .Values.tls.secret }}
+            # Without subPath, so that renewed files reach the running node.
+            - {name: tls, mountPath: /etc/wpd/tls, readOnly: true}
+            - {name: keys, mountPath: /etc/wpd/keys, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        - name: config
+          configMap: {name: {{ $name }}}
+        {{- if .Values.tls.secret }}
+        # Only the listed keys are mounted, so a ca.key in the Secret never reaches a pod.
+        - name: tls
+          secret:
+            secretName: {{ .Values.tls.secret | quote }}
+            defaultMode: 288 # 0440: root owns the files, and the node reads them through fsGroup
+            items:
+              - {key: ca.crt, path: ca.crt}
+              {{- range $i := until (.Values.tls.perNode | ternary (int .Values.replicas) 1) }}
+              {{- $pair := $.Values.tls.perNode | ternary (printf "%s-%d" $name $i) "tls" }}
+              - {key: {{ $pair }}.crt, path: {{ $pair }}.crt}
+              - {key: {{ $pair }}.key, path: {{ $pair }}.key}
+              {{- end }}
+        - name: keys
+          secret:
+            secretName: {{ .Values.tls.keysSecret | default .Values.tls.secret | quote }}
+            defaultMode: 288
+            items:
+              - {key: gossip.key, path: gossip.key}
+              - {key: root.token, path: root.token}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    {{- range $volume, $claim := .Values.persistence }}
+    - metadata:
+        name: {{ $volume }}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $claim.storageClass }}
+        storageClassName: {{ . | quote }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ $claim.size | quote }}
+    {{- end }}

@@ -1,0 +1,102 @@
+# docs/operations/kubernetes.md explains how to install and run this chart.
+# Required: image.repository, image.tag, bucket, and either tls.secret or insecure.
+
+# No image is published. Build the Dockerfile and push it to your registry.
+image:
+  repository: ""
+  tag: "" # may end in @sha256:DIGEST
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# s3://NAME?region=REGION, gs://NAME or azblob://NAME?storage_account=ACCOUNT.
+# The URL is stored in a ConfigMap, so it must hold no secret.
+bucket: ""
+
+# An odd number, at least 3. Remove nodes from the cluster before you lower it.
+replicas: 3
+
+tls:
+  # Name of the Secret with ca.crt, tls.crt and tls.key. It turns on TLS and tokens.
+  secret: ""
+  # Use POD.crt and POD.key of that Secret, for example wpd-0.crt, instead of tls.crt and tls.key.
+  perNode: false
+  # Name of the Secret with gossip.key and root.token. Default: the same Secret.
+  keysSecret: ""
+  # accept and prefer are steps in the move of a running cluster to TLS. They need insecure.
+  mode: require
+
+# Run without required TLS. Whoever reaches a pod can then read, write and delete everything.
+insecure: false
+
+# Further settings from docs/configuration.md, for example "cache: 512MiB". The chart itself
+# sets the node's name, directories, addresses, TLS files and how it joins, and refuses those keys.
+config:
+  log_format: json
+
+# The setting close_timeout. The pod's grace period is 15 seconds longer.
+closeTimeoutSeconds: 30
+
+# Further variables, as in a container. For example, static credentials for the bucket:
+#   envFrom: [{secretRef: {name: bucket-credentials}}]
+env: []
+envFrom: []
+
+# Workload identity uses the annotations of the service account, and on Azure a pod label.
+serviceAccount:
+  create: true
+  name: "" # default: the name of the StatefulSet
+  annotations: {}
+podLabels: {}
+podAnnotations: {}
+
+# Kubernetes does not allow changing these after the installation.
+persistence:
+  data: # the metadata, and up to 1 GiB during a compaction
+    size: 4Gi
+    storageClass: "" # default: the cluster's default class
+  journal: # best on a disk with fast syncs
+    size: 4Gi
+    storageClass: ""
+
+# The chart refuses a memory limit below buffer + cache + prefetch_total + 256 MiB.
+# Journal logs need a second buffer on top.
+resources:
+  requests:
+    cpu: "1"
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# required: a pod stays pending rather than break the rule. preferred: the scheduler tries.
+spread:
+  machines: required # one pod on each machine
+  zones: preferred # equally many pods in each zone
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+
+# On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+# For example the certificate of a private S3 server's authority, or a disk cache.
+extraVolumes: []
+extraVolumeMounts: []
+
+# For the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {} # those that your Prometheus selects
+  # Name of a Secret whose key "token" has the permission metrics. Required with TLS.
+  tokenSecret: ""
+
+clusterDomain: cluster.local
+# Default: the release's name if it contains "wpd", and otherwise RELEASE-wpd.
+fullnameOverride: ""
