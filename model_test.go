@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -602,4 +603,9 @@ func (s *modelStream) nextLocked() (api.Chunk, error) {
 	}
 	s.pos = c.To
 	return c, nil
+}
+
+// Filter implements api.Filters.
+func (m *model) Filter(ctx context.Context, r api.FilterRequest) (api.FilterStream, error) {
+	return filter.Open(ctx, m, r)
 }

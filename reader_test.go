@@ -239,6 +239,12 @@ func TestDataLoss(t *testing.T) {
 			b := w.logs[1].batches[1].Bytes()
 			b[len(b)-1] ^= 1
 		}, opts: []wpd.ReadOption{wpd.Limit(2)}, want: got{[]wpd.LSN{2, 3}, nil}},
+		{name: "lost, with a filter", harm: func(w *world) { w.lost[4] = true },
+			opts: []wpd.ReadOption{wpd.Where("lsn % 2 == 0")}, want: got{[]wpd.LSN{2, 8}, [][2]wpd.LSN{{4, 7}}}},
+		{name: "damaged, with a filter", harm: func(w *world) {
+			b := w.logs[1].batches[1].Bytes()
+			b[len(b)-1] ^= 1
+		}, opts: []wpd.ReadOption{wpd.Where("lsn % 2 == 0")}, want: got{[]wpd.LSN{2, 8}, [][2]wpd.LSN{{4, 7}}}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			inWorld(t, func(t *testing.T, w *world) {

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/filter"
 )
 
 // readCommand is what the flags of wpd read and wpd tail say.
@@ -24,6 +25,7 @@ type readCommand struct {
 	to, limit            uint64
 	follow, linearizable bool
 	cursor               cursorFlags
+	filter               filterFlags
 }
 
 const readFormatsLong = `Formats:
@@ -61,11 +63,13 @@ then names the newest log of that name; NAME@ID or @ID selects a specific one. T
 command knows deletions and trims as of the bucket's newest checkpoint, so it may still
 return entries that were removed since.
 
-` + readCursorLong + readFormatsLong,
+` + readFilterLong + readCursorLong + readFormatsLong,
 		Example: `  wpd read orders
   wpd read orders --from -100 --format json | jq .data
   wpd read orders --from 2026-01-31T00:00:00Z --until 2026-02-01T00:00:00Z
   wpd read orders --from 1000 --to 2000 --format length > part
+  wpd read orders --where 'json.total > 100 && headers["region"] == "eu"'
+  wpd read orders --from -1h --where 'text.contains("refund")' --count
   wpd read orders --cursor billing --follow --exec ./bill.sh
   wpd read --bucket file:///var/lib/wpd/objects orders`,
 		Args:              cobra.ExactArgs(1),
@@ -92,9 +96,10 @@ func newTailCommand() *cobra.Command {
 --follow, starting at the tail or, with -n, that many entries before it. The command
 runs until it is interrupted, and continues across server restarts.
 
-` + readFormatsLong,
+` + readFilterLong + readFormatsLong,
 		Example: `  wpd tail orders
-  wpd tail orders -n 10 --format json`,
+  wpd tail orders -n 10 --format json
+  wpd tail orders --where 'json.status >= 500'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeLogs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -117,6 +122,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.Uint64Var(&c.limit, "limit", 0, "stop after this many entries (0: no limit)")
 	f.BoolVar(&c.linearizable, "linearizable", false, "include every entry acknowledged to any client before the read started")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(readFormats))
+	c.filter.add(cmd)
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", readFormats...)
 }
@@ -130,12 +136,14 @@ type selection struct {
 	follow       bool
 	linearizable bool
 	format       string
+	filterFlags
+	filter *filter.Filter // nil without --where and --count
 }
 
 // parse makes sense of the flags together.
 func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error) {
 	f := cmd.Flags()
-	s := selection{to: wpd.LSN(c.to), limit: c.limit, follow: c.follow, linearizable: c.linearizable, format: c.format}
+	s := selection{to: wpd.LSN(c.to), limit: c.limit, follow: c.follow, linearizable: c.linearizable, format: c.format, filterFlags: c.filter}
 	switch {
 	case !slices.Contains(readFormats, c.format):
 		return s, fmt.Errorf("--format is %q; want %s", c.format, output.OneOf(readFormats))
@@ -146,6 +154,9 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 	}
 	var err error
 	if s.from, err = parsePlace(c.from, now); err != nil {
+		return s, err
+	}
+	if s.filter, err = c.filter.compile(cmd); err != nil {
 		return s, err
 	}
 	if c.until != "" {
@@ -190,7 +201,10 @@ func (c *readCommand) run(cmd *cobra.Command, log string) error {
 
 // options are those of a reader.
 func (s *selection) options() []wpd.ReadOption {
-	opts := []wpd.ReadOption{wpd.To(s.to), wpd.Until(s.until), wpd.Limit(s.limit)}
+	opts := []wpd.ReadOption{wpd.To(s.to), wpd.Until(s.until), wpd.Limit(s.limit), wpd.Where(s.where)}
+	if s.count {
+		opts = append(opts, wpd.CountOnly())
+	}
 	if s.follow {
 		opts = append(opts, wpd.Follow())
 	}
@@ -241,6 +255,7 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 func (s *selection) copy(ctx context.Context, r *wpd.Reader, out *readOutput) error {
 	for {
 		entries, err := r.NextBatch(ctx)
+		out.counts = r.Counts()
 		if err == nil {
 			if err = out.write(entries); err == nil && s.follow {
 				err = out.w.Flush()

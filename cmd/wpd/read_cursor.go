@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +25,7 @@ import (
 const readCursorLong = `With --cursor, the read starts where that cursor stands, and moves it behind the entries
 that were written to stdout. --from applies only if the cursor does not exist yet. A newer
 read of the cursor fences this one (exit code 4). After a crash, entries may come again.
+With --where, the cursor also moves past the entries that do not match.
 
 With --exec, entries go to the stdin of a shell command instead, up to --batch at a time.
 The cursor moves only after the command has succeeded. If it fails, wpd ends with exit
@@ -76,7 +79,8 @@ type cursorRead struct {
 	r   *wpd.CursorReader
 	out *readOutput
 
-	done      atomic.Uint64 // the entries before this LSN are handed over
+	done      atomic.Uint64 // the entries before this LSN are handed over, or do not match
+	commits   sync.Mutex    // guards committed
 	committed wpd.LSN
 }
 
@@ -94,6 +98,7 @@ func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlag
 		defer c.out.progress.Clear()
 		c.committed = c.r.Position()
 		if err := c.run(ctx); err != nil {
+			c.out.summarize()
 			return c.advise(err)
 		}
 		return c.out.end(name, c.r.Position(), nil)
@@ -105,10 +110,10 @@ func (c *cursorRead) run(ctx context.Context) error {
 	reading, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var background sync.WaitGroup
-	if c.exec == "" {
-		if c.follow {
-			defer watchReaderOf(c.cmd.OutOrStdout(), cancel)()
-		}
+	if c.exec == "" && c.follow {
+		defer watchReaderOf(c.cmd.OutOrStdout(), cancel)()
+	}
+	if c.exec == "" || c.where != "" {
 		background.Go(func() {
 			for retry.Sleep(reading, commitEvery) == nil {
 				if err := c.commit(reading); err != nil {
@@ -130,6 +135,8 @@ func (c *cursorRead) run(ctx context.Context) error {
 
 // commit commits what was handed over. It outlasts a server that goes away only if it follows.
 func (c *cursorRead) commit(ctx context.Context) error {
+	c.commits.Lock()
+	defer c.commits.Unlock()
 	for next := wpd.LSN(c.done.Load()); next > c.committed; {
 		err := c.r.CommitTo(ctx, next)
 		transient := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
@@ -145,13 +152,18 @@ func (c *cursorRead) commit(ctx context.Context) error {
 func (c *cursorRead) copy(ctx context.Context) error {
 	for ctx.Err() == nil {
 		entries, err := c.group(ctx)
-		if len(entries) > 0 && ctx.Err() == nil {
-			if err := c.handOver(ctx, entries); err != nil {
+		for part := range slices.Chunk(entries, int(min(c.batch, math.MaxInt32))) {
+			if ctx.Err() != nil {
+				break
+			}
+			if err := c.handOver(ctx, part); err != nil {
 				return err
 			}
 		}
 		switch {
-		case err == nil, ctx.Err() != nil:
+		case ctx.Err() != nil:
+		case err == nil:
+			c.done.Store(uint64(c.r.Position()))
 		case errors.Is(err, io.EOF):
 			return nil
 		case exit.IsType[*wpd.DataLossError](err):
@@ -172,6 +184,11 @@ func (c *cursorRead) copy(ctx context.Context) error {
 
 // group returns the entries that are there without waiting at the tail. The error comes after them.
 func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error) {
+	if c.where != "" { // Next would wait for a match
+		entries, err = c.r.NextBatch(ctx)
+		c.out.counts = c.r.Counts()
+		return entries, err
+	}
 	for size := 0; uint64(len(entries)) < c.batch && size < groupBytes; {
 		e, err := c.r.Next(ctx)
 		if err != nil {

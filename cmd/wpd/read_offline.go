@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,9 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -113,10 +116,21 @@ func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offli
 		if !s.until.IsZero() && !e.Time.Before(s.until) { // times never decrease within a log
 			return next, nil
 		}
-		if err := out.write([]wpd.Entry{{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}}); err != nil {
+		entries := []wpd.Entry{{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}}
+		if s.filter != nil {
+			m := api.Match{Entry: fragment.Entry{Headers: e.Headers, Data: e.Data}, LSN: e.LSN, Time: fragment.Micros(e.Time.UnixMicro())}
+			matched, err := s.filter.Match(m)
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return next, err
+			}
+			if out.counts = s.filter.Counts(); !matched || s.count {
+				entries = nil
+			}
+		}
+		if err := out.write(entries); err != nil {
 			return next, err
 		}
-		if next = e.LSN + 1; out.count == s.limit {
+		if next = e.LSN + 1; s.limit != 0 && max(out.count, out.counts.Matched) == s.limit {
 			break
 		}
 	}

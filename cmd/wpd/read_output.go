@@ -17,11 +17,13 @@ import (
 // readOutput is where the entries go that wpd read reads, and what it has to
 // say about it.
 type readOutput struct {
-	cmd      *cobra.Command
-	w        *bufio.Writer
-	entries  *entryWriter
-	progress *output.Progress
+	cmd       *cobra.Command
+	selection *selection
+	w         *bufio.Writer
+	entries   *entryWriter
+	progress  *output.Progress
 
+	counts wpd.FilterCounts
 	count  uint64
 	bytes  int64
 	losses int
@@ -32,9 +34,9 @@ type readOutput struct {
 
 func newReadOutput(cmd *cobra.Command, s *selection) *readOutput {
 	out := cmd.OutOrStdout()
-	o := &readOutput{cmd: cmd, w: bufio.NewWriterSize(out, 256<<10), progress: &output.Progress{}, byTime: s.from.kind == placeTime}
+	o := &readOutput{cmd: cmd, selection: s, w: bufio.NewWriterSize(out, 256<<10), progress: &output.Progress{}, byTime: s.from.kind == placeTime}
 	o.entries = newEntryWriter(o.w, s.format, !s.follow && !output.IsTerminal(out))
-	if !s.follow && !output.IsTerminal(out) {
+	if s.count || !s.follow && !output.IsTerminal(out) {
 		o.progress = output.NewProgress(cmd)
 	}
 	return o
@@ -51,7 +53,11 @@ func (o *readOutput) write(entries []wpd.Entry) error {
 	o.away = false
 	if now := time.Now(); now.Sub(o.said) > 100*time.Millisecond {
 		o.said = now
-		o.progress.Say("read %s, %s", output.Entries(o.count), output.Size(o.bytes))
+		if c := o.counts; o.selection.filter != nil {
+			o.progress.Say("matched %s of %s, %s", output.Count(c.Matched), output.Entries(c.Scanned), output.Size(int64(c.ScannedBytes)))
+		} else {
+			o.progress.Say("read %s, %s", output.Entries(o.count), output.Size(o.bytes))
+		}
 	}
 	return nil
 }
@@ -86,11 +92,17 @@ func (o *readOutput) unavailable(ctx context.Context, err error) error {
 func (o *readOutput) end(log string, next wpd.LSN, err error) error {
 	o.progress.Clear()
 	flushErr := o.w.Flush()
+	if s := o.selection; s.count && (err == nil || s.follow) { // a follower has no other end
+		flushErr = o.printCount()
+	}
 	switch {
 	case exit.IsBrokenPipe(flushErr):
 		return flushErr
 	case exit.IsBrokenPipe(err):
 		return err
+	}
+	o.summarize()
+	switch {
 	case err != nil:
 		return errors.Join(o.stopped(next, err), flushErr)
 	case flushErr != nil:
@@ -105,12 +117,15 @@ func (o *readOutput) end(log string, next wpd.LSN, err error) error {
 // stopped tells how far a read got that err ended, and adds advice that can work.
 func (o *readOutput) stopped(next wpd.LSN, err error) error {
 	said := "read " + output.Entries(o.count)
+	if o.selection.count {
+		said = "counted " + output.Entries(o.counts.Matched)
+	}
 	switch trimmed, ok := errors.AsType[*wpd.TrimmedError](err); {
 	case ok:
 		err = exit.Advise(err, o.resume(trimmed.First)+" starts at the first LSN left")
 	case errors.Is(err, wpd.ErrNotFound):
 		err = exit.Advise(err, "wpd log list shows the logs that exist; a new log of the same name starts at LSN 1")
-	case exit.IsType[*wpd.BeyondTailError](err), o.byTime && o.count == 0:
+	case exit.IsType[*wpd.BeyondTailError](err), o.byTime && o.count == 0 && o.counts.Scanned == 0:
 	default:
 		said += "; to go on: " + o.resume(next)
 	}
@@ -121,7 +136,14 @@ func (o *readOutput) stopped(next wpd.LSN, err error) error {
 // resume says how to read on at an LSN.
 func (o *readOutput) resume(at wpd.LSN) string {
 	if o.cmd.Name() == "tail" { // it has no --from
-		return fmt.Sprintf("wpd read %s --follow --from %d", o.cmd.Flags().Arg(0), at)
+		command := fmt.Sprintf("wpd read %s --follow --from %d", o.cmd.Flags().Arg(0), at)
+		if o.selection.where != "" {
+			command += " " + output.ShellWords("--where", o.selection.where)
+		}
+		if o.selection.count {
+			command += " --count"
+		}
+		return command
 	}
 	return fmt.Sprintf("--from %d", at)
 }

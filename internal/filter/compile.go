@@ -78,12 +78,12 @@ func Compile(expression string) (*Filter, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.program, err = env.Program(checked, cel.CustomDecoratorV2(f.meter.decorator(prices)), cel.EvalOptions(cel.OptOptimize))
+	f.vars = variables{headers: make(map[string]string), fields: fieldsOf(tree), decoder: decoder{meter: &f.meter}}
+	f.frame.Activation = &f.vars
+	f.program, err = env.Program(checked, cel.CustomDecoratorV2(f.meter.instrument(tree, prices)), cel.EvalOptions(cel.OptOptimize))
 	if err != nil { // a constant that cannot be computed, such as int("x")
 		return nil, errorAt(common.NoLocation, "%v", err)
 	}
-	f.vars = variables{headers: make(map[string]string), fields: fieldsOf(tree), decoder: decoder{meter: &f.meter}}
-	f.frame.Activation = &f.vars
 	return f, nil
 }
 

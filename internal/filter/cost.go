@@ -154,15 +154,32 @@ func regexSize(tree *ast.AST, literal ast.Expr) (uint64, error) {
 	return uint64(len(program.Inst)), nil
 }
 
-// decorator makes the nodes that have a price charge it. It empties prices.
-func (m *meter) decorator(prices map[int64]price) interpreter.InterpretableDecoratorV2 {
-	return func(node interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
-		p, ok := prices[node.ID()]
-		if !ok {
-			return node, nil
+// meterFunction marks a node that has a price. No expression can spell it.
+const meterFunction = "@meter"
+
+// instrument wraps the nodes that have a price in calls of meterFunction, and returns the
+// decorator that implements those. Node ids alone would not do: CEL gives some to two nodes.
+func (m *meter) instrument(tree *ast.AST, prices map[int64]price) interpreter.InterpretableDecoratorV2 {
+	factory, id, references := ast.NewExprFactory(), ast.MaxID(tree), tree.ReferenceMap()
+	ast.PostOrderVisit(tree.Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+		if _, ok := prices[e.ID()]; !ok {
+			return
 		}
-		delete(prices, node.ID()) // CEL gives the same id to its own wrapper of an index
-		return &metered{node, m, p}, nil
+		id++
+		inner := factory.NewUnspecifiedExpr(id)
+		inner.SetKindCase(e)
+		tree.SetType(id, tree.GetType(e.ID()))
+		if reference, ok := references[e.ID()]; ok {
+			references[id] = reference
+			delete(references, e.ID())
+		}
+		e.SetKindCase(factory.NewCall(e.ID(), meterFunction, inner))
+	}))
+	return func(node interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
+		if call, ok := node.(interpreter.InterpretableCall); ok && call.Function() == meterFunction {
+			return &metered{call.Args()[0], m, prices[call.ID()]}, nil
+		}
+		return node, nil
 	}
 }
 

@@ -67,8 +67,8 @@ func (f *Filter) Counts() api.FilterCounts { return f.counts }
 // Work grows with the processor time that Match has taken; see StepWork.
 func (f *Filter) Work() uint64 { return f.work }
 
-// release drops the references to the last entry, which keep its whole fragment in memory.
-func (f *Filter) release() {
+// Release drops the references to the last entry, which keep its whole fragment in memory.
+func (f *Filter) Release() {
 	f.vars.reset(api.Match{})
 	clear(f.vars.headers)
 	f.vars.decoder.reset(nil)

@@ -195,7 +195,7 @@ func (s *Scan) lost(to fragment.LSN, err error) error {
 
 func (s *Scan) dropChunk() {
 	s.chunk, s.entries, s.end = api.Chunk{}, fragment.Entries{}, 0
-	s.filter.release()
+	s.filter.Release()
 }
 
 // Release gives up all that is fetched, and the matches of the last page. Next fetches it again.

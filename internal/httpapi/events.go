@@ -20,7 +20,7 @@ const heartbeat = 20 * time.Second
 // events serves a read as server-sent events.
 func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state streams.Result, q getRequest) error {
 	ctx := r.Context()
-	c, err := s.read(ctx, st, q.from, state.Tail)
+	c, err := s.read(ctx, st, q.from, state.Tail, q.filter)
 	if err != nil {
 		return err
 	}
@@ -58,7 +58,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 			return nil
 		}
 		if err == nil {
-			c, err = s.read(ctx, st, at, state.Tail)
+			c, err = s.read(ctx, st, at, state.Tail, q.filter)
 		}
 		if s.ctx.Err() != nil && err == nil {
 			c.release()
@@ -76,7 +76,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 // writeEvents writes a chunk's data event, if it has entries, and its control event.
 func writeEvents(w io.Writer, c *chunk, text bool, state streams.Result, cursor string) {
 	put := func(s string) { _, _ = io.WriteString(w, s) }
-	if c.to > c.from {
+	if c.entries > 0 {
 		put("event: data\n")
 		if text {
 			writeLines(w, c.data)
@@ -95,6 +95,9 @@ func writeEvents(w io.Writer, c *chunk, text bool, state streams.Result, cursor 
 		fields = `"streamClosed":true,"upToDate":true`
 	case c.to >= state.Tail:
 		fields += `,"upToDate":true`
+	}
+	if c.filter != nil {
+		fields += `,"filterCounts":` + countsOf(c.filter)
 	}
 	put("event: control\ndata:{\"streamNextOffset\":\"" + offset + `",` + fields + "}\nid:" + offset + "\n\n")
 }

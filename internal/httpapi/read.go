@@ -18,6 +18,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -28,6 +29,9 @@ type getRequest struct {
 	now    bool         // from the tail
 	live   string       // empty, liveLongPoll or liveEvents
 	cursor uint64
+
+	filter    *filter.Filter // nil: none
+	filterTag string
 }
 
 const (
@@ -39,6 +43,9 @@ func parseGet(rawQuery string, header http.Header) (q getRequest, err error) {
 	query, err := url.ParseQuery(rawQuery)
 	if err != nil {
 		return q, badRequest("the query is malformed: %.200v", err)
+	}
+	if q.filter, q.filterTag, err = parseWhere(query); err != nil {
+		return q, err
 	}
 	q.live = query.Get("live")
 	q.cursor, _ = strconv.ParseUint(query.Get("cursor"), 10, 53) // it only varies the URL for caches
@@ -84,14 +91,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 	if q.live == liveEvents {
 		return s.events(w, r, st, state, q)
 	}
-	if q.live == liveLongPoll && q.from == state.Tail && !state.Closed {
-		f := s.follow(st, state)
-		state, err = f.next(r.Context(), state, longPollWait)
-		if f.stop(); err != nil && err != errShutdown {
-			return err
-		}
-	}
-	c, err := s.read(r.Context(), st, q.from, state.Tail)
+	c, state, err := s.poll(r.Context(), st, state, q)
 	if err != nil {
 		return err
 	}
@@ -110,14 +110,17 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 	if q.live != "" && !closed {
 		h.Set("Stream-Cursor", nextCursor(q.cursor))
 	}
+	if q.filter != nil {
+		h.Set("Filter-Counts", countsOf(q.filter))
+	}
 	h.Set("Cache-Control", "no-store")
-	if q.live != "" && c.from == c.to {
+	if q.live != "" && c.entries == 0 && atEnd {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
 	if !q.now {
 		// The time of creation tells apart the logs of two clusters that had the same address.
-		tag := fmt.Sprintf(`"%d-%x:%d:%d:%.1s%.1s"`, st.ID, st.Created, c.from, c.to, strconv.FormatBool(atEnd), strconv.FormatBool(closed))
+		tag := fmt.Sprintf(`"%d-%x:%d:%d:%.1s%.1s%s"`, st.ID, st.Created, c.from, c.to, strconv.FormatBool(atEnd), strconv.FormatBool(closed), q.filterTag)
 		h.Set("ETag", tag)
 		h.Set("Cache-Control", s.cacheControl(st, atEnd))
 		if match := r.Header.Get("If-None-Match"); match == "*" || strings.Contains(match, tag) {
@@ -187,10 +190,13 @@ const (
 	freeBytes = 16 << 10
 )
 
-// chunk is the entries [from, to) as a response's body.
+// chunk is the entries [from, to), or those of them that match, as a response's body.
 type chunk struct {
 	from, to fragment.LSN
 	data     []byte
+	entries  int            // in data
+	filter   *filter.Filter // nil: none
+	workEnd  uint64         // of the filter
 	s        *Server
 	held     int // of the budget for responses
 }
@@ -205,9 +211,13 @@ func (c *chunk) release() {
 }
 
 // read returns the first part of the entries [from, to). from 0 is the first LSN left.
-func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN) (*chunk, error) {
+func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, f *filter.Filter) (*chunk, error) {
 	c := chunks.Get().(*chunk)
 	c.s, c.from, c.to = s, from, from
+	if f != nil {
+		c.filter, c.workEnd = f, f.Work()+chunkWork
+		defer f.Release()
+	}
 	isJSON := st.isJSON()
 	if isJSON {
 		c.data = append(c.data, '[')
@@ -246,7 +256,10 @@ func (c *chunk) fill(ctx context.Context, log fragment.LogID, to fragment.LSN, i
 	}
 	defer source.Close()
 	c.from, c.to = source.Position(), source.Position()
-	for c.to < to && len(c.data) < chunkBytes {
+	for c.to < to && len(c.data) < chunkBytes && !c.workDone() {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		part, err := source.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			return fmt.Errorf("%w: this node is behind", api.ErrUnavailable)
@@ -254,7 +267,7 @@ func (c *chunk) fill(ctx context.Context, log fragment.LogID, to fragment.LSN, i
 			return err
 		}
 		for _, b := range part.Batches {
-			if len(c.data) >= chunkBytesMax {
+			if len(c.data) >= chunkBytesMax || c.workDone() {
 				return nil
 			}
 			if err := c.add(log, b, part.To, isJSON); err != nil {
@@ -264,6 +277,8 @@ func (c *chunk) fill(ctx context.Context, log fragment.LogID, to fragment.LSN, i
 	}
 	return nil
 }
+
+func (c *chunk) workDone() bool { return c.filter != nil && c.filter.Work() >= c.workEnd }
 
 // add takes the entries of a batch from c.to up to an LSN.
 func (c *chunk) add(log fragment.LogID, b fragment.Batch, to fragment.LSN, isJSON bool) error {
@@ -283,7 +298,7 @@ func (c *chunk) add(log fragment.LogID, b fragment.Batch, to fragment.LSN, isJSO
 	if err != nil {
 		return lost(err)
 	}
-	for lsn := b.From(); lsn < min(b.To(), to); lsn++ {
+	for lsn := b.From(); lsn < min(b.To(), to) && !c.workDone(); lsn++ {
 		e, ok := entries.Next()
 		if !ok {
 			return lost(entries.Err())
@@ -291,14 +306,22 @@ func (c *chunk) add(log fragment.LogID, b fragment.Batch, to fragment.LSN, isJSO
 		if lsn < c.to {
 			continue
 		}
-		if isJSON && c.to > c.from {
+		if c.filter != nil {
+			if matched, err := c.filter.Match(api.Match{Entry: e, LSN: lsn, Time: b.Time()}); err != nil {
+				return err
+			} else if !matched {
+				c.to = lsn + 1
+				continue
+			}
+		}
+		if isJSON && c.entries > 0 {
 			c.data = append(c.data, ',')
 		}
 		// What was posted is valid. Other clients can append any bytes, which must not break the array.
 		if isJSON && b.Producer() != 0 && !(json.Valid(e.Data) && utf8.Valid(e.Data)) {
 			e.Data, _ = json.Marshal(string(e.Data)) // a string always encodes
 		}
-		c.data, c.to = append(c.data, e.Data...), lsn+1
+		c.data, c.to, c.entries = append(c.data, e.Data...), lsn+1, c.entries+1
 	}
 	return nil
 }

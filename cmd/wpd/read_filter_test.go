@@ -1,0 +1,70 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+const (
+	requestLines = "{\"status\":500}\n{\"status\":200}\nplain\n{}\n{\"status\":503}\n{\"status\":\"x\"}\n"
+	serverErrors = "json.status >= 500"
+)
+
+func TestReadWhere(t *testing.T) {
+	worlds(t, func(t *testing.T, w *clitest.World) {
+		w.OK("append", "a", clitest.InputFile(t, requestLines), "--create")
+		ways(w, func(run func(...string) (int, string, string), offline bool) {
+			read := func(args ...string) (string, string) {
+				code, out, said := run(append([]string{"read", "a"}, args...)...)
+				require.Zero(t, code, "offline %v: %s", offline, said)
+				return out, said
+			}
+			out, said := read("--where", serverErrors)
+			require.Equal(t, "{\"status\":500}\n{\"status\":503}\n", out)
+			require.Equal(t, "matched 2 of 6 entries; skipped 1 without a needed field, 1 not JSON, 1 with a value of the wrong type or range\n", said)
+			out, _ = read("--where", serverErrors, "--from", "2", "--limit", "1")
+			require.Equal(t, "{\"status\":503}\n", out)
+			out, said = read("--where", `time > timestamp("2020-01-01T00:00:00Z") && size < 6`, "--count")
+			require.Equal(t, "2\n", out)
+			require.Empty(t, said)
+			out, _ = read("--count")
+			require.Equal(t, "6\n", out)
+			out, _ = read("--where", serverErrors, "--count", "-o", "json")
+			require.JSONEq(t, `{"matched":2,"scanned":6,"scanned_bytes":63,"missing_field":1,"not_json":1,"failed":1}`, out)
+		})
+		require.Contains(t, w.Fails(exit.Usage, "read", "none", "--where", "size > 1 && status == 1"), `line 1, column 13, at "status == 1"`)
+		require.Contains(t, w.Fails(exit.Usage, "tail", "a", "--where", "size >"), "column 7")
+		w.Fails(exit.Usage, "read", "a", "--where", "")
+		w.Fails(exit.Usage, "read", "a", "--count", "--cursor", "c")
+	})
+}
+
+func TestReadWhereFollows(t *testing.T) {
+	w := serverWorld(t)
+	add := func(lines string) { w.OK("append", "a", clitest.InputFile(t, lines), "--create") }
+	add(requestLines)
+	require.Equal(t, "2\n", w.OK("tail", "a", "-n", "6", "--to", "7", "--where", serverErrors, "--count"))
+
+	p := w.Start("read", "a", "--cursor", "c", "--follow", "--where", serverErrors, "--batch", "1", "--exec", "echo $CURSOR_FROM")
+	require.Equal(t, "1", p.Line())
+	require.Equal(t, "5", p.Line())
+	add("{}\n{}\n")
+	require.Eventually(t, func() bool {
+		_, out, _ := w.Run("cursor", "list", "a", "-o", "json")
+		return strings.Contains(out, `"next_lsn":9`)
+	}, time.Minute, 50*time.Millisecond, "the cursor moves while nothing matches")
+	p.Signal(os.Interrupt)
+	p.End()
+	require.Contains(t, p.Said(), "matched 2 of 8 entries")
+
+	add("{\"status\":501}\n{\"status\":502}\n")
+	require.Equal(t, "{\"status\":501}\n", w.OK("read", "a", "--cursor", "c", "--where", serverErrors, "--limit", "1"))
+	require.Equal(t, "{\"status\":502}\n", w.OK("read", "a", "--cursor", "c"))
+}
