@@ -5,8 +5,9 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/klauspost/compress/s2"
 	"github.com/parquet-go/parquet-go"
-	"github.com/parquet-go/parquet-go/compress/zstd"
+	"github.com/parquet-go/parquet-go/compress/snappy"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
@@ -38,7 +39,12 @@ const (
 	firstTypedColumn
 )
 
-var codec = &zstd.Codec{Level: zstd.SpeedFastest}
+// fastSnappy uses a faster encoder than the library's codec. Compression limits an export's speed.
+type fastSnappy struct{ snappy.Codec }
+
+func (*fastSnappy) Encode(dst, src []byte) ([]byte, error) {
+	return s2.EncodeSnappy(dst[:cap(dst)], src), nil
+}
 
 // orderedGroup keeps columns in our order. A parquet.Group sorts them by name.
 type orderedGroup struct {
@@ -89,13 +95,15 @@ type encoder struct {
 	size   int64           // an upper bound
 	raw    int64           // its size before compression
 	counts Counts
+
+	previous bytes.Buffer // holds the last file, which may be uploading
 }
 
 func newEncoder(columns []Column) *encoder {
 	schema := schemaOf(columns)
 	// Plain encoding and pages of version 1 are what every reader knows.
 	options := []parquet.WriterOption{
-		schema, parquet.Compression(codec), parquet.DataPageVersion(1), parquet.DataPageStatistics(false),
+		schema, parquet.Compression(&fastSnappy{}), parquet.DataPageVersion(1), parquet.DataPageStatistics(false),
 		parquet.DefaultEncodingFor(parquet.ByteArray, &parquet.Plain),
 	}
 	for _, path := range schema.Columns() {
@@ -189,13 +197,14 @@ func (e *encoder) write() error {
 // discard drops the open file, if there is one.
 func (e *encoder) discard() { e.writer = nil }
 
-// finish closes the open file. Its bytes are valid until the next write.
+// finish closes the open file. Its bytes are valid until the next finish.
 func (e *encoder) finish() ([]byte, Counts, error) {
 	defer e.discard()
 	if err := e.writer.Close(); err != nil {
 		return nil, Counts{}, err
 	}
 	file, err := dropPageIndex(e.out.Bytes())
+	e.out, e.previous = e.previous, e.out
 	e.counts.Files, e.counts.FileBytes = 1, int64(len(file))
 	return file, e.counts, err
 }

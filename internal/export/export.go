@@ -36,14 +36,22 @@ type Config struct {
 // Exporter writes a log to a destination. It is not safe for concurrent use, but several may
 // write to one destination.
 type Exporter struct {
-	cfg     Config
-	dest    destination
-	listed  bool     // dest is current, unless another run has written since
-	encoder *encoder // nil until the destination has a manifest
-	skipped ranges   // trimmed or lost, and reported
-	report  Report
-	left    uint64 // see Progress
-	untold  int64  // bytes since the last Progress
+	cfg         Config
+	dest        destination
+	listed      bool     // dest is current, unless another run has written since
+	encoder     *encoder // nil until the destination has a manifest
+	skipped     ranges   // trimmed or lost, and reported
+	report      Report
+	upload      chan upload // of the file that is being stored; nil if none is
+	warnedAhead bool
+	progress    Progress
+	untold      int64 // bytes since the last Progress
+}
+
+// upload is the outcome of storing a file.
+type upload struct {
+	counts Counts // zero unless this run stored it
+	err    error
 }
 
 // New returns an Exporter that has not touched the log or the destination.
@@ -75,8 +83,11 @@ func (x *Exporter) Pass(ctx context.Context) error {
 			bounds = now
 		}
 		err := x.tryPass(ctx, bounds)
+		if uploadErr := x.awaitUpload(); uploadErr != nil {
+			err = uploadErr
+		}
 		if err == nil {
-			x.report.Tail, x.left = uint64(bounds.To), 0
+			x.report.Tail, x.progress.Left = uint64(bounds.To), 0
 			x.tellProgress()
 			return nil
 		}
@@ -102,11 +113,11 @@ func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
 		}
 	}
 	var gaps []Range
-	x.left = 0
+	x.progress.Left = 0
 	for _, gap := range x.dest.files.missing(Range{x.cfg.From, bounds.To}) {
 		for _, gap := range x.skipped.missing(gap) {
 			gaps = append(gaps, gap)
-			x.left += uint64(gap.To - gap.From)
+			x.progress.Left += uint64(gap.To - gap.From)
 		}
 	}
 	for _, gap := range gaps {
@@ -182,7 +193,8 @@ func (x *Exporter) list(ctx context.Context, bounds Range) error {
 			return err
 		}
 	}
-	if beyond := (Range{bounds.To, 1 << 63}); x.report.Tail == 0 && !slices.Equal(x.dest.files.missing(beyond), []Range{beyond}) {
+	if beyond := (Range{bounds.To, 1 << 63}); !x.warnedAhead && x.report.Tail == 0 && !slices.Equal(x.dest.files.missing(beyond), []Range{beyond}) {
+		x.warnedAhead = true
 		x.cfg.Warn(fmt.Errorf("the destination has entries from LSN %d on, which the log did not have when this run began: "+
 			"another export is ahead, or the log was restored from an older copy", bounds.To))
 	}
@@ -197,6 +209,9 @@ func (x *Exporter) fill(ctx context.Context, gap Range, first wpd.LSN) error {
 	flush := func() error {
 		if !x.encoder.open() {
 			return nil
+		}
+		if err := x.awaitUpload(); err != nil { // only the newest claim may lack its file
+			return err
 		}
 		if err := x.dest.claim(ctx, f); err != nil {
 			return err
@@ -213,7 +228,7 @@ func (x *Exporter) fill(ctx context.Context, gap Range, first wpd.LSN) error {
 		if !x.encoder.open() {
 			day, f = today, file{today.UTC().Format(time.DateOnly), Range{From: e.LSN}}
 		}
-		f.To, x.left = e.LSN+1, x.left-min(x.left, 1)
+		f.To, x.progress.Left = e.LSN+1, x.progress.Left-min(x.progress.Left, 1)
 		return x.encoder.write()
 	})
 	if err != nil {
@@ -238,6 +253,8 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 		for e, err := range x.cfg.Source.Read(ctx, r) {
 			if err == nil {
 				x.encoder.prepare(e)
+				x.progress.Entries++
+				x.progress.EntryBytes += int64(len(e.Data))
 				r.From, err = e.LSN+1, write(e)
 			} else if lost, ok := errors.AsType[*wpd.DataLossError](err); ok {
 				gone := Range{r.From, min(lost.To, r.To)}
@@ -272,31 +289,42 @@ func (x *Exporter) skip(ctx context.Context, list *[]Range, r Range, why error) 
 		}
 		x.skipped.add(r)
 		(*ranges)(list).add(r)
-		x.left -= min(x.left, uint64(r.To-r.From))
+		x.progress.Left -= min(x.progress.Left, uint64(r.To-r.From))
 		x.cfg.Warn(fmt.Errorf("LSNs %v are not in the export: %w", r, why))
 	}
 	return nil
 }
 
-// store writes the encoder's open file under a claimed name.
+// store starts to write the encoder's open file under a claimed name. The next file is encoded
+// meanwhile. No other upload may be running.
 func (x *Exporter) store(ctx context.Context, f file) error {
 	data, counts, err := x.encoder.finish()
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", f.key(), err)
 	}
-	stored, err := x.dest.put(ctx, f, data)
-	if stored {
-		x.report.add(counts)
+	done := make(chan upload, 1)
+	x.upload = done
+	go func() {
+		stored, err := x.dest.put(ctx, f, data)
+		if !stored {
+			counts = Counts{}
+		}
+		done <- upload{counts, err}
+	}()
+	return nil
+}
+
+func (x *Exporter) awaitUpload() error {
+	if x.upload == nil {
+		return nil
 	}
-	return err
+	u := <-x.upload
+	x.upload = nil
+	x.report.add(u.counts)
+	return u.err
 }
 
 func (x *Exporter) tellProgress() {
-	p := Progress{Entries: x.report.Entries, EntryBytes: x.report.EntryBytes, Files: x.report.Files, Left: x.left}
-	if x.encoder != nil && x.encoder.open() {
-		p.Entries += x.encoder.counts.Entries
-		p.EntryBytes += x.encoder.counts.EntryBytes
-	}
-	x.untold = 0
-	x.cfg.Progress(p)
+	x.untold, x.progress.Files = 0, x.report.Files
+	x.cfg.Progress(x.progress)
 }

@@ -140,13 +140,14 @@ func TestRunBetweenAnyTwoCreates(t *testing.T) {
 	for at := 1; ; at++ {
 		w := newWorld(t, logOf(slices.Repeat([]string{strings.Repeat("x", 100)}, 10)...))
 		creates := 0
+		var otherErr error
 		w.run(Config{fileBytes: 500, To: w.hooked(func(string) error {
 			if creates++; creates == at {
-				w.run(Config{fileBytes: 900})
-				require.Equal(t, ranges{{1, 11}}, w.exported())
+				otherErr = w.exporter(Config{fileBytes: 900}).Pass(t.Context())
 			}
 			return nil
 		})})
+		require.NoError(t, otherErr)
 		require.Equal(t, ranges{{1, 11}}, w.exported())
 		if creates < at {
 			require.Greater(t, at, 6)
@@ -215,6 +216,32 @@ func TestRandomRuns(t *testing.T) {
 	}
 	require.Greater(t, deaths, 10)
 	require.Greater(t, pending, 2)
+}
+
+// TestOnlyTheNewestClaimLacksItsFile holds up an upload. The run must not claim the next file,
+// although it has encoded it.
+func TestOnlyTheNewestClaimLacksItsFile(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t, logOf(slices.Repeat([]string{strings.Repeat("x", 100)}, 10)...))
+		var last Progress
+		release, done := make(chan struct{}), make(chan error)
+		x := w.exporter(Config{fileBytes: 500, Progress: func(p Progress) { last = p }, To: w.hooked(func(key string) error {
+			if strings.HasPrefix(key, filesPrefix) {
+				<-release
+			}
+			return nil
+		})})
+		go func() { done <- x.Pass(t.Context()) }()
+		synctest.Wait()
+		d := destination{store: w.store}
+		require.NoError(t, d.list(t.Context()))
+		require.EqualValues(t, 1, d.claims)
+		require.NotNil(t, d.pending)
+		close(release)
+		require.NoError(t, <-done)
+		require.Equal(t, ranges{{1, 11}}, w.exported())
+		require.Equal(t, Progress{Entries: 10, EntryBytes: 1000, Files: len(w.keys())}, last)
+	})
 }
 
 func TestFollow(t *testing.T) {

@@ -14,15 +14,15 @@ import (
 // lastPassTimeout bounds how long Follow takes to stop.
 const lastPassTimeout = 10 * time.Second
 
-// Follow makes a pass, waits for interval, and repeats. After its first pass it outlasts outages
-// of the log and of the destination. When ctx is cancelled, it makes a last pass; nil means that
-// this was complete.
+// Follow makes a pass, waits for interval, and repeats. Once it has written a file or completed a
+// pass, it outlasts outages of the log and of the destination. When ctx is cancelled, it makes a
+// last pass; nil means that this was complete.
 func (x *Exporter) Follow(ctx context.Context, interval time.Duration) error {
 	for failing := false; ctx.Err() == nil; {
 		switch err := x.Pass(ctx); {
 		case err == nil || ctx.Err() != nil:
 			failing = false
-		case x.report.Tail == 0 || !transient(err):
+		case x.report.Tail == 0 && x.report.Files == 0 || !transient(err):
 			return err
 		case !failing:
 			failing = true

@@ -46,7 +46,7 @@ type Report struct {
 
 // Progress is how far a run has got.
 type Progress struct {
-	Entries    uint64 // read so far; the newest are not in a file yet
+	Entries    uint64 // read so far; some may not be in a file yet
 	EntryBytes int64
 	Files      int
 	Left       uint64 // LSNs until the end of this pass
