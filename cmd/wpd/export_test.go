@@ -91,6 +91,7 @@ func TestExportRefusals(t *testing.T) {
 		"the first LSN is 1": {"--to", dir, "--from", "0"},
 		"unknown type":       {"--to", dir, "--json-columns=a:long"},
 		"no field":           {"--to", dir, "--json-columns="},
+		"is a file":          {"--to", clitest.InputFile(t, "")},
 		"gone at once":       {"--to", "mem://"},
 		"no bucket name":     {"--to", "s3:/lake"},
 	} {

@@ -282,7 +282,7 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 
 // skip adds LSNs that cannot be exported to a list of the report.
 func (x *Exporter) skip(ctx context.Context, list *[]Range, r Range, why error) error {
-	for _, r := range x.skipped.missing(r) {
+	for _, r := range x.skipped.missing(Range{max(r.From, x.cfg.From), r.To}) {
 		// Another run may have exported them in time.
 		if err := x.dest.checkCurrent(ctx); err != nil {
 			return err

@@ -24,6 +24,9 @@ func URL(to string) (string, error) {
 	if first, _, _ := strings.Cut(to, "/"); strings.Contains(first, ":") {
 		return to, blobstore.CheckURL(to)
 	}
+	if info, err := os.Stat(to); err == nil && !info.IsDir() {
+		return "", fmt.Errorf("%w: %s is a file; an export has many files, so it needs a directory", wpd.ErrInvalid, to)
+	}
 	dir, err := filepath.Abs(to)
 	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String(), err
 }
