@@ -29,7 +29,7 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
     else navigate(to);
   }
   const started = page.to > 0n;
-  const range = started ? { from: String(page.from), to: String(page.to) } : { from: from || `-${pageRows}` };
+  const range = page.to > page.from ? { from: String(page.from), to: String(page.to) } : { from: from || `-${pageRows}` };
   const flags = { where, format: format === "json" && "json" };
 
   return (

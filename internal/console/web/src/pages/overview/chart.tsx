@@ -28,6 +28,11 @@ function columns(spec: ChartSpec, history: Point[]): uPlot.AlignedData {
   ];
 }
 
+function timeRange(times: ArrayLike<number>): uPlot.Range.MinMax {
+  const last = times[times.length - 1] ?? Date.now() / 1000;
+  return [Math.min(times[0] ?? last, last - windowSecondsMin), last];
+}
+
 /** A value between two gaps makes no line, so it is drawn as a dot. */
 function isolated(plot: uPlot, series: number): number[] {
   const values = Array.from(plot.data[series] ?? []);
@@ -49,7 +54,7 @@ function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => 
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, points: { show: false } },
     scales: {
-      x: { time: false, range: (_, min, max) => [Math.min(min, max - windowSecondsMin), max] },
+      x: { time: false, range: ({ data }) => timeRange(data[0]) },
       y: { range: (_, __, max) => [0, max > 0 ? max * 1.15 : 1] },
     },
     axes: [

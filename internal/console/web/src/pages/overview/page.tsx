@@ -81,7 +81,7 @@ function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
       <Tile name="Logs" note={plural(cluster.chainsOpen, "open chain")}>
         {count(cluster.logs)}
       </Tile>
-      <Tile name="Monthly request cost" note={cost.assumed ? "If the bucket were on S3" : "At list prices"}>
+      <Tile name="Monthly cost" note={cost.assumed ? "Of requests, on S3" : "Of requests"}>
         {dollars(cost.requestDollarsPerMonth)}
       </Tile>
     </dl>
