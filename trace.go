@@ -24,12 +24,18 @@ type tracedCall struct {
 	start  time.Time
 }
 
-// traceCall returns nil if the writer does not trace.
+// traceCall returns nil if the writer does not trace. It is small enough to be inlined, which
+// keeps the result off the heap.
 func (w *Writer) traceCall(ctx context.Context) *tracedCall {
 	if w.tracer == nil {
 		return nil
 	}
-	return &tracedCall{w.tracer, w.handle, trace.SpanContextFromContext(ctx), time.Now()}
+	return new(tracedCall).begin(ctx, w)
+}
+
+func (c *tracedCall) begin(ctx context.Context, w *Writer) *tracedCall {
+	*c = tracedCall{w.tracer, w.handle, trace.SpanContextFromContext(ctx), time.Now()}
+	return c
 }
 
 func (c *tracedCall) span() *tracing.Span {
