@@ -365,3 +365,30 @@ func TestStreamReadersOfManyLogs(t *testing.T) {
 		}
 	})
 }
+
+// TestStreamLongPollWithFilter: entries that do not match neither end a long poll nor prolong it.
+func TestStreamLongPollWithFilter(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 3)
+		writer, other := c.create("s", wpd.DurabilityBucket)
+		poll := func(offset string, messages ...string) (*httptest.ResponseRecorder, time.Duration) {
+			began, polled := time.Now(), make(chan *httptest.ResponseRecorder)
+			go func() { polled <- c.do(other, "GET", "s?live=long-poll&where=json%3E5&offset="+offset, "") }()
+			for _, m := range messages {
+				time.Sleep(3 * time.Second)
+				c.want(204, writer, "POST", "s", m)
+			}
+			return <-polled, time.Since(began)
+		}
+		w, took := poll("-1", "1", "2")
+		require.Equal(t, 204, w.Code)
+		require.InDelta(t, 10, took.Seconds(), 1)
+		require.Equal(t, "0000000000000000_0000000000000003", w.Header().Get("Stream-Next-Offset"))
+
+		w, took = poll(w.Header().Get("Stream-Next-Offset"), "3", "[6,4]")
+		require.Equal(t, "[6]", w.Body.String())
+		require.InDelta(t, 6, took.Seconds(), 1)
+		require.Equal(t, "0000000000000000_0000000000000006", w.Header().Get("Stream-Next-Offset"))
+		require.Contains(t, w.Header().Get("Filter-Counts"), `"scanned":3,"matched":1`)
+	})
+}
