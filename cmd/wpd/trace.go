@@ -1,12 +1,12 @@
 package main
 
 import (
+	"fmt"
 	"os"
 
 	"github.com/spf13/cobra"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/traceexport"
 	"github.com/wpd-io/wpd/internal/tracing"
 )
@@ -18,7 +18,8 @@ func traced(cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		provider, err := traceexport.Start(cmd.Context(), cmd.ErrOrStderr())
 		if err != nil {
-			return exit.Advise(exit.WithCode(exit.Usage, err), "correct the variable, or turn traces off: OTEL_SDK_DISABLED=true")
+			// The variables may be meant for other programs, so they must not stop a command.
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: traces are off: %v\n", err)
 		}
 		if provider != nil {
 			defer provider.Close()

@@ -20,8 +20,6 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 // spanCollector receives OTLP at loopback addresses.
@@ -155,10 +153,11 @@ func TestTraceWrongVariable(t *testing.T) {
 	c := newSpanCollector(t)
 	env := []string{"OTEL_EXPORTER_OTLP_ENDPOINT=" + c.httpURL, "OTEL_TRACES_SAMPLER=often"}
 	code, out := appendWith(t, env, "--bucket", "mem://")
-	require.Equal(t, exit.Usage, code, out)
-	require.Contains(t, out, `OTEL_TRACES_SAMPLER is "often"`)
+	require.Zero(t, code, out)
+	require.Contains(t, out, `warning: traces are off: OTEL_TRACES_SAMPLER is "often"`)
 	code, out = appendWith(t, append(env, "OTEL_SDK_DISABLED=true"), "--bucket", "mem://")
 	require.Zero(t, code, out)
+	require.NotContains(t, out, "OTEL")
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	require.Empty(t, c.received)
