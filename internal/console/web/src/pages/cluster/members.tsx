@@ -1,6 +1,6 @@
 import type { Member, Node } from "../../api/cluster";
 import { Badge, Card } from "../../components/layout";
-import { NodeRole, NodeState } from "../../components/node-state";
+import { memberColumns } from "../../components/member-columns";
 import { Table } from "../../components/table";
 import { count, duration, plural } from "../../lib/format";
 import { href } from "../../lib/route";
@@ -17,9 +17,7 @@ export function Members({ members, onChange }: { members: Member[]; onChange: ()
         rows={members}
         rowKey={(m) => m.node.nodeId}
         columns={[
-          { title: "Node", cell: (m) => <strong>{m.node.nodeId}</strong> },
-          { title: "State", cell: (m) => <NodeState member={m} /> },
-          { title: "Role", cell: (m) => <NodeRole member={m} /> },
+          ...memberColumns,
           { title: "Lease", cell: (m) => <Lease node={m.node} /> },
           { title: "Writes", cell: (m) => <a href={href("logs", { writer: m.node.nodeId })}>{plural(m.node.logs, "log")}</a> },
           { title: "Address", cell: (m) => <code>{m.node.grpcAddr}</code> },

@@ -1,6 +1,6 @@
 import { getOverview, type Member, type Overview } from "../../api/cluster";
 import { Card, PageHeader, Tile } from "../../components/layout";
-import { NodeRole, NodeState } from "../../components/node-state";
+import { memberColumns } from "../../components/member-columns";
 import { Loaded, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
@@ -99,9 +99,7 @@ function Nodes({ members }: { members: Member[] }) {
         rows={members}
         rowKey={(m) => m.node.nodeId}
         columns={[
-          { title: "Node", cell: (m) => <strong>{m.node.nodeId}</strong> },
-          { title: "State", cell: (m) => <NodeState member={m} /> },
-          { title: "Role", cell: (m) => <NodeRole member={m} /> },
+          ...memberColumns,
           { title: "Logs", right: true, cell: (m) => count(m.node.logs) },
           { title: "Entries", right: true, cell: ifReached((m) => perSecond(m.now?.entriesPerSecond ?? 0)) },
           { title: "Bytes", right: true, cell: ifReached((m) => bytesPerSecond(m.now?.bytesPerSecond ?? 0)) },
