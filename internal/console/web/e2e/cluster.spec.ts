@@ -1,0 +1,53 @@
+import { names } from "./cluster";
+import { expect, orders, test } from "./fixtures";
+
+test("the overview covers the whole cluster", async ({ ui, page, cluster }) => {
+  await cluster.create("traffic", orders(1, 1));
+  await cluster.wpd(["cluster", "move", "traffic", "n2"]);
+  await ui.open("overview");
+  await expect(page.getByText("Healthy")).toBeVisible();
+  await expect(page.getByText("3 of 3")).toBeVisible();
+  await expect(ui.row("Nodes", "leader")).toHaveCount(1);
+
+  // n1 serves the page, and n2 takes the appends.
+  await expect(async () => {
+    await cluster.append("traffic", orders(1, 200));
+    await expect(ui.region("Appends")).toContainText(/entries [1-9]/, { timeout: 100 });
+    await expect(ui.region("Bytes")).toContainText(/appended [1-9]/, { timeout: 100 });
+    await expect(ui.region("Append latency")).toContainText(/p99 \d/, { timeout: 100 });
+    await expect(ui.region("Store requests")).toContainText(/creates (0\.\d*)?[1-9]/, { timeout: 100 });
+  }).toPass({ intervals: [100], timeout: 60_000 });
+
+  await ui.button("Measure storage").click();
+  await expect(ui.region("Monthly cost")).toContainText(/Total.*\$\d/);
+  await ui.inspect("overview");
+});
+
+test("drain, fill and garbage collection", async ({ ui, cluster }) => {
+  await cluster.create("moved", orders(1, 1));
+  await cluster.wpd(["cluster", "move", "moved", "n3"]);
+  await ui.open("cluster");
+  await expect(ui.rows("Members")).toHaveText(names.map((name) => new RegExp(`^${name}serving.*held`)));
+  await ui.inspect("cluster");
+  await ui.row("Members", "n3").getByRole("link").click();
+  await expect(ui.row("Logs", "moved")).toContainText("n3");
+
+  await ui.link("Cluster").click();
+  await ui.button("Drain n3").click();
+  await ui.submit("Drain");
+  await expect(ui.row("Members", "n3")).toContainText("draining");
+  await cluster.append("moved", orders(2, 2));
+  expect(["n1", "n2"]).toContain((await cluster.log("moved")).writer);
+  await ui.button("Fill n3").click();
+  await ui.submit("Fill");
+  await expect(ui.row("Members", "n3")).toContainText("serving");
+
+  const status = () => cluster.call<{ paused: boolean; collectedMicros: string }>("wpd.admin.v1.GCService/GetGCStatus", {});
+  await ui.button("Pause").click();
+  await expect(ui.region("Garbage collection")).toContainText("paused");
+  expect((await status()).paused).toBe(true);
+  await ui.button("Resume").click();
+  const before = Number((await status()).collectedMicros);
+  await ui.button("Run now").click();
+  await expect.poll(async () => Number((await status()).collectedMicros)).toBeGreaterThan(before);
+});
