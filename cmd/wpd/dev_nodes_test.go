@@ -36,6 +36,7 @@ func TestDevNodes(t *testing.T) {
 	says("ready grpc=")
 	nodes := devNodeLine.FindAllStringSubmatch(p.Said(), -1)
 	require.Len(t, nodes, 3, p.Said())
+	require.Regexp(t, `UI +http://\S+/ui/\n`, p.Said())
 	w := &clitest.World{T: t, Flags: []string{"--addr", nodes[0][3] + "," + nodes[1][3] + "," + nodes[2][3]}}
 	appended(w, "a", 1, 100)
 	writer := writerOf(w, "a")

@@ -241,6 +241,18 @@ func TestSearch(t *testing.T) {
 	search(fmt.Sprintf(`{"writer":%q}`, w.call(200, "", "console/WhoAmI", "{}")["node"]), 1, "Shop/11")
 }
 
+// BenchmarkSearch gets a page of 50 out of 10,000 logs.
+func BenchmarkSearch(b *testing.B) {
+	w := open(b, node.Config{})
+	for i := range 10_000 {
+		_, err := w.Client().Create(b.Context(), fmt.Sprint("tenant/", i), wpd.LogConfig{})
+		require.NoError(b, err)
+	}
+	for b.Loop() {
+		require.Len(b, w.call(200, "", "console/SearchLogs", `{"query":"NANT","offset":9000}`)["logs"], 50)
+	}
+}
+
 func TestStorageMap(t *testing.T) {
 	c := node.Config{DataDir: t.TempDir(), JournalCopies: 1}
 	c.Log.UploadInterval = time.Minute

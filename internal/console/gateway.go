@@ -135,7 +135,7 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 // that tells the outcome. An error before the first line is an ordinary HTTP error. Heartbeats
 // begin once received is closed, because a response ends the reading of the request.
 func (c *console) serveStream(ctx context.Context, w http.ResponseWriter, call localrpc.Call, received <-chan struct{}) {
-	out := &lineWriter{w: w}
+	out := &lineWriter{w: w, lock: make(chan struct{}, 1)}
 	call.Send = func(ctx context.Context, m proto.Message) error {
 		body, err := message{m}.MarshalJSON()
 		if err != nil {
@@ -148,9 +148,12 @@ func (c *console) serveStream(ctx context.Context, w http.ResponseWriter, call l
 	heartbeats.Go(func() {
 		select {
 		case <-received:
-			for retry.Sleep(beating, heartbeatEvery) == nil && out.write(beating, []byte("{}")) == nil {
-			}
 		case <-beating.Done():
+		}
+		for retry.Sleep(beating, heartbeatEvery) == nil {
+			if out.write(beating, []byte("{}")) != nil {
+				return
+			}
 		}
 	})
 	e := c.Node.Invoke(ctx, call)
@@ -170,14 +173,18 @@ func (c *console) serveStream(ctx context.Context, w http.ResponseWriter, call l
 // lineWriter writes newline-delimited JSON. Safe for concurrent use.
 type lineWriter struct {
 	w     http.ResponseWriter
-	mu    sync.Mutex
+	lock  chan struct{} // no mutex: waiting for one would stop the fake time of tests
 	begun bool
+	err   error // of a write; nothing can follow a part of a line
 }
 
 // write sends a line at once. If the page does not read, it gives up soon after ctx ends.
 func (l *lineWriter) write(ctx context.Context, line []byte) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.lock <- struct{}{}
+	defer func() { <-l.lock }()
+	if l.err != nil {
+		return l.err
+	}
 	if !l.begun {
 		l.begun = true
 		l.w.Header().Set("Content-Type", "application/x-ndjson")
@@ -200,9 +207,9 @@ func (l *lineWriter) write(ctx context.Context, line []byte) error {
 		<-shortened
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", context.Canceled, err) // the page has left; that is no fault of the node
+		l.err = fmt.Errorf("%w: %w", context.Canceled, err) // the page has left; that is no fault of the node
 	}
-	return nil
+	return l.err
 }
 
 // readBody reads a request's body and passes it to decode.

@@ -72,7 +72,7 @@ func nodeProblems(m Member, waiting, uploadInterval time.Duration) (all []proble
 		all = append(all, problem{Severity: severity, Node: name, Text: "Node " + name + " " + fmt.Sprintf(format, args...)})
 	}
 	if m.Err != nil {
-		add(warning, "does not answer at %s. Once its lease has ended, other nodes take over its logs.", m.Node.GetGrpcAddr())
+		add(warning, "does not answer at %s. If a majority is left, other nodes take over its logs.", m.Node.GetGrpcAddr())
 		return all
 	}
 	s, j := m.Status, m.Status.GetJournals()

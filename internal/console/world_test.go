@@ -27,12 +27,12 @@ const (
 // world is a node with the console, and without a gRPC listener.
 type world struct {
 	*node.Node
-	t      *testing.T
+	t      testing.TB
 	url    string
 	client *http.Client
 }
 
-func open(t *testing.T, c node.Config) *world {
+func open(t testing.TB, c node.Config) *world {
 	c.Bucket, c.HTTPListen, c.HTTPAPI.Enabled = "mem://", "127.0.0.1:0", true
 	n, err := node.Open(t.Context(), c)
 	require.NoError(t, err)

@@ -20,7 +20,7 @@ import (
 
 // Invoke is for the node's web console. It runs a call that arrived by another transport through
 // the same rules, quotas, audit log and metrics as a gRPC call. That transport limits the number
-// of calls.
+// of calls, and waits for them: Drain ends their streams, but Close does not wait.
 func (s *Server) Invoke(ctx context.Context, x localrpc.Call) *logv1.Error {
 	m := s.methods["/"+x.Method]
 	if m == nil || m.invoke == nil || m.peers {

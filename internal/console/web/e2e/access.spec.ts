@@ -42,7 +42,8 @@ test("a token sees and does only what it may", async ({ ui, page, cluster }) => 
 
   await ui.go("log?name=team/orders&tab=settings");
   await expect(ui.region("Holds")).toBeVisible();
-  for (const name of ["Append", "Fork", "Trim", "Delete", "Edit settings", "Add hold"]) await expect(ui.button(name)).toBeHidden();
+  for (const name of ["Append", "Fork", "Trim", "Delete", "Edit settings", "Add hold"])
+    await expect(ui.button(name)).toBeHidden();
 
   await ui.go("log?name=team/orders&live=1");
   await expect(ui.lsns()).toHaveText(["1", "2", "3"]);

@@ -132,7 +132,12 @@ export class Cluster {
 
   /** Starts a command as root. The promise has its output, and its process as child. */
   command(args: string[], program = binary) {
-    const env = { ...this.env, WPD_ADDR: names.map((name) => this.addr(name)).join(), WPD_TLS_CA: "ca.crt", WPD_TOKEN: this.root };
+    const env = {
+      ...this.env,
+      WPD_ADDR: names.map((name) => this.addr(name)).join(),
+      WPD_TLS_CA: "ca.crt",
+      WPD_TOKEN: this.root,
+    };
     return promisify(execFile)(program, args, { cwd: this.dir, env, timeout: 280_000 });
   }
 

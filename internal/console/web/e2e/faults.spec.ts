@@ -59,7 +59,10 @@ test("the node that serves the page dies and comes back", async ({ ui, page, clu
   const notice = page.getByRole("alert").filter({ hasText: "Node n3 does not answer" });
   await expect(notice).toBeVisible();
   await expect(page.getByText("Reconnecting…")).toBeVisible();
-  await expect(notice.getByRole("link", { name: "n1" })).toHaveAttribute("href", page.url().replace(cluster.origin("n3"), cluster.origin("n1")));
+  await expect(notice.getByRole("link", { name: "n1" })).toHaveAttribute(
+    "href",
+    page.url().replace(cluster.origin("n3"), cluster.origin("n1")),
+  );
   await ui.inspect("node-gone");
 
   await add(6, 10);

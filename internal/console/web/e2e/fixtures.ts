@@ -130,7 +130,12 @@ export function orders(first: number, last: number): Entry[] {
   return range(first, last)
     .map(Number)
     .map((n) => ({
-      data: JSON.stringify({ order: n, status: n % 10 === 0 ? 503 : 200, item: ["tea", "lamp", "chair"][n % 3], cents: (n * 733) % 9000 }),
+      data: JSON.stringify({
+        order: n,
+        status: n % 10 === 0 ? 503 : 200,
+        item: ["tea", "lamp", "chair"][n % 3],
+        cents: (n * 733) % 9000,
+      }),
       headers: { region: n % 2 === 0 ? "eu" : "us" },
     }));
 }

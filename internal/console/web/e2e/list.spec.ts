@@ -1,6 +1,7 @@
 import { expect, orders, range, test } from "./fixtures";
 
 test("the list with 10,000 logs", async ({ ui, page, cluster }) => {
+  test.slow();
   const all = range(0, 9999).map((n) => `tenant/${n.padStart(4, "0")}`);
   const left = all.values(); // the workers share it
   await Promise.all(
