@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+	"strings"
 	"testing"
 	"time"
 
@@ -139,8 +140,13 @@ func newSender(t *testing.T, n *node.Node, name string) *sender {
 // send sends a batch of one entry, and returns its length in bytes.
 func (s *sender) send(t *testing.T) int {
 	t.Helper()
+	return s.sendText(t, fmt.Sprint("entry ", s.seq+1))
+}
+
+func (s *sender) sendText(t *testing.T, data string) int {
+	t.Helper()
 	s.seq++
-	b := text(s.o, s.seq, fmt.Sprint("entry ", s.seq))
+	b := text(s.o, s.seq, data)
 	require.NoError(t, s.Append(t.Context(), api.AppendRequest{Log: s.log, Batch: b},
 		func(ack api.Ack, err error) { s.answers <- answer{ack, err} }))
 	return b.Len()
@@ -170,7 +176,9 @@ func TestDrain(t *testing.T) {
 	for i := range senders {
 		senders[i] = newSender(t, p.Node, fmt.Sprint("log/", i))
 	}
-	senders[0].send(t) // goes at once; what follows waits for the interval
+	// A full fragment goes at once, even if one with only the logs' attachments went before.
+	// What follows waits for the interval.
+	senders[0].sendText(t, strings.Repeat("x", w.Config.Log.FragmentBytes))
 	require.NoError(t, senders[0].next(t).err)
 	for _, s := range senders {
 		for range each {
