@@ -19,7 +19,7 @@ export function Members({ members, onChange }: { members: Member[]; onChange: ()
         columns={[
           ...memberColumns,
           { title: "Lease", cell: (m) => <Lease node={m.node} /> },
-          { title: "Writes", cell: (m) => <a href={href("logs", { writer: m.node.nodeId })}>{plural(m.node.logs, "log")}</a> },
+          { title: "Writes", cell: (m) => <Writes node={m.node} /> },
           { title: "Address", cell: (m) => <code>{m.node.grpcAddr}</code> },
           members.some((m) => m.node.zone) && { title: "Zone", cell: (m) => m.node.zone || "–" },
           { title: "Version", cell: (m) => m.node.version },
@@ -29,6 +29,11 @@ export function Members({ members, onChange }: { members: Member[]; onChange: ()
       />
     </Card>
   );
+}
+
+function Writes({ node }: { node: Node }) {
+  if (!node.role) return <>unknown</>; // the leader counts them, and none has answered
+  return <a href={href("logs", { writer: node.nodeId })}>{plural(node.logs, "log")}</a>;
 }
 
 function Lease({ node }: { node: Node }) {

@@ -100,7 +100,7 @@ function Nodes({ members }: { members: Member[] }) {
         rowKey={(m) => m.node.nodeId}
         columns={[
           ...memberColumns,
-          { title: "Logs", right: true, cell: (m) => count(m.node.logs) },
+          { title: "Logs", right: true, cell: (m) => (m.node.role ? count(m.node.logs) : "–") },
           { title: "Entries", right: true, cell: ifReached((m) => perSecond(m.now?.entriesPerSecond ?? 0)) },
           { title: "Bytes", right: true, cell: ifReached((m) => bytesPerSecond(m.now?.bytesPerSecond ?? 0)) },
           { title: "CPU", right: true, cell: ifReached((m) => `${count(m.cpuPercent)} %`) },
