@@ -15,7 +15,7 @@ type Sums map[string]int
 // Sum adds up the records of a run. A record of a figure that there is not is an
 // error, as is a line that is none.
 func Sum(r io.Reader) (Sums, error) {
-	known := make(map[string]bool)
+	known := map[string]bool{ChaosDeletions.Name: true}
 	for _, f := range All() {
 		known[f.Name] = true
 	}
