@@ -91,9 +91,9 @@ type encoder struct {
 
 	// The open file.
 	out    bytes.Buffer
-	writer *parquet.Writer // nil: none is open
-	size   int64           // an upper bound
-	raw    int64           // its size before compression
+	writer *parquet.GenericWriter[any] // nil: none is open
+	size   int64                       // an upper bound
+	raw    int64                       // its size before compression
 	counts Counts
 
 	previous bytes.Buffer // holds the last file, which may be uploading
@@ -174,7 +174,7 @@ func (e *encoder) open() bool { return e.writer != nil }
 func (e *encoder) write() error {
 	if !e.open() {
 		e.out.Reset()
-		e.writer, e.size, e.raw, e.counts = parquet.NewWriter(&e.out, e.options...), 0, 0, Counts{}
+		e.writer, e.size, e.raw, e.counts = parquet.NewGenericWriter[any](&e.out, e.options...), 0, 0, Counts{}
 	}
 	for i, column := range e.writer.ColumnWriters() {
 		if _, err := column.WriteRowValues(e.row[i]); err != nil {
