@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -318,6 +322,35 @@ func TestPausedCompactorResumes(t *testing.T) {
 		})
 	}
 	require.Greater(t, overtaken, 15)
+}
+
+// cutOff is the metadata of a node that cannot reach the leader.
+type cutOff struct{ *chaintest.World }
+
+var errNoLeader = errors.New("no leader")
+
+func (cutOff) Confirm(context.Context) error { return errNoLeader }
+
+// Only current metadata tell a lost object from one that another node has collected.
+func TestCutOffNodeReportsNoDamage(t *testing.T) {
+	for _, prefix := range []string{"chains/", ""} { // the fragments; the indexes too
+		bubble.Test(t, func(t *testing.T) {
+			w, _, _ := smallFragments(t)
+			for _, key := range w.Mem.Keys(prefix) {
+				require.True(t, w.Mem.Lose(key))
+			}
+			var said strings.Builder
+			c := compact.Config{Store: w.Store, Meta: cutOff{w}, Logger: slog.New(slog.NewTextHandler(&said, nil))}
+			_, err := compact.New(c).Chain(t.Context(), epoch, true)
+			require.ErrorIs(t, err, errNoLeader)
+			require.NotErrorIs(t, err, fs.ErrNotExist)
+			require.Empty(t, said.String())
+
+			c.Meta = w
+			_, err = compact.New(c).Chain(t.Context(), epoch, true)
+			require.Contains(t, fmt.Sprint(err, said.String()), fs.ErrNotExist.Error())
+		})
+	}
 }
 
 // Random appends, trims, deletions and passes never change what is read, and an eager pass

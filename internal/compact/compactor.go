@@ -21,6 +21,7 @@ import (
 type Meta interface {
 	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
 	View(f func(*fsm.State))
+	Confirm(ctx context.Context) error
 }
 
 // Config is what a Compactor works with.
@@ -197,7 +198,7 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 			r.full = true
 			return r, nil
 		case isDamage(err):
-			if err := p.overtaken(chain); err != nil {
+			if err := p.overtaken(ctx, chain); err != nil {
 				return nil, err
 			}
 			p.skipped = append(p.skipped, err)
@@ -207,7 +208,7 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		case r == nil:
 			r = newRun(cluster, chain, cut)
 		}
-		if !r.add(cut, x, needsOf(p.cfg.Meta, x)) {
+		if !r.add(cut, x, needsOf(p.cfg.Meta.View, x)) {
 			break
 		}
 	}
@@ -215,8 +216,12 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 }
 
 // overtaken returns a *fsm.CompactionError if the chain was compacted or retired since it
-// was looked at. That explains any missing object.
-func (p *pass) overtaken(was *fsm.Chain) error {
+// was looked at. That explains any missing object. It asks the leader, because a node that
+// is cut off would take what others have collected for damage.
+func (p *pass) overtaken(ctx context.Context, was *fsm.Chain) error {
+	if err := p.cfg.Meta.Confirm(ctx); err != nil {
+		return fmt.Errorf("ask whether an unreadable object is still needed: %w", err)
+	}
 	if chain, _, _ := p.look(p.epoch); chain.Retired || chain.Compaction.Version != was.Compaction.Version {
 		return &fsm.CompactionError{Epoch: p.epoch, Reason: "it was compacted by another node"}
 	}

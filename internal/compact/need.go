@@ -16,9 +16,9 @@ type need struct {
 
 // needsOf returns the need of each element of x.Logs. The metadata are viewed after the cut
 // was committed, so they know all its attachments.
-func needsOf(meta Meta, x *fragment.Index) []need {
+func needsOf(view func(func(*fsm.State)), x *fragment.Index) []need {
 	needs := make([]need, len(x.Logs))
-	meta.View(func(s *fsm.State) {
+	view(func(s *fsm.State) {
 		for i, l := range x.Logs {
 			needs[i].uses = s.Uses(l.Log, l.Attachment)
 		}

@@ -64,7 +64,7 @@ func (j *job) read(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil || len(damage) == 0 {
 		return err
 	}
-	if err := j.overtaken(j.run.chain); err != nil {
+	if err := j.overtaken(ctx, j.run.chain); err != nil {
 		return err
 	}
 	j.cfg.Logger.Error("compaction keeps objects that it cannot read", "chain", j.epoch, "objects", len(damage), "err", damage[0])

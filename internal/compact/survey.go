@@ -2,14 +2,12 @@ package compact
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -88,14 +86,6 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 		return err
 	}
 	return c.unnamedIndexes(ctx)
-}
-
-// privateMeta is a Meta on a state that nothing else uses.
-type privateMeta struct{ state *fsm.State }
-
-func (m privateMeta) View(f func(*fsm.State)) { f(m.state) }
-func (privateMeta) Propose(context.Context, *fsmpb.Command) (fsm.Result, error) {
-	return fsm.Result{}, errors.New("a survey changes nothing")
 }
 
 type chainSurvey struct {
@@ -221,7 +211,7 @@ func overlap(ranges []segment.Run, from, to uint64) (n uint64) {
 // add takes a cut into the run, or begins a new run with it. A job holds no dead rows, but a
 // survey does, so they count towards the size of a run here.
 func (c *chainSurvey) add(cut segment.Cut, x *fragment.Index) error {
-	needs := needsOf(privateMeta{c.State}, x)
+	needs := needsOf(func(f func(*fsm.State)) { f(c.State) }, x)
 	if c.run == nil || c.run.to != cut.From || c.rows > 2*runRowsMax || !c.run.add(cut, x, needs) {
 		if err := c.flush(); err != nil {
 			return err

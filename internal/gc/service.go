@@ -31,7 +31,6 @@ import (
 type Meta interface {
 	compact.Meta
 	Changed() <-chan struct{}
-	Confirm(ctx context.Context) error
 	Snapshot(ctx context.Context, w io.Writer) error
 	CheckIncarnation(ctx context.Context) error
 	Identity() string

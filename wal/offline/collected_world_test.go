@@ -49,6 +49,8 @@ func (w *managed) Propose(_ context.Context, c *fsmpb.Command) (fsm.Result, erro
 
 func (w *managed) View(f func(*fsm.State)) { f(w.state) }
 
+func (w *managed) Confirm(context.Context) error { return nil }
+
 func (w *managed) must(c *fsmpb.Command) fsm.Result {
 	w.t.Helper()
 	r, err := w.Propose(w.t.Context(), c)
