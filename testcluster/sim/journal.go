@@ -112,12 +112,13 @@ func (d dice) blackout() fault {
 func (d dice) damagedJournals() fault {
 	kinds := []struct {
 		name string
+		from int64 // a file that ends here takes no damage: one without records has only its header
 		ruin func(path string) error
 	}{
-		{"deleted", os.Remove},
-		{"truncated", func(path string) error { return os.Truncate(path, 5000) }},
-		{"header-flipped", func(path string) error { return flip(path, 20, 1<<30) }},
-		{"sectors-flipped", func(path string) error { return flip(path, 4096+100, 512) }},
+		{"deleted", 0, os.Remove},
+		{"truncated", 5000, func(path string) error { return os.Truncate(path, 5000) }},
+		{"header-flipped", 20, func(path string) error { return flip(path, 20, 1<<30) }},
+		{"sectors-flipped", 4096 + 100, func(path string) error { return flip(path, 4096+100, 512) }},
 	}
 	k := kinds[d.IntN(len(kinds))]
 	return d.life("journals-"+k.name, func(x *ending) {
@@ -127,6 +128,10 @@ func (d dice) damagedJournals() fault {
 			time.Sleep(time.Millisecond) // a write that had begun has ended
 			paths, err := filepath.Glob(filepath.Join(x.node.Dir, journal.DirName, "*", "*.journal"))
 			for _, path := range paths {
+				if info, failed := os.Stat(path); failed != nil || info.Size() <= k.from {
+					err = errors.Join(err, failed)
+					continue
+				}
 				epoch, bad := strconv.ParseUint(strings.TrimSuffix(filepath.Base(path), ".journal"), 16, 64)
 				x.w.ruined.Store(fragment.Epoch(epoch), true)
 				err = errors.Join(err, bad, k.ruin(path))
