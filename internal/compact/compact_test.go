@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -343,12 +342,12 @@ func TestCutOffNodeReportsNoDamage(t *testing.T) {
 			c := compact.Config{Store: w.Store, Meta: cutOff{w}, Logger: slog.New(slog.NewTextHandler(&said, nil))}
 			_, err := compact.New(c).Chain(t.Context(), epoch, true)
 			require.ErrorIs(t, err, errNoLeader)
-			require.NotErrorIs(t, err, fs.ErrNotExist)
+			require.NotErrorIs(t, err, fragment.ErrCorrupt)
 			require.Empty(t, said.String())
 
 			c.Meta = w
 			_, err = compact.New(c).Chain(t.Context(), epoch, true)
-			require.Contains(t, fmt.Sprint(err, said.String()), fs.ErrNotExist.Error())
+			require.Regexp(t, "cannot read|damaged or missing", fmt.Sprint(err, said.String()))
 		})
 	}
 }
