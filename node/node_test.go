@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -404,9 +405,11 @@ func TestCutsWithoutPause(t *testing.T) {
 		w := &testcluster.World{Raw: mem}
 		w.Options.RequestTimeout = time.Minute
 		p := start(t, w)
+		var indexes atomic.Int64 // that were created; most are collected by the end
 		p.Faults.Hook(func(ctx context.Context, op blobtest.Op) error {
 			switch {
 			case op.Kind == blobtest.Create && len(op.Key) > 6 && op.Key[:6] == "index/":
+				indexes.Add(1)
 				sleep(ctx, 30*time.Second)
 			case op.Kind == blobtest.Create:
 				sleep(ctx, 10*time.Millisecond)
@@ -427,7 +430,7 @@ func TestCutsWithoutPause(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		require.Less(t, worst, 25*time.Millisecond)
-		require.GreaterOrEqual(t, len(mem.Keys("index/")), hours*6-2)
+		require.GreaterOrEqual(t, int(indexes.Load()), hours*6-2)
 		n := 0
 		for e, err := range log.Read(t.Context(), wpd.Earliest) {
 			require.NoError(t, err)
@@ -438,6 +441,6 @@ func TestCutsWithoutPause(t *testing.T) {
 		p.Faults.Clear()
 		require.NoError(t, wr.Close())
 		stop(t, p)
-		t.Logf("%d appends, the slowest took %v; %d indexes", n, worst, len(mem.Keys("index/")))
+		t.Logf("%d appends, the slowest took %v; %d indexes", n, worst, indexes.Load())
 	})
 }
