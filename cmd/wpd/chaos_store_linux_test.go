@@ -113,6 +113,9 @@ func (s *chaosStore) keep(dir string) {
 	for key, err := range from.List(ctx, "", "") {
 		require.NoError(s.t, err)
 		body, _, err := from.ReadRange(ctx, key, 0, 64<<20)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // the nodes still run, and have collected it
+		}
 		require.NoError(s.t, err)
 		require.NoError(s.t, to.Create(ctx, key, body))
 	}

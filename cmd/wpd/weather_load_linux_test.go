@@ -168,11 +168,14 @@ func (w *storm) count() (n int) {
 // of one log are.
 func (w *storm) acked(more int) {
 	w.Helper()
-	want := w.count() + more
-	w.await(fmt.Sprintf("%d more acknowledgements", more), func() bool {
-		w.areWell()
-		return w.count() >= want
-	})
+	// In steps, so that a stall fails the test and a busy machine does not.
+	for want := w.count() + more; w.count() < want; {
+		step := min(want, w.count()+stormSome)
+		w.await(fmt.Sprintf("acknowledgement %d of %d", step, want), func() bool {
+			w.areWell()
+			return w.count() >= step
+		})
+	}
 }
 
 func (w *storm) ackedTo(log string, more int) {
