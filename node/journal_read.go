@@ -46,6 +46,21 @@ func askWriter[T any](ctx context.Context, s *service, addr string, f func(conte
 	return v, err == nil || ctx.Err() == nil && !isTrouble(err), err
 }
 
+// addWritersTail adds the entries that only a journal log's writer has to this node's own
+// description. A writer may be too slow to describe the log, which reads indexes, and still
+// tell its tail at once. Sizes and extents stay those of the bucket.
+func (s *service) addWritersTail(ctx context.Context, info *api.LogInfo) {
+	_, addr := s.n.journalWriter(info.ID)
+	tail, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
+		return writer.Tail(ctx, info.ID, api.Level{})
+	})
+	if !done || err != nil || tail <= info.Tail {
+		return // without the writer, the bucket's tail is the answer
+	}
+	info.NotUploaded += uint64(tail - info.Tail)
+	info.Tail = tail
+}
+
 // isTrouble reports whether an error is about the other node, not about the request.
 func isTrouble(err error) bool {
 	return errors.Is(err, api.ErrUnavailable) || errors.Is(err, api.ErrClosed) || errors.Is(err, api.ErrMoved)

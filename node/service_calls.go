@@ -43,7 +43,10 @@ func (s *service) Info(ctx context.Context, log fragment.LogID) (api.LogInfo, er
 		if done {
 			return info, err
 		}
-		return l.Info(ctx, log)
+		if info, err = l.Info(ctx, log); err == nil {
+			s.addWritersTail(ctx, &info)
+		}
+		return info, err
 	})
 }
 

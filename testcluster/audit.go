@@ -65,15 +65,16 @@ func (c *Cluster) Audit(ctx context.Context, l *Ledger, expect Expect) (Report, 
 // it can be read alone. Nobody may write meanwhile.
 func AwaitUploads(ctx context.Context, client *wpd.Client, names []string) error {
 	for _, name := range names {
-		var info wpd.LogInfo
+		var tail wpd.LSN
 		log, err := client.Log(ctx, name)
 		if err == nil {
-			info, err = log.Info(ctx)
+			tail, err = log.Tail(ctx, wpd.Linearizable()) // any other may be the bucket's
 		}
-		if err == nil && info.NotUploaded > 0 {
-			err = log.WaitUploaded(ctx, info.Tail-1)
+		if err == nil && tail > 1 {
+			err = log.WaitUploaded(ctx, tail-1)
 		}
-		if err != nil && !errors.Is(err, wpd.ErrNotFound) {
+		_, lost := errors.AsType[*wpd.DataLossError](err) // the reading of the bucket judges that
+		if err != nil && !lost && !errors.Is(err, wpd.ErrNotFound) {
 			return fmt.Errorf("wait for the upload of log %s: %w", name, err)
 		}
 	}

@@ -171,6 +171,27 @@ func TestJournalAcknowledgesBeforeTheUpload(t *testing.T) {
 	})
 }
 
+func TestJournalInfoBesideSlowWriter(t *testing.T) {
+	inJournaled(t, 3, func(_ int, c *node.Config) { c.Log.CutFragments, c.Log.CacheBytes = 1, -1 }, func(x *journaled) {
+		for range 3 {
+			x.put(1, wpd.DurabilityJournal)
+			require.NoError(x, x.log.WaitUploaded(x.soon(), wpd.LSN(x.count)))
+		}
+		time.Sleep(time.Second) // the cuts are committed
+		x.put(2, wpd.DurabilityJournal)
+		slow := x.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Read, Delay: 5 * time.Second})
+
+		info, err := x.at(1).Info(x.soon())
+		require.NoError(x, err)
+		require.Positive(x, slow.Hits(), "the writer read an index")
+		require.EqualValues(x, 6, info.Tail)
+		require.EqualValues(x, 2, info.NotUploaded)
+
+		require.NoError(x, AwaitUploads(x.soon(), x.Node(1).Client(), []string{"a"}))
+		require.Equal(x, 5, x.inBucket())
+	})
+}
+
 func TestJournalUploadsOncePerInterval(t *testing.T) {
 	inJournaled(t, 3, func(_ int, c *node.Config) { c.Log.UploadInterval = 0 }, func(x *journaled) {
 		x.put(1, wpd.DurabilityJournal)
