@@ -81,9 +81,9 @@ func TestBenchReaders(t *testing.T) {
 func TestBenchTakeover(t *testing.T) {
 	testlevel.FullOnly(t, "measures a cluster of real processes")
 	t.Parallel()
-	r := benchSeveral[takeoverResult](t, "takeover --logs 20 --fragments 30 --delay 5ms --rounds 1")
+	r := benchSeveral[takeoverResult](t, "takeover --logs 20 --fragments 30 --delay 5ms --rounds 2")
 	require.True(t, r.Verified)
-	require.Equal(t, 1, r.Rounds)
+	require.Equal(t, 2, r.Rounds)
 	require.GreaterOrEqual(t, r.Fragments, uint64(30))
 	require.Greater(t, r.Lapse, 1000.0, "nothing takes over before a lease has lapsed: was anything killed?")
 	require.GreaterOrEqual(t, r.AllLogs, r.P50)

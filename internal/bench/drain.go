@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/quorum"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 
@@ -126,12 +127,8 @@ func (b *drainBenchmark) round(ctx context.Context, c *devcluster.Cluster, t *tr
 	if err := gather(ctx, c, node, uint64(b.logs)); err != nil {
 		return nil, nil, 0, err
 	}
-	for i, x := range c.Nodes {
-		if i != node {
-			if err := c.Admin.FillNode(ctx, x.Name); err != nil {
-				return nil, nil, 0, err
-			}
-		}
+	if err := fillAll(ctx, c); err != nil {
+		return nil, nil, 0, err
 	}
 	if _, err := t.next(); err != nil {
 		return nil, nil, 0, err
@@ -149,6 +146,28 @@ func (b *drainBenchmark) round(ctx context.Context, c *devcluster.Cluster, t *tr
 	took = time.Since(begin)
 	during, err = t.next()
 	return before, during, took, err
+}
+
+// fillAll ends the drains of gather, and waits until the cluster can lose a node again: the
+// drained nodes have given up their votes.
+func fillAll(ctx context.Context, c *devcluster.Cluster) error {
+	for _, x := range c.Nodes {
+		if err := c.Admin.FillNode(ctx, x.Name); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, devcluster.StartWait)
+	defer cancel()
+	for {
+		nodes, err := c.Admin.Nodes(ctx)
+		voters, healthy := quorum.Count(nodes, devcluster.StartWait, "")
+		if err == nil && healthy-1 > voters/2 {
+			return nil
+		}
+		if retry.Sleep(ctx, 50*time.Millisecond) != nil {
+			return fmt.Errorf("the cluster has %d healthy voters of %d: %w", healthy, voters, errors.Join(err, ctx.Err()))
+		}
+	}
 }
 
 // gather drains all nodes but one, and waits until that one writes so many logs.

@@ -139,31 +139,17 @@ type takeover struct {
 	load *load
 }
 
-// begin makes the logs, at a node that does not lead.
-func (t *takeover) begin(ctx context.Context) error {
-	victim, err := t.victim(ctx)
-	if err != nil {
+// begin makes the logs, at the first round's victim.
+func (t *takeover) begin(ctx context.Context) (err error) {
+	if _, err := t.c.Settled(ctx); err != nil {
 		return err
 	}
-	if err := gather(ctx, t.c, victim, 0); err != nil {
+	if err := gather(ctx, t.c, 0, 0); err != nil {
 		return err
 	}
 	t.p.Say("making %s logs", output.Count(t.b.logs))
 	t.load, t.logs, err = openWriters(ctx, t.c, t.b.logs)
 	return err
-}
-
-// victim is a node that does not lead.
-func (t *takeover) victim(ctx context.Context) (int, error) {
-	nodes, err := t.c.Settled(ctx)
-	if err != nil {
-		return 0, err
-	}
-	i := slices.IndexFunc(nodes, func(n *adminv1.Node) bool { return n.GetRole() != "leader" })
-	if i < 0 {
-		return 0, errors.New("all nodes lead")
-	}
-	return t.c.Index(nodes[i].GetNodeId())
 }
 
 // takenOver is what a round has found, in milliseconds.
@@ -175,8 +161,8 @@ type takenOver struct {
 // round fills a chain, kills its node, and measures.
 func (t *takeover) round(ctx context.Context, n int) (x takenOver, err error) {
 	t.p.Say("round %d of %d: filling a chain", n+1, t.b.rounds)
-	victim, err := t.victim(ctx)
-	if err != nil {
+	victim := n % len(t.c.Nodes)
+	if _, err := t.c.Settled(ctx); err != nil {
 		return x, err
 	}
 	if x.fragments, err = t.fill(ctx, victim, n == 0); err != nil {
@@ -255,28 +241,32 @@ func (t *takeover) fill(ctx context.Context, victim int, fresh bool) (uint64, er
 	if err := gather(ctx, t.c, victim, uint64(t.b.logs)); err != nil {
 		return 0, err
 	}
-	for i, x := range t.c.Nodes {
-		if i != victim {
-			if err := t.c.Admin.FillNode(ctx, x.Name); err != nil {
-				return 0, err
-			}
-		}
+	if err := fillAll(ctx, t.c); err != nil {
+		return 0, err
 	}
 	s, err := admin.Status(ctx)
 	return s.GetStats().GetCreates(), err
 }
 
-// watchTakeover connects to a node that leads, which is not the victim.
+// watchTakeover connects to the leader, which must outlive the victim. The victim usually
+// leads at first, because it was the only voter while the others were drained.
 func watchTakeover(ctx context.Context, c *devcluster.Cluster, victim int) (*client.Admin, error) {
-	nodes, err := c.Settled(ctx)
-	if err != nil {
-		return nil, err
+	ctx, cancel := context.WithTimeout(ctx, devcluster.StartWait)
+	defer cancel()
+	for {
+		nodes, err := c.Settled(ctx)
+		if err != nil {
+			return nil, err
+		}
+		leader := nodes[slices.IndexFunc(nodes, func(n *adminv1.Node) bool { return n.GetRole() == "leader" })]
+		if leader.GetNodeId() != c.Nodes[victim].Name {
+			return connect.AdminAt(ctx, leader.GetGrpcAddr())
+		}
+		_, err = c.Admin.TransferLeader(ctx, "")
+		if retry.Sleep(ctx, 50*time.Millisecond) != nil {
+			return nil, fmt.Errorf("node %s still leads: %w", leader.GetNodeId(), errors.Join(err, ctx.Err()))
+		}
 	}
-	i := slices.IndexFunc(nodes, func(n *adminv1.Node) bool { return n.GetRole() == "leader" })
-	if i < 0 || nodes[i].GetNodeId() == c.Nodes[victim].Name {
-		return nil, errors.New("the lead has changed")
-	}
-	return connect.AdminAt(ctx, nodes[i].GetGrpcAddr())
 }
 
 // awaitTakeover waits until a chain is being sealed, and until none is any more.
