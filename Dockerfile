@@ -12,10 +12,12 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN make build && mkdir -p /empty
+RUN go run -C deploy/package/licenses . /src "$(go env GOOS)/$(go env GOARCH)" >THIRD_PARTY_LICENSES.txt
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /src/bin/wpd /wpd
+COPY --from=build /src/LICENSE /src/THIRD_PARTY_LICENSES.txt /usr/share/doc/wpd/
 COPY --from=build --chown=65532:65532 /empty /tmp
 COPY --from=build --chown=65532:65532 /empty /var/lib/wpd
 USER 65532:65532
