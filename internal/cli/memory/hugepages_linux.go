@@ -4,6 +4,8 @@ import (
 	"runtime/debug"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/wpd-io/wpd/blobstore/uncleared"
 )
 
 // preferHugePages has the kernel put the next so many bytes of Go's heap on huge
@@ -12,7 +14,7 @@ import (
 // bytes. Go asks for none itself. So this takes the addresses once, without touching
 // them, and gives them back: Go uses them again, and what was said of them holds.
 func preferHugePages(bytes int64) {
-	heap := make([]byte, bytes)
+	heap := uncleared.Bytes(int(bytes))
 	_ = unix.Madvise(heap, unix.MADV_HUGEPAGE) // without them it is only slower
 	debug.FreeOSMemory()
 }

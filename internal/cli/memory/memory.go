@@ -4,6 +4,7 @@ import (
 	"os"
 	"runtime/debug"
 
+	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -27,10 +28,11 @@ const (
 	ClientBallast = 32 << 20
 )
 
-// TakeBallast comes first: memory that was in use before would be cleared, and so touched.
+// TakeBallast allocates the ballast once. It cannot use make, which would clear it, and so touch
+// it, whenever it begins in memory that was in use before.
 func TakeBallast(bytes int) {
 	if ballast == nil {
-		ballast = make([]byte, bytes)
+		ballast = uncleared.Bytes(bytes)
 	}
 }
 
