@@ -3,6 +3,7 @@ package memory
 import (
 	"os"
 	"runtime/debug"
+	"sync"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/wal"
@@ -36,13 +37,16 @@ func TakeBallast(bytes int) {
 	}
 }
 
+// hugePages are asked for once: the advice stays with the addresses, and giving it forces a collection.
+var hugePages sync.Once
+
 // Prepare tells Go's runtime how much memory the process should stay
 // below, unless GOMEMLIMIT says so: without it, garbage would be as large as
 // what is in use. And it asks for huge pages for that much.
 func Prepare(c wal.Config) {
 	TakeBallast(NodeBallast)
 	limit := Limit(c)
-	preferHugePages(limit)
+	hugePages.Do(func() { preferHugePages(limit) })
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(limit + int64(len(ballast))) // which counts it
 	}
