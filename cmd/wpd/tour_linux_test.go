@@ -21,6 +21,7 @@ const tourEnv = "WPD_TEST_TOUR"
 
 // TestReadmeTour runs README's tour as it is written.
 func TestReadmeTour(t *testing.T) {
+	t.Parallel()
 	out := runReadme(t, "## Run it",
 		"wpd dev", "log create", "wpd append", "wpd tail", "kill -9", "--resume", "wpd read", "wpd verify", "wpd bench")
 	require.Contains(t, out, "2,000,000", "what log show says")
@@ -30,6 +31,7 @@ func TestReadmeTour(t *testing.T) {
 
 // TestReadmeCluster runs README's cluster part as it is written.
 func TestReadmeCluster(t *testing.T) {
+	t.Parallel()
 	out := runReadme(t, "## Run several",
 		"wpd serve", "wpd cluster nodes", "wpd append", "kill -9", "wpd read", "wpd verify")
 	require.Contains(t, out, "leader", "what cluster nodes says")
@@ -47,6 +49,7 @@ func TestReadmeCluster(t *testing.T) {
 
 // TestReadmeSecured runs README's secured cluster as it is written.
 func TestReadmeSecured(t *testing.T) {
+	t.Parallel()
 	out := runReadme(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create")
 	require.Contains(t, out, "\norder 1\n", "what read prints")
 	require.Contains(t, out, "exit code 9")
