@@ -3,7 +3,7 @@
 # root of the repository; do not run it.
 . .ci/lib.sh
 
-released=$(cat internal/compat/testdata/commit.txt)
+released=$(tail -n 1 internal/compat/testdata/commits.txt)
 staticcheck_version=v0.8.2
 protoc_gen_go_grpc_version=v1.6.2
 
@@ -74,7 +74,7 @@ check_source() {
 }
 
 # protobuf_changed succeeds if a .proto file, a generated file or buf's configuration
-# differs from the released commit, or if this clone lacks that commit.
+# differs from the latest release, or if this clone lacks that commit.
 protobuf_changed() {
   local files=('*.proto' '*.pb.go' rpc/proto)
   ! git diff --quiet "$released" -- "${files[@]}" 2>/dev/null || [ -n "$(git status --porcelain -- "${files[@]}")" ]
@@ -96,7 +96,7 @@ check_protobuf() {
 }
 
 check_compatibility() {
-  step "compatibility with the released commit"
+  step "compatibility with the released commits"
   .ci/compat
 }
 

@@ -44,9 +44,17 @@ func main() {
 // apidiff compares the names that start with a capital, and all types they refer to.
 const exported = "Exported:"
 
-// allowed matches the two changes that are no break: a method added to a generated gRPC
-// client interface, and a new value of the constant that names the highest feature level.
-var allowed = regexp.MustCompile(`^(rpc/wpdpb/\w+\.\w+Client\.\w+: added|fsm\.FeatureLevel: value changed from 1 to \d+)$`)
+var addedCall = regexp.MustCompile(`^rpc/wpdpb/\w+\.\w+Client\.\w+: added$`)
+
+// allowed reports the two changes that are no break: a method added to a generated gRPC
+// client interface, and a rise of the constant that names the highest feature level.
+func allowed(change string) bool {
+	var from, to int
+	if _, err := fmt.Sscanf(change, "fsm.FeatureLevel: value changed from %d to %d", &from, &to); err == nil {
+		return to > from
+	}
+	return addedCall.MatchString(change)
+}
 
 // compare returns the incompatible changes, sorted.
 func compare(oldDir, newDir string) ([]string, error) {
@@ -68,7 +76,7 @@ func compare(oldDir, newDir string) ([]string, error) {
 	noise := regexp.MustCompile(`^\./[\w/]+\.|` + regexp.QuoteMeta(before.Path()+".") + `|` + exported)
 	for _, change := range apidiff.Changes(before, after).Changes {
 		message := noise.ReplaceAllString(change.Message, "")
-		if !change.Compatible && !allowed.MatchString(message) {
+		if !change.Compatible && !allowed(message) {
 			breaks = append(breaks, message)
 		}
 	}

@@ -66,3 +66,16 @@ func TestCompare(t *testing.T) {
 		t.Errorf("got:\n%s\n\nwant:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
+
+func TestFeatureLevelMayOnlyRise(t *testing.T) {
+	for change, want := range map[string]bool{
+		"fsm.FeatureLevel: value changed from 1 to 3":  true,
+		"fsm.FeatureLevel: value changed from 3 to 10": true,
+		"fsm.FeatureLevel: value changed from 3 to 2":  false,
+		"fsm.FeatureLevel: removed":                    false,
+	} {
+		if allowed(change) != want {
+			t.Errorf("allowed(%q) is not %v", change, want)
+		}
+	}
+}

@@ -22,8 +22,8 @@ import (
 )
 
 var (
-	//go:embed testdata/commit.txt
-	releasedCommit string
+	//go:embed testdata/commits.txt
+	releasedCommits string
 	//go:embed testdata/released.zip
 	releasedZip []byte
 )
@@ -70,7 +70,7 @@ func ReleasedData(t testing.TB) Data {
 // only tests of the full run should call it.
 func ReleasedBinary(t testing.TB) string {
 	t.Helper()
-	commit := strings.TrimSpace(releasedCommit)
+	commit := strings.Fields(releasedCommits)[0]
 	cache, err := os.UserCacheDir()
 	require.NoError(t, err)
 	dir := filepath.Join(cache, "wpd", "released", commit+"-"+runtime.Version())
