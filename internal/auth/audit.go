@@ -39,9 +39,15 @@ type auditLine struct {
 }
 
 func (c *Call) auditLocked(err error) {
+	if c.a.audit == nil {
+		return
+	}
 	line := auditLine{
 		Who: c.who.name, Credential: c.who.kind, Action: c.action, Peer: c.peer, Forwarded: c.forwarded,
 		Log: clip(c.target.name), LogID: c.target.id, Request: c.request, Result: "ok",
+	}
+	if meta := c.a.metadata(); meta != nil && line.Log == "" && line.LogID != 0 {
+		line.Log, _ = meta.LogName(line.LogID)
 	}
 	if err != nil {
 		line.Result, line.Error = "failed", clip(err.Error())
@@ -58,6 +64,23 @@ func (a *Authorizer) Denied(action, peer string, err error) {
 	if a != nil {
 		a.audit.write(auditLine{Who: unknown.name, Credential: unknown.kind, Action: action, Peer: peer, Result: "denied", Error: clip(err.Error())})
 	}
+}
+
+// Audit makes the audit log get this call whatever its rule, with a field in its request. It is
+// for a call that is administrative only in some cases, such as an append that closes the log.
+func (c *Call) Audit(field string, value any) {
+	if c == nil {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.request == nil {
+		c.request = make(map[string]any)
+	}
+	if text, ok := value.(string); ok {
+		value = clip(text)
+	}
+	c.request[field], c.audited = value, true
 }
 
 // note keeps an administrative request for the audit log.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"time"
 
@@ -27,6 +28,7 @@ type Call struct {
 	mu      sync.Mutex
 	target  target
 	request map[string]any // of an administrative call
+	audited bool           // although its rule is not administrative
 	denial  error          // the last one that the audit log has
 }
 
@@ -226,10 +228,10 @@ func (c *Call) End(err error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.denial != nil && errors.Is(err, c.denial) {
+	if c.denial != nil && (errors.Is(err, c.denial) || errors.Is(err, statusError(http.StatusForbidden))) {
 		return
 	}
-	if c.rule.administrative() || errors.Is(err, api.ErrNotAllowed) {
+	if c.rule.administrative() || c.audited || errors.Is(err, api.ErrNotAllowed) {
 		c.auditLocked(err)
 	}
 }

@@ -64,7 +64,7 @@ func (m *Mux) serve(pattern string, h http.Handler, w http.ResponseWriter, r *ht
 	if r.Method == http.MethodGet || c.Waits() {
 		defer c.Watch(cancel)()
 	}
-	if c.rule.administrative() {
+	if c.rule.administrative() || r.Method != http.MethodGet { // its handler may call Audit
 		w = &resultWriter{w, &err}
 	}
 	h.ServeHTTP(w, r.WithContext(ctx))
@@ -87,6 +87,10 @@ func refuse(w http.ResponseWriter, err error) {
 	http.Error(w, err.Error(), code)
 }
 
+type statusError int
+
+func (e statusError) Error() string { return fmt.Sprintf("status %d", int(e)) }
+
 // resultWriter turns an error status into the result for the audit log.
 type resultWriter struct {
 	http.ResponseWriter
@@ -95,7 +99,7 @@ type resultWriter struct {
 
 func (w *resultWriter) WriteHeader(code int) {
 	if code >= http.StatusBadRequest {
-		*w.err = fmt.Errorf("status %d", code)
+		*w.err = statusError(code)
 	}
 	w.ResponseWriter.WriteHeader(code)
 }

@@ -36,8 +36,8 @@ var rules = map[string]rule{
 
 	"wpd.log.v1.CursorService/OpenCursor":   onLog(Read, "log", "log_id"),
 	"wpd.log.v1.CursorService/CommitCursor": onLog(Read, "log", "log_id"),
-	"wpd.log.v1.CursorService/SetCursor":    onLog(Read, "log", "log_id"), // and Trim for a hold
-	"wpd.log.v1.CursorService/DeleteCursor": onLog(Read, "log", "log_id"),
+	"wpd.log.v1.CursorService/SetCursor":    onLog(Read, "log", "log_id"), // and Trim for a holding cursor
+	"wpd.log.v1.CursorService/DeleteCursor": onLog(Read, "log", "log_id"), // likewise
 	"wpd.log.v1.CursorService/GetCursor":    onLog(Read, "log", "log_id"),
 	"wpd.log.v1.CursorService/ListCursors":  onLog(Read, "log", "log_id"),
 
@@ -90,8 +90,8 @@ var rules = map[string]rule{
 	"GET /v1/cursors/{name...}":            onLog(Read, "name"),
 	"GET /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"),
 	"POST /v1/cursor/{cursor}/{name...}":   onLog(Read, "name"),
-	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"), // and Trim for a hold
-	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Read, "name"),
+	"PUT /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"), // and Trim for a holding cursor
+	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Read, "name"), // likewise
 
 	// The console's own calls. Its other calls are RPCs, and have the rules above.
 	"console/WhoAmI":     authenticated,

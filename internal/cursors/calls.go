@@ -102,6 +102,7 @@ func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name strin
 	if !rpc.Forwarded(ctx) { // start may be trimmed, which must not matter to a cursor that exists
 		c, err := s.open(ctx, key{log, name}, 0)
 		if !errors.Is(err, api.ErrNotFound) || start == api.CursorStays {
+			auditReader(ctx, c)
 			return c, err
 		}
 	}
@@ -109,7 +110,9 @@ func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name strin
 	if err != nil {
 		return api.Cursor{}, err
 	}
-	return s.open(ctx, key{log, name}, lsn)
+	c, err := s.open(ctx, key{log, name}, lsn)
+	auditReader(ctx, c)
+	return c, err
 }
 
 func (s *Service) open(ctx context.Context, k key, start fragment.LSN) (api.Cursor, error) {
@@ -179,46 +182,53 @@ func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string
 	if err != nil {
 		return api.Cursor{}, err
 	}
-	return s.onCursor(ctx, name, operation[api.Cursor]{
-		log: log, creates: next != 0,
-		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
-			return at.SetCursor(ctx, log, name, atLSN(next), hold)
-		},
-		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
-			return s.replace(ctx, sh, key{log, name}, next != 0, func(t *table, r *record) {
-				if next != 0 {
-					t.epoch++
-					r.next, r.epoch, r.updated = next, t.epoch, now()
-				}
-				if hold != nil {
-					r.hold = *hold
-				}
-			})
-		},
+	return change{key{log, name}, next, hold}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
+		return s.onCursor(ctx, name, operation[api.Cursor]{
+			log: log, creates: next != 0,
+			remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
+				return at.SetCursor(ctx, log, name, atLSN(next), hold)
+			},
+			local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
+				return s.replace(ctx, sh, key{log, name}, next != 0, unlessHolding, func(t *table, r *record) {
+					if next != 0 {
+						t.epoch++
+						r.next, r.epoch, r.updated = next, t.epoch, now()
+					}
+					if hold != nil {
+						r.hold = *hold
+					}
+				})
+			},
+		})
 	})
 }
 
 // DeleteCursor implements api.Cursors.
 func (s *Service) DeleteCursor(ctx context.Context, log fragment.LogID, name string) error {
-	_, err := s.onCursor(ctx, name, operation[api.Cursor]{
-		log: log,
-		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
-			return api.Cursor{}, at.DeleteCursor(ctx, log, name)
-		},
-		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
-			return s.replace(ctx, sh, key{log, name}, false, func(_ *table, r *record) { *r = record{key: r.key} })
-		},
+	_, err := change{key: key{log, name}}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
+		return s.onCursor(ctx, name, operation[api.Cursor]{
+			log: log,
+			remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) {
+				return api.Cursor{}, at.DeleteCursor(ctx, log, name)
+			},
+			local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
+				return s.replace(ctx, sh, key{log, name}, false, unlessHolding, func(_ *table, r *record) { *r = record{key: r.key} })
+			},
+		})
 	})
 	return err
 }
 
 // replace changes a cursor in any way, and keeps the log's hold in step.
-func (s *Service) replace(ctx context.Context, sh *shard, k key, create bool, edit func(*table, *record)) (api.Cursor, error) {
+func (s *Service) replace(ctx context.Context, sh *shard, k key, create, unlessHolding bool, edit func(*table, *record)) (api.Cursor, error) {
 	holds := false
 	c, err := inRound(ctx, sh, true, func(ctx context.Context, t *table) (api.Cursor, error) {
 		r, err := s.find(t, k, create)
 		if err != nil {
 			return api.Cursor{}, err
+		}
+		if r.hold && unlessHolding {
+			return api.Cursor{}, &api.HeldError{Hold: api.Hold{Name: k.name, From: r.next}}
 		}
 		held := r.hold
 		edit(t, &r)

@@ -1,6 +1,8 @@
 package cursors_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -21,7 +23,7 @@ func TestOverHTTP(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte(root), 0o600))
 	n, err := node.Open(ctx, node.Config{
 		Bucket: "mem://", HTTPListen: "127.0.0.1:0", Registerer: prometheus.NewRegistry(),
-		HTTPAPI: node.HTTPAPIConfig{Enabled: true}, Auth: node.AuthConfig{RootTokenFile: file},
+		HTTPAPI: node.HTTPAPIConfig{Enabled: true}, Auth: node.AuthConfig{RootTokenFile: file, AuditLog: file + ".audit"},
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, n.Close()) }()
@@ -40,6 +42,9 @@ func TestOverHTTP(t *testing.T) {
 		r, err := http.NewRequestWithContext(ctx, method, "http://"+n.HTTPAddr().String()+path, nil)
 		require.NoError(t, err)
 		r.Header.Set("Authorization", "Bearer "+secret)
+		if strings.HasPrefix(request, "POST /v1/stream/") {
+			r.Header.Set("Stream-Closed", "true")
+		}
 		response, err := http.DefaultClient.Do(r)
 		require.NoError(t, err)
 		defer response.Body.Close()
@@ -69,6 +74,36 @@ func TestOverHTTP(t *testing.T) {
 	do(reader, "GET /v1/cursors/shop/orders", 200, `"lag":10`)
 	require.NotContains(t, do(root, "GET /metrics", 200, `wpd_cursor_lag_entries{cursor="billing",log="@1"} 10`), "orders")
 	do(root, "GET /v1/stream/$cursors/01", 400, "")
+	for _, request := range []string{"PUT" + c + "?hold=false", "PUT" + c + "?offset=now", "DELETE" + c} {
+		do(reader, request, 403, "lacks the permission trim")
+	}
+	do(reader, "GET"+c, 200, `"hold":true`)
+	do(root, "PUT"+c+"?hold=false", 200, `"hold":false`)
 	do(reader, "DELETE"+c, 204, "")
 	do(reader, "DELETE"+c, 404, "")
+
+	do(other, "POST /v1/stream/shop/orders", 204, "")
+	require.NoError(t, n.Close()) // a line is written after its response
+	audit, err := os.ReadFile(file + ".audit")
+	require.NoError(t, err)
+	var got []string
+	for text := range strings.Lines(string(audit)) {
+		var line struct {
+			Who, Log, Result string
+			Request          map[string]any
+		}
+		require.NoError(t, json.Unmarshal([]byte(text), &line))
+		if delete(line.Request, "path"); len(line.Request) > 0 {
+			got = append(got, fmt.Sprintf("%s %s %v %s", line.Who, line.Log, line.Request, line.Result))
+		}
+	}
+	require.ElementsMatch(t, []string{
+		"reader shop/orders map[cursor:billing hold:true] denied",
+		"root shop/orders map[cursor:billing hold:true next_lsn:1] ok",
+		"reader shop/orders map[cursor:billing hold:false] denied",
+		"reader shop/orders map[cursor:billing next_lsn:11] denied",
+		"reader shop/orders map[cursor:billing] denied",
+		"root shop/orders map[cursor:billing hold:false] ok",
+		"other shop/orders map[close:true] ok",
+	}, got)
 }

@@ -22,6 +22,9 @@ func (s *Server) append(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if post.Close {
+		auth.From(r.Context()).Audit("close", true)
+	}
 	body, release, err := s.readBody(w, r)
 	defer release()
 	if err != nil {

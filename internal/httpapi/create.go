@@ -32,6 +32,9 @@ func digest(parts ...[]byte) string {
 func (s *Server) create(w http.ResponseWriter, r *http.Request) error {
 	name, call := r.PathValue("name"), auth.From(r.Context())
 	q, err := parsePut(r.Header)
+	if err == nil && q.closed {
+		call.Audit("close", true)
+	}
 	if err == nil && q.source != "" {
 		err = call.Allow(auth.Read, q.source)
 	}

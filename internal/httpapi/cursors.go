@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -138,7 +137,7 @@ func (r cursorRequest) put(ctx context.Context) (any, error) {
 	var hold *bool
 	switch text := r.query.Get("hold"); {
 	case text == "true":
-		hold, err = new(true), auth.From(ctx).AllowID(ctx, auth.Trim, r.log)
+		hold = new(true)
 	case text == "false":
 		hold = new(false)
 	case r.query.Has("hold"):

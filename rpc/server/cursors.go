@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -41,9 +40,6 @@ func (x *cursorService) CommitCursor(ctx context.Context, r *logv1.CommitCursorR
 
 func (x *cursorService) SetCursor(ctx context.Context, r *logv1.SetCursorRequest) (*logv1.SetCursorResponse, error) {
 	log, err := x.s.logOf(ctx, r)
-	if err == nil && r.GetHold() {
-		err = auth.From(ctx).AllowID(ctx, auth.Trim, log)
-	}
 	if err != nil {
 		return nil, err
 	}

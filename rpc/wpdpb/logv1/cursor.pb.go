@@ -423,7 +423,7 @@ type SetCursorRequest struct {
 	Name  string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	// If absent, the cursor must exist, stays where it is, and keeps its reader.
 	To *CursorStart `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
-	// If absent, it stays as it is. Turning it on needs the permission trim.
+	// If absent, it stays as it is. Turning it on, or setting a cursor that holds, needs the permission trim.
 	Hold          *bool `protobuf:"varint,5,opt,name=hold,proto3,oneof" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
