@@ -32,6 +32,9 @@ var (
 	ErrStored = api.ErrStored
 	// ErrInvalid: the call itself is malformed; the text says how.
 	ErrInvalid = api.ErrInvalid
+	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and takes no more
+	// entries. Is ErrInvalid too.
+	ErrLogClosed = api.ErrLogClosed
 	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
 	// done. It ends a Writer.
 	ErrNotAllowed = api.ErrNotAllowed

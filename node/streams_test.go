@@ -152,7 +152,8 @@ func TestStreamStateSurvives(t *testing.T) {
 		w, err := c.log("s").Writer(t.Context())
 		require.NoError(t, err)
 		_, err = w.Append(t.Context(), []byte("9"))
-		require.ErrorContains(t, err, "the log was closed")
+		require.ErrorIs(t, err, wpd.ErrLogClosed)
+		require.ErrorIs(t, err, wpd.ErrInvalid)
 		_ = w.Close() // it may repeat the refusal
 		var got []string
 		for e, err := range c.log("s").Read(t.Context(), wpd.From(1)) {

@@ -99,6 +99,8 @@ func reason(err error, e *logv1.Error) {
 			break
 		}
 	}
+	// A closed log has no reason of its own: an older Writer would resend its batch for ever.
+	e.Conflict = e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrLogClosed)
 	if b, ok := errors.AsType[*api.BusyError](err); ok {
 		e.What, e.RetryMicros = b.What, uint64(max(b.RetryAfter, 0).Microseconds())
 	}
@@ -184,6 +186,10 @@ func FromError(e *logv1.Error) error {
 		return &api.HeldError{Log: e.What, Hold: api.Hold{Name: e.Hold, From: fragment.LSN(e.From)}}
 	case logv1.ErrorReason_ERROR_REASON_LEVEL:
 		return &api.LevelError{Need: e.Want, Have: e.Have}
+	case logv1.ErrorReason_ERROR_REASON_INVALID:
+		if e.Conflict {
+			return &remote{e.Message, api.ErrLogClosed}
+		}
 	case logv1.ErrorReason_ERROR_REASON_CLOSING:
 		return &remote{e.Message, api.ErrUnavailable}
 	case logv1.ErrorReason_ERROR_REASON_UNAVAILABLE:
@@ -226,7 +232,11 @@ func Status(err error) error {
 			return status.Error(codes.DeadlineExceeded, "the caller's time is over")
 		}
 	}
-	s, derr := status.New(rowOf(e.Reason).code, e.Message).WithDetails(e)
+	code := rowOf(e.Reason).code
+	if e.Conflict {
+		code = codes.FailedPrecondition
+	}
+	s, derr := status.New(code, e.Message).WithDetails(e)
 	if derr != nil {
 		return status.Errorf(codes.Internal, "an error that can't be encoded: %v", derr)
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // errLogClosed refuses a batch for a log that was closed over HTTP.
-var errLogClosed = fmt.Errorf("%w: the log was closed (Stream-Closed), and takes no more entries", api.ErrInvalid)
+var errLogClosed = fmt.Errorf("%w (Stream-Closed), and takes no more entries", api.ErrLogClosed)
 
 // streamLog is what a log has for the Durable Streams protocol. Guarded by log.mu.
 type streamLog struct {

@@ -57,6 +57,8 @@ func StatusOf(err error) int {
 		return http.StatusGone
 	case errors.Is(err, api.ErrNotFound):
 		return http.StatusNotFound
+	case errors.Is(err, api.ErrLogClosed):
+		return http.StatusConflict
 	case errors.Is(err, api.ErrInvalid), is[*api.BeyondTailError](err):
 		return http.StatusBadRequest
 	case is[*fragment.LimitError](err):

@@ -39,6 +39,9 @@ var (
 	ErrStored = errors.New("already stored")
 	// ErrInvalid: the call itself is malformed; the text says how.
 	ErrInvalid = errors.New("invalid")
+	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and takes no more
+	// entries. Is ErrInvalid too.
+	ErrLogClosed error = &sentinel{"the log was closed", ErrInvalid}
 	// ErrForbidden: the node does not do that for anybody, or not as it is
 	// configured.
 	ErrForbidden = errors.New("forbidden")

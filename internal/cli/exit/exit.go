@@ -109,6 +109,7 @@ var kinds = []kind{
 	{IsType[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
+	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
 	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
 	{IsType[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},

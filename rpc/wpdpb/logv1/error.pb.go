@@ -46,7 +46,7 @@ const (
 	ErrorReason_ERROR_REASON_UNKNOWN_PRODUCER ErrorReason = 8
 	// Stored long ago, the LSNs are forgotten; not stored again.
 	ErrorReason_ERROR_REASON_STORED ErrorReason = 9
-	// The call is malformed.
+	// The call is malformed; or, with conflict, the log was closed.
 	ErrorReason_ERROR_REASON_INVALID ErrorReason = 10
 	// Somebody newer has taken over: what, have, want.
 	ErrorReason_ERROR_REASON_FENCED ErrorReason = 11
