@@ -54,6 +54,11 @@ func WithClientCertificate(certFile, keyFile string) Option {
 // address but the loopback's with ErrInvalid.
 func WithToken(secret string) Option { return func(o *dialOptions) { o.config.Token = secret } }
 
+// WithTokenFile is WithToken for the first token in a file, in which # begins a comment.
+// The file is read again when it changes. If it has a new token by the time the old
+// one expires or is revoked, Readers and Writers go on.
+func WithTokenFile(file string) Option { return func(o *dialOptions) { o.config.TokenFile = file } }
+
 // Dial connects to a log service: addrs are the addresses of its nodes,
 // host:port, with commas between several; the first that answers is used. ctx
 // bounds only the dialling. Errors: ErrInvalid (an address), ErrUnavailable

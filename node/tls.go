@@ -147,6 +147,6 @@ func (n *Node) secureHTTP(s *http.Server, l net.Listener) net.Listener {
 // certificateExpiry is the metric by which operators notice a renewal that failed.
 func (n *Node) certificateExpiry() prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "wpd_tls_certificate_expiry_timestamp_seconds", Help: "When the node's current TLS certificate expires, in Unix time.",
-	}, func() float64 { return float64(n.certs.Leaf().NotAfter.Unix()) })
+		Name: "wpd_tls_certificate_expiry_timestamp_seconds", Help: "When the node's current TLS certificate, or an issuer of it, expires, in Unix time.",
+	}, func() float64 { return float64(n.certs.Expires().Unix()) })
 }

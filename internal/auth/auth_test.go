@@ -117,14 +117,18 @@ func TestRootRotation(t *testing.T) {
 			require.NoError(t, os.WriteFile(a.cfg.RootTokenFile, []byte(content), 0o600))
 			time.Sleep(2 * time.Second)
 		}
-		for _, content := range []string{"", "short", "with spaces in the middle"} {
+		for _, content := range []string{"", "short", "with spaces in the middle", "#production-root-token"} {
 			write(content)
 			_, err := New(a.cfg)
 			require.ErrorIs(t, err, api.ErrInvalid)
 		}
 		write(rootSecret + "\nanother-root-token\n")
 		require.NoError(t, ctx.Err())
-		write("another-root-token")
+		write("\ufeff#production-root-token\r\n\r\nanother-root-token # since May\r\n#" + rootSecret)
+		for _, comment := range []string{"#production-root-token", "production-root-token", "#" + rootSecret} {
+			_, err = beginAppend(t, a, comment)
+			require.ErrorIs(t, err, api.ErrUnauthenticated)
+		}
 		require.ErrorContains(t, context.Cause(ctx), "removed")
 		_, err = beginAppend(t, a, "another-root-token")
 		require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/certs"
 )
 
 // A revocation that was committed after a confirmation began is unknown to the node for at
@@ -61,11 +62,14 @@ type Authorizer struct {
 	started      time.Time
 	trustedUntil atomic.Int64 // nanoseconds after started
 
-	mu        sync.Mutex
-	meta      Metadata             // nil until Attach
-	roots     map[string]*identity // by hash
-	stored    map[string]*identity // by Token.key
-	watches   map[*Call]func(error)
+	mu      sync.Mutex
+	meta    Metadata             // nil until Attach
+	roots   map[string]*identity // by hash
+	stored  map[string]*identity // by Token.key
+	watches map[*Call]func(error)
+
+	reloading sync.Mutex
+	rootsOnce bool   // there is no file, or it is a pipe
 	rootError string // the last one that was logged
 
 	ctx  context.Context
@@ -80,16 +84,14 @@ func New(c Config) (_ *Authorizer, err error) {
 	if err := a.loadRoots(); err != nil {
 		return nil, err
 	}
+	a.rootsOnce = !certs.Rereadable(c.RootTokenFile)
 	if c.AuditLog != "" {
 		if a.audit, err = openAuditLog(c.AuditLog, c.Logger); err != nil {
 			return nil, err
 		}
 	}
 	a.ctx, a.stop = context.WithCancel(context.Background())
-	a.every(filesEvery, func() {
-		a.reloadRoots()
-		a.audit.reopenIfMoved()
-	})
+	a.every(filesEvery, func() { _ = a.Reload() }) // it logs its errors
 	if c.Mode != Off {
 		a.every(sweepEvery, a.sweep)
 		a.every(confirmEvery, a.keepConfirmed)

@@ -2,17 +2,14 @@ package auth
 
 import (
 	"fmt"
-	"io"
-	"os"
-	"strings"
 
 	"github.com/wpd-io/wpd/internal/auth/secret"
+	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 const (
 	rootBytesMin     = 16
-	rootBytesMax     = 1024
 	rootFileBytesMax = 16 << 10
 )
 
@@ -42,45 +39,38 @@ func (a *Authorizer) loadRoots() error {
 	return nil
 }
 
-// reloadRoots keeps the present tokens if the file is bad, for example while it is being replaced.
-func (a *Authorizer) reloadRoots() {
-	text := ""
-	if err := a.loadRoots(); err != nil {
+// Reload reads the root tokens again, and begins a new audit log if the old one was moved. The
+// present tokens stay if the file is bad, for example while it is being replaced.
+func (a *Authorizer) Reload() error {
+	a.reloading.Lock()
+	defer a.reloading.Unlock()
+	a.audit.reopenIfMoved()
+	if a.rootsOnce {
+		return nil
+	}
+	text, err := "", a.loadRoots()
+	if err != nil {
 		text = err.Error()
 	}
 	if text != "" && text != a.rootError {
 		a.cfg.Logger.Error("the previous root tokens stay valid", "err", text)
 	}
 	a.rootError = text
+	return err
 }
 
-// readRoots returns the hashes of a file's tokens, one on each line. Its errors quote nothing of the file.
+// readRoots returns the hashes of a file's tokens. Its errors quote nothing of the file.
 func readRoots(path string) (hashes []string, err error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close() //nolint:errcheck // it was only read
-	data, err := io.ReadAll(io.LimitReader(f, rootFileBytesMax+1))
+	data, err := certs.ReadFile(path)
 	switch {
 	case err != nil:
 		return nil, err
 	case len(data) > rootFileBytesMax:
 		return nil, fmt.Errorf("it is larger than %d bytes", rootFileBytesMax)
 	}
-	for i, line := range strings.Split(string(data), "\n") {
-		switch line = strings.TrimSpace(line); {
-		case line == "":
-		case len(line) < rootBytesMin || len(line) > rootBytesMax:
-			return nil, fmt.Errorf("line %d has %d characters, want %d to %d", i+1, len(line), rootBytesMin, rootBytesMax)
-		case strings.ContainsFunc(line, func(r rune) bool { return r <= ' ' || r > '~' }):
-			return nil, fmt.Errorf("line %d has a space, or a character that is not printable ASCII", i+1)
-		default:
-			hashes = append(hashes, secret.Hash(line))
-		}
+	tokens, err := certs.ParseTokens(data, rootBytesMin)
+	for _, token := range tokens {
+		hashes = append(hashes, secret.Hash(token))
 	}
-	if len(hashes) == 0 {
-		return nil, fmt.Errorf("it is empty, want a token of at least %d characters", rootBytesMin)
-	}
-	return hashes, nil
+	return hashes, err
 }

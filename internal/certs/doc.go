@@ -1,5 +1,5 @@
 // Package certs issues, loads and checks the certificates that protect wpd's
-// connections, and reads the gossip keys.
+// connections, and reads the gossip keys and token files.
 //
 // A node's certificate differs from every other certificate of its authority by
 // a subject alternative name of the form wpd://node/NAME. cert-manager and Vault

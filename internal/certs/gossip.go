@@ -1,11 +1,11 @@
 package certs
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 	"log/slog"
+	"strings"
 )
 
 const (
@@ -37,11 +37,11 @@ func LoadGossipKeys(path string, logger *slog.Logger) (func() [][]byte, error) {
 
 // parseGossipKeys never quotes a line, which may be most of a key.
 func parseGossipKeys(path string, content []byte) (keys [][]byte, _ error) {
-	for i, line := range bytes.Split(content, []byte("\n")) {
-		if line = bytes.TrimSpace(line); len(line) == 0 || line[0] == '#' {
+	for i, line := range strings.Split(string(content), "\n") {
+		if line = withoutComment(line); line == "" {
 			continue
 		}
-		key, err := base64.StdEncoding.AppendDecode(nil, line)
+		key, err := base64.StdEncoding.DecodeString(line)
 		if err != nil || len(key) != 16 && len(key) != 24 && len(key) != gossipKeyBytes {
 			return nil, fmt.Errorf("%s, line %d: want a gossip key of 16, 24 or 32 bytes in base64", path, i+1)
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -23,7 +24,21 @@ func PeerOf(state *tls.ConnectionState) (Peer, bool) {
 	if state == nil || len(state.VerifiedChains) == 0 {
 		return Peer{}, false
 	}
-	return ownerOf(state.VerifiedChains[0][0]), true
+	p := ownerOf(state.VerifiedChains[0][0])
+	p.Expires = expiryOf(state.VerifiedChains)
+	return p, true
+}
+
+// expiryOf returns when the last of the chains ends. A chain ends with the first of its
+// certificates that expires.
+func expiryOf(chains [][]*x509.Certificate) (last time.Time) {
+	for _, chain := range chains {
+		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if first.NotAfter.After(last) {
+			last = first.NotAfter
+		}
+	}
+	return last
 }
 
 func nodeURI(name string) *url.URL { return &url.URL{Scheme: "wpd", Host: "node", Path: "/" + name} }
@@ -31,10 +46,10 @@ func nodeURI(name string) *url.URL { return &url.URL{Scheme: "wpd", Host: "node"
 func ownerOf(c *x509.Certificate) Peer {
 	for _, u := range c.URIs {
 		if name := strings.TrimPrefix(u.Path, "/"); name != "" && u.String() == nodeURI(name).String() {
-			return Peer{Name: name, Node: true, Expires: c.NotAfter}
+			return Peer{Name: name, Node: true}
 		}
 	}
-	return Peer{Name: c.Subject.CommonName, Expires: c.NotAfter}
+	return Peer{Name: c.Subject.CommonName}
 }
 
 // verify checks a chain, leaf first, against the authorities in roots.

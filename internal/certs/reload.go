@@ -24,6 +24,7 @@ type reloader[T any] struct {
 	paths  []string
 	parse  func(contents [][]byte) (T, error)
 	logger *slog.Logger
+	once   bool // one of the paths is a pipe
 
 	mu       sync.Mutex
 	value    T
@@ -40,6 +41,7 @@ func newReloader[T any](logger *slog.Logger, parse func([][]byte) (T, error), pa
 	if _, err := r.load(); err != nil {
 		return nil, err
 	}
+	r.once = slices.ContainsFunc(paths, func(path string) bool { return path != "" && !Rereadable(path) })
 	return r, nil
 }
 
@@ -48,11 +50,25 @@ func newReloader[T any](logger *slog.Logger, parse func([][]byte) (T, error), pa
 func (r *reloader[T]) get() T {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.checked) < ReloadEvery {
-		return r.value
+	if time.Since(r.checked) >= ReloadEvery {
+		_ = r.reloadLocked() // it is logged
 	}
-	r.checked = time.Now()
-	switch changed, err := r.load(); {
+	return r.value
+}
+
+// reload reads the files now.
+func (r *reloader[T]) reload() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.reloadLocked()
+}
+
+func (r *reloader[T]) reloadLocked() error {
+	if r.checked = time.Now(); r.once {
+		return nil
+	}
+	changed, err := r.load()
+	switch {
 	case err == nil:
 		if r.failure = ""; changed {
 			r.logger.Info("reloaded credentials", "files", r.paths)
@@ -61,7 +77,14 @@ func (r *reloader[T]) get() T {
 		r.failure = err.Error()
 		r.logger.Warn("cannot reload credentials; the previous ones stay in use", "files", r.paths, "err", err)
 	}
-	return r.value
+	return err
+}
+
+// Rereadable reports whether path is a regular file. A pipe, such as that of a shell's <(command),
+// is empty the second time, or blocks.
+func Rereadable(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 func (r *reloader[T]) load() (changed bool, err error) {
@@ -92,7 +115,8 @@ func readFiles(paths ...string) ([][]byte, error) {
 	return contents, nil
 }
 
-// ReadFile reads a file with credentials, and refuses one that is far too large.
+// ReadFile reads a text file with credentials, however an editor has saved it, and refuses one
+// that is far too large.
 func ReadFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -103,5 +127,5 @@ func ReadFile(path string) ([]byte, error) {
 	if err == nil && len(content) > fileBytesMax {
 		return nil, fmt.Errorf("%s is larger than %d bytes, so it holds no credentials", path, fileBytesMax)
 	}
-	return content, err
+	return plainText(content), err
 }

@@ -33,8 +33,9 @@ const (
 type Source struct{ files *reloader[material] }
 
 type material struct {
-	pair  *tls.Certificate // nil: none
-	roots *x509.CertPool   // nil: none
+	pair    *tls.Certificate // nil: none
+	roots   *x509.CertPool   // nil: none
+	expires time.Time        // of pair
 }
 
 // Load reads the files and checks that they suit the role. logger, which may be
@@ -68,6 +69,12 @@ func (f Files) parse(role Role, cert, key, ca []byte) (m material, err error) {
 	if m.pair, chain, err = parsePair(cert, key); err != nil {
 		return m, fmt.Errorf("%s with %s: %w", f.Cert, f.Key, err)
 	}
+	// The verified chains have the authority too, and lack what the file has in excess.
+	chains, err := verify(chain, m.roots, x509.ExtKeyUsageAny)
+	if err != nil { // a single node's certificate need not come from the authority of its clients
+		chains = [][]*x509.Certificate{chain}
+	}
+	m.expires = expiryOf(chains)
 	if role != Node {
 		return m, nil
 	}
@@ -102,6 +109,13 @@ func parsePair(cert, key []byte) (*tls.Certificate, []*x509.Certificate, error) 
 
 // Leaf returns the current certificate. The source must have one.
 func (s *Source) Leaf() *x509.Certificate { return s.files.get().pair.Leaf }
+
+// Expires returns when the current certificate stops being accepted, because it or one of its
+// issuers expires. The source must have one.
+func (s *Source) Expires() time.Time { return s.files.get().expires }
+
+// Reload reads the files now. After an error the previous credentials stay in use.
+func (s *Source) Reload() error { return s.files.reload() }
 
 // ClientConfig returns base, which may be nil, with the authorities and the
 // certificate of the files.

@@ -84,13 +84,15 @@ func (a *Admin) SetLogLevel(ctx context.Context, level string) (previous string,
 func (a *Admin) WatchStats(ctx context.Context, interval time.Duration) iter.Seq2[*adminv1.Stats, error] {
 	q := &adminv1.WatchStatsRequest{IntervalMicros: uint64(max(interval.Microseconds(), 0))}
 	return func(yield func(*adminv1.Stats, error) bool) {
-		more := true
-		err := receive(ctx, a, q, adminv1.AdminServiceClient.WatchStats, func(m *adminv1.WatchStatsResponse) error {
-			if more = yield(m.GetStats(), nil); !more {
-				return io.EOF
-			}
-			return nil
-		})
+		more, err := true, errRenewed
+		for more && err == errRenewed {
+			err = receive(ctx, a, q, adminv1.AdminServiceClient.WatchStats, func(m *adminv1.WatchStatsResponse) error {
+				if more = yield(m.GetStats(), nil); !more {
+					return io.EOF
+				}
+				return nil
+			})
+		}
 		if more && err != nil {
 			yield(nil, err)
 		}

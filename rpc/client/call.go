@@ -82,14 +82,15 @@ func (n *node) once(ctx context.Context, k kind, f request) (sent bool, err erro
 	defer c.release()
 	p := n.pool
 	var to peer.Peer // of the connection that the call was given to
-	err = f(p.outgoing(ctx, newRequest()), c, grpc.Peer(&to))
+	used := n.credentials(c)
+	err = f(p.outgoing(ctx, newRequest(), used.token), c, grpc.Peer(&to))
 	sent = to.Addr != nil
 	n.judge(ctx, sent, err)
 	err = p.foreign(n, p.meaning(ctx, err, sent && k == changes))
 	if sent && ctx.Err() == nil {
 		n.says(err)
 	}
-	return sent, err
+	return sent, used.renew(err)
 }
 
 // judge notes what the outcome of a call says of the node.

@@ -59,6 +59,9 @@ type Config struct {
 	TLS func() *tls.Config
 	// Token is sent with every call. Without TLS it is sent only to the loopback.
 	Token string
+	// TokenFile holds the token, in place of Token. It is read again when it changes,
+	// and calls that the previous token has ended go on with the new one.
+	TokenFile string
 	// Logger hears of broken connections, and at level debug of every batch;
 	// nil: silent.
 	Logger *slog.Logger

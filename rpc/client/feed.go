@@ -23,6 +23,7 @@ import (
 type feed struct {
 	node   *node
 	conn   *conn
+	used   credentials
 	cancel context.CancelFunc
 	in     grpc.ServerStreamingClient[logv1.ReadResponse]
 	frame  rpc.ReadFrame
@@ -51,8 +52,9 @@ func openFeed(ctx context.Context, n *node, r api.ReadRequest) (*feed, error) {
 		return nil, err
 	}
 	p := n.pool
-	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest()))
-	f := &feed{node: n, conn: c, cancel: cancel, r: r, items: make(chan item, 1), done: life.Done()}
+	used := n.credentials(c)
+	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest(), used.token))
+	f := &feed{node: n, conn: c, used: used, cancel: cancel, r: r, items: make(chan item, 1), done: life.Done()}
 	stop := context.AfterFunc(ctx, cancel)
 	err = f.open(life)
 	if !stop() && err == nil {
@@ -64,7 +66,7 @@ func openFeed(ctx context.Context, n *node, r api.ReadRequest) (*feed, error) {
 	}
 	if err != nil {
 		f.end()
-		return nil, err
+		return nil, used.renew(err)
 	}
 	return f, nil
 }

@@ -35,7 +35,7 @@ type filterStream struct {
 
 // filterCall is one FilterEntries call. A goroutine receives, so that Next can obey its context.
 type filterCall struct {
-	node      *node
+	used      credentials
 	cancel    context.CancelFunc
 	before    api.FilterCounts // of the stream's earlier calls
 	responses chan *logv1.FilterEntriesResponse
@@ -67,7 +67,8 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 		return err
 	}
 	p := st.pool
-	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest()))
+	used := n.credentials(conn)
+	life, cancel := context.WithCancel(p.outgoing(p.ctx, newRequest(), used.token))
 	end := func() {
 		cancel()
 		conn.release()
@@ -83,7 +84,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 	} else {
 		err = p.foreign(n, p.meaning(ctx, err, false))
 	}
-	call := &filterCall{node: n, cancel: cancel, before: st.counts, responses: make(chan *logv1.FilterEntriesResponse, 1)}
+	call := &filterCall{used: used, cancel: cancel, before: st.counts, responses: make(chan *logv1.FilterEntriesResponse, 1)}
 	if err == nil {
 		err = p.start(func() {
 			defer end()
@@ -93,7 +94,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 	}
 	if err != nil {
 		end()
-		return err
+		return used.renew(err)
 	}
 	st.call = call
 	st.moved(start)
@@ -211,7 +212,7 @@ func (st *filterStream) callEnded() (again bool, err error) {
 		st.ended = true
 		return false, io.EOF
 	}
-	again, err = st.pool.streamEnded(call.node, call.err)
+	again, err = st.pool.streamEnded(call.used, call.err)
 	if loss, ok := errors.AsType[*api.DataLossError](err); ok && loss.To > st.Position() {
 		st.moved(loss.To)
 		st.pause, st.ended = pauses{}, st.r.To != 0 && loss.To >= st.r.To

@@ -49,7 +49,7 @@ func (a *Admin) MeasureRaw(ctx context.Context) (*Measuring, error) {
 		return nil, err
 	}
 	var life context.Context
-	life, m.cancel = context.WithCancel(p.outgoing(p.ctx, newRequest()))
+	life, m.cancel = context.WithCancel(p.outgoing(p.ctx, newRequest(), p.token()))
 	stop := context.AfterFunc(ctx, m.cancel)
 	m.stream, err = m.conn.admin.MeasureRaw(life)
 	if !stop() && err == nil {

@@ -40,16 +40,17 @@ type node struct {
 	appends *appends
 
 	// Guarded by pool.mu.
-	conns   []*conn
-	known   bool      // it was greeted since it was last lost
-	self    string    // where it says that it serves
-	failure error     // why it could not be dialled last
-	refusal error     // what it said last, where that was no answer
-	tried   bool      // to dial it
-	down    time.Time // it is not thought of before
-	pause   time.Duration
-	other   bool // it is of another cluster
-	useless int  // answers in a row that said "unavailable"
+	conns    []*conn
+	known    bool      // it was greeted since it was last lost
+	self     string    // where it says that it serves
+	failure  error     // why it could not be dialled last
+	refusal  error     // what it said last, where that was no answer
+	tried    bool      // to dial it
+	down     time.Time // it is not thought of before
+	pause    time.Duration
+	other    bool // it is of another cluster
+	accepted bool // it has accepted the credentials of the connections that are not retired
+	useless  int  // answers in a row that said "unavailable"
 }
 
 // conn is one connection, or what makes it again.
@@ -57,8 +58,11 @@ type conn struct {
 	*grpc.ClientConn
 	log   logv1.LogServiceClient
 	admin adminv1.AdminServiceClient
-	pool  *pool
-	calls int // guarded by pool.mu
+	node  *node
+
+	// Guarded by pool.mu.
+	calls   int
+	retired bool // it takes no more calls, and is closed after its last
 }
 
 func newNode(p *pool, addr string) *node {
@@ -76,7 +80,7 @@ func (n *node) acquire() (*conn, error) {
 		return nil, api.ErrClosed
 	}
 	for _, c := range n.conns {
-		if c.calls < connCallsMax {
+		if c.calls < connCallsMax && !c.retired {
 			c.calls++
 			return c, nil
 		}
@@ -85,15 +89,20 @@ func (n *node) acquire() (*conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: make a connection: %w", api.ErrUnavailable, err)
 	}
-	c := &conn{ClientConn: cc, log: logv1.NewLogServiceClient(cc), admin: adminv1.NewAdminServiceClient(cc), pool: p, calls: 1}
+	c := &conn{ClientConn: cc, log: logv1.NewLogServiceClient(cc), admin: adminv1.NewAdminServiceClient(cc), node: n, calls: 1}
 	n.conns = append(n.conns, c)
 	return c, nil
 }
 
 func (c *conn) release() {
-	c.pool.mu.Lock()
-	defer c.pool.mu.Unlock()
+	p := c.node.pool
+	p.mu.Lock()
 	c.calls--
+	retired := c.retired
+	p.mu.Unlock()
+	if retired {
+		c.node.closeRetired()
+	}
 }
 
 // dial makes a connection, and remembers why it could not.
@@ -178,6 +187,7 @@ func (n *node) greeted(self string) {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
 	n.known, n.self, n.down, n.pause, n.other = true, self, time.Time{}, 0, false
+	n.accepted = true
 }
 
 // failed notes that the node can't be reached, each time for longer.

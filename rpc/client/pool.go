@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -39,6 +40,8 @@ type pool struct {
 	home    atomic.Pointer[node] // nil: none is known to answer
 	routes  *routes
 
+	tokenFile *certs.TokenFile // nil: there is none
+
 	mu       sync.Mutex // guards what follows
 	cluster  string     // UUID; "" before the first node has answered
 	nodes    map[string]*node
@@ -54,6 +57,12 @@ func newPool(c Config) (*pool, error) {
 		return nil, err
 	}
 	p := &pool{cfg: c, cluster: c.Cluster, nodes: make(map[string]*node)}
+	if c.TokenFile != "" {
+		var err error
+		if p.tokenFile, err = certs.LoadToken(c.TokenFile, c.Logger); err != nil {
+			return nil, fmt.Errorf("%w: %w", api.ErrInvalid, err)
+		}
+	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.routes = newRoutes(p)
 	for _, addr := range c.Addrs {
@@ -161,7 +170,7 @@ func (p *pool) unreachable(ctx context.Context, err error) error {
 }
 
 // outgoing returns the context of a call: ctx with its metadata.
-func (p *pool) outgoing(ctx context.Context, request string) context.Context {
+func (p *pool) outgoing(ctx context.Context, request, token string) context.Context {
 	p.mu.Lock()
 	cluster := p.cluster
 	p.mu.Unlock()
@@ -172,8 +181,8 @@ func (p *pool) outgoing(ctx context.Context, request string) context.Context {
 	if p.cfg.Forwarded {
 		pairs = append(pairs, rpc.MetadataForwarded, "1")
 	}
-	if p.cfg.Token != "" {
-		pairs = append(pairs, "authorization", "Bearer "+p.cfg.Token)
+	if token != "" {
+		pairs = append(pairs, "authorization", "Bearer "+token)
 	}
 	return metadata.AppendToOutgoingContext(ctx, pairs...)
 }

@@ -131,20 +131,22 @@ func (st *stream) take(x item) (again bool, err error) {
 		st.moved(loss.To)
 		return false, loss
 	}
-	n := st.feed.node
+	used := st.feed.used
 	st.feed = nil
 	if errors.Is(x.err, io.EOF) {
 		st.ended = true
 		return false, io.EOF
 	}
-	return st.pool.streamEnded(n, x.err)
+	return st.pool.streamEnded(used, x.err)
 }
 
 // streamEnded says whether a stream that failed at a node may be resumed, or else what the error means.
-func (p *pool) streamEnded(n *node, failure error) (again bool, err error) {
-	reason := reasonOf(failure)
+func (p *pool) streamEnded(used credentials, failure error) (again bool, err error) {
+	n, reason := used.node, reasonOf(failure)
 	n.judge(context.Background(), true, failure)
 	switch err := p.foreign(n, p.meaning(context.Background(), failure, false)); {
+	case used.renew(err) == errRenewed:
+		return true, nil
 	case !errors.Is(err, api.ErrUnavailable):
 		return false, err
 	case reason == logv1.ErrorReason_ERROR_REASON_UNSPECIFIED, reason == logv1.ErrorReason_ERROR_REASON_CLOSING:

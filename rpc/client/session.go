@@ -39,6 +39,7 @@ type session struct {
 	opened  bool   // there is one
 	refused bool   // it took nothing, and said why
 	debug   bool
+	used    credentials // zero before it has a connection
 
 	number uint64 // of the last batch; the sender's
 	half   *batch // not all of it was sent yet; the sender's
@@ -65,7 +66,8 @@ func (s *session) run(ctx context.Context) error {
 	}
 	defer c.release()
 	life := ctx
-	ctx, cancel := context.WithCancel(p.outgoing(ctx, s.request))
+	s.used = s.node.credentials(c)
+	ctx, cancel := context.WithCancel(p.outgoing(ctx, s.request, s.used.token))
 	defer cancel()
 	stream, err := s.open(ctx, c, cancel)
 	if err != nil {
@@ -231,7 +233,7 @@ func (s *session) result(r *logv1.AppendResult) error {
 		ack = api.Ack{}
 	}
 	s.node.says(err)
-	s.answer(b, ack, err)
+	s.answer(b, ack, s.used.renew(err))
 	return nil
 }
 
@@ -259,7 +261,7 @@ func (s *session) outcome(err error, b *batch) error {
 	case s.refused:
 		return err
 	case errors.Is(why, api.ErrNotAllowed):
-		return why // a node answers every batch that it took before it ends a stream for this reason
+		return s.used.renew(why) // a node answers every batch that it took before it ends a stream for this reason
 	case p.ctx.Err() != nil && !handed:
 		return api.ErrClosed
 	case p.ctx.Err() != nil:

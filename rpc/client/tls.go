@@ -12,13 +12,13 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// tokenBytesMax keeps a token well within the limit on a call's headers.
-const tokenBytesMax = 1024
-
 // checkToken never quotes the token.
 func (c *Config) checkToken() error {
-	if len(c.Token) > tokenBytesMax || strings.ContainsFunc(c.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return fmt.Errorf("%w: a token is at most %d printable ASCII characters, without spaces", api.ErrInvalid, tokenBytesMax)
+	if c.Token != "" && c.TokenFile != "" {
+		return fmt.Errorf("%w: both a token and a token file are given; want one", api.ErrInvalid)
+	}
+	if len(c.Token) > certs.TokenBytesMax || strings.ContainsFunc(c.Token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return fmt.Errorf("%w: a token is at most %d printable ASCII characters, without spaces", api.ErrInvalid, certs.TokenBytesMax)
 	}
 	for _, addr := range c.Addrs {
 		if err := c.protects(addr); err != nil {
@@ -31,7 +31,7 @@ func (c *Config) checkToken() error {
 // protects returns an error if a connection to addr would expose the token. Nodes
 // name further addresses, so every dial checks it.
 func (c *Config) protects(addr string) error {
-	if c.Token == "" || c.TLS != nil || certs.IsLoopback(addr) {
+	if c.Token == "" && c.TokenFile == "" || c.TLS != nil || certs.IsLoopback(addr) {
 		return nil
 	}
 	return certs.ErrPlainToken

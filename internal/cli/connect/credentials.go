@@ -1,7 +1,6 @@
 package connect
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -99,8 +98,12 @@ func (t *Target) readCredentials(cmd *cobra.Command) error {
 			*c = Credentials{TokenFile: c.TokenFile}
 		}
 	}
-	if t.token = strings.TrimSpace(os.Getenv(tokenEnv)); t.token != "" && !f.Changed("token-file") {
-		c.TokenFile = ""
+	if text := os.Getenv(tokenEnv); strings.TrimSpace(text) != "" && !f.Changed("token-file") {
+		tokens, err := certs.ParseTokens([]byte(text), 1) // it is often a file's content
+		if err != nil {
+			return exit.Usagef(cmd, "%s: %v", tokenEnv, err)
+		}
+		t.token, c.TokenFile = tokens[0], ""
 	}
 	if err := t.load(); err != nil {
 		return exit.UsageError(cmd, err)
@@ -112,15 +115,11 @@ func (t *Target) readCredentials(cmd *cobra.Command) error {
 func (t *Target) load() (err error) {
 	c := t.credentials
 	if c.TokenFile != "" {
-		content, err := certs.ReadFile(c.TokenFile)
+		file, err := certs.LoadToken(c.TokenFile, nil)
 		if err != nil {
-			return fmt.Errorf("read the token: %w", err)
+			return err
 		}
-		// A root token file has several lines during a rotation, and each is valid.
-		first, _, _ := bytes.Cut(bytes.TrimSpace(content), []byte("\n"))
-		if t.token = string(bytes.TrimSpace(first)); t.token == "" {
-			return fmt.Errorf("%s is empty; want a token", c.TokenFile)
-		}
+		t.token = file.Token()
 	}
 	if c.Secure() {
 		t.certs, err = certs.Load(certs.Files{Cert: c.Cert, Key: c.Key, CA: c.CA}, certs.Client, nil)
@@ -131,6 +130,9 @@ func (t *Target) load() (err error) {
 // ClientConfig is the configuration of a client of the target.
 func (t Target) ClientConfig() client.Config {
 	c := client.Config{Addrs: t.List(), Token: t.token}
+	if file := t.credentials.TokenFile; certs.Rereadable(file) {
+		c.Token, c.TokenFile = "", file
+	}
 	if t.certs != nil {
 		c.TLS = func() *tls.Config { return t.certs.ClientConfig(nil) }
 	}

@@ -1,0 +1,103 @@
+package certs
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"strings"
+	"unicode/utf16"
+)
+
+// TokenBytesMax keeps a token well within the limit on a call's headers.
+const TokenBytesMax = 1024
+
+// normalized drops byte order marks wherever they stand, because files get concatenated, and
+// the zero-width spaces that come along when text is copied from a web page.
+var normalized = strings.NewReplacer("\ufeff", "", "\u200b", "", "\r\n", "\n", "\r", "\n")
+
+// plainText returns a text file's content in UTF-8 with Unix line ends. Windows PowerShell, for
+// example, writes UTF-16. Without a byte order mark, the zero byte of an ASCII character shows that.
+func plainText(b []byte) []byte {
+	var order binary.ByteOrder
+	switch {
+	case len(b) < 2 || len(b)%2 != 0:
+	case bytes.HasPrefix(b, []byte{0xfe, 0xff}), b[0] == 0:
+		order = binary.BigEndian
+	case bytes.HasPrefix(b, []byte{0xff, 0xfe}), b[1] == 0:
+		order = binary.LittleEndian
+	}
+	text := string(b)
+	if order != nil {
+		units := make([]uint16, len(b)/2)
+		for i := range units {
+			units[i] = order.Uint16(b[2*i:])
+		}
+		text = string(utf16.Decode(units))
+	}
+	return []byte(normalized.Replace(text))
+}
+
+// A # inside a word is part of a secret.
+var comment = regexp.MustCompile(`(^|\s)#.*`)
+
+// withoutComment returns the secret on a line, or nothing.
+func withoutComment(line string) string {
+	return strings.TrimSpace(comment.ReplaceAllString(strings.TrimSpace(line), ""))
+}
+
+// ParseTokens returns the tokens of a file, one on each line and at least one. A token has at least
+// bytesMin characters. Errors quote nothing of the content.
+func ParseTokens(content []byte, bytesMin int) (tokens []string, _ error) {
+	text := string(plainText(content))
+	if strings.ContainsRune(text, 0) {
+		return nil, errors.New("it has zero bytes, so it is binary, UTF-32, or only in part UTF-16; save it as UTF-8")
+	}
+	for i, line := range strings.Split(text, "\n") {
+		switch token := withoutComment(line); {
+		case token == "":
+		case strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }):
+			return nil, fmt.Errorf("line %d has a space, or a character that is not printable ASCII; want only a token, or a comment that begins with #", i+1)
+		case len(token) < bytesMin || len(token) > TokenBytesMax:
+			return nil, fmt.Errorf("line %d has %d characters, want %d to %d", i+1, len(token), bytesMin, TokenBytesMax)
+		default:
+			tokens = append(tokens, token)
+		}
+	}
+	switch {
+	case len(tokens) > 0:
+		return tokens, nil
+	case strings.Contains(text, "#"):
+		return nil, errors.New("it has only comments; want a token, on a line that does not begin with #")
+	}
+	return nil, errors.New("it is empty; want a token")
+}
+
+// TokenFile is a client's token, which is read again when its file changes. Safe for concurrent use.
+type TokenFile struct{ file *reloader[string] }
+
+// LoadToken reads a client's token file. Of several tokens the first counts: a root token file has
+// several during a rotation, and each is valid. logger, which may be nil, hears of reloads.
+func LoadToken(path string, logger *slog.Logger) (*TokenFile, error) {
+	file, err := newReloader(logger, func(b [][]byte) (string, error) {
+		tokens, err := ParseTokens(b[0], 1)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", path, err)
+		}
+		return tokens[0], nil
+	}, path)
+	if err != nil {
+		return nil, fmt.Errorf("read the token: %w", err)
+	}
+	return &TokenFile{file}, nil
+}
+
+// Token returns the current token.
+func (f *TokenFile) Token() string { return f.file.get() }
+
+// Replaced reports whether the file has another token by now.
+func (f *TokenFile) Replaced(token string) bool {
+	return f.Token() != token || f.file.reload() == nil && f.Token() != token
+}
