@@ -5,14 +5,15 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/certs"
 )
 
 // AuthConfig configures tokens and the audit log. With TLS or a root token, every call at a
 // listener needs a token or a mapped client certificate. Calls through [Node.Client] need none,
 // and are not audited.
 type AuthConfig struct {
-	// RootTokenFile has tokens that may do everything, one on each line. It is read again when
-	// it changes. Without TLS, it is only for a single node on the loopback.
+	// RootTokenFile has tokens that may do everything, one on each line; # begins a comment. It is
+	// read again when it changes. Without TLS, it is only for a single node on the loopback.
 	RootTokenFile string
 	// AuditLog is a file that gets a line of JSON for each administrative and each denied call.
 	AuditLog string
@@ -23,6 +24,24 @@ func (c *Config) validateAuth() error {
 		return errors.New("a root token needs TLS, except for a single node on the loopback: tokens would cross the network in plain text, and nodes could not be told from clients")
 	}
 	return nil
+}
+
+// Reload reads the certificates, the gossip keys and the root tokens again, and reopens an audit
+// log that was moved. The node also does that by itself within two seconds; Reload tells the
+// result. Credentials whose files cannot be used stay as they were.
+func (n *Node) Reload() error {
+	var errs []error
+	if n.certs != nil {
+		errs = append(errs, n.certs.Reload())
+	}
+	if file := n.cfg.Cluster.GossipKeyFile; n.gossipKeys != nil && certs.Rereadable(file) {
+		_, err := certs.LoadGossipKeys(file, nil) // only a check: gossip polls the file
+		errs = append(errs, err)
+	}
+	if n.auth != nil {
+		errs = append(errs, n.auth.Reload())
+	}
+	return errors.Join(errs...)
 }
 
 func (n *Node) openAuth() (err error) {

@@ -37,7 +37,7 @@ The server logs only warnings and errors. It prints its addresses on stderr, the
 "ready". Clients may benchmark its bucket (wpd bench --addr). A single node also
 offers gRPC reflection. The HTTP API is on, at /v1/stream/NAME, and the web console is
 at /ui/.
-An interrupt or SIGTERM shuts it down gracefully.`,
+An interrupt, SIGTERM or the closing of its terminal shuts it down gracefully.`,
 		Example: `  wpd dev
   wpd dev --dir ./wpd-data
   wpd dev --nodes 3
@@ -68,6 +68,9 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 			return exit.Usagef(cmd, "--%s is for one node, not for --nodes %d", flag, d.nodes)
 		}
 	}
+	ctx, stop := daemon.UntilTerminalCloses(cmd.Context())
+	defer stop()
+	cmd.SetContext(ctx)
 	lost := d.dir == ""
 	if lost {
 		if d.dir, err = os.MkdirTemp("", "wpd-dev-"); err != nil {

@@ -21,7 +21,10 @@ wpd config show prints the result, and docs/configuration.md explains every sett
 The server logs to stderr, and prints "ready" there once it serves. SIGTERM or an
 interrupt shuts it down within --close-timeout, with exit code 0: it refuses new
 requests, answers the accepted ones, flushes, and seals its chain. A second signal
-stops it immediately, and the next start seals the chain.`,
+stops it immediately, and the next start seals the chain.
+
+SIGHUP reloads the certificates, keys and root tokens, and log_level in the file. The
+server logs which other changed settings need a restart.`,
 		Example: `  wpd serve --bucket file:///var/lib/wpd/objects --data-dir /var/lib/wpd/node
   wpd serve --config /etc/wpd/wpd.yaml --log-format json
   wpd serve --config /etc/wpd/wpd.yaml --join n1:7072,n2:7072,n3:7072 --bootstrap-expect 3

@@ -28,6 +28,8 @@ func BindServe(cmd *cobra.Command) {
 	endWithStdin := false
 	cmd.Args = cobra.NoArgs
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		hangups, stop := notifyHangups()
+		defer stop()
 		if err := s.Load(cmd, os.Environ()); err != nil {
 			return err
 		}
@@ -43,7 +45,8 @@ func BindServe(cmd *cobra.Command) {
 			ctx, cancel = child.UntilClosed(ctx, cmd.InOrStdin())
 			defer cancel()
 		}
-		return (&Service{Settings: s, Out: cmd.ErrOrStderr()}).Run(ctx)
+		reread := func() (*config.Settings, error) { return s.Reread(cmd, os.Environ()) }
+		return (&Service{Settings: s, Out: cmd.ErrOrStderr(), hangups: hangups, reread: reread}).Run(ctx)
 	}
 	s.AddFlags(cmd)
 	cmd.Flags().BoolVar(&endWithStdin, "end-with-stdin", false, "shut down gracefully when standard input closes, for example because the parent process died")
@@ -55,6 +58,9 @@ type Service struct {
 	*config.Settings
 	Out    io.Writer        // for the log, and for people
 	Opened func(*node.Node) // called before it is ready; may be nil
+
+	hangups <-chan os.Signal // each asks for a reload; nil: there are none
+	reread  func() (*config.Settings, error)
 }
 
 // Run opens the node and serves until ctx ends or the node fails.
@@ -96,6 +102,7 @@ func (s *Service) Run(ctx context.Context) error {
 		s.Opened(n)
 	}
 	s.sayReady(n)
+	s.reloadUntilEnd(ctx, n, log)
 	select {
 	case <-ctx.Done():
 		log.Info("stopping: answering what was taken, flushing, sealing", "within", c.CloseTimeout)

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"bufio"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+func TestHangupReloads(t *testing.T) {
+	t.Parallel()
+	const before, after = "the-first-root-token", "the-second-root-token"
+	root, file := clitest.InputFile(t, before), clitest.InputFile(t, "close_timeout: 40s\n")
+	s := serve(t, "serve", "--bucket", "mem://", "--config", file, "--root-token-file", root).waitReady()
+	reload := func(token, settings, want string) {
+		t.Helper()
+		require.NoError(t, os.WriteFile(root, []byte(token), 0o600))
+		require.NoError(t, os.WriteFile(file, []byte(settings), 0o600))
+		s.signal(syscall.SIGHUP)
+		s.waitSaid(want)
+	}
+	as := func(token string) *clitest.World {
+		return &clitest.World{T: t, Flags: []string{"--addr", s.grpc, "--token-file", clitest.InputFile(t, token)}}
+	}
+	reload(after, "close_timeout: 50s\nlog_level: debug\nbucket: file:///overridden\n", "msg=reloaded\n")
+	require.Contains(t, s.said(), "from=info to=debug")
+	require.Contains(t, s.said(), "need a restart\" settings=[close_timeout]\n")
+	as(before).Fails(exit.NotAllowed, "log", "list")
+	as(after).OK("log", "list")
+
+	reload("short", "log_levl: warn\n", "reload failed")
+	require.Regexp(t, "reload failed.*5 characters.*log_levl", s.said())
+	as(after).OK("log", "list")
+
+	reload(after, "close_timeout: 40s\n", "from=debug to=info")
+	s.signal(syscall.SIGTERM)
+	require.Zero(t, s.end(), s.said())
+}
+
+func TestDevEndsWithItsTerminal(t *testing.T) {
+	t.Parallel()
+	if signal.Ignored(syscall.SIGHUP) {
+		t.Skip("the tests run under nohup, which the server would inherit")
+	}
+	// The terminal is its standard input, and closing the master side hangs it up.
+	master, slave := openTerminal(t)
+	temp := t.TempDir()
+	cmd := exec.Command(os.Args[0], "dev", "--listen", "127.0.0.1:0", "--http-listen", "none")
+	cmd.Env, cmd.Stdin = append(os.Environ(), "TMPDIR="+temp), slave
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	stderr, err := cmd.StderrPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	defer time.AfterFunc(serveWait, func() { _ = cmd.Process.Kill() }).Stop() // Wait then fails
+	var during []string
+	for lines := bufio.NewScanner(stderr); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "ready") {
+			during, _ = filepath.Glob(filepath.Join(temp, "wpd-dev-*")) // the pattern is valid
+			_ = master.Close()                                          // if this fails, so does Wait
+		}
+	}
+	require.NoError(t, cmd.Wait())
+	require.Len(t, during, 1)
+	require.NoDirExists(t, during[0])
+}
+
+func TestDevWithoutTerminalOutlastsHangup(t *testing.T) {
+	t.Parallel()
+	s := serve(t, "dev").waitReady()
+	s.signal(syscall.SIGHUP)
+	w := &clitest.World{T: t, Flags: []string{"--addr", s.grpc}}
+	w.OK("log", "create", "a")
+	s.signal(syscall.SIGTERM)
+	require.Zero(t, s.end(), s.said())
+}
