@@ -138,6 +138,7 @@ func TestChartObjects(t *testing.T) {
 			require.Equal(t, corev1.ClusterIPNone, r.headless.Spec.ClusterIP)
 			require.Equal(t, r.account.Name, pod.Spec.ServiceAccountName)
 			require.Equal(t, 1, r.budget.Spec.MaxUnavailable.IntValue())
+			require.GreaterOrEqual(t, c.ReadinessProbe.InitialDelaySeconds, int32(30), "the next pod must wait for DNS caches")
 			for _, selector := range []map[string]string{
 				r.set.Spec.Selector.MatchLabels, r.headless.Spec.Selector, r.service.Spec.Selector,
 				r.budget.Spec.Selector.MatchLabels, pod.Spec.TopologySpreadConstraints[0].LabelSelector.MatchLabels,
@@ -219,7 +220,7 @@ func TestChartRefuses(t *testing.T) {
 		"config.voters=4":                         "/config/voters",
 		"config.cache=much":                       `config.cache is "much"`,
 		"config.cache=1GiB":                       "want at least 1440Mi",
-		"config.window=64,config.cache=1GB":       "want at least 1818Mi",
+		"config.window=64,config.cache=1GB":       "want at least 1978Mi",
 		"resources.limits.memory=511Mi":           "want at least 512Mi",
 		"env[0].name=WPD_CACHE,env[0].value=9GiB": "put wpd's settings under config",
 		"persistence.journal.size=100Mi":          "/persistence/journal/size",

@@ -146,8 +146,7 @@ func TestRollingRestart(t *testing.T) {
 				})
 			}
 
-			// The next pod stops as soon as the probe passes. Evictions ignore minReadySeconds,
-			// and so do the updates of some Kubernetes versions.
+			// The next pod stops as soon as the probe would pass: the majority must not depend on its initial delay.
 			for i := 2; i >= 0; i-- {
 				old := k.pods[i]
 				old.stop(k.grace())

@@ -58,8 +58,8 @@ persistence:
     size: 4Gi
     storageClass: ""
 
-# The chart refuses a memory limit below buffer + cache + prefetch_total + 256 MiB.
-# Journal logs need a second buffer on top.
+# The chart refuses a memory limit below buffer + cache + prefetch_total + 160 MiB,
+# plus a second buffer of at most 256 MiB for journal logs.
 resources:
   requests:
     cpu: "1"

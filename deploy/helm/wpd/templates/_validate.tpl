@@ -18,10 +18,10 @@
 {{- $_ := include "wpd.bytes" (list (print "config." $key) (dig $key $default $c)) | int64 | set $size $key -}}
 {{- end -}}
 {{- $buffer := $size.buffer | default (max (mul 24 1048576) (mul (add (dig "window" 8 $c) 4) $size.fragment_size)) -}}
-{{- $need := add $buffer $size.cache $size.prefetch_total (mul 256 1048576) -}}
+{{- $need := add $buffer (min $buffer (mul 256 1048576)) $size.cache $size.prefetch_total (mul 160 1048576) -}}
 {{- with dig "limits" "memory" "" (.Values.resources | default dict) -}}
 {{- if lt (include "wpd.bytes" (list "resources.limits.memory" .) | int64) $need -}}
-{{- fail (printf "resources.limits.memory is %v; want at least %dMi, which is buffer + cache + prefetch_total + 256 MiB" . (div (add $need 1048575) 1048576)) -}}
+{{- fail (printf "resources.limits.memory is %v; want at least %dMi, which is buffer + the buffer of journal logs + cache + prefetch_total + 160 MiB" . (div (add $need 1048575) 1048576)) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

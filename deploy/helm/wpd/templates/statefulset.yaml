@@ -16,9 +16,6 @@ spec:
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
-  # Lets DNS caches learn a pod's new address before the next pod stops. The majority does not
-  # depend on it: a voter is ready only once it has caught up with the leader.
-  minReadySeconds: 30
   selector:
     matchLabels:
       {{- include "wpd.selector" . | nindent 6 }}
@@ -126,6 +123,9 @@ spec:
           # /readyz waits up to 2 s for the leader and 3 s for the bucket.
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            # Lets DNS caches learn a pod's new address before the next pod stops. minReadySeconds
+            # cannot do that: evictions ignore it, and so does Kubernetes up to 1.33 for parallel pods.
+            initialDelaySeconds: 30
             periodSeconds: 5
             timeoutSeconds: 6
             failureThreshold: 2
