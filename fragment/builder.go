@@ -134,6 +134,9 @@ func (b *BatchBuilder) Finish(m BatchMeta) Batch {
 	if codec != CodecNone {
 		packed := codec.compress(make([]byte, batchHeaderLen, batchHeaderLen+raw/2), buf[batchHeaderLen:])
 		if len(packed) < len(buf) {
+			if cap(packed)-len(packed) > cap(packed)/4 { // a batch is counted by its length
+				packed = bytes.Clone(packed)
+			}
 			buf, sum = packed, checksumAdd(0, packed[batchHeaderLen:])
 		} else {
 			codec = CodecNone

@@ -28,7 +28,7 @@ func (w *Writer) AppendAtomic(s fragment.LogState, batches []fragment.Batch, wai
 	w.linger.came(time.Now(), size)
 	f.addAtomic(s, batches)
 	f.observe(waiter)
-	f.reserved += int64(size)
+	f.reserve(size, w.overhead)
 	if j := w.journal; j != nil {
 		head, body := atomicRecord(f.n, s, batches)
 		w.recordLocked(f, head, body)

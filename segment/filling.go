@@ -28,6 +28,7 @@ type filling struct {
 	logs     map[fragment.LogID]*touched
 	waiters  []Waiter
 	reserved int64
+	overhead int // the part of reserved that is not batches
 	extra    int // bytes of what is not batches, about
 	latest   int // bytes of the batch that came last
 
@@ -63,7 +64,14 @@ func newFilling(n uint64) *filling {
 
 func (f *filling) empty() bool { return len(f.logs) == 0 && !f.forced }
 
-func (f *filling) size() int { return f.builder.Len() + f.extra }
+// size includes the overhead, so that a fragment is full before its appends have taken the whole buffer.
+func (f *filling) size() int { return f.builder.Len() + f.extra + f.overhead }
+
+// reserve takes over the reservation of one append.
+func (f *filling) reserve(bytes, overhead int) {
+	f.reserved += int64(bytes + overhead)
+	f.overhead += overhead
+}
 
 // full says whether it is worth waiting for more, at a size of most bytes: not if
 // nothing like the last batch fits in. Whoever appends may have all in flight that

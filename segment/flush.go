@@ -211,7 +211,7 @@ func (w *Writer) settle() {
 		}
 		w.acked = f.n
 		delete(w.unsettled, f.n)
-		w.Unreserve(int(f.reserved))
+		w.release(f.reserved)
 		w.idle.Broadcast()
 	}
 	if w.err != nil {
@@ -259,7 +259,7 @@ func (w *Writer) abandonLocked() {
 		delete(w.unsettled, n)
 		waiters := f.waiters
 		f.waiters = nil
-		w.Unreserve(int(f.reserved))
+		w.release(f.reserved)
 		err := w.err
 		w.mu.Unlock()
 		for _, x := range waiters {

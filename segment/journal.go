@@ -18,6 +18,12 @@ type Journal interface {
 	Close()
 }
 
+// recordOverhead is the memory that an append to a journal chain takes beyond its batches, until it
+// is uploaded: its record, the record's head, and its places in the fragment and among the entries
+// that readers get from memory. Acknowledged appends pile up during an outage of the bucket, and a
+// small one takes several times its own size. node: TestJournalBufferCountsMemory measures it.
+const recordOverhead = 512
+
 // journaling is the state of a Writer with a Journal. Guarded by Writer.mu.
 // told <= committed <= sent <= last.
 type journaling struct {

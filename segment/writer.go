@@ -22,6 +22,8 @@ type Writer struct {
 	merging sync.Mutex   // held while cuts are merged
 	senders chan sending // unbuffered; idle senders wait at it
 	journal *journaling  // nil without Options.Journal
+	// overhead is what each append takes of room beyond its batches.
+	overhead int
 
 	ctx    context.Context // of creates and cuts; ends when Close gives up
 	cancel context.CancelFunc
@@ -75,6 +77,7 @@ func Create(ctx context.Context, store Store, c Chain, opts Options) (*Writer, e
 	w.timer = time.AfterFunc(time.Hour, w.Wake)
 	w.timer.Stop()
 	if opts.Journal != nil {
+		w.overhead = recordOverhead
 		w.startJournal()
 	}
 	return w, nil
@@ -97,6 +100,7 @@ func (w *Writer) Reserve(ctx context.Context, n int) error {
 	if w.TryReserve(n) {
 		return nil
 	}
+	n += w.overhead
 	if err := w.acquire(ctx, n); err != nil {
 		return err
 	}
@@ -106,7 +110,7 @@ func (w *Writer) Reserve(ctx context.Context, n int) error {
 
 // TryReserve is Reserve where there is room now; it says whether there was.
 func (w *Writer) TryReserve(n int) bool {
-	if !w.room.TryAcquire(int64(n)) {
+	if n += w.overhead; !w.room.TryAcquire(int64(n)) {
 		return false
 	}
 	w.opts.Metrics.buffered.Add(float64(n))
@@ -129,8 +133,10 @@ func (w *Writer) acquire(ctx context.Context, n int) error {
 }
 
 // Unreserve gives back what Reserve got.
-func (w *Writer) Unreserve(n int) {
-	w.room.Release(int64(n))
+func (w *Writer) Unreserve(n int) { w.release(int64(n + w.overhead)) }
+
+func (w *Writer) release(n int64) {
+	w.room.Release(n)
 	w.opts.Metrics.buffered.Sub(float64(n))
 }
 
@@ -157,7 +163,7 @@ func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter 
 	w.linger.came(at, b.Len())
 	f.add(log, b)
 	f.observe(waiter)
-	f.reserved += int64(b.Len())
+	f.reserve(b.Len(), w.overhead)
 	if j := w.journal; j != nil {
 		w.recordLocked(f, batchRecordHead(log), b.Bytes())
 		j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
