@@ -47,6 +47,7 @@ type journals struct {
 	// room is separate from that of bucket chains, whose waiting batches would otherwise
 	// stop journal logs while the bucket is away.
 	room     *semaphore.Weighted
+	inUse    func() // reports room to Config.OnJournalBuffer
 	failures members.Failures
 	fellBack chan struct{} // wakes watchFallback
 
@@ -57,7 +58,13 @@ type journals struct {
 }
 
 func (j *journals) init(c *Config) {
-	j.room = semaphore.NewWeighted(min(max(c.BufferBytes, bufferBytesMin), journalRoomMax))
+	bytes := min(max(c.BufferBytes, bufferBytesMin), journalRoomMax)
+	j.room = semaphore.NewWeighted(bytes)
+	j.inUse = sync.OnceFunc(func() {
+		if c.OnJournalBuffer != nil {
+			c.OnJournalBuffer(bytes)
+		}
+	})
 	j.fellBack = make(chan struct{}, 1)
 	j.blocked = make(map[fragment.Epoch]error)
 }
@@ -159,6 +166,7 @@ func (s *Service) withJournal(c *chain, o segment.Options) segment.Options {
 	if c.journal == nil {
 		return o
 	}
+	s.journals.inUse()
 	o.FlushInterval, o.Room = s.cfg.UploadInterval, s.journals.room
 	o.Journal = func(committed func(uint64)) segment.Journal {
 		c.journal.Sender = s.cfg.Journals.Store.NewSender(journal.SenderConfig{

@@ -45,6 +45,9 @@ type Config struct {
 	// together; appenders wait beyond it. Default (Window + 4) ×
 	// FragmentBytes, at least 24 MiB. Journal chains have as much again, at most 256 MiB.
 	BufferBytes int64
+	// OnJournalBuffer, if set, is called once with the size of the journal chains' buffer,
+	// when the first of them is opened. A program that limits its memory raises the limit then.
+	OnJournalBuffer func(bytes int64)
 	// ChainsMax bounds the chains of logs that have one of their own; each
 	// may have Window fragments in flight. Default 64, at least 1.
 	ChainsMax int

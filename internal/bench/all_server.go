@@ -44,7 +44,7 @@ func newBenchServerCommand() *cobra.Command {
 
 // serveQuietly serves on the loopback until ctx ends.
 func serveQuietly(ctx context.Context, w io.Writer, cfg node.Config) (err error) {
-	memory.Prepare(cfg.Log)
+	memory.Prepare(&cfg.Log)
 	v := buildinfo.Read()
 	cfg.Listen, cfg.HTTPListen, cfg.AllowBench, cfg.Version, cfg.Commit = "127.0.0.1:0", "127.0.0.1:0", true, v.Version, v.Commit
 	n, err := node.Open(ctx, cfg)

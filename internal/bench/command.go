@@ -232,7 +232,7 @@ func printBench(cmd *cobra.Command, result any, old json.RawMessage, table func(
 func (c *benchConfig) run(ctx context.Context, p *output.Progress) (_ *benchResult, err error) {
 	temporary := false
 	if c.open == nil {
-		memory.Prepare(c.log)
+		memory.Prepare(&c.log)
 		if temporary = c.bucket == ""; temporary {
 			clean, err := c.inTemp()
 			if err != nil {

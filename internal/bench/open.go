@@ -84,7 +84,7 @@ to filling the chain.`,
 }
 
 func (b *openBenchmark) run(ctx context.Context, p *output.Progress) (*openResult, error) {
-	memory.Prepare(b.log)
+	memory.Prepare(&b.log)
 	defer p.Clear()
 	if b.bucket == "" {
 		clean, err := b.inTemp()
@@ -208,7 +208,7 @@ func newBenchFillCommand() *cobra.Command {
 // fillAndWait fills a log and waits to be killed.
 func (c *benchConfig) fillAndWait(ctx context.Context, w io.Writer) (err error) {
 	c.rounds = 1
-	memory.Prepare(c.log)
+	memory.Prepare(&c.log)
 	b, err := openBench(ctx, c, &output.Progress{})
 	if err != nil {
 		return err

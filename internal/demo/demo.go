@@ -287,7 +287,7 @@ func (d *demo) showLife(i int, before int64, l *life) {
 func (d *demo) readBack(ctx context.Context) (err error) {
 	d.p.Say("reading back")
 	cfg := node.Config{Bucket: d.bucket, DataDir: d.dataDir}
-	memory.Prepare(cfg.Log)
+	memory.Prepare(&cfg.Log)
 	n, err := node.Open(ctx, cfg)
 	if err != nil {
 		return err

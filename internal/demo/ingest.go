@@ -97,7 +97,7 @@ func NewIngestCommand() *cobra.Command {
 
 func (in *ingest) run(ctx context.Context) (err error) {
 	cfg := node.Config{Bucket: in.bucket, DataDir: in.dataDir}
-	memory.Prepare(cfg.Log)
+	memory.Prepare(&cfg.Log)
 	start := time.Now()
 	n, err := node.Open(ctx, cfg)
 	if err != nil {

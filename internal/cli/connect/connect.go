@@ -179,7 +179,7 @@ func OfflineContext(cmd *cobra.Command) (context.Context, context.CancelFunc, er
 func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
 	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
 	cfg.TracerProvider = tracing.ProviderOf(ctx)
-	memory.Prepare(cfg.Log)
+	memory.Prepare(&cfg.Log)
 	return node.Open(ctx, cfg)
 }
 

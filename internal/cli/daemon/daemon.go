@@ -70,7 +70,7 @@ func (s *Service) Run(ctx context.Context) error {
 	c.Version, c.Commit = v.Version, v.Commit
 	c.Level = s.Level()
 	c.Logger = slog.New(s.handler(c.Level))
-	memory.Prepare(c.Log)
+	memory.Prepare(&c.Log)
 	log := c.Logger
 	log.Info("wpd starts", "version", v.Version, "commit", v.Commit, "node", c.Name,
 		"bucket", blobstore.Redact(c.Bucket), "data_dir", c.DataDir, "listen", c.Listen, "http_listen", c.HTTPListen,

@@ -42,13 +42,16 @@ var hugePages sync.Once
 
 // Prepare tells Go's runtime how much memory the process should stay
 // below, unless GOMEMLIMIT says so: without it, garbage would be as large as
-// what is in use. And it asks for huge pages for that much.
-func Prepare(c wal.Config) {
+// what is in use. And it asks for huge pages for that much. The buffer of journal logs is
+// added once it is used: garbage would fill it in a node that has none.
+func Prepare(c *wal.Config) {
 	TakeBallast(NodeBallast)
-	limit := Limit(c)
+	limit := Limit(*c)
 	hugePages.Do(func() { preferHugePages(limit) })
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(limit + int64(len(ballast))) // which counts it
+		limit += int64(len(ballast)) // which Go counts
+		debug.SetMemoryLimit(limit)
+		c.OnJournalBuffer = func(bytes int64) { debug.SetMemoryLimit(limit + bytes) }
 	}
 }
 
