@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/positions"
 )
 
 // RecoveryConfig says what the next incarnation of a cluster begins with.
@@ -30,6 +31,9 @@ type RecoveryConfig struct {
 	// all of its raft log; and if Dir is new, none. The bucket's newest checkpoint
 	// replaces either, unless they continue it.
 	Snapshot io.Reader
+	// Positions list what internal logs store about other logs, for RecoveryReport.SetBack.
+	// Package node sets them.
+	Positions []positions.Lister
 
 	// wrap, in tests, puts faults under the writes.
 	wrap func(*raftstore.Stores)

@@ -102,7 +102,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*adoption,
 	a.sort()
 	for _, step := range []func() error{
 		a.cuts, a.begin, func() error { return a.bury(nodes) }, a.chains, a.logs, a.pause, a.Check,
-		func() error { return a.losses(ctx) },
+		func() error { return a.losses(ctx) }, func() error { return a.setBack(ctx) },
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
@@ -283,7 +283,7 @@ func (a *adoption) chains() error {
 }
 
 // seals puts in the seals. A preview puts each where a sealer would, with an index that
-// does not exist: a reader rebuilds it from the chain.
+// does not exist: a reader rebuilds it from the chain, and caches it by its key.
 func (a *adoption) seals() error {
 	ends := make(map[fragment.Epoch]uint64)
 	for _, x := range a.found.Chains {
@@ -292,7 +292,7 @@ func (a *adoption) seals() error {
 	for _, c := range slices.Collect(a.Unsealed()) {
 		s, ok := a.found.Seals[c.Epoch]
 		if a.preview {
-			s, ok = fsm.Seal{At: max(ends[c.Epoch], c.DurableHint+1), Index: fsm.Ref{Key: "preview", Size: 1}}, true
+			s, ok = fsm.Seal{At: max(ends[c.Epoch], c.DurableHint+1), Index: fsm.Ref{Key: "preview-" + c.Epoch.String(), Size: 1}}, true
 			if n := len(c.Cuts); n > 0 {
 				s.At = max(s.At, c.Cuts[n-1].To)
 			}

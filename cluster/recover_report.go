@@ -40,6 +40,8 @@ type RecoveryReport struct {
 	// Lost are the entries that the metadata know of and the bucket lacks, by log name
 	// and LSN. A recovery succeeds in spite of them, and their LSNs are not used again.
 	Lost []LostRange `json:"lost"`
+	// SetBack are the cursors and holds that were beyond the end of their log, by log name.
+	SetBack []SetBack `json:"set_back"`
 	// FeatureLevel is the level that the cluster goes on with.
 	FeatureLevel uint64 `json:"feature_level"`
 	// CollectionPaused says that garbage collection is paused: it was before, or there
@@ -87,7 +89,7 @@ func newReport(r *Recovery, f Found) *RecoveryReport {
 	rep := &RecoveryReport{
 		Cluster: r.me.Cluster, Node: r.me.Name, Identity: r.me.Identity, RaftIndex: r.state.AppliedIndex(),
 		Logs: []RecoveredLog{}, Dropped: []DroppedLog{}, Removed: []string{}, Conflicts: []string{},
-		Base: r.base, BaseReason: r.why, Lost: []LostRange{},
+		Base: r.base, BaseReason: r.why, Lost: []LostRange{}, SetBack: []SetBack{},
 	}
 	if r.Fresh() {
 		rep.RaftIndex = 0

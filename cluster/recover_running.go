@@ -40,6 +40,8 @@ type LastBoot struct {
 	// PID is the process on this machine that has held the node's data directory since
 	// that start; 0: there is none.
 	PID int
+	// Identity is the name and the random part that tells this node from others of the name.
+	Identity string
 }
 
 // LastBoots returns the nodes that the bucket knows of and the metadata have not removed.
@@ -53,7 +55,7 @@ func (r *Recovery) LastBoots(ctx context.Context) ([]LastBoot, error) {
 	host, _ := os.Hostname() // as in Member.process
 	var all []LastBoot
 	for _, identity := range slices.Sorted(maps.Keys(boots)) {
-		b := LastBoot{Name: nameOf(identity)}
+		b := LastBoot{Name: nameOf(identity), Identity: identity}
 		if n, ok := r.state.Node(identity); ok && n.Removed {
 			continue
 		} else if ok {

@@ -54,7 +54,10 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 		return nil, err
 	}
 	if c.JournalDir != "" {
-		if err := store.MakeDir(); err != nil {
+		if err = store.MakeDir(); err == nil {
+			err = n.lockJournals(o.Dir)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("journal directory %s cannot be used: %w", c.JournalDir, err)
 		}
 	}

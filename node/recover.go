@@ -15,6 +15,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/cursors"
+	"github.com/wpd-io/wpd/internal/positions"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -44,6 +46,7 @@ type RecoverConfig struct {
 	Force bool
 	// JournalDirs are journal directories of the cluster's stopped nodes, beside the one in
 	// DataDir. A chain that acknowledged from journals needs those of two of its three nodes.
+	// The journals of a node that runs do not count, even with Force.
 	JournalDirs []string
 	// AcceptJournalLoss goes on with too few journals, and gives up what they alone held.
 	// Without it, Run returns a *JournalLossError.
@@ -102,6 +105,7 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error)
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: r.view, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
+		Positions: []positions.Lister{cursors.Stored},
 	})
 	if err != nil {
 		return nil, err
@@ -141,7 +145,11 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
 	}
+	if err := r.findRunningOwners(ctx); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
+	}
 	report, err := r.Preview(ctx, r.found)
+	r.omitJournaled(report)
 	addLost(report, r.previewJournalLoss())
 	return report, err
 }
@@ -155,6 +163,9 @@ func (r *Recovery) Look(ctx context.Context) (*cluster.RecoveryReport, error) {
 func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.alone(ctx); err != nil {
 		return nil, err
+	}
+	if err := r.findRunningOwners(ctx); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
 	}
 	if err := r.checkJournals(ctx); err != nil {
 		return nil, err

@@ -32,7 +32,13 @@ func (e *JournalLossError) Error() string {
 }
 
 // oldJournals are the journals that a recovery has, by the identity of their node.
-type oldJournals map[string]*journal.Store
+type oldJournals map[string]*oldJournal
+
+type oldJournal struct {
+	*journal.Store
+	dir  string
+	user string // who has it in use; empty: its node is stopped
+}
 
 // openOldJournals opens the journals in the data directory and in RecoverConfig.JournalDirs.
 func (r *Recovery) openOldJournals() error {
@@ -52,7 +58,7 @@ func (r *Recovery) openOldJournals() error {
 			if err != nil {
 				return err
 			}
-			r.journals[identity] = store
+			r.journals[identity] = &oldJournal{Store: store, dir: filepath.Join(dir, e.Name())}
 		}
 	}
 	return nil
@@ -98,22 +104,28 @@ func (r *Recovery) exposed(x *offline.FoundChain, f cluster.Found) []offline.Fou
 	})
 }
 
-// membersOf returns a chain's members, and how many of them have a journal here. Without
+// membersOf returns a chain's members, and how many of them have a usable journal here. Without
 // metadata the members are not known, and three are assumed.
 func (r *Recovery) membersOf(e fragment.Epoch) (members []journal.Member, present int) {
 	size := 3
 	if c, known := r.State().Chain(e); known {
 		size = len(c.Journals)
 	}
-	for _, store := range r.journals {
-		if len(members) < size && slices.Contains(store.Epochs(), e) {
-			members = append(members, store)
+	var inUse []journal.Member
+	for _, j := range r.journals {
+		switch {
+		case !slices.Contains(j.Epochs(), e):
+		case j.user != "":
+			inUse = append(inUse, journal.Absent(fmt.Errorf("the journal in %s is in use by %s", j.dir, j.user)))
+		default:
+			members = append(members, j.Store)
 		}
 	}
-	for present = len(members); len(members) < size; {
+	present = min(len(members), size)
+	for members = append(members, inUse...); len(members) < size; {
 		members = append(members, journal.Absent(errors.New("its journal directory was not given")))
 	}
-	return members, present
+	return members[:size], present
 }
 
 // checkJournals fences the journals, and refuses to give up entries unless the caller accepts that.
@@ -131,7 +143,12 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 	if len(short.Chains) > 0 && ctx.Err() == nil {
 		return &short
 	}
-	return ctx.Err()
+	// A node that started meanwhile may have read a journal before it was fenced.
+	started, err := r.findLockedJournals()
+	if started && err == nil {
+		return r.checkJournals(ctx)
+	}
+	return cmp.Or(ctx.Err(), err)
 }
 
 // withJournals completes the request to seal a chain that needs journals. A chain that was
@@ -168,6 +185,23 @@ func (r *Recovery) previewJournalLoss() (lost []cluster.LostRange) {
 		}
 	}
 	return lost
+}
+
+// omitJournaled takes the positions in logs that need journals out of a preview. Those logs end
+// later than the bucket shows: they get the journals' entries, or skip LSNs.
+func (r *Recovery) omitJournaled(preview *cluster.RecoveryReport) {
+	if preview == nil {
+		return
+	}
+	longer := make(map[fragment.LogID]bool)
+	for _, x := range r.found.Chains {
+		if r.needsJournals(x, r.found) {
+			for _, stay := range r.exposed(x, r.found) {
+				longer[stay.Log] = true
+			}
+		}
+	}
+	preview.SetBack = slices.DeleteFunc(preview.SetBack, func(p cluster.SetBack) bool { return longer[p.LogID] })
 }
 
 // skippedIn lists where the seal of a journal chain made logs skip LSNs.

@@ -47,6 +47,9 @@ with 7, also with --dry-run. The recovery is still complete, and their LSNs are 
 Logs with durability journal may have entries that are only in the nodes' journals. Give
 the journal directories of other stopped nodes with --journal-dir: each chain needs two of
 its three. With fewer, the command refuses unless --accept-journal-loss is given.
+The journals of a node that runs do not count, even with --force.
+
+Cursors and holds that are beyond the end of their log are set back to it, and listed.
 
 It cannot recover facts that only the lost metadata held. Its report lists them under
 "it can't know". You can interrupt it at any point and run it again.`
@@ -256,7 +259,7 @@ func runAdvice(err error) error {
 		return recoverAdvice(err)
 	}
 	if exit.IsType[*node.JournalLossError](err) {
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "add --journal-dir with the journal directory of another node, or give those entries up with --accept-journal-loss")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, or give those entries up with --accept-journal-loss")
 	}
 	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
 }

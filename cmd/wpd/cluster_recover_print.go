@@ -72,6 +72,12 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	if left := len(r.Lost) - recoverLogsShown; left > 0 {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more lost range"))
 	}
+	for _, p := range r.SetBack[:min(len(r.SetBack), recoverLogsShown)] {
+		fmt.Fprintf(w, "set back: %s %s of log %s, from LSN %d to %d, where the log ends\n", p.Kind, p.Name, p.Log, p.From, p.To)
+	}
+	if left := len(r.SetBack) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more position"))
+	}
 	switch {
 	case r.CollectionPaused && len(r.Conflicts) > 0:
 		fmt.Fprintln(w, "garbage collection is paused because of the conflicts: check these logs, then run wpd gc resume")

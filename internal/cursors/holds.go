@@ -38,11 +38,12 @@ func (h hold) public() api.Hold {
 	return api.Hold{Name: fmt.Sprintf(holdName, uint64(h.asOf), uint64(h.from)), From: h.from}
 }
 
-// holdsOf returns those holds of a log that are for cursors.
+// holdsOf returns those holds of a log that are for cursors. One that a recovery has set back
+// keeps more than its name says.
 func holdsOf(l *fsm.Log) (all []hold) {
 	for _, x := range l.Holds {
 		var h hold
-		if _, err := fmt.Sscanf(x.Name, holdName, &h.asOf, &h.from); err == nil && h.public() == api.Hold(x) {
+		if _, err := fmt.Sscanf(x.Name, holdName, &h.asOf, &h.from); err == nil && h.public().Name == x.Name && x.From <= h.from {
 			all = append(all, h)
 		}
 	}

@@ -144,6 +144,9 @@ func (sh *shard) round(calls []*call) error {
 		if t.snapshotDue() {
 			t.drop(sh.s.deleted)
 		}
+		if err := sh.setBack(ctx); err != nil {
+			return err
+		}
 		for _, c := range calls {
 			before := len(t.replaced)
 			c.err = c.apply(ctx, t)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/positions"
 )
 
 // A snapshot is due after deltasMin other entries, if these have a quarter of its size, and after
@@ -26,6 +27,9 @@ type table struct {
 	deltaBytes int // since base
 
 	replaced []record // the earlier states of what a round has changed and not stored yet
+
+	checked  bool                // no cursor is beyond what a recovery kept: see setBack
+	recovery *positions.Recovery // that came after the last entry; nil: none is known
 }
 
 func newTable() *table { return &table{logs: map[fragment.LogID]map[string]record{}, tail: 1} }
@@ -111,6 +115,7 @@ func (t *table) replay(lsn fragment.LSN, e entry, bytes int) {
 // stored notes that the table is as of this entry.
 func (t *table) stored(lsn fragment.LSN, e entry, bytes int) {
 	t.tail, t.epoch, t.replaced = lsn+1, max(t.epoch, e.epoch), nil
+	t.recovery = nil
 	if t.deltaBytes += bytes; e.base == lsn {
 		t.base, t.baseBytes, t.deltaBytes = lsn, bytes, 0
 	}

@@ -1,0 +1,166 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/positions"
+	"github.com/wpd-io/wpd/segment"
+)
+
+const kindHold = "hold"
+
+// SetBack is a stored position that was beyond the end of its log after a recovery.
+type SetBack struct {
+	Kind  string         `json:"kind"` // for example "cursor" or "hold"
+	Name  string         `json:"name"`
+	Log   string         `json:"log"`
+	LogID fragment.LogID `json:"log_id"`
+	From  fragment.LSN   `json:"from"`
+	To    fragment.LSN   `json:"to"` // the log's end
+}
+
+// setBack reports the positions that are beyond the end of their log, and moves the holds among
+// them. The nodes move the others: see package positions. All chains must be sealed.
+func (a *adoption) setBack(ctx context.Context) error {
+	logs := &sealedLogs{
+		adoption: a, reader: segment.NewReader(a.r.config.Bucket, segment.NewCache(lossCacheBytes)),
+		views: make(map[fragment.Epoch]segment.View),
+	}
+	defer logs.reader.Close()
+	var all []positions.Position
+	for l := range a.Logs("") {
+		for _, h := range l.Holds {
+			all = append(all, positions.Position{Kind: kindHold, Name: h.Name, Log: l.ID, LSN: h.From})
+		}
+	}
+	for _, list := range a.r.config.Positions {
+		more, err := list(ctx, logs)
+		if err != nil {
+			return err
+		}
+		all = append(all, more...)
+	}
+	for _, p := range all {
+		l, ok := a.Log(p.Log)
+		if !ok {
+			continue
+		}
+		end, err := logs.End(ctx, l)
+		if err != nil {
+			return err
+		}
+		if end == 0 || p.LSN <= end {
+			continue
+		}
+		if p.Kind == kindHold {
+			if err := a.do(fsm.NewSetHold(l.ID, p.Name, end)); err != nil {
+				return fmt.Errorf("set hold %q of log %s back: %w", p.Name, l.Name, err)
+			}
+		}
+		a.report.SetBack = append(a.report.SetBack, SetBack{Kind: p.Kind, Name: p.Name, Log: l.Name, LogID: l.ID, From: p.LSN, To: end})
+	}
+	slices.SortFunc(a.report.SetBack, func(x, y SetBack) int {
+		return cmp.Or(cmp.Compare(x.Log, y.Log), cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Name, y.Name))
+	})
+	return nil
+}
+
+// sealedLogs implements positions.Offline.
+type sealedLogs struct {
+	*adoption
+	reader *segment.Reader
+	views  map[fragment.Epoch]segment.View
+}
+
+func (s *sealedLogs) viewOf(e fragment.Epoch) (segment.View, bool) {
+	if v, ok := s.views[e]; ok {
+		return v, true
+	}
+	c, ok := s.Chain(e)
+	if !ok || c.Retired {
+		return segment.View{}, false
+	}
+	s.views[e] = s.view(c)
+	return s.views[e], true
+}
+
+func (s *sealedLogs) End(ctx context.Context, l *fsm.Log) (fragment.LSN, error) {
+	last, _ := l.Last()
+	end := max(l.OwnFirst(), last.First, last.End)
+	v, stored := s.viewOf(last.Epoch)
+	if last.End != 0 || !stored {
+		return end, nil
+	}
+	switch st, ok, err := s.reader.State(ctx, v, l.ID); {
+	case unreadable(err): // the report has it as lost
+		return 0, nil
+	case err != nil:
+		return 0, fmt.Errorf("find the end of log %s: %w", l.Name, err)
+	case ok && st.Attachment == last.Attachment:
+		return max(end, st.End), nil
+	}
+	return end, nil
+}
+
+func (s *sealedLogs) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) iter.Seq2[positions.Entry, error] {
+	return func(yield func(positions.Entry, error) bool) {
+		for _, x := range storedExtents(l) {
+			v, stored := s.viewOf(x.Epoch)
+			stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
+			for next := max(from, x.First, l.First); stored && (x.End == 0 || next < x.End); {
+				rows, err := s.reader.Rows(ctx, v, stay, next, 1)
+				if unreadable(err) || err == nil && len(rows) == 0 {
+					break
+				}
+				var entries []positions.Entry
+				if err == nil {
+					entries, err = s.entries(ctx, x.Epoch, stay, rows[0])
+				}
+				if err != nil {
+					yield(positions.Entry{}, err)
+					return
+				}
+				for _, e := range entries {
+					if e.LSN >= next && (x.End == 0 || e.LSN < x.End) && !yield(e, nil) {
+						return
+					}
+				}
+				next = rows[0].End()
+			}
+		}
+	}
+}
+
+// entries returns what is not damaged of a row.
+func (s *sealedLogs) entries(ctx context.Context, e fragment.Epoch, stay segment.Stay, row fragment.Row) (all []positions.Entry, _ error) {
+	if row.Lost {
+		return nil, nil
+	}
+	slice, err := s.reader.Slice(ctx, e, stay, row)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range slice.Batches {
+		entries, err := b.Entries()
+		if err != nil {
+			return nil, err
+		}
+		for lsn := b.From(); ; lsn++ {
+			entry, ok := entries.Next()
+			if !ok {
+				break
+			}
+			all = append(all, positions.Entry{LSN: lsn, Data: entry.Data})
+		}
+		if err := entries.Err(); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
