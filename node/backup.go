@@ -29,6 +29,9 @@ type (
 	BackupProgress = backup.Progress
 	// BackupDamageError means that a backup was committed with all but the damaged objects.
 	BackupDamageError = backup.DamageError
+	// BackupIncompleteError means that a backup was committed, but may lack acknowledged entries
+	// that are only in journals.
+	BackupIncompleteError = backup.IncompleteError
 )
 
 // ErrBackupCopy means that a node was to start on a bucket that holds a backup.
@@ -59,8 +62,8 @@ type BackupConfig struct {
 // The calling process copies, with its own credentials. The node supplies only the metadata.
 //
 // The report is not nil if the backup was committed, which it can be with an error too.
-// Errors: *BackupDamageError; api.ErrInvalid for a bucket that is refused; *api.LevelError;
-// *BucketError; those of the node.
+// Errors: *BackupDamageError; *BackupIncompleteError; api.ErrInvalid for a bucket that is
+// refused; *api.LevelError; *BucketError; those of the node.
 func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupReport, err error) {
 	defer func() {
 		if err != nil {

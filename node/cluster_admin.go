@@ -184,8 +184,14 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 
 // SaveSnapshot writes the metadata. From feature level 2 on, it first has the writers cut
 // their chains. The metadata then know how far each chain reaches, and a restore notices
-// a bucket that holds less. A writer that does not answer in time is not waited for.
+// a bucket that holds less. A writer that does not answer in time is not waited for, and
+// the metadata show that its cut is outstanding.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	if err := n.member.Confirm(ctx); err != nil {
+		return refusal("save the metadata", err)
+	}
+	var before uint64
+	n.member.View(func(s *fsm.State) { before = s.Collection().CutsRequested })
 	cutting, cancel := context.WithTimeout(ctx, snapshotCutsWait)
 	defer cancel()
 	_, err := n.here(cutting)
@@ -194,6 +200,16 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	}
 	if _, tooLow := errors.AsType[*fsm.LevelError](err); err != nil && !tooLow {
 		n.cfg.Logger.Warn("the saved metadata may not know the newest fragments", "err", err)
+		// Without the request, an earlier cut would pass for an upload of all that is in journals.
+		var unasked bool
+		n.member.View(func(s *fsm.State) {
+			unasked = s.Collection().CutsRequested == before && s.Require(fsm.LevelJournal) == nil
+		})
+		if unasked {
+			if _, err := n.member.Propose(ctx, fsm.NewRequestCuts()); err != nil {
+				return notNow("ask the writers to upload", err)
+			}
+		}
 	}
 	return refusal("save the metadata", n.member.Snapshot(ctx, w))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/dirurl"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -22,7 +23,7 @@ const backupProgressEvery = 100 * time.Millisecond
 func newBackupCommand() *cobra.Command {
 	var c node.BackupConfig
 	cmd := &cobra.Command{
-		Use:   "backup --to URL",
+		Use:   "backup --to DIR|URL",
 		Short: "Copy a running cluster to another bucket",
 		Long: `Make a consistent copy of the cluster in another bucket, and print up to where each
 log is in it. The copy holds every entry that was acknowledged before the command began.
@@ -34,22 +35,30 @@ interrupted run leaves the previous backup whole, and the next run resumes it.
 
 This process does the copying, so it needs access to both buckets. It checks every object
 before it stores it, and reads it back afterwards. The exit code is 7 if objects of the
-cluster's bucket are damaged or missing; the backup then holds everything else.`,
+cluster's bucket are damaged or missing; the backup then holds everything else.
+It is 6 if logs with durability journal may lack their newest entries, because no writer
+uploaded them; the backup then holds everything else, and the command names those logs.`,
 		Example: `  wpd backup --to s3://our-wal-backup
-  wpd backup --to file:///mnt/backup/wpd -o json | jq '.logs[]'
+  wpd backup --to /mnt/backup/wpd -o json | jq '.logs[]'
   wpd backup --to gs://our-wal-backup --from file:///mnt/wpd/objects`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runBackup(cmd, c) },
 	}
 	connect.AddFlags(cmd)
-	cmd.Flags().StringVar(&c.To, "to", "", "URL of the copy: file:///path, s3://, gs://, azblob://")
-	cmd.Flags().StringVar(&c.From, "from", "", "URL under which this machine reaches the cluster's bucket (default: the server's URL)")
+	cmd.Flags().StringVar(&c.To, "to", "", "where the copy goes: a directory, or file:///path, s3://, gs://, azblob://")
+	cmd.Flags().StringVar(&c.From, "from", "", "directory or URL under which this machine reaches the cluster's bucket (default: the server's URL)")
 	return cmd
 }
 
 func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	if c.To == "" {
-		return exit.Usagef(cmd, "--to is missing; want the URL of an empty bucket or of an earlier backup")
+		return exit.Usagef(cmd, "--to is missing; want an empty directory or bucket URL, or an earlier backup")
+	}
+	if c.To, err = dirurl.Parse(c.To); err == nil && c.From != "" {
+		c.From, err = dirurl.Parse(c.From)
+	}
+	if err != nil {
+		return exit.UsageError(cmd, err)
 	}
 	ctx, a, done, err := connect.Admin(cmd)
 	if err != nil {
@@ -74,16 +83,28 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
 		err = exit.Advise(err, "this process reads the cluster's bucket itself: say with --from URL how it reaches it")
 	}
+	if exit.IsType[*node.BackupIncompleteError](err) {
+		err = adviseIncomplete(cmd, err)
+	}
 	if exit.IsType[*node.BackupDamageError](err) {
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again")
 	}
 	if r == nil {
 		return err
 	}
-	return errors.Join(err, output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printBackup(w, ink, r) }))
+	return errors.Join(err, output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printBackup(w, ink, r, c.To) }))
 }
 
-func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport) error {
+// adviseIncomplete says what to do about logs whose newest entries may be only in journals.
+func adviseIncomplete(cmd *cobra.Command, err error) error {
+	try := "wpd status names the chains that wait for their writer or for journals; run the command again once there are none"
+	if cmd.Flags().Changed("bucket") {
+		try = "if the node keeps its journals outside its data directory, run the command again with --journal-dir DIR"
+	}
+	return exit.Advise(exit.WithCode(exit.Unknown, err), try)
+}
+
+func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) error {
 	var rows [][]string
 	for _, l := range r.Logs {
 		first, last := "-", "-"
@@ -96,6 +117,9 @@ func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport) error {
 		return err
 	}
 	fmt.Fprintln(w)
+	for _, name := range r.Incomplete {
+		fmt.Fprintln(w, ink.Red("incomplete"), "log "+name+": its newest entries may be only in journals")
+	}
 	for _, d := range r.Damaged {
 		fmt.Fprintln(w, ink.Red("damaged"), d)
 	}
@@ -104,6 +128,7 @@ func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport) error {
 	}
 	return output.Fields(w, ink, [][2]string{
 		{"backup", fmt.Sprintf("as of %s, raft index %d", r.Began.Format(time.RFC3339), r.RaftIndex)},
+		{"bucket", blobstore.Redact(to)},
 		{"copied", output.Plural(int(r.CopiedObjects), "object") + ", " + output.Size(int64(r.CopiedBytes))},
 		{"deleted", output.Plural(int(r.DeletedObjects), "object") + ", " + output.Size(int64(r.DeletedBytes))},
 	})

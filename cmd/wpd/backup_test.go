@@ -43,7 +43,12 @@ func TestBackup(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(objects, "copy"))
 	require.Contains(t, w.Fails(exit.Usage, "backup"), "--to is missing")
 	require.Contains(t, w.Fails(exit.Usage, "backup", "--to", "mem://"), "gone at once")
-	require.Contains(t, w.Fails(exit.Usage, "backup", "--to", "copy"), "no scheme")
+	require.Contains(t, w.Fails(exit.Usage, "backup", "--to", "s4://copy"), "s4")
+	require.Contains(t, w.Fails(exit.Usage, "backup", "--to", clitest.InputFile(t, "")), "is a file")
+	require.Contains(t, w.Fails(exit.Usage, "backup", "--to", filepath.Join(objects, "copy")), "the cluster's own bucket")
+	plain := filepath.Join(t.TempDir(), "100% #1")
+	require.Contains(t, w.OK("backup", "--to", plain, "--from", objects), connect.FileURL(plain))
+	require.FileExists(t, filepath.Join(plain, "cluster.json"))
 	require.Contains(t, w.Fails(exit.Unavailable, "backup", "--to", after.Bucket, "--from", connect.FileURL(filepath.Join(dir, "none"))), "--from URL")
 
 	fragments, err := filepath.Glob(filepath.Join(objects, "chains", "*", "*"))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -40,31 +42,38 @@ same cluster is replaced atomically, once the new one is complete and durable. A
 file is refused with exit code 4.
 
 From feature level 2 on, the writers first record how far their chains reach, so that a
-restore notices a bucket that holds less. If you also copy the bucket, save the file first.`,
+restore notices a bucket that holds less. If you also copy the bucket, save the file first.
+The exit code is 6 if logs with durability journal may have acknowledged entries that no
+writer uploaded. The file is saved all the same, and the command names those logs.`,
 		Example: "  wpd cluster snapshot save wpd-metadata.snap",
 		Args:    cobra.ExactArgs(1),
 	}
 	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
-		size, err := saveSnapshot(ctx, a, args[0])
+		size, incomplete, err := saveSnapshot(ctx, a, args[0])
 		if err != nil {
 			return err
 		}
-		return tellResult(cmd, struct {
-			File  string `json:"file"`
-			Bytes int64  `json:"bytes"`
-		}{args[0], size}, "saved %s to %s", output.Size(size), args[0])
+		err = tellResult(cmd, struct {
+			File       string   `json:"file"`
+			Bytes      int64    `json:"bytes"`
+			Incomplete []string `json:"incomplete"`
+		}{args[0], size, incomplete}, "saved %s to %s", output.Size(size), args[0])
+		if err != nil || len(incomplete) == 0 {
+			return err
+		}
+		return adviseIncomplete(cmd, &backup.IncompleteError{Logs: incomplete})
 	})
 }
 
 // saveSnapshot writes the metadata to a file, which appears or is replaced when the new one
-// is whole and durable.
-func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64, err error) {
+// is whole and durable. incomplete is that of backup.IncompleteLogs.
+func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64, incomplete []string, err error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target // a link stays a link
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".part-")
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	defer func() {
 		if closing := f.Close(); err == nil && !errors.Is(closing, fs.ErrClosed) {
@@ -74,17 +83,32 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 			err = gone
 		}
 	}()
-	if err := a.SaveSnapshot(ctx, f); err != nil {
-		return 0, err
+	var snapshot bytes.Buffer
+	var unreadable error
+	for range backup.UploadAttempts {
+		snapshot.Reset()
+		if err := a.SaveSnapshot(ctx, &snapshot); err != nil {
+			return 0, nil, err
+		}
+		var s *fsm.State
+		if s, unreadable = fsm.Restore(bytes.NewReader(snapshot.Bytes())); unreadable != nil {
+			break // a newer version may read it, so it is saved
+		}
+		if incomplete = backup.IncompleteLogs(s); len(incomplete) == 0 {
+			break
+		}
 	}
-	info, err := f.Stat()
+	if size, err = snapshot.WriteTo(f); err == nil {
+		err = publish(f, path)
+	}
 	if err != nil {
-		return 0, err
+		return 0, nil, fmt.Errorf("save the metadata: %w", err)
 	}
-	if err := publish(f, path); err != nil {
-		return 0, fmt.Errorf("save the metadata: %w", err)
+	if unreadable != nil {
+		err = fmt.Errorf("%s is saved, but this version cannot read it to check that it is complete: %w", path, unreadable)
+		return 0, nil, exit.Advise(exit.WithCode(exit.Unknown, err), "use the cluster's version of wpd")
 	}
-	return info.Size(), nil
+	return size, incomplete, nil
 }
 
 // publish gives a file its name once its bytes are durable, and makes the name

@@ -52,8 +52,8 @@ type Config struct {
 }
 
 // Run makes a backup. If objects of the source are damaged, it commits the rest and returns
-// the report with a *DamageError. A target that it refuses is unchanged, and the error is an
-// api.ErrInvalid.
+// the report with a *DamageError; if entries may be only in journals, with an *IncompleteError.
+// A target that it refuses is unchanged, and the error is an api.ErrInvalid.
 func Run(ctx context.Context, c Config) (*Report, error) {
 	report := &Report{Began: time.Now().UTC()}
 	state, err := c.state(ctx)
@@ -83,17 +83,31 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		return nil, err
 	}
 	p.fill(report)
+	var incomplete error
+	if len(report.Incomplete) > 0 {
+		incomplete = &IncompleteError{Logs: report.Incomplete}
+	}
 	if report.DamagedTotal > 0 {
 		// An earlier backup may hold the only intact copy of those entries, so nothing is deleted.
-		return report, &DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}
+		return report, errors.Join(&DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}, incomplete)
 	}
 	if err := p.sweep(ctx); err != nil {
-		return report, fmt.Errorf("the backup is complete, but its garbage was not all deleted: %w", err)
+		return report, errors.Join(incomplete, fmt.Errorf("the backup is committed, but its garbage was not all deleted: %w", err))
 	}
-	return report, nil
+	return report, incomplete
 }
 
+// state returns the first snapshot without incomplete logs, or else the last.
 func (c *Config) state(ctx context.Context) (*fsm.State, error) {
+	for attempt := 1; ; attempt++ {
+		s, err := c.snapshot(ctx)
+		if err != nil || attempt == UploadAttempts || len(IncompleteLogs(s)) == 0 {
+			return s, err
+		}
+	}
+}
+
+func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 	backoff := retry.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	for attempt := 1; ; attempt++ {
 		var snapshot bytes.Buffer

@@ -26,6 +26,8 @@ type Report struct {
 	RaftIndex   uint64    `json:"raft_index"` // of the metadata in the backup
 	Began       time.Time `json:"began"`      // the backup holds all that was acknowledged before
 	Logs        []Range   `json:"logs"`       // every log, by name
+	// Incomplete names the logs that may lack acknowledged entries, which are only in journals.
+	Incomplete []string `json:"incomplete"`
 
 	CopiedObjects  uint64 `json:"copied_objects"`
 	CopiedBytes    uint64 `json:"copied_bytes"`
@@ -77,6 +79,7 @@ func (p *pass) fill(r *Report) {
 		x, _ := l.Last()
 		r.Logs = append(r.Logs, Range{Log: l.Name, First: l.First, End: max(l.OwnFirst(), x.First, x.End, p.ends[x.Attachment])})
 	}
+	r.Incomplete = IncompleteLogs(p.state)
 	r.Damaged, r.DamagedTotal = append([]Damage{}, p.damaged...), p.damagedTotal
 	slices.SortFunc(r.Damaged, func(a, b Damage) int { return cmp.Compare(a.Object, b.Object) })
 }
