@@ -32,6 +32,9 @@ const (
 	version = 1
 )
 
+// errNewer is no damage: the file is left as it is, for a program that can read it.
+var errNewer = errors.New("a newer wpd wrote this journal")
+
 // header is the first sector of a file.
 type header struct {
 	epoch    fragment.Epoch
@@ -66,11 +69,11 @@ func decodeHeader(block []byte, epoch fragment.Epoch) (header, error) {
 	switch v := le.Uint32(block[8:]); {
 	case !validSector(block) || string(block[4:8]) != magic:
 		return header{}, errors.New("its header is corrupt")
-	case v != version:
-		return header{}, fmt.Errorf("it has format version %d, and this program reads version %d", v, version)
+	case v > version:
+		return header{}, fmt.Errorf("%w: format version %d, and this program reads version %d; run the newer wpd on this node", errNewer, v, version)
 	case h.epoch != epoch:
 		return header{}, fmt.Errorf("it belongs to chain %d", uint64(h.epoch))
-	case h.start < firstPosition || h.first == 0 || h.chunks < 0:
+	case v == 0 || h.start < firstPosition || h.first == 0 || h.chunks < 0:
 		return header{}, errors.New("its header has impossible values")
 	}
 	return h, nil

@@ -67,11 +67,43 @@ func TestGolden(t *testing.T) {
 	other, err := journal.Scan(golden, epoch+1)
 	require.NoError(t, err)
 	require.Equal(t, journal.Held{Damage: "it belongs to chain 7"}, other)
-	golden[8] = 2
-	fixChecksum(golden)
-	newer, err := journal.Scan(golden, epoch)
+}
+
+// A journal of a newer version is neither damaged nor half created, and must stay as it is.
+func TestNewerVersionIsNoDamage(t *testing.T) {
+	o := journaltest.Options(t)
+	s := journaltest.Open(t, o)
+	mustWrite(t, s, batch(0, 1, 3))
+	require.NoError(t, s.Close())
+	path := filepath.Join(o.Dir, fileName)
+	original, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.Equal(t, journal.Held{Damage: "it has format version 2, and this program reads version 1"}, newer)
+	newer := bytes.Clone(original)
+	newer[8] = 2
+	flipped, err := journal.Scan(newer, epoch)
+	require.NoError(t, err)
+	require.Equal(t, "its header is corrupt", flipped.Damage, "the checksum is that of version 1")
+	fixChecksum(newer)
+
+	unregistered := journaltest.Options(t)
+	unregistered.Dir = o.Dir
+	for _, o := range []journal.Options{o, unregistered} {
+		require.NoError(t, os.WriteFile(path, newer, 0o600))
+		s := journaltest.Open(t, o)
+		_, writeErr := write(t, s, batch(0, 4, 4))
+		_, recoverErr := journal.Recover(t.Context(), epoch, []journal.Member{s})
+		for _, err := range []error{writeErr, recoverErr} {
+			require.ErrorContains(t, err, "format version 2, and this program reads version 1; run the newer wpd")
+			require.NotContains(t, err.Error(), "damaged")
+		}
+		now, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(newer, now), "the file has changed")
+
+		require.NoError(t, os.WriteFile(path, original, 0o600))
+		require.Len(t, fence(t, s, small).Records, 3, "the refusal is not final")
+		require.NoError(t, s.Close())
+	}
 }
 
 func fixChecksum(s []byte) { binary.LittleEndian.PutUint32(s, fragment.Checksum(s[4:sector])) }

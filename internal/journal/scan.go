@@ -43,14 +43,16 @@ type scanner struct {
 	badStart  bool   // the first sector of some chunk is invalid
 }
 
-// scan reads a file of the given size. The error is that of a failed read; what is wrong with
-// the bytes is in contents.damage.
+// scan reads a file of the given size. The error is that of a failed read, or errNewer; what is
+// wrong with the bytes is in contents.damage.
 func scan(r io.ReaderAt, size int64, epoch fragment.Epoch) (contents, error) {
 	s := &scanner{r: r, chunk: aligned(chunkBytes), loaded: -1}
 	if err := s.read(s.chunk[:blockBytes], 0); err != nil {
 		return contents{}, err
 	}
-	if s.header, s.damage = decodeHeader(s.chunk, epoch); s.damage != nil {
+	if s.header, s.damage = decodeHeader(s.chunk, epoch); errors.Is(s.damage, errNewer) {
+		return contents{}, s.damage
+	} else if s.damage != nil {
 		return s.contents, nil
 	}
 	s.tail, s.last = s.start, s.first-1
