@@ -41,6 +41,9 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, edit func(*fsm.Lo
 	if err != nil {
 		return api.LogInfo{}, err
 	}
+	if err := checkForkDepth(source, at); err != nil {
+		return api.LogInfo{}, err
+	}
 	config := source.Config
 	if r.Config != nil {
 		if config, err = configOf(*r.Config); err != nil {

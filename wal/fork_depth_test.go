@@ -1,0 +1,49 @@
+package wal_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+func TestForkDepthIsLimited(t *testing.T) {
+	const limit = 256
+	inGroup(t, func(g *group) {
+		a, ctx := g.node("a"), g.Context()
+		var all []string
+		put := func(id fragment.LogID) (tail fragment.LSN) {
+			all = append(all, fmt.Sprint(len(all)))
+			a.send(id, batch(a.producer(id, ""), 1, all[len(all)-1])).at(fragment.LSN(len(all)))
+			return fragment.LSN(len(all) + 1)
+		}
+		id := g.create("0", api.LogConfig{})
+		for i := range limit {
+			put(id)
+			info, err := a.Fork(ctx, api.ForkRequest{Source: id, Name: fmt.Sprint(i + 1)})
+			require.NoError(g, err)
+			id = info.ID
+		}
+		tail := put(id)
+		_, err := a.Fork(ctx, api.ForkRequest{Source: id, Name: "refused"})
+		var over *api.LimitError
+		require.ErrorAs(g, err, &over)
+		require.Equal(g, []uint64{limit, limit + 1}, []uint64{over.Limit, over.Value})
+		_, err = a.Fork(ctx, api.ForkRequest{Source: id, Name: "lower", At: tail - 1})
+		require.NoError(g, err)
+
+		// The command as a version without the limit proposed it.
+		create := fsm.NewCreateLog("deeper", fsm.LogConfig{EntryBytesMax: 1 << 20}, 1).GetCreateLog()
+		deeper := g.meta.must(g, fsm.NewForkLog(create, id, tail, 0)).Log.ID
+		put(deeper)
+		require.Equal(g, all, g.contents(deeper))
+
+		require.NoError(g, a.Trim(ctx, deeper, 3))
+		_, err = a.Fork(ctx, api.ForkRequest{Source: deeper, Name: "trimmed"})
+		require.NoError(g, err)
+	}, "a")
+}
