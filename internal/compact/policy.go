@@ -53,6 +53,8 @@ func (p policy) decide(o *object) action {
 	switch {
 	case o.slices == 0:
 		return drop
+	case o.dates:
+		return keep
 	case o.id.Job.IsZero() && (o.bytes < fragmentBytesMin || o.rowBytes/o.slices < sliceBytesMin),
 		o.smallPack() && p.smallPacks >= smallPacksMax:
 		return copySmall
@@ -80,5 +82,5 @@ func expiresSoon(l *fsm.Log, row fragment.Row, now fragment.Micros) bool {
 		return false
 	}
 	c := l.Config
-	return c.RetentionAge > 0 && c.RetentionAge < now+soon-row.TimeMax || c.RetentionBytes > 0 && l.Expired > now-soon
+	return c.RetentionAge > 0 && c.RetentionAge < now+soon-min(row.TimeMax, now) || c.RetentionBytes > 0 && l.Expired > now-soon
 }

@@ -55,6 +55,7 @@ type object struct {
 	rowBytes uint64 // of those slices
 	live     uint64 // rowBytes without the estimated share of trimmed entries
 	lasting  bool   // retention will not trim all of it soon
+	dates    bool   // retention needs the time in its head, which a pack does not have
 
 	parts  []part // its live rows, once it is chosen to be copied
 	copied bool   // they are in the scratch space
@@ -108,7 +109,7 @@ func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
 	} else {
 		s.rows = append(s.rows, rows...)
 	}
-	for _, row := range rows {
+	for i, row := range rows {
 		if row.Lost {
 			continue
 		}
@@ -116,6 +117,7 @@ func (r *run) addLive(s *stay, rows []fragment.Row, now fragment.Micros) {
 		o := r.object(row.Object())
 		o.slices, o.rowBytes, o.live = o.slices+1, o.rowBytes+uint64(row.Length), o.live+live
 		o.lasting = o.lasting || s.need.lasting(row, now)
+		o.dates = o.dates || s.need.dates(row, now, r.compacted || i == len(rows)-1)
 		r.live += live
 	}
 }

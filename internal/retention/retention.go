@@ -37,6 +37,7 @@ type Meta interface {
 type Logs interface {
 	Tail(ctx context.Context, log fragment.LogID, level api.Level) (fragment.LSN, error)
 	Rows(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error)
+	StoredAt(ctx context.Context, log fragment.LogID, lsn fragment.LSN) (fragment.Micros, error)
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
 }
 
@@ -91,6 +92,7 @@ func (s *Service) pass(ctx context.Context, all, remember bool) (now fragment.Mi
 	)
 	g.SetLimit(logsAtOnce)
 	for _, t := range s.choose(all) {
+		t.now = now
 		if age := t.log.Config.RetentionAge; age > 0 && clockOK {
 			t.cutoff = max(now-age, 0)
 		} else if age > 0 && clockErr == nil {

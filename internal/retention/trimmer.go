@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/logtime"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -36,6 +37,7 @@ type trimmer struct {
 	logs   Logs
 	log    *fsm.Log
 	level  api.Level
+	now    fragment.Micros
 	cutoff fragment.Micros // entries before this time expire; 0: none does
 	known
 }
@@ -43,7 +45,8 @@ type trimmer struct {
 // point returns the first LSN to keep.
 func (t *trimmer) point(ctx context.Context) (fragment.LSN, error) {
 	first, limit := t.log.First, t.log.Config.RetentionBytes
-	aged := t.cutoff > 0 && (first < t.oldest || t.oldestTime < t.cutoff)
+	// A remembered time in the future is from a pass during which the clock was wrong.
+	aged := t.cutoff > 0 && (first < t.oldest || t.oldestTime < t.cutoff || logtime.Ahead(t.oldestTime, t.now))
 	hold, held := t.log.LowestHold()
 	if !aged && limit == 0 || held && hold.From == first {
 		return first, nil
@@ -101,6 +104,9 @@ func (t *trimmer) byAge(ctx context.Context, tail fragment.LSN) (fragment.LSN, e
 			}
 		}
 		break
+	}
+	if logtime.Ahead(t.oldestTime, t.now) {
+		return t.byStoredTime(ctx, tail)
 	}
 	return t.oldest, nil
 }
