@@ -255,18 +255,18 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 
 // Trim implements api.Service.
 func (s *Service) Trim(ctx context.Context, id fragment.LogID, before fragment.LSN) error {
-	_, err := s.trim(ctx, id, func(*log, fragment.LSN) (fragment.LSN, error) { return before, nil })
+	_, err := s.trim(ctx, id, before, func(*log, fragment.LSN) (fragment.LSN, error) { return before, nil })
 	return err
 }
 
 // trim drops the entries before the LSN that point chooses, given the newest durable tail.
-// It returns the first LSN left.
-func (s *Service) trim(ctx context.Context, id fragment.LogID, point func(l *log, tail fragment.LSN) (fragment.LSN, error)) (fragment.LSN, error) {
+// named is the LSN that the caller has given, if any. It returns the first LSN left.
+func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LSN, point func(l *log, tail fragment.LSN) (fragment.LSN, error)) (fragment.LSN, error) {
 	l, err := s.log(ctx, id)
 	if err != nil {
 		return 0, err
 	}
-	if err := s.newest(ctx, l); err != nil {
+	if err := s.reach(ctx, l, named); err != nil {
 		return 0, err
 	}
 	tail, err := l.tail()
