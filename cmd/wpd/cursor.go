@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
@@ -54,54 +55,89 @@ func newCursorListCommand() *cobra.Command {
 		Aliases: []string{"ls"},
 		Short:   "List cursors with their position and lag",
 		Long: `List the cursors of a log, or of all logs that you may read. NEXT is the LSN that the
-consumer gets next, and LAG the number of entries from there to the tail.`,
+consumer gets next, and LAG the number of entries from there to the tail.
+
+If some logs are unavailable, it lists the others, names those, and exits with 6.`,
 		Example: `  wpd cursor list
   wpd cursor list orders -o json`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeLogs,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return withClient(cmd, func(ctx context.Context, c *wpd.Client) error {
-			all, err := listCursors(ctx, c, args)
-			if err != nil {
-				return err
-			}
-			return output.Result(cmd, all, func(w io.Writer, ink output.Ink) error { return printCursors(w, ink, all) })
-		})
+		return withClient(cmd, func(ctx context.Context, c *wpd.Client) error { return showCursors(ctx, cmd, c, args) })
 	}
 	connect.AddFlags(cmd)
 	return cmd
 }
 
-// listCursors returns the cursors of the given log or, without one, of all that can be read.
-func listCursors(ctx context.Context, c *wpd.Client, logs []string) ([]cursorJSON, error) {
-	all := []cursorJSON{}
-	add := func(name string) error {
-		log, err := findLog(ctx, c, name)
-		if err != nil {
-			return err
-		}
-		for cursor, err := range log.Cursors(ctx) {
-			if err != nil {
-				return err
-			}
-			all = append(all, makeCursorJSON(name, cursor))
-		}
-		return nil
+func showCursors(ctx context.Context, cmd *cobra.Command, c *wpd.Client, logs []string) error {
+	all, missing, err := listCursors(ctx, c, logs)
+	if err != nil {
+		return err
 	}
+	err = output.Result(cmd, all, func(w io.Writer, ink output.Ink) error { return printCursors(w, ink, all) })
+	if err != nil || len(missing) == 0 {
+		return err
+	}
+	for _, err := range missing {
+		fmt.Fprintln(cmd.ErrOrStderr(), "not listed:", err)
+	}
+	err = fmt.Errorf("the list lacks the cursors of %s", output.Plural(len(missing), "unavailable log"))
+	return exit.WithCode(exit.Unknown, exit.Advise(err, "wpd status names the chains that wait for journals"))
+}
+
+// cursorListsAtOnce is how many logs are asked together: each may wait for a take-over.
+const cursorListsAtOnce = 32
+
+// listCursors returns the cursors of the given log or, without one, of all that can be read.
+// Logs that are unavailable do not keep it from the others: missing has an error for each.
+func listCursors(ctx context.Context, c *wpd.Client, logs []string) (all []cursorJSON, missing []error, err error) {
 	if len(logs) > 0 {
-		err := add(logs[0])
-		return all, err
+		all, err = cursorsOf(ctx, c, logs[0])
+		return all, nil, err
 	}
 	for info, err := range c.Logs(ctx, "") {
 		if err != nil {
+			return nil, nil, err
+		}
+		logs = append(logs, info.Name)
+	}
+	lists, errs := make([][]cursorJSON, len(logs)), make([]error, len(logs))
+	var g errgroup.Group
+	g.SetLimit(cursorListsAtOnce)
+	for i, name := range logs {
+		g.Go(func() error {
+			lists[i], errs[i] = cursorsOf(ctx, c, name)
+			return nil
+		})
+	}
+	_ = g.Wait() // errs has the errors
+	all = []cursorJSON{}
+	for i, err := range errs {
+		switch {
+		case err == nil:
+			all = append(all, lists[i]...)
+		case errors.Is(err, wpd.ErrNotFound), errors.Is(err, wpd.ErrNotAllowed) && !errors.Is(err, wpd.ErrUnauthenticated):
+		case errors.Is(err, wpd.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
+			missing = append(missing, fmt.Errorf("log %s: %w", logs[i], err))
+		default:
+			return nil, nil, err
+		}
+	}
+	return all, missing, nil
+}
+
+func cursorsOf(ctx context.Context, c *wpd.Client, name string) ([]cursorJSON, error) {
+	log, err := findLog(ctx, c, name)
+	if err != nil {
+		return nil, err
+	}
+	all := []cursorJSON{}
+	for cursor, err := range log.Cursors(ctx) {
+		if err != nil {
 			return nil, err
 		}
-		err := add(info.Name)
-		unreadable := errors.Is(err, wpd.ErrNotAllowed) && !errors.Is(err, wpd.ErrUnauthenticated)
-		if err != nil && !unreadable && !errors.Is(err, wpd.ErrNotFound) {
-			return nil, err
-		}
+		all = append(all, makeCursorJSON(name, cursor))
 	}
 	return all, nil
 }
