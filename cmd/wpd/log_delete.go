@@ -49,38 +49,56 @@ a terminal it requires --yes.`,
 				return err
 			}
 		}
-		info, err := log.Info(ctx)
-		if err != nil {
-			return err
-		}
-		if strings.EqualFold(beforeTime, "latest") { // whatever this machine's clock says
-			lsn = info.Tail
-		}
-		switch held := lowestHold(info); {
-		case lsn > info.Tail:
-			advice := fmt.Sprintf("--before %d drops every entry; a lower LSN keeps some", info.Tail)
-			if held != nil && held.Hold.From < info.Tail {
-				advice = fmt.Sprintf("--before %d drops every entry that no hold keeps", held.Hold.From)
-			}
-			return exit.Advise(&wpd.BeyondTailError{LSN: lsn, Tail: info.Tail}, advice)
-		case lsn <= info.First:
-			return tellLog(ctx, cmd, log, fmt.Sprintf("nothing to trim: log %s starts at LSN %d", name, info.First))
-		case held != nil && lsn > held.Hold.From:
-			return held
-		}
-		gone := fmt.Sprintf("%s of log %s, LSNs [%d, %d)", output.Entries(uint64(lsn-info.First)), name, info.First, lsn)
-		if err := cmdline.Confirm(ctx, cmd, "This drops "+gone+", for ever", "yes"); err != nil {
-			return err
-		}
-		if err := log.Trim(ctx, lsn); err != nil {
-			return err
-		}
-		return tellLog(ctx, cmd, log, "trimmed "+gone)
+		return trimLog(ctx, cmd, log, lsn, strings.EqualFold(beforeTime, "latest"))
 	})
 	cmd.Flags().Var(&before, "before", "the first LSN to keep")
 	cmd.Flags().StringVar(&beforeTime, "before-time", "", "the earliest append time to keep: "+cmdline.TimeForms)
 	cmdline.AddYesFlag(cmd)
 	return cmd
+}
+
+// trimLog drops the entries before lsn, after a confirmation. With all it drops every entry,
+// whatever this machine's clock says.
+func trimLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, lsn wpd.LSN, all bool) error {
+	info, err := currentInfo(ctx, log)
+	if err != nil {
+		return err
+	}
+	if all {
+		lsn = info.Tail
+	}
+	switch held := lowestHold(info); {
+	case lsn > info.Tail:
+		advice := fmt.Sprintf("--before %d drops every entry; a lower LSN keeps some", info.Tail)
+		if held != nil && held.Hold.From < info.Tail {
+			advice = fmt.Sprintf("--before %d drops every entry that no hold keeps", held.Hold.From)
+		}
+		return exit.Advise(&wpd.BeyondTailError{LSN: lsn, Tail: info.Tail}, advice)
+	case lsn <= info.First:
+		return tellLog(ctx, cmd, log, fmt.Sprintf("nothing to trim: log %s starts at LSN %d", info.Name, info.First))
+	case held != nil && lsn > held.Hold.From:
+		return held
+	}
+	gone := fmt.Sprintf("%s of log %s, LSNs [%d, %d)", output.Entries(uint64(lsn-info.First)), info.Name, info.First, lsn)
+	if err := cmdline.Confirm(ctx, cmd, "This drops "+gone+", for ever", "yes"); err != nil {
+		return err
+	}
+	if err := log.Trim(ctx, lsn); err != nil {
+		return err
+	}
+	return tellLog(ctx, cmd, log, "trimmed "+gone)
+}
+
+// currentInfo is Log.Info with a tail that covers every acknowledged entry. Info alone gives the
+// tail that one node knows, which lags while a log is taken over. So this waits for the take-over.
+func currentInfo(ctx context.Context, log *wpd.Log) (wpd.LogInfo, error) {
+	tail, err := log.Tail(ctx, wpd.Linearizable())
+	if err != nil {
+		return wpd.LogInfo{}, err
+	}
+	info, err := log.Info(ctx)
+	info.Tail = max(info.Tail, tail)
+	return info, err
 }
 
 // lsnAt returns the LSN of the first entry appended at t or later, or else the tail.
@@ -107,7 +125,7 @@ name again. Without a terminal it requires --yes. A log that has a hold can't be
 		if err != nil {
 			return err
 		}
-		info, err := log.Info(ctx)
+		info, err := currentInfo(ctx, log)
 		if err != nil {
 			return err
 		}

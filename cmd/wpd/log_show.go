@@ -103,12 +103,32 @@ of LSNs that one chain of objects holds.`,
 		if err != nil {
 			return err
 		}
-		info, err := log.Info(ctx)
+		info, err := infoToShow(ctx, cmd, log)
 		if err != nil {
 			return err
 		}
 		return output.Result(cmd, makeLogJSON(info), func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info) })
 	})
+}
+
+// showPatience is how long wpd log show waits for the writer of a journal log.
+const showPatience = 2 * time.Second
+
+// infoToShow is Log.Info, with a warning if the log may have entries that only its journals
+// know of. It does not wait for a take-over, because operators need the rest during one.
+func infoToShow(ctx context.Context, cmd *cobra.Command, log *wpd.Log) (wpd.LogInfo, error) {
+	info, err := log.Info(ctx)
+	if err != nil || info.Config.Durability != wpd.DurabilityJournal {
+		return info, err
+	}
+	asking, cancel := context.WithTimeout(ctx, showPatience)
+	defer cancel()
+	current, err := currentInfo(asking, log)
+	if err == nil {
+		return current, nil
+	}
+	_, err = fmt.Fprintf(cmd.ErrOrStderr(), "warning: log %s may have acknowledged entries beyond the tail shown; no writer confirms it: %v\n", info.Name, err)
+	return info, err
 }
 
 func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
