@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/logtime"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -332,7 +333,11 @@ func (l *log) use(c *chain, m *fsm.Log, a streams.Attributes, renew bool) (at fr
 	if s.usedIn != l.attachment {
 		s.used, s.usedIn, s.expired = min(now, stored+a.RenewalStep()), l.attachment, false
 	}
-	at = a.Expiry(max(s.used, l.time))
+	appended := l.time
+	if logtime.Ahead(appended, now) {
+		appended = now - fragment.Micros(time.Since(l.load.at).Microseconds())
+	}
+	at = a.Expiry(max(s.used, appended))
 	if s.expired = len(m.Holds) == 0 && (s.expired || now > at); s.expired || !renew {
 		return at, s.expired, 0, nil
 	}
