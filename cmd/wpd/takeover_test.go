@@ -44,7 +44,8 @@ func TestCommandsDuringTakeover(t *testing.T) {
 			require.NoError(t, err)
 			return log
 		}
-		log := fill("journal", wpd.DurabilityJournal)
+		require.NoError(t, fill("unread", wpd.DurabilityJournal).DeleteCursor(ctx, "c"))
+		log := fill("journal", wpd.DurabilityJournal) // last on its chain: attaching a log starts an upload
 		fill("plain", wpd.DurabilityBucket)
 		cursor, err := log.CursorReader(ctx, "reader", wpd.Earliest)
 		require.NoError(t, err)
@@ -75,6 +76,7 @@ func TestCommandsDuringTakeover(t *testing.T) {
 		require.Equal(t, exit.Unknown, code)
 		require.Regexp(t, `plain +c +1 +100 `, stdout.String())
 		require.Contains(t, stderr.String(), "not listed: log journal: ")
+		require.NotContains(t, stderr.String(), "unread", "it has no cursor, so its tail does not matter")
 
 		for name, call := range map[string]func() error{
 			"trim":          func() error { return trimLog(ctx, cmd, log, 50, false) },

@@ -298,7 +298,7 @@ func (s *Service) Cursors(ctx context.Context, log fragment.LogID, after string,
 }
 
 func (s *Service) addLag(ctx context.Context, log fragment.LogID, all []api.Cursor) error {
-	if rpc.Forwarded(ctx) {
+	if rpc.Forwarded(ctx) || len(all) == 0 { // the tail may have to wait for a take-over
 		return nil
 	}
 	if err := s.confirm(ctx); err != nil {
