@@ -79,6 +79,7 @@ func Compile(expression string) (*Filter, error) {
 		return nil, err
 	}
 	f.vars = variables{headers: make(map[string]string), fields: fieldsOf(tree), decoder: decoder{meter: &f.meter}}
+	f.linter = newLinter(tree)
 	f.frame.Activation = &f.vars
 	f.program, err = env.Program(checked, cel.CustomDecoratorV2(f.meter.instrument(tree, prices)), cel.EvalOptions(cel.OptOptimize))
 	if err != nil { // a constant that cannot be computed, such as int("x")

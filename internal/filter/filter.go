@@ -25,6 +25,7 @@ type Filter struct {
 	frame   interpreter.ExecutionFrame
 	vars    variables
 	meter   meter
+	linter  *linter // nil without a program
 	counts  api.FilterCounts
 	work    uint64
 }
@@ -52,6 +53,8 @@ func (f *Filter) Match(e api.Match) (bool, error) {
 		default:
 			f.counts.Failed++
 		}
+		f.linter.examine(e, f.vars.json)
+		f.work += uint64(f.linter.steps)
 	}
 	f.counts.Scanned++
 	f.counts.ScannedBytes += uint64(len(e.Data))

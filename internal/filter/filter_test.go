@@ -63,6 +63,7 @@ func TestMatch(t *testing.T) {
 		{`json.status >= 500`, `{"status":500} x`, "not JSON"},
 		{`json.status >= 500`, "{\"status\":500,\"x\":\"\xff\"}", "not JSON"},
 		{`json.status >= 500`, ``, "not JSON"},
+		{`json.status >= 500 && size == 17`, "\ufeff" + `{"status":500}`, "true"},
 		{`json.status >= 500`, `{"status":1,"st\u0061tus":500}` + "\n", "true"},
 		{`json.status >= 500 || text == "x"`, `x`, "true"},
 		{`!has(json.status)`, `x`, "not JSON"},

@@ -76,6 +76,9 @@ func TestHTTPCatchUp(t *testing.T) {
 	require.Equal(t, "true", h.Get("Stream-Up-To-Date"))
 	require.Equal(t, "private, no-cache", h.Get("Cache-Control"))
 	require.JSONEq(t, `{"scanned":5,"matched":2,"missingField":1,"notJson":0,"failed":0}`, h.Get("Filter-Counts"))
+	require.Empty(t, h.Values("Filter-Warnings"))
+	warned, _ := s.want(200, "GET", query(`json.n == "2"`, 1), "")
+	require.JSONEq(t, `["the filter compares json.n with a string, but at LSN 1 it is a number"]`, warned.Get("Filter-Warnings"))
 
 	tag := []string{"If-None-Match", h.Get("ETag")}
 	s.want(304, "GET", query("json.n > 1", 1), "", tag...)

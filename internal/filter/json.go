@@ -78,8 +78,10 @@ func (d *decoder) reset(data []byte) {
 	d.tokens.Reset(&d.input, jsonOptions...)
 }
 
-// decode returns the value of data, or a CEL error that wraps errNotJSON.
+// decode returns the value of data, or a CEL error that wraps errNotJSON. It ignores a byte order
+// mark, which the first line of a file may bring along.
 func (d *decoder) decode(data []byte, want *fields) any {
+	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	if utf8.Valid(data) {
 		d.reset(data)
 		v, err := d.value(want)

@@ -62,6 +62,7 @@ func randomExpression(r *rand.Rand, depth int) string {
 
 // decodeAll is the reference: encoding/json builds the whole value.
 func decodeAll(data string) any {
+	data = strings.TrimPrefix(data, "\ufeff")
 	if !json.Valid([]byte(data)) || !utf8.ValidString(data) {
 		return types.NewErr("not JSON")
 	}

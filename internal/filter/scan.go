@@ -77,7 +77,9 @@ func (s *Scan) Next(ctx context.Context) (api.FilterPage, error) {
 		from := s.at
 		if err = s.fill(); err == nil || s.at > from {
 			s.pending = err
-			return api.FilterPage{Matches: s.matches, Next: s.at, Counts: s.filter.Counts(), Tail: s.chunk.Tail, Age: s.chunk.Age}, nil
+			return api.FilterPage{
+				Matches: s.matches, Next: s.at, Counts: s.filter.Counts(), Warnings: s.filter.Warnings(), Tail: s.chunk.Tail, Age: s.chunk.Age,
+			}, nil
 		}
 	}
 	if loss, ok := errors.AsType[*api.DataLossError](err); ok {

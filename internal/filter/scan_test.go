@@ -103,6 +103,7 @@ func TestWhere(t *testing.T) {
 		require.EqualValues(t, 11, r.Position(), "not past matches that were only fetched")
 		require.Len(t, rest(t, r), 99)
 		wantCounts(t, r, 1000)
+		require.Equal(t, []string{"the filter compares json.status with a number, but at LSN 3 it is a string"}, r.Warnings())
 
 		r = open(t, log, wpd.From(15), wpd.Where(where), wpd.Limit(2))
 		require.Equal(t, []wpd.LSN{20, 30}, rest(t, r))

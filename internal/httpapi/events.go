@@ -98,6 +98,9 @@ func writeEvents(w io.Writer, c *chunk, text bool, state streams.Result, cursor 
 	}
 	if c.filter != nil {
 		fields += `,"filterCounts":` + countsOf(c.filter)
+		if warnings := warningsOf(c.filter); warnings != "" {
+			fields += `,"filterWarnings":` + warnings
+		}
 	}
 	put("event: control\ndata:{\"streamNextOffset\":\"" + offset + `",` + fields + "}\nid:" + offset + "\n\n")
 }

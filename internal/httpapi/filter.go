@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"net/url"
 	"time"
@@ -33,6 +34,16 @@ func parseWhere(query url.Values) (f *filter.Filter, tag string, err error) {
 func countsOf(f *filter.Filter) string {
 	c := f.Counts()
 	return fmt.Sprintf(`{"scanned":%d,"matched":%d,"missingField":%d,"notJson":%d,"failed":%d}`, c.Scanned, c.Matched, c.MissingField, c.NotJSON, c.Failed)
+}
+
+// warningsOf returns a filter's warnings as a JSON array, or "" if it has none.
+func warningsOf(f *filter.Filter) string {
+	warnings := f.Warnings()
+	if len(warnings) == 0 {
+		return ""
+	}
+	array, _ := json.Marshal(warnings) // strings always encode
+	return string(array)
 }
 
 // poll reads from an offset. At the tail, it waits for an entry that matches, or until a long

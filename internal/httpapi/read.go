@@ -112,6 +112,9 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 	}
 	if q.filter != nil {
 		h.Set("Filter-Counts", countsOf(q.filter))
+		if warnings := warningsOf(q.filter); warnings != "" {
+			h.Set("Filter-Warnings", warnings)
+		}
 	}
 	h.Set("Cache-Control", "no-store")
 	if q.live != "" && c.entries == 0 && atEnd {
@@ -319,7 +322,11 @@ func (c *chunk) add(log fragment.LogID, b fragment.Batch, to fragment.LSN, isJSO
 		}
 		// What was posted is valid. Other clients can append any bytes, which must not break the array.
 		if isJSON && b.Producer() != 0 && !(json.Valid(e.Data) && utf8.Valid(e.Data)) {
-			e.Data, _ = json.Marshal(string(e.Data)) // a string always encodes
+			if rest, ok := bytes.CutPrefix(e.Data, []byte("\ufeff")); ok && json.Valid(rest) && utf8.Valid(rest) {
+				e.Data = rest // as a filter sees it
+			} else {
+				e.Data, _ = json.Marshal(string(e.Data)) // a string always encodes
+			}
 		}
 		c.data, c.to, c.entries = append(c.data, e.Data...), lsn+1, c.entries+1
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -21,6 +22,9 @@ import (
 
 var _ api.Filters = (*Service)(nil)
 
+// warningsMax bounds the warnings that a stream collects from all its calls.
+const warningsMax = 16
+
 // filterStream reads the matches of a log, from one connection to the next. A response carries
 // its matches, position and counts together, so a new call repeats none of them.
 type filterStream struct {
@@ -31,6 +35,8 @@ type filterStream struct {
 	pause  pauses // since the last page
 	ended  bool
 	closed bool
+
+	warnings []string // of the last page
 }
 
 // filterCall is one FilterEntries call. A goroutine receives, so that Next can obey its context.
@@ -38,6 +44,7 @@ type filterCall struct {
 	used      credentials
 	cancel    context.CancelFunc
 	before    api.FilterCounts // of the stream's earlier calls
+	warnings  []string         // likewise; this call has not seen the entries that caused them
 	responses chan *logv1.FilterEntriesResponse
 	err       error // why responses is closed
 }
@@ -84,7 +91,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 	} else {
 		err = p.foreign(n, p.meaning(ctx, err, false))
 	}
-	call := &filterCall{used: used, cancel: cancel, before: st.counts, responses: make(chan *logv1.FilterEntriesResponse, 1)}
+	call := &filterCall{used: used, cancel: cancel, before: st.counts, warnings: st.warnings, responses: make(chan *logv1.FilterEntriesResponse, 1)}
 	if err == nil {
 		err = p.start(func() {
 			defer end()
@@ -182,6 +189,12 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 			MissingField: before.MissingField + c.GetMissingField(), NotJSON: before.NotJSON + c.GetNotJson(), Failed: before.Failed + c.GetFailed(),
 		},
 	}
+	page.Warnings = slices.Clone(st.call.warnings)
+	for _, warning := range m.GetWarnings() {
+		if len(page.Warnings) < warningsMax && !slices.Contains(page.Warnings, warning) {
+			page.Warnings = append(page.Warnings, warning)
+		}
+	}
 	next, ordered := st.Position(), true
 	for _, e := range m.GetEntries() {
 		match := api.Match{Entry: fragment.Entry{Data: e.GetData()}, LSN: fragment.LSN(e.GetLsn()), Time: fragment.Micros(e.GetTimeMicros())}
@@ -195,7 +208,7 @@ func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, er
 		st.hangUp()
 		return api.FilterPage{}, nonsense("%d matches up to LSN %d do not continue a read at LSN %d", matched, page.Next, st.Position())
 	}
-	st.pause, st.counts = pauses{}, page.Counts
+	st.pause, st.counts, st.warnings = pauses{}, page.Counts, page.Warnings
 	st.moved(page.Next)
 	if st.r.Limit != 0 {
 		st.r.Limit -= matched

@@ -50,6 +50,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 				Scanned: p.Counts.Scanned, ScannedBytes: p.Counts.ScannedBytes, Matched: p.Counts.Matched,
 				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
 			},
+			Warnings: p.Warnings,
 		}
 	})
 }

@@ -43,6 +43,9 @@ type FilterPage struct {
 	Counts  FilterCounts  // since the stream was opened
 	Tail    fragment.LSN  // as in Chunk
 	Age     time.Duration // as in Chunk
+	// Warnings describe likely mistakes in the expression, judged by the entries since the stream
+	// was opened. They are for people. A later page withdraws one about a field that has appeared.
+	Warnings []string
 }
 
 // Match is an entry that a filter selected.
