@@ -18,7 +18,13 @@ type CursorReader struct {
 	log   *Log
 	name  string
 	epoch uint64
+
+	skipLost bool
 }
+
+// SkipLost lets a CursorReader commit past entries that it has reported as lost. The cursor then
+// does not return them, even after a repair. Other readers ignore it.
+func SkipLost() ReadOption { return func(o *readOptions) { o.skipLost = true } }
 
 // CursorReader opens a reader where the cursor stands, and fences the cursor's earlier readers:
 // their commits fail from now on. A cursor that does not exist is created at start. Its name has
@@ -29,7 +35,8 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if err != nil {
 		return nil, err
 	}
-	if err := l.checkFilter(ctx, makeOptions(opts)); err != nil {
+	o := makeOptions(opts)
+	if err := l.checkFilter(ctx, o); err != nil {
 		return nil, err
 	}
 	c, err := cursors.OpenCursor(ctx, l.id, name, at)
@@ -40,18 +47,28 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if err != nil {
 		return nil, fmt.Errorf("cursor %s: %w", name, err)
 	}
-	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch}, nil
+	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch, skipLost: o.skipLost}, nil
 }
 
-// Commit moves the cursor behind all entries that the reader has returned or filtered out, and
-// behind losses that it has reported. Errors: those of CommitTo.
+// Commit moves the cursor behind all entries that the reader has returned or filtered out.
+// Errors: those of CommitTo.
 func (r *CursorReader) Commit(ctx context.Context) error { return r.CommitTo(ctx, r.Position()) }
 
 // CommitTo moves the cursor forward to next, the LSN of the first entry that is not consumed.
 // It is durable on return. A position behind the cursor changes nothing. Errors: *FencedError (a
 // newer reader or SetCursor came), ErrNotFound (the cursor was deleted), *BeyondTailError,
 // ErrDeleted; ErrUnavailable and ErrUncertain, after which the call can be repeated.
+//
+// Without SkipLost, the cursor stops at the first loss that the reader has reported, because a
+// repair may bring those entries back. A commit beyond it moves the cursor up to the loss, and
+// returns that *DataLossError.
 func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
+	if loss := r.firstLoss.Load(); loss != nil && !r.skipLost && next > loss.From {
+		if err := r.CommitTo(ctx, loss.From); err != nil {
+			return err
+		}
+		return fmt.Errorf("cursor %s does not pass LSN %d without SkipLost: %w", r.name, loss.From, loss)
+	}
 	cursors, err := r.log.cursors()
 	if err == nil {
 		_, err = cursors.CommitCursor(ctx, r.log.id, r.name, r.epoch, next)

@@ -37,6 +37,15 @@ func (r *Reader) Counts() FilterCounts {
 	return r.filter.page.Counts
 }
 
+// Warnings describes likely mistakes in the expression of Where, for people: a field that no entry
+// has had so far, or a number that is compared with a string. Check it before a commit.
+func (r *Reader) Warnings() []string {
+	if r.filter == nil {
+		return nil
+	}
+	return r.filter.page.Warnings
+}
+
 func (o readOptions) filters() bool { return o.where != "" || o.countOnly }
 
 // filtering is the source of a Reader with a filter.
@@ -114,6 +123,7 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 	} else if errors.Is(err, io.EOF) {
 		r.done = io.EOF
 	}
+	r.noteLoss(err)
 	if len(page.Matches) == 0 {
 		r.pos = r.filter.stream.Position()
 	}

@@ -93,6 +93,7 @@ type readOptions struct {
 	request   api.ReadRequest
 	where     string
 	countOnly bool
+	skipLost  bool
 }
 
 // To ends the read before this LSN. 0 means no end. Any read ends at the

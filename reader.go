@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -44,6 +45,8 @@ type Reader struct {
 	time    time.Time
 
 	batch []Entry // what NextBatch returns
+
+	firstLoss atomic.Pointer[DataLossError] // that was returned; CursorReader.CommitTo reads it
 }
 
 func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader, error) {
@@ -89,7 +92,11 @@ func (r *Reader) Next(ctx context.Context) (Entry, error) {
 			return Entry{}, err
 		}
 	}
-	return r.entry()
+	e, ok := r.entry()
+	if !ok {
+		return Entry{}, r.lost(r.end, r.entries.Err())
+	}
+	return e, nil
 }
 
 // NextBatch returns the entries that come next, at least one and at most
@@ -107,10 +114,10 @@ func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 	}
 	r.batch = r.batch[:0]
 	for r.pos < r.end {
-		e, err := r.entry()
-		if err != nil {
+		e, ok := r.entry()
+		if !ok {
 			if len(r.batch) == 0 {
-				return nil, err
+				return nil, r.lost(r.end, r.entries.Err())
 			}
 			break // damaged: the next call comes upon it again
 		}
@@ -140,15 +147,15 @@ func (r *Reader) Close() error {
 	return r.stream.Close()
 }
 
-// entry returns the entry at pos, which is in the open batch.
-func (r *Reader) entry() (Entry, error) {
+// entry returns the entry at pos, which is in the open batch. If it is damaged, pos stays.
+func (r *Reader) entry() (Entry, bool) {
 	e, ok := r.entries.Next()
 	if !ok {
-		return Entry{}, r.lost(r.end, r.entries.Err())
+		return Entry{}, false
 	}
 	lsn := r.pos
 	r.pos++
-	return Entry{LSN: lsn, Time: r.time, Headers: e.Headers, Data: e.Data}, nil
+	return Entry{LSN: lsn, Time: r.time, Headers: e.Headers, Data: e.Data}, true
 }
 
 // advance opens the batch that has the entry at pos.
@@ -213,6 +220,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 		return r.done
 	case is[*DataLossError](err):
 		r.pos = max(r.pos, r.stream.Position())
+		r.noteLoss(err)
 	}
 	return err
 }
@@ -246,7 +254,16 @@ func (r *Reader) lost(to LSN, err error) error {
 		r.left += uint64(to - from) // the limit counts what was returned
 	}
 	r.pos, r.end = to, 0
-	return &DataLossError{Log: r.log, From: from, To: to, Err: err}
+	loss := &DataLossError{Log: r.log, From: from, To: to, Err: err}
+	r.noteLoss(loss)
+	return loss
+}
+
+// noteLoss remembers err if it is the first loss.
+func (r *Reader) noteLoss(err error) {
+	if loss, ok := errors.AsType[*DataLossError](err); ok {
+		r.firstLoss.CompareAndSwap(nil, loss)
+	}
 }
 
 // each yields what Next returns, as Log.Read describes.

@@ -9,7 +9,8 @@ import (
 
 // Run hands a log's entries to handle, until that fails or ctx ends. It commits after each batch,
 // so after a failure or a crash some entries come again: handle must tolerate that. If another
-// process runs under the same name, the older one ends with a *wpd.FencedError.
+// process runs under the same name, the older one ends with a *wpd.FencedError. At entries that
+// cannot be read, Run ends with a *wpd.DataLossError, and gets them after a repair.
 func Run(ctx context.Context, log *wpd.Log, name string, handle func(wpd.Entry) error) error {
 	reader, err := log.CursorReader(ctx, name, wpd.Earliest, wpd.Follow())
 	if err != nil {
