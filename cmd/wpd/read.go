@@ -39,8 +39,8 @@ const readFormatsLong = `Formats:
 
 -o json means --format json. -o yaml prints the same keys, one document per entry.
 
-Lost entries are reported on stderr. Reading continues after them, and the exit code
-is 7. A timeout or an outage gives exit code 5 before the first entry, and 6 after it.`
+Lost entries are reported on stderr. A read without a cursor continues after them. The
+exit code is 7. A timeout or an outage gives exit code 5 before the first entry, and 6 after it.`
 
 func newReadCommand() *cobra.Command {
 	var c readCommand
@@ -250,12 +250,21 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 	return out.end(name, next, err)
 }
 
+// atTail reports whether a reader has returned all entries that it knows of.
+func atTail(r *wpd.Reader) bool {
+	tail, _ := r.Tail()
+	return r.Position() >= tail
+}
+
 // copy writes all that a reader gives. It outlasts a server that goes away
 // only if it follows.
 func (s *selection) copy(ctx context.Context, r *wpd.Reader, out *readOutput) error {
 	for {
 		entries, err := r.NextBatch(ctx)
-		out.counts = r.Counts()
+		out.counts, out.warnings = r.Counts(), r.Warnings()
+		if s.follow && atTail(r) {
+			out.warn()
+		}
 		if err == nil {
 			if err = out.write(entries); err == nil && s.follow {
 				err = out.w.Flush()

@@ -25,7 +25,8 @@ import (
 const readCursorLong = `With --cursor, the read starts where that cursor stands, and moves it behind the entries
 that were written to stdout. --from applies only if the cursor does not exist yet. A newer
 read of the cursor fences this one (exit code 4). After a crash, entries may come again.
-With --where, the cursor also moves past the entries that do not match.
+With --where, the cursor also moves past the entries that do not match. At lost entries,
+the read ends with exit code 7 and the cursor stays before them, unless --skip-lost is given.
 
 With --exec, entries go to the stdin of a shell command instead, up to --batch at a time.
 The cursor moves only after the command has succeeded. If it fails, wpd ends with exit
@@ -47,6 +48,7 @@ const (
 type cursorFlags struct {
 	name, exec string
 	batch      uint64
+	skipLost   bool
 }
 
 func (c *cursorFlags) add(cmd *cobra.Command) {
@@ -54,6 +56,7 @@ func (c *cursorFlags) add(cmd *cobra.Command) {
 	f.StringVar(&c.name, "cursor", "", "go on where this cursor stands, and move it")
 	f.StringVar(&c.exec, "exec", "", "with --cursor: hand entries to this shell command, and commit after it has succeeded")
 	f.Uint64Var(&c.batch, "batch", 1000, "with --exec: the most entries for one run of the command")
+	f.BoolVar(&c.skipLost, "skip-lost", false, "with --cursor: move the cursor past lost entries instead of stopping at them")
 }
 
 func (c *cursorFlags) check(cmd *cobra.Command) error {
@@ -64,6 +67,8 @@ func (c *cursorFlags) check(cmd *cobra.Command) error {
 		return errors.New("--exec needs a command, and --cursor")
 	case f.Changed("batch") && (c.batch == 0 || c.exec == ""):
 		return errors.New("--batch needs a number from 1, and --exec")
+	case c.skipLost && c.name == "":
+		return errors.New("--skip-lost needs --cursor; other reads always continue after lost entries")
 	case c.name != "" && offlineBucket(cmd) != "":
 		return errors.New("--cursor needs a server or --data-dir: a read from the bucket alone writes nothing")
 	}
@@ -79,6 +84,7 @@ type cursorRead struct {
 	r   *wpd.CursorReader
 	out *readOutput
 
+	start     wpd.LSN       // where the cursor stood at first
 	done      atomic.Uint64 // the entries before this LSN are handed over, or do not match
 	commits   sync.Mutex    // guards committed
 	committed wpd.LSN
@@ -91,12 +97,16 @@ func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlag
 			return err
 		}
 		c := &cursorRead{cursorFlags: flags, selection: s, cmd: cmd, log: name, out: newReadOutput(cmd, s)}
-		if c.r, err = log.CursorReader(ctx, flags.name, s.from.position(), s.options()...); err != nil {
+		opts := s.options()
+		if flags.skipLost {
+			opts = append(opts, wpd.SkipLost())
+		}
+		if c.r, err = log.CursorReader(ctx, flags.name, s.from.position(), opts...); err != nil {
 			return c.advise(err)
 		}
 		defer c.r.Close() //nolint:errcheck // it only frees
 		defer c.out.progress.Clear()
-		c.committed = c.r.Position()
+		c.start, c.committed = c.r.Position(), c.r.Position()
 		if err := c.run(ctx); err != nil {
 			c.out.summarize()
 			return c.advise(err)
@@ -152,6 +162,12 @@ func (c *cursorRead) commit(ctx context.Context) error {
 func (c *cursorRead) copy(ctx context.Context) error {
 	for ctx.Err() == nil {
 		entries, err := c.group(ctx)
+		if err == nil && len(entries) == 0 && !atTail(c.r.Reader) && len(c.out.unwarned()) > 0 {
+			continue // later entries may withdraw the warning; the cursor waits for that
+		}
+		if c.out.warn() {
+			fmt.Fprintf(c.cmd.ErrOrStderr(), "the cursor also moves past entries that do not match; wpd cursor set %s %s %d undoes this read\n", c.log, c.name, c.start)
+		}
 		for part := range slices.Chunk(entries, int(min(c.batch, math.MaxInt32))) {
 			if ctx.Err() != nil {
 				break
@@ -165,8 +181,9 @@ func (c *cursorRead) copy(ctx context.Context) error {
 		case err == nil:
 			c.done.Store(uint64(c.r.Position()))
 		case errors.Is(err, io.EOF):
+			c.done.Store(uint64(c.r.Position()))
 			return nil
-		case exit.IsType[*wpd.DataLossError](err):
+		case c.skipLost && exit.IsType[*wpd.DataLossError](err):
 			if err := c.out.lost(err); err != nil {
 				return err
 			}
@@ -186,7 +203,7 @@ func (c *cursorRead) copy(ctx context.Context) error {
 func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error) {
 	if c.where != "" { // Next would wait for a match
 		entries, err = c.r.NextBatch(ctx)
-		c.out.counts = c.r.Counts()
+		c.out.counts, c.out.warnings = c.r.Counts(), c.r.Warnings()
 		return entries, err
 	}
 	for size := 0; uint64(len(entries)) < c.batch && size < groupBytes; {
@@ -195,7 +212,7 @@ func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error)
 			return entries, err
 		}
 		entries, size = append(entries, e), size+len(e.Data)
-		if tail, _ := c.r.Tail(); c.r.Position() >= tail {
+		if atTail(c.r.Reader) {
 			break
 		}
 	}
@@ -247,6 +264,8 @@ func (c *cursorRead) advise(err error) error {
 	switch code, _ := exit.Classify(err); {
 	case exit.IsType[*wpd.TrimmedError](err):
 		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.log, c.name))
+	case exit.IsType[*wpd.DataLossError](err):
+		return exit.Advise(err, "the cursor stays before these entries; wpd verify says what to repair, and --skip-lost gives them up")
 	case exit.IsType[*wpd.FencedError](err):
 		return exit.Advise(err, "a cursor has one reader at a time; give each consumer its own")
 	case code == exit.Unknown:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +16,8 @@ import (
 const readFilterLong = `--where keeps the entries for which a CEL expression is true. It can use lsn, time, size,
 headers, text (the entry as a string) and json (the entry as JSON). The server filters, so
 only matches travel. An entry that lacks a field or is not JSON does not match, and a
-summary on stderr counts those. --limit counts matches; a start N entries before the tail
+summary on stderr counts those. A field that no entry has, and a number that is compared
+with a string, give a warning. --limit counts matches; a start N entries before the tail
 counts all entries. --count prints the number of matches instead of the entries, when the
 read ends or a follower is interrupted.
 
@@ -80,9 +82,26 @@ func (o *readOutput) printCount() error {
 	})
 }
 
+// unwarned returns the filter's warnings that were not printed yet.
+func (o *readOutput) unwarned() []string {
+	return slices.DeleteFunc(slices.Clone(o.warnings), func(w string) bool { return slices.Contains(o.warned, w) })
+}
+
+// warn prints each warning of the filter once, and reports whether it printed any.
+func (o *readOutput) warn() bool {
+	fresh := o.unwarned()
+	for _, warning := range fresh {
+		o.progress.Clear()
+		fmt.Fprintln(o.cmd.ErrOrStderr(), "warning:", warning)
+	}
+	o.warned = append(o.warned, fresh...)
+	return len(fresh) > 0
+}
+
 // summarize tells on stderr what the filter did. With --count, it speaks only of entries that
 // the expression could not judge.
 func (o *readOutput) summarize() {
+	o.warn()
 	c := o.counts
 	var skipped []string
 	for _, kind := range []struct {

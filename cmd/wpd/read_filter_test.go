@@ -28,7 +28,8 @@ func TestReadWhere(t *testing.T) {
 			}
 			out, said := read("--where", serverErrors)
 			require.Equal(t, "{\"status\":500}\n{\"status\":503}\n", out)
-			require.Equal(t, "matched 2 of 6 entries; skipped 1 without a needed field, 1 not JSON, 1 with a value of the wrong type or range\n", said)
+			require.Equal(t, "warning: the filter compares json.status with a number, but at LSN 6 it is a string\n"+
+				"matched 2 of 6 entries; skipped 1 without a needed field, 1 not JSON, 1 with a value of the wrong type or range\n", said)
 			out, _ = read("--where", serverErrors, "--from", "2", "--limit", "1")
 			require.Equal(t, "{\"status\":503}\n", out)
 			out, said = read("--where", `time > timestamp("2020-01-01T00:00:00Z") && size < 6`, "--count")
@@ -44,6 +45,23 @@ func TestReadWhere(t *testing.T) {
 		w.Fails(exit.Usage, "read", "a", "--where", "")
 		w.Fails(exit.Usage, "read", "a", "--count", "--cursor", "c")
 	})
+}
+
+func TestReadWhereWarnsBeforeItMovesACursor(t *testing.T) {
+	t.Parallel()
+	w := serverWorld(t)
+	w.OK("append", "a", clitest.InputFile(t, requestLines), "--create")
+	w.OK("append", "a", clitest.InputFile(t, "{\"late\":1}\n"))
+	code, _, said := w.Run("read", "a", "--cursor", "c", "--where", "json.late == 2")
+	require.Zero(t, code, said)
+	require.NotContains(t, said, "warning")
+
+	p := w.Start("read", "a", "--cursor", "d", "--follow", "--where", "json.staus == 500")
+	require.Eventually(t, func() bool {
+		_, out, _ := w.Run("cursor", "list", "a", "-o", "json")
+		return strings.Count(out, `"next_lsn":8`) == 2 && strings.Contains(p.Said(), "wpd cursor set a d 1 undoes")
+	}, time.Minute, 50*time.Millisecond)
+	require.Contains(t, p.Said(), "warning: no entry that the filter has examined has json.staus\n")
 }
 
 func TestReadWhereFollows(t *testing.T) {

@@ -82,6 +82,9 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 			return err
 		}
 		next, err := s.copyOffline(ctx, b, l, o, out)
+		if s.filter != nil {
+			out.warnings = s.filter.Warnings()
+		}
 		return out.end(l.Ref(), next, err)
 	})
 }

@@ -23,6 +23,8 @@ type readOutput struct {
 	entries   *entryWriter
 	progress  *output.Progress
 
+	warnings, warned []string // of the filter: the current ones, and those that were printed
+
 	counts wpd.FilterCounts
 	count  uint64
 	bytes  int64
