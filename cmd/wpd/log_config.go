@@ -2,7 +2,9 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 // logConfigFlags are the flags for what can be set per log.
@@ -68,6 +71,41 @@ func (f *logConfigFlags) apply(cmd *cobra.Command, c *wpd.LogConfig) {
 	if cmd.Flags().Changed("durability") {
 		c.Durability = f.durability.Durability
 	}
+}
+
+// echoRetention spells out on stderr the limits that the flags have set. Trims are permanent, and
+// 10 is easily meant as gigabytes, or 6m as months.
+func (f *logConfigFlags) echoRetention(cmd *cobra.Command, log string) {
+	if f.retentionAge > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s that are older than %s will be trimmed permanently\n", log, durationInWords(time.Duration(f.retentionAge)))
+	}
+	if bytes := int64(f.retentionBytes); bytes > 0 {
+		size := output.Count(bytes) + " bytes"
+		if bytes == 1 {
+			size = "1 byte"
+		} else if bytes >= 1<<10 {
+			size = fmt.Sprintf("%s (%s)", output.Size(bytes), size)
+		}
+		fmt.Fprintf(cmd.ErrOrStderr(), "retention: entries of %s beyond the newest %s will be trimmed permanently\n", log, size)
+	}
+}
+
+// durationInWords is, for example, "1 day 12 hours".
+func durationInWords(d time.Duration) string {
+	var words []string
+	for _, unit := range []struct {
+		size time.Duration
+		name string
+	}{
+		{24 * time.Hour, "day"}, {time.Hour, "hour"}, {time.Minute, "minute"}, {time.Second, "second"},
+		{time.Millisecond, "millisecond"}, {time.Microsecond, "microsecond"}, {time.Nanosecond, "nanosecond"},
+	} {
+		if n := d / unit.size; n > 0 {
+			words = append(words, output.Plural(int(n), unit.name))
+		}
+		d %= unit.size
+	}
+	return strings.Join(words, " ")
 }
 
 // durabilityFlag is a pflag.Value.

@@ -40,6 +40,7 @@ unless --if-not-exists is given. Without a retention limit the log keeps every e
 		case err != nil:
 			return err
 		}
+		flags.echoRetention(cmd, name)
 		return tellLog(ctx, cmd, log, fmt.Sprintf("created log %s, id %d", log.Name(), log.ID()))
 	})
 	cmd.ValidArgsFunction = cobra.NoFileCompletions // a name that is there would be wrong
@@ -92,6 +93,7 @@ garbage collection cycle, and 0 removes it. -o json prints the changed log.`,
 		if err := log.Configure(ctx, func(config *wpd.LogConfig) { flags.apply(cmd, config) }); err != nil {
 			return err
 		}
+		flags.echoRetention(cmd, name)
 		return tellLog(ctx, cmd, log, "changed log "+log.Name())
 	})
 }

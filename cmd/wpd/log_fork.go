@@ -63,6 +63,7 @@ where flags say otherwise. -o json prints the new log.`,
 			case err != nil:
 				return err
 			}
+			flags.echoRetention(cmd, args[1])
 			return tellLog(ctx, cmd, log, fmt.Sprintf("forked log %s as %s, id %d", source.Name(), log.Name(), log.ID()))
 		})
 	}

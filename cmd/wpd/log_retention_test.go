@@ -30,6 +30,20 @@ func TestLogRetentionFlags(t *testing.T) {
 	})
 }
 
+func TestRetentionIsEchoedInWords(t *testing.T) {
+	t.Parallel()
+	w := serverWorld(t)
+	said := func(args ...string) string {
+		code, _, stderr := w.Run(append([]string{"log"}, args...)...)
+		require.Zero(t, code, stderr)
+		return stderr
+	}
+	require.Contains(t, said("create", "a", "--retention-age", "6m"), "entries of a that are older than 6 minutes will be trimmed permanently")
+	require.Contains(t, said("set", "a", "--retention-bytes", "10", "-o", "json"), "entries of a beyond the newest 10 bytes will be trimmed permanently")
+	require.Regexp(t, `(?s)of b .* 1 day 12 hours .* 2.00 KiB \(2,048 bytes\)`, said("fork", "a", "b", "--retention-age", "36h", "--retention-bytes", "2KiB"))
+	require.NotContains(t, said("set", "a", "--retention-age", "0"), "trimmed")
+}
+
 func TestLogHoldAndRelease(t *testing.T) {
 	worlds(t, func(t *testing.T, w *clitest.World) {
 		w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n4\n"), "--create")
