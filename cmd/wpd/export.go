@@ -27,7 +27,7 @@ const inferColumns = "*"
 type exportCommand struct {
 	to, format, columns string
 	from                uint64
-	follow              bool
+	follow, skipLost    bool
 	interval            time.Duration
 }
 
@@ -48,11 +48,13 @@ is interrupted, it exports what has arrived and exits with 0.
 --json-columns adds typed columns from entries that are JSON objects. Without a list, it
 infers one for each top-level field of the oldest and newest entries. A list has items
 [NAME=]FIELD[:TYPE]. FIELD may be nested, as in user.id. TYPE is string, int, float, bool,
-time or json, and is inferred if left out. A value of another type becomes null and is
-counted; data always has the whole entry. The first run fixes a destination's columns.
+time or json, and is inferred if left out. A value of another type becomes null.
+Such values, inexact ones and fields that no entry has give warnings, and the counts cover
+all runs; data always has the whole entry. The first run fixes a destination's columns.
 
 Entries that were trimmed or lost before they were exported are reported on stderr and in
-the result. Lost entries give exit code 7.
+the result. Lost entries give exit code 7, and are added after a repair. If an interrupted
+run had begun their file, the export stops there, unless --skip-lost is given.
 
 With --bucket and without --data-dir, the command reads the bucket directly, as wpd read does.`,
 		Example: `  wpd export orders --to orders-export --json-columns
@@ -78,6 +80,7 @@ With --bucket and without --data-dir, the command reads the bucket directly, as 
 	f.Lookup("json-columns").NoOptDefVal = inferColumns
 	f.Uint64Var(&c.from, "from", 1, "leave out the entries before this LSN")
 	f.BoolVarP(&c.follow, "follow", "f", false, "keep exporting new entries")
+	f.BoolVar(&c.skipLost, "skip-lost", false, "finish the file of an interrupted run without its lost entries; no later run adds them")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", "parquet")
@@ -118,7 +121,7 @@ func (c *exportCommand) parse(cmd *cobra.Command) (cfg export.Config, err error)
 			return cfg, fmt.Errorf("--json-columns: %w", err)
 		}
 	}
-	cfg.From = wpd.LSN(c.from)
+	cfg.From, cfg.SkipLost = wpd.LSN(c.from), c.skipLost
 	c.to, err = export.URL(c.to)
 	return cfg, err
 }
@@ -167,6 +170,8 @@ func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg expo
 	defer func() {
 		if errors.Is(err, export.ErrConflict) {
 			err = exit.Advise(exit.WithCode(exit.Conflict, err), "a new or empty directory or prefix for --to")
+		} else if errors.Is(err, export.ErrWouldSkip) {
+			err = exit.Advise(err, "wpd verify says what to repair; --skip-lost gives these entries up")
 		}
 	}()
 	logger := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -196,7 +201,7 @@ func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg expo
 	switch code, _ := exit.Classify(err); {
 	case err == nil && len(r.Lost) > 0:
 		err = exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("log %s: %s could not be read", r.Log, output.Plural(len(r.Lost), "range"))),
-			"wpd verify says what is damaged; all around it was exported, and a run after a repair adds the rest")
+			"wpd verify says what is damaged; all around it was exported, and a run after a repair adds what --skip-lost has not given up")
 	case err == nil:
 	case r.Files == 0 && r.Tail == 0:
 		return err
@@ -221,16 +226,24 @@ func printExport(w io.Writer, ink output.Ink, r export.Report) error {
 	for _, lsns := range r.Lost {
 		fields = append(fields, [2]string{"lost", ink.Red(fmt.Sprintf("LSNs %v, not exported", lsns))})
 	}
-	if r.NotJSON > 0 {
-		fields = append(fields, [2]string{"not JSON objects", output.Entries(r.NotJSON) + ", null in the columns below"})
+	if r.Total != nil && r.Total.NotJSON > 0 {
+		fields = append(fields, [2]string{"not JSON objects", output.Entries(r.Total.NotJSON) + " of all runs, null in the columns below"})
 	}
-	if err := output.Fields(w, ink, fields); err != nil || len(r.Columns) == 0 {
+	if r.Total != nil && r.Total.UncountedFiles > 0 {
+		fields = append(fields, [2]string{"not counted below", output.Plural(r.Total.UncountedFiles, "file") + " of an older version"})
+	}
+	if err := output.Fields(w, ink, fields); err != nil || r.Total == nil {
 		return err
+	}
+	titles := []output.Column{{Title: "COLUMN", Left: true}, {Title: "TYPE", Left: true}, {Title: "FIELD", Left: true}, {Title: "MISMATCHED"}}
+	if r.Total.Inexact != nil {
+		titles = append(titles, output.Column{Title: "INEXACT"})
 	}
 	var rows [][]string
 	for _, c := range r.Columns {
-		rows = append(rows, []string{c.Name, string(c.Type), fmt.Sprintf("%q", c.Field), output.Count(r.Misfits[c.Name])})
+		row := []string{c.Name, string(c.Type), fmt.Sprintf("%q", c.Field), output.Count(r.Total.Misfits[c.Name]), output.Count(r.Total.Inexact[c.Name])}
+		rows = append(rows, row[:len(titles)])
 	}
 	fmt.Fprintln(w)
-	return output.Table(w, ink, []output.Column{{Title: "COLUMN", Left: true}, {Title: "TYPE", Left: true}, {Title: "FIELD", Left: true}, {Title: "MISMATCHED"}}, rows)
+	return output.Table(w, ink, titles, rows)
 }

@@ -62,6 +62,9 @@ func TestExport(t *testing.T) {
 		require.Equal(t, []uint64{4, 9, 1, 1}, []uint64{r.Entries, r.Tail, r.NotJSON, r.Misfits["n"]})
 		require.Zero(t, exportReport(w, "orders", "--to", dir, "--json-columns", "n").Files)
 		require.Equal(t, 8, exportedUpTo(t, dir))
+		_, table, warnings := w.Run("export", "orders", "--to", dir)
+		require.Regexp(t, `\nn +int +"n" +2\n`, table)
+		require.Contains(t, warnings, "warning: column n is null for values that do not fit the type int: 2 in the export")
 		require.Contains(t, w.Fails(exit.Conflict, "export", "orders", "--to", dir, "--json-columns=n:float"), `other JSON columns, "n:int"`)
 
 		w.OK("append", "orders", input)

@@ -77,6 +77,7 @@ func TestTypedValues(t *testing.T) {
 	require.Equal(t, want, typedValues(w))
 	require.EqualValues(t, 8, r.NotJSON)
 	require.Equal(t, map[string]uint64{"s": 1, "i": 2, "f": 2, "b": 1, "t": 1, "u_id": 1}, r.Misfits)
+	require.Equal(t, map[string]uint64{"s": 1}, r.Inexact)
 	require.Equal(t, ranges{{1, 15}}, w.exported())
 
 	data := w.bytes(w.keys()[0])

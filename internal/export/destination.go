@@ -34,6 +34,10 @@ const (
 // ErrConflict means that the destination holds something other than this export.
 var ErrConflict = errors.New("the destination cannot be used")
 
+// ErrWouldSkip means that a file which an earlier run began needs entries that are lost now. Its
+// name covers their LSNs, so once it is written no run would add them.
+var ErrWouldSkip = errors.New("the export would pass lost entries for good")
+
 // errOvertaken means that another run has made a claim since this one listed the files.
 var errOvertaken = errors.New("another export wrote to the destination")
 
@@ -73,9 +77,14 @@ func parseFile(key string) (file, bool) {
 	if m == nil {
 		return file{}, false
 	}
-	first, err1 := strconv.ParseUint(m[2], 10, 63)
-	last, err2 := strconv.ParseUint(m[3], 10, 63)
-	return file{m[1], Range{wpd.LSN(first), wpd.LSN(last + 1)}}, err1 == nil && err2 == nil && 0 < first && first <= last
+	r, ok := parseRange(m[2], m[3])
+	return file{m[1], r}, ok
+}
+
+func parseRange(firstLSN, lastLSN string) (Range, bool) {
+	first, err1 := strconv.ParseUint(firstLSN, 10, 63)
+	last, err2 := strconv.ParseUint(lastLSN, 10, 63)
+	return Range{wpd.LSN(first), wpd.LSN(last + 1)}, err1 == nil && err2 == nil && 0 < first && first <= last
 }
 
 func claimKey(n uint64) string { return fmt.Sprintf("%s%020d", claimsPrefix, n) }
@@ -86,6 +95,10 @@ type destination struct {
 	claims  uint64 // the number of the newest claim
 	files   ranges // the LSNs in files, the pending one included
 	pending *file  // the file of the newest claim, if it is missing
+
+	typed     bool   // the files have typed columns, and so they have tallies
+	fileCount int    // of the files that exist
+	tally     *tally // of those files; nil unless typed and listed
 }
 
 // readManifest returns nil for an empty destination.
@@ -156,7 +169,8 @@ func (d *destination) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.files, d.pending = nil, nil
+	var files ranges
+	names := map[Range]bool{}
 	for key, err := range d.store.List(ctx, filesPrefix, "") {
 		if err != nil {
 			return err
@@ -168,11 +182,20 @@ func (d *destination) list(ctx context.Context) error {
 		if !ok {
 			return conflictf("wpd export did not write %q, and queries would read it; move it away", key)
 		}
-		if !slices.Equal(d.files.missing(f.Range), []Range{f.Range}) {
+		if !slices.Equal(files.missing(f.Range), []Range{f.Range}) {
 			return conflictf("%q has LSNs that another file has too; remove it, and the next run adds what is missing", key)
 		}
-		d.files.add(f.Range)
+		files.add(f.Range)
+		names[f.Range] = true
 	}
+	if d.typed {
+		sum, err := d.sumTallies(ctx, names)
+		if err != nil {
+			return err
+		}
+		d.tally = sum
+	}
+	d.files, d.pending, d.fileCount = files, nil, len(names)
 	if claimed != nil && slices.Equal(d.files.missing(claimed.Range), []Range{claimed.Range}) {
 		d.pending = claimed
 		d.files.add(claimed.Range)
@@ -229,8 +252,16 @@ func (d *destination) claim(ctx context.Context, f file) error {
 	return err
 }
 
-// put stores a file that is claimed, unless another run was first.
-func (d *destination) put(ctx context.Context, f file, data []byte) (stored bool, err error) {
+// put stores a file that is claimed, unless another run was first. Its tally comes before it,
+// so that no crash leaves the file without one.
+func (d *destination) put(ctx context.Context, f file, data []byte, t *tally) (stored bool, err error) {
+	if d.typed {
+		for _, key := range t.keys(f.Range) {
+			if err := d.create(ctx, key, []byte("\n"), recordTimeout); err != nil && !errors.Is(err, fs.ErrExist) {
+				return false, err
+			}
+		}
+	}
 	err = d.create(ctx, f.key(), data, fileTimeout)
 	if errors.Is(err, fs.ErrExist) {
 		return false, nil

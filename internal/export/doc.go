@@ -4,6 +4,7 @@
 //
 //	_wpd/export.json                        the cluster, the log and the columns; written first, once
 //	_wpd/claims/N                           the name of the Nth file that was begun
+//	_wpd/counts/FIRST-LAST_…                what the typed columns of that file lack; see tally.go
 //	day=YYYY-MM-DD/FIRST-LAST.parquet       the entries FIRST to LAST, all of that day in UTC
 //
 // Every object is written by one conditional create, so it appears whole or not at all.

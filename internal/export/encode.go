@@ -88,13 +88,15 @@ type encoder struct {
 	rowBytes   int64             // at least what it adds to a file
 	rowNotJSON bool
 	rowMisfits []int // indexes of columns
+	rowInexact []int // likewise
 
 	// The open file.
 	out    bytes.Buffer
 	writer *parquet.GenericWriter[any] // nil: none is open
 	size   int64                       // an upper bound
 	raw    int64                       // its size before compression
-	counts Counts
+	counts Counts                      // without Values
+	tally  *tally
 
 	previous bytes.Buffer // holds the last file, which may be uploading
 }
@@ -120,7 +122,7 @@ func (e *encoder) prepare(entry wpd.Entry) {
 	for i := range e.row {
 		e.row[i] = e.row[i][:0]
 	}
-	e.rowBytes, e.rowMisfits = 0, e.rowMisfits[:0]
+	e.rowBytes, e.rowMisfits, e.rowInexact = 0, e.rowMisfits[:0], e.rowInexact[:0]
 	e.put(lsnColumn, parquet.Int64Value(int64(entry.LSN)), 0, 0)
 	e.put(timeColumn, parquet.Int64Value(entry.Time.UnixMicro()), 0, 0)
 	if len(entry.Headers) == 0 {
@@ -137,7 +139,10 @@ func (e *encoder) prepare(entry wpd.Entry) {
 	room := typedBytesMax
 	for i, field := range e.fields.values {
 		if !isNull(field) {
-			if v, ok := convert(field, e.columns[i].Type); ok && variableBytes(v) <= room {
+			if v, how := convert(field, e.columns[i].Type); how != misfit && variableBytes(v) <= room {
+				if how == inexact {
+					e.rowInexact = append(e.rowInexact, i)
+				}
 				room -= variableBytes(v)
 				e.put(firstTypedColumn+i, v, 0, 1)
 				continue
@@ -175,6 +180,7 @@ func (e *encoder) write() error {
 	if !e.open() {
 		e.out.Reset()
 		e.writer, e.size, e.raw, e.counts = parquet.NewGenericWriter[any](&e.out, e.options...), 0, 0, Counts{}
+		e.tally = newTally(1)
 	}
 	for i, column := range e.writer.ColumnWriters() {
 		if _, err := column.WriteRowValues(e.row[i]); err != nil {
@@ -186,10 +192,18 @@ func (e *encoder) write() error {
 	e.counts.Entries++
 	e.counts.EntryBytes += int64(variableBytes(e.row[dataColumn][0]))
 	if e.rowNotJSON {
-		e.counts.NotJSON++
+		e.tally.counts[notJSONItem]++
 	}
 	for _, i := range e.rowMisfits {
-		e.counts.addMisfits(e.columns[i].Name, 1)
+		e.tally.counts[misfitItem(i)]++
+	}
+	for _, i := range e.rowInexact {
+		e.tally.counts[inexactItem(i)]++
+	}
+	for i, field := range e.fields.values {
+		if len(field) > 0 && e.tally.present.Bit(i) == 0 {
+			e.tally.present.SetBit(&e.tally.present, i, 1)
+		}
 	}
 	return nil
 }

@@ -27,8 +27,10 @@ type Config struct {
 	Columns []Column
 	Infer   bool
 
+	SkipLost bool // write a file that was begun without its lost entries, instead of ErrWouldSkip
+
 	Progress func(Progress) // may be nil
-	Warn     func(error)    // is told at once of trimmed and lost entries, and of outages; may be nil
+	Warn     func(error)    // is told at once of trimmed and lost entries, of outages, and after a pass of Values; may be nil
 
 	fileBytes int64 // 0: fileBytesMax
 }
@@ -38,9 +40,13 @@ type Config struct {
 type Exporter struct {
 	cfg         Config
 	dest        destination
-	listed      bool     // dest is current, unless another run has written since
-	encoder     *encoder // nil until the destination has a manifest
-	skipped     ranges   // trimmed or lost, and reported
+	listed      bool            // dest is current, unless another run has written since
+	encoder     *encoder        // nil until the destination has a manifest
+	trimmed     ranges          // reported
+	lost        ranges          // reported, and tried again in each pass
+	givenUp     ranges          // lost, and covered by the name of a file
+	tally       *tally          // of the files that this run stored
+	warned      map[string]bool // by warnOfValues
 	report      Report
 	upload      chan upload // of the file that is being stored; nil if none is
 	warnedAhead bool
@@ -50,7 +56,9 @@ type Exporter struct {
 
 // upload is the outcome of storing a file.
 type upload struct {
-	counts Counts // zero unless this run stored it
+	counts Counts
+	tally  *tally
+	stored bool // false: another run was first
 	err    error
 }
 
@@ -63,15 +71,30 @@ func New(c Config) *Exporter {
 	if c.Warn == nil {
 		c.Warn = func(error) {}
 	}
-	return &Exporter{cfg: c, dest: destination{store: c.To}, report: Report{Identity: c.Identity, To: c.To.URL()}}
+	return &Exporter{
+		cfg: c, dest: destination{store: c.To}, report: Report{Identity: c.Identity, To: c.To.URL()},
+		tally: newTally(0), warned: map[string]bool{},
+	}
 }
 
 // Report says what has been done so far.
-func (x *Exporter) Report() Report { return x.report }
+func (x *Exporter) Report() Report {
+	r, lost := x.report, slices.Clone(x.givenUp)
+	for _, once := range x.lost {
+		for _, still := range x.dest.files.missing(once) {
+			lost.add(still)
+		}
+	}
+	r.Trimmed, r.Lost, r.Values = slices.Clone(x.trimmed), lost, x.tally.values(r.Columns)
+	if t := x.dest.tally; t != nil {
+		r.Total = &Total{t.values(r.Columns), x.dest.fileCount - t.files}
+	}
+	return r
+}
 
 // Pass exports what the log has now and the destination lacks. Trimmed and lost entries are no
 // error; see Report. It may be called again, also after an error.
-// Errors: ErrConflict; wpd.ErrInvalid if there is nothing to infer from; the log's and the store's.
+// Errors: ErrConflict; ErrWouldSkip; wpd.ErrInvalid if there is nothing to infer from; the log's and the store's.
 func (x *Exporter) Pass(ctx context.Context) error {
 	var bounds Range
 	for refresh := true; ; {
@@ -89,6 +112,7 @@ func (x *Exporter) Pass(ctx context.Context) error {
 		if err == nil {
 			x.report.Tail, x.progress.Left = uint64(bounds.To), 0
 			x.tellProgress()
+			x.warnOfValues()
 			return nil
 		}
 		x.listed = false // a claim may lack its file
@@ -115,7 +139,7 @@ func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
 	var gaps []Range
 	x.progress.Left = 0
 	for _, gap := range x.dest.files.missing(Range{x.cfg.From, bounds.To}) {
-		for _, gap := range x.skipped.missing(gap) {
+		for _, gap := range x.trimmed.missing(gap) {
 			gaps = append(gaps, gap)
 			x.progress.Left += uint64(gap.To - gap.From)
 		}
@@ -139,7 +163,7 @@ func (x *Exporter) settleColumns(ctx context.Context, bounds Range) error {
 		columns, entries := x.cfg.Columns, Range{max(bounds.From, x.cfg.From), bounds.To}
 		switch untyped := slices.ContainsFunc(columns, func(c Column) bool { return c.Type == "" }); {
 		case (x.cfg.Infer || untyped) && entries.empty():
-			return x.skip(ctx, &x.report.Trimmed, Range{x.cfg.From, bounds.From}, errTrimmed)
+			return x.skip(ctx, &x.trimmed, Range{x.cfg.From, bounds.From}, errTrimmed)
 		case x.cfg.Infer:
 			columns, err = inferColumns(ctx, x.cfg.Source, entries)
 		case untyped:
@@ -164,7 +188,7 @@ func (x *Exporter) settleColumns(ctx context.Context, bounds Range) error {
 	case len(x.cfg.Columns) > 0 && !satisfies(m.Columns, x.cfg.Columns):
 		return conflictf("its files have other JSON columns, %q, and all files must have the same columns", FormatColumns(m.Columns))
 	}
-	x.encoder, x.report.Columns = newEncoder(m.Columns), m.Columns
+	x.encoder, x.report.Columns, x.dest.typed = newEncoder(m.Columns), m.Columns, len(m.Columns) > 0
 	return nil
 }
 
@@ -185,7 +209,18 @@ func (x *Exporter) list(ctx context.Context, bounds Range) error {
 					wpd.ErrUnavailable, f.key(), now.To)
 			}
 		}
-		err := x.read(ctx, f.Range, bounds.From, func(wpd.Entry) error { return x.encoder.write() })
+		err := x.read(ctx, f.Range, bounds.From, func(wpd.Entry) error { return x.encoder.write() }, func(gone Range, why error) error {
+			if gone.From >= f.To { // the end of the log, which is not in this file
+				return x.skip(ctx, &x.lost, gone, why)
+			}
+			if x.cfg.SkipLost {
+				return x.skip(ctx, &x.givenUp, gone, why)
+			}
+			if err := x.dest.checkCurrent(ctx); err != nil { // another run may have written the file
+				return err
+			}
+			return fmt.Errorf("%w: an earlier run began %s: %w", ErrWouldSkip, f.key(), why)
+		})
 		if err == nil && x.encoder.open() {
 			err = x.store(ctx, *f)
 		}
@@ -230,7 +265,7 @@ func (x *Exporter) fill(ctx context.Context, gap Range, first wpd.LSN) error {
 		}
 		f.To, x.progress.Left = e.LSN+1, x.progress.Left-min(x.progress.Left, 1)
 		return x.encoder.write()
-	})
+	}, func(gone Range, why error) error { return x.skip(ctx, &x.lost, gone, why) })
 	if err != nil {
 		return err
 	}
@@ -239,12 +274,12 @@ func (x *Exporter) fill(ctx context.Context, gap Range, first wpd.LSN) error {
 
 var errTrimmed = errors.New("they were trimmed from the log before they were exported")
 
-// read prepares a row of each entry in r and calls write. It reports the LSNs that the log lacks,
-// which include those before first.
-func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(wpd.Entry) error) error {
+// read prepares a row of each entry in r and calls write. It reports the LSNs that are trimmed,
+// which include those before first, and calls onLoss for those that are lost.
+func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(wpd.Entry) error, onLoss func(Range, error) error) error {
 	for !r.empty() {
 		if r.From < first {
-			if err := x.skip(ctx, &x.report.Trimmed, Range{r.From, min(first, r.To)}, errTrimmed); err != nil {
+			if err := x.skip(ctx, &x.trimmed, Range{r.From, min(first, r.To)}, errTrimmed); err != nil {
 				return err
 			}
 			r.From = first
@@ -261,7 +296,7 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 				if r.empty() { // a bucket has lost the end of the log, whose length nobody knows
 					gone.To = lost.To
 				}
-				r.From, err = max(r.From, lost.To), x.skip(ctx, &x.report.Lost, gone, lost)
+				r.From, err = max(r.From, lost.To), onLoss(gone, lost)
 			} else if trimmed, ok := errors.AsType[*wpd.TrimmedError](err); ok && trimmed.First > r.From {
 				first = trimmed.First
 				break
@@ -280,15 +315,14 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 	return nil
 }
 
-// skip adds LSNs that cannot be exported to a list of the report.
-func (x *Exporter) skip(ctx context.Context, list *[]Range, r Range, why error) error {
-	for _, r := range x.skipped.missing(Range{max(r.From, x.cfg.From), r.To}) {
+// skip adds LSNs that cannot be exported to a list, and reports those that are new in it.
+func (x *Exporter) skip(ctx context.Context, list *ranges, r Range, why error) error {
+	for _, r := range list.missing(Range{max(r.From, x.cfg.From), r.To}) {
 		// Another run may have exported them in time.
 		if err := x.dest.checkCurrent(ctx); err != nil {
 			return err
 		}
-		x.skipped.add(r)
-		(*ranges)(list).add(r)
+		list.add(r)
 		x.progress.Left -= min(x.progress.Left, uint64(r.To-r.From))
 		x.cfg.Warn(fmt.Errorf("LSNs %v are not in the export: %w", r, why))
 	}
@@ -302,14 +336,11 @@ func (x *Exporter) store(ctx context.Context, f file) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", f.key(), err)
 	}
-	done := make(chan upload, 1)
+	done, t := make(chan upload, 1), x.encoder.tally
 	x.upload = done
 	go func() {
-		stored, err := x.dest.put(ctx, f, data)
-		if !stored {
-			counts = Counts{}
-		}
-		done <- upload{counts, err}
+		stored, err := x.dest.put(ctx, f, data, t)
+		done <- upload{counts, t, stored, err}
 	}()
 	return nil
 }
@@ -320,7 +351,14 @@ func (x *Exporter) awaitUpload() error {
 	}
 	u := <-x.upload
 	x.upload = nil
-	x.report.add(u.counts)
+	if u.stored {
+		x.report.add(u.counts)
+		x.tally.add(u.tally)
+	}
+	if u.err == nil && x.dest.typed {
+		x.dest.fileCount++
+		x.dest.tally.add(u.tally)
+	}
 	return u.err
 }
 

@@ -21,20 +21,32 @@ const (
 	sampleFieldsMax = 10_000
 )
 
-// votes counts the values of a field by their narrowest type.
+// votes counts the values of a field by the narrowest type that holds them exactly.
 type votes map[Type]int
+
+// These count the numbers that a float would change. No column has such a type.
+const (
+	largeInt    Type = "large int"    // an int holds it
+	largeNumber Type = "large number" // only its text holds it
+)
 
 func (n votes) add(v jsontext.Value) {
 	switch kind := v.Kind(); {
 	case isNull(v):
 	case kind == '0':
-		if _, err := strconv.ParseInt(string(v), 10, 64); err == nil {
+		_, asFloat := toFloat(v)
+		switch _, err := strconv.ParseInt(string(v), 10, 64); {
+		case err == nil && asFloat == exact:
 			n[Int]++
-		} else {
+		case err == nil:
+			n[largeInt]++
+		case asFloat == exact && !isInteger(v): // the neighbors of such an integer would not fit
 			n[Float]++
+		default:
+			n[largeNumber]++
 		}
 	case kind == '"':
-		if _, ok := convert(v, Time); ok {
+		if _, how := convert(v, Time); how == exact {
 			n[Time]++
 		} else {
 			n[String]++
@@ -55,7 +67,7 @@ func (n votes) total() (sum int) {
 
 // winner returns the most common kind of value, as the narrowest type that holds all of that kind.
 func (n votes) winner() Type {
-	numbers, texts := n[Int]+n[Float], n[String]+n[Time]
+	numbers, texts := n[Int]+n[largeInt]+n[Float]+n[largeNumber], n[String]+n[Time]
 	switch max(numbers, texts, n[Bool], n[JSON]) {
 	case n[JSON]: // also if there was no value
 		return JSON
@@ -65,10 +77,13 @@ func (n votes) winner() Type {
 		}
 		return String
 	case numbers:
-		if n[Float] == 0 {
+		switch numbers {
+		case n[Int] + n[largeInt]:
 			return Int
+		case n[Int] + n[Float]:
+			return Float
 		}
-		return Float
+		return JSON
 	}
 	return Bool
 }

@@ -25,8 +25,9 @@ var decoders = sync.Pool{New: func() any { return new(decoder) }}
 var jsonOptions = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
 
 // eachMember reports whether data is one JSON object, and visits its members until it finds that
-// it is not. The values share memory with data.
+// it is not. The values share memory with data. A byte order mark is ignored.
 func eachMember(data []byte, visit func(key []byte, value jsontext.Value)) bool {
+	data = bytes.TrimPrefix(data, []byte("\ufeff"))
 	if !utf8.Valid(data) { // one such string would fail a whole query
 		return false
 	}
@@ -54,7 +55,8 @@ func eachMember(data []byte, visit func(key []byte, value jsontext.Value)) bool 
 		if !ok {
 			return false
 		}
-		visit(unquote(key), value)
+		name, _ := unquote(key)
+		visit(name, value)
 	}
 	if t, err := d.tokens.ReadToken(); err != nil || t.Kind() != '}' {
 		return false
@@ -63,13 +65,13 @@ func eachMember(data []byte, visit func(key []byte, value jsontext.Value)) bool 
 	return errors.Is(err, io.EOF)
 }
 
-// unquote returns the text of a valid JSON string.
-func unquote(s jsontext.Value) []byte {
+// unquote returns the text of a valid JSON string, and false if it had to replace a part.
+func unquote(s jsontext.Value) ([]byte, bool) {
 	if bytes.IndexByte(s, '\\') < 0 {
-		return s[1 : len(s)-1]
+		return s[1 : len(s)-1], true
 	}
-	text, _ := jsontext.AppendUnquote(nil, s) // the only error left is half a surrogate pair
-	return text
+	text, err := jsontext.AppendUnquote(nil, s) // the only error left is half a surrogate pair
+	return text, err == nil
 }
 
 // isNull is also true of a missing value.
@@ -118,26 +120,29 @@ func (f *fields) walk(prefix string, object []byte) bool {
 	})
 }
 
-// convert returns a value that is not null as type t, and whether it has that type.
-func convert(v jsontext.Value, t Type) (parquet.Value, bool) {
+// convert returns a value that is not null as type t.
+func convert(v jsontext.Value, t Type) (parquet.Value, fit) {
 	switch kind := v.Kind(); {
 	case t == JSON:
-		return parquet.ByteArrayValue(v), true
+		return parquet.ByteArrayValue(v), exact
 	case t == String && kind == '"':
-		return parquet.ByteArrayValue(unquote(v)), true
+		text, whole := unquote(v)
+		return parquet.ByteArrayValue(text), fitIf(whole, inexact)
 	case t == Int && kind == '0':
 		n, ok := wholeNumber(v)
-		return parquet.Int64Value(n), ok
+		return parquet.Int64Value(n), fitIf(ok, misfit)
 	case t == Float && kind == '0':
-		n, err := strconv.ParseFloat(string(v), 64)
-		return parquet.DoubleValue(n), err == nil
+		n, how := toFloat(v)
+		return parquet.DoubleValue(n), how
 	case t == Bool && (kind == 't' || kind == 'f'):
-		return parquet.BooleanValue(kind == 't'), true
+		return parquet.BooleanValue(kind == 't'), exact
 	case t == Time && kind == '"':
-		at, err := time.Parse(time.RFC3339, string(unquote(v)))
-		return parquet.Int64Value(at.UnixMicro()), err == nil
+		text, _ := unquote(v)
+		if at, err := time.Parse(time.RFC3339, string(text)); err == nil {
+			return parquet.Int64Value(at.UnixMicro()), fitIf(wholeMicros(text), inexact)
+		}
 	}
-	return parquet.Value{}, false
+	return parquet.Value{}, misfit
 }
 
 // wholeNumber also accepts 3.0 and 1e3, in the range where a float64 holds every integer.
@@ -145,6 +150,6 @@ func wholeNumber(v jsontext.Value) (int64, bool) {
 	if n, err := strconv.ParseInt(string(v), 10, 64); err == nil {
 		return n, true
 	}
-	n, err := strconv.ParseFloat(string(v), 64)
-	return int64(n), err == nil && n == math.Trunc(n) && math.Abs(n) < 1<<53
+	n, how := toFloat(v)
+	return int64(n), how == exact && n == math.Trunc(n) && math.Abs(n) < 1<<53
 }

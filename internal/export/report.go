@@ -6,28 +6,32 @@ type Counts struct {
 	EntryBytes int64  `json:"entry_bytes"` // of their data
 	Files      int    `json:"files"`
 	FileBytes  int64  `json:"file_bytes"`
+	Values
+}
+
+// Values count what the typed columns lack or have changed.
+type Values struct {
 	// NotJSON counts the entries whose typed columns are null because they are not JSON objects.
 	NotJSON uint64 `json:"not_json"`
 	// Misfits counts, by column, the values that are null because of their type or size.
 	Misfits map[string]uint64 `json:"mismatched,omitempty"`
+	// Inexact counts, by column, the values that became the nearest one of the column's type.
+	Inexact map[string]uint64 `json:"inexact,omitempty"`
 }
 
-func (c *Counts) addMisfits(column string, n uint64) {
-	if c.Misfits == nil {
-		c.Misfits = map[string]uint64{}
-	}
-	c.Misfits[column] += n
+// Total describes all files of a destination, whichever run wrote them.
+type Total struct {
+	Values
+	// UncountedFiles are left out of Values, because an older version stored no counts for them.
+	UncountedFiles int `json:"uncounted_files,omitempty"`
 }
 
+// add leaves out Values, which come from a tally.
 func (c *Counts) add(o Counts) {
 	c.Entries += o.Entries
 	c.EntryBytes += o.EntryBytes
 	c.Files += o.Files
 	c.FileBytes += o.FileBytes
-	c.NotJSON += o.NotJSON
-	for column, n := range o.Misfits {
-		c.addMisfits(column, n)
-	}
 }
 
 // Report says what a run did.
@@ -39,6 +43,7 @@ type Report struct {
 	Tail uint64 `json:"tail_lsn"`
 	Counts
 	Columns []Column `json:"json_columns,omitempty"`
+	Total   *Total   `json:"total,omitempty"` // nil without typed columns
 	// Trimmed and Lost are the LSNs that no file has, and that the log cannot supply.
 	Trimmed []Range `json:"trimmed,omitempty"`
 	Lost    []Range `json:"lost,omitempty"`
