@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/pprof"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -80,12 +80,12 @@ func (n *Node) httpHandler() *auth.Mux {
 	mux.HandleFunc("GET /readyz", n.serveReady)
 	mux.HandleFunc("GET /loglevel", n.serveLevel)
 	mux.HandleFunc("PUT /loglevel", n.serveSetLevel)
-	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
-	mux.HandleFunc("GET /debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("GET /debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("POST /debug/pprof/symbol", pprof.Symbol) // from go tool pprof
-	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	mux.HandleFunc("GET /debug/pprof/", profiles.Named)
+	mux.HandleFunc("GET /debug/pprof/cmdline", profiles.CommandLine)
+	mux.HandleFunc("GET /debug/pprof/profile", profiles.CPU)
+	mux.HandleFunc("GET /debug/pprof/symbol", profiles.Symbols)
+	mux.HandleFunc("POST /debug/pprof/symbol", profiles.Symbols) // from go tool pprof
+	mux.HandleFunc("GET /debug/pprof/trace", profiles.Trace)
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		name := starting
 		if n.opened() != nil {
