@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"time"
 
@@ -58,6 +59,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	member.Listen, member.Advertise = x.RaftListen, x.AdvertiseRaft
 	member.GossipListen, member.GossipAdvertise = x.GossipListen, x.AdvertiseGossip
 	member.Join, member.Expect, member.Bootstrap, member.Network = x.Join, x.Expect, x.Bootstrap, x.Network
+	member.Logger = slog.New(quietWhileClosing{c.Logger.Handler(), n.draining})
 	member.Heartbeat, member.Security = x.Heartbeat, n.memberSecurity()
 	member.Autopilot = cluster.Autopilot{Voters: x.Voters, RemoveDeadAfter: x.RemoveDead}
 	if n.grpcAddr, err = advertised(grpcListener, x.AdvertiseGRPC, n.Addr()); err != nil {

@@ -3,7 +3,17 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
 	"time"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
 // leave hands over what this node writes, and its part as the leader, for at
@@ -25,7 +35,11 @@ func (n *Node) handOverLogs(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/8)
 	defer cancel()
 	if err := n.logs.ReleaseAll(ctx, drainAtOnce); err != nil {
-		n.cfg.Logger.Warn("not all logs were handed over; others take over what is left", "left", n.owned(), "err", err)
+		level := slog.LevelWarn
+		if n.member.Leader() == "" {
+			level = slog.LevelInfo // expected of the last nodes of a cluster that stops
+		}
+		n.cfg.Logger.Log(ctx, level, "not all logs were handed over; others take over what is left", "left", n.owned(), "err", err)
 	}
 }
 
@@ -43,14 +57,37 @@ const leaderlessMax = 5 * time.Second
 
 var errLeaderless = errors.New("no majority of the nodes is there any more")
 
-// closeLogs flushes and seals. Of nodes that are stopped together, the last find no
-// majority for either any more: they give up before ctx ends.
+// closeLogs flushes and seals. A seal needs a majority, which the last nodes of a cluster
+// that stops do not have. That is no error if all entries are in the bucket: the next start seals.
 func (n *Node) closeLogs(ctx context.Context) error {
 	if n.alone() {
 		return n.logs.Close(ctx)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+	err := n.closeLogsWhileLed(ctx)
+	if err == nil {
+		n.stayForOthers(ctx)
+		return nil
+	}
+	if n.member.Leader() != "" {
+		return err
+	}
+	if e, ok := errors.AsType[flushedError](err); !ok || !e.Flushed() {
+		return fmt.Errorf("%w: %w", errLeaderless, err)
+	}
+	n.cfg.Logger.Info("all entries are in the bucket; without a majority, the seal is left to the next start", "err", err)
+	return nil
+}
+
+// flushedError is an error of wal.Service.Close that tells whether only seals are missing.
+type flushedError interface {
+	error
+	Flushed() bool
+}
+
+// closeLogsWhileLed gives up before ctx ends if there is no leader for leaderlessMax.
+func (n *Node) closeLogsWhileLed(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	n.wg.Go(func() {
 		tick := time.NewTicker(leaderlessMax / 10)
 		defer tick.Stop()
@@ -64,7 +101,84 @@ func (n *Node) closeLogs(ctx context.Context) error {
 				return
 			}
 		}
-		cancel(errLeaderless)
+		cancel()
 	})
 	return n.logs.Close(ctx)
+}
+
+const (
+	// stoppingAskTimeout bounds the question whether another node is stopping too.
+	stoppingAskTimeout = time.Second
+	// commitNotice is how long followers may take to learn of the leader's last commit.
+	commitNotice = 250 * time.Millisecond
+)
+
+// stayForOthers keeps this node's vote and journals available until the nodes that stop at the
+// same time have sealed their chains, for at most a quarter of the time there is to close.
+func (n *Node) stayForOthers(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, min(n.cfg.CloseTimeout/4, leaderlessMax))
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, identity := range n.othersWithChains() {
+		wg.Go(func() {
+			if !n.stopsToo(ctx, identity) {
+				return
+			}
+			for changed := n.member.Changed(); slices.Contains(n.othersWithChains(), identity); changed = n.member.Changed() {
+				select {
+				case <-changed:
+				case <-ctx.Done():
+					return
+				}
+			}
+		})
+	}
+	wg.Wait()
+	if n.member.Leads() {
+		_ = retry.Sleep(ctx, commitNotice) // out of time: they give up by themselves
+	}
+}
+
+// othersWithChains lists the other nodes that have a chain without a seal.
+func (n *Node) othersWithChains() (identities []string) {
+	n.member.View(func(s *fsm.State) {
+		for c := range s.Unsealed() {
+			if c.Node != n.member.Identity() && !slices.Contains(identities, c.Node) {
+				identities = append(identities, c.Node)
+			}
+		}
+	})
+	return identities
+}
+
+// stopsToo reports whether another node says that it is closing.
+func (n *Node) stopsToo(ctx context.Context, identity string) bool {
+	ctx, cancel := context.WithTimeout(ctx, stoppingAskTimeout)
+	defer cancel()
+	s, err := viaNode(ctx, n, identity, func(a *client.Admin) (*adminv1.GetStatusResponse, error) { return a.Status(ctx) })
+	return err == nil && s.GetDraining()
+}
+
+// quietWhileClosing lowers the warnings of raft and gossip to info once the node closes:
+// they are about connections to nodes that stop too, or that this node has closed itself.
+type quietWhileClosing struct {
+	slog.Handler
+	draining context.Context
+}
+
+func (h quietWhileClosing) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level == slog.LevelWarn && h.draining.Err() != nil && (strings.HasPrefix(r.Message, "raft") || strings.HasPrefix(r.Message, "gossip")) {
+		if r.Level = slog.LevelInfo; !h.Enabled(ctx, r.Level) {
+			return nil
+		}
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h quietWhileClosing) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return quietWhileClosing{h.Handler.WithAttrs(attrs), h.draining}
+}
+
+func (h quietWhileClosing) WithGroup(name string) slog.Handler {
+	return quietWhileClosing{h.Handler.WithGroup(name), h.draining}
 }

@@ -95,7 +95,7 @@ func TestLeaveLast(t *testing.T) {
 			}
 		}
 		start := time.Now()
-		require.ErrorContains(t, c.Node(last).Stop(), "no majority")
+		require.NoError(t, c.Node(last).Stop(), "all entries are in the bucket")
 		require.Less(t, time.Since(start), closeTimeout/4)
 		c.Start(c.All()...)
 		at, err := w.Append(t.Context(), []byte("y"))

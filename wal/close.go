@@ -10,6 +10,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -65,7 +68,44 @@ func (s *Service) Close(ctx context.Context) error {
 	s.reader.Close()
 	s.cache.Close()
 	s.metrics.unregister()
-	return errors.Join(errs...)
+	return s.closeError(slices.Concat(live, rest), errs)
+}
+
+// unsealedError says that all entries of a chain are in the bucket, but that it has no seal.
+type unsealedError struct{ error }
+
+func (e unsealedError) Unwrap() error { return e.error }
+
+// flushedError is the error of a Close that left only seals undone.
+type flushedError struct{ error }
+
+func (e flushedError) Unwrap() error { return e.error }
+
+// Flushed tells package node that no entry depends on this process any more.
+func (flushedError) Flushed() bool { return true }
+
+// closeError joins the errors of closing chains, and marks them if all entries are in the bucket.
+func (s *Service) closeError(chains []*chain, errs []error) error {
+	if errors.Join(errs...) == nil {
+		return nil
+	}
+	for _, c := range chains {
+		if s.restsOnJournals(c) {
+			errs = append(errs, fmt.Errorf("chain %d has entries that are in journals only, not in the bucket", uint64(c.epoch)))
+		}
+	}
+	if slices.ContainsFunc(errs, func(err error) bool { return err != nil && !typed[unsealedError](err) }) {
+		return errors.Join(errs...)
+	}
+	return flushedError{errors.Join(errs...)}
+}
+
+// restsOnJournals reports whether a stopped chain has entries that only its seal would upload.
+func (s *Service) restsOnJournals(c *chain) bool {
+	if m, ok := s.chainMeta(c.epoch); c.journal == nil || !ok || m.State == fsm.ChainSealed {
+		return false
+	}
+	return slices.ContainsFunc(c.journal.Held().Records, func(r journal.Record) bool { return len(r.Body) > 0 })
 }
 
 // handOver lets the other nodes have the logs of this one, for at most half of
@@ -80,24 +120,36 @@ func (s *Service) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if err := s.ReleaseAll(ctx, releasesAtOnce); err != nil {
+	if err := s.ReleaseAll(ctx, releasesAtOnce); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		s.cfg.Logger.Warn("hand all logs over before the end; the seals do it", "err", err)
 	}
 }
 
 // end brings a chain of this node to its end: everything durable, cut, sealed.
 func (s *Service) end(ctx context.Context, c *chain) error {
-	err := c.writer.Flush(ctx)
-	if err == nil {
-		err = c.writer.CutNow(ctx)
+	flushErr := c.writer.Flush(ctx)
+	var cutErr error
+	if flushErr == nil {
+		cutErr = c.writer.CutNow(ctx)
+	} else if errors.Is(flushErr, segment.ErrSealed) {
+		flushErr = nil // another sealer was faster
 	}
-	if errors.Is(err, segment.ErrSealed) {
-		err = nil // somebody was faster
-	}
-	if err := errors.Join(err, c.writer.Close(ctx)); err != nil {
+	if err := errors.Join(flushErr, c.writer.Close(ctx)); err != nil {
 		return fmt.Errorf("close chain %d: %w", uint64(c.epoch), err)
 	}
-	return s.sealOwn(ctx, c)
+	if cutErr != nil && !errors.Is(cutErr, segment.ErrSealed) {
+		return unsealedError{fmt.Errorf("close chain %d: %w", uint64(c.epoch), cutErr)}
+	}
+	// Nodes that stop together pass the leadership on, and a proposal may then get no answer.
+	for n := 0; ; n++ {
+		err := s.sealOwn(ctx, c)
+		if err == nil {
+			return nil
+		}
+		if !isUncertain(err) || s.cfg.Peers == nil || retry.Sleep(ctx, backoff.Delay(n)) != nil {
+			return unsealedError{err}
+		}
+	}
 }
 
 // letGo stops the writer of a chain that takes nothing any more. One that is
