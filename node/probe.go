@@ -6,10 +6,12 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/storecheck"
 )
 
-// UnsafeBucketError: the bucket breaks a promise that wpd rests on. The node has
-// written nothing there, but for what the check has made and removed.
+// UnsafeBucketError: the bucket breaks a promise that wpd rests on, or did at an earlier
+// start. The node has left nothing there but that verdict, in the object probe/unsafe. No node
+// starts on the bucket until that object is deleted.
 type UnsafeBucketError struct {
 	URL string // without secrets
 	Err *blobstore.ProbeError
@@ -23,7 +25,7 @@ func (e *UnsafeBucketError) Unwrap() error { return e.Err }
 
 // probe checks a bucket before anything rests on it.
 func (c *Config) probe(ctx context.Context, b *blobstore.Bucket) error {
-	err := b.Probe(ctx)
+	err := storecheck.Run(ctx, b)
 	broken, ok := errors.AsType[*blobstore.ProbeError](err)
 	switch {
 	case ok && !c.UnsafeBucket:

@@ -2,13 +2,16 @@ package node_test
 
 import (
 	"log/slog"
+	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
@@ -51,4 +54,46 @@ func TestUnsafeBucket(t *testing.T) {
 			require.Equal(t, flaw == "", strings.Contains(log.String(), "has shown no flaw"), log.String())
 		})
 	}
+}
+
+// TestUnsafeVerdictIsKept: a store that got a race wrong once is refused when it happens to
+// pass, also with a new data directory, until the verdict is deleted.
+func TestUnsafeVerdictIsKept(t *testing.T) {
+	fakes3.Setenv(t)
+	store := fakes3.NewUnsafe(fakes3.Races)
+	var lucky atomic.Bool
+	h := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if lucky.Load() {
+			store.Server.ServeHTTP(w, r)
+		} else {
+			store.ServeHTTP(w, r)
+		}
+	}))
+	defer h.Close()
+	url := fakes3.URL(h.Listener.Addr().String(), "wpd")
+	for _, want := range []string{"(recorded in the object probe/unsafe", "an earlier check recorded this"} {
+		_, err := node.Open(t.Context(), node.Config{Bucket: url, DataDir: t.TempDir()})
+		require.ErrorAs(t, err, new(*node.UnsafeBucketError))
+		require.ErrorContains(t, err, want)
+		require.ErrorContains(t, err, "of several conditional creates")
+		require.ErrorContains(t, err, "--clear-verdict")
+		lucky.Store(true)
+	}
+	require.Positive(t, store.Broken())
+
+	var log lockedBuffer
+	c := node.Config{Bucket: url, DataDir: t.TempDir(), UnsafeBucket: true, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	n, err := node.Open(t.Context(), c)
+	require.NoError(t, err)
+	require.NoError(t, n.Close())
+	require.Contains(t, log.String(), "UNSAFE BUCKET")
+
+	b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
+	require.NoError(t, err)
+	defer b.Close()
+	require.NoError(t, b.Delete(t.Context(), "probe/unsafe"))
+	c.UnsafeBucket = false
+	n, err = node.Open(t.Context(), c)
+	require.NoError(t, err)
+	require.NoError(t, n.Close())
 }
