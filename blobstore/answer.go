@@ -83,7 +83,14 @@ func answerOf(err error) (a answer, ok bool) {
 	default:
 		return answer{}, false
 	}
-	return a, true
+	// The AWS SDK wraps a request that got no response in a ResponseError with status 0.
+	return a, a.status != 0
+}
+
+// unanswered reports whether the AWS SDK could not send a request, or got no response to it.
+func unanswered(err error) bool {
+	e, ok := errors.AsType[*smithyhttp.ResponseError](err)
+	return ok && e.Response != nil && e.Response.StatusCode == 0
 }
 
 // googleAnswer takes the first reason that is given as the code. GCS calls a missing

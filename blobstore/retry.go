@@ -144,7 +144,7 @@ func givenUp(err error) error {
 	a, answered := answerOf(err)
 	_, network := errors.AsType[net.Error](err)
 	_, late := errors.AsType[*timeoutError](err)
-	if late || answered && (a.status == 0 || a.status >= http.StatusInternalServerError || a.throttles()) || network || errors.Is(err, io.EOF) {
+	if late || unanswered(err) || answered && (a.status >= http.StatusInternalServerError || a.throttles()) || network || errors.Is(err, io.EOF) {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return err
