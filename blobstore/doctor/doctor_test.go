@@ -16,6 +16,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -348,6 +349,39 @@ func TestUnclear(t *testing.T) {
 		require.Nil(t, r)
 		require.ErrorIs(t, err, fs.ErrPermission)
 		require.Equal(t, 4, f.Count(blobtest.Create))
+	})
+}
+
+// TestStalls: a check in which the store stalls leaves time for the others.
+func TestStalls(t *testing.T) {
+	examine := func(t *testing.T, stall blobtest.Fault) (*doctor.Report, error) {
+		f := blobtest.NewFaults(blobtest.NewMem())
+		stall.Hang = true
+		rule := f.Add(stall)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		o := doctor.SmallLarge(short())
+		o.Rounds = 250
+		r, err := doctor.Examine(ctx, blobstore.New(f, blobstore.Options{}), o)
+		require.NoError(t, ctx.Err())
+		require.Positive(t, rule.Hits())
+		return r, err
+	}
+	synctest.Test(t, func(t *testing.T) {
+		r, err := examine(t, blobtest.Fault{Kind: blobtest.Create, Match: func(op blobtest.Op) bool { return strings.Contains(op.Key, "/race/") }})
+		require.NoError(t, err)
+		requireVerdicts(t, r, map[string]doctor.Verdict{"one-winner": doctor.Unclear})
+		require.Regexp(t, `did not end within 2m0s \(race creates of one key: \d+ of 250\)`, r.Findings[0].Seen)
+	})
+	synctest.Test(t, func(t *testing.T) {
+		r, err := examine(t, blobtest.Fault{Kind: blobtest.Any, Skip: 2})
+		require.NoError(t, err)
+		require.Equal(t, doctor.Unclear, r.Result)
+		require.Contains(t, r.Findings[9].Seen, "did not end within 30s (delete objects: 0 of 20)")
+	})
+	synctest.Test(t, func(t *testing.T) {
+		_, err := examine(t, blobtest.Fault{Kind: blobtest.Any})
+		require.ErrorContains(t, err, "can't be used")
 	})
 }
 

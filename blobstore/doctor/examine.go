@@ -81,6 +81,10 @@ type exam struct {
 	prefix string // of all keys
 	report *Report
 
+	checkTime time.Duration // the limit of one check; 0: none
+	stalled   bool          // a check has run out of time
+	step      string        // how far the current check is
+
 	made    map[string]bool   // keys of objects that may be there
 	owners  map[string]string // of what was raced for, by key; "": nobody's
 	refused []int             // bytes of what was created and then again
@@ -90,19 +94,28 @@ type exam struct {
 // ctx ended before anything was found; a promise that was not tested because ctx
 // ended, or because requests failed, is unclear in the report. What it made is
 // removed, also after ctx has ended; what can't be is named in the report.
+//
+// If ctx has a deadline, each check gets only a part of the time, and is unclear if
+// that runs out.
 func Examine(ctx context.Context, bucket *blobstore.Bucket, opts Options) (*Report, error) {
 	opts = opts.withDefaults()
 	x := &exam{
 		opts: opts, bucket: bucket, raw: bucket.Raw(), prefix: rawlimit.ScratchPrefix + "doctor-" + strings.ToLower(rand.Text()) + "/",
 		report: &Report{Bucket: bucket.URL(), Processes: 1 + len(opts.Crew)},
 		made:   make(map[string]bool), owners: make(map[string]string),
+		checkTime: checkTime(ctx),
 	}
 	start := time.Now()
-	err := x.access(ctx)
+	var err error
+	if overdue := x.limited(ctx, func(ctx context.Context) { err = x.access(ctx) }); overdue != nil && err != nil {
+		err = fmt.Errorf("%w: %w", overdue, err)
+	}
 	if err == nil {
 		x.promises(ctx)
 		x.report.Clock = clockOf(bucket)
-		x.speeds(ctx)
+		if !x.stalled {
+			_ = x.limited(ctx, x.speeds) // the report has those that were measured
+		}
 	}
 	x.report.Left = x.remove(ctx)
 	x.report.Result = x.report.Verdict()
@@ -131,11 +144,12 @@ func (x *exam) promises(ctx context.Context) {
 // test takes in what was found of one promise.
 func (x *exam) test(ctx context.Context, promise, what string, test func(ctx context.Context) (seen string, err error)) {
 	f := Finding{Promise: promise, What: what, Verdict: Unclear}
-	x.opts.Progress(what, 0, 0)
+	x.progress(what, 0, 0)
 	err := error(&unclearError{"not tested: the time was over"})
 	began := ctx.Err() == nil
+	var overdue error
 	if began {
-		f.Seen, err = test(ctx)
+		overdue = x.limited(ctx, func(ctx context.Context) { f.Seen, err = test(ctx) })
 	}
 	broken, isBroken := errors.AsType[*brokenError](err)
 	switch {
@@ -143,6 +157,8 @@ func (x *exam) test(ctx context.Context, promise, what string, test func(ctx con
 		f.Verdict = Kept
 	case isBroken:
 		f.Verdict, f.Seen = Broken, broken.saw
+	case overdue != nil:
+		f.Seen = overdue.Error()
 	case began && ctx.Err() != nil:
 		f.Seen = "not tested to the end: the time was over"
 	default:
@@ -154,7 +170,7 @@ func (x *exam) test(ctx context.Context, promise, what string, test func(ctx con
 // access finds out whether anything works. Nothing that is found here is about a
 // promise.
 func (x *exam) access(ctx context.Context) error {
-	x.opts.Progress("create a first object", 0, 0)
+	x.progress("create a first object", 0, 0)
 	key := x.key("first")
 	if _, _, err := x.bucket.ReadRange(ctx, key, 0, 1); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
@@ -179,7 +195,7 @@ func (x *exam) key(format string, args ...any) string {
 
 // remove removes what was made, and says what is left; "": nothing.
 func (x *exam) remove(ctx context.Context) string {
-	x.opts.Progress("remove what was made", 0, 0)
+	x.progress("remove what was made", 0, 0)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTime)
 	defer cancel()
 	keys := make([]string, 0, len(x.made))

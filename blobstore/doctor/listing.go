@@ -34,7 +34,7 @@ func (x *exam) listAfterCreate(ctx context.Context) (string, error) {
 	var want []string
 	prefix := x.prefix + "listed/"
 	for i := range objects {
-		x.opts.Progress("list what was just created", i, objects)
+		x.progress("list what was just created", i, objects)
 		key := x.key("listed/%02d", i)
 		if err := x.create(ctx, key, smallBytes); err != nil {
 			return "", err
@@ -60,7 +60,7 @@ func (x *exam) listOrder(ctx context.Context) (string, error) {
 	}
 	created := 0
 	for part := range slices.Chunk(keys, 4*manyAtOnce) {
-		x.opts.Progress("create objects to list", created, len(keys))
+		x.progress("create objects to list", created, len(keys))
 		err := each(ctx, part, func(ctx context.Context, key string) error { return x.create(ctx, key, 1) })
 		if err != nil {
 			return "", err

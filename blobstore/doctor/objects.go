@@ -32,7 +32,7 @@ func (x *exam) same(ctx context.Context, key string, size int) error {
 func (x *exam) readAfterCreate(ctx context.Context) (string, error) {
 	const objects = 50
 	for i := range objects {
-		x.opts.Progress("read what was just created", i, objects)
+		x.progress("read what was just created", i, objects)
 		key := x.key("read/%03d", i)
 		if _, _, err := x.bucket.ReadRange(ctx, key, 0, 1); !errors.Is(err, fs.ErrNotExist) {
 			if err == nil {
@@ -58,7 +58,7 @@ func (x *exam) whole(ctx context.Context) (string, error) {
 	objects := min(3, x.opts.Large)
 	var looks atomic.Int64
 	for i := range objects {
-		x.opts.Progress("read what is being created", i, objects)
+		x.progress("read what is being created", i, objects)
 		key := x.key("whole/%d", i)
 		done := make(chan struct{})
 		g, gctx := errgroup.WithContext(ctx)
@@ -138,7 +138,7 @@ func (x *exam) ranges(ctx context.Context) (string, error) {
 func (x *exam) deletes(ctx context.Context) (string, error) {
 	const objects = 20
 	for i := range objects {
-		x.opts.Progress("delete objects", i, objects)
+		x.progress("delete objects", i, objects)
 		key := x.key("deleted/%02d", i)
 		if err := x.create(ctx, key, smallBytes); err != nil {
 			return "", err

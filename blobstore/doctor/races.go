@@ -45,7 +45,7 @@ func (x *exam) oneWinnerLarge(ctx context.Context) (string, error) {
 func (x *exam) raceAll(ctx context.Context, name string, races, together, creates, size int) (string, error) {
 	t := tally{creates: creates * (1 + len(x.opts.Crew))}
 	for t.races < races && ctx.Err() == nil {
-		x.opts.Progress("race creates of one key", t.races, races)
+		x.progress("race creates of one key", t.races, races)
 		var keys []string
 		for i := range min(together, races-t.races) {
 			keys = append(keys, x.key("%s/%06d", name, t.races+i))

@@ -14,6 +14,8 @@ import (
 	"github.com/wpd-io/wpd/blobstore/doctor"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/storecheck"
+	"github.com/wpd-io/wpd/node"
 )
 
 // doctorProcessesMax is more than what any machine has use for.
@@ -27,6 +29,8 @@ type doctorConfig struct {
 	quick     bool
 	speed     bool
 	timeout   time.Duration
+
+	clearVerdict bool
 }
 
 func newDoctorCommand() *cobra.Command {
@@ -46,10 +50,13 @@ scratch/ and removes its objects, so it can run on a bucket that a cluster uses.
 sends 8,000 requests (up to 25,000 to a store without latency) and transfers up to
 1.4 GB. --quick does a tenth of that; --speed=false skips most of the bytes.
 
-Exit codes: 0 if all promises were kept, 7 if one was broken (use another store), and
-5 if the store could not be used or the test did not finish. A pass does not prove
-that the store always behaves, and the command cannot test whether stored data
-survives a power loss.`,
+A failed startup check is recorded in the bucket, and nodes refuse the bucket from
+then on. Once the store is repaired, --clear-verdict deletes that record.
+
+Exit codes: 0 if all promises were kept, 7 if one was broken, now or in that record
+(use another store), and 5 if the store could not be used or the test did not finish.
+A pass does not prove that the store always behaves, and the command cannot test
+whether stored data survives a power loss.`,
 		Example: `  wpd doctor --bucket 's3://wpd?region=eu-central-1'
   wpd doctor --bucket file:///mnt/nfs/wpd --quick
   wpd doctor --bucket gs://wpd -o json | jq '.findings[] | select(.verdict != "kept")'`,
@@ -62,7 +69,8 @@ survives a power loss.`,
 	f.IntVar(&c.processes, "processes", 4, "number of racing processes, including this one (with --quick: 2)")
 	f.BoolVar(&c.quick, "quick", false, "run a shorter test")
 	f.BoolVar(&c.speed, "speed", true, "also measure request speed")
-	f.DurationVar(&c.timeout, "timeout", 10*time.Minute, "stop after this long, and report what was not tested as unclear")
+	f.DurationVar(&c.timeout, "timeout", 10*time.Minute, "stop after this long, and report what was not tested as unclear; one check gets a part of it")
+	f.BoolVar(&c.clearVerdict, "clear-verdict", false, "if the bucket passes, delete the record of a failed startup check")
 	_ = cmd.MarkFlagRequired("bucket") // it is there
 	return cmd
 }
@@ -113,15 +121,10 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	o.Crew = crew.members()
-	say := output.NewProgress(cmd)
-	o.Progress = func(what string, done, of int) {
-		if of > 0 {
-			what = fmt.Sprintf("%s: %s of %s", what, output.Count(done), output.Count(of))
-		}
-		say.Say("%s", what)
-	}
+	progress := &doctorProgress{line: output.NewProgress(cmd), stderr: cmd.ErrOrStderr()}
+	o.Progress = progress.step
 	r, err := doctor.Examine(ctx, bucket, o)
-	say.Clear()
+	progress.end()
 	if cerr := crew.end(); err == nil && ctx.Err() == nil {
 		err = cerr
 	}
@@ -135,7 +138,33 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	return doctorVerdict(r)
+	if err := doctorVerdict(r); err != nil {
+		return err
+	}
+	return c.earlierVerdict(cmd, bucket)
+}
+
+// earlierVerdict deals with the failure that a startup check has recorded on a bucket that has
+// now passed. A pass may be luck, so only the operator clears it.
+func (c *doctorConfig) earlierVerdict(cmd *cobra.Command, bucket *blobstore.Bucket) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
+	defer cancel()
+	verdict, err := storecheck.Recorded(ctx, bucket)
+	switch {
+	case err != nil:
+		return err
+	case verdict == nil && c.clearVerdict:
+		fmt.Fprintln(cmd.ErrOrStderr(), "there is no verdict to clear")
+	case c.clearVerdict:
+		if err := bucket.Delete(ctx, storecheck.Key); err != nil {
+			return fmt.Errorf("clear the verdict: %w", err)
+		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "cleared the verdict of an earlier check: nodes start on this bucket again")
+	case verdict != nil:
+		return exit.Advise(&node.UnsafeBucketError{URL: bucket.URL(), Err: verdict},
+			"use another store; if this one was repaired since, run again with --clear-verdict")
+	}
+	return nil
 }
 
 // doctorVerdict is what the exit code tells.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -15,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -142,6 +144,46 @@ func TestUnsafeBucketEmbedded(t *testing.T) {
 	require.Positive(t, server.Broken())
 	code, _, stderr = clitest.Run(append(args, exit.UnsafeFlag)...)
 	require.Zero(t, code, stderr)
+}
+
+// TestClearVerdict: only a doctor that is told to, and finds no flaw, clears a verdict.
+func TestClearVerdict(t *testing.T) {
+	examine := func(url string, more ...string) (int, string) {
+		code, _, stderr := clitest.Run(append([]string{"doctor", "--bucket", url, "--quick", "--rounds", "2", "--processes", "1", "--speed=false"}, more...)...)
+		return code, stderr
+	}
+	url, server := unsafeBucket(t, fakes3.Ignores)
+	dir := filepath.Join(t.TempDir(), "node")
+	code, _, stderr := clitest.Run("log", "create", "a", "--bucket", url, "--data-dir", dir)
+	require.Equal(t, exit.DataLoss, code, stderr)
+	code, stderr = examine(url, "--clear-verdict")
+	require.Equal(t, exit.DataLoss, code, stderr)
+
+	repaired := httptest.NewServer(server.Server)
+	defer repaired.Close()
+	url = fakes3.URL(repaired.Listener.Addr().String(), "wpd")
+	code, stderr = examine(url)
+	require.Equal(t, exit.DataLoss, code, stderr)
+	require.Contains(t, stderr, "an earlier check recorded this")
+	code, stderr = examine(url, "--clear-verdict")
+	require.Zero(t, code, stderr)
+	require.Contains(t, stderr, "cleared the verdict")
+	code, _, stderr = clitest.Run("log", "create", "a", "--bucket", url, "--data-dir", dir)
+	require.Zero(t, code, stderr)
+}
+
+func TestDoctorProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stderr strings.Builder
+		p := &doctorProgress{line: &output.Progress{}, stderr: &stderr}
+		p.step("quick", 0, 0)
+		time.Sleep(9 * time.Second)
+		p.step("race", 4, 250)
+		time.Sleep(25 * time.Second)
+		p.end()
+		time.Sleep(time.Minute)
+		require.Equal(t, "waiting for the store for 10s: race: 4 of 250\nwaiting for the store for 20s: race: 4 of 250\n", stderr.String())
+	})
 }
 
 func TestClockText(t *testing.T) {
