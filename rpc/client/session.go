@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -94,7 +95,11 @@ func (s *session) run(ctx context.Context) error {
 	err = s.foreign(err)
 	n := s.abandon(err)
 	if p.ctx.Err() == nil {
-		log.Warn("append stream broke", "request", s.request, "addr", s.node.addr, "unanswered", n, "err", err)
+		level := slog.LevelWarn
+		if n == 0 && status.Code(err) == codes.Unavailable {
+			level = slog.LevelInfo // every idle stream ends so when its node stops
+		}
+		log.Log(ctx, level, "append stream broke", "request", s.request, "addr", s.node.addr, "unanswered", n, "err", err)
 	}
 	return err
 }
