@@ -103,7 +103,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, closeTarget()) }()
-	return backup.Run(ctx, backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: targetStore, Progress: c.Progress, Logger: c.Logger})
+	return backup.Run(ctx, backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger})
 }
 
 // checkURLs refuses what the URLs alone show to be wrong. It comes before the buckets are

@@ -23,6 +23,11 @@ func (e *UnsafeBucketError) Error() string {
 
 func (e *UnsafeBucketError) Unwrap() error { return e.Err }
 
+// checkedBucket is a bucket whose Probe remembers a failure, as that of a node's start does.
+type checkedBucket struct{ *blobstore.Bucket }
+
+func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Run(ctx, b.Bucket) }
+
 // probe checks a bucket before anything rests on it.
 func (c *Config) probe(ctx context.Context, b *blobstore.Bucket) error {
 	err := storecheck.Run(ctx, b)

@@ -267,6 +267,8 @@ func (v *verifier) foreign(key string) {
 	switch {
 	case strings.HasPrefix(key, backup.Prefix):
 		return
+	case key == "probe/unsafe":
+		detail = "records that the bucket failed a startup check; wpd doctor tells more"
 	case strings.HasPrefix(key, "probe/"):
 		detail = "was left by a check of the bucket that was cut short; it may be deleted"
 	case strings.HasPrefix(key, "scratch/"):
