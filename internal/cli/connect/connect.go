@@ -39,15 +39,19 @@ func AddFlags(cmd *cobra.Command) {
 	f.Duration("timeout", 0, "give up after this long (0: never)")
 	f.String("bucket", "", "bucket URL; runs an embedded node in this process instead of using a server")
 	f.String("data-dir", "", "data directory of the embedded node")
+	f.String("journal-dir", "", "journal directory of the embedded node, if that is not in its data directory")
 	f.Bool(exit.UnsafeFlag[2:], false, "let the embedded node use a bucket that fails the safety check")
 	_ = f.MarkHidden(exit.UnsafeFlag[2:]) // it is there; the error that it is for names it
 	AddCredentialFlags(cmd)
 }
 
+var errJournalDir = errors.New("--journal-dir needs --bucket and --data-dir: only a node in this process reads journals")
+
 // Target is what the flags of AddFlags say.
 type Target struct {
 	Addrs           string // with commas
 	Bucket, dataDir string // of an embedded node; then addrs does not count
+	journalDir      string // of that node
 	unsafeBucket    bool   // that it works on all the same
 	timeout         time.Duration
 
@@ -64,12 +68,15 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 	t.timeout, _ = f.GetDuration("timeout")
 	t.Bucket, _ = f.GetString("bucket")
 	t.dataDir, _ = f.GetString("data-dir")
+	t.journalDir, _ = f.GetString("journal-dir")
 	t.unsafeBucket, _ = f.GetBool(exit.UnsafeFlag[2:])
 	switch {
 	case t.timeout < 0:
 		return t, exit.Usagef(cmd, "--timeout is %v; want a time, or 0 for none", t.timeout)
 	case t.Bucket == "" && t.dataDir != "":
 		return t, exit.Usagef(cmd, "--data-dir needs --bucket: both belong to a node in this process")
+	case t.journalDir != "" && t.dataDir == "":
+		return t, exit.UsageError(cmd, errJournalDir)
 	case t.Bucket != "" && len(addrs) > 0:
 		return t, exit.Usagef(cmd, "--addr and --bucket exclude each other: a server has its own bucket")
 	case t.Bucket != "" && f.Changed("context"):
@@ -167,6 +174,8 @@ func OfflineContext(cmd *cobra.Command) (context.Context, context.CancelFunc, er
 	switch {
 	case cmd.Flags().Changed("addr"):
 		return nil, nil, exit.Usagef(cmd, "--addr and --bucket exclude each other: a server has its own bucket")
+	case cmd.Flags().Changed("journal-dir"):
+		return nil, nil, exit.UsageError(cmd, errJournalDir)
 	case t.timeout < 0:
 		return nil, nil, exit.Usagef(cmd, "--timeout is %v; want a time, or 0 for none", t.timeout)
 	}
@@ -178,6 +187,7 @@ func OfflineContext(cmd *cobra.Command) (context.Context, context.CancelFunc, er
 // of the flags.
 func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
 	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
+	cfg.JournalDir = t.journalDir
 	cfg.TracerProvider = tracing.ProviderOf(ctx)
 	memory.Prepare(&cfg.Log)
 	return node.Open(ctx, cfg)

@@ -23,7 +23,7 @@ import (
 // that a wrong directory or bucket changes nothing. With readOnly, it stays there.
 func Existing(cmd *cobra.Command, readOnly bool) (ctx context.Context, c *wpd.Client, done func() error, err error) {
 	return connect(cmd, Target.Dial, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
-		cfg := node.Config{DataDir: t.dataDir, GC: node.GCConfig{Interval: -1}, Log: wal.Config{ScrubBytesPerSec: -1}}
+		cfg := node.Config{DataDir: t.dataDir, JournalDir: t.journalDir, GC: node.GCConfig{Interval: -1}, Log: wal.Config{ScrubBytesPerSec: -1}}
 		n, done, err := t.openSandbox(ctx, cfg)
 		if err != nil || readOnly {
 			return n, done, t.explain(err)
