@@ -12,15 +12,19 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/compat"
 )
 
 // samples has a value for each flag type that help names. Where it can, the value is
 // one that a narrower type would refuse.
 var samples = map[string]string{
 	"bool": "true", "hidden": "true", "int": "-5000000000", "uint": "10000000000000000000", "uint32": "4000000000",
-	"count": "3", "float": "1.5", "number": "1.5", "duration": "1m30s", "time": "1m30s", "bytes": "64MiB",
+	"count": "3", "float": "1.5", "number": "1.5", "duration": "1m30s", "time": "1m30s", "bytes": "256MiB",
 	"string": "text", "strings": "a,b", "stringArray": "a=b", "name": "n1", "dir": "some/dir", "FILE": "some/file",
 	"URL": "file:///some/bucket", "address": "127.0.0.1:1", "addresses": "127.0.0.1:1,127.0.0.1:2",
+	"file": "some/file", "origins": "https://app.example.com", "LSN": "10000000000000000000", "grant": "read:a/*", "optional": "text",
+	"word": "journal", // of --durability; the other words are settings
 }
 
 // manFlag matches a flag in a man page: shorthand, name, and "[" if it needs no value.
@@ -29,12 +33,17 @@ var manFlag = regexp.MustCompile(`(?m)^(?:\\fB(-\w)\\fP, )?\\fB(--[\w-]+)\\fP(\[
 // TestCommands checks each released command, alias and flag. It reads the generated man
 // pages and has the binary parse the flags, so the layout of help is free to change.
 func TestCommands(t *testing.T) {
-	wpd, manDir := current(t), t.TempDir()
-	run(t, wpd, nil, "man", manDir)
-	settings := releasedSettings(t)
+	t.Parallel()
+	manDir := t.TempDir()
+	run(t, current(t), nil, "man", manDir)
+	eachRelease(t, func(t *testing.T, r compat.Release) { checkCommands(t, r, manDir) })
+}
+
+func checkCommands(t *testing.T, r compat.Release, manDir string) {
+	settings := releasedSettings(t, r)
 
 	flags := map[string][][]string{} // by command: name, shorthand, type
-	for _, line := range released(t, "commands.txt", func() []string { return observeCommands(t, "wpd") }) {
+	for _, line := range released(t, r, "commands.txt", func() []string { return observeCommands(t, "wpd") }) {
 		if alias, name, ok := strings.Cut(line, " = "); ok {
 			assert.Equal(t, help(t, name), help(t, alias), "alias %s", line)
 			continue
@@ -63,7 +72,7 @@ func TestCommands(t *testing.T) {
 				if kind == "hidden" || !assert.Contains(t, listed, flag, "the flag is gone") {
 					continue
 				}
-				assert.Equal(t, kind == "bool", listed[flag][3] == "[", "whether %s needs no value", flag)
+				assert.Equal(t, kind == "bool" || kind == "optional", listed[flag][3] == "[", "whether %s needs no value", flag)
 				if shorthand != "-" {
 					assert.Equal(t, shorthand, listed[flag][1], "shorthand of %s", flag)
 				}
@@ -79,21 +88,24 @@ func help(t *testing.T, name string, flags ...string) string {
 	return run(t, current(t), nil, slices.Concat(strings.Fields(name)[1:], flags, []string{"--help"})...)
 }
 
-// observeCommands lists a command and those below it. It reads the released layout of help.
+// observeCommands lists a command and those below it. It reads the layout of help
+// of the latest release.
 func observeCommands(t *testing.T, name string) (lines []string) {
 	text := help(t, name)
 	_, text, _ = strings.Cut(text, "\nUsage:\n")
-	for _, m := range regexp.MustCompile(`(?m)^  (?:(-\w),|   ) (--[\w-]+)(?: (\w+))?  `).FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^  (?:(-\w),|   ) (--[\w-]+)(?: (\w+))?(\[=\S+\])?  `).FindAllStringSubmatch(text, -1) {
 		shorthand, kind := m[1], m[3]
 		if shorthand == "" {
 			shorthand = "-"
 		}
 		if kind == "" {
 			kind = "bool"
+		} else if m[4] != "" {
+			kind = "optional" // a string that may be left out
 		}
 		lines = append(lines, fmt.Sprintf("%s: %s %s %s", name, m[2], shorthand, kind))
 	}
-	if strings.Contains(text, "work on it with a node in this process") {
+	if strings.Contains(text, "runs an embedded node in this process") {
 		lines = append(lines, name+": --unsafe-bucket-i-accept-data-loss - hidden")
 	}
 	if name == "wpd serve" {
@@ -111,8 +123,10 @@ func observeCommands(t *testing.T, name string) (lines []string) {
 }
 
 // TestSettings sets every released setting in each of the ways that wpd offers.
-func TestSettings(t *testing.T) {
-	settings := releasedSettings(t)
+func TestSettings(t *testing.T) { eachRelease(t, checkSettings) }
+
+func checkSettings(t *testing.T, r compat.Release) {
+	settings := releasedSettings(t, r)
 	var yaml strings.Builder
 	var env, flags []string
 	for key, value := range settings {
@@ -154,10 +168,10 @@ func showConfig(t *testing.T, env []string, flags ...string) map[string]setting 
 
 // releasedSettings returns a valid value for each released key: its default, or a sample
 // where the default is empty or zero.
-func releasedSettings(t *testing.T) map[string]string {
+func releasedSettings(t *testing.T, r compat.Release) map[string]string {
 	t.Helper()
 	settings := map[string]string{}
-	for _, line := range released(t, "settings.txt", func() (lines []string) {
+	for _, line := range released(t, r, "settings.txt", func() (lines []string) {
 		text := help(t, "wpd config show")
 		for key, s := range showConfig(t, nil) {
 			if s.Value == "" || s.Value == "0" {
@@ -172,4 +186,27 @@ func releasedSettings(t *testing.T) map[string]string {
 		settings[key] = value
 	}
 	return settings
+}
+
+// TestCredentialVariables covers variables that TestEnvironment cannot see, because the
+// source derives their names from flags.
+func TestCredentialVariables(t *testing.T) {
+	dir := certificates(t)
+	missing := filepath.Join(dir, "missing")
+	files := []string{"WPD_TLS_CA=" + filepath.Join(dir, "ca.crt"), "WPD_TLS_CERT=" + filepath.Join(dir, "n1.crt"), "WPD_TLS_KEY=" + filepath.Join(dir, "n1.key")}
+	for _, name := range []string{"WPD_TLS_CA", "WPD_TLS_CERT", "WPD_TLS_KEY", "WPD_TOKEN_FILE"} {
+		out, err := command(current(t), append(files, name+"="+missing), "log", "list", "--addr=127.0.0.1:1").CombinedOutput()
+		require.Error(t, err)
+		assert.Contains(t, string(out), missing, name)
+	}
+}
+
+// certificates returns a directory with an authority, the certificate of node n1 and a gossip key.
+func certificates(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	for _, name := range []string{"cert ca", "cert node n1", "cert gossip"} {
+		run(t, current(t), nil, append(strings.Fields(name), "--dir", dir)...)
+	}
+	return dir
 }

@@ -1,13 +1,15 @@
-// Package compat gives tests the released version of wpd: data that it stored, and its
-// binary. The package's own tests check that the current code is compatible with it.
+// Package compat gives tests the released versions of wpd: data that they stored, and their
+// binaries. The package's own tests check that the current code is compatible with them.
 // docs/compatibility.md states the promises.
 package compat
 
 import (
 	"archive/zip"
 	"bytes"
-	_ "embed"
+	"embed"
 	"encoding/json"
+	"errors"
+	"io/fs"
 	"net/url"
 	"os"
 	"os/exec"
@@ -23,20 +25,54 @@ import (
 
 var (
 	//go:embed testdata/commits.txt
-	releasedCommits string
-	//go:embed testdata/released.zip
-	releasedZip []byte
+	commits string
+	//go:embed testdata/*/stored.zip
+	archives embed.FS
 )
 
-// Data is what a single released node left behind when it crashed.
-type Data struct {
-	Bucket   string // a file:// URL
-	DataDir  string
-	Snapshot string // a file as "wpd cluster snapshot save" writes it
-	Logs     []Log  // all logs that exist, by name
+// Release is a released version.
+type Release struct{ Commit string }
+
+// Releases returns all releases, the oldest first.
+func Releases() (all []Release) {
+	for commit := range strings.FieldsSeq(commits) {
+		all = append(all, Release{commit})
+	}
+	return all
 }
 
-// Log is what the released node acknowledged of one log.
+// Name is the abbreviated commit, which names the release's directory in testdata.
+func (r Release) Name() string { return r.Commit[:12] }
+
+// ReleasedData returns the data of the first release: one node at feature level 1.
+func ReleasedData(t testing.TB) Data {
+	t.Helper()
+	return Releases()[0].Data(t)
+}
+
+// ReleasedBinary returns the binary of the first release.
+func ReleasedBinary(t testing.TB) string {
+	t.Helper()
+	return Releases()[0].Binary(t)
+}
+
+// Data is what the nodes of a release left behind when they crashed.
+type Data struct {
+	Bucket   string   // a file:// URL
+	DataDir  string   // of the first node
+	Peers    []string // the data directories of the other nodes
+	Snapshot string   // a file as "wpd cluster snapshot save" writes it
+	Level    uint64   // the feature level
+	Logs     []Log    // all logs that exist, by name
+
+	// The rest is empty at feature level 1.
+	Tokens     []Token
+	Backup     string // a file:// URL
+	BackupLogs []Log  // Logs as they were at the backup
+	Export     string // a directory with the first entries of the log "events"
+}
+
+// Log is what a release acknowledged of one log.
 type Log struct {
 	Name      string
 	ID        wpd.LogID
@@ -44,36 +80,66 @@ type Log struct {
 	First     wpd.LSN           // the entries before it are trimmed
 	Entries   []wpd.Entry       // from First on
 	Producers map[string]uint64 // how many entries each named producer has stored
+	Holds     []wpd.Hold
+	Cursors   []wpd.Cursor // without their lag
+	ForkOf    string
+	ForkAt    wpd.LSN
+	Stream    *Stream // nil unless the log was created over HTTP
 }
 
-// ReleasedData unpacks a copy of the released data into a temporary directory.
+// Stream is the state that requests over HTTP left in a log.
+type Stream struct {
+	Headers map[string]string // that a HEAD request must return
+	Posts   int               // numbered from 0, as Producer-Seq of one producer and as Stream-Seq
+}
+
+// Token is a stored token with its secret.
+type Token struct {
+	wpd.Token
+	Secret string
+}
+
+// Data unpacks a copy of the release's data into a temporary directory.
 // testdata/README.md describes what it holds.
-func ReleasedData(t testing.TB) Data {
+func (r Release) Data(t testing.TB) Data {
 	t.Helper()
-	archive, err := zip.NewReader(bytes.NewReader(releasedZip), int64(len(releasedZip)))
+	b, err := archives.ReadFile("testdata/" + r.Name() + "/stored.zip")
+	require.NoError(t, err)
+	archive, err := zip.NewReader(bytes.NewReader(b), int64(len(b)))
 	require.NoError(t, err)
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, archive))
-	data := Data{
-		Bucket:   (&url.URL{Scheme: "file", Path: filepath.ToSlash(filepath.Join(dir, "bucket"))}).String(),
-		DataDir:  filepath.Join(dir, "node"),
-		Snapshot: filepath.Join(dir, "metadata.snap"),
+
+	bucket := func(name string) string {
+		return (&url.URL{Scheme: "file", Path: filepath.ToSlash(filepath.Join(dir, name))}).String()
 	}
-	logs, err := os.ReadFile(filepath.Join(dir, "logs.json"))
+	read := func(name string, into any) {
+		b, err := os.ReadFile(filepath.Join(dir, name))
+		require.NoError(t, err)
+		require.NoError(t, json.Unmarshal(b, into), name)
+	}
+	nodes, err := filepath.Glob(filepath.Join(dir, "node*"))
 	require.NoError(t, err)
-	require.NoError(t, json.Unmarshal(logs, &data.Logs))
+	data := Data{Bucket: bucket("bucket"), DataDir: nodes[0], Peers: nodes[1:], Snapshot: filepath.Join(dir, "metadata.snap"), Level: 1}
+	read("logs.json", &data.Logs)
+	if _, err := fs.Stat(archive, "level.json"); errors.Is(err, fs.ErrNotExist) {
+		return data
+	}
+	read("level.json", &data.Level)
+	read("tokens.json", &data.Tokens)
+	read("backup.json", &data.BackupLogs)
+	data.Backup, data.Export = bucket("backup"), filepath.Join(dir, "export")
 	return data
 }
 
-// ReleasedBinary returns the path of the released wpd. The first call builds it from the
+// Binary returns the path of the release's wpd. The first call builds it from the
 // git history into the user's cache directory. That needs git and can take minutes, so
 // only tests of the full run should call it.
-func ReleasedBinary(t testing.TB) string {
+func (r Release) Binary(t testing.TB) string {
 	t.Helper()
-	commit := strings.Fields(releasedCommits)[0]
 	cache, err := os.UserCacheDir()
 	require.NoError(t, err)
-	dir := filepath.Join(cache, "wpd", "released", commit+"-"+runtime.Version())
+	dir := filepath.Join(cache, "wpd", "released", r.Commit+"-"+runtime.Version())
 	binary := filepath.Join(dir, "wpd")
 	if _, err := os.Stat(binary); err == nil {
 		return binary
@@ -87,7 +153,7 @@ func ReleasedBinary(t testing.TB) string {
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	require.NoError(t, err, "the released binary is built from git history: run the test in a clone")
 	sources := filepath.Join(work, "sources.tar")
-	out, err := exec.Command("git", "-C", strings.TrimSpace(string(root)), "archive", "-o", sources, commit).CombinedOutput()
+	out, err := exec.Command("git", "-C", strings.TrimSpace(string(root)), "archive", "-o", sources, r.Commit).CombinedOutput()
 	require.NoError(t, err, "%s(in a shallow clone, run 'git fetch --unshallow')", out)
 	out, err = exec.Command("tar", "-xf", sources, "-C", work).CombinedOutput()
 	require.NoError(t, err, "%s", out)

@@ -1,159 +1,150 @@
 package compat_test
 
 import (
-	"bytes"
+	"encoding/json"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/parquet-go/parquet-go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/compat"
-	"github.com/wpd-io/wpd/node"
-	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// TestStoredData opens the released bucket and data directory, and goes on writing.
+// eachData runs a test on a copy of the data of each release that has at least the feature level.
+func eachData(t *testing.T, level uint64, test func(t *testing.T, data compat.Data)) {
+	t.Parallel()
+	for _, r := range compat.Releases() {
+		if data := r.Data(t); data.Level >= level {
+			t.Run(r.Name(), func(t *testing.T) { test(t, data) })
+		}
+	}
+}
+
+// TestStoredData starts all released nodes on their bucket and data directories, and goes on writing.
 func TestStoredData(t *testing.T) {
-	data := compat.ReleasedData(t)
-	before := verify(t, data)
-	require.NotZero(t, before.Sealed, "the data has sealed chains")
-	require.Greater(t, before.Chains, before.Sealed, "the data has open chains")
-	continueLogs(t, data)
+	eachData(t, 1, func(t *testing.T, data compat.Data) {
+		if len(data.Peers) == 0 {
+			continueLogs(t, data)
+			return
+		}
+		s := serve(t, data)
+		useLogs(t, s, data.Logs)
+		requireTokens(t, s.dial(t), data.Tokens)
+		continueExport(t, s, data)
+
+		s.wpd(t, "backup", "--to", data.Backup)
+		copied := compat.Data{Bucket: data.Backup, DataDir: filepath.Join(t.TempDir(), "new"), Logs: cloneLogs(t, data.Logs)}
+
+		s.wpd(t, "gc", "run", "--wait")
+		useLogs(t, s, data.Logs)
+		s.stop()
+		verify(t, data.Bucket)
+		useLogs(t, serve(t, recovered(t, copied)), copied.Logs)
+	})
+}
+
+func cloneLogs(t *testing.T, logs []compat.Log) (clone []compat.Log) {
+	t.Helper()
+	b, err := json.Marshal(logs)
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(b, &clone))
+	return clone
 }
 
 // TestStoredSnapshot restores the released metadata snapshot into a new data directory.
 func TestStoredSnapshot(t *testing.T) {
-	data := compat.ReleasedData(t)
-	data.DataDir = filepath.Join(t.TempDir(), "restored")
-	run(t, current(t), nil, "cluster", "snapshot", "restore", data.Snapshot, "--bucket", data.Bucket, "--data-dir", data.DataDir, "--yes")
-	continueLogs(t, data)
+	eachData(t, 1, func(t *testing.T, data compat.Data) {
+		dir := filepath.Join(t.TempDir(), "restored")
+		run(t, current(t), nil, append([]string{"cluster", "snapshot", "restore", data.Snapshot}, recoverFlags(data, dir)...)...)
+		data.DataDir, data.Peers = dir, nil
+		continueLogs(t, data)
+	})
 }
 
-// TestStoredObjects proves that the released data covers the object format.
-func TestStoredObjects(t *testing.T) {
-	kinds, codecs := map[fragment.Kind]bool{}, map[wpd.Codec]bool{}
-	for _, path := range objectFiles(t, compat.ReleasedData(t)) {
-		b, err := os.ReadFile(path)
-		require.NoError(t, err)
-		object, err := fragment.Decode(b)
-		require.NoError(t, err, path)
-		kinds[object.Head.Kind] = true
-		for _, batches := range object.Batches {
-			for _, batch := range batches {
-				codecs[batch.Codec()] = true
+// TestStoredBackup runs a new node on the released backup.
+func TestStoredBackup(t *testing.T) {
+	eachData(t, 2, func(t *testing.T, data compat.Data) {
+		verify(t, data.Backup)
+		continueLogs(t, recovered(t, compat.Data{Bucket: data.Backup, DataDir: filepath.Join(t.TempDir(), "new"), Logs: data.BackupLogs}))
+	})
+}
+
+// TestStoredSecrets uses the secrets of the released tokens. Without TLS only a single node
+// checks tokens, so it recovers one.
+func TestStoredSecrets(t *testing.T) {
+	eachData(t, 3, func(t *testing.T, data compat.Data) {
+		const secret = "root-token-of-this-test"
+		file := filepath.Join(t.TempDir(), "root.token")
+		require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
+		s := serve(t, recovered(t, data), "--root-token-file", file)
+		root := s.dial(t, wpd.WithToken(secret))
+		for _, token := range data.Tokens {
+			if token.State == wpd.TokenRevoked {
+				_, err := wpd.Dial(t.Context(), s.grpc, wpd.WithToken(token.Secret))
+				require.ErrorIs(t, err, wpd.ErrUnauthenticated)
+				continue
+			}
+			require.NoError(t, root.ResumeToken(t.Context(), token.Name)) // the recovery suspended it
+			if !token.ClientCertificate {
+				client := s.dial(t, wpd.WithToken(token.Secret))
+				log, err := client.Log(t.Context(), "orders")
+				require.NoError(t, err)
+				requireLog(t, log, logNamed(data.Logs, "orders"))
+				require.ErrorIs(t, client.Delete(t.Context(), "orders"), wpd.ErrNotAllowed)
 			}
 		}
-	}
-	require.Equal(t, map[wpd.Codec]bool{wpd.CodecNone: true, wpd.CodecS2: true, wpd.CodecZstd: true}, codecs)
-	for _, kind := range []fragment.Kind{fragment.KindOpening, fragment.KindFragment, fragment.KindSeal, fragment.KindIndex} {
-		require.True(t, kinds[kind], "no object of kind %v", kind)
-	}
+		requireTokens(t, root, data.Tokens)
+	})
 }
 
-// objectFiles returns the files of all chain and index objects.
-func objectFiles(t *testing.T, data compat.Data) (files []string) {
+func requireTokens(t *testing.T, client *wpd.Client, tokens []compat.Token) {
 	t.Helper()
-	for _, dir := range []string{"chains", "index"} {
-		found, err := filepath.Glob(filepath.Join(strings.TrimPrefix(data.Bucket, "file://"), dir, "*", "*"))
-		require.NoError(t, err)
-		files = append(files, found...)
+	var want []wpd.Token
+	for _, token := range tokens {
+		want = append(want, token.Token)
 	}
-	return files
-}
-
-// continueLogs reads every log, appends to it, and reads it again after a restart.
-func continueLogs(t *testing.T, data compat.Data) {
-	t.Helper()
-	for range 2 {
-		n, err := node.Open(t.Context(), node.Config{Bucket: data.Bucket, DataDir: data.DataDir, MinFree: -1})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, n.Close()) })
-
-		var want, got []string
-		for info, err := range n.Client().Logs(t.Context(), "") {
-			require.NoError(t, err)
-			got = append(got, info.Name)
-		}
-		for i := range data.Logs {
-			l := &data.Logs[i]
-			want = append(want, l.Name)
-			log, err := n.Client().Log(t.Context(), l.Name)
-			require.NoError(t, err)
-			requireLog(t, log, l)
-			appendEntries(t, log, l)
-			requireLog(t, log, l)
-		}
-		require.Equal(t, want, got, "a deleted log stays deleted")
-		require.NoError(t, n.Close())
-	}
-	after := verify(t, data)
-	require.Equal(t, after.Chains, after.Sealed)
-}
-
-func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
-	t.Helper()
-	info, err := log.Info(t.Context())
+	got, err := client.Tokens(t.Context())
 	require.NoError(t, err)
-	got := &compat.Log{Name: info.Name, ID: info.ID, Config: info.Config, First: info.First, Producers: map[string]uint64{}}
-	for entry, err := range log.Read(t.Context(), wpd.Earliest) {
-		require.NoError(t, err, want.Name)
-		got.Entries = append(got.Entries, entry)
-	}
-	for producer, err := range log.Producers(t.Context()) {
-		require.NoError(t, err, want.Name)
-		got.Producers[producer.Name] = producer.Last
-	}
-	require.Empty(t, cmp.Diff(want, got, cmp.Comparer(bytes.Equal)), want.Name)
-
-	if want.First > 1 {
-		_, err := log.Reader(t.Context(), wpd.From(want.First-1))
-		require.ErrorAs(t, err, new(*wpd.TrimmedError))
-	}
+	require.Empty(t, cmp.Diff(want, got))
 }
 
-// appendEntries resumes each named producer of the log, or else writes as a new one. It
-// adds the acknowledged entries to l.
-func appendEntries(t *testing.T, log *wpd.Log, l *compat.Log) {
-	t.Helper()
-	if len(l.Producers) == 0 {
-		l.Producers["new"] = 0
-	}
-	for name, stored := range l.Producers {
-		options := []wpd.WriterOption{wpd.ProducerID(name)}
-		if l.Name == "exclusive" {
-			_, err := log.Writer(t.Context())
-			require.ErrorAs(t, err, new(*wpd.FencedError))
-			options = append(options, wpd.Exclusive())
-		}
-		w, err := log.Writer(t.Context(), options...)
-		require.NoError(t, err)
-		require.Equal(t, stored, w.Stored(), "producer %s of %s", name, l.Name)
-
-		entry := wpd.Entry{LSN: l.First + wpd.LSN(len(l.Entries)), Data: []byte("appended by the current code")}
-		ack, err := w.AppendBatch(t.Context(), []wpd.Entry{entry})
-		require.NoError(t, err)
-		require.Equal(t, entry.LSN, ack.From)
-		require.NoError(t, w.Close())
-		entry.Time = ack.Time
-		l.Entries = append(l.Entries, entry)
-		l.Producers[name]++
-	}
+func logNamed(logs []compat.Log, name string) *compat.Log {
+	return &logs[slices.IndexFunc(logs, func(l compat.Log) bool { return l.Name == name })]
 }
 
-func verify(t *testing.T, data compat.Data) *offline.Report {
+// continueExport requires that a further run adds exactly the missing entries, with the released columns.
+func continueExport(t *testing.T, s server, data compat.Data) {
 	t.Helper()
-	bucket, err := blobstore.Open(t.Context(), data.Bucket, blobstore.Options{})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, bucket.Close()) }()
-	report, err := offline.Verify(t.Context(), bucket, offline.VerifyOptions{})
-	require.NoError(t, err)
-	require.Empty(t, report.Problems)
-	require.NotZero(t, report.Entries)
-	return report
+	before := exported(t, data)
+	var report struct{ Entries int }
+	require.NoError(t, json.Unmarshal([]byte(s.wpd(t, "export", "events", "--to", data.Export, "-o", "json")), &report))
+	var want []exportedRow
+	for _, e := range logNamed(data.Logs, "events").Entries {
+		want = append(want, exportedRow{int64(e.LSN), e.Data, int64(e.LSN)})
+	}
+	require.Equal(t, want, exported(t, data))
+	require.Equal(t, len(want)-len(before), report.Entries)
+}
+
+type exportedRow struct {
+	LSN  int64  `parquet:"lsn"`
+	Data []byte `parquet:"data"`
+	N    int64  `parquet:"n,optional"`
+}
+
+// exported returns the rows of all files of the export, by LSN.
+func exported(t *testing.T, data compat.Data) (all []exportedRow) {
+	t.Helper()
+	for _, file := range glob(t, data.Export, "day=*/*.parquet") {
+		rows, err := parquet.ReadFile[exportedRow](file)
+		require.NoError(t, err)
+		all = append(all, rows...)
+	}
+	slices.SortFunc(all, func(a, b exportedRow) int { return int(a.LSN - b.LSN) })
+	return all
 }

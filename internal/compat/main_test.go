@@ -13,12 +13,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/compat"
 )
 
 const moduleRoot = "../.."
 
 var (
-	record   = flag.String("record", "", "write the lists into this directory; only for testdata/record")
+	record   = flag.String("record", "", "write the lists and the data into this directory; only for testdata/record")
 	buildDir string
 )
 
@@ -68,11 +70,22 @@ func run(t *testing.T, binary string, env []string, args ...string) string {
 	return string(out)
 }
 
-// released returns the lines of a list in testdata. With -record, it first writes the
+// eachRelease runs a test for each release. With -record, it runs only for the latest.
+func eachRelease(t *testing.T, test func(t *testing.T, r compat.Release)) {
+	releases := compat.Releases()
+	if *record != "" {
+		releases = releases[len(releases)-1:]
+	}
+	for _, r := range releases {
+		t.Run(r.Name(), func(t *testing.T) { test(t, r) })
+	}
+}
+
+// released returns the lines of a release's list. With -record, it first writes the
 // list from what observe returns.
-func released(t *testing.T, name string, observe func() []string) []string {
+func released(t *testing.T, r compat.Release, name string, observe func() []string) []string {
 	t.Helper()
-	path := filepath.Join("testdata", name)
+	path := filepath.Join("testdata", r.Name(), name)
 	if *record != "" {
 		path = filepath.Join(*record, name)
 		lines := slices.Compact(slices.Sorted(slices.Values(observe())))
@@ -85,11 +98,11 @@ func released(t *testing.T, name string, observe func() []string) []string {
 }
 
 // checkKept fails the test for each line of the released list that is not in got.
-func checkKept(t *testing.T, name string, got []string) {
+func checkKept(t *testing.T, r compat.Release, name string, got []string) {
 	t.Helper()
-	for _, line := range released(t, name, func() []string { return got }) {
+	for _, line := range released(t, r, name, func() []string { return got }) {
 		if !slices.Contains(got, line) {
-			t.Errorf("released, but now missing or changed (testdata/%s): %s", name, line)
+			t.Errorf("released, but now missing or changed (testdata/%s/%s): %s", r.Name(), name, line)
 		}
 	}
 }

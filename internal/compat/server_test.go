@@ -1,17 +1,13 @@
 package compat_test
 
 import (
-	"bufio"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -27,159 +23,85 @@ import (
 // TestServer runs the current server on the released data. It checks the JSON output of
 // the commands, the HTTP routes and the types of the metrics.
 func TestServer(t *testing.T) {
-	data := compat.ReleasedData(t)
-	grpcAddr, httpAddr := serve(t, data)
-	checkKept(t, "output.txt", observeOutput(t, current(t), grpcAddr, data))
-
-	for _, route := range []string{
-		"GET /", "GET /healthz", "GET /readyz", "GET /loglevel", "PUT /loglevel warn",
-		"GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol",
-		"POST /debug/pprof/symbol 0x1", "GET /debug/pprof/profile?seconds=1", "GET /debug/pprof/trace?seconds=0.01",
-	} {
-		request(t, httpAddr, route)
-	}
-	metrics := request(t, httpAddr, "GET /metrics")
-	checkKept(t, "metric_types.txt", regexp.MustCompile(`(?m)\b(wpd_\w+|go_goroutines) (counter|gauge|histogram|summary)$`).FindAllString(metrics, -1))
-}
-
-// TestReleasedClient runs the released command line against the current server.
-func TestReleasedClient(t *testing.T) {
-	testlevel.FullOnly(t, "builds the released commit from git history")
-	data := compat.ReleasedData(t)
-	client := compat.ReleasedBinary(t)
-	addr, _ := serve(t, data)
-	checkKept(t, "output.txt", observeOutput(t, client, addr, data))
-}
-
-// serve starts the current server, and stops it when the test ends.
-func serve(t *testing.T, data compat.Data) (grpcAddr, httpAddr string) {
-	t.Helper()
-	// The scrub is off because its progress would make the output depend on timing.
-	cmd := command(current(t), nil, "serve", "--bucket", data.Bucket, "--data-dir", data.DataDir, "--min-free=1", "--scrub-rate=0",
-		"--listen=127.0.0.1:0", "--http-listen=127.0.0.1:0", "--log-format=json", "--end-with-stdin")
-	stdin, err := cmd.StdinPipe()
-	require.NoError(t, err)
-	stderr, err := cmd.StderrPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-
-	lines := bufio.NewScanner(stderr)
-	var log strings.Builder
-	var reader sync.WaitGroup
-	t.Cleanup(func() {
-		assert.NoError(t, stdin.Close())
-		reader.Wait()
-		assert.NoError(t, cmd.Wait(), "wpd serve:\n%s", &log)
+	t.Parallel()
+	eachRelease(t, func(t *testing.T, r compat.Release) {
+		s, level := checkOutput(t, r, current(t))
+		for _, route := range []string{
+			"GET /", "GET /healthz", "GET /readyz", "GET /loglevel", "PUT /loglevel warn",
+			"GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol",
+			"POST /debug/pprof/symbol 0x1", "GET /debug/pprof/profile?seconds=1", "GET /debug/pprof/trace?seconds=0.01",
+		} {
+			s.request(t, http.StatusOK, route)
+		}
+		if level >= 3 {
+			checkKept(t, r, "http.txt", observeHTTP(t, s))
+		}
+		_, metrics := s.request(t, http.StatusOK, "GET /metrics")
+		types := regexp.MustCompile(`(?m)\b(wpd_\w+|go_goroutines) (counter|gauge|histogram|summary)$`).FindAllString(metrics, -1)
+		// Nothing promises that a create finds an object here, which this metric needs to appear.
+		types = slices.DeleteFunc(types, func(m string) bool { return m == "wpd_blobstore_conflicts_total counter" })
+		checkKept(t, r, "metric_types.txt", types)
 	})
-	for lines.Scan() {
-		fmt.Fprintln(&log, lines.Text())
-		var ready struct{ Msg, GRPC, HTTP string }
-		if json.Unmarshal(lines.Bytes(), &ready) == nil && ready.Msg == "ready" {
-			reader.Go(func() {
-				for lines.Scan() {
-					fmt.Fprintln(&log, lines.Text())
-				}
-			})
-			return ready.GRPC, ready.HTTP
-		}
-	}
-	t.Fatal("wpd serve ended before it was ready")
-	return "", ""
 }
 
-// request sends "METHOD PATH [BODY]", expects status 200 and returns the response's body.
-func request(t *testing.T, addr, route string) string {
+// TestReleasedClient runs the released command lines against the current server.
+func TestReleasedClient(t *testing.T) {
+	testlevel.FullOnly(t, "builds the released commits from git history")
+	eachRelease(t, func(t *testing.T, r compat.Release) { checkOutput(t, r, r.Binary(t)) })
+}
+
+// observeHTTP calls each route of the HTTP API. It returns the headers of each response,
+// and the fields of a cursor.
+func observeHTTP(t *testing.T, s server) (lines []string) {
 	t.Helper()
-	parts := append(strings.Fields(route), "")
-	req, err := http.NewRequestWithContext(t.Context(), parts[0], "http://"+addr+parts[1], strings.NewReader(parts[2]))
-	require.NoError(t, err)
-	resp, err := http.DefaultClient.Do(req)
-	require.NoError(t, err)
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	require.NoError(t, err)
-	assert.Equal(t, http.StatusOK, resp.StatusCode, "%s: %s", route, body)
-	return string(body)
-}
-
-// observeOutput runs commands with JSON output, and returns the path and type of each field.
-func observeOutput(t *testing.T, client, addr string, data compat.Data) (fields []string) {
-	t.Helper()
-	dir := t.TempDir()
-	input := filepath.Join(dir, "input")
-	require.NoError(t, os.WriteFile(input, []byte(`{"headers":[{"key":"k","value":"v"}],"data":"text"}`+"\n"), 0o644))
-	observe := func(name string, args ...string) {
-		args = slices.Concat(strings.Fields(name), args, []string{"-o", "json"})
-		out := run(t, client, []string{"WPD_ADDR=" + addr}, args...)
-		require.NotEmpty(t, out, name)
-		for line := range strings.Lines(out) {
-			var v any
-			require.NoError(t, json.Unmarshal([]byte(line), &v), "%s printed %q", name, line)
-			fields = appendFields(fields, name+": ", v)
+	const second = "0000000000000000_0000000000000001"
+	observe := func(status int, route string, headers ...string) {
+		header, body := s.request(t, status, route, headers...)
+		name := strings.Join(strings.Fields(route)[:2], " ") + ": "
+		for key := range header {
+			if !slices.Contains([]string{"Date", "Content-Length"}, key) { // net/http decides on these
+				lines = append(lines, name+key)
+			}
+		}
+		if strings.Contains(route, "/v1/cursor") {
+			lines = appendJSON(t, lines, name, body)
 		}
 	}
-	observe("version")
-	observe("config show", "--window=4")
-	observe("health", "--wait=1m")
-	observe("log create", "new", "--zone=a")
-	observe("log set", "new", "--entry-bytes-max=2MiB")
-	observe("append", "new", input, "--format=json", "--producer=p")
-	observe("log list")
-	observe("log show", "new")
-	observe("log producers", "orders")
-	observe("read", "orders", "--format=json")
-	observe("log trim", "new", "--before=2", "--yes")
-	observe("log delete", "new", "--yes")
-	observe("status")
-	observe("stat", "--count=1", "--interval=100ms")
-	observe("verify", "--addr", addr)
-	observe("cluster status")
-	observe("cluster nodes")
-	observe("cluster upgrade")
-	observe("cluster snapshot save", filepath.Join(dir, "snapshot"))
-
-	// These commands work without a server, on a copy that nothing has changed.
-	data = compat.ReleasedData(t)
-	observe("inspect", "--bucket", data.Bucket, "cluster.json")
-	for _, key := range []string{"0000000000000000", "0000000000000001", "0000000000000040"} {
-		observe("inspect", "--bucket", data.Bucket, "chains/0000000000000001/"+key, "--entries")
-	}
-	files := objectFiles(t, data)
-	observe("inspect", files[len(files)-1]) // an index
-	observe("cluster recover", "--bucket", data.Bucket, "--data-dir", filepath.Join(dir, "recovered"), "--yes")
-	return slices.Compact(slices.Sorted(slices.Values(fields)))
-}
-
-// appendFields appends a line such as ".headers[].key string" for each value within v.
-func appendFields(fields []string, path string, v any) []string {
-	switch v := v.(type) {
-	case map[string]any:
-		for key, child := range v {
-			fields = appendFields(fields, path+"."+key, child)
-		}
-	case []any:
-		fields = append(fields, path+" array")
-		for _, child := range v {
-			fields = appendFields(fields, path+"[]", child)
-		}
-	case string:
-		fields = append(fields, path+" string")
-	case float64:
-		fields = append(fields, path+" number")
-	case bool:
-		fields = append(fields, path+" bool")
-	}
-	return fields
+	observe(http.StatusCreated, "PUT /v1/stream/web", jsonType, "Stream-TTL: 3600")
+	observe(http.StatusOK, `POST /v1/stream/web [{"n":1},{"n":2}]`, postHeaders(0)...)
+	observe(http.StatusOK, "HEAD /v1/stream/web")
+	observe(http.StatusOK, "GET /v1/stream/web?offset=-1&live=long-poll")
+	observe(http.StatusOK, "GET /v1/stream/web?where=json.n>1")
+	observe(http.StatusCreated, "PUT /v1/stream/web-fork", jsonType, "Stream-Forked-From: /v1/stream/web", "Stream-Fork-Offset: "+second)
+	observe(http.StatusOK, "POST /v1/cursor/c/web")
+	var opened struct{ Epoch uint64 }
+	_, body := s.request(t, http.StatusOK, "GET /v1/cursor/c/web")
+	require.NoError(t, json.Unmarshal([]byte(body), &opened))
+	s.request(t, http.StatusOK, fmt.Sprintf("PUT /v1/cursor/c/web?offset=%s&epoch=%d", second, opened.Epoch))
+	observe(http.StatusOK, "PUT /v1/cursor/c/web?offset=-1&hold=false")
+	observe(http.StatusOK, "GET /v1/cursor/c/web")
+	observe(http.StatusOK, "GET /v1/cursors/web")
+	observe(http.StatusNoContent, "DELETE /v1/cursor/c/web")
+	observe(http.StatusNoContent, "POST /v1/stream/web", "Stream-Closed: true")
+	observe(http.StatusOK, "GET /v1/stream/web?offset=-1&live=sse")
+	observe(http.StatusNoContent, "OPTIONS /v1/stream/web")
+	observe(http.StatusNoContent, "DELETE /v1/stream/web")
+	s.request(t, http.StatusOK, "GET /ui/")
+	return lines
 }
 
 // TestMetrics checks the name and the labels of each metric of a cluster node. It asks
 // the collectors, because a scrape omits a metric with labels until its first use.
 func TestMetrics(t *testing.T) {
 	const anyPort = "127.0.0.1:0"
-	registry := prometheus.NewRegistry()
+	registry, certs := prometheus.NewRegistry(), certificates(t)
 	n, err := node.Open(t.Context(), node.Config{
 		Bucket: "mem://", DataDir: t.TempDir(), MinFree: -1, NoSync: true, Listen: anyPort, Registerer: registry,
-		Cluster: node.Cluster{Bootstrap: true, RaftListen: anyPort, GossipListen: anyPort, LeaseTTL: time.Minute},
+		HTTPListen: anyPort, HTTPAPI: node.HTTPAPIConfig{Enabled: true}, CacheDir: t.TempDir(), LogMetrics: 1,
+		TLS: node.TLSConfig{CAFile: filepath.Join(certs, "ca.crt"), CertFile: filepath.Join(certs, "n1.crt"), KeyFile: filepath.Join(certs, "n1.key")},
+		Cluster: node.Cluster{
+			Bootstrap: true, RaftListen: anyPort, GossipListen: anyPort, LeaseTTL: time.Minute, GossipKeyFile: filepath.Join(certs, "gossip.key"),
+		},
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, n.Close()) }()
@@ -205,5 +127,5 @@ func TestMetrics(t *testing.T) {
 		slices.Sort(labels)
 		metrics = append(metrics, m[1]+"{"+strings.Join(labels, ",")+"}")
 	}
-	checkKept(t, "metrics.txt", metrics)
+	eachRelease(t, func(t *testing.T, r compat.Release) { checkKept(t, r, "metrics.txt", metrics) })
 }

@@ -11,12 +11,15 @@ import (
 	"maps"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/compat"
 )
 
 // TestJSONTags covers JSON that is too slow or too rare to produce here, such as that of
@@ -24,9 +27,13 @@ import (
 // keys. So a struct may be renamed or moved.
 func TestJSONTags(t *testing.T) {
 	structs := jsonStructs(t)
-	for _, line := range released(t, "json_tags.txt", func() (lines []string) {
+	eachRelease(t, func(t *testing.T, r compat.Release) { checkJSONTags(t, r, structs) })
+}
+
+func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) {
+	for _, line := range released(t, r, "json_tags.txt", func() (lines []string) {
 		for name, keys := range structs {
-			if !slices.Contains(childMessages, name) {
+			if !slices.Contains(childMessages, name) && !strings.HasPrefix(name, "internal/console.") {
 				lines = append(lines, name+": "+strings.Join(keys, " "))
 			}
 		}
@@ -49,7 +56,7 @@ func TestJSONTags(t *testing.T) {
 // childMessages are released structs that wpd exchanges only with its own child processes.
 var childMessages = []string{
 	"blobstore/doctor.heat", "blobstore/internal/race.Claim",
-	"cmd/wpd.ingestReport", "cmd/wpd.ingestOpened", "cmd/wpd.ingestAcked",
+	"internal/demo.ingestReport", "internal/demo.ingestOpened", "internal/demo.ingestAcked",
 }
 
 // jsonStructs returns the JSON keys of each struct that has any, by "directory.name".
@@ -115,9 +122,13 @@ func embedded(all map[string]*ast.StructType, dir string, typ ast.Expr) string {
 // code reads besides its own settings, such as NO_COLOR.
 func TestEnvironment(t *testing.T) {
 	var literals, read []string
+	variable := regexp.MustCompile(`^(WPD|OTEL)_[A-Z_]*[A-Z]$`)
 	inspectSource(t, func(_ string, n ast.Node) {
 		if s, ok := stringLiteral(n); ok {
 			literals = append(literals, s)
+			if variable.MatchString(s) && !strings.HasPrefix(s, "WPD_TEST_") {
+				read = append(read, s)
+			}
 		}
 		if call, ok := n.(*ast.CallExpr); ok && len(call.Args) == 1 {
 			if f, ok := call.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "Getenv" {
@@ -127,11 +138,13 @@ func TestEnvironment(t *testing.T) {
 			}
 		}
 	})
-	for _, name := range released(t, "environment.txt", func() []string { return read }) {
-		if !slices.Contains(literals, name) {
-			t.Errorf("the released code reads %s, and the current code does not", name)
+	eachRelease(t, func(t *testing.T, r compat.Release) {
+		for _, name := range released(t, r, "environment.txt", func() []string { return read }) {
+			if !slices.Contains(literals, name) {
+				t.Errorf("the released code reads %s, and the current code does not", name)
+			}
 		}
-	}
+	})
 }
 
 func stringLiteral(n ast.Node) (string, bool) {

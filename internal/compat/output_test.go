@@ -1,0 +1,177 @@
+package compat_test
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/compat"
+)
+
+// output collects the path and type of each field that a client prints with -o json.
+type output struct {
+	t      *testing.T
+	client string
+	env    []string
+	fields []string
+}
+
+func (o *output) observe(name string, args ...string) {
+	o.t.Helper()
+	out := run(o.t, o.client, o.env, slices.Concat(strings.Fields(name), args, []string{"-o", "json"})...)
+	require.NotEmpty(o.t, out, name)
+	o.fields = appendJSON(o.t, o.fields, name+": ", out)
+}
+
+// checkOutput runs the commands that a release has against the current server, and compares
+// their JSON with the release's. It returns a single node, and the feature level of the release.
+func checkOutput(t *testing.T, r compat.Release, client string) (server, uint64) {
+	t.Helper()
+	o, data := &output{t: t, client: client}, r.Data(t)
+	if len(data.Peers) > 0 {
+		o.ofCluster(r.Data(t))
+		data = recovered(t, data)
+	}
+	s := serve(t, data, "--log-metrics=1", "--cache-dir", t.TempDir())
+	o.env = []string{"WPD_ADDR=" + s.grpc}
+	o.ofNode(s)
+	if data.Level >= 3 {
+		o.ofLevel3(data)
+	}
+	o.ofBucket(r.Data(t))
+	checkKept(t, r, "output.txt", o.fields)
+	return s, data.Level
+}
+
+// ofNode runs the commands of the first release.
+func (o *output) ofNode(s server) {
+	dir := o.t.TempDir()
+	input := filepath.Join(dir, "input")
+	require.NoError(o.t, os.WriteFile(input, []byte(`{"headers":[{"key":"k","value":"v"}],"data":"text"}`+"\n"), 0o644))
+	o.observe("version")
+	o.observe("config show", "--window=4")
+	o.observe("health", "--wait=1m")
+	o.observe("log create", "new", "--zone=a")
+	o.observe("log set", "new", "--entry-bytes-max=2MiB")
+	o.observe("append", "new", input, "--format=json", "--producer=p")
+	o.observe("log list")
+	o.observe("log show", "new")
+	o.observe("log producers", "orders")
+	o.observe("read", "orders", "--format=json")
+	o.observe("log trim", "new", "--before=2", "--yes")
+	o.observe("log delete", "new", "--yes")
+	o.observe("status")
+	o.observe("stat", "--count=1", "--interval=100ms")
+	o.observe("verify", "--addr", s.grpc)
+	o.observe("cluster status")
+	o.observe("cluster nodes")
+	o.observe("cluster upgrade")
+	o.observe("cluster snapshot save", filepath.Join(dir, "snapshot"))
+}
+
+// ofLevel3 runs the commands that came with feature levels 2 and 3.
+func (o *output) ofLevel3(data compat.Data) {
+	dir := o.t.TempDir()
+	o.observe("log fork", "orders", "copy")
+	o.observe("log hold", "copy", "audit")
+	o.observe("log show", "copy")
+	o.observe("log show", "journal")
+	o.observe("log release", "copy", "audit")
+	o.observe("log release", "exclusive", "--exclusive")
+	o.observe("log trim", "copy", "--before-time=2200-01-01", "--yes")
+	o.observe("read", "events", "--where=json.n > 1", "--count")
+	o.observe("cursor set", "orders", "new", "earliest", "--hold")
+	o.observe("cursor list")
+	o.observe("token create", "new", "--allow=read:*", "--expires=1d", "--append-rate=1MiB", "--max-logs=1")
+	o.observe("token resume", "shop")
+	o.observe("token revoke", "new")
+	o.observe("token list", "--all")
+	o.observe("export", "events", "--to", data.Export)
+	o.observe("export", "trimmed", "--to", filepath.Join(dir, "export"))
+	o.observe("backup", "--to", "file://"+filepath.ToSlash(filepath.Join(dir, "backup")))
+	o.observe("du", "--prices=s3")
+	o.observe("gc pause")
+	o.observe("gc run", "--dry-run")
+	o.observe("gc resume")
+	o.observe("gc run", "--wait")
+	o.observe("gc status")
+
+	o.env = []string{"WPD_CONTEXTS_FILE=" + filepath.Join(dir, "contexts.json")}
+	o.observe("cert ca", "--dir", dir)
+	o.observe("cert node", "n1", "--dir", dir)
+	o.observe("cert client", "c", "--dir", dir)
+	o.observe("cert gossip", "--dir", dir)
+	o.observe("context add", "c", "--addr=127.0.0.1:1", "--tls-ca", filepath.Join(dir, "ca.crt"))
+	o.observe("context use", "c")
+	o.observe("context list")
+	o.observe("context remove", "c")
+	o.observe("log list", "--bucket", data.Bucket)
+}
+
+// ofCluster runs the commands that need several nodes.
+func (o *output) ofCluster(data compat.Data) {
+	s := serve(o.t, data)
+	defer s.stop()
+	o.env = []string{"WPD_ADDR=" + s.grpc}
+	o.observe("cluster wait")
+	o.observe("cluster status")
+	o.observe("cluster nodes")
+	o.observe("cluster move", "orders", "n2")
+	o.observe("cluster transfer-leader")
+	o.observe("cluster drain", "n3")
+	o.observe("cluster fill", "n3")
+	o.observe("cluster remove", "n3", "--yes")
+}
+
+// ofBucket runs the commands that work without a server.
+func (o *output) ofBucket(data compat.Data) {
+	o.observe("inspect", "--bucket", data.Bucket, "cluster.json")
+	for _, key := range slices.Compact(slices.Sorted(maps.Values(formatParts(o.t, data)))) {
+		o.observe("inspect", "--bucket", data.Bucket, key, "--entries")
+	}
+	indexes := glob(o.t, data.Bucket, "index/*/*")
+	o.observe("inspect", indexes[len(indexes)-1])
+	for _, file := range glob(o.t, data.Bucket, "checkpoints/*") {
+		o.observe("inspect", "--bucket", data.Bucket, "checkpoints/"+filepath.Base(file))
+	}
+	o.observe("cluster recover", recoverFlags(data, filepath.Join(o.t.TempDir(), "recovered"))...)
+}
+
+// appendJSON appends the fields of each line of JSON in text.
+func appendJSON(t *testing.T, fields []string, prefix, text string) []string {
+	t.Helper()
+	for line := range strings.Lines(text) {
+		var v any
+		require.NoError(t, json.Unmarshal([]byte(line), &v), "%s%q", prefix, line)
+		fields = appendFields(fields, prefix, v)
+	}
+	return fields
+}
+
+// appendFields appends a line such as ".headers[].key string" for each value within v.
+func appendFields(fields []string, path string, v any) []string {
+	switch v := v.(type) {
+	case map[string]any:
+		for key, child := range v {
+			fields = appendFields(fields, path+"."+key, child)
+		}
+	case []any:
+		fields = append(fields, path+" array")
+		for _, child := range v {
+			fields = appendFields(fields, path+"[]", child)
+		}
+	case string:
+		fields = append(fields, path+" string")
+	case float64:
+		fields = append(fields, path+" number")
+	case bool:
+		fields = append(fields, path+" bool")
+	}
+	return fields
+}
