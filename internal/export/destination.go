@@ -95,6 +95,7 @@ type destination struct {
 	claims  uint64 // the number of the newest claim
 	files   ranges // the LSNs in files, the pending one included
 	pending *file  // the file of the newest claim, if it is missing
+	last    file   // the one with the highest LSNs that exists or is being stored
 
 	typed     bool   // the files have typed columns, and so they have tallies
 	fileCount int    // of the files that exist
@@ -169,6 +170,7 @@ func (d *destination) list(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.last = file{}
 	var files ranges
 	names := map[Range]bool{}
 	for key, err := range d.store.List(ctx, filesPrefix, "") {
@@ -186,6 +188,7 @@ func (d *destination) list(ctx context.Context) error {
 			return conflictf("%q has LSNs that another file has too; remove it, and the next run adds what is missing", key)
 		}
 		files.add(f.Range)
+		d.noteLast(f)
 		names[f.Range] = true
 	}
 	if d.typed {

@@ -135,6 +135,10 @@ func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
 		if err := x.list(ctx, bounds); err != nil {
 			return err
 		}
+	} else if uint64(bounds.To) != x.report.Tail {
+		if err := x.checkHistory(ctx, bounds); err != nil {
+			return err
+		}
 	}
 	var gaps []Range
 	x.progress.Left = 0
@@ -197,6 +201,9 @@ func (x *Exporter) list(ctx context.Context, bounds Range) error {
 	if err := x.dest.list(ctx); err != nil {
 		return err
 	}
+	if err := x.checkHistory(ctx, bounds); err != nil {
+		return err
+	}
 	if f := x.dest.pending; f != nil {
 		if f.To > bounds.To {
 			// Another run saw more of the log. No claim may follow before this file exists.
@@ -227,11 +234,6 @@ func (x *Exporter) list(ctx context.Context, bounds Range) error {
 		if err != nil {
 			return err
 		}
-	}
-	if beyond := (Range{bounds.To, 1 << 63}); !x.warnedAhead && x.report.Tail == 0 && !slices.Equal(x.dest.files.missing(beyond), []Range{beyond}) {
-		x.warnedAhead = true
-		x.cfg.Warn(fmt.Errorf("the destination has entries from LSN %d on, which the log did not have when this run began: "+
-			"another export is ahead, or the log was restored from an older copy", bounds.To))
 	}
 	x.listed = true
 	return nil
@@ -338,6 +340,7 @@ func (x *Exporter) store(ctx context.Context, f file) error {
 	}
 	done, t := make(chan upload, 1), x.encoder.tally
 	x.upload = done
+	x.dest.noteLast(f)
 	go func() {
 		stored, err := x.dest.put(ctx, f, data, t)
 		done <- upload{counts, t, stored, err}

@@ -112,9 +112,34 @@ func TestRefusedDestinations(t *testing.T) {
 	require.Equal(t, ranges{{1, 3}}, w.exported())
 
 	w.log.entries = w.log.entries[:1]
-	var warning error
-	w.run(Config{Warn: func(err error) { warning = err }})
-	require.ErrorContains(t, warning, "restored from an older copy")
+	w.fails(Config{}, ErrConflict, "restored from an older copy")
+}
+
+// A recovery kept two entries, and new ones have taken the LSNs of the exported rest.
+func TestReusedLSNsAreRefused(t *testing.T) {
+	const exported = 3000 // several pages
+	for name, change := range map[string]func(*wpd.Entry){
+		"time": func(e *wpd.Entry) { e.Time = e.Time.Add(time.Microsecond) },
+		"data": func(e *wpd.Entry) { e.Data = []byte("new") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, logOf())
+			for i := range exported {
+				w.log.add(noon.Add(time.Duration(i)*time.Second), fmt.Sprintf("%0300d", i))
+			}
+			follower := w.exporter(Config{})
+			require.NoError(t, follower.Pass(t.Context()))
+			require.Zero(t, w.run(Config{}).Entries)
+			keys := w.keys()
+			for i := 2; i < exported; i++ {
+				change(&w.log.entries[i])
+			}
+			w.log.add(noon.Add(time.Hour), "new")
+			require.ErrorIs(t, follower.Pass(t.Context()), ErrConflict)
+			w.fails(Config{}, ErrConflict, "LSN 3000 in "+keys[0]+" is another entry")
+			require.Equal(t, keys, w.keys())
+		})
+	}
 }
 
 // hookedStore calls a hook before each create. An error from it fails the create.

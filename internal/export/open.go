@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/dirurl"
 )
 
 // URL checks a directory or a bucket URL, and returns it as a URL.
@@ -20,15 +21,7 @@ func URL(to string) (string, error) {
 	if strings.HasPrefix(to, "mem:") {
 		return "", fmt.Errorf("%w: an export into mem:// would be gone at once; want a directory, s3://, gs:// or azblob://", wpd.ErrInvalid)
 	}
-	// A mistyped URL must not become a local directory.
-	if first, _, _ := strings.Cut(to, "/"); strings.Contains(first, ":") {
-		return to, blobstore.CheckURL(to)
-	}
-	if info, err := os.Stat(to); err == nil && !info.IsDir() {
-		return "", fmt.Errorf("%w: %s is a file; an export has many files, so it needs a directory", wpd.ErrInvalid, to)
-	}
-	dir, err := filepath.Abs(to)
-	return (&url.URL{Scheme: "file", Path: filepath.ToSlash(dir)}).String(), err
+	return dirurl.Parse(to)
 }
 
 // Open opens a destination, and makes its directory if it is missing. It refuses a place in the
