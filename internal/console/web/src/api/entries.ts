@@ -32,6 +32,8 @@ export interface ReadResponse {
   tailLsn: string;
   /** Of the whole call so far. Only with a filter. */
   counts?: Counts<string>;
+  /** Likely mistakes in the filter, judged by the whole call so far. */
+  warnings?: string[];
 }
 
 export function readEntries(request: ReadRequest, signal: AbortSignal): AsyncIterable<ReadResponse> {

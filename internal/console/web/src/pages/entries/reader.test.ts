@@ -51,6 +51,16 @@ test.each([
   expect(forward).toEqual(matches);
 });
 
+test("a page has the filter's warnings about its largest sample", async () => {
+  const read: Read = async function* (request) {
+    const scanned = String((request.toLsn ?? base + 5n) - ("value" in request ? request.value : base));
+    const counts = { scanned, matched: "0", missingField: scanned, notJson: "0", failed: "0" };
+    yield await Promise.resolve({ entries: [], nextLsn: String(base), tailLsn: "0", counts, warnings: [`of ${scanned}`] });
+  };
+  expect((await readForward(read, { from: "READ_FROM_LSN", value: base }, ignore)).warnings).toEqual(["of 5"]);
+  expect((await readBackward(read, base, base + 43n, ignore)).warnings).toEqual(["of 32"]);
+});
+
 test("a live tail resumes at its position, keeps the newest rows, and ends on a lasting error", async () => {
   const n = liveRows + 200;
   const denied = new ApiError(403, { reason: "ERROR_REASON_NOT_ALLOWED" });

@@ -17,6 +17,7 @@ export interface Page {
   to: bigint;
   /** Of everything that was scanned, which may be more than the page covers. */
   counts: Counts<number>;
+  warnings?: string[] | undefined;
   /** The scan ran out of time before the page was full. */
   timedOut?: boolean;
 }
@@ -31,6 +32,12 @@ function addCounts(base: Counts<number>, more?: Counts<string>): Counts<number> 
   const sum = { ...base };
   for (const name of countNames) sum[name] += Number(more?.[name] ?? 0);
   return sum;
+}
+
+/** Adds what a call has scanned to what earlier calls have. The warnings are those of the larger sample. */
+function addScan({ counts, warnings }: Page, response: ReadResponse): Pick<Page, "counts" | "warnings"> {
+  const larger = Number(response.counts?.scanned ?? 0) >= counts.scanned;
+  return { counts: addCounts(counts, response.counts), warnings: larger ? response.warnings : warnings };
 }
 
 const weight = (entries: Entry[]) => entries.reduce((sum, entry) => sum + entry.data.length, 0);
@@ -54,7 +61,7 @@ export async function readForward(read: Read, start: Start, show: (page: Page) =
       ...page,
       to,
       entries: [...page.entries, ...response.entries],
-      counts: addCounts(emptyPage().counts, response.counts),
+      ...addScan(emptyPage(), response),
     };
     show(page);
     if (weight(page.entries) > bytesMax) break;
@@ -78,10 +85,7 @@ export async function readBackward(read: Read, first: bigint, before: bigint, sh
 
     let range = emptyPage(from);
     for await (const response of read({ from: "READ_FROM_LSN", value: from, toLsn: page.from })) {
-      range = keepNewest(
-        { ...range, entries: [...range.entries, ...response.entries], counts: addCounts(page.counts, response.counts) },
-        pageRows,
-      );
+      range = keepNewest({ ...range, entries: [...range.entries, ...response.entries], ...addScan(page, response) }, pageRows);
     }
     page = keepNewest({ ...range, to: before, entries: [...range.entries, ...page.entries] }, pageRows);
     show(page);
@@ -100,13 +104,13 @@ interface Follower {
 /** Extends a page with new entries. After an error it resumes at the page's end, so none is repeated or left out. */
 export async function follow(read: Read, page: Page, { show, wait }: Follower): Promise<never> {
   for (;;) {
-    const base = page.counts;
+    const base = page;
     try {
       for await (const response of read({ from: "READ_FROM_LSN", value: page.to, follow: true })) {
         const to = BigInt(response.nextLsn);
         const tail = BigInt(response.tailLsn);
         page = keepNewest(
-          { from: page.from, to, entries: [...page.entries, ...response.entries], counts: addCounts(base, response.counts) },
+          { from: page.from, to, entries: [...page.entries, ...response.entries], ...addScan(base, response) },
           liveRows,
         );
         show(page, tail > to ? tail - to : 0n);

@@ -42,6 +42,12 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
         onLive={() => go(selection.live ? { before: started ? String(page.to) : "" } : { live: "1" })}
       />
       {error && <ReadError error={error} go={go} />}
+      {entries.phase !== "reading" &&
+        page.warnings?.map((warning) => (
+          <Notice key={warning} tone="warn">
+            Warning: {warning}.
+          </Notice>
+        ))}
       {page.entries.length > 0 ? (
         <EntryTable
           key={[from, before, where, selection.live].join()}
