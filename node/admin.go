@@ -21,6 +21,9 @@ import (
 
 var _ server.Admin = (*Node)(nil)
 
+// logsAheadMax keeps the status small after a wrong clock has reached many logs.
+const logsAheadMax = 1000
+
 // Status tells what the node is and how it is, as far as it is open.
 func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	s := &adminv1.GetStatusResponse{
@@ -40,6 +43,10 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
 		s.Journals = n.journalStatus(logs)
+		ahead := logs.LogsAhead()
+		for _, l := range ahead[:min(len(ahead), logsAheadMax)] {
+			s.LogsAhead = append(s.LogsAhead, &adminv1.LogAhead{Log: l.Name, TimeMicros: l.Time.UnixMicro()})
+		}
 		if err := logs.Err(); err != nil {
 			s.Failure = err.Error()
 		}

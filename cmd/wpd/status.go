@@ -48,6 +48,7 @@ type nodeStatus struct {
 	Logs        uint64          `json:"logs"`
 	Scrub       *scrubStatus    `json:"scrub,omitempty"`
 	Journal     *journalStatus  `json:"journal,omitempty"`
+	LogsAhead   []logAheadJSON  `json:"logs_ahead,omitempty"`
 	Totals      statusTotals    `json:"since_start"`
 	Rates       nodestats.Rates `json:"now"`
 	Cost        *requestCost    `json:"cost,omitempty"`
@@ -146,6 +147,9 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
 	}
+	for _, l := range s.GetLogsAhead() {
+		n.LogsAhead = append(n.LogsAhead, logAheadJSON{l.GetLog(), time.UnixMicro(l.GetTimeMicros()).UTC()})
+	}
 	c := s.GetStats()
 	n.Totals = statusTotals{
 		Entries: c.GetAppendedEntries(), Batches: c.GetAppendedBatches(), Bytes: c.GetAppendedBytes(), ReadBytes: c.GetReadBytes(),
@@ -186,6 +190,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	line("chain", "%s", chain)
 	line("logs", "%s", output.Count(s.Logs))
+	for _, l := range aheadLines(s.LogsAhead) {
+		line("clock", "%s", ink.Red(l))
+	}
 	t := s.Totals
 	line("appended", "%s, %s in %s and %s", output.Entries(t.Entries), output.Size(int64(t.Bytes)), output.Batches(t.Batches), output.Plural(int(t.Creates), "object"))
 	r := s.Rates

@@ -1,8 +1,8 @@
 package retention_test
 
 import (
+	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -54,6 +54,12 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 					for range 10 {
 						require.Equal(w.t, wrong, write(w.t, w.log("a"), 1, 10).Time, "times never decrease")
 					}
+					write(w.t, create(w.t, w.Client(), fmt.Sprint("right", offset), wpd.LogConfig{}), 1, 10)
+					status, err := w.Node.Status(w.t.Context())
+					require.NoError(w.t, err)
+					require.Len(w.t, status.GetLogsAhead(), 1)
+					require.Equal(w.t, "a", status.GetLogsAhead()[0].GetLog())
+					require.Equal(w.t, wrong.UnixMicro(), status.GetLogsAhead()[0].GetTimeMicros())
 					w.cycle()
 					requireFirst(w.t, w.log("a"), 1)
 				})
@@ -61,7 +67,9 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 			at(age-time.Minute, func(w *world) {
 				w.cycle()
 				requireFirst(w.t, w.log("a"), 1)
-				require.Equal(w.t, name == "long", w.has("packs/", "0001"), "which limit lets compaction pack entries")
+				rows, err := w.Node.Logs().Rows(w.t.Context(), w.log("a").ID(), 6, 1)
+				require.NoError(w.t, err)
+				require.Equal(w.t, name == "short", rows[0].Job.IsZero(), "whether the entry is still in its fragment")
 				time.Sleep(2 * time.Minute)
 				w.cycle()
 				requireFirst(w.t, w.log("a"), 16)
@@ -78,17 +86,6 @@ func TestEntriesExpireOnTimeAfterAClockWasAhead(t *testing.T) {
 			})
 		})
 	}
-}
-
-// has reports whether the bucket has a key with that prefix and suffix.
-func (w *world) has(prefix, suffix string) bool {
-	for key, err := range w.mem.List(w.t.Context(), prefix, "") {
-		require.NoError(w.t, err)
-		if strings.HasSuffix(key, suffix) {
-			return true
-		}
-	}
-	return false
 }
 
 func TestAClockThatWasBehindExpiresNothingEarly(t *testing.T) {

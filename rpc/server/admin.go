@@ -84,8 +84,11 @@ func (a *adminService) exclusive(ctx context.Context, f func(ctx context.Context
 
 func (a *adminService) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
 	s, err := a.admin().Status(ctx)
-	if caller := auth.From(ctx); s.GetScrub() != nil && !caller.IsAdmin() {
-		s.Scrub.Problems = slices.DeleteFunc(s.Scrub.Problems, func(p *adminv1.ScrubProblem) bool { return !caller.Sees(p.GetLog()) })
+	if caller := auth.From(ctx); s != nil && !caller.IsAdmin() {
+		if s.Scrub != nil {
+			s.Scrub.Problems = slices.DeleteFunc(s.Scrub.Problems, func(p *adminv1.ScrubProblem) bool { return !caller.Sees(p.GetLog()) })
+		}
+		s.LogsAhead = slices.DeleteFunc(s.LogsAhead, func(l *adminv1.LogAhead) bool { return !caller.Sees(l.GetLog()) })
 	}
 	return s, err
 }

@@ -84,9 +84,11 @@ type GetStatusResponse struct {
 	Stats    *Stats `protobuf:"bytes,18,opt,name=stats,proto3" json:"stats,omitempty"`
 	// Why the node takes no appends for now, though it will again; empty: it
 	// takes them.
-	Refusal       string    `protobuf:"bytes,19,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	Scrub         *Scrub    `protobuf:"bytes,20,opt,name=scrub,proto3" json:"scrub,omitempty"`
-	Journals      *Journals `protobuf:"bytes,40,opt,name=journals,proto3" json:"journals,omitempty"`
+	Refusal  string    `protobuf:"bytes,19,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Scrub    *Scrub    `protobuf:"bytes,20,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Journals *Journals `protobuf:"bytes,40,opt,name=journals,proto3" json:"journals,omitempty"`
+	// Of the logs that the node writes or has examined, the first 1,000 by name.
+	LogsAhead     []*LogAhead `protobuf:"bytes,45,rep,name=logs_ahead,json=logsAhead,proto3" json:"logs_ahead,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +270,67 @@ func (x *GetStatusResponse) GetJournals() *Journals {
 	return nil
 }
 
+func (x *GetStatusResponse) GetLogsAhead() []*LogAhead {
+	if x != nil {
+		return x.LogsAhead
+	}
+	return nil
+}
+
+// LogAhead is a log whose new entries get a time in the future. Times never decrease within a
+// log, and an earlier entry was appended while a clock was ahead of this node's.
+type LogAhead struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	TimeMicros    int64                  `protobuf:"varint,2,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogAhead) Reset() {
+	*x = LogAhead{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogAhead) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogAhead) ProtoMessage() {}
+
+func (x *LogAhead) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogAhead.ProtoReflect.Descriptor instead.
+func (*LogAhead) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LogAhead) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *LogAhead) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
 // Journals tells about a node's journals, and the logs that it acknowledges from journals.
 type Journals struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -294,7 +357,7 @@ type Journals struct {
 
 func (x *Journals) Reset() {
 	*x = Journals{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -306,7 +369,7 @@ func (x *Journals) String() string {
 func (*Journals) ProtoMessage() {}
 
 func (x *Journals) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -319,7 +382,7 @@ func (x *Journals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Journals.ProtoReflect.Descriptor instead.
 func (*Journals) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Journals) GetLogs() uint64 {
@@ -406,7 +469,7 @@ type SealingChain struct {
 
 func (x *SealingChain) Reset() {
 	*x = SealingChain{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -418,7 +481,7 @@ func (x *SealingChain) String() string {
 func (*SealingChain) ProtoMessage() {}
 
 func (x *SealingChain) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -431,7 +494,7 @@ func (x *SealingChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingChain.ProtoReflect.Descriptor instead.
 func (*SealingChain) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SealingChain) GetChainEpoch() uint64 {
@@ -485,7 +548,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -497,7 +560,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -510,7 +573,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Scrub) GetOff() bool {
@@ -609,7 +672,7 @@ type ScrubProblem struct {
 
 func (x *ScrubProblem) Reset() {
 	*x = ScrubProblem{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +684,7 @@ func (x *ScrubProblem) String() string {
 func (*ScrubProblem) ProtoMessage() {}
 
 func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +697,7 @@ func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubProblem.ProtoReflect.Descriptor instead.
 func (*ScrubProblem) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ScrubProblem) GetKind() string {
@@ -712,7 +775,7 @@ type Listener struct {
 
 func (x *Listener) Reset() {
 	*x = Listener{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -724,7 +787,7 @@ func (x *Listener) String() string {
 func (*Listener) ProtoMessage() {}
 
 func (x *Listener) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -737,7 +800,7 @@ func (x *Listener) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listener.ProtoReflect.Descriptor instead.
 func (*Listener) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Listener) GetName() string {
@@ -790,7 +853,7 @@ type Stats struct {
 
 func (x *Stats) Reset() {
 	*x = Stats{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +865,7 @@ func (x *Stats) String() string {
 func (*Stats) ProtoMessage() {}
 
 func (x *Stats) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +878,7 @@ func (x *Stats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stats.ProtoReflect.Descriptor instead.
 func (*Stats) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Stats) GetNowMicros() int64 {
@@ -979,7 +1042,7 @@ type RequestCounts struct {
 
 func (x *RequestCounts) Reset() {
 	*x = RequestCounts{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -991,7 +1054,7 @@ func (x *RequestCounts) String() string {
 func (*RequestCounts) ProtoMessage() {}
 
 func (x *RequestCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1004,7 +1067,7 @@ func (x *RequestCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCounts.ProtoReflect.Descriptor instead.
 func (*RequestCounts) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RequestCounts) GetCreate() uint64 {
@@ -1045,7 +1108,7 @@ type WatchStatsRequest struct {
 
 func (x *WatchStatsRequest) Reset() {
 	*x = WatchStatsRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1120,7 @@ func (x *WatchStatsRequest) String() string {
 func (*WatchStatsRequest) ProtoMessage() {}
 
 func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1133,7 @@ func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsRequest.ProtoReflect.Descriptor instead.
 func (*WatchStatsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchStatsRequest) GetIntervalMicros() uint64 {
@@ -1089,7 +1152,7 @@ type WatchStatsResponse struct {
 
 func (x *WatchStatsResponse) Reset() {
 	*x = WatchStatsResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1101,7 +1164,7 @@ func (x *WatchStatsResponse) String() string {
 func (*WatchStatsResponse) ProtoMessage() {}
 
 func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1114,7 +1177,7 @@ func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsResponse.ProtoReflect.Descriptor instead.
 func (*WatchStatsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WatchStatsResponse) GetStats() *Stats {
@@ -1132,7 +1195,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1207,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1220,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 type GetConfigResponse struct {
@@ -1169,7 +1232,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1244,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1257,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -1217,7 +1280,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1292,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1305,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Setting) GetKey() string {
@@ -1276,7 +1339,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1288,7 +1351,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1301,7 +1364,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -1321,7 +1384,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1396,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1409,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -1366,7 +1429,7 @@ type ReadObjectRequest struct {
 
 func (x *ReadObjectRequest) Reset() {
 	*x = ReadObjectRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1441,7 @@ func (x *ReadObjectRequest) String() string {
 func (*ReadObjectRequest) ProtoMessage() {}
 
 func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1454,7 @@ func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectRequest.ProtoReflect.Descriptor instead.
 func (*ReadObjectRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadObjectRequest) GetKey() string {
@@ -1413,7 +1476,7 @@ type ReadObjectResponse struct {
 
 func (x *ReadObjectResponse) Reset() {
 	*x = ReadObjectResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1425,7 +1488,7 @@ func (x *ReadObjectResponse) String() string {
 func (*ReadObjectResponse) ProtoMessage() {}
 
 func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1438,7 +1501,7 @@ func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectResponse.ProtoReflect.Descriptor instead.
 func (*ReadObjectResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadObjectResponse) GetSize() uint64 {
@@ -1463,7 +1526,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1538,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1551,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 type VerifyResponse struct {
@@ -1504,7 +1567,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1516,7 +1579,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1529,7 +1592,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *VerifyResponse) GetKind() isVerifyResponse_Kind {
@@ -1584,7 +1647,7 @@ type VerifyProgress struct {
 
 func (x *VerifyProgress) Reset() {
 	*x = VerifyProgress{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1596,7 +1659,7 @@ func (x *VerifyProgress) String() string {
 func (*VerifyProgress) ProtoMessage() {}
 
 func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1609,7 +1672,7 @@ func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyProgress.ProtoReflect.Descriptor instead.
 func (*VerifyProgress) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VerifyProgress) GetObjects() uint64 {
@@ -1640,7 +1703,7 @@ type MeasureRawRequest struct {
 
 func (x *MeasureRawRequest) Reset() {
 	*x = MeasureRawRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1715,7 @@ func (x *MeasureRawRequest) String() string {
 func (*MeasureRawRequest) ProtoMessage() {}
 
 func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1728,7 @@ func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRawRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MeasureRawRequest) GetObjectBytes() uint32 {
@@ -1705,7 +1768,7 @@ type MeasureRawResponse struct {
 
 func (x *MeasureRawResponse) Reset() {
 	*x = MeasureRawResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1780,7 @@ func (x *MeasureRawResponse) String() string {
 func (*MeasureRawResponse) ProtoMessage() {}
 
 func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1793,7 @@ func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawResponse.ProtoReflect.Descriptor instead.
 func (*MeasureRawResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MeasureRawResponse) GetElapsedMicros() uint64 {
@@ -1766,7 +1829,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\"\x12\n" +
-	"\x10GetStatusRequest\"\xac\x05\n" +
+	"\x10GetStatusRequest\"\xe3\x05\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -1793,7 +1856,13 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x05stats\x18\x12 \x01(\v2\x13.wpd.admin.v1.StatsR\x05stats\x12\x18\n" +
 	"\arefusal\x18\x13 \x01(\tR\arefusal\x12)\n" +
 	"\x05scrub\x18\x14 \x01(\v2\x13.wpd.admin.v1.ScrubR\x05scrub\x122\n" +
-	"\bjournals\x18( \x01(\v2\x16.wpd.admin.v1.JournalsR\bjournals\"\xe7\x02\n" +
+	"\bjournals\x18( \x01(\v2\x16.wpd.admin.v1.JournalsR\bjournals\x125\n" +
+	"\n" +
+	"logs_ahead\x18- \x03(\v2\x16.wpd.admin.v1.LogAheadR\tlogsAhead\"=\n" +
+	"\bLogAhead\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x1f\n" +
+	"\vtime_micros\x18\x02 \x01(\x03R\n" +
+	"timeMicros\"\xe7\x02\n" +
 	"\bJournals\x12\x12\n" +
 	"\x04logs\x18\x01 \x01(\x04R\x04logs\x12#\n" +
 	"\rfallback_logs\x18\x02 \x01(\x04R\ffallbackLogs\x12'\n" +
@@ -1933,62 +2002,64 @@ func file_wpd_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_admin_proto_rawDescData
 }
 
-var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),    // 0: wpd.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),   // 1: wpd.admin.v1.GetStatusResponse
-	(*Journals)(nil),            // 2: wpd.admin.v1.Journals
-	(*SealingChain)(nil),        // 3: wpd.admin.v1.SealingChain
-	(*Scrub)(nil),               // 4: wpd.admin.v1.Scrub
-	(*ScrubProblem)(nil),        // 5: wpd.admin.v1.ScrubProblem
-	(*Listener)(nil),            // 6: wpd.admin.v1.Listener
-	(*Stats)(nil),               // 7: wpd.admin.v1.Stats
-	(*RequestCounts)(nil),       // 8: wpd.admin.v1.RequestCounts
-	(*WatchStatsRequest)(nil),   // 9: wpd.admin.v1.WatchStatsRequest
-	(*WatchStatsResponse)(nil),  // 10: wpd.admin.v1.WatchStatsResponse
-	(*GetConfigRequest)(nil),    // 11: wpd.admin.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),   // 12: wpd.admin.v1.GetConfigResponse
-	(*Setting)(nil),             // 13: wpd.admin.v1.Setting
-	(*SetLogLevelRequest)(nil),  // 14: wpd.admin.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil), // 15: wpd.admin.v1.SetLogLevelResponse
-	(*ReadObjectRequest)(nil),   // 16: wpd.admin.v1.ReadObjectRequest
-	(*ReadObjectResponse)(nil),  // 17: wpd.admin.v1.ReadObjectResponse
-	(*VerifyRequest)(nil),       // 18: wpd.admin.v1.VerifyRequest
-	(*VerifyResponse)(nil),      // 19: wpd.admin.v1.VerifyResponse
-	(*VerifyProgress)(nil),      // 20: wpd.admin.v1.VerifyProgress
-	(*MeasureRawRequest)(nil),   // 21: wpd.admin.v1.MeasureRawRequest
-	(*MeasureRawResponse)(nil),  // 22: wpd.admin.v1.MeasureRawResponse
+	(*LogAhead)(nil),            // 2: wpd.admin.v1.LogAhead
+	(*Journals)(nil),            // 3: wpd.admin.v1.Journals
+	(*SealingChain)(nil),        // 4: wpd.admin.v1.SealingChain
+	(*Scrub)(nil),               // 5: wpd.admin.v1.Scrub
+	(*ScrubProblem)(nil),        // 6: wpd.admin.v1.ScrubProblem
+	(*Listener)(nil),            // 7: wpd.admin.v1.Listener
+	(*Stats)(nil),               // 8: wpd.admin.v1.Stats
+	(*RequestCounts)(nil),       // 9: wpd.admin.v1.RequestCounts
+	(*WatchStatsRequest)(nil),   // 10: wpd.admin.v1.WatchStatsRequest
+	(*WatchStatsResponse)(nil),  // 11: wpd.admin.v1.WatchStatsResponse
+	(*GetConfigRequest)(nil),    // 12: wpd.admin.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),   // 13: wpd.admin.v1.GetConfigResponse
+	(*Setting)(nil),             // 14: wpd.admin.v1.Setting
+	(*SetLogLevelRequest)(nil),  // 15: wpd.admin.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil), // 16: wpd.admin.v1.SetLogLevelResponse
+	(*ReadObjectRequest)(nil),   // 17: wpd.admin.v1.ReadObjectRequest
+	(*ReadObjectResponse)(nil),  // 18: wpd.admin.v1.ReadObjectResponse
+	(*VerifyRequest)(nil),       // 19: wpd.admin.v1.VerifyRequest
+	(*VerifyResponse)(nil),      // 20: wpd.admin.v1.VerifyResponse
+	(*VerifyProgress)(nil),      // 21: wpd.admin.v1.VerifyProgress
+	(*MeasureRawRequest)(nil),   // 22: wpd.admin.v1.MeasureRawRequest
+	(*MeasureRawResponse)(nil),  // 23: wpd.admin.v1.MeasureRawResponse
 }
 var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
-	6,  // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
-	7,  // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
-	4,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
-	2,  // 3: wpd.admin.v1.GetStatusResponse.journals:type_name -> wpd.admin.v1.Journals
-	3,  // 4: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
-	5,  // 5: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	8,  // 6: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
-	7,  // 7: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	13, // 8: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	20, // 9: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 10: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	9,  // 11: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	11, // 12: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	14, // 13: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	16, // 14: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	18, // 15: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	21, // 16: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 17: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	10, // 18: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	12, // 19: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	15, // 20: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	17, // 21: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	19, // 22: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	22, // 23: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	17, // [17:24] is the sub-list for method output_type
-	10, // [10:17] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	7,  // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
+	8,  // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
+	5,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
+	3,  // 3: wpd.admin.v1.GetStatusResponse.journals:type_name -> wpd.admin.v1.Journals
+	2,  // 4: wpd.admin.v1.GetStatusResponse.logs_ahead:type_name -> wpd.admin.v1.LogAhead
+	4,  // 5: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
+	6,  // 6: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
+	9,  // 7: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	8,  // 8: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	14, // 9: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	21, // 10: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 11: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	10, // 12: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	12, // 13: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	15, // 14: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	17, // 15: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	19, // 16: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	22, // 17: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 18: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	11, // 19: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	13, // 20: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	16, // 21: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	18, // 22: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	20, // 23: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	23, // 24: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	18, // [18:25] is the sub-list for method output_type
+	11, // [11:18] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }
@@ -1996,7 +2067,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 	if File_wpd_admin_v1_admin_proto != nil {
 		return
 	}
-	file_wpd_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{
+	file_wpd_admin_v1_admin_proto_msgTypes[20].OneofWrappers = []any{
 		(*VerifyResponse_Progress)(nil),
 		(*VerifyResponse_Report)(nil),
 	}
@@ -2006,7 +2077,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_admin_proto_rawDesc), len(file_wpd_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
