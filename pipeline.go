@@ -1,6 +1,9 @@
 package wpd
 
-import "github.com/wpd-io/wpd/fragment"
+import (
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
 
 // pipeline holds the batches that have a number, in the order of the numbers,
 // and the producer that they are numbered under. Not safe for concurrent use.
@@ -25,6 +28,9 @@ type pipeline struct {
 	retries int  // rounds without an acknowledgement
 
 	uncertain bool // a batch was given up without a final answer
+
+	acked   uint64  // the highest sequence of this producer that was acknowledged
+	lastAck api.Ack // of that sequence
 
 	reopen bool                   // open the producer again before the next batch is sent
 	gone   bool                   // the log has forgotten the producer: open a new one

@@ -38,6 +38,8 @@ func (w *Writer) decideRetries(ctx context.Context) {
 			if end == nil {
 				end = b.answer
 			}
+		case p.setBack(b.answer):
+			p.reopen = true // which finds out what is lost
 		case b.unknown && b.canTurn(): // refused
 			b.held, p.reopen = true, true
 		default:
@@ -67,6 +69,9 @@ func isOver(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(er
 // forgetLocked settles what was in flight under a producer that the log has
 // forgotten. A batch that is surely not stored goes on under the next one.
 func (w *Writer) forgetLocked() {
+	if w.pipeline.goneInDoubt() {
+		return // reopen calls again, unless the entries are lost
+	}
 	for _, b := range w.pipeline.flight {
 		switch {
 		case b.settled:
@@ -98,6 +103,9 @@ func (w *Writer) reopen(ctx context.Context) {
 	}
 	w.mu.Unlock()
 	opened, err := w.service.OpenProducer(ctx, r)
+	if err == nil && w.endIfLost(ctx, opened) {
+		return
+	}
 	w.mu.Lock()
 	var pause time.Duration
 	if err == nil {
@@ -134,6 +142,8 @@ func (w *Writer) reopenedLocked(o api.Opened) {
 	stored := o.Last
 	if p.gone {
 		stored = 0 // whatever the new producer has, is not of the old one
+		p.acked, p.lastAck = 0, api.Ack{}
+		w.forgetLocked()
 	}
 	p.id, p.epoch, p.seq = o.ID, o.Epoch, o.Last+1
 	p.reopen, p.gone, p.tried, p.next = false, false, 0, 0

@@ -129,6 +129,9 @@ func (w *Writer) answered(b *batch, ack api.Ack, err error, taken bool) {
 	case b.settled: // given up
 	case err == nil:
 		p.retries = 0
+		if last := b.lastSeq(); last > p.acked {
+			p.acked, p.lastAck = last, ack
+		}
 		w.latency += (time.Since(b.sent) - w.latency) / 8
 		w.settleLocked(b, ack, nil)
 		p.compact()

@@ -28,7 +28,8 @@ const closeProducerWait = time.Second
 // call then says ErrUncertain.
 //
 // Once a newer writer has taken over (*FencedError), the log is deleted
-// (ErrDeleted) or the service is closed (ErrClosed), the writer is at its
+// (ErrDeleted), the service is closed (ErrClosed) or the writer's last
+// acknowledged entries are lost (*DataLossError), the writer is at its
 // end: all further appends return that error.
 type Writer struct {
 	client    *Client
@@ -116,7 +117,7 @@ const producerNameMax = 255
 // also ctx.Err()); *BusyError and ctx.Err() if there was no room for the entry
 // before the deadline, as the service takes less than is appended, or nothing;
 // ctx.Err() alone if ctx was cancelled before; *LimitError (entry too large); *TailError (IfTail);
-// *FencedError; *SequenceError; ErrStored (it is stored, LSN unknown);
+// *FencedError; *SequenceError; *DataLossError; ErrStored (it is stored, LSN unknown);
 // ErrUnknownProducer (only with a name); ErrDeleted; ErrClosed. But for the first and ErrStored, the entry is not in
 // the log and never will be.
 func (w *Writer) Append(ctx context.Context, data []byte, opts ...AppendOption) (LSN, error) {

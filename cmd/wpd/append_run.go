@@ -288,6 +288,8 @@ func (a *appending) partly(err error) error {
 	switch {
 	case err == nil, c.stored+c.unknown == 0, errors.Is(err, context.Canceled), exit.IsBrokenPipe(err):
 		return err
+	case exit.IsType[*wpd.DataLossError](err):
+		return exit.Advise(err, "append the lost entries again; --producer and --resume find the place by themselves")
 	case c.stored == 0:
 		return exit.WithCode(exit.Unknown, err)
 	}

@@ -119,6 +119,8 @@ func (a *appending) tellRest(c counts, cause error) error {
 		how = "run the same command on the same input again"
 	case a.producer != "":
 		how = "run the same command on the same input, with --resume"
+	case code == exit.DataLoss:
+		how = fmt.Sprintf("some of the appended entries are lost; wpd read %s --from %d shows which are left", a.log, max(c.first, 1))
 	case c.unknown > 0:
 		how = fmt.Sprintf("wpd read %s --from %d shows which of them are; --producer and --resume find it out by themselves", a.log, max(c.end, 1))
 	case c.stored > 0 && a.format == "json": // blank lines count for nothing
