@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/journal"
 )
@@ -37,4 +38,20 @@ func (r journalRegistry) Save(chains []fragment.Epoch) error {
 		return write(save)
 	}
 	return save()
+}
+
+// AnswersRaft reports whether the node with an identity completes Raft's handshake with m now.
+// It may take five seconds. It is for package node.
+func AnswersRaft(m *Member, identity string) bool {
+	if identity == m.me.Identity {
+		return true
+	}
+	if m.streams == nil {
+		return false
+	}
+	c, err := m.streams.Dial(m.raftAddress(identity), raftstream.HelloTimeout)
+	if err == nil {
+		_ = c.Close() // nothing was sent but the handshake
+	}
+	return err == nil
 }

@@ -81,7 +81,7 @@ func (n *Node) openJournals() (*journal.Cluster, error) {
 		}
 		return n.peers.client.Journals(identity, n.peers.find)
 	}
-	return &journal.Cluster{Store: store, Copies: cmp.Or(c.JournalCopies, 3), Member: member}, n.register(store.Collectors()...)
+	return &journal.Cluster{Store: store, Copies: cmp.Or(c.JournalCopies, 3), Member: member, Running: n.answersRaft}, n.register(store.Collectors()...)
 }
 
 // localJournals returns the node's journals once they are open.

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -35,7 +36,8 @@ func (n *Node) journalStatus(logs *wal.Service) *adminv1.Journals {
 // AcceptJournalLoss lets a chain be sealed although too few of its journals answer, and waits
 // for that. Entries that were acknowledged and not uploaded may be lost. It returns the ranges
 // of LSNs that readers now find lost; none of them is used again. Status lists the chains that
-// wait. Errors: api.ErrNotFound, api.ErrInvalid (the chain does not wait for journals).
+// wait. Errors: api.ErrNotFound, api.ErrInvalid (the chain does not wait for journals),
+// api.ErrForbidden (a node whose journal is missing still answers Raft).
 func (n *Node) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error) {
 	logs, err := n.here(ctx)
 	if err != nil {
@@ -51,4 +53,9 @@ func (n *Node) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.
 		}
 	})
 	return all, err
+}
+
+// answersRaft is journal.Cluster.Running.
+func (n *Node) answersRaft(identity string) (grpcAddr string, ok bool) {
+	return n.addressOf(identity), cluster.AnswersRaft(n.member, identity)
 }

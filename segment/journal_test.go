@@ -92,7 +92,7 @@ func TestJournalCommitComesBeforeAckAndUpload(t *testing.T) {
 }
 
 // Execution 14: sealers with different tails race each other and the old writer's uploads. In
-// some rounds one of them has too few journals, and the loss is accepted.
+// some rounds one or both have too few journals, and the loss is accepted.
 func TestJournalSealersRace(t *testing.T) {
 	rnd, _ := newRand(t)
 	seen := map[string]int{}
@@ -139,9 +139,12 @@ func raceSealers(t *testing.T, rnd *rand.Rand, seen map[string]int) {
 	upTo := func(from uint64) uint64 { return from + uint64(pause(time.Duration(j.last()-from+1))) }
 	committed := upTo(0)
 	tails := []*Tail{j.tail(upTo(committed), true), j.tail(upTo(committed), true)}
-	lossy := pause(4) == 0
+	lossy := pause(2) == 0
 	if lossy {
 		tails[1] = j.tail(upTo(0), false)
+		if pause(2) == 0 {
+			tails[0] = j.tail(upTo(0), false)
+		}
 	}
 	j.commit(committed)
 
@@ -171,7 +174,7 @@ func raceSealers(t *testing.T, rnd *rand.Rand, seen map[string]int) {
 			gap = true
 			seen["gap"]++
 		case r != nil && r.Final:
-			require.Equal(t, results[0].At, n+1)
+			require.True(t, results[0].At == n+1 || whole(t, onMem(mem), n+1).Head.Kind == fragment.KindGap, "a fragment follows a final one")
 			seen["final"]++
 		case r != nil:
 			recovered = true
@@ -193,6 +196,61 @@ func raceSealers(t *testing.T, rnd *rand.Rand, seen map[string]int) {
 			if x.wait() == nil {
 				require.Greater(t, state.End, fragment.LSN(i+1), "an acknowledged LSN would be used again")
 				require.True(t, gap || i < len(stored[log]), "an acknowledged entry is missing")
+				require.True(t, indexed(results[0].Content, log, fragment.LSN(i+1)), "an acknowledged entry is neither stored nor reported as lost")
+			}
+		}
+	}
+}
+
+// indexed reports whether a row, lost or not, has an LSN.
+func indexed(x *fragment.Index, log fragment.LogID, lsn fragment.LSN) bool {
+	return slices.ContainsFunc(x.Logs, func(l fragment.IndexLog) bool {
+		return l.Log == log && slices.ContainsFunc(l.Rows, func(r fragment.Row) bool { return r.First <= lsn && lsn < r.End() })
+	})
+}
+
+// The only journal that is left has three of four entries. Its sealer stops at each of its
+// creates in turn, and another sealer finishes.
+func TestJournalLossKeepsWhatIsLeft(t *testing.T) {
+	var records []journal.Record
+	for lsn := range fragment.LSN(4) {
+		records = append(records, journal.Record{Fragment: 1, Head: batchRecordHead(1), Body: makeBatch(1, 1, uint64(lsn+1), lsn+1, 1, 10).Bytes()})
+	}
+	short, intact := TailOf(journal.Held{Records: records[:3]}), TailOf(journal.Held{Intact: true, Records: records})
+	for _, window := range []uint64{1, 2, 8} {
+		for creates := range 4 {
+			for _, second := range []*Tail{short, intact} {
+				mem := blobtest.NewMem()
+				r := SealRequest{Chain: testChain, Sealer: testSealer, Attached: []Stay{{Log: 1, Attachment: 1, First: 1}}, Tail: short}
+				r.Chain.Window = window
+				stopping, left := onMem(mem), creates
+				ctx, stop := context.WithCancel(t.Context())
+				stopping.Hook(func(_ context.Context, op blobtest.Op) error {
+					if op.Kind == blobtest.Create {
+						if left--; left < 0 {
+							stop()
+							return ctx.Err()
+						}
+					}
+					return nil
+				})
+				_, err := Seal(ctx, stopping, r)
+				require.ErrorIs(t, err, context.Canceled)
+				stop()
+
+				r.Tail = second
+				sealed, err := Seal(t.Context(), onMem(mem), r)
+				require.NoError(t, err)
+				kept, end := fragment.LSN(3), fragment.LSN(4+lostUnknown)
+				if second == intact && creates < 3 {
+					kept, end = 4, end+1
+				}
+				if second == intact && creates == 0 {
+					end = 5
+				}
+				first := sealed.Content.Logs[0].Rows[0]
+				state, _ := sealed.Content.State(1)
+				require.Equal(t, []any{false, kept + 1, end}, []any{first.Lost, first.End(), state.End}, "window %d, after %d creates", window, creates)
 			}
 		}
 	}

@@ -96,7 +96,11 @@ func (s *sealer) begin(ctx context.Context) error {
 	if remade != nil {
 		s.found.carry(remade)
 	}
-	sure, err := gallop(ctx, s.store, s.Chain, s.from)
+	probed := s.Chain
+	if s.Tail != nil { // placeBeforeGap creates objects ahead of a hole, whatever the window
+		probed.Window = max(probed.Window, uint64(len(endAfterLoss))+1)
+	}
+	sure, err := gallop(ctx, s.store, probed, s.from)
 	if err != nil {
 		return err
 	}
@@ -248,7 +252,7 @@ func (s *sealer) wasDurable(n uint64) string {
 	for m := n + 1; m <= n+2*s.Chain.Window; m++ {
 		l, ok := s.ahead[m]
 		switch {
-		case !ok:
+		case !ok, s.placedAhead(n, l):
 		case m >= n+s.Chain.Window:
 			return fmt.Sprintf("object %d is there, which starts only when it is durable", m)
 		case l.damage != nil:

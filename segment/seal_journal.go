@@ -11,12 +11,17 @@ import (
 	"github.com/wpd-io/wpd/internal/journal"
 )
 
+const lossAccepted = "too few journals are left, and the operator has accepted the loss"
+
+// endAfterLoss is what follows a fragment that may lack committed records.
+var endAfterLoss = [...]fragment.Kind{fragment.KindGap, fragment.KindSeal}
+
 // Tail is what the journals of a chain hold beyond the bucket.
 type Tail struct{ held journal.Held }
 
 // TailOf returns the Tail of fenced journals, or of a stopped writer. If held is not intact,
-// committed records may be missing. The sealer then ends the chain behind a gap, so that the
-// attached logs skip the LSNs that may have been used.
+// committed records may be missing. The sealer then stores those that it has and ends the chain
+// behind a gap, so that the attached logs skip the LSNs that may have been used.
 func TailOf(held journal.Held) *Tail { return &Tail{held} }
 
 // uploaded returns the last fragment that must have been in the bucket. A journal drops only those.
@@ -51,14 +56,55 @@ func (s *sealer) winJournaled(ctx context.Context, n uint64) (link, error) {
 		return link{}, fmt.Errorf("the journal has no record of fragment %d, but of a later one", n)
 	case complete:
 		return s.placeRecovered(ctx, n, records, false)
+	case !s.Tail.held.Intact && hasContent(records):
+		return s.placeBeforeGap(ctx, n, records)
 	case !s.Tail.held.Intact && s.previous.lost():
 		return s.place(ctx, n, fragment.KindSeal, "")
 	case !s.Tail.held.Intact:
-		return s.place(ctx, n, fragment.KindGap, "too few journals are left, and the operator has accepted the loss")
-	case slices.ContainsFunc(records, func(r journal.Record) bool { return len(r.Head)+len(r.Body) > len(emptyRecord()) }):
+		return s.place(ctx, n, fragment.KindGap, lossAccepted)
+	case hasContent(records):
 		return s.placeRecovered(ctx, n, records, true)
 	}
 	return s.place(ctx, n, fragment.KindSeal, "")
+}
+
+func hasContent(records []journal.Record) bool {
+	return slices.ContainsFunc(records, func(r journal.Record) bool { return len(r.Head)+len(r.Body) > len(emptyRecord()) })
+}
+
+// placeBeforeGap tries to create fragment n from records that may lack committed ones, and
+// returns what stands there then.
+//
+// Nothing in such a fragment says that it is short. Another sealer would put the seal or more
+// entries right behind it, and LSNs would be used twice or vanish without a report. So the
+// gap and the seal that follow it are created first. If a fragment has taken one of their
+// places, it would hide what n lacks, and n becomes a gap.
+func (s *sealer) placeBeforeGap(ctx context.Context, n uint64, records []journal.Record) (link, error) {
+	for i, kind := range endAfterLoss {
+		l, err := s.place(ctx, n+1+uint64(i), kind, lossAccepted)
+		if err != nil {
+			return link{}, err
+		}
+		if l.damage != nil || l.head.Kind != kind {
+			return s.place(ctx, n, fragment.KindGap, lossAccepted)
+		}
+	}
+	return s.placeRecovered(ctx, n, records, false)
+}
+
+// placedAhead reports whether l is what placeBeforeGap creates behind the hole at n, and this
+// sealer can fill that hole. l then does not show that n was durable.
+func (s *sealer) placedAhead(n uint64, l link) bool {
+	if s.Tail == nil || l.n-n > uint64(len(endAfterLoss)) {
+		return false
+	}
+	for i, kind := range endAfterLoss[:l.n-n] {
+		if x, ok := s.ahead[n+1+uint64(i)]; !ok || x.damage != nil || x.head.Kind != kind {
+			return false
+		}
+	}
+	records, _ := s.Tail.of(n)
+	return hasContent(records)
 }
 
 // placeRecovered tries to create fragment n from its records, and returns what stands there then.

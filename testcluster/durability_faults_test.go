@@ -163,17 +163,16 @@ func TestJournalLossIsAccepted(t *testing.T) {
 		_, err = x.Node(x.Leader()).Node().RemoveNode(x.soon(), "n1")
 		require.ErrorContains(x, err, "keeps a journal of chain", "it may come back with it")
 
+		require.Contains(x, x.sealProblem(1)+x.sealProblem(2), fmt.Sprint("accept-loss ", uint64(epoch)))
 		lost, err := x.Node(1).Node().AcceptJournalLoss(x.soon(), uint64(epoch))
 		require.NoError(x, err)
 		require.Len(x, lost, 1)
-		const next = 3 + 1<<32
-		require.Equal(x, []any{"a", uint64(3), uint64(next)}, []any{lost[0].GetLogName(), lost[0].GetFromLsn(), lost[0].GetToLsn()})
-		require.ErrorAs(x, x.log.WaitUploaded(x.soon(), 5), new(*wpd.DataLossError))
-		require.NoError(x, x.log.WaitUploaded(x.soon(), 2))
-		w, err := x.log.Writer(x.soon())
-		require.NoError(x, err)
-		x.requireLSN(w.AppendAsync(x.Context(), wpd.Entry{}), next)
-		x.requireLoss(x.log, 2, next)
+		const next = 6 + 1<<32
+		require.Equal(x, []any{"a", uint64(6), uint64(next)}, []any{lost[0].GetLogName(), lost[0].GetFromLsn(), lost[0].GetToLsn()})
+		require.ErrorAs(x, x.log.WaitUploaded(x.soon(), 6), new(*wpd.DataLossError))
+		require.NoError(x, x.log.WaitUploaded(x.soon(), 5), "the journal that is left had it")
+		x.requireLSN(x.send(), next) // this writer has lost nothing
+		x.requireLoss(x.log, 5, next)
 	})
 }
 

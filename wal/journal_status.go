@@ -3,7 +3,6 @@ package wal
 import (
 	"context"
 	"fmt"
-	"maps"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -41,9 +40,7 @@ func (s *Service) JournalStatus() (st JournalStatus) {
 			st.Reason = err.Error()
 		}
 	}
-	s.journals.mu.Lock()
-	defer s.journals.mu.Unlock()
-	st.Blocked = maps.Clone(s.journals.blocked)
+	st.Blocked = s.journals.blockedChains()
 	return st
 }
 
@@ -59,8 +56,12 @@ func (s *Service) fallbackLogs() (n int) {
 // AcceptJournalLoss lets a journal chain be sealed although too few of its journals answer, and
 // waits for the seal. It returns the ranges that readers now find lost. Each begins after a log's
 // last certain entry, and is longer than what can have been acknowledged. If enough journals
-// answer after all, nothing is lost. Errors: ErrNotFound, ErrInvalid, ErrUnavailable, ErrUncertain.
+// answer after all, nothing is lost. Errors: ErrNotFound, ErrInvalid, ErrUnavailable, ErrUncertain;
+// ErrForbidden while a node whose journal is missing still runs.
 func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]api.DataLossError, error) {
+	if err := s.checkJournalsGone(ctx, e); err != nil {
+		return nil, err
+	}
 	_, err := s.proposeAtLevel(ctx, fsm.NewAcceptJournalLoss(e))
 	if typed[*fsm.ChainStateError](err) {
 		return nil, fmt.Errorf("%w: chain %d does not wait for journals: %w", api.ErrInvalid, uint64(e), err)

@@ -74,6 +74,9 @@ func (s *Service) lookAtChains() {
 			}
 		}
 	})
+	if s.cfg.Journals != nil {
+		s.cfg.Journals.Forget(func(e fragment.Epoch) bool { return !unsealed[e] })
+	}
 	s.mu.Lock()
 	for e, done := range s.awaited {
 		if !unsealed[e] {

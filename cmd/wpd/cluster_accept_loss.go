@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func newClusterAcceptLossCommand() *cobra.Command {
@@ -23,11 +25,13 @@ func newClusterAcceptLossCommand() *cobra.Command {
 		Short: "Give up the entries of a chain whose journals are gone",
 		Long: `Let a chain be sealed although too few of its journals answer. Until it is sealed, its
 logs take no appends. wpd status lists such chains. If the missing nodes can be started
-with their journals, do that instead: then nothing is lost.
+with their journals, do that instead: then nothing is lost. The command refuses while
+one of them still answers Raft.
 
-Entries that were acknowledged and not yet uploaded may be lost, normally those of the
-last second. Each log on the chain skips 4,294,967,296 LSNs, so that none is used twice,
-and readers get data loss for that range. The command lists the ranges.
+The entries in the journals that are left are kept. Later ones that were acknowledged
+may be lost. Each log on the chain then skips 4,294,967,296 LSNs, so that none is used
+twice, and readers get data loss for that range. The command lists the ranges. A writer
+whose entries are lost ends with data loss; wpd append --resume appends them again.
 
 The command asks for confirmation. Without a terminal it requires --yes.`,
 		Example: "  wpd cluster accept-loss 17",
@@ -40,10 +44,13 @@ The command asks for confirmation. Without a terminal it requires --yes.`,
 		if err != nil {
 			return exit.Usagef(cmd, "chain %q: want its epoch as wpd status shows it, for example 17", args[0])
 		}
-		if err := cmdline.Confirm(ctx, cmd, fmt.Sprintf("This gives up the entries of chain %d that are not in the bucket", chain), args[0]); err != nil {
+		if err := cmdline.Confirm(ctx, cmd, fmt.Sprintf("This gives up the entries of chain %d that are neither in the bucket nor in a journal that is left", chain), args[0]); err != nil {
 			return err
 		}
 		ranges, err := a.AcceptJournalLoss(ctx, chain)
+		if errors.Is(err, api.ErrForbidden) {
+			return exit.WithCode(exit.Conflict, err)
+		}
 		if err != nil {
 			return err
 		}

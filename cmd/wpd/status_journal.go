@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -64,10 +65,8 @@ func (j *journalStatus) lines(ink output.Ink) (lines []string) {
 	}
 	for _, c := range j.Sealing {
 		lines = append(lines, ink.Red(fmt.Sprintf("chain %d is being sealed from the journals of %s; its logs wait", c.Chain, strings.Join(c.Members, ", "))))
-		if c.Problem != "" {
-			lines = append(lines, c.Problem)
-		}
-		lines = append(lines, fmt.Sprintf("if this lasts, start those nodes; if their journals are gone, see wpd cluster accept-loss %d", c.Chain))
+		// The advice is part of the problem, because only the sealer knows whether the journals are gone.
+		lines = append(lines, cmp.Or(c.Problem, "if this lasts, start those nodes; wpd status at the node that seals the chain says what is missing"))
 	}
 	return lines
 }

@@ -80,7 +80,7 @@ func TestProblems(t *testing.T) {
 		"for now: the disk is":    {warning, one(&status{Refusal: "the disk is nearly full"})},
 		"stopped writing: why":    {critical, one(&status{Failure: "why", Refusal: "less severe"})},
 		"only in journals for 1m": {warning, one(&status{Journals: &adminv1.Journals{OldestMicros: 60e6}})},
-		"accept-loss 7":           {critical, one(&status{Journals: &adminv1.Journals{Sealing: []*adminv1.SealingChain{{ChainEpoch: 7, Problem: "why"}}}})},
+		"logs wait: why.":         {critical, one(&status{Journals: &adminv1.Journals{Sealing: []*adminv1.SealingChain{{ChainEpoch: 7, Problem: "why"}}}})},
 		"appends are waiting":     {critical, one(&status{Stats: &adminv1.Stats{InFlightBytes: 1}})},
 	} {
 		var m monitor

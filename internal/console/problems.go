@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -57,8 +56,7 @@ func clusterProblems(s Survey) (all []problem) {
 	for _, m := range s.Members {
 		for _, c := range m.Status.GetJournals().GetSealing() {
 			if c.GetProblem() != "" {
-				add(critical, "Chain %d cannot be sealed, so its logs wait: %s. Start the nodes %s; if their journals are gone, see wpd cluster accept-loss %[1]d.",
-					c.GetChainEpoch(), c.GetProblem(), strings.Join(c.GetMembers(), ", "))
+				add(critical, "Chain %d cannot be sealed, so its logs wait: %s.", c.GetChainEpoch(), c.GetProblem())
 			}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/url"
 	"path/filepath"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -17,6 +18,12 @@ type Cluster struct {
 	Copies int
 	// Member returns the member with a node identity: Store, or another node's. It does not block.
 	Member func(identity string) Member
+	// Running reports whether a node answers Raft, and where it should serve its journals.
+	// It may take seconds. nil: no node does.
+	Running func(identity string) (grpcAddr string, ok bool)
+
+	mu      sync.Mutex
+	fencing map[fragment.Epoch][]Member // see Recover
 }
 
 // Members returns the members with the given identities.

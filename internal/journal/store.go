@@ -294,7 +294,7 @@ func (s *Store) load(ctx context.Context, j *journal, fence bool) (c contents, e
 		if err != nil {
 			return c, err
 		}
-		if c, err = scan(d, info.Size(), j.epoch); err != nil {
+		if c, err = scan(progressReader{ctx, d}, info.Size(), j.epoch); err != nil {
 			return c, err
 		}
 	}

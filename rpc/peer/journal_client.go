@@ -182,6 +182,7 @@ func (m *remoteJournals) Fence(ctx context.Context, epoch fragment.Epoch) (held 
 			if err != nil {
 				return err
 			}
+			journal.ReportProgress(ctx)
 			// The parsed records end where rest begins, so appending does not touch them.
 			if records, rest, err = journal.ParseRecords(records, append(rest, a.GetRecords()...)); err != nil {
 				return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -24,6 +25,8 @@ const (
 	// queuedLargeFrames bounds the waiting messages of more than smallFrameBytes.
 	queuedLargeFrames = groupBytes / journalFrameBytes
 	smallFrameBytes   = 16 << 10
+	// fenceProgressEvery is well below journal.FenceStall.
+	fenceProgressEvery = time.Second
 )
 
 // RegisterJournals returns what registers wpd.peer.v1.JournalService for the node with an
@@ -179,7 +182,15 @@ func (s *journalService) Fence(q *peerv1.FenceRequest, stream grpc.ServerStreami
 	if err != nil {
 		return err
 	}
-	held, err := local.Fence(stream.Context(), fragment.Epoch(q.GetJournal().GetChainEpoch()))
+	// Reading a large journal takes long. Empty responses tell the sealer that it goes on.
+	told := time.Now()
+	ctx := journal.WithProgress(stream.Context(), func() {
+		if time.Since(told) >= fenceProgressEvery {
+			told = time.Now()
+			_ = stream.Send(&peerv1.FenceResponse{}) // if the stream is broken, the next send fails too
+		}
+	})
+	held, err := local.Fence(ctx, fragment.Epoch(q.GetJournal().GetChainEpoch()))
 	if err != nil {
 		return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
 	}

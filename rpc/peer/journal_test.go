@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/journal/journaltest"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -22,7 +23,7 @@ import (
 const journalNode = "n2-00"
 
 // serveJournals serves a store, and returns how to reach the node with an identity at its address.
-func serveJournals(t *testing.T, store *journal.Store) func(identity string) journal.Member {
+func serveJournals(t *testing.T, store journal.Member) func(identity string) journal.Member {
 	n := &node{t: t, l: bufconn.Listen(256 << 10)}
 	var err error
 	n.server, err = server.New(server.Config{
@@ -71,8 +72,12 @@ func TestJournalStream(t *testing.T) {
 			s.Uploaded(2)
 			time.Sleep(time.Second)
 
-			held, err := remote.Fence(t.Context(), 1)
+			var read, received int
+			held, err := remote.Fence(journal.WithProgress(t.Context(), func() { received++ }), 1)
 			require.NoError(t, err)
+			_, err = store.Fence(journal.WithProgress(t.Context(), func() { read++ }), 1)
+			require.NoError(t, err)
+			require.Greater(t, min(read, received), 1+maxBytes/(256<<10), "each part counts as progress")
 			require.True(t, held.Intact)
 			require.Len(t, held.Records, records-2*perFragment)
 			require.NoError(t, journaltest.Check(held, perFragment, maxBytes))
@@ -104,5 +109,47 @@ func TestJournalNeverPassesForEmpty(t *testing.T) {
 		require.False(t, held.Intact)
 		require.Contains(t, held.Damage, "the file is missing")
 		require.ErrorIs(t, member(journalNode).Replicate(t.Context(), 1, &journaltest.Script{}), journal.ErrDamaged)
+	})
+}
+
+// slowJournal takes a minute to read its journal, and tells of progress for a part of that time.
+type slowJournal struct {
+	journal.Member
+	progress time.Duration
+	healed   atomic.Bool // it tells of progress all the time
+	calls    atomic.Int32
+}
+
+func (j *slowJournal) Fence(ctx context.Context, _ fragment.Epoch) (journal.Held, error) {
+	j.calls.Add(1)
+	for began := time.Now(); time.Since(began) < time.Minute && ctx.Err() == nil; time.Sleep(time.Second) {
+		if time.Since(began) < j.progress || j.healed.Load() {
+			journal.ReportProgress(ctx)
+		}
+	}
+	return journal.Held{Intact: true, Last: 7}, ctx.Err()
+}
+
+func TestFenceWaitsWhileAJournalMakesProgress(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		slow, stalling := &slowJournal{progress: time.Minute}, &slowJournal{progress: 20 * time.Second}
+		members := map[string]journal.Member{
+			"slow": serveJournals(t, slow)(journalNode), "stalling": serveJournals(t, stalling)(journalNode), "gone": journal.Absent(os.ErrClosed),
+		}
+		c := &journal.Cluster{Member: func(identity string) journal.Member { return members[identity] }}
+		fence := func() (journal.Held, error) { return c.Recover(t.Context(), 1, []string{"slow", "stalling", "gone"}) }
+		_, err := fence()
+		require.ErrorContains(t, err, "1 intact journals and needs 2; member 2: no answer for 15s")
+
+		stalling.healed.Store(true)
+		held, err := fence()
+		require.NoError(t, err)
+		require.EqualValues(t, 7, held.Last)
+		require.EqualValues(t, 1, slow.calls.Load(), "an intact journal is fetched once")
+
+		c.Forget(func(fragment.Epoch) bool { return true })
+		_, err = fence()
+		require.NoError(t, err)
+		require.EqualValues(t, 2, slow.calls.Load())
 	})
 }

@@ -77,7 +77,7 @@ func (c *chain) compactedCut(from, to uint64) (cut, bool) {
 
 // take adds what an object tells of logs, and says whether it is the seal.
 func (c *chain) take(b *bucket, o *Object) (sealed bool) {
-	must(!c.final || o.Kind == Seal, "kind %d behind a final fragment", o.Kind)
+	must(!c.final || o.Kind == Seal || o.Kind == Gap, "kind %d behind a final fragment", o.Kind)
 	c.final = o.Recovered != nil && o.Recovered.Final == 1
 	switch o.Kind {
 	case Seal:

@@ -1,0 +1,122 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// FenceStall is how long Cluster.Recover waits for a member that makes no progress. A member
+// that does may take any time, because the time grows with the journal.
+const FenceStall = 15 * time.Second
+
+var errStalled = fmt.Errorf("no answer for %v", FenceStall)
+
+type progressKey struct{}
+
+// WithProgress returns a context for Member.Fence, which then calls f on its own goroutine
+// whenever it has read or received a part of the journal.
+func WithProgress(ctx context.Context, f func()) context.Context {
+	return context.WithValue(ctx, progressKey{}, f)
+}
+
+// ReportProgress calls the function that was given to WithProgress, if any.
+func ReportProgress(ctx context.Context) {
+	if f, ok := ctx.Value(progressKey{}).(func()); ok {
+		f()
+	}
+}
+
+type progressReader struct {
+	ctx context.Context
+	r   io.ReaderAt
+}
+
+func (p progressReader) ReadAt(b []byte, offset int64) (int, error) {
+	defer ReportProgress(p.ctx)
+	return p.r.ReadAt(b, offset)
+}
+
+// fencedMember keeps a member's intact answer, which cannot change, and gives up on a member
+// that stalls.
+type fencedMember struct {
+	Member
+	intact atomic.Pointer[Held]
+}
+
+func (m *fencedMember) Fence(ctx context.Context, epoch fragment.Epoch) (Held, error) {
+	if held := m.intact.Load(); held != nil {
+		return *held, nil
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stall := time.AfterFunc(FenceStall, func() { cancel(errStalled) })
+	defer stall.Stop()
+	held, err := m.Member.Fence(WithProgress(ctx, func() { stall.Reset(FenceStall) }), epoch)
+	switch {
+	case err == nil && held.Intact:
+		m.intact.Store(&held)
+	case err != nil && errors.Is(context.Cause(ctx), errStalled) && !errors.Is(err, errStalled):
+		err = fmt.Errorf("%w: %w", errStalled, err)
+	}
+	return held, err
+}
+
+// Recover is the function Recover for a sealer that may try many times. A journal that has
+// arrived intact is not fetched again, and stays in memory until Forget.
+func (c *Cluster) Recover(ctx context.Context, epoch fragment.Epoch, identities []string) (Held, error) {
+	c.mu.Lock()
+	members := c.fencing[epoch]
+	if members == nil {
+		for _, m := range c.Members(identities) {
+			members = append(members, &fencedMember{Member: m})
+		}
+		if c.fencing == nil {
+			c.fencing = make(map[fragment.Epoch][]Member)
+		}
+		c.fencing[epoch] = members
+	}
+	c.mu.Unlock()
+	return Recover(ctx, epoch, members)
+}
+
+// Forget drops what Recover has kept of the chains that are sealed.
+func (c *Cluster) Forget(sealed func(fragment.Epoch) bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.fencing, func(epoch fragment.Epoch, _ []Member) bool { return sealed(epoch) })
+}
+
+// CheckGone takes an error of Recover. It returns an error, which wraps the *TooFewError, if a
+// member that gave no answer still runs. Giving up its journal would destroy entries that exist.
+func (c *Cluster) CheckGone(identities []string, err error) error {
+	short, ok := errors.AsType[*TooFewError](err)
+	if !ok || c.Running == nil {
+		return nil
+	}
+	found := make([]string, len(identities))
+	var wg sync.WaitGroup
+	for i, problem := range short.Problems {
+		if problem == nil || errors.Is(problem, ErrDamaged) {
+			continue
+		}
+		wg.Go(func() {
+			if addr, ok := c.Running(identities[i]); ok {
+				found[i] = fmt.Sprintf("node %s answers Raft, but its journal did not come from its gRPC address %q; ", identities[i], addr)
+			}
+		})
+	}
+	wg.Wait()
+	if text := strings.Join(found, ""); text != "" {
+		return fmt.Errorf("%sthe journal of a running node is not given up: check that the other nodes reach that port (%w)", text, short)
+	}
+	return nil
+}
