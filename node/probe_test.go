@@ -88,6 +88,16 @@ func TestUnsafeVerdictIsKept(t *testing.T) {
 	require.NoError(t, n.Close())
 	require.Contains(t, log.String(), "UNSAFE BUCKET")
 
+	source, err := node.Open(t.Context(), node.Config{Bucket: "mem://"})
+	require.NoError(t, err)
+	target := fakes3.URL(h.Listener.Addr().String(), "backup")
+	for _, passes := range []bool{false, true} {
+		lucky.Store(passes)
+		_, err = node.Backup(t.Context(), source, node.BackupConfig{To: target})
+		require.ErrorAs(t, err, new(*blobstore.ProbeError), "a backup's target")
+	}
+	require.NoError(t, source.Close())
+
 	b, err := blobstore.Open(t.Context(), url, blobstore.Options{})
 	require.NoError(t, err)
 	defer b.Close()
