@@ -43,6 +43,14 @@ func (b *Bucket) Background() *Bucket {
 	return &view
 }
 
+// Through returns a view of the bucket that makes each attempt at the store that wrap returns for
+// b's own. It shares the limits and the metrics with b, and is closed with b.
+func (b *Bucket) Through(wrap func(Raw) Raw) *Bucket {
+	view := *b
+	view.raw = wrap(b.raw)
+	return &view
+}
+
 // limiter is the one that bounds an operation. None bounds a listing: its consumer
 // may make requests between two keys, and would wait for itself.
 func (b *Bucket) limiter(o op) *limiter {

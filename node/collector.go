@@ -183,6 +183,7 @@ func (c *collector) self() api.GCNode {
 	if lastErr != nil {
 		me.LastError = lastErr.Error()
 	}
+	me.BucketFull = c.n.reserve.Full() != nil
 	return me
 }
 

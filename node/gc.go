@@ -47,7 +47,7 @@ func (n *Node) openGC() error {
 	n.retention = retention.New(n.member, n.logs)
 	n.gc = gc.New(gc.Config{
 		Retention: n.expire,
-		Store:     n.store.Background(), Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
+		Store:     n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: compact.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
 	})
 	n.closers = append(n.closers, n.collector.close)

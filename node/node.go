@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/reserve"
 	"github.com/wpd-io/wpd/internal/retention"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
@@ -41,6 +42,7 @@ type Node struct {
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
 	store     *blobstore.Bucket
+	reserve   *reserve.Store
 	member    *cluster.Member
 	logs      *wal.Service
 	gc        *gc.Service
@@ -176,7 +178,6 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	n.store = store
 	n.closers = append(n.closers, func(context.Context) error { return closeStore() })
 	if err := refuseCopy(ctx, store); err != nil {
 		return err
@@ -186,6 +187,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	n.store = n.reserveSpace(store)
 	logs := c.Log
 	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
 		return err
@@ -197,7 +199,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 		logs.Peers = n.peers
 	}
 	logs.Admit = n.admit
-	logs.Store, logs.Meta, logs.Logger, logs.Registerer = store, n.member, c.Logger, c.Registerer
+	logs.Store, logs.Meta, logs.Logger, logs.Registerer = n.store, n.member, c.Logger, c.Registerer
 	logs.Identity = wal.Identity{
 		Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(),
 		Node: n.member.Identity(), Boot: n.member.Boot(), Nonce: n.member.Nonce(),

@@ -43,6 +43,8 @@ func (n *Node) Ready(ctx context.Context) error {
 	}
 	if err := n.check.run(n.checkStore); err != nil {
 		errs = append(errs, fmt.Errorf("bucket: %w", err))
+	} else if err := n.reserve.Full(); err != nil {
+		errs = append(errs, fmt.Errorf("%w: %v", api.ErrUnavailable, err))
 	}
 	return errors.Join(errs...)
 }

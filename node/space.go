@@ -1,8 +1,13 @@
 package node
 
 import (
+	"context"
 	"time"
 
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/reserve"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -15,4 +20,24 @@ func (n *Node) admit() error {
 		return &api.BusyError{What: "node " + n.member.Name() + " takes no writes: " + err.Error(), RetryAfter: spaceRetry}
 	}
 	return nil
+}
+
+// reserveSpace returns the view of the bucket that keeps space for garbage collection.
+func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
+	b, n.reserve = reserve.Wrap(b, n.awaitedByCut, n.cfg.Logger)
+	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })
+	return b
+}
+
+// awaitedByCut reports whether a requested cut waits for a fragment. The last cut of an open
+// chain is compacted only once another follows it, and that one needs an object.
+func (n *Node) awaitedByCut(e fragment.Epoch, object uint64) (awaited bool) {
+	if n.opened() == nil {
+		return false
+	}
+	n.member.View(func(m *fsm.State) {
+		c, ok := m.Chain(e)
+		awaited = ok && c.CutsDone < m.Collection().CutsRequested && len(c.Cuts) > 0 && c.Cuts[len(c.Cuts)-1].To == object
+	})
+	return awaited
 }

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -54,17 +55,29 @@ func (w *Writer) CutIdle(ctx context.Context) error {
 	return nil
 }
 
-// flushOne makes sure that a durable fragment follows the last cut.
+// flushOne makes sure that a durable fragment follows the last cut. It does not insist on
+// later ones: a full disk may have room for only that one until collection has run.
 func (w *Writer) flushOne(ctx context.Context) error {
 	w.mu.Lock()
-	if w.err == nil && w.open.n == w.segment.from() {
+	n := w.segment.from()
+	if w.err == nil && w.open.n == n {
 		w.touchLocked().forced = true
 		if w.journal != nil {
 			w.recordLocked(w.open, emptyRecord(), nil) // a sealer needs a record of every fragment
 		}
 	}
 	w.mu.Unlock()
-	return w.Flush(ctx)
+	for {
+		soon, cancel := context.WithTimeout(ctx, time.Second)
+		err := w.Flush(soon)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || w.Err() != nil {
+			return err
+		}
+		if w.segment.to() > n {
+			return nil
+		}
+	}
 }
 
 // lastCutHoldsSlicesBefore reports whether the last cut has slices and begins before object n.

@@ -71,7 +71,7 @@ func (c *chain) wakeCuts() {
 // serveCuts answers an fsm RequestCuts.
 func (s *Service) serveCuts(ctx context.Context, c *chain, request uint64) error {
 	if c.journal != nil { // a snapshot or backup that follows is to have all acknowledged entries
-		if err := c.writer.Flush(ctx); err != nil {
+		if err := c.upload(ctx); err != nil {
 			return err
 		}
 	}
@@ -80,6 +80,25 @@ func (s *Service) serveCuts(ctx context.Context, c *chain, request uint64) error
 	}
 	_, err := s.cfg.Meta.Propose(ctx, fsm.NewCutsDone(c.epoch, request))
 	return err
+}
+
+// uploadPatience is how long a request for cuts waits for a journal's upload before it cuts without it.
+const uploadPatience = 5 * time.Second
+
+// upload flushes a journal chain. While that takes long it cuts what is in the bucket already,
+// because on a full disk the upload waits for the collection that waits for those cuts.
+func (c *chain) upload(ctx context.Context) error {
+	for {
+		soon, cancel := context.WithTimeout(ctx, uploadPatience)
+		err := c.writer.Flush(soon)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || c.writer.Err() != nil {
+			return err
+		}
+		if err := c.writer.MakeCompactable(ctx); err != nil {
+			return err
+		}
+	}
 }
 
 // replaceIfBloated ends a chain whose indexes carry too many states of logs that were

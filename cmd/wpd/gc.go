@@ -102,6 +102,7 @@ type gcNode struct {
 	Running     bool   `json:"running"`
 	LastError   string `json:"last_error,omitempty"`
 	Unreachable string `json:"unreachable,omitempty"`
+	BucketFull  bool   `json:"bucket_full,omitempty"`
 }
 
 func newGCStatusCommand() *cobra.Command {
@@ -130,7 +131,7 @@ For each node, the command shows whether a cycle runs there, and why its last on
 		}
 		for _, n := range s.Nodes {
 			v.Running = v.Running || n.Running
-			v.Nodes = append(v.Nodes, gcNode{n.Name, n.Running, n.LastError, n.Unreachable})
+			v.Nodes = append(v.Nodes, gcNode{n.Name, n.Running, n.LastError, n.Unreachable, n.BucketFull})
 		}
 		return output.Result(cmd, v, v.print)
 	})
@@ -155,6 +156,9 @@ func (s *gcStatus) print(w io.Writer, ink output.Ink) error {
 		state := "idle"
 		if n.Running {
 			state = "a cycle is running"
+		}
+		if n.BucketFull {
+			state += ink.Red("; the bucket's disk is full")
 		}
 		if n.LastError != "" {
 			state += ink.Red("; the last cycle failed: " + n.LastError)

@@ -57,6 +57,9 @@ type Compactor struct {
 	cfg     Config
 	limiter *rate.Limiter
 	chains  map[fragment.Epoch]*visit
+
+	limited bool  // see Limit
+	budget  int64 // the bytes that may still be copied then
 }
 
 // visit is what a Compactor remembers of a chain, so that an idle cluster makes no requests.
@@ -83,6 +86,13 @@ func New(c Config) *Compactor {
 	}
 	return &Compactor{cfg: c, limiter: rate.NewLimiter(limit, fragment.ObjectBytesMax), chains: make(map[fragment.Epoch]*visit)}
 }
+
+// Limit is for a bucket that is short of space. Until Unlimit, all jobs together copy at most so many
+// bytes, and only from objects of which at least a tenth is dead.
+func (c *Compactor) Limit(bytes int64) { c.limited, c.budget = true, bytes }
+
+// Unlimit ends a Limit.
+func (c *Compactor) Unlimit() { c.limited = false }
 
 // Chain runs the jobs that are due on a chain. With eager set, it waits for nothing to
 // accumulate or to expire, and frees smaller amounts too. It stops early if collection is paused.
@@ -111,7 +121,9 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	if err := errors.Join(p.skipped...); err != nil {
 		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
 	}
-	c.chains[e] = &visit{seen: before, due: p.due, futile: p.futile}
+	if !c.limited {
+		c.chains[e] = &visit{seen: before, due: p.due, futile: p.futile}
+	}
 	return p.stats, nil
 }
 

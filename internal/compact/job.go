@@ -78,11 +78,12 @@ func (j *job) choose(budget int64) (dropped, left bool) {
 			j.returnAt(time.Now().Add(waitRecheck))
 		case copySmall, copySparse:
 			switch {
-			case j.isFutile(o):
+			case j.isFutile(o), j.limited && (o.live*10 >= o.bytes*9 || int64(o.rowBytes) > j.budget):
 			case int64(o.rowBytes) > budget:
 				left = true
 			default:
 				budget -= int64(o.rowBytes)
+				j.budget -= int64(o.rowBytes)
 				j.chosen = append(j.chosen, o)
 			}
 		}

@@ -50,9 +50,11 @@ func (s *Service) collect(ctx context.Context, r *Report) error {
 		return err
 	}
 	var swept uint64
+	var deleted collect.Result
 	if point != nil {
-		r.Deleted, err = collect.Sweep(ctx, s.cfg.Store, point, s.admitDelete)
-		s.metrics.deleted(r.Deleted)
+		deleted, err = collect.Sweep(ctx, s.cfg.Store, point, s.admitDelete)
+		s.metrics.deleted(deleted)
+		r.Deleted.Objects, r.Deleted.Bytes = r.Deleted.Objects+deleted.Objects, r.Deleted.Bytes+deleted.Bytes
 		if err == nil {
 			swept = point.AppliedIndex()
 		}
@@ -60,11 +62,11 @@ func (s *Service) collect(ctx context.Context, r *Report) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if r.Deleted.Objects > 0 {
-		s.cfg.Logger.Info("collected garbage", "objects", r.Deleted.Objects, "bytes", r.Deleted.Bytes)
+	if deleted.Objects > 0 {
+		s.cfg.Logger.Info("collected garbage", "objects", deleted.Objects, "bytes", deleted.Bytes)
 	}
 	now := fragment.Micros(time.Now().UnixMicro())
-	if _, failed := s.cfg.Meta.Propose(ctx, fsm.NewCollected(swept, now, r.Deleted.Objects, r.Deleted.Bytes)); failed != nil {
+	if _, failed := s.cfg.Meta.Propose(ctx, fsm.NewCollected(swept, now, deleted.Objects, deleted.Bytes)); failed != nil {
 		err = errors.Join(err, fmt.Errorf("record the collection: %w", failed))
 	}
 	return err

@@ -68,12 +68,14 @@ func (s *Service) expire(ctx context.Context, r *Report, all bool) error {
 }
 
 // CutOpenChains has every writer cut what is durable, so that it can be compacted.
-func (s *Service) CutOpenChains(ctx context.Context) error {
+func (s *Service) CutOpenChains(ctx context.Context) error { return s.cutOpenChains(ctx, cutsPatience) }
+
+func (s *Service) cutOpenChains(ctx context.Context, patience time.Duration) error {
 	if _, err := s.cfg.Meta.Propose(ctx, fsm.NewRequestCuts()); err != nil {
 		return fmt.Errorf("ask the writers to cut their chains: %w", err)
 	}
 	request := s.collection().CutsRequested
-	timeout := time.NewTimer(cutsPatience)
+	timeout := time.NewTimer(patience)
 	defer timeout.Stop()
 	for {
 		changed := s.cfg.Meta.Changed()
@@ -93,7 +95,7 @@ func (s *Service) CutOpenChains(ctx context.Context) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-timeout.C:
-			return fmt.Errorf("chain %d of node %s was neither cut nor sealed within %s: its newest fragments stay for now", uint64(late.Epoch), late.Node, cutsPatience)
+			return fmt.Errorf("chain %d of node %s was neither cut nor sealed within %s: its newest fragments stay for now", uint64(late.Epoch), late.Node, patience)
 		}
 	}
 }

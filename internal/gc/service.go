@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,7 +24,6 @@ import (
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/collect"
 	"github.com/wpd-io/wpd/internal/compact"
-	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -41,6 +41,8 @@ type Meta interface {
 type Config struct {
 	Store collect.Store
 	Meta  Meta
+	// Space is the disk under Store; nil: it is never full.
+	Space Space
 	// Interval is the pause between two background cycles; it must be positive.
 	Interval time.Duration
 	// DeletesPerSec bounds the deletions; 0: no limit.
@@ -79,6 +81,8 @@ type Service struct {
 	recorded  checkpoint.ID      // as does this: the last checkpoint written here
 	guarded   bool               // and this: the guard is in the bucket
 
+	madeRoom atomic.Uint64 // Collection.Changed at the last attempt to free a full disk
+
 	mu      sync.Mutex
 	lastErr error
 }
@@ -86,6 +90,7 @@ type Service struct {
 // New returns a Service. It does nothing in the background before Run.
 func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Store = failFast{c.Store}
 	c.Compaction.Store, c.Compaction.Meta, c.Compaction.Logger = c.Store, c.Meta, c.Logger
 	limit := rate.Inf
 	if c.DeletesPerSec > 0 {
@@ -112,7 +117,7 @@ func (s *Service) Collectors() []prometheus.Collector {
 
 // Run does a cycle every Interval, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	for pause := min(s.cfg.Interval, firstCycle); retry.Sleep(ctx, pause) == nil; pause = s.cfg.Interval {
+	for pause := min(s.cfg.Interval, firstCycle); s.sleep(ctx, pause) == nil; pause = s.cfg.Interval {
 		if s.require() != nil {
 			continue
 		}
@@ -172,7 +177,7 @@ func (s *Service) cycle(ctx context.Context, steps func(context.Context, *Report
 	case <-ctx.Done():
 		return r, context.Cause(ctx)
 	}
-	err = steps(ctx, &r)
+	err = s.withRoom(steps)(ctx, &r)
 	if ctx.Err() == nil {
 		s.metrics.ended(err)
 		s.mu.Lock()

@@ -50,6 +50,8 @@ type GCNode struct {
 	Unreachable string
 	Running     bool   // a cycle runs on the node
 	LastError   string // why its last cycle failed; empty if it did not
+	// BucketFull says that the node can write no entries, because the bucket's disk is full.
+	BucketFull bool
 	// Requests is how often the node has asked the bucket lately.
 	Requests RequestRates
 }
