@@ -10,6 +10,8 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // List asks the service to start at after. A server may ignore or refuse that; then
@@ -30,12 +32,15 @@ func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[s
 			if err == nil && page.Segment == nil && page.ContainerName == nil {
 				err = errNoListing
 			}
+			if err == nil && options.Marker != nil && page.NextMarker != nil && *page.NextMarker == *options.Marker {
+				err = errSamePage
+			}
 			if err != nil {
 				yield("", meaning(err))
 				return
 			}
 			options.Marker, more = page.NextMarker, page.NextMarker != nil && *page.NextMarker != ""
-			keys := azureKeys(page.Segment, after)
+			keys := azureKeys(ctx, page.Segment, after)
 			if len(keys) == 0 && more {
 				keys = []string{""}
 			}
@@ -53,13 +58,16 @@ func (s *azureStore) List(ctx context.Context, prefix, after string) iter.Seq2[s
 // A hierarchical namespace lists a/b before a-b, so the page is sorted. wpd's own keys
 // have the same order either way; if others are out of order across two pages,
 // [Bucket.List] fails.
-func azureKeys(page *container.BlobFlatListSegment, after string) (keys []string) {
+func azureKeys(ctx context.Context, page *container.BlobFlatListSegment, after string) (keys []string) {
 	if page == nil {
 		return nil
 	}
 	for _, item := range page.BlobItems {
 		if item.Name != nil && *item.Name > after && !azureDirectory(item) {
 			keys = append(keys, *item.Name)
+			if p := item.Properties; p != nil && p.ContentLength != nil {
+				listsize.Tell(ctx, *item.Name, *p.ContentLength)
+			}
 		}
 	}
 	slices.Sort(keys)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/internal/arrival"
 	"github.com/wpd-io/wpd/blobstore/uncleared"
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // contentType is what objects are stored as. gocloud's Upload demands one, and
@@ -94,7 +95,7 @@ func (c *cloud) List(ctx context.Context, prefix, after string) iter.Seq2[string
 				yield("", c.meaning(err))
 				return
 			}
-			if obj.Key > after && !yield(obj.Key, nil) {
+			if listsize.Tell(ctx, obj.Key, obj.Size); obj.Key > after && !yield(obj.Key, nil) {
 				return
 			}
 		}

@@ -14,6 +14,8 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
+
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // GoCloudBucket is gocloud's blob.Bucket, under a name that other packages can use
@@ -158,7 +160,7 @@ func (f *foreign) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				return
 			}
 			if last = obj.Key; last > after {
-				if !yield(last, nil) {
+				if listsize.Tell(ctx, last, obj.Size); !yield(last, nil) {
 					return
 				}
 			} else if dropped++; dropped%progressKeys == 0 && !yield("", nil) {

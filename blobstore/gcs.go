@@ -9,6 +9,8 @@ import (
 
 	"google.golang.org/api/googleapi"
 	gcs "google.golang.org/api/storage/v1"
+
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // gcsStore is a bucket of Google Cloud Storage, over its JSON API.
@@ -79,24 +81,36 @@ func (s *gcsStore) ReadRange(ctx context.Context, key string, offset, length int
 func (s *gcsStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		call := s.service.Objects.List(s.bucket).Context(ctx).Prefix(prefix).Fields("nextPageToken", "items/name")
+		if listsize.Of(ctx) != nil {
+			call.Fields("nextPageToken", "items(name,size)")
+		}
 		if after != "" {
 			call.StartOffset(after)
 		}
-		for {
+		for sent := ""; ; {
 			page, err := call.Do()
 			if err != nil {
 				yield("", meaning(err))
 				return
 			}
 			for _, o := range page.Items {
-				if o.Name > after && !yield(o.Name, nil) {
+				if listsize.Tell(ctx, o.Name, int64(o.Size)); o.Name > after && !yield(o.Name, nil) {
 					return
 				}
 			}
 			if page.NextPageToken == "" {
 				return
 			}
-			call.PageToken(page.NextPageToken)
+			if page.NextPageToken == sent {
+				yield("", errSamePage)
+				return
+			}
+			// A page without a key is progress too.
+			if n := len(page.Items); (n == 0 || page.Items[n-1].Name <= after) && !yield("", nil) {
+				return
+			}
+			sent = page.NextPageToken
+			call.PageToken(sent)
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"iter"
 	"strings"
+
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // prefixed is the part of a store whose keys start with a prefix, which it hides.
@@ -23,6 +25,9 @@ func (p prefixed) ReadRange(ctx context.Context, key string, offset, length int6
 func (p prefixed) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	if after != "" {
 		after = p.prefix + after
+	}
+	if tell := listsize.Of(ctx); tell != nil {
+		ctx = listsize.With(ctx, func(key string, size int64) { tell(strings.TrimPrefix(key, p.prefix), size) })
 	}
 	return func(yield func(string, error) bool) {
 		for key, err := range p.Raw.List(ctx, p.prefix+prefix, after) {

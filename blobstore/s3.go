@@ -13,6 +13,8 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // s3Store is a bucket of S3, or of what speaks like it.
@@ -105,6 +107,9 @@ func (s *s3Store) ReadRange(ctx context.Context, key string, offset, length int6
 	return readBody(ctx, out.Body, aws.ToString(out.ContentRange), bodyBytes, offset, length)
 }
 
+// errSamePage ends a listing that would go on for ever, since each page counts as progress.
+var errSamePage = errors.New("the store answers a listing with the page token that it was sent")
+
 func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		in := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: &prefix}
@@ -112,6 +117,7 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 			in.StartAfter = &after
 		}
 		for {
+			sent := aws.ToString(in.ContinuationToken)
 			page, err := s.client.ListObjectsV2(ctx, in)
 			if err != nil {
 				yield("", meaning(err))
@@ -122,7 +128,8 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				return
 			}
 			for _, o := range page.Contents {
-				if key := aws.ToString(o.Key); key > after && !yield(key, nil) {
+				key := aws.ToString(o.Key)
+				if listsize.Tell(ctx, key, aws.ToInt64(o.Size)); key > after && !yield(key, nil) {
 					return
 				}
 			}
@@ -131,6 +138,14 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 			}
 			if in.ContinuationToken = page.NextContinuationToken; aws.ToString(in.ContinuationToken) == "" {
 				yield("", errors.New("the store cuts a listing short and does not say how to go on"))
+				return
+			}
+			if aws.ToString(in.ContinuationToken) == sent {
+				yield("", errSamePage)
+				return
+			}
+			// A page may have no key at all, for example where a versioned bucket has only delete markers.
+			if n := len(page.Contents); (n == 0 || aws.ToString(page.Contents[n-1].Key) <= after) && !yield("", nil) {
 				return
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/filebucket"
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // Mem is a store in memory. Close does nothing, so that a test can close what
@@ -70,6 +71,10 @@ func (m *Mem) List(ctx context.Context, prefix, after string) iter.Seq2[string, 
 			if ctx.Err() != nil {
 				yield("", context.Cause(ctx))
 				return
+			}
+			if listsize.Of(ctx) != nil {
+				body, _ := m.Object(key)
+				listsize.Tell(ctx, key, int64(len(body)))
 			}
 			if key > after && !yield(key, nil) {
 				return

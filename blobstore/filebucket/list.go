@@ -9,6 +9,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/wpd-io/wpd/internal/listsize"
 )
 
 // pageNames bounds the names of one directory held in memory at a time, about
@@ -87,6 +89,13 @@ func (w *walk) dir(rel string) error {
 func (w *walk) entry(base string, e entry) error {
 	if e.isDir() {
 		return w.dir(base + strings.TrimSuffix(string(e), "/"))
+	}
+	if listsize.Of(w.ctx) != nil {
+		// If the file cannot be opened, the caller reads it for its size, and gets the error then.
+		if f, info, err := w.b.openFile(w.ctx, base+string(e)); err == nil {
+			_ = f.Close() // of a file that was not even read
+			listsize.Tell(w.ctx, base+string(e), info.Size)
+		}
 	}
 	if !w.yield(base+string(e), nil) {
 		return errStop
