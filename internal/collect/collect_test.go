@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -15,7 +16,9 @@ import (
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/collect"
 	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/internal/survey"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 const epoch = chaintest.Epoch
@@ -141,5 +144,69 @@ func TestLockedObjects(t *testing.T) {
 		require.ErrorIs(t, err, blobtest.ErrFault)
 		require.EqualValues(t, 1, r.Objects, "the index of the cut")
 		require.Less(t, len(tried), 100)
+	})
+}
+
+// Dead objects that cannot be read hold up no others, and go once they can be.
+func TestUnreadableObjects(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := chaintest.New(t)
+		w.Fragments(200, 10, w.Log(fsm.LogConfig{}))
+		w.Seal()
+		compactAll(t, w)
+		bad := w.Faults.Add(blobtest.Fault{Kind: blobtest.Read, Prefix: "chains/", Before: blobtest.ErrFault, Match: func(op blobtest.Op) bool {
+			return op.Key <= fragment.ChainKey(epoch, 40)
+		}})
+		s := state(t, w)
+		plan, err := survey.Plan(t.Context(), survey.Source{Store: w.Store, State: s, Copied: checkpoint.Of(s)}, func(api.Garbage) error { return nil })
+		require.NoError(t, err)
+		require.EqualValues(t, 160, plan.Objects)
+		require.Len(t, plan.Skipped, 40)
+
+		var c collect.Collector
+		r, err := c.Sweep(t.Context(), w.Store, s, false, func(context.Context) error { return nil })
+		require.ErrorIs(t, err, blobtest.ErrFault)
+		require.ErrorContains(t, err, "40 dead objects cannot be read, and stay, among them: read chains/")
+		require.EqualValues(t, 160, r.Objects)
+
+		bad.Remove()
+		r, err = c.Sweep(t.Context(), w.Store, s, false, func(context.Context) error { return nil })
+		require.NoError(t, err)
+		require.EqualValues(t, 40, r.Objects)
+		w.RequireWhole()
+	})
+}
+
+// A collector skips an unchanged chain for a day, reads a gap once, and deletes by no remembered index.
+func TestRepeatedSweeps(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := chaintest.New(t)
+		w.Fragments(6, 100, w.Log(fsm.LogConfig{}))
+		w.Seal()
+		compactAll(t, w)
+		gap := put(w, fragment.KindGap, 3)
+		var c collect.Collector
+		again := func(all bool) error {
+			_, err := c.Sweep(t.Context(), w.Store, state(t, w), all, func(context.Context) error { return nil })
+			return err
+		}
+		require.NoError(t, again(false))
+		reads := w.Faults.Count(blobtest.Read)
+		require.NoError(t, again(true))
+		require.Equal(t, reads, w.Faults.Count(blobtest.Read))
+
+		late := put(w, fragment.KindFragment, 2)
+		require.NoError(t, again(false))
+		require.Contains(t, w.Mem.Keys(""), late)
+		time.Sleep(24 * time.Hour)
+		require.NoError(t, again(false))
+		require.NotContains(t, w.Mem.Keys(""), late)
+
+		put(w, fragment.KindFragment, 2)
+		for _, key := range w.Mem.Keys("packs/")[1:] {
+			require.True(t, w.Mem.Lose(key))
+		}
+		require.ErrorAs(t, again(true), new(*collect.IndexError))
+		require.Subset(t, w.Mem.Keys(""), []string{gap, late})
 	})
 }

@@ -39,31 +39,67 @@ type Object struct {
 }
 
 // IndexError means that the objects of a compacted cut cannot be judged, because its index
-// is lost. They are left alone, and the listing goes on.
+// is lost or cannot be read. They are left alone, and the listing goes on.
 type IndexError struct{ Err error }
 
 func (e *IndexError) Error() string { return e.Err.Error() }
 func (e *IndexError) Unwrap() error { return e.Err }
 
+// unreadIndexesMax is after how many failed reads of indexes in a row the store counts as down.
+const unreadIndexesMax = 8
+
 // Garbage yields the objects that are dead in s, which nothing else may use meanwhile. It
 // changes nothing. After an *IndexError it goes on; any other error ends it.
 func Garbage(ctx context.Context, store segment.Store, s *fsm.State) iter.Seq2[Object, error] {
+	return (&finder{Collector: new(Collector), store: store, state: s, all: true}).garbage(ctx)
+}
+
+// finder judges keys in the order of a listing. Each of its judges returns "" for an object
+// that stays, which includes every key that it cannot parse.
+type finder struct {
+	*Collector
+	store  segment.Store
+	state  *fsm.State
+	all    bool             // it lists all chains,
+	epochs []fragment.Epoch // or else these
+
+	keys   int              // listed so far
+	read   map[fsm.Ref]bool // the indexes that this finder has read itself
+	unread int              // failed reads of indexes since the last that worked
+
+	loaded scope                      // what kept is about
+	kept   map[fragment.ObjectID]bool // nil: an index is lost, so all is kept
+	fresh  bool                       // kept comes from indexes in read
+}
+
+type listing struct {
+	prefix string
+	judge  func(ctx context.Context, key string) (Reason, error)
+}
+
+func (f *finder) listings() (all []listing) {
+	if f.all {
+		all = []listing{{fragment.ChainsPrefix(), f.chainObject}, {"index/", f.index}, {fragment.PacksPrefix(), f.pack}}
+	} else {
+		for _, e := range f.epochs {
+			all = append(all, listing{fragment.ChainPrefix(e), f.chainObject}, listing{fragment.IndexPrefix(e), f.index}, listing{fragment.PackPrefix(e), f.pack})
+		}
+	}
+	return append(all, listing{checkpoint.Prefix, f.checkpoint}, listing{checkpoint.PartsPrefix, f.checkpoint})
+}
+
+func (f *finder) garbage(ctx context.Context) iter.Seq2[Object, error] {
+	f.read = make(map[fsm.Ref]bool)
+	if f.needed == nil {
+		f.needed = make(map[fsm.Ref][]fragment.ObjectID)
+	}
 	return func(yield func(Object, error) bool) {
-		f := &finder{store: store, state: s}
-		for _, kind := range []struct {
-			prefix string
-			judge  func(ctx context.Context, key string) (Reason, error)
-		}{
-			{fragment.ChainsPrefix(), f.chainObject},
-			{"index/", f.index},
-			{fragment.PacksPrefix(), f.pack},
-			{checkpoint.Prefix, f.checkpoint},
-			{checkpoint.PartsPrefix, f.checkpoint},
-		} {
-			for key, err := range store.List(ctx, kind.prefix, "") {
+		for _, l := range f.listings() {
+			for key, err := range f.store.List(ctx, l.prefix, "") {
+				f.keys++
 				var why Reason
-				if err == nil {
-					why, err = kind.judge(ctx, key)
+				if _, gap := f.gaps.Load(key); err == nil && !gap {
+					why, err = l.judge(ctx, key)
 				}
 				if err == nil && why == "" {
 					continue
@@ -75,16 +111,6 @@ func Garbage(ctx context.Context, store segment.Store, s *fsm.State) iter.Seq2[O
 			}
 		}
 	}
-}
-
-// finder judges keys in the order of a listing. Each of its judges returns "" for an object
-// that stays, which includes every key that it cannot parse.
-type finder struct {
-	store segment.Store
-	state *fsm.State
-
-	loaded scope                      // what kept is about
-	kept   map[fragment.ObjectID]bool // nil: an index is lost, so all is kept
 }
 
 // scope is the fragments of the cut that begins at from or, if from is 0, the packs of a chain.
@@ -164,45 +190,72 @@ func (f *finder) checkpoint(_ context.Context, key string) (Reason, error) {
 // keeps reports whether one of the cuts needs an object. It is true with every error, and an
 // error is returned only once per scope.
 func (f *finder) keeps(ctx context.Context, s scope, cuts []fsm.Cut, id fragment.ObjectID) (bool, error) {
+	// What an earlier sweep has read may keep an object, but not condemn it: if the index was
+	// lost since then, the objects that it replaced are all that is left.
 	if f.loaded != s {
-		var err error
 		f.loaded = s
-		if f.kept, err = f.load(ctx, s, cuts); err != nil {
+		if err := f.load(ctx, cuts, false); err != nil {
+			return true, err
+		}
+	}
+	if f.kept != nil && !f.kept[id] && !f.fresh {
+		if err := f.load(ctx, cuts, true); err != nil {
 			return true, err
 		}
 	}
 	return f.kept == nil || f.kept[id], nil
 }
 
-func (f *finder) load(ctx context.Context, s scope, cuts []fsm.Cut) (map[fragment.ObjectID]bool, error) {
+// load sets kept. With fresh, it does not rely on what earlier sweeps have read.
+func (f *finder) load(ctx context.Context, cuts []fsm.Cut, fresh bool) error {
 	kept := make(map[fragment.ObjectID]bool)
+	f.kept, f.fresh = nil, true
 	for _, c := range cuts {
-		_, index, err := fragment.ParsePackKey(c.Index.Key)
-		if err != nil {
-			continue // not compacted: it has no packs
+		if !c.Compacted() {
+			continue // it has no packs
 		}
-		chain := segment.Chain{Cluster: f.state.Cluster().ID, Epoch: s.epoch}
-		x, err := segment.ReadIndex(ctx, f.store, chain, []segment.Cut{{From: c.From, To: c.To, Index: segment.Ref(c.Index)}})
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt) {
-			return nil, &IndexError{fmt.Errorf("objects [%d, %d) of chain %d are not collected: %w", c.From, c.To, uint64(s.epoch), err)}
-		}
-		if err != nil {
-			return nil, err
-		}
-		kept[index] = true
-		for _, o := range x.Objects {
-			if o.ID.Job.IsZero() == (s.from != 0) {
-				kept[o.ID] = true
+		if _, known := f.needed[c.Index]; !known || fresh && !f.read[c.Index] {
+			if err := f.readIndex(ctx, c); err != nil {
+				return err
 			}
 		}
-		// A fragment that was damaged when it was sealed stays for whoever wants to salvage it.
-		for _, l := range x.Logs {
-			for _, r := range l.Rows {
-				if r.Lost {
-					kept[r.Object()] = true
-				}
+		f.fresh = f.fresh && f.read[c.Index]
+		for _, id := range f.needed[c.Index] {
+			kept[id] = true
+		}
+	}
+	f.kept = kept
+	return nil
+}
+
+// readIndex learns which objects a compacted cut needs.
+func (f *finder) readIndex(ctx context.Context, c fsm.Cut) error {
+	e, index, err := fragment.ParsePackKey(c.Index.Key)
+	if err != nil {
+		return err
+	}
+	chain := segment.Chain{Cluster: f.state.Cluster().ID, Epoch: e}
+	x, err := segment.ReadIndex(ctx, f.store, chain, []segment.Cut{{From: c.From, To: c.To, Index: segment.Ref(c.Index)}})
+	if err != nil {
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fragment.ErrCorrupt) {
+			if f.unread++; f.unread >= unreadIndexesMax || ctx.Err() != nil {
+				return err
+			}
+		}
+		return &IndexError{fmt.Errorf("objects [%d, %d) of chain %d are not collected: %w", c.From, c.To, uint64(e), err)}
+	}
+	ids := append(make([]fragment.ObjectID, 0, 1+len(x.Objects)), index)
+	for _, o := range x.Objects {
+		ids = append(ids, o.ID)
+	}
+	// A fragment that was damaged when it was sealed stays for whoever wants to salvage it.
+	for _, l := range x.Logs {
+		for _, r := range l.Rows {
+			if r.Lost {
+				ids = append(ids, r.Object())
 			}
 		}
 	}
-	return kept, nil
+	f.needed[c.Index], f.read[c.Index], f.unread = ids, true, 0
+	return nil
 }

@@ -20,9 +20,11 @@ import (
 const (
 	// deletesAtOnce bounds the requests of a sweep.
 	deletesAtOnce = 32
-	// failuresMax is after how many failed deletions a sweep leaves the rest of a directory
+	// failuresMax is after how many failed deletions in a row a sweep leaves the rest of a directory
 	// alone. Locked objects then hold up no others, and a missing permission costs few requests.
 	failuresMax = 32
+	// unreadableMax is the same for reads. It is higher, since a bad disk may spoil many neighbours.
+	unreadableMax = 256
 )
 
 // Store is a bucket from which objects can be deleted.
@@ -37,14 +39,25 @@ type Result struct{ Objects, Bytes uint64 }
 
 // Sweep deletes what is dead in s, which must be the state of the collection point. admit is
 // called before each deletion, from several goroutines; it may wait, and its error ends the
-// sweep. A deletion that fails does not, and is reported at the end. The result is valid with an error too.
+// sweep. An object that cannot be read or deleted does not, and is reported at the end. The
+// result is valid with an error too.
 func Sweep(ctx context.Context, store Store, s *fsm.State, admit func(context.Context) error) (Result, error) {
+	return new(Collector).Sweep(ctx, store, s, true, admit)
+}
+
+// Sweep is the function [Sweep]. Without all, it may leave out the chains that have not changed
+// since its last sweep.
+func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, all bool, admit func(context.Context) error) (Result, error) {
+	f := &finder{Collector: c, store: store, state: s}
+	f.epochs, f.all = c.changed(s)
+	f.all = f.all || all
 	var objects, bytes atomic.Uint64
 	var errs []error
-	failed := failures{byDirectory: make(map[string]int)}
+	unread := failures{what: "dead objects cannot be read, and stay", most: unreadableMax, byDirectory: make(map[string]int)}
+	failed := failures{what: "deletions failed", most: failuresMax, byDirectory: make(map[string]int)}
 	g, sweeping := errgroup.WithContext(ctx)
 	g.SetLimit(deletesAtOnce)
-	for o, err := range Garbage(sweeping, store, s) {
+	for o, err := range f.garbage(sweeping) {
 		if sweeping.Err() != nil {
 			break
 		}
@@ -52,7 +65,7 @@ func Sweep(ctx context.Context, store Store, s *fsm.State, admit func(context.Co
 			errs = append(errs, err)
 			continue
 		}
-		if failed.tooMany(o.Key) {
+		if unread.skips(o.Key) || failed.skips(o.Key) {
 			continue
 		}
 		g.Go(func() error {
@@ -60,15 +73,22 @@ func Sweep(ctx context.Context, store Store, s *fsm.State, admit func(context.Co
 				return err
 			}
 			size, deletable, err := Inspect(sweeping, store, s.Cluster().ID, o.Key)
-			if !deletable {
-				return err
+			if sweeping.Err() == nil {
+				unread.note(o.Key, err)
 			}
-			if err := store.Delete(sweeping, o.Key); err != nil {
-				if sweeping.Err() == nil {
-					failed.add(o.Key, err)
+			if !deletable {
+				if size > 0 {
+					c.noteGap(sweeping, store, o.Key)
 				}
 				return nil
 			}
+			if err := store.Delete(sweeping, o.Key); err != nil {
+				if sweeping.Err() == nil {
+					failed.note(o.Key, fmt.Errorf("delete %s: %w", o.Key, err))
+				}
+				return nil
+			}
+			failed.note(o.Key, nil)
 			objects.Add(1)
 			bytes.Add(uint64(size))
 			return nil
@@ -78,39 +98,58 @@ func Sweep(ctx context.Context, store Store, s *fsm.State, admit func(context.Co
 	if err == nil {
 		err = context.Cause(ctx)
 	}
-	return Result{Objects: objects.Load(), Bytes: bytes.Load()}, errors.Join(append(errs, failed.err(), err)...)
+	if err = errors.Join(append(errs, unread.err(), failed.err(), err)...); err == nil {
+		c.done(f)
+	}
+	return Result{Objects: objects.Load(), Bytes: bytes.Load()}, err
 }
 
-// failures counts the deletions of a sweep that failed. Safe for concurrent use.
+// failures counts the requests of one kind that failed in a sweep. Safe for concurrent use.
 type failures struct {
-	mu          sync.Mutex
-	byDirectory map[string]int
-	count       int
-	first       error
+	what string
+	most int
+
+	mu             sync.Mutex
+	byDirectory    map[string]int // failures since the last success
+	count, skipped int
+	first          error
 }
 
-func (f *failures) add(key string, err error) {
+// note takes in the outcome of a request.
+func (f *failures) note(key string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if err == nil {
+		delete(f.byDirectory, path.Dir(key))
+		return
+	}
 	f.byDirectory[path.Dir(key)]++
 	if f.count++; f.count == 1 {
-		f.first = fmt.Errorf("delete %s: %w", key, err)
+		f.first = err
 	}
 }
 
-func (f *failures) tooMany(key string) bool {
+// skips reports whether an object is left alone, and counts it then.
+func (f *failures) skips(key string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.byDirectory[path.Dir(key)] >= failuresMax
+	skip := f.byDirectory[path.Dir(key)] >= f.most
+	if skip {
+		f.skipped++
+	}
+	return skip
 }
 
 func (f *failures) err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.count <= 1 {
+	switch {
+	case f.count <= 1:
 		return f.first
+	case f.skipped > 0:
+		return fmt.Errorf("%d %s, and %d objects beside them were not tried; the first: %w", f.count, f.what, f.skipped, f.first)
 	}
-	return fmt.Errorf("%d deletions failed, among them: %w", f.count, f.first)
+	return fmt.Errorf("%d %s, among them: %w", f.count, f.what, f.first)
 }
 
 // Inspect returns the size of a dead object, and whether it is there and may be deleted. Under

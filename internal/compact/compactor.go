@@ -62,21 +62,6 @@ type Compactor struct {
 	budget  int64 // the bytes that may still be copied then
 }
 
-// visit is what a Compactor remembers of a chain, so that an idle cluster makes no requests.
-type visit struct {
-	seen fingerprint
-	due  time.Time // when there is work even if nothing changes; zero: never
-	// futile has the objects that were read and then kept, because they are damaged or
-	// fuller than estimated. They are read again once their live bytes change.
-	futile map[fragment.ObjectID]uint64
-}
-
-// fingerprint changes whenever a chain may have new work.
-type fingerprint struct {
-	end, version, changed uint64
-	state                 fsm.ChainState
-}
-
 // New returns a Compactor.
 func New(c Config) *Compactor {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
@@ -106,10 +91,13 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 		return Stats{}, nil
 	}
 	last := cmp.Or(c.chains[e], &visit{})
-	if !eager && last.seen == before && (last.due.IsZero() || time.Now().Before(last.due)) {
+	if last.holds(c.cfg.Meta, before, eager) {
 		return Stats{}, nil
 	}
-	p := &pass{Compactor: c, epoch: e, end: before.end, eager: eager, wasFutile: last.futile, futile: make(map[fragment.ObjectID]uint64)}
+	p := &pass{
+		Compactor: c, epoch: e, end: before.end, eager: eager,
+		wasFutile: last.futile, futile: make(map[fragment.ObjectID]uint64), noted: make(map[stayKey]noted),
+	}
 	// New cuts first: the second round then joins their results with their neighbours.
 	err := p.round(ctx, false)
 	if err == nil {
@@ -121,8 +109,8 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	if err := errors.Join(p.skipped...); err != nil {
 		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
 	}
-	if !c.limited {
-		c.chains[e] = &visit{seen: before, due: p.due, futile: p.futile}
+	if !c.limited && !p.stopped {
+		c.chains[e] = p.visit(before)
 	}
 	return p.stats, nil
 }
@@ -156,6 +144,8 @@ type pass struct {
 
 	wasFutile, futile map[fragment.ObjectID]uint64
 	due               time.Time
+	noted             map[stayKey]noted
+	stopped           bool // by a pause, or because the chain was retired
 	stats             Stats
 	skipped           []error
 }
@@ -165,6 +155,7 @@ func (p *pass) round(ctx context.Context, compacted bool) error {
 	for next := uint64(1); next < p.end; {
 		chain, _, ok := p.look(p.epoch)
 		if !ok {
+			p.stopped = true
 			return nil
 		}
 		r, err := p.gather(ctx, chain, next, compacted)
@@ -220,7 +211,9 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		case r == nil:
 			r = newRun(cluster, chain, cut)
 		}
-		if !r.add(cut, x, needsOf(p.cfg.Meta.View, x)) {
+		needs := needsOf(p.cfg.Meta.View, x)
+		p.note(x, needs)
+		if !r.add(cut, x, needs) {
 			break
 		}
 	}

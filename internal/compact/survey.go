@@ -50,6 +50,8 @@ type Survey struct {
 	// Applied is the raft index at which State was copied. Later fragments may belong to
 	// logs that it does not know, so they are left out.
 	Applied uint64
+	// Uncut has the directories that earlier surveys have read; it may be nil.
+	Uncut *Uncut
 	// Visit gets every object once. Its error ends the survey.
 	Visit func(Forecast) error
 	// Damaged is told of each index or fragment that cannot be read. The survey goes on.
@@ -119,6 +121,15 @@ func (c *chainSurvey) uncut(ctx context.Context) error {
 		}
 		to++
 	}
+	for ; from < to; from++ {
+		f, ok := c.Uncut.get(chainObject{c.id.Epoch, from})
+		if !ok || f.applied > c.Applied {
+			break
+		}
+		if err := c.add(segment.Cut{From: from, To: from + 1}, &fragment.Index{From: from, To: from + 1, Logs: f.logs}); err != nil {
+			return err
+		}
+	}
 	for o, err := range segment.ScanRange(ctx, c.Store, c.id, from, to, segment.ScanOptions{}) {
 		if err != nil {
 			return err
@@ -139,6 +150,7 @@ func (c *chainSurvey) uncut(ctx context.Context) error {
 				N: o.N, Offset: s.Offset, Length: s.Length, First: s.First, Count: uint64(s.Count), TimeMin: s.TimeMin, TimeMax: s.TimeMax,
 			}}})
 		}
+		c.Uncut.put(chainObject{c.id.Epoch, o.N}, uncutFragment{o.Head.Applied, x.Logs})
 		if err := c.add(segment.Cut{From: x.From, To: x.To}, x); err != nil {
 			return err
 		}

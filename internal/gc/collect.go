@@ -40,8 +40,9 @@ func (s *Service) checkpoint(ctx context.Context) error {
 	return nil
 }
 
-// collect writes a checkpoint, and deletes what is dead in the collection point.
-func (s *Service) collect(ctx context.Context, r *Report) error {
+// collect writes a checkpoint, and deletes what is dead in the collection point: in all chains,
+// or in those that have changed.
+func (s *Service) collect(ctx context.Context, r *Report, all bool) error {
 	if err := s.checkpoint(ctx); err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func (s *Service) collect(ctx context.Context, r *Report) error {
 	var swept uint64
 	var deleted collect.Result
 	if point != nil {
-		deleted, err = collect.Sweep(ctx, s.cfg.Store, point, s.admitDelete)
+		deleted, err = s.collector.Sweep(ctx, s.cfg.Store, point, all, s.admitDelete)
 		s.metrics.deleted(deleted)
 		r.Deleted.Objects, r.Deleted.Bytes = r.Deleted.Objects+deleted.Objects, r.Deleted.Bytes+deleted.Bytes
 		if err == nil {

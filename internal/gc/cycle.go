@@ -24,6 +24,7 @@ const (
 // background is this node's share of a cycle. A step that fails does not hold up the others.
 func (s *Service) background(ctx context.Context, r *Report) error {
 	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
+	s.cfg.Meta.View(s.uncut.Prune)
 	errs := []error{s.expire(ctx, r, false)}
 	if leads {
 		errs = append(errs, s.retire(ctx, r))
@@ -34,7 +35,7 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 	switch c := s.collection(); {
 	case !leads || !c.Pending() || ctx.Err() != nil:
 	case !c.Paused:
-		if err := s.collect(ctx, r); !errors.Is(err, ErrPaused) {
+		if err := s.collect(ctx, r, false); !errors.Is(err, ErrPaused) {
 			errs = append(errs, err)
 		}
 	case c.Changed > s.recorded.Index: // the bucket still learns of trims and deletions
@@ -52,7 +53,7 @@ func (s *Service) whole(ctx context.Context, r *Report) error {
 	}
 	err := s.checkpoint(ctx)
 	if err == nil {
-		err = s.collect(ctx, r)
+		err = s.collect(ctx, r, true)
 	}
 	return errors.Join(append(errs, err)...)
 }

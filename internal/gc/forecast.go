@@ -25,7 +25,8 @@ func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fs
 	if err != nil {
 		return survey.Source{}, err
 	}
-	src := survey.Source{Store: s.cfg.Store, State: state, Copied: checkpoint.Of(state)}
+	s.uncut.Prune(state)
+	src := survey.Source{Store: s.cfg.Store, Uncut: &s.uncut, State: state, Copied: checkpoint.Of(state)}
 	if unplanned != nil {
 		src.Skipped = []string{unplanned.Error()}
 	}

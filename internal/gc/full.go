@@ -88,7 +88,7 @@ func (s *Service) makeRoom(ctx context.Context, r *Report) error {
 		errs = append(errs, s.retire(ctx, r), s.compact(ctx, r, true, func(*fsm.Chain) bool { return true }))
 		s.madeRoom.Store(s.collection().Changed)
 		if err = s.checkpoint(ctx); err == nil {
-			err = s.collect(ctx, r)
+			err = s.collect(ctx, r, true)
 		}
 		if r.Deleted.Bytes == before.Deleted.Bytes || !first && r.Compaction.Packs == before.Compaction.Packs {
 			break

@@ -75,10 +75,12 @@ type Service struct {
 	cfg     Config
 	deletes *rate.Limiter
 	metrics *metrics
+	uncut   compact.Uncut // for surveys
 
 	turn      chan struct{}      // holds one while a cycle runs
 	compactor *compact.Compactor // belongs to that cycle
-	recorded  checkpoint.ID      // as does this: the last checkpoint written here
+	collector collect.Collector  // as does this
+	recorded  checkpoint.ID      // and this: the last checkpoint written here
 	guarded   bool               // and this: the guard is in the bucket
 
 	madeRoom atomic.Uint64 // Collection.Changed at the last attempt to free a full disk

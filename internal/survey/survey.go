@@ -2,8 +2,8 @@
 // each log takes of the bucket. It changes nothing.
 //
 // It joins two sources: the objects that are dead already (package collect), and a forecast
-// of compaction (package compact). It asks the bucket for the size of every object that would
-// go, as the cycle would. The sizes of the others come from the indexes.
+// of compaction (package compact). A plan reads the head of every object that would go, as the
+// cycle would; the usage takes their sizes from a listing. Those of the others come from the indexes.
 package survey
 
 import (
@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/collect"
@@ -26,6 +27,10 @@ const (
 	readsAtOnce = 32
 	// batchObjects is how many objects wait for their sizes together.
 	batchObjects = 256
+	// unreadMax is after how many failed reads in a row the store counts as down.
+	unreadMax = 256
+	// gapBytesMax is far more than a gap or a seal has.
+	gapBytesMax = 4 << 10
 	// skippedMax bounds the messages about damage.
 	skippedMax = 100
 )
@@ -38,13 +43,15 @@ type Source struct {
 	State *fsm.State
 	// Copied names the committed metadata that State was made from.
 	Copied checkpoint.ID
+	// Uncut has what earlier surveys have read; it may be nil.
+	Uncut *compact.Uncut
 	// Skipped says which logs retention could not examine.
 	Skipped []string
 }
 
 // Plan calls each for every object that a whole cycle would delete.
 func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.GCPlan, err error) {
-	p.Skipped, err = walk(ctx, src, func(o object) error {
+	p.Skipped, err = walk(ctx, src, nil, func(o object) error {
 		if o.Fate == compact.Kept {
 			return nil
 		}
@@ -65,6 +72,8 @@ type object struct {
 // walker hands objects to visit in order, once their sizes are known.
 type walker struct {
 	Source
+	listed  sizes
+	unread  int // failed reads of objects in a row
 	visit   func(object) error
 	batch   []object
 	skipped []string
@@ -73,10 +82,10 @@ type walker struct {
 
 // walk visits the objects that hold entries or indexes, and all garbage. It returns messages
 // about what it could not judge.
-func walk(ctx context.Context, src Source, visit func(object) error) (skipped []string, err error) {
-	w := &walker{Source: src, visit: visit}
+func walk(ctx context.Context, src Source, listed sizes, visit func(object) error) (skipped []string, err error) {
+	w := &walker{Source: src, listed: listed, visit: visit}
 	chains := compact.Survey{
-		Store: src.Store, State: src.State, Applied: src.Copied.Index, Damaged: w.skip,
+		Store: src.Store, State: src.State, Uncut: src.Uncut, Applied: src.Copied.Index, Damaged: w.skip,
 		Visit: func(f compact.Forecast) error { return w.add(ctx, f) },
 	}
 	for c := range src.State.Chains() {
@@ -125,26 +134,30 @@ func (w *walker) add(ctx context.Context, f compact.Forecast) error {
 }
 
 func (w *walker) flush(ctx context.Context) error {
-	g, reading := errgroup.WithContext(ctx)
+	var g errgroup.Group
 	g.SetLimit(readsAtOnce)
-	cluster := w.State.Cluster().ID
+	errs := make([]error, len(w.batch))
 	for i := range w.batch {
 		if o := &w.batch[i]; o.Fate != compact.Kept {
 			g.Go(func() error {
-				size, deletable, err := collect.Inspect(reading, w.Store, cluster, o.Key)
-				if o.size = uint64(size); !deletable {
-					o.Fate = compact.Kept // a gap, or an object that is damaged or gone
-				}
-				o.size = max(o.size, o.Live)
-				if id, ok := checkpoint.ParseKey(o.Key); ok && slices.Contains(w.renewed, id) {
-					o.rewritten = o.size
-				}
-				return err
+				errs[i] = w.measure(ctx, o)
+				return context.Cause(ctx)
 			})
 		}
 	}
 	if err := g.Wait(); err != nil {
 		return err
+	}
+	for i, err := range errs {
+		switch {
+		case err != nil:
+			if w.unread++; w.unread >= unreadMax {
+				return err
+			}
+			w.skip(err)
+		case w.batch[i].Fate != compact.Kept:
+			w.unread = 0
+		}
 	}
 	for _, o := range w.batch {
 		if err := w.visit(o); err != nil {
@@ -153,4 +166,28 @@ func (w *walker) flush(ctx context.Context) error {
 	}
 	w.batch = w.batch[:0]
 	return nil
+}
+
+// measure sets the size of an object that would go, or finds that it stays.
+func (w *walker) measure(ctx context.Context, o *object) (err error) {
+	size, deletable := w.listed.of(o.Key)
+	if !deletable || w.mayBeGap(o, size) {
+		size, deletable, err = collect.Inspect(ctx, w.Store, w.State.Cluster().ID, o.Key)
+	}
+	if !deletable {
+		o.Fate = compact.Kept // a gap, or an object that is damaged, unreadable or gone
+	}
+	o.size = max(uint64(size), o.Live)
+	if id, ok := checkpoint.ParseKey(o.Key); ok && slices.Contains(w.renewed, id) {
+		o.rewritten = o.size
+	}
+	return err
+}
+
+// mayBeGap reports whether only its head tells an object from a gap or a seal. Sealers write those,
+// so an open chain has none, and no index has slices of one.
+func (w *walker) mayBeGap(o *object, size int64) bool {
+	e, _, err := fragment.ParseChainKey(o.Key)
+	c, known := w.State.Chain(e)
+	return err == nil && o.Bytes == 0 && size <= gapBytesMax && (!known || c.State != fsm.ChainOpen)
 }

@@ -2,10 +2,13 @@ package survey
 
 import (
 	"context"
+	"hash/maphash"
+	"math"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/internal/listsize"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -25,7 +28,14 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 	since := fragment.Micros(time.Now().Add(-window).UnixMicro())
 	accounts := make(map[fragment.LogID]*account)
 	var visited uint64
-	u.Skipped, err = walk(ctx, src, func(o object) error {
+	listed := make(sizes)
+	for _, err := range src.Store.List(listsize.With(ctx, listed.add), "", "") {
+		if err != nil {
+			return api.Usage{}, err
+		}
+		u.Objects++
+	}
+	u.Skipped, err = walk(ctx, src, listed, func(o object) error {
 		visited++
 		goes := o.Fate != compact.Kept && (o.Live > 0 || o.rewritten == 0) // not a checkpoint that is only renewed
 		add(&u.Space, o.size, o.Live, goes)
@@ -49,12 +59,6 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 	})
 	if err != nil {
 		return api.Usage{}, err
-	}
-	for _, err := range src.Store.List(ctx, "", "") {
-		if err != nil {
-			return api.Usage{}, err
-		}
-		u.Objects++
 	}
 
 	var fragments, packed float64
@@ -98,4 +102,23 @@ func (a *account) appended(row fragment.Row, slices int, since fragment.Micros) 
 	default:
 		a.packed += float64(row.Count) * float64(row.TimeMax-since) / float64(row.TimeMax-row.TimeMin)
 	}
+}
+
+// sizesMax bounds the memory of sizes to about 40 MiB. Further objects are read for their size.
+const sizesMax = 1 << 20
+
+// sizes has those that a listing has told, by a hash of the key.
+type sizes map[uint64]uint32
+
+var sizesSeed = maphash.MakeSeed()
+
+func (s sizes) add(key string, size int64) {
+	if len(s) < sizesMax && size <= math.MaxUint32 {
+		s[maphash.String(sizesSeed, key)] = uint32(size)
+	}
+}
+
+func (s sizes) of(key string) (size int64, ok bool) {
+	n, ok := s[maphash.String(sizesSeed, key)]
+	return int64(n), ok
 }
