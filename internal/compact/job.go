@@ -74,6 +74,10 @@ func (j *job) choose(budget int64) (dropped, left bool) {
 		switch j.policy.decide(o) {
 		case drop:
 			dropped = true
+		case keep:
+			if o.dates { // that ends with time, not with a change of the metadata
+				j.returnAt(time.Now().Add(waitRecheck))
+			}
 		case wait:
 			j.returnAt(time.Now().Add(waitRecheck))
 		case copySmall, copySparse:
