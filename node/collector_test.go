@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -369,5 +370,29 @@ func TestGCInACluster(t *testing.T) {
 		for i, n := range s.Nodes {
 			require.Equal(t, i == down, n.Unreachable != "", n)
 		}
+	})
+}
+
+func TestGCStatusShowsAFullDisk(t *testing.T) {
+	gcWorlds(t, func(t *testing.T, w *gcWorld) {
+		c := w.p.Client()
+		writer, err := appendEach(t, c, "a", 1, 100).Writer(t.Context())
+		require.NoError(t, err)
+		isFull := func() bool {
+			time.Sleep(3 * time.Second)
+			s, err := c.GCStatus(t.Context())
+			require.NoError(t, err)
+			return s.Nodes[0].BucketFull
+		}
+		full := w.faults.Add(blobtest.Fault{Kind: blobtest.Create, Before: syscall.ENOSPC})
+		writer.AppendAsync(t.Context(), wpd.Entry{Data: []byte("waits")})
+		require.True(t, isFull())
+		require.ErrorContains(t, w.p.Node.Ready(t.Context()), "the bucket's disk is full")
+		_, err = c.RunGC(t.Context())
+		require.ErrorContains(t, err, "delete or trim logs")
+
+		full.Remove()
+		require.False(t, isFull())
+		require.NoError(t, writer.Close())
 	})
 }

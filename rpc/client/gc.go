@@ -28,6 +28,7 @@ func (s *Service) GCStatus(ctx context.Context) (api.GCStatus, error) {
 	for _, n := range m.GetNodes() {
 		status.Nodes = append(status.Nodes, api.GCNode{
 			Name: n.GetNodeId(), Unreachable: n.GetUnreachable(), Running: n.GetRunning(), LastError: n.GetLastError(), Requests: ratesFrom(n.GetRequests()),
+			BucketFull: n.GetBucketFull(),
 		})
 	}
 	return status, err

@@ -40,6 +40,7 @@ func (g *gcService) GetGCStatus(ctx context.Context, _ *adminv1.GetGCStatusReque
 		}
 		m.Nodes = append(m.Nodes, &adminv1.GCNode{
 			NodeId: n.Name, Unreachable: validText(n.Unreachable), Running: n.Running, LastError: validText(n.LastError), Requests: ratesTo(n.Requests),
+			BucketFull: n.BucketFull,
 		})
 	}
 	return m, nil

@@ -168,8 +168,10 @@ type GCNode struct {
 	// A cycle runs on the node.
 	Running bool `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
 	// Why its last cycle failed; empty if it did not.
-	LastError     string        `protobuf:"bytes,4,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
-	Requests      *RequestRates `protobuf:"bytes,5,opt,name=requests,proto3" json:"requests,omitempty"`
+	LastError string        `protobuf:"bytes,4,opt,name=last_error,json=lastError,proto3" json:"last_error,omitempty"`
+	Requests  *RequestRates `protobuf:"bytes,5,opt,name=requests,proto3" json:"requests,omitempty"`
+	// The node can write no entries, because the bucket's disk is full.
+	BucketFull    bool `protobuf:"varint,6,opt,name=bucket_full,json=bucketFull,proto3" json:"bucket_full,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -237,6 +239,13 @@ func (x *GCNode) GetRequests() *RequestRates {
 		return x.Requests
 	}
 	return nil
+}
+
+func (x *GCNode) GetBucketFull() bool {
+	if x != nil {
+		return x.BucketFull
+	}
+	return false
 }
 
 // RequestRates are requests to the bucket per hour, averaged over the last hour
@@ -1178,14 +1187,16 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x0fdeleted_objects\x18\x04 \x01(\x04R\x0edeletedObjects\x12#\n" +
 	"\rdeleted_bytes\x18\x05 \x01(\x04R\fdeletedBytes\x12 \n" +
 	"\vcheckpoints\x18\x06 \x03(\tR\vcheckpoints\x12*\n" +
-	"\x05nodes\x18\a \x03(\v2\x14.wpd.admin.v1.GCNodeR\x05nodes\"\xb4\x01\n" +
+	"\x05nodes\x18\a \x03(\v2\x14.wpd.admin.v1.GCNodeR\x05nodes\"\xd5\x01\n" +
 	"\x06GCNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vunreachable\x18\x02 \x01(\tR\vunreachable\x12\x18\n" +
 	"\arunning\x18\x03 \x01(\bR\arunning\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x04 \x01(\tR\tlastError\x126\n" +
-	"\brequests\x18\x05 \x01(\v2\x1a.wpd.admin.v1.RequestRatesR\brequests\"f\n" +
+	"\brequests\x18\x05 \x01(\v2\x1a.wpd.admin.v1.RequestRatesR\brequests\x12\x1f\n" +
+	"\vbucket_full\x18\x06 \x01(\bR\n" +
+	"bucketFull\"f\n" +
 	"\fRequestRates\x12\x16\n" +
 	"\x06create\x18\x01 \x01(\x01R\x06create\x12\x12\n" +
 	"\x04read\x18\x02 \x01(\x01R\x04read\x12\x12\n" +
