@@ -2,9 +2,7 @@ package wpd
 
 import (
 	"context"
-	"errors"
 	"iter"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -15,7 +13,6 @@ import (
 // Client is a program's access to a log service. Safe for concurrent use.
 type Client struct {
 	service api.Service
-	closers []func() error
 	budget  byteBudget   // of all writers together
 	handed  atomic.Int64 // of that, what batches take that the service has, or had
 
@@ -25,14 +22,18 @@ type Client struct {
 	closed  bool
 	writers map[*Writer]struct{} // those that are not closed yet
 
-	closeOnce sync.Once
-	closeErr  error
+	closeOnce    sync.Once
+	closeErr     error
+	closeService func() error // runs once
 }
 
 // NewClient makes a client of a service. Close calls the closers, the last
 // one first. Programs get theirs from Dial, or from package node.
 func NewClient(s api.Service, closers ...func() error) *Client {
-	return &Client{service: s, closers: closers, budget: byteBudget{limit: clientBytes}, writers: map[*Writer]struct{}{}}
+	return &Client{
+		service: s, budget: byteBudget{limit: clientBytes}, writers: map[*Writer]struct{}{},
+		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
+	}
 }
 
 // Create makes an empty log and returns its handle. Errors: ErrExists,
@@ -103,29 +104,8 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 // Close closes the writers that are still open, as Writer.Close does, and
 // then what the client stands on. It returns their errors. Idempotent.
 func (c *Client) Close() error {
-	c.closeOnce.Do(func() { c.closeErr = c.close() })
+	c.closeOnce.Do(func() { c.closeErr = c.close((*Writer).Close) })
 	return c.closeErr
-}
-
-func (c *Client) close() error {
-	c.mu.Lock()
-	c.closed = true
-	var writers []*Writer
-	for w := range c.writers {
-		writers = append(writers, w)
-	}
-	c.mu.Unlock()
-
-	errs := make([]error, len(writers))
-	var wg sync.WaitGroup
-	for i, w := range writers {
-		wg.Go(func() { errs[i] = w.Close() })
-	}
-	wg.Wait()
-	for _, closer := range slices.Backward(c.closers) {
-		errs = append(errs, closer())
-	}
-	return errors.Join(errs...)
 }
 
 func (c *Client) check() error {

@@ -229,7 +229,15 @@ func (n *Node) watch() {
 	}
 }
 
-func (n *Node) closeClient(context.Context) error { return n.client.Close() }
+// closeClient waits for what the program's writers have under way, whatever the flush interval is.
+func (n *Node) closeClient(ctx context.Context) error {
+	flushCtx, cancel := context.WithCancel(ctx)
+	var flushing sync.WaitGroup
+	defer flushing.Wait()
+	defer cancel()
+	flushing.Go(func() { n.flushUntil(flushCtx, flushCtx.Done()) })
+	return n.client.Shutdown(ctx)
+}
 
 // Client returns the client of this node. It is closed with the node.
 func (n *Node) Client() *wpd.Client { return n.client }
@@ -249,7 +257,8 @@ func (n *Node) Err() error { return n.logs.Err() }
 // it took, flushes, seals its chain, and stops, within CloseTimeout. One of
 // several hands over its logs and its part as the leader first. An error
 // means that something was not flushed, or not sealed; then the next Open does
-// it. Idempotent.
+// it. A seal that only lacks a majority is no error, so a whole cluster can stop.
+// Errors of earlier appends stay with their Writer. Idempotent.
 func (n *Node) Close() error {
 	n.once.Do(func() { n.err = n.close() })
 	return n.err
