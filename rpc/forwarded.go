@@ -1,6 +1,10 @@
 package rpc
 
-import "context"
+import (
+	"context"
+
+	"google.golang.org/grpc/metadata"
+)
 
 type forwardedKey struct{}
 
@@ -13,3 +17,13 @@ func WithForwarded(ctx context.Context) context.Context {
 // Forwarded says that another node makes the call for a client of its own: it
 // must be done here, or not at all.
 func Forwarded(ctx context.Context) bool { return ctx.Value(forwardedKey{}) != nil }
+
+// WithFlag makes the calls that are forwarded under ctx carry a metadata key.
+func WithFlag(ctx context.Context, key string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, key, "1")
+}
+
+// HasFlag reports whether the call that is served under ctx carries a metadata key.
+func HasFlag(ctx context.Context, key string) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, key)) > 0
+}

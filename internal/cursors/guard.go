@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	grpcmd "google.golang.org/grpc/metadata"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/rpc"
@@ -33,11 +31,11 @@ func (c change) guarded(ctx context.Context, do func(ctx context.Context, unless
 	caller := auth.From(ctx)
 	switch {
 	case rpc.Forwarded(ctx):
-		return do(ctx, len(grpcmd.ValueFromIncomingContext(ctx, unlessHoldingKey)) > 0)
+		return do(ctx, rpc.HasFlag(ctx, unlessHoldingKey))
 	case caller == nil:
 		return do(ctx, false)
 	case c.hold == nil || !*c.hold:
-		cursor, err := do(grpcmd.AppendToOutgoingContext(ctx, unlessHoldingKey, "1"), true)
+		cursor, err := do(rpc.WithFlag(ctx, unlessHoldingKey), true)
 		if !is[*api.HeldError](err) {
 			return cursor, err
 		}
