@@ -8,7 +8,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 

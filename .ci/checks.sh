@@ -56,12 +56,12 @@ check_source() {
   step "go mod tidy"
   go mod tidy -diff
   go mod tidy -C .ci/apicheck -diff
-  go mod tidy -C internal/bench/peers -diff # it follows the main module's dependencies
+  go mod tidy -C internal/cli/bench/peers -diff # it follows the main module's dependencies
 
   step "go vet"
   go vet ./...
   go vet -C .ci/apicheck ./...
-  go vet -C internal/bench/peers ./...
+  go vet -C internal/cli/bench/peers ./...
   if grep -rn --include='*.go' 'synctest\.Test(' . | grep -v '^./testcluster/bubble/'; then
     echo "call bubble.Test instead of synctest.Test: package testcluster/bubble says why"
     exit 1

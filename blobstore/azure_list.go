@@ -11,7 +11,7 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 
-	"github.com/wpd-io/wpd/internal/listsize"
+	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
 
 // List asks the service to start at after. A server may ignore or refuse that; then

@@ -14,7 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/internal/arrival"
 	"github.com/wpd-io/wpd/blobstore/uncleared"
-	"github.com/wpd-io/wpd/internal/listsize"
+	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
 
 // contentType is what objects are stored as. gocloud's Upload demands one, and

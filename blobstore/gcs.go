@@ -10,7 +10,7 @@ import (
 	"google.golang.org/api/googleapi"
 	gcs "google.golang.org/api/storage/v1"
 
-	"github.com/wpd-io/wpd/internal/listsize"
+	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
 
 // gcsStore is a bucket of Google Cloud Storage, over its JSON API.

@@ -14,7 +14,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"github.com/wpd-io/wpd/internal/listsize"
+	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
 
 // s3Store is a bucket of S3, or of what speaks like it.

@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/diskspace"
-	"github.com/wpd-io/wpd/internal/founding"
+	"github.com/wpd-io/wpd/internal/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/membership/founding"
 )
 
 // Objects is what a member needs of the bucket.

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
-	"github.com/wpd-io/wpd/internal/filelock"
+	"github.com/wpd-io/wpd/internal/disk/filelock"
 )
 
 // The data directory. Only what is below raft is worth keeping: LOCK and

@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/positions"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 )
 
 // RecoveryConfig says what the next incarnation of a cluster begins with.

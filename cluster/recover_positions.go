@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/positions"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/segment"
 )
 

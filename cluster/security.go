@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"github.com/wpd-io/wpd/cluster/internal/gossip"
-	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/auth/certs"
 )
 
 // Security protects Raft's connections and gossip. The functions are called again

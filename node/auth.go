@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/auth/certs"
 )
 
 // AuthConfig configures tokens and the audit log. With TLS or a root token, every call at a

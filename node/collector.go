@@ -12,7 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/survey"
+	"github.com/wpd-io/wpd/internal/gc/survey"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/diskcache"
-	"github.com/wpd-io/wpd/internal/diskspace"
+	"github.com/wpd-io/wpd/internal/disk/diskcache"
+	"github.com/wpd-io/wpd/internal/disk/diskspace"
 	"github.com/wpd-io/wpd/segment"
 )
 

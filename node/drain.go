@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/quorum"
+	"github.com/wpd-io/wpd/internal/membership/voters"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -95,7 +95,7 @@ func (n *Node) giveUpVote(ctx context.Context) error {
 // hasMajorityWithout says whether the other nodes go on without a node, counting those that
 // renewed their leases within a time. The only node of a cluster has no others to stop.
 func hasMajorityWithout(nodes []*adminv1.Node, name string, within time.Duration) bool {
-	voters, others := quorum.Count(nodes, within, name)
+	voters, others := voters.Count(nodes, within, name)
 	return len(nodes) == 1 || others > voters/2
 }
 

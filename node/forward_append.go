@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/wpd-io/wpd/internal/tracing"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

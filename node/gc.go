@@ -7,10 +7,10 @@ import (
 	"math"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/compact"
-	"github.com/wpd-io/wpd/internal/diskspace"
+	"github.com/wpd-io/wpd/internal/disk/diskspace"
 	"github.com/wpd-io/wpd/internal/gc"
-	"github.com/wpd-io/wpd/internal/retention"
+	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/retention"
 )
 
 // GCConfig tunes retention, compaction and garbage collection. Zero fields mean their defaults.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
-	"github.com/wpd-io/wpd/internal/tracing"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 )

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/profiles"
+	"github.com/wpd-io/wpd/internal/telemetry/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

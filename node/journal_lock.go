@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/wpd-io/wpd/internal/backup"
-	"github.com/wpd-io/wpd/internal/filelock"
+	"github.com/wpd-io/wpd/internal/disk/filelock"
 	"github.com/wpd-io/wpd/internal/journal"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/logmetrics"
+	"github.com/wpd-io/wpd/internal/telemetry/logmetrics"
 	"github.com/wpd-io/wpd/wal"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/cursors"
-	"github.com/wpd-io/wpd/internal/positions"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/reserve"
+	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/httpapi"
+	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/tracing"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/segment"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/quorum"
+	"github.com/wpd-io/wpd/internal/membership/voters"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -77,7 +77,7 @@ func awaitTolerance(ctx context.Context, waiting func(why string), list func(con
 		cancel()
 		switch {
 		case err == nil:
-			voters, healthy := quorum.Count(nodes, waited, "")
+			voters, healthy := voters.Count(nodes, waited, "")
 			if spare := healthy - (voters/2 + 1); spare > 0 {
 				return tolerance{Voters: voters, Healthy: healthy, CanLose: spare}, nil
 			}
@@ -103,9 +103,9 @@ func shortfall(nodes []*adminv1.Node, within time.Duration) string {
 		all = append(all, "it has "+output.Plural(len(nodes), "node")+", and needs 3")
 	}
 	for _, n := range nodes {
-		if problem := quorum.Problem(n, within); problem != "" {
+		if problem := voters.Problem(n, within); problem != "" {
 			all = append(all, n.GetNodeId()+" "+problem)
-		} else if !quorum.Votes(n) {
+		} else if !voters.Votes(n) {
 			all = append(all, n.GetNodeId()+" is not a voter")
 		}
 	}

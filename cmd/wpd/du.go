@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/price"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
 )
 
 // noPrices stands in place of a cost where the bucket has no provider.

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/compat"
-	"github.com/wpd-io/wpd/internal/price"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/testcluster"

@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wpd-io/wpd/internal/bench"
+	"github.com/wpd-io/wpd/internal/cli/bench"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
-	"github.com/wpd-io/wpd/internal/demo"
+	"github.com/wpd-io/wpd/internal/cli/demo"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/nodestats"
+	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 

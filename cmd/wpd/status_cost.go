@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/price"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 

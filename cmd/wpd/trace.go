@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/wpd-io/wpd/internal/cli/traceexport"
-	"github.com/wpd-io/wpd/internal/tracing"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 )
 
 // traced makes a command export the spans of its appends if the environment asks for that.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth/secret"
-	"github.com/wpd-io/wpd/internal/loglimit"
+	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

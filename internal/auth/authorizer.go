@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/auth/certs"
 )
 
 // A revocation that was committed after a confirmation began is unknown to the node for at

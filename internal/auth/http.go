@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -3,8 +3,8 @@ package auth
 import (
 	"fmt"
 
+	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/auth/secret"
-	"github.com/wpd-io/wpd/internal/certs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

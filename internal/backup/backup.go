@@ -21,7 +21,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/collect"
+	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"

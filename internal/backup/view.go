@@ -10,7 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/collect"
+	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/segment"
 )
 

@@ -33,7 +33,7 @@ func TestJSONTags(t *testing.T) {
 func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) {
 	for _, line := range released(t, r, "json_tags.txt", func() (lines []string) {
 		for name, keys := range structs {
-			if !slices.Contains(childMessages, name) && !strings.HasPrefix(name, "internal/console.") {
+			if !slices.Contains(childMessages, name) && !strings.HasPrefix(name, "internal/frontend/console.") {
 				lines = append(lines, name+": "+strings.Join(keys, " "))
 			}
 		}
@@ -56,7 +56,7 @@ func checkJSONTags(t *testing.T, r compat.Release, structs map[string][]string) 
 // childMessages are released structs that wpd exchanges only with its own child processes.
 var childMessages = []string{
 	"blobstore/doctor.heat", "blobstore/internal/race.Claim",
-	"internal/demo.ingestReport", "internal/demo.ingestOpened", "internal/demo.ingestAcked",
+	"internal/cli/demo.ingestReport", "internal/cli/demo.ingestOpened", "internal/cli/demo.ingestAcked",
 }
 
 // jsonStructs returns the JSON keys of each struct that has any, by "directory.name".

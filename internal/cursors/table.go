@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/positions"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 )
 
 // A snapshot is due after deltasMin other entries, if these have a quarter of its size, and after

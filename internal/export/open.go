@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/dirurl"
 )
 
 // URL checks a directory or a bucket URL, and returns it as a URL.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/httpapi"
+	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/node"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/collect"
+	"github.com/wpd-io/wpd/internal/gc/collect"
 )
 
 // state returns a private copy of the committed metadata.

@@ -10,7 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/survey"
+	"github.com/wpd-io/wpd/internal/gc/survey"
 )
 
 // Forecast returns what a survey needs: a private copy of the metadata, after the steps of a

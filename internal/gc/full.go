@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/collect"
-	"github.com/wpd-io/wpd/internal/reserve"
+	"github.com/wpd-io/wpd/internal/gc/collect"
+	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 

@@ -3,8 +3,8 @@ package gc
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/internal/collect"
-	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/internal/gc/collect"
+	"github.com/wpd-io/wpd/internal/gc/compact"
 )
 
 type metrics struct {

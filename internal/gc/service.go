@@ -22,8 +22,8 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/collect"
-	"github.com/wpd-io/wpd/internal/compact"
+	"github.com/wpd-io/wpd/internal/gc/collect"
+	"github.com/wpd-io/wpd/internal/gc/compact"
 	"github.com/wpd-io/wpd/wal/api"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/streams"
-	"github.com/wpd-io/wpd/internal/tracing"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
 	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"

@@ -17,7 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/journal"
-	"github.com/wpd-io/wpd/internal/nodestate"
+	"github.com/wpd-io/wpd/internal/membership/nodestate"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/testcluster"
 )

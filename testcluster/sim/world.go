@@ -16,7 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/nodestate"
+	"github.com/wpd-io/wpd/internal/membership/nodestate"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"

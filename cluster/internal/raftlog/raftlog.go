@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/wpd-io/wpd/internal/loglimit"
+	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 )
 
 // Logger lets raft log through slog, each message one level lower than

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/wpd-io/wpd/internal/loglimit"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 )
 
 // HandshakesMax bounds the connections that others have made and whose hellos are

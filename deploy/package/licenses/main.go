@@ -57,7 +57,7 @@ func run(w io.Writer, root string, platforms []string) error {
 	if err != nil {
 		return err
 	}
-	scripts, err := bundledScripts(filepath.Join(root, "internal/console/dist/LICENSES.txt"))
+	scripts, err := bundledScripts(filepath.Join(root, "internal/frontend/console/dist/LICENSES.txt"))
 	if err != nil {
 		return err
 	}

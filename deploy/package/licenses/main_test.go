@@ -10,7 +10,7 @@ import (
 
 const (
 	depLicense    = "dep/LICENSE"
-	scriptLicense = "internal/console/dist/LICENSES.txt"
+	scriptLicense = "internal/frontend/console/dist/LICENSES.txt"
 	gpl           = `This program is free software: you can redistribute it and/or modify it under the terms of the
 GNU General Public License as published by the Free Software Foundation, either version 3 of the License, or
 (at your option) any later version.`

@@ -8,9 +8,9 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/diskcache"
-	"github.com/wpd-io/wpd/internal/httpapi"
-	"github.com/wpd-io/wpd/internal/logmetrics"
+	"github.com/wpd-io/wpd/internal/disk/diskcache"
+	"github.com/wpd-io/wpd/internal/frontend/httpapi"
+	"github.com/wpd-io/wpd/internal/telemetry/logmetrics"
 	"github.com/wpd-io/wpd/node"
 )
 

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/tracing"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/certs"
+	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/rpc/client"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/config"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
-	"github.com/wpd-io/wpd/internal/tracing"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/node"
 )
 

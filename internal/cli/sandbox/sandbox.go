@@ -15,7 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/internal/filelock"
+	"github.com/wpd-io/wpd/internal/disk/filelock"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/node"
 )

@@ -1,0 +1,151 @@
+package console
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+const (
+	// surveyEvery is how long one survey serves all pages, however many there are.
+	surveyEvery = time.Second
+	// surveyTimeout is how long a survey waits for a node.
+	surveyTimeout = 2 * time.Second
+	// rateSpanMax is the longest time between two surveys that gives a point of the charts.
+	rateSpanMax = 15 * time.Second
+	historySpan = 5 * time.Minute
+)
+
+type overview struct {
+	Cluster  message      `json:"cluster"`
+	Bucket   string       `json:"bucket"`
+	Health   string       `json:"health"`
+	Problems []problem    `json:"problems"`
+	Nodes    []nodeStatus `json:"nodes"`
+	History  []point      `json:"history"`
+	Cost     requestCost  `json:"cost"`
+}
+
+type nodeStatus struct {
+	Node   message `json:"node"`
+	State  string  `json:"state"`
+	Uptime int64   `json:"uptimeSeconds"`
+	RSS    uint64  `json:"rssBytes"`
+	CPU    float64 `json:"cpuPercent"`
+	Now    point   `json:"now"`
+}
+
+// point is the activity of a node, or of all nodes, between two surveys.
+type point struct {
+	Time      float64  `json:"time"` // Unix seconds
+	Entries   float64  `json:"entriesPerSecond"`
+	Bytes     float64  `json:"bytesPerSecond"`
+	ReadBytes float64  `json:"readBytesPerSecond"`
+	AckP50    *float64 `json:"ackP50Ms"` // nil: nothing was acknowledged
+	AckP99    *float64 `json:"ackP99Ms"`
+	Requests  float64  `json:"requestsPerSecond"`
+	Creates   float64  `json:"createsPerSecond"`
+}
+
+// add adds a node's activity. Percentiles cannot be added, so the slowest node's count.
+func (p *point) add(from, to *adminv1.Stats) {
+	perSecond := func(counter func(*adminv1.Stats) uint64) float64 { return nodestats.PerSecond(from, to, counter) }
+	p.Entries += perSecond((*adminv1.Stats).GetAppendedEntries)
+	p.Bytes += perSecond((*adminv1.Stats).GetAppendedBytes)
+	p.ReadBytes += perSecond((*adminv1.Stats).GetReadBytes)
+	p.Creates += perSecond(func(s *adminv1.Stats) uint64 { return s.GetRequests().GetCreate() })
+	p.Requests += perSecond(func(s *adminv1.Stats) uint64 {
+		r := s.GetRequests()
+		return r.GetCreate() + r.GetRead() + r.GetList() + r.GetDelete()
+	})
+	p.AckP50, p.AckP99 = slower(p.AckP50, to.GetAckP50Micros()), slower(p.AckP99, to.GetAckP99Micros())
+}
+
+func slower(ms *float64, micros uint64) *float64 {
+	if v := float64(micros) / 1000; micros > 0 && (ms == nil || v > *ms) {
+		return &v
+	}
+	return ms
+}
+
+// monitor keeps the last survey and the history of the charts. It works only while a page asks.
+type monitor struct {
+	mu      sync.Mutex // held during a survey
+	at      time.Time  // when the last survey ended
+	last    overview   // with the problems of all logs; never changed, only replaced
+	samples map[string]sample
+}
+
+// sample is what the last survey saw of a node.
+type sample struct {
+	stats   *adminv1.Stats
+	started int64
+	// waiting is for how long the node has had entries in flight without creating an object.
+	waiting time.Duration
+}
+
+func (c *console) overview(ctx context.Context, who caller, _ struct{}) (overview, error) {
+	m := &c.monitor
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.at) >= surveyEvery {
+		// Other pages get the result too, so it must not end with this request.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
+		defer cancel()
+		if err := m.record(c.Node.Survey(ctx), time.Now(), c.UploadInterval); err != nil {
+			return overview{}, err
+		}
+	}
+	o := m.last
+	o.Problems = visibleProblems(o.Problems, who)
+	return o, nil
+}
+
+// record makes a survey the last one.
+func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) error {
+	cost, err := costOf(s)
+	if err != nil {
+		return err
+	}
+	o := overview{Cluster: message{s.Cluster}, Bucket: s.Bucket, Cost: cost, Health: "ok", Problems: clusterProblems(s)}
+	if now.Sub(m.at) > rateSpanMax {
+		m.samples = nil
+	}
+	total, measured := point{Time: float64(now.UnixMilli()) / 1000}, false
+	samples := make(map[string]sample)
+	for _, x := range s.Members {
+		n := nodeStatus{Node: message{x.Node}, State: "unreachable", Now: point{Time: total.Time}}
+		this := sample{stats: x.Status.GetStats(), started: x.Status.GetStartedMicros()}
+		if x.Err == nil {
+			if n.State = nodestats.State(x.Status); n.State == "serving" && x.Node.GetDraining() {
+				n.State = "draining"
+			}
+			n.Uptime, n.RSS = (x.Status.GetNowMicros()-this.started)/1e6, this.stats.GetRssBytes()
+			if before, ok := m.samples[x.Node.GetIdentity()]; ok && before.started == this.started {
+				n.CPU, measured = nodestats.Between(before.stats, this.stats).CPU, true
+				n.Now.add(before.stats, this.stats)
+				total.add(before.stats, this.stats)
+				if before.stats.GetInFlightBytes() > 0 && this.stats.GetInFlightBytes() > 0 && before.stats.GetCreates() == this.stats.GetCreates() {
+					this.waiting = before.waiting + now.Sub(m.at)
+				}
+			}
+			samples[x.Node.GetIdentity()] = this
+		}
+		o.Nodes = append(o.Nodes, n)
+		o.Problems = append(o.Problems, nodeProblems(x, this.waiting, uploadInterval)...)
+	}
+	sortProblems(o.Problems)
+	if len(o.Problems) > 0 {
+		o.Health = o.Problems[0].Severity
+	}
+	o.History = slices.DeleteFunc(append([]point{}, m.last.History...), func(p point) bool { return total.Time-p.Time > historySpan.Seconds() })
+	if measured {
+		o.History = append(o.History, total)
+	}
+	m.at, m.last, m.samples = now, o, samples
+	return nil
+}

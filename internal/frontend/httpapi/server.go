@@ -1,0 +1,205 @@
+// Package httpapi serves logs over HTTP, by the Durable Streams protocol. docs/http.md
+// describes it for users. The rules that the log's writer applies are in package streams.
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/telemetry/tracing"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// The limits that docs/http.md states.
+const (
+	// RequestsDefault is the default of Config.Requests.
+	RequestsDefault = 10_000
+
+	bodyBytesMax  = 4 << 20
+	messagesMax   = 100_000   // of one JSON array
+	textBytesMax  = 255       // of Content-Type, Stream-Seq and Producer-Id
+	bufferedMax   = 256 << 20 // of all request bodies, and again of all responses
+	bodyTimeout   = time.Minute
+	writeTimeout  = time.Minute
+	callTimeout   = 20 * time.Second // covers a takeover
+	longPollWait  = 10 * time.Second
+	eventsTimeMax = time.Hour
+)
+
+const (
+	apiPrefix    = "/v1/"
+	streamPrefix = "/v1/stream/"
+)
+
+// Logs is the node as the API needs it. Errors are those of package api. Do finds the log's
+// writer, and tries until its context ends.
+type Logs interface {
+	streams.Writer
+	// Find returns a log by its name. Unless fresh is set, the log may have been deleted
+	// through another node. Errors: api.ErrNotFound, streams.ErrGone, *api.LevelError.
+	Find(ctx context.Context, name string, fresh bool) (streams.Log, error)
+	Create(ctx context.Context, c streams.Creation) (fragment.LogID, error)
+	Delete(ctx context.Context, log fragment.LogID) error
+	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
+}
+
+// Config configures a Server.
+type Config struct {
+	Logs Logs
+	// Ready waits until the node can serve.
+	Ready func(context.Context) error
+	// Origins may call the API from a browser; see ParseOrigins.
+	Origins []string
+	// Hosts are the names of this node that a Host header may have where no token is needed.
+	// localhost and IP addresses are always allowed.
+	Hosts []string
+	// TokensRequired says that every request needs credentials.
+	TokensRequired bool
+	// Requests bounds the requests in progress, event streams included.
+	Requests int
+	// Console, if set, serves /ui/ behind the checks of Origin and Host and the limit of
+	// requests. It authorizes its calls itself.
+	Console http.Handler
+	Logger  *slog.Logger
+	// Tracer is called only after Ready, because the node's name is not known before. nil: off.
+	Tracer func() *tracing.Tracer
+}
+
+// Server is the HTTP API of one node.
+type Server struct {
+	cfg Config
+	mux *auth.Mux
+
+	requests, bodies, responses *semaphore.Weighted
+
+	ctx context.Context // ends when the node begins to shut down
+
+	mu       sync.Mutex
+	watches  map[fragment.LogID]*watch
+	watchers sync.WaitGroup
+}
+
+// New adds the routes of the streams to mux. Requests must come through the Server, which
+// passes those outside /v1/ and /ui/ on unchanged. Live reads end with ctx; Wait should follow then.
+func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
+	s := &Server{
+		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
+		bodies: semaphore.NewWeighted(bufferedMax), responses: semaphore.NewWeighted(bufferedMax),
+	}
+	s.Handle("PUT /v1/stream/{name...}", s.traced(s.create))
+	s.Handle("POST /v1/stream/{name...}", s.traced(s.append))
+	s.Handle("GET /v1/stream/{name...}", s.get)
+	s.Handle("DELETE /v1/stream/{name...}", s.delete)
+	return s
+}
+
+// Wait returns when the Server's own goroutines have ended. The context of New must have ended.
+func (s *Server) Wait() {
+	s.mu.Lock()
+	clear(s.watches) // no watch begins from here on
+	s.mu.Unlock()
+	s.watchers.Wait()
+}
+
+// Handle adds a route below /v1/. The handler runs after the checks of Origin and Host, the
+// limits and the route's authorization rule, once the node is open. It returns an error only
+// if it has written nothing; the error then becomes the response.
+func (s *Server) Handle(pattern string, h func(http.ResponseWriter, *http.Request) error) {
+	s.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		err := s.cfg.Ready(r.Context())
+		if err == nil {
+			err = h(w, r)
+		}
+		if err != nil {
+			s.fail(w, r, err)
+		}
+	})
+}
+
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	next, check := http.Handler(s.mux), s.checkBrowser
+	console := s.cfg.Console != nil && (r.URL.Path == "/ui" || strings.HasPrefix(r.URL.Path, "/ui/"))
+	if console {
+		next, check = s.cfg.Console, s.checkConsole
+	} else if !strings.HasPrefix(r.URL.Path, apiPrefix) {
+		s.mux.ServeHTTP(w, r)
+		return
+	}
+	switch err := check(w.Header(), r); {
+	case err != nil:
+		s.fail(w, r, err)
+	case r.Method == http.MethodOptions && !console:
+		preflight(w)
+	case s.ctx.Err() != nil:
+		s.fail(w, r, errShutdown)
+	case !s.requests.TryAcquire(1):
+		w.Header().Set("Connection", "close")
+		s.fail(w, r, &api.BusyError{What: fmt.Sprintf("this node has %d requests in progress, which is its limit (http_requests)", s.cfg.Requests)})
+	default:
+		defer s.requests.Release(1)
+		next.ServeHTTP(w, r)
+	}
+}
+
+var errShutdown = fmt.Errorf("%w: the node is shutting down", api.ErrUnavailable)
+
+// stream is a log that a request names.
+type stream struct {
+	streams.Log
+	name string
+}
+
+// on finds a log and calls f with it. If the log turns out to be deleted, its name may belong
+// to a newer one, so it looks again.
+func (s *Server) on(ctx context.Context, name string, f func(context.Context, stream) error) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for fresh := false; ; fresh = true {
+		log, err := s.cfg.Logs.Find(ctx, name, fresh)
+		if err != nil {
+			return err
+		}
+		if err := f(ctx, stream{log, name}); fresh || !errors.Is(err, api.ErrDeleted) {
+			return err
+		}
+	}
+}
+
+// open returns a log and its state as of the call. A read renews its time to live.
+func (s *Server) open(ctx context.Context, name string, read bool) (st stream, state streams.Result, err error) {
+	err = s.on(ctx, name, func(ctx context.Context, found stream) (err error) {
+		st = found
+		state, err = s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: read && st.TTL != nil})
+		return err
+	})
+	return st, state, err
+}
+
+func (s *Server) delete(w http.ResponseWriter, r *http.Request) error {
+	err := s.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error {
+		if st.Expiry(1) != 0 { // an expired stream is not found
+			if _, err := s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID}); err != nil {
+				return err
+			}
+		}
+		return s.cfg.Logs.Delete(ctx, st.ID)
+	})
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}

@@ -1,0 +1,45 @@
+// Package voters judges from the leader's list of nodes whether a cluster keeps its majority
+// when a node stops.
+package voters
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+// trailsMax is how many Raft indexes a healthy node may be behind the leader.
+const trailsMax = 256
+
+// Votes reports whether a node is a voter.
+func Votes(n *adminv1.Node) bool { return n.GetRole() == "leader" || n.GetRole() == "voter" }
+
+// Problem says why a node cannot be counted on; it is empty for a healthy node. A lease
+// outlives its node by seconds, so the node must have renewed it within the given time.
+func Problem(n *adminv1.Node, within time.Duration) string {
+	switch {
+	case !n.GetLeaseHeld():
+		return "holds no lease"
+	case time.Duration(n.GetLeaseAgeMicros())*time.Microsecond > within:
+		return "has not been heard from yet"
+	case n.GetDraining():
+		return "is draining, or short of disk space"
+	case n.GetTrails() > trailsMax:
+		return fmt.Sprintf("is %d Raft entries behind", n.GetTrails())
+	}
+	return ""
+}
+
+// Count returns the number of voters, and of the healthy ones other than the node named except.
+func Count(nodes []*adminv1.Node, within time.Duration, except string) (voters, healthy int) {
+	for _, n := range nodes {
+		if !Votes(n) {
+			continue
+		}
+		if voters++; n.GetNodeId() != except && Problem(n, within) == "" {
+			healthy++
+		}
+	}
+	return voters, healthy
+}
