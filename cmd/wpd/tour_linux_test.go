@@ -19,20 +19,20 @@ import (
 // its own.
 const tourEnv = "WPD_TEST_TOUR"
 
-// TestReadmeTour runs README's tour as it is written.
-func TestReadmeTour(t *testing.T) {
+// TestTourNode runs the single node of docs/tour.md as it is written.
+func TestTourNode(t *testing.T) {
 	t.Parallel()
-	out := runReadme(t, "## Run it",
+	out := runTourScript(t, "## Run it",
 		"wpd dev", "log create", "wpd append", "wpd tail", "kill -9", "--resume", "wpd read", "wpd verify", "wpd bench")
 	require.Contains(t, out, "2,000,000", "what log show says")
 	require.Contains(t, out, "whole", "what verify says")
 	require.Contains(t, out, "Killed", "the shell saw the node die")
 }
 
-// TestReadmeCluster runs README's cluster part as it is written.
-func TestReadmeCluster(t *testing.T) {
+// TestTourCluster runs the tour's cluster as it is written.
+func TestTourCluster(t *testing.T) {
 	t.Parallel()
-	out := runReadme(t, "## Run several",
+	out := runTourScript(t, "## Run several",
 		"wpd serve", "wpd cluster nodes", "wpd append", "kill -9", "wpd read", "wpd verify")
 	require.Contains(t, out, "leader", "what cluster nodes says")
 	require.Contains(t, out, "whole", "what verify says")
@@ -47,20 +47,20 @@ func TestReadmeCluster(t *testing.T) {
 	require.Regexp(t, `(?m)^ +`+writer[2]+` +\d+ +\d{5,7} +2000001$`, out, "the last extent of log show")
 }
 
-// TestReadmeSecured runs README's secured cluster as it is written.
-func TestReadmeSecured(t *testing.T) {
+// TestTourSecured runs the tour's secured cluster as it is written.
+func TestTourSecured(t *testing.T) {
 	t.Parallel()
-	out := runReadme(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create")
+	out := runTourScript(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create")
 	require.Contains(t, out, "\norder 1\n", "what read prints")
 	require.Contains(t, out, "exit code 9")
 }
 
-// runReadme runs the script below a title of README, which must have some words,
+// runTourScript runs the script below a title of docs/tour.md, which must have some words,
 // and returns what it said.
-func runReadme(t *testing.T, title string, must ...string) string {
-	readme, err := os.ReadFile("../../README.md")
+func runTourScript(t *testing.T, title string, must ...string) string {
+	page, err := os.ReadFile("../../docs/tour.md")
 	require.NoError(t, err)
-	_, tour, found := strings.Cut(string(readme), title+"\n")
+	_, tour, found := strings.Cut(string(page), title+"\n")
 	require.True(t, found)
 	_, tour, found = strings.Cut(tour, "```sh\n")
 	require.True(t, found)
