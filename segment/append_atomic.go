@@ -3,7 +3,6 @@ package segment
 import (
 	"encoding/binary"
 	"errors"
-	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -12,32 +11,7 @@ import (
 // state. They go into one fragment and one journal record, so a crash keeps all or nothing.
 // s names the log, and says where it ends after the batches. It has no producers.
 func (w *Writer) AppendAtomic(s fragment.LogState, batches []fragment.Batch, waiter Waiter) (uint64, error) {
-	size := 0
-	for _, b := range batches {
-		size += b.Len()
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.err != nil {
-		return 0, w.err
-	}
-	if w.open.other(s.Log, s.Attachment) || !w.open.empty() && w.open.size()+size > w.opts.FragmentBytes {
-		w.closeLocked(true)
-	}
-	f := w.touchLocked()
-	w.linger.came(time.Now(), size)
-	f.addAtomic(s, batches)
-	f.observe(waiter)
-	f.reserve(size, w.overhead)
-	if j := w.journal; j != nil {
-		head, body := atomicRecord(f.n, s, batches)
-		w.recordLocked(f, head, body)
-		j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
-	} else {
-		f.waiters = append(f.waiters, waiter)
-	}
-	w.flushLocked()
-	return f.n, nil
+	return w.append(s, batches, true, 0, waiter)
 }
 
 func (f *filling) addAtomic(s fragment.LogState, batches []fragment.Batch) {

@@ -147,6 +147,15 @@ func (w *Writer) release(n int64) {
 // ErrSealed, ErrClosed, *ForeignError: the chain is over and nothing was taken,
 // the reservation included. With a Journal, waiter is settled when the batch is committed.
 func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter Waiter) (uint64, error) {
+	return w.append(fragment.LogState{Log: log, Attachment: b.Attachment()}, []fragment.Batch{b}, false, ready, waiter)
+}
+
+// append puts batches into the open fragment, and into one journal record. With atomic, the state goes with them.
+func (w *Writer) append(s fragment.LogState, batches []fragment.Batch, atomic bool, ready int, waiter Waiter) (uint64, error) {
+	size := 0
+	for _, b := range batches {
+		size += b.Len()
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err != nil {
@@ -156,19 +165,24 @@ func (w *Writer) Append(log fragment.LogID, b fragment.Batch, ready int, waiter 
 	if ready > 0 {
 		w.linger.expect(at, ready)
 	}
-	if w.open.other(log, b.Attachment()) || !w.open.empty() && w.open.size()+b.Len() > w.opts.FragmentBytes {
+	if w.open.other(s.Log, s.Attachment) || !w.open.empty() && w.open.size()+size > w.opts.FragmentBytes {
 		w.closeLocked(true)
 	}
 	f := w.touchLocked()
-	w.linger.came(at, b.Len())
-	f.add(log, b)
+	w.linger.came(at, size)
+	f.addAtomic(s, batches)
 	f.observe(waiter)
-	f.reserve(b.Len(), w.overhead)
-	if j := w.journal; j != nil {
-		w.recordLocked(f, batchRecordHead(log), b.Bytes())
-		j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
-	} else {
+	f.reserve(size, w.overhead)
+	if j := w.journal; j == nil {
 		f.waiters = append(f.waiters, waiter)
+	} else {
+		if atomic {
+			head, body := atomicRecord(f.n, s, batches)
+			w.recordLocked(f, head, body)
+		} else {
+			w.recordLocked(f, batchRecordHead(s.Log), batches[0].Bytes())
+		}
+		j.waiters = append(j.waiters, commitWaiter{j.last, waiter})
 	}
 	w.flushLocked()
 	return f.n, nil
