@@ -1,6 +1,7 @@
 package wpd_test
 
 import (
+	"os"
 	"os/exec"
 	"path"
 	"slices"
@@ -52,6 +53,17 @@ var bans = map[string]map[string]string{
 		"gocloud.dev/":              "gocloud is known in blobstore only",
 		"github.com/hashicorp/raft": "raft is known in cluster only",
 		"google.golang.org/grpc":    "gRPC is known in rpc only",
+	},
+	"wal/internal/reading": {
+		module + "/wal":                    "reading sees the writer through its own interface",
+		module + "/wal/internal/producers": "reading admits no batches",
+	},
+	"wal/internal/chains": {
+		module + "/wal":                  "a chain does not know what is appended to a log",
+		module + "/wal/internal/reading": "reading is above chains",
+	},
+	"wal/internal/metadata": {
+		module + "/wal/internal/chains": "the metadata client is below the other parts of wal",
 	},
 	"wal/api": {
 		module + "/wal":     "the contract is below both ends",
@@ -255,6 +267,13 @@ func TestOnlyTheCommandLinksParquet(t *testing.T) {
 		}
 	}
 	require.ElementsMatch(t, []string{module + "/cmd/wpd", module + "/internal/export"}, linkers)
+}
+
+// TestInternalIsGrouped: a newcomer can read the architecture from the folders of internal.
+func TestInternalIsGrouped(t *testing.T) {
+	folders, err := os.ReadDir("internal")
+	require.NoError(t, err)
+	require.LessOrEqual(t, len(folders), 24, "put a new package below the part that it belongs to")
 }
 
 // listAll returns a field of go list, such as Imports, for each package of the module.

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 // Create implements api.Service.
@@ -26,9 +26,9 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 	created := fragment.Micros(time.Now().UnixMicro())
 	create := fsm.NewCreateLog(name, config, created)
 	create.GetCreateLog().Creator = auth.From(ctx).Creator()
-	r, err := s.proposeAtLevel(ctx, create)
+	r, err := s.meta.ProposeAtLevel(ctx, create)
 	if err != nil {
-		return api.LogInfo{}, refusal(err)
+		return api.LogInfo{}, metadata.Refusal(err)
 	}
 	info := infoOf(r.Log)
 	info.Tail = info.First
@@ -86,7 +86,7 @@ func infoOf(m *fsm.Log) api.LogInfo {
 func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
 	for sure := false; ; sure = true {
 		var m *fsm.Log
-		s.cfg.Meta.View(func(st *fsm.State) { m, _ = st.LogByName(name) })
+		s.meta.View(func(st *fsm.State) { m, _ = st.LogByName(name) })
 		switch {
 		case m != nil && !fsm.Internal(name):
 			return m.ID, nil
@@ -94,106 +94,29 @@ func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, erro
 			return 0, fmt.Errorf("log %q: %w", name, api.ErrNotFound)
 		}
 		// It may have been created elsewhere, and this node not have heard of it.
-		if err := s.confirm(ctx); err != nil {
+		if err := s.meta.Confirm(ctx); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// infoPatience is how long a question about a log waits for the leader before it
-// is answered from what this node knows.
-const infoPatience = time.Second
-
-// catchUp makes View show all that was committed before the call, if there is
-// a leader to ask: whoever has moved or changed a log through one node sees it
-// through every other. Without one the node tells what it knows.
-func (s *Service) catchUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, infoPatience)
-	defer cancel()
-	if err := s.confirm(ctx); err != nil {
-		s.cfg.Logger.Debug("tell of a log without asking the leader", "err", err)
-	}
-}
-
 // Info implements api.Service.
 func (s *Service) Info(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
-	s.catchUp(ctx)
+	s.meta.CatchUp(ctx)
 	return s.info(ctx, id)
 }
 
 // info tells of a log by this node's metadata. It looks at every index that
 // holds a part of the log.
 func (s *Service) info(ctx context.Context, id fragment.LogID) (info api.LogInfo, err error) {
-	err = s.retryStale(ctx, func() error {
-		info, err = s.tryInfo(ctx, id)
+	err = s.meta.RetryStale(ctx, func() error {
+		l, err := s.log(ctx, id)
+		if err == nil {
+			info, err = s.reads.Describe(ctx, l.read, infoOf)
+		}
 		return err
 	})
 	return info, err
-}
-
-func (s *Service) tryInfo(ctx context.Context, id fragment.LogID) (api.LogInfo, error) {
-	l, err := s.log(ctx, id)
-	if err != nil {
-		return api.LogInfo{}, err
-	}
-	if err := s.load(ctx, l); err != nil {
-		return api.LogInfo{}, err
-	}
-	st, err := s.stand(id)
-	if err != nil {
-		return api.LogInfo{}, err
-	}
-	m, info := st.log, infoOf(st.log)
-	if st.chain != nil && st.chain.State == fsm.ChainOpen && st.node != nil {
-		info.Writer, info.Epoch = st.node.Name, st.chain.Epoch
-		info.Fallback = m.Config.Journal && st.chain.Kind != fsm.KindJournal
-	}
-	info.Tail = l.tailBy(m)
-	uploaded, recentBytes := l.backlog()
-	info.NotUploaded, info.Bytes = uint64(info.Tail-min(info.Tail, max(uploaded, m.First))), recentBytes
-	if info.Fork.SharedBytes, err = s.sharedBytes(ctx, l, m); err != nil {
-		return api.LogInfo{}, err
-	}
-	for i, x := range m.Extents {
-		to := info.Tail
-		if i+1 < len(m.Extents) {
-			to = m.Extents[i+1].First
-		}
-		if to <= x.First {
-			continue
-		}
-		info.Extents = append(info.Extents, api.Extent{Chain: x.Epoch, Attachment: x.Attachment, From: x.First, To: to})
-		if err := s.measure(ctx, &info, x, min(to, info.Tail-fragment.LSN(info.NotUploaded))); err != nil {
-			return api.LogInfo{}, err
-		}
-	}
-	return info, nil
-}
-
-// measure adds up the bytes of an extent.
-func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, to fragment.LSN) error {
-	v, _, err := s.readable(ctx, x.Epoch)
-	if err != nil {
-		return err
-	}
-	k := segment.Stay{Log: info.ID, Attachment: x.Attachment, First: x.First}
-	for lsn := x.First; lsn < to; {
-		rows, err := s.reader.Rows(ctx, v.View, k, lsn, 1<<20)
-		if err != nil {
-			return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
-		}
-		if len(rows) == 0 {
-			return nil
-		}
-		for _, r := range rows {
-			info.Bytes += uint64(r.Length)
-			if r.End() <= info.First {
-				info.TrimmedBytes += uint64(r.Length)
-			}
-			lsn = r.End()
-		}
-	}
-	return nil
 }
 
 // infosAtOnce is how many logs List looks at together: each may need indexes that are
@@ -205,9 +128,9 @@ func (s *Service) List(ctx context.Context, prefix, after string, limit int) ([]
 	if limit <= 0 {
 		limit = 1000
 	}
-	s.catchUp(ctx)
+	s.meta.CatchUp(ctx)
 	var ids []fragment.LogID
-	s.cfg.Meta.View(func(st *fsm.State) {
+	s.meta.View(func(st *fsm.State) {
 		for m := range st.LogsFrom(prefix, after) {
 			if len(ids) == limit {
 				return
@@ -244,10 +167,10 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	if _, err := s.proposeAtLevel(ctx, fsm.NewConfigureLog(id, version, config)); err != nil {
-		return api.LogInfo{}, refusal(err)
+	if _, err := s.meta.ProposeAtLevel(ctx, fsm.NewConfigureLog(id, version, config)); err != nil {
+		return api.LogInfo{}, metadata.Refusal(err)
 	}
-	if m, err := s.meta(id); err == nil {
+	if m, err := s.meta.Log(id); err == nil {
 		s.heed(l, m) // at once here; another node that writes it hears of it soon
 	}
 	return s.info(ctx, id)
@@ -266,10 +189,10 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err != nil {
 		return 0, err
 	}
-	if err := s.reach(ctx, l, named); err != nil {
+	if err := s.reads.Reach(ctx, l.read, named); err != nil {
 		return 0, err
 	}
-	tail, err := l.tail()
+	tail, err := l.read.Tail()
 	if err != nil {
 		return 0, err
 	}
@@ -281,13 +204,13 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 		return 0, &api.BeyondTailError{LSN: before, Tail: tail}
 	}
 	// The metadata never speak of entries that the bucket lacks: backups and recovery rely on it.
-	if err := s.awaitUploaded(ctx, l, before); err != nil {
+	if err := s.reads.AwaitUploaded(ctx, l.read, before); err != nil {
 		return 0, err
 	}
-	r, err := s.cfg.Meta.Propose(ctx, fsm.NewTrim(id, before, tail))
+	r, err := s.meta.Propose(ctx, fsm.NewTrim(id, before, tail))
 	if err != nil {
-		return 0, refusal(err)
+		return 0, metadata.Refusal(err)
 	}
-	l.wake()
+	l.read.Wake()
 	return r.Log.First, nil
 }

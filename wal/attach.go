@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
-
-// attachPatience bounds the wait until a log is attached, in a call that has
-// no earlier deadline: its caller may find another node that writes the log by
-// then.
-const attachPatience = 5 * time.Second
 
 // attachTries is how often a log is looked at again without a pause: it may
 // change hands while it is being attached.
@@ -24,14 +21,14 @@ const attachTries = 4
 // attached makes sure that a log is attached to a chain that this node writes,
 // and returns that chain. turn is what visit said when the call began. Errors:
 // *api.ElsewhereError, *api.LimitError, api.ErrMoved, api.ErrUnavailable.
-func (s *Service) attached(ctx context.Context, l *log, turn uint64) (*chain, error) {
-	if c := l.home(); c != nil && c.alive() {
+func (s *Service) attached(ctx context.Context, l *log, turn uint64) (*chains.Chain, error) {
+	if c := l.home(); c != nil && c.Alive() {
 		return c, nil
 	}
-	if s.isClosed() {
+	if s.tasks.Closed() {
 		return nil, api.ErrClosed
 	}
-	ctx, cancel := context.WithTimeout(ctx, attachPatience)
+	ctx, cancel := context.WithTimeout(ctx, metadata.Timeout)
 	defer cancel()
 	if err := l.gate.lock(ctx); err != nil {
 		return nil, err
@@ -44,34 +41,34 @@ func (s *Service) attached(ctx context.Context, l *log, turn uint64) (*chain, er
 }
 
 // attachGated is attached for who holds the gate.
-func (s *Service) attachGated(ctx context.Context, l *log) (*chain, error) {
+func (s *Service) attachGated(ctx context.Context, l *log) (*chains.Chain, error) {
 	for n := 0; ; n++ {
-		if c := l.home(); c != nil && c.alive() {
+		if c := l.home(); c != nil && c.Alive() {
 			return c, nil
 		}
 		if err := s.Err(); err != nil {
 			return nil, fmt.Errorf("%w: %w", api.ErrUnavailable, err)
 		}
-		if n > attachTries && !s.pause(n-attachTries) {
+		if n > attachTries && !s.tasks.Pause(n-attachTries) {
 			return nil, api.ErrClosed
 		}
-		st, err := s.stand(l.id)
+		st, err := s.chains.Locate(l.id)
 		switch {
 		case err != nil:
 			return nil, err
-		case s.elsewhere(st) != nil:
-			return nil, s.elsewhere(st)
-		case st.mine != nil:
+		case s.chains.Elsewhere(st) != nil:
+			return nil, s.chains.Elsewhere(st)
+		case st.Mine != nil:
 			err = s.adopt(ctx, l, st)
-		case st.chain != nil:
-			err = s.awaitSeal(ctx, st.chain.Epoch)
+		case st.Chain != nil:
+			err = s.chains.AwaitSeal(ctx, st.Chain.Epoch)
 		case l.home() != nil: // its chain's seal is committed, and about to be taken in
-			err = s.awaitBurial(ctx, l.home())
+			err = s.chains.AwaitEnd(ctx, l.home())
 		default:
 			err = s.attach(ctx, l, st)
 		}
-		if errors.Is(err, segment.ErrStale) && n < staleTries {
-			s.catchUp(ctx)
+		if errors.Is(err, segment.ErrStale) && n < metadata.StaleTries {
+			s.meta.CatchUp(ctx)
 		} else if err != nil {
 			return nil, err
 		}
@@ -81,59 +78,44 @@ func (s *Service) attachGated(ctx context.Context, l *log) (*chain, error) {
 	}
 }
 
-// awaitBurial waits until what waited for a chain of ours is answered.
-func (s *Service) awaitBurial(ctx context.Context, c *chain) error {
-	if c == nil {
-		return nil // meanwhile
-	}
-	select {
-	case <-c.settled:
-		return nil
-	case <-s.ctx.Done():
-		return api.ErrClosed
-	case <-ctx.Done():
-		return fmt.Errorf("%w: chain %d is being sealed: %w", api.ErrUnavailable, uint64(c.epoch), ctx.Err())
-	}
-}
-
 // attach attaches a log that is attached nowhere to a chain of this node. nil
 // without having done so: things have changed, and are to be looked at again.
-func (s *Service) attach(ctx context.Context, l *log, st stand) error {
+func (s *Service) attach(ctx context.Context, l *log, st chains.Location) error {
 	if err := s.mayAttach(); err != nil {
 		return err
 	}
-	c, err := s.chainFor(ctx, s.slotFor(st.log))
+	c, err := s.chains.For(ctx, s.chains.SlotFor(st.Log))
 	if changed(err) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("attach log %q: %w", l.name, unlessOurs(err))
 	}
-	if held, err := s.leased(ctx, c); err != nil || !held {
+	if held, err := s.chains.AwaitLease(ctx, c); err != nil || !held {
 		return err
 	}
-	if err := s.loadGated(ctx, l, st.log); err != nil {
+	if err := s.loadGated(ctx, l, st.Log); err != nil {
 		return err
 	}
 	l.mu.Lock()
 	first, empty := l.assigned, l.empty
 	l.mu.Unlock()
-	r, err := s.cfg.Meta.Propose(ctx, fsm.NewAttach(l.id, c.epoch, first, st.last.Attachment, empty))
+	r, err := s.meta.Propose(ctx, fsm.NewAttach(l.id, c.Epoch, first, st.Last.Attachment, empty))
 	switch {
 	case err == nil:
-		s.cfg.Logger.Debug("log attached", "log", l.name, "chain", c.epoch, "attachment", r.Attachment, "first", first)
+		s.cfg.Logger.Debug("log attached", "log", l.name, "chain", c.Epoch, "attachment", r.Attachment, "first", first)
 		l.enter(c, r)
 		s.noteFallback(l)
 		return nil
-	case typed[*fsm.ChainStateError](err):
-		s.over(c, segment.ErrSealed)
+	case errs.Has[*fsm.ChainStateError](err):
+		s.chains.Over(c, segment.ErrSealed)
 		return nil
 	case changed(err):
 		return nil
-	case !c.alive() && ctx.Err() == nil:
+	case !c.Alive() && ctx.Err() == nil:
 		return nil // it ended meanwhile
 	}
-	return fmt.Errorf("attach log %q to chain %d: %w", l.name, uint64(c.epoch), harmless(refusal(err)))
+	return fmt.Errorf("attach log %q to chain %d: %w", l.name, uint64(c.Epoch), metadata.Harmless(metadata.Refusal(err)))
 }
 
 // mayAttach says why this node takes no logs now.
@@ -141,7 +123,7 @@ func (s *Service) mayAttach() error {
 	if s.draining.Load() {
 		return fmt.Errorf("%w: this node is being drained, and takes no logs", api.ErrUnavailable)
 	}
-	if err := s.cfg.Meta.MayAttach(); err != nil {
+	if err := s.meta.MayAttach(); err != nil {
 		return fmt.Errorf("%w: this node takes no logs: %w", api.ErrUnavailable, err)
 	}
 	return nil
@@ -150,30 +132,30 @@ func (s *Service) mayAttach() error {
 // changed says that a command was refused because what it was decided on has
 // changed.
 func changed(err error) bool {
-	return typed[*fsm.StaleError](err) || typed[*fsm.AttachedError](err) || typed[*fsm.ChainStateError](err) || typed[*fsm.DedicatedError](err) ||
-		errors.Is(err, errNoJournals)
+	return errs.Has[*fsm.StaleError](err) || errs.Has[*fsm.AttachedError](err) || errs.Has[*fsm.ChainStateError](err) || errs.Has[*fsm.DedicatedError](err) ||
+		errors.Is(err, chains.ErrNoJournals)
 }
 
 // unlessOurs puts an error of the metadata into the words of the contract; one
 // that is in them already stays.
 func unlessOurs(err error) error {
-	if typed[*api.LimitError](err) || errors.Is(err, api.ErrUnavailable) || errors.Is(err, api.ErrClosed) {
+	if errs.Has[*api.LimitError](err) || errors.Is(err, api.ErrUnavailable) || errors.Is(err, api.ErrClosed) {
 		return err
 	}
-	return harmless(refusal(err))
+	return metadata.Harmless(metadata.Refusal(err))
 }
 
 // adopt takes in that a log is attached to a chain of this node, which did not
 // hear of it: the outcome of its proposal was lost. So nothing of the log is on
 // the chain.
-func (s *Service) adopt(ctx context.Context, l *log, st stand) error {
-	before := *st.log
+func (s *Service) adopt(ctx context.Context, l *log, st chains.Location) error {
+	before := *st.Log
 	before.Extents = before.Extents[:len(before.Extents)-1]
 	if err := s.loadGated(ctx, l, &before); err != nil {
 		return err
 	}
-	s.cfg.Logger.Debug("log was attached", "log", l.name, "chain", st.mine.epoch, "attachment", st.last.Attachment, "first", st.last.First)
-	l.enter(st.mine, fsm.Result{Log: st.log, Attachment: st.last.Attachment})
+	s.cfg.Logger.Debug("log was attached", "log", l.name, "chain", st.Mine.Epoch, "attachment", st.Last.Attachment, "first", st.Last.First)
+	l.enter(st.Mine, fsm.Result{Log: st.Log, Attachment: st.Last.Attachment})
 	s.noteFallback(l)
 	return nil
 }
@@ -181,28 +163,29 @@ func (s *Service) adopt(ctx context.Context, l *log, st stand) error {
 // enter begins a log's stay on a chain: the first thing that goes into it is
 // which log it is and where its producers stand. If the chain is over already,
 // its seal ends a stay that nothing came of.
-func (l *log) enter(c *chain, r fsm.Result) {
+func (l *log) enter(c *chains.Chain, r fsm.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.configureLocked(r.Log)
 	l.generation, l.released = r.Log.Generation, r.Log.Released
-	n, err := c.writer.Note(&fragment.Attached{
+	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
-		Generation: l.generation, First: l.durable, Trim: r.Log.First, Fork: attachedFork(r.Log),
+		Generation: l.generation, First: l.read.Durable(), Trim: r.Log.First, Fork: attachedFork(r.Log),
 		Attributes: r.Log.Config.Attributes,
 	}, fragment.LogState{
-		Log: l.id, Attachment: r.Attachment, End: l.durable, Time: l.time,
+		Log: l.id, Attachment: r.Attachment, End: l.read.Durable(), Time: l.time,
 		Dropped: l.producers.Dropped(), Producers: l.producers.States(),
 		Stream: l.stream.state,
 	})
 	if err != nil {
 		return // load and attach again
 	}
-	c.logs.Add(1)
+	c.Logs.Add(1)
 	l.chain, l.attachment, l.last = c, r.Attachment, n
+	l.read.SetChain(c)
 	l.producers.Attached()
-	if l.entering = c.journal != nil; l.entering {
-		c.writer.Upload(n)
+	if l.entering = c.Journaled(); l.entering {
+		c.Writer.Upload(n)
 	}
 }
 
@@ -211,34 +194,21 @@ func (s *Service) settled(ctx context.Context, l *log) error {
 	l.mu.Lock()
 	c, n := l.chain, l.last
 	l.mu.Unlock()
-	return s.settledAt(ctx, c, n)
+	return c.AwaitDurable(ctx, n)
 }
 
-// settledAt waits until fragment n of a chain is durable, and all before it;
-// nil is a chain whose seal is committed.
-func (s *Service) settledAt(ctx context.Context, c *chain, n uint64) error {
-	if c == nil {
-		return nil
-	}
-	return awaitSettled(ctx, n, c.writer.After)
-}
-
-// awaitSettled waits for segment.Writer.After or AfterCommit.
-func awaitSettled(ctx context.Context, n uint64, after func(uint64, segment.Waiter) (bool, error)) error {
-	w := make(waiter, 1)
-	done, err := after(n, w)
-	if done || err != nil {
+// Take makes this node the writer of a log that nobody writes, as its first
+// append would, by what the metadata says after the call: whoever wrote it has
+// given it up just now. nil if it is the writer already. Errors: *api.ElsewhereError,
+// ErrDeleted, ErrNotFound, *api.LimitError, ErrMoved, ErrUnavailable.
+func (s *Service) Take(ctx context.Context, id fragment.LogID) error {
+	l, err := s.log(ctx, id)
+	if err != nil {
 		return err
 	}
-	select {
-	case err := <-w:
+	if err := s.meta.Confirm(ctx); err != nil {
 		return err
-	case <-ctx.Done():
-		return fmt.Errorf("%w: not durable yet: %w", api.ErrUnavailable, ctx.Err())
 	}
+	_, err = s.attached(ctx, l, l.visit())
+	return err
 }
-
-// waiter is a segment.Waiter that somebody receives from.
-type waiter chan error
-
-func (w waiter) Settled(err error) { w <- err }

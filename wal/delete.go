@@ -8,6 +8,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 // Delete implements api.Service. Whoever writes the log does it, so that no
@@ -21,15 +23,15 @@ func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
 		return err
 	}
 	defer l.gate.unlock()
-	st, err := s.stand(id)
+	st, err := s.chains.Locate(id)
 	switch {
 	case err != nil: // and this node has not taken it in
 		s.forget(l)
 		return err
-	case s.elsewhere(st) != nil:
-		return s.elsewhere(st)
-	case st.mine == nil && st.chain != nil && s.Err() == nil: // a node that failed acknowledges nothing more
-		if err := s.awaitSeal(ctx, st.chain.Epoch); err != nil {
+	case s.chains.Elsewhere(st) != nil:
+		return s.chains.Elsewhere(st)
+	case st.Mine == nil && st.Chain != nil && s.Err() == nil: // a node that failed acknowledges nothing more
+		if err := s.chains.AwaitSeal(ctx, st.Chain.Epoch); err != nil {
 			return err
 		}
 	}
@@ -44,19 +46,19 @@ func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
 }
 
 // proposeDelete deletes a log, and returns what it was then.
-func (s *Service) proposeDelete(ctx context.Context, st stand) (*fsm.Log, error) {
-	r, err := s.cfg.Meta.Propose(ctx, fsm.NewDeleteLog(st.log.ID))
-	if err = refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
+func (s *Service) proposeDelete(ctx context.Context, st chains.Location) (*fsm.Log, error) {
+	r, err := s.meta.Propose(ctx, fsm.NewDeleteLog(st.Log.ID))
+	if err = metadata.Refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
 		return r.Log, err
 	}
 	if !errors.Is(err, api.ErrUncertain) {
 		return nil, err
 	}
 	// Deleted or not?
-	known, cancel := context.WithTimeout(context.WithoutCancel(ctx), proposeTimeout)
+	known, cancel := context.WithTimeout(context.WithoutCancel(ctx), metadata.ProposeTimeout)
 	defer cancel()
-	r, again := s.cfg.Meta.Propose(known, fsm.NewDeleteLog(st.log.ID))
-	switch again = refusal(again); {
+	r, again := s.meta.Propose(known, fsm.NewDeleteLog(st.Log.ID))
+	switch again = metadata.Refusal(again); {
 	case again == nil:
 		return r.Log, nil
 	case !errors.Is(again, api.ErrNotFound):
@@ -64,13 +66,13 @@ func (s *Service) proposeDelete(ctx context.Context, st stand) (*fsm.Log, error)
 	}
 	// By the first try, then; but what the log was, it did not say. If its
 	// chain is open, nobody else can have attached it meanwhile.
-	if st.mine == nil || !st.mine.alive() {
-		return nil, fmt.Errorf("%w: log %q is deleted, but perhaps its writer has not heard of it: %w", api.ErrUnavailable, st.log.Name, err)
+	if st.Mine == nil || !st.Mine.Alive() {
+		return nil, fmt.Errorf("%w: log %q is deleted, but perhaps its writer has not heard of it: %w", api.ErrUnavailable, st.Log.Name, err)
 	}
-	if c, ok := s.chainMeta(st.mine.epoch); !ok || c.State != fsm.ChainOpen {
-		return nil, fmt.Errorf("%w: log %q is deleted, but perhaps its writer has not heard of it: %w", api.ErrUnavailable, st.log.Name, err)
+	if c, ok := s.meta.Chain(st.Mine.Epoch); !ok || c.State != fsm.ChainOpen {
+		return nil, fmt.Errorf("%w: log %q is deleted, but perhaps its writer has not heard of it: %w", api.ErrUnavailable, st.Log.Name, err)
 	}
-	return st.log, nil
+	return st.Log, nil
 }
 
 // deletedFrom makes sure that nobody acknowledges anything more to a log that
@@ -80,19 +82,19 @@ func (s *Service) deletedFrom(ctx context.Context, l *log, m *fsm.Log) error {
 	for {
 		var c *fsm.Chain
 		var node *fsm.Node
-		s.cfg.Meta.View(func(st *fsm.State) {
+		s.meta.View(func(st *fsm.State) {
 			var ok bool
 			if _, c, ok = st.Attached(m); ok {
 				node, _ = st.Node(c.Node)
 			}
 		})
-		switch err := s.elsewhere(stand{chain: c, node: node}); {
+		switch err := s.chains.Elsewhere(chains.Location{Chain: c, Node: node}); {
 		case err != nil:
 			return err
 		case c == nil, c.State == fsm.ChainOpen: // ours: it was forgotten before
 			return nil
 		}
-		if err := s.awaitSeal(ctx, c.Epoch); err != nil {
+		if err := s.chains.AwaitSeal(ctx, c.Epoch); err != nil {
 			return fmt.Errorf("%w: log %q is deleted, but its chain is being sealed: %w", api.ErrUnavailable, l.name, err)
 		}
 	}
@@ -105,14 +107,14 @@ func (s *Service) forget(l *log) {
 	s.mu.Unlock()
 	l.mu.Lock()
 	c := l.chain
-	l.deleted, l.chain, l.recent = true, nil, nil
-	l.wakeLocked()
+	l.deleted, l.chain = true, nil
+	l.read.SetDeleted()
 	l.mu.Unlock()
 	if c == nil {
 		return
 	}
-	c.logs.Add(-1)
-	if c.log != 0 {
-		s.retire(c)
+	c.Logs.Add(-1)
+	if c.Log != 0 {
+		s.chains.Retire(c)
 	}
 }

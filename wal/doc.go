@@ -23,34 +23,22 @@
 // If another node writes the log, a call that needs the writer does nothing and
 // returns an *api.ElsewhereError.
 //
-// A chain that is being sealed accepts no more batches. Batches in flight are settled
-// by the result of their create, or by the committed seal if the store does not
-// respond. Those before the seal are acknowledged, and the rest get api.ErrMoved.
-//
-// # Chains
-//
-// A node writes one shared chain, plus one for each dedicated log in use. All of them
-// share one limit on bytes that are not yet durable.
+// Batches in flight on a chain that is being sealed are acknowledged if they lie before the
+// seal. The rest get api.ErrMoved.
 //
 // A log leaves a chain when the chain is sealed, or by Detach once all its batches are
 // durable and answered. The log's gate blocks appends until the outcome of Detach is
 // known, however long that takes. Otherwise a late Detach could drop acknowledged
 // entries from the extent.
 //
-// # Reading other nodes' chains
+// # Parts
 //
-// A node follows another node's chain once for all its readers, and only while it has
-// readers. The writer's feed (Service.Feed there, Peers.Follow here) announces durable
-// fragments, so an idle follower sends no requests. If there is no feed and a reader
-// waits, the follower checks the bucket: what is durable there belongs to the chain,
-// whether or not the writer is alive.
-//
-// A follower's view may be stale, and it reports by how much. A linearizable read asks
-// the writer, or the bucket once the writer can no longer write.
+// This package has the state of each log's writer, and the one write path (write.go). Below
+// wal/internal, package reading serves reads, package chains opens and seals chains, and package
+// metadata talks to Meta. Each of them imports only the later ones.
 //
 // # Lock order
 //
-// A log's gate comes first. Then Service.mu, log.mu, and the locks of a chain writer.
-// For followed chains: follows.mu, a Follower's lock, follow.mu, log.mu. follows.mu also
-// comes before Service.mu. Waiters are settled and woken without any lock of the writer.
+// A log's gate comes first. Then Service.mu, log.mu, and the locks of a chain writer or of a
+// reading.Log. Waiters are settled and woken without any lock of the chain writer.
 package wal

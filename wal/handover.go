@@ -5,13 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 // Release hands a log over to whoever is asked for it next: what was taken of
@@ -42,26 +46,26 @@ func (s *Service) Release(ctx context.Context, id fragment.LogID) error {
 		}
 		return none, err
 	})
-	if errors.Is(err, api.ErrUnavailable) && !c.alive() {
-		return s.awaitSeal(ctx, c.epoch) // then it is free, too
+	if errors.Is(err, api.ErrUnavailable) && !c.Alive() {
+		return s.chains.AwaitSeal(ctx, c.Epoch) // then it is free, too
 	}
 	return err
 }
 
 // held returns the chain of this node that a log is attached to; nil if it is
 // on none. One that is being sealed is waited for. The gate is held.
-func (s *Service) held(ctx context.Context, l *log) (*chain, error) {
+func (s *Service) held(ctx context.Context, l *log) (*chains.Chain, error) {
 	for {
-		st, err := s.stand(l.id)
+		st, err := s.chains.Locate(l.id)
 		switch c := l.home(); {
 		case err != nil:
 			return nil, err
-		case st.mine != nil && c == st.mine:
+		case st.Mine != nil && c == st.Mine:
 			return c, nil
-		case st.mine != nil:
+		case st.Mine != nil:
 			err = s.adopt(ctx, l, st)
-		case st.chain != nil && st.chain.Node == s.cfg.Identity.Node:
-			err = s.awaitSeal(ctx, st.chain.Epoch)
+		case st.Chain != nil && st.Chain.Node == s.meta.Self.Node:
+			err = s.chains.AwaitSeal(ctx, st.Chain.Epoch)
 		default:
 			return nil, nil
 		}
@@ -73,26 +77,26 @@ func (s *Service) held(ctx context.Context, l *log) (*chain, error) {
 
 // detach ends the stay of a log on a chain of ours, with all of it durable. The
 // gate is held, and the log shut. nil only if the log is detached.
-func (s *Service) detach(l *log, c *chain) error {
+func (s *Service) detach(l *log, c *chains.Chain) error {
 	l.mu.Lock()
 	attachment, end := l.attachment, l.assigned
 	l.mu.Unlock()
-	_, err := s.proposeUntilKnown(fsm.NewDetach(l.id, attachment, end))
+	_, err := s.meta.ProposeUntilKnown(fsm.NewDetach(l.id, attachment, end))
 	switch {
-	case err == nil, typed[*fsm.StaleError](err): // somebody attached it since: an earlier try had detached it
-		s.cfg.Logger.Debug("log detached", "log", l.name, "chain", c.epoch, "attachment", attachment, "end", end)
+	case err == nil, errs.Has[*fsm.StaleError](err): // somebody attached it since: an earlier try had detached it
+		s.cfg.Logger.Debug("log detached", "log", l.name, "chain", c.Epoch, "attachment", attachment, "end", end)
 		l.detached()
-		if c.log != 0 {
-			s.retire(c)
+		if c.Log != 0 {
+			s.chains.Retire(c)
 		}
 		return nil
-	case typed[*fsm.ChainStateError](err):
-		s.over(c, segment.ErrSealed) // its seal ends the stay
+	case errs.Has[*fsm.ChainStateError](err):
+		s.chains.Over(c, segment.ErrSealed) // its seal ends the stay
 		return fmt.Errorf("%w: detach log %q: %w", api.ErrUnavailable, l.name, err)
 	case errors.Is(err, fsm.ErrNotFound):
 		s.forget(l)
 	}
-	return fmt.Errorf("detach log %q: %w", l.name, harmless(refusal(err)))
+	return fmt.Errorf("detach log %q: %w", l.name, metadata.Harmless(metadata.Refusal(err)))
 }
 
 // SetDraining says whether this node is to take no logs. Those that it has
@@ -109,7 +113,7 @@ func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 		if len(logs) == 0 {
 			return nil
 		}
-		if n > 0 && !s.pause(n) {
+		if n > 0 && !s.tasks.Pause(n) {
 			return api.ErrClosed
 		}
 		errs := make([]error, len(logs))
@@ -132,5 +136,29 @@ func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 			return fmt.Errorf("hand all logs over: %w", ctx.Err())
 		}
 		return fmt.Errorf("hand all logs over: %d are left, the first: %w: %w", len(errs), errs[0], ctx.Err())
+	}
+}
+
+// releasesAtOnce is how many logs Close hands over at a time, and handOverMax
+// bounds the time for that.
+const (
+	releasesAtOnce = 64
+	handOverMax    = 15 * time.Second
+)
+
+// handOver lets the other nodes have the logs of this one, for at most half of
+// the time there is; with what is left then, the seal does it.
+func (s *Service) handOver(ctx context.Context) {
+	if s.cfg.Peers == nil || ctx.Err() != nil || s.tasks.Closed() {
+		return
+	}
+	patience := handOverMax
+	if end, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(end)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	if err := s.ReleaseAll(ctx, releasesAtOnce); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		s.cfg.Logger.Warn("hand all logs over before the end; the seals do it", "err", err)
 	}
 }

@@ -6,8 +6,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 // JournalStatus tells about the logs with api.DurabilityJournal that this node writes.
@@ -23,24 +26,19 @@ type JournalStatus struct {
 
 // JournalStatus returns the current status. It looks at every attached log.
 func (s *Service) JournalStatus() (st JournalStatus) {
-	for _, c := range s.liveChains() {
-		if c.journal == nil {
-			continue
-		}
-		st.Logs += int(max(c.logs.Load(), 0))
-		for i, m := range c.journal.Status() {
-			if memberFailed(m) {
-				st.Failing = append(st.Failing, fmt.Sprintf("node %s, chain %d: %v", c.journal.members[i].Identity, uint64(c.epoch), memberProblem(m)))
-			}
+	for _, c := range s.chains.Live() {
+		if c.Journaled() {
+			st.Logs += int(max(c.Logs.Load(), 0))
+			st.Failing = append(st.Failing, c.FailingJournals()...)
 		}
 	}
 	if st.Fallback = s.fallbackLogs(); st.Fallback > 0 {
 		st.Reason = "they are about to move to a journal chain"
-		if _, err := s.chooseMembers(); err != nil {
+		if err := s.chains.NoJournals(); err != nil {
 			st.Reason = err.Error()
 		}
 	}
-	st.Blocked = s.journals.blockedChains()
+	st.Blocked = s.chains.Blocked()
 	return st
 }
 
@@ -59,26 +57,26 @@ func (s *Service) fallbackLogs() (n int) {
 // answer after all, nothing is lost. Errors: ErrNotFound, ErrInvalid, ErrUnavailable, ErrUncertain;
 // ErrForbidden while a node whose journal is missing still runs.
 func (s *Service) AcceptJournalLoss(ctx context.Context, e fragment.Epoch) ([]api.DataLossError, error) {
-	if err := s.checkJournalsGone(ctx, e); err != nil {
+	if err := s.chains.CheckJournalsGone(ctx, e); err != nil {
 		return nil, err
 	}
-	_, err := s.proposeAtLevel(ctx, fsm.NewAcceptJournalLoss(e))
-	if typed[*fsm.ChainStateError](err) {
+	_, err := s.meta.ProposeAtLevel(ctx, fsm.NewAcceptJournalLoss(e))
+	if errs.Has[*fsm.ChainStateError](err) {
 		return nil, fmt.Errorf("%w: chain %d does not wait for journals: %w", api.ErrInvalid, uint64(e), err)
 	}
 	if err != nil {
-		return nil, refusal(err)
+		return nil, metadata.Refusal(err)
 	}
-	if err := s.awaitSeal(ctx, e); err != nil {
+	if err := s.chains.AwaitSeal(ctx, e); err != nil {
 		return nil, err
 	}
-	v, err := s.view(e)
+	v, err := s.chains.View(e)
 	if err != nil {
-		return nil, unserved(err, "look at the seal of chain %d", uint64(e))
+		return nil, chains.StoreError(err, "look at the seal of chain %d", uint64(e))
 	}
 	x, err := segment.ReadIndex(ctx, s.cfg.Store, v.Chain, append(v.Cuts, *v.Sealed))
 	if err != nil {
-		return nil, unserved(err, "read the index of chain %d", uint64(e))
+		return nil, chains.StoreError(err, "read the index of chain %d", uint64(e))
 	}
 	var lost []api.DataLossError
 	for _, l := range x.Logs {

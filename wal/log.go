@@ -2,7 +2,9 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -10,13 +12,16 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/producers"
+	"github.com/wpd-io/wpd/wal/internal/reading"
 )
 
 // log is one log as this node writes and reads it.
 type log struct {
 	id   fragment.LogID
 	name string
+	read *reading.Log // has the durable tail; while chain is set, that changes only under mu
 
 	// gate is held by whoever changes where the log stands beyond a batch:
 	// loading, attaching, detaching, opening an exclusive writer. Appends wait
@@ -33,15 +38,13 @@ type log struct {
 	empty        bool                // the chain of that extent holds nothing of the log
 	// chain is the one of this node that the log is attached to, also while
 	// that is being sealed; nil if it is on none. Then assigned == durable.
-	chain      *chain
+	chain      *chains.Chain
 	attachment fragment.Attachment
 	generation fragment.Generation // 0: it never was exclusive
 	released   bool                // ordinary writers share the generation
 	assigned   fragment.LSN        // the next LSN to give out; durable <= assigned
-	durable    fragment.LSN        // durable tail
 	time       fragment.Micros     // of the last batch
 	last       uint64              // the latest fragment of chain that holds something of the log
-	recent     []fragment.Batch    // committed and not uploaded; they end at durable
 	// entering holds appends back until the bucket has the log's attach record. A recovery
 	// from the bucket alone then knows every log that may have lost entries.
 	entering  bool
@@ -52,17 +55,14 @@ type log struct {
 	tended    time.Time     // when upkeep last did something about it
 	load      meter
 	accepted  struct{ entries, bytes uint64 }
-	moved     chan struct{} // closed and replaced whenever a follower may go on
-	heard     heard         // where durable comes from while chain is nil
-	current   time.Time     // when durable was all there was, at the latest that is sure
-	asks      rounds[fragment.LSN]
 }
 
-func newLog(m *fsm.Log) *log {
+func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Config.Journal,
-		moved: make(chan struct{}), gate: make(gate, 1),
+		gate: make(gate, 1),
 	}
+	l.read = reading.NewLog(m, logWriter{s, l})
 	if m.Fork != nil {
 		l.time = m.Fork.Time // times never decrease, across the fork point too
 	}
@@ -100,7 +100,7 @@ func (l *log) configureLocked(m *fsm.Log) {
 }
 
 // home is the chain of this node that the log is attached to, if any.
-func (l *log) home() *chain {
+func (l *log) home() *chains.Chain {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.chain
@@ -159,40 +159,15 @@ func (l *log) detached() {
 	if l.chain == nil {
 		return // deleted
 	}
-	l.chain.logs.Add(-1)
+	l.chain.Logs.Add(-1)
 	l.loaded, l.seen, l.empty = true, l.attachment, false
 	l.chain, l.attachment = nil, 0
-}
-
-// vacated takes in that the seal of a chain is committed. False: the log was
-// not on it.
-func (l *log) vacated(c *chain) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.chain != c {
-		return false
-	}
-	c.logs.Add(-1)
-	l.loaded, l.chain, l.attachment, l.recent = false, nil, 0, nil
-	return true
-}
-
-// wake lets everybody who waits for the log look again.
-func (l *log) wake() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.wakeLocked()
-}
-
-func (l *log) wakeLocked() {
-	close(l.moved)
-	l.moved = make(chan struct{})
+	l.read.SetChain(nil)
 }
 
 // durable takes in that a fragment became durable. It is called in order, and
 // before anything in the fragment is acknowledged.
 func (s *Service) durable(f *fragment.Frozen) {
-	s.fragments.Add(1)
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, a := range f.Directory.Attached {
@@ -209,12 +184,7 @@ func (s *Service) durable(f *fragment.Frozen) {
 		}
 		l.mu.Lock()
 		if l.attachment == slice.Attachment {
-			l.durable = max(l.durable, slice.End())
-			l.recent = slices.Delete(l.recent, 0, l.recentAt(slice.End()))
-			if len(l.recent) == 0 {
-				l.recent = nil
-			}
-			l.wakeLocked()
+			l.read.PublishUploaded(slice.End())
 		}
 		l.mu.Unlock()
 	}
@@ -226,7 +196,7 @@ func (s *Service) log(ctx context.Context, id fragment.LogID) (*log, error) {
 	if !unheardOf(err) {
 		return l, err
 	}
-	if err := s.confirm(ctx); err != nil {
+	if err := s.meta.Confirm(ctx); err != nil {
 		return nil, err
 	}
 	return s.logHere(id)
@@ -234,14 +204,16 @@ func (s *Service) log(ctx context.Context, id fragment.LogID) (*log, error) {
 
 // unheardOf says whether an error of logHere is only that this node has not heard of a
 // log, which may have been created elsewhere.
-func unheardOf(err error) bool { return is(api.ErrNotFound)(err) && !is(api.ErrDeleted)(err) }
+func unheardOf(err error) bool {
+	return errors.Is(err, api.ErrNotFound) && !errors.Is(err, api.ErrDeleted)
+}
 
 // logHere finds a log that exists as far as this node knows.
 func (s *Service) logHere(id fragment.LogID) (*log, error) {
 	s.mu.RLock()
-	l, closed := s.logs[id], s.closed
+	l := s.logs[id]
 	s.mu.RUnlock()
-	if closed {
+	if s.tasks.Closed() {
 		return nil, api.ErrClosed
 	}
 	if l != nil {
@@ -249,7 +221,7 @@ func (s *Service) logHere(id fragment.LogID) (*log, error) {
 	}
 	var m *fsm.Log
 	var highest fragment.LogID
-	s.cfg.Meta.View(func(st *fsm.State) {
+	s.meta.View(func(st *fsm.State) {
 		m, _ = st.Log(id)
 		highest = st.HighestLog()
 	})
@@ -263,21 +235,49 @@ func (s *Service) logHere(id fragment.LogID) (*log, error) {
 	defer s.mu.Unlock()
 	if l = s.logs[id]; l == nil {
 		// It may have been deleted since; then it must not come back.
-		if _, err := s.meta(id); err != nil {
+		if _, err := s.meta.Log(id); err != nil {
 			return nil, err
 		}
-		l = newLog(m)
+		l = newLog(s, m)
 		s.logs[id] = l
 	}
 	return l, nil
 }
 
-// meta returns what the metadata say of a log.
-func (s *Service) meta(id fragment.LogID) (*fsm.Log, error) {
-	var m *fsm.Log
-	s.cfg.Meta.View(func(st *fsm.State) { m, _ = st.Log(id) })
-	if m == nil {
-		return nil, fmt.Errorf("log %d: %w", id, api.ErrDeleted)
+// Limits is what batches of a log are held to, as far as this node has heard.
+// It asks nobody: a log that it has not heard of may have been created elsewhere,
+// and Append finds out. Errors: ErrDeleted, ErrClosed.
+func (s *Service) Limits(id fragment.LogID) (fragment.Limits, error) {
+	_, err := s.logHere(id)
+	if unheardOf(err) {
+		return fragment.Limits{EntryBytesMax: fragment.EntryBytesMax}, nil
 	}
-	return m, nil
+	if err != nil {
+		return fragment.Limits{}, err
+	}
+	m, err := s.meta.Log(id)
+	if err != nil {
+		return fragment.Limits{}, err
+	}
+	return limitsOf(m.Config), nil
+}
+
+// sealed takes the logs off a chain whose seal is committed.
+func (s *Service) sealed(c *chains.Chain) {
+	for _, l := range s.allLogs() {
+		l.mu.Lock()
+		if l.chain == c {
+			c.Logs.Add(-1)
+			l.loaded, l.chain, l.attachment = false, nil, 0
+			l.read.SetChain(nil)
+			l.read.Wake() // followers go on with what the seal counted
+		}
+		l.mu.Unlock()
+	}
+}
+
+func (s *Service) allLogs() []*log {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Collect(maps.Values(s.logs))
 }

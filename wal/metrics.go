@@ -1,17 +1,14 @@
 package wal
 
 import (
-	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
 // metrics counts what a Service does. Stats and what is exported are the same
@@ -21,8 +18,7 @@ type metrics struct {
 
 	batches, entries, bytes atomic.Uint64 // acknowledged, each once
 	repeats                 atomic.Uint64 // batches acknowledged again
-	readBatches, readBytes  atomic.Uint64
-	inFlight                atomic.Int64 // bytes of batches that were taken and not answered
+	inFlight                atomic.Int64  // bytes of batches that were taken and not answered
 
 	waiting  atomic.Int64 // appends that were not answered, taken or not
 	progress atomic.Int64 // when one was, or the first began to wait; ns since start
@@ -30,9 +26,6 @@ type metrics struct {
 
 	ackSeconds prometheus.Histogram
 	refused    *prometheus.CounterVec // by reason
-	losses     prometheus.Counter
-
-	brokenFeeds, walks atomic.Uint64 // of chains that other nodes write
 
 	registerer prometheus.Registerer
 	registered []prometheus.Collector
@@ -50,10 +43,6 @@ func newMetrics() *metrics {
 			Name: "wpd_wal_refused_batches_total",
 			Help: "Batches that were not acknowledged, by reason. unavailable, moved and uncertain ones are sent again by their clients, and a rise means trouble here or in the store; of the others, that clients are wrong, late, or several.",
 		}, []string{"reason"}),
-		losses: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "wpd_wal_lost_ranges_total",
-			Help: "Ranges of acknowledged entries that readers were told are lost or damaged. Any rise is an alarm: wpd verify says what is hit.",
-		}),
 	}
 	for _, r := range reasons { // from the start, so that the first one shows as a rise
 		m.refused.WithLabelValues(r.name)
@@ -74,13 +63,14 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "wpd_wal_" + name, Help: help}, value)
 	}
 	for _, c := range []prometheus.Collector{
-		m.ackSeconds, m.refused, m.losses,
+		m.ackSeconds, m.refused,
+		counter("lost_ranges_total", "Ranges of acknowledged entries that readers were told are lost or damaged. Any rise is an alarm: wpd verify says what is hit.", s.reads.Losses.Load),
 		counter("appended_batches_total", "Batches acknowledged, each once. A fall of the rate means less load, or a store that hangs.", m.batches.Load),
 		counter("appended_entries_total", "Entries of acknowledged batches.", m.entries.Load),
 		counter("appended_bytes_total", "Bytes of acknowledged batches, as they are stored.", m.bytes.Load),
 		counter("repeated_batches_total", "Batches that were stored already and were sent again. A rise means that clients lose their connections, or that their answers come too late.", m.repeats.Load),
-		counter("read_batches_total", "Batches given to readers.", m.readBatches.Load),
-		counter("read_bytes_total", "Bytes of batches given to readers.", m.readBytes.Load),
+		counter("read_batches_total", "Batches given to readers.", s.reads.Batches.Load),
+		counter("read_bytes_total", "Bytes of batches given to readers.", s.reads.Bytes.Load),
 		gauge("in_flight_bytes", "Bytes of batches that were taken and not answered yet. Near the buffer's size, appenders wait: the store is slower than they are.",
 			func() float64 { return float64(max(m.inFlight.Load(), 0)) }),
 		gauge("buffer_limit_bytes", "The setting buffer: appends wait while this much is not durable.", func() float64 { return float64(s.cfg.BufferBytes) }),
@@ -95,18 +85,20 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 		gauge("attached_logs", "Logs attached to chains that this node writes. A rise means more logs in use, each of which takes memory.",
 			func() float64 { n, _ := s.population(); return float64(n) }),
 		gauge("chains", "Chains that this node writes: one for all logs, and one for each log in use that has its own. Each of these costs requests of its own.",
-			func() float64 { n, _ := s.tally(); return float64(n) }),
+			func() float64 { return float64(len(s.chains.Live())) }),
 		gauge("lapsed_leases", "Chains of these whose lease has lapsed: nothing is written to them until the leader renews it. Not 0 for long, while the node runs, means that it is cut off from the others.",
-			func() float64 { _, n := s.tally(); return float64(n) }),
+			func() float64 {
+				return float64(len(slices.DeleteFunc(s.chains.Live(), func(c *chains.Chain) bool { return s.meta.LeaseHeld(c.Epoch) })))
+			}),
 		gauge("journal_fallback_logs", "Logs with durability journal that this node acknowledges from the bucket, because too few journals work. wpd status says why.",
 			func() float64 { return float64(s.fallbackLogs()) }),
 		gauge("journal_failing_members", "Journals of this node's chains that take no records. With one more, their logs fall back to the bucket. wpd status names them.",
 			func() float64 { return float64(len(s.JournalStatus().Failing)) }),
 		gauge("producers", "Producers in the tables of logs in use. A rise means more writers, or named ones that nobody removes; each takes memory.",
 			func() float64 { _, n := s.population(); return float64(n) }),
-		gauge("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.followed()) }),
-		counter("broken_feeds_total", "Feeds of other nodes' chains that broke; they are asked for again. A rise means that nodes, or the network between them, come and go.", m.brokenFeeds.Load),
-		counter("walks_total", "Times that the bucket was asked what is durable of another node's chain. A rise means that readers wait while its writer can't be reached.", m.walks.Load),
+		gauge("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.reads.Followed()) }),
+		counter("broken_feeds_total", "Feeds of other nodes' chains that broke; they are asked for again. A rise means that nodes, or the network between them, come and go.", s.reads.BrokenFeeds.Load),
+		counter("walks_total", "Times that the bucket was asked what is durable of another node's chain. A rise means that readers wait while its writer can't be reached.", s.reads.Walks.Load),
 		s.scrub.ProblemGauge(),
 		counter("scrubbed_bytes_total", "Bytes read of the bucket to find damage. Its rate is at most scrub_rate; 0 for long, within a pass, is a store that does not answer.", s.scrub.BytesRead),
 		counter("scrub_passes_total", "Passes over what this node scrubs. No rise for much longer than the bytes take at scrub_rate means that the store does not answer.", func() uint64 { return s.Scrub().Passes }),
@@ -140,81 +132,15 @@ func (m *metrics) unregister() {
 // population counts the logs on chains of this node, and the producers of all
 // that are in use.
 func (s *Service) population() (attached, producers int) {
-	s.mu.RLock()
-	logs := slices.Collect(maps.Values(s.logs))
-	s.mu.RUnlock()
-	for _, l := range logs {
+	for _, l := range s.allLogs() {
 		l.mu.Lock()
-		if l.chain != nil && l.chain.alive() {
+		if l.chain != nil && l.chain.Alive() {
 			attached++
 		}
 		producers += l.producers.Len()
 		l.mu.Unlock()
 	}
 	return attached, producers
-}
-
-// tally counts the chains that take batches, and those whose lease has lapsed.
-func (s *Service) tally() (chains, lapsed int) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	for e, c := range s.chains {
-		if !c.alive() {
-			continue
-		}
-		chains++
-		if !s.cfg.Meta.LeaseHeld(e) {
-			lapsed++
-		}
-	}
-	return chains, lapsed
-}
-
-// Append implements api.Service.
-func (s *Service) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
-	return s.counted(ctx, r, done, s.append)
-}
-
-// counted counts an append.
-func (s *Service) counted(ctx context.Context, r api.AppendRequest, done func(api.Ack, error), do appendFunc) error {
-	m := s.metrics
-	begin := time.Now()
-	entries, bytes := 0, r.Batch.Len() // while it is ours
-	if bytes > 0 {
-		entries = r.Batch.Count()
-	}
-	if m.waiting.Add(1) == 1 {
-		m.progress.Store(int64(begin.Sub(m.start)))
-	}
-	err := s.admit()
-	if err != nil {
-		m.answered(begin, err)
-		return err
-	}
-	err = do(ctx, r, func(ack api.Ack, err error) {
-		m.inFlight.Add(-int64(bytes))
-		switch {
-		case err != nil:
-		case ack.Time < fragment.Micros(begin.UnixMicro()):
-			m.repeats.Add(1) // it was appended before it came this time
-		default:
-			m.batches.Add(1)
-			m.entries.Add(uint64(entries))
-			m.bytes.Add(uint64(bytes))
-		}
-		m.answered(begin, err)
-		done(ack, err)
-	})
-	switch {
-	case err == errWouldWait: // it comes again
-		m.waiting.Add(-1)
-		return err
-	case err != nil:
-		m.answered(begin, err)
-		return err
-	}
-	m.inFlight.Add(int64(bytes)) // or the answer was here first, and it is 0 again
-	return nil
 }
 
 // answered takes in the end of an append.
@@ -242,14 +168,4 @@ func (m *metrics) stalled() time.Duration {
 		return 0
 	}
 	return time.Since(m.start) - time.Duration(m.progress.Load())
-}
-
-// gave takes in what a reader gets.
-func (m *metrics) gave(batches []fragment.Batch) {
-	bytes := 0
-	for _, b := range batches {
-		bytes += b.Len()
-	}
-	m.readBatches.Add(uint64(len(batches)))
-	m.readBytes.Add(uint64(bytes))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
 // Config is what a Service works with. Zero fields mean their defaults.
@@ -93,7 +94,7 @@ type Config struct {
 func (c Config) WithDefaults() Config {
 	c.Window = cmp.Or(c.Window, 8)
 	c.FragmentBytes = cmp.Or(c.FragmentBytes, fragment.FragmentBytes)
-	c.BufferBytes = cmp.Or(c.BufferBytes, max(int64(c.Window+4)*int64(c.FragmentBytes), bufferBytesMin))
+	c.BufferBytes = cmp.Or(c.BufferBytes, max(int64(c.Window+4)*int64(c.FragmentBytes), chains.BufferBytesMin))
 	c.UploadInterval = cmp.Or(c.UploadInterval, time.Second)
 	c.ChainsMax = cmp.Or(c.ChainsMax, 64)
 	c.ChainIdle = cmp.Or(c.ChainIdle, time.Hour)

@@ -9,7 +9,10 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
 // OpenProducer implements api.Service.
@@ -53,7 +56,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	o.Closable = r.Reuse && r.Name == ""
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o.Tail = l.durable
+	o.Tail = l.read.Durable()
 	return o, nil
 }
 
@@ -69,14 +72,14 @@ func (s *Service) raise(ctx context.Context, l *log, turn uint64, r api.OpenRequ
 		o, n, again, err := l.raise(c, r, s.cfg.NamedProducersMax)
 		if again {
 			if err != nil {
-				s.over(c, err)
+				s.chains.Over(c, err)
 			}
 			if err := s.reopened(ctx, l); err != nil {
 				return api.Opened{}, err
 			}
 			continue
 		}
-		unsure := s.settledAt(ctx, c, n)
+		unsure := c.AwaitDurable(ctx, n)
 		switch {
 		case unsure == nil:
 			return o, err
@@ -118,7 +121,7 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 
 // raise is what Service.raise does while the log holds still. n is the
 // fragment that the result rests on.
-func (l *log) raise(c *chain, r api.OpenRequest, namedMax int) (o api.Opened, n uint64, again bool, err error) {
+func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Opened, n uint64, again bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.chain != c || l.shut != nil {
@@ -154,7 +157,7 @@ func (l *log) raise(c *chain, r api.OpenRequest, namedMax int) (o api.Opened, n 
 	}
 	note := next
 	note.Batches = slices.Clone(next.Batches)
-	n, err = c.writer.Note(nil, fragment.LogState{
+	n, err = c.Writer.Note(nil, fragment.LogState{
 		Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time, Producers: []fragment.ProducerState{note},
 	})
 	if err != nil {
@@ -206,7 +209,7 @@ func (s *Service) newGeneration(l *log, what string, release bool) (fragment.Gen
 		}
 		command = fsm.NewReleaseExclusive(l.id, attachment, next)
 	}
-	r, err := s.proposeUntilKnown(command)
+	r, err := s.meta.ProposeUntilKnown(command)
 	if stale, ok := errors.AsType[*fsm.StaleError](err); ok && stale.What == "generation" && stale.Have == uint64(next) {
 		err = nil // an earlier try did it: nobody else may
 	} else if err == nil {
@@ -220,8 +223,8 @@ func (s *Service) newGeneration(l *log, what string, release bool) (fragment.Gen
 		return next, nil
 	case errors.Is(err, fsm.ErrNotFound):
 		s.forget(l) // whoever waits is to learn that the log is gone
-	case typed[*fsm.ChainStateError](err), typed[*fsm.StaleError](err):
+	case errs.Has[*fsm.ChainStateError](err), errs.Has[*fsm.StaleError](err):
 		return 0, fmt.Errorf("%w: %s: the log is changing hands: %w", api.ErrUnavailable, what, err)
 	}
-	return 0, fmt.Errorf("%s: %w", what, harmless(refusal(err)))
+	return 0, fmt.Errorf("%s: %w", what, metadata.Harmless(metadata.Refusal(err)))
 }

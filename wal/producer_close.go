@@ -19,7 +19,7 @@ func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.chain != nil {
-		l.producers.Close(id, epoch, l.attachment, l.durable)
+		l.producers.Close(id, epoch, l.attachment, l.read.Durable())
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
@@ -39,7 +40,7 @@ func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*produ
 	}
 	err = s.current(ctx, l)
 	switch {
-	case typed[*api.ElsewhereError](err): // but what is durable of it, this node finds out
+	case errs.Has[*api.ElsewhereError](err): // but what is durable of it, this node finds out
 		p, err := s.producersThere(ctx, l)
 		if err != nil {
 			return nil, err
@@ -54,7 +55,7 @@ func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*produ
 	if c == nil {
 		return all, nil
 	}
-	if unsure := awaitSettled(ctx, n, c.writer.AfterCommit); unsure != nil {
+	if unsure := c.AwaitCommitted(ctx, n); unsure != nil {
 		return nil, fmt.Errorf("%w: the answer is not durable yet: %w", api.ErrUnavailable, unsure)
 	}
 	return all, nil
@@ -63,16 +64,16 @@ func (s *Service) named(ctx context.Context, id fragment.LogID, pick func(*produ
 // producersThere returns where the producers of a log stand that another node
 // writes.
 func (s *Service) producersThere(ctx context.Context, l *log) (*producers.Table, error) {
-	if st, err := s.stand(l.id); err == nil && st.chain != nil && st.chain.Kind == fsm.KindJournal {
-		if err := s.newest(ctx, l); err != nil { // it makes the writer upload
+	if st, err := s.chains.Locate(l.id); err == nil && st.Chain != nil && st.Chain.Kind == fsm.KindJournal {
+		if err := s.reads.Newest(ctx, l.read); err != nil { // it makes the writer upload
 			return nil, err
 		}
 	}
-	m, err := s.meta(l.id)
+	m, err := s.meta.Log(l.id)
 	if err != nil {
 		return nil, err
 	}
-	state, _, err := s.stateOf(ctx, m)
+	state, _, err := s.reads.StateOf(ctx, m)
 	if err != nil {
 		return nil, err
 	}

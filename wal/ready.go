@@ -17,21 +17,15 @@ const stallPatience = 10 * time.Second
 // Ready says why an append would not be acknowledged now; nil if nothing
 // speaks against it. It asks nobody: it is what this process knows.
 func (s *Service) Ready() error {
-	s.mu.RLock()
-	b, failed, closed := s.slots[slotKey{}], s.failed, s.closed
-	var c *chain
-	if b != nil {
-		c = b.chain
-	}
-	s.mu.RUnlock()
+	c, failed := s.chains.Shared(), s.Err()
 	switch {
-	case closed:
+	case s.tasks.Closed():
 		return api.ErrClosed
 	case failed != nil:
 		return fmt.Errorf("%w: this node writes nothing any more: %w", api.ErrUnavailable, failed)
 	case c == nil:
 		return fmt.Errorf("%w: no chain to write to; a new one is being opened", api.ErrUnavailable)
-	case !s.cfg.Meta.LeaseHeld(c.epoch):
+	case !s.meta.LeaseHeld(c.Epoch):
 		return fmt.Errorf("%w: this node's lease has lapsed: no majority of the nodes answers", api.ErrUnavailable)
 	}
 	if err := s.admit(); err != nil {
@@ -55,8 +49,8 @@ func (s *Service) admit() error {
 // with ctx's error. It does not wait for the flush interval.
 func (s *Service) Flush(ctx context.Context) error {
 	var g errgroup.Group // what waits for the next chain was not taken yet
-	for _, c := range s.liveChains() {
-		g.Go(func() error { return c.writer.Flush(ctx) })
+	for _, c := range s.chains.Live() {
+		g.Go(func() error { return c.Writer.Flush(ctx) })
 	}
 	return g.Wait()
 }

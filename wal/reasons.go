@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,10 +25,10 @@ var reasons = []struct {
 	{"not_found", is(api.ErrNotFound)}, // or deleted
 	{"unknown_producer", is(api.ErrUnknownProducer)},
 	{"stored", is(api.ErrStored)},
-	{"fenced", typed[*api.FencedError]},
-	{"tail", typed[*api.TailError]},
-	{"sequence", typed[*api.SequenceError]},
-	{"limit", typed[*api.LimitError]},
+	{"fenced", errs.Has[*api.FencedError]},
+	{"tail", errs.Has[*api.TailError]},
+	{"sequence", errs.Has[*api.SequenceError]},
+	{"limit", errs.Has[*api.LimitError]},
 	{"invalid", is(api.ErrInvalid)},
 	{"closed", is(api.ErrClosed)},
 	{reasonUnavailable, is(api.ErrUnavailable)},
@@ -36,11 +37,6 @@ var reasons = []struct {
 
 func is(target error) func(error) bool {
 	return func(err error) bool { return errors.Is(err, target) }
-}
-
-func typed[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
 }
 
 // reasonOf names the outcome of an append; "" if it is acknowledged.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
 // loadSpan is the time that the rates of appends are averaged over: they follow
@@ -75,23 +76,23 @@ type taken struct {
 // Report tells about the chains that this node writes; it is cheap. Rates are
 // those since earlier calls: it is to be called about every second.
 func (s *Service) Report() Report {
-	chains := s.liveChains()
-	slices.SortFunc(chains, func(a, b *chain) int { return cmp.Compare(a.epoch, b.epoch) })
+	live := s.chains.Live()
+	slices.SortFunc(live, func(a, b *chains.Chain) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	now := time.Now()
 	var all Report
 	s.reports.mu.Lock()
 	defer s.reports.mu.Unlock()
 	before := s.reports.chains
-	s.reports.chains = make(map[fragment.Epoch]taken, len(chains))
-	for _, c := range chains {
-		t := before[c.epoch]
-		total := c.taken.Load()
+	s.reports.chains = make(map[fragment.Epoch]taken, len(live))
+	for _, c := range live {
+		t := before[c.Epoch]
+		total := c.Taken.Load()
 		t.rate.add(now, int(total-t.bytes))
 		t.bytes = total
-		s.reports.chains[c.epoch] = t
+		s.reports.chains[c.Epoch] = t
 		r := ChainReport{
-			Epoch: c.epoch, Log: c.log, Durable: c.writer.Durable(),
-			Logs: uint64(max(c.logs.Load(), 0)), BytesPerSec: t.rate.perSec(now),
+			Epoch: c.Epoch, Log: c.Log, Durable: c.Writer.Durable(),
+			Logs: uint64(max(c.Logs.Load(), 0)), BytesPerSec: t.rate.perSec(now),
 		}
 		all.Chains = append(all.Chains, r)
 		all.Logs += r.Logs
@@ -119,12 +120,12 @@ func (s *Service) Owned() iter.Seq[Owned] {
 		for _, l := range s.attachedLogs() {
 			l.mu.Lock()
 			c := l.chain
-			o := Owned{Log: l.id, Name: l.name, BytesPerSec: l.load.perSec(now), Tail: l.durable, Entries: l.accepted.entries, Bytes: l.accepted.bytes}
+			o := Owned{Log: l.id, Name: l.name, BytesPerSec: l.load.perSec(now), Tail: l.read.Durable(), Entries: l.accepted.entries, Bytes: l.accepted.bytes}
 			l.mu.Unlock()
 			if c == nil {
 				continue // meanwhile
 			}
-			o.Epoch, o.Dedicated = c.epoch, c.log != 0
+			o.Epoch, o.Dedicated = c.Epoch, c.Log != 0
 			if !yield(o) {
 				return
 			}

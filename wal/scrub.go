@@ -5,6 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -50,20 +51,18 @@ func (s *Service) Scrub() Scrub {
 }
 
 func newScrubber(s *Service) *scrub.Scrubber {
-	id := s.cfg.Identity
+	id := s.meta.Self
 	return scrub.New(scrub.Config{
 		Store: s.cfg.Store, Meta: s.cfg.Meta, Logger: s.cfg.Logger,
 		Cluster: id.Cluster, Node: id.Node, Boot: id.Boot,
 		BytesPerSec: s.cfg.ScrubBytesPerSec, Interval: s.cfg.ScrubInterval,
-		Chain: func(c *fsm.Chain) segment.Chain { return chainOf(id.Cluster, c) },
+		Chain: func(c *fsm.Chain) segment.Chain { return chainmeta.Chain(id.Cluster, c) },
 		Written: func(e fragment.Epoch) uint64 {
-			s.mu.RLock()
-			c := s.chains[e]
-			s.mu.RUnlock()
+			c := s.chains.Get(e)
 			if c == nil {
 				return 0
 			}
-			return c.writer.Durable() + 1
+			return c.Writer.Durable() + 1
 		},
 	})
 }

@@ -27,7 +27,7 @@ func (s *Service) Stats() Stats {
 	m := s.metrics
 	x := Stats{
 		AppendedBatches: m.batches.Load(), AppendedEntries: m.entries.Load(), AppendedBytes: m.bytes.Load(),
-		ReadBatches: m.readBatches.Load(), ReadBytes: m.readBytes.Load(),
+		ReadBatches: s.reads.Batches.Load(), ReadBytes: s.reads.Bytes.Load(),
 		Creates: s.segments.Creates(), CreatedBytes: s.segments.CreatedBytes(),
 		InFlightBytes: max(m.inFlight.Load(), 0),
 	}
@@ -39,13 +39,10 @@ func (s *Service) Stats() Stats {
 // Epoch is that of the chain that this node writes for all logs that have none
 // of their own; 0 while there is none.
 func (s *Service) Epoch() fragment.Epoch {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	b := s.slots[slotKey{}]
-	if b == nil || b.chain == nil {
-		return 0
+	if c := s.chains.Shared(); c != nil {
+		return c.Epoch
 	}
-	return b.chain.epoch
+	return 0
 }
 
 // recentTimes are the times that were recorded within the last second: a ring

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
 // appendTrace is a sampled append that has arrived at its log's writer. nil: it is not sampled.
@@ -23,11 +24,11 @@ func traceOf(ctx context.Context) *appendTrace {
 }
 
 // waiter returns w, or a waiter that also records the stages of the append on chain c.
-func (t *appendTrace) waiter(c *chain, w segment.Waiter) segment.Waiter {
+func (t *appendTrace) waiter(c *chains.Chain, w segment.Waiter) segment.Waiter {
 	switch {
 	case t == nil:
 		return w
-	case c.journal != nil:
+	case c.Journaled():
 		return &journalTrace{t, w, time.Now()}
 	}
 	return &bucketTrace{appendTrace: t, next: w}

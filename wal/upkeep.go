@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
 // rehousePause is after how long a log that could not be brought to the chain
@@ -20,7 +21,7 @@ func (s *Service) rehouse(l *log) {
 }
 
 // rest gives back the chain of a log that was not used for long.
-func (s *Service) rest(l *log, c *chain) {
+func (s *Service) rest(l *log, c *chains.Chain) {
 	unused := l.latest()
 	s.upkeep(l, "give back a chain that is not used", func(ctx context.Context, l *log) error {
 		return s.giveBack(ctx, l, c, unused)
@@ -32,10 +33,10 @@ func (s *Service) upkeep(l *log, what string, f func(context.Context, *log) erro
 	if !l.due() {
 		return
 	}
-	s.spawn(func() {
-		ctx, cancel := context.WithTimeout(s.ctx, rehousePause)
+	s.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(s.tasks.Context(), rehousePause)
 		defer cancel()
-		if err := f(ctx, l); err != nil && s.ctx.Err() == nil && !errors.Is(err, api.ErrNotFound) {
+		if err := f(ctx, l); err != nil && s.tasks.Context().Err() == nil && !errors.Is(err, api.ErrNotFound) {
 			s.cfg.Logger.Warn(what, "log", l.name, "err", err)
 		}
 	})
@@ -63,7 +64,7 @@ func (s *Service) move(ctx context.Context, l *log) error {
 		l.gate.unlock()
 		return err
 	}
-	_, err = afterShut(ctx, s, l, fmt.Sprintf("move log %q to chain %d", l.name, uint64(next.epoch)), func() (none struct{}, err error) {
+	_, err = afterShut(ctx, s, l, fmt.Sprintf("move log %q to chain %d", l.name, uint64(next.Epoch)), func() (none struct{}, err error) {
 		if err = s.detach(l, c); err == nil {
 			_, err = s.attachGated(ctx, l)
 		}
@@ -74,24 +75,24 @@ func (s *Service) move(ctx context.Context, l *log) error {
 
 // nextHome returns the chain that a log is on, and the one that it is to be on
 // instead; nil if it is to stay. The gate is held.
-func (s *Service) nextHome(ctx context.Context, l *log) (c, next *chain, err error) {
-	m, err := s.meta(l.id)
+func (s *Service) nextHome(ctx context.Context, l *log) (c, next *chains.Chain, err error) {
+	m, err := s.meta.Log(l.id)
 	if err != nil {
 		return nil, nil, err
 	}
 	s.heed(l, m)
-	want := s.slotFor(m)
-	if c = l.home(); c == nil || !c.alive() || c.key() == want {
+	want := s.chains.SlotFor(m)
+	if c = l.home(); c == nil || !c.Alive() || c.Slot() == want {
 		return c, nil, nil
 	}
-	if next, err = s.chainFor(ctx, want); changed(err) {
+	if next, err = s.chains.For(ctx, want); changed(err) {
 		return c, nil, nil
 	}
 	return c, next, err
 }
 
 // giveBack is one try of rest.
-func (s *Service) giveBack(ctx context.Context, l *log, c *chain, unused uint64) error {
+func (s *Service) giveBack(ctx context.Context, l *log, c *chains.Chain, unused uint64) error {
 	if err := l.gate.lock(ctx); err != nil {
 		return err
 	}

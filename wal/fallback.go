@@ -1,0 +1,43 @@
+package wal
+
+import (
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+)
+
+// fallsBack reports whether a log that asks for journals is on a bucket chain.
+func (l *log) fallsBack() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.wantsJournal && l.chain != nil && !l.chain.Journaled()
+}
+
+// noteFallback wakes watchFallback if a log needs it.
+func (s *Service) noteFallback(l *log) {
+	if l.fallsBack() {
+		select {
+		case s.fellBack <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// watchFallback brings logs back to journal chains once there can be one. The metadata do not
+// change when a node's journal works again.
+func (s *Service) watchFallback() {
+	for {
+		select {
+		case <-s.fellBack:
+		case <-s.tasks.Context().Done():
+			return
+		}
+		if retry.Sleep(s.tasks.Context(), chains.JournalRetry) != nil {
+			return
+		}
+		for _, l := range s.attachedLogs() {
+			if l.fallsBack() {
+				s.lookAtLog(l)
+			}
+		}
+	}
+}

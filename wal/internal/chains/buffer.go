@@ -1,0 +1,61 @@
+package chains
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// stallMax is how long an append waits for room while none is made, since
+	// nothing becomes durable. Then it is refused, and its caller may decide.
+	stallMax = 5 * time.Second
+	// storeRetry is when to try again what the object store did not do. Nobody
+	// knows when it will.
+	storeRetry = time.Second
+)
+
+var errStalled = errors.New("nothing becomes durable")
+
+// Reserve waits for room for n bytes of a batch on a chain, as long as some is made
+// now and then. Errors: those of segment.Writer.Reserve; *api.BusyError.
+func (s *Set) Reserve(ctx context.Context, c *Chain, n int) error {
+	if c.Writer.TryReserve(n) {
+		return nil
+	}
+	waiting, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var look *time.Timer
+	seen := s.fragments.Load()
+	look = time.AfterFunc(time.Hour, func() {
+		if now := s.fragments.Load(); now != seen {
+			seen = now
+			look.Reset(stallMax)
+			return
+		}
+		cancel(errStalled)
+	})
+	look.Reset(stallMax)
+	defer look.Stop()
+	err := c.Writer.Reserve(waiting, n)
+	if err != nil && ctx.Err() == nil && context.Cause(waiting) == errStalled {
+		return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(
+			"no room: %d MiB are not durable yet, and for %v nothing has become so; the node's log says why", s.cfg.BufferBytes>>20, stallMax)}
+	}
+	return err
+}
+
+// StoreError is the error of a call for which something had to be read that the
+// object store did not give.
+func StoreError(err error, format string, args ...any) error {
+	if errors.Is(err, segment.ErrStale) || errors.Is(err, fragment.ErrCorrupt) { // the store did answer
+		return fmt.Errorf("%w: %s: %w", api.ErrUnavailable, fmt.Sprintf(format, args...), err)
+	}
+	busy := &api.BusyError{What: "the object store does not answer, or refuses", RetryAfter: storeRetry}
+	return fmt.Errorf("%w: %s: %w", busy, fmt.Sprintf(format, args...), err)
+}

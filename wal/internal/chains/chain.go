@@ -1,0 +1,103 @@
+package chains
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Chain is one that this process writes.
+type Chain struct {
+	Epoch  fragment.Epoch
+	Log    fragment.LogID // the only one that is attached to it; 0: any
+	Writer *segment.Writer
+	Logs   atomic.Int64  // attached
+	Taken  atomic.Uint64 // bytes of batches, since it was opened
+
+	journal *replication  // nil: it acknowledges from the bucket
+	over    chan struct{} // closed, under Set.mu, once it takes nothing more
+	settled chan struct{} // closed once its seal is committed and what waited is answered
+	retired bool          // nobody needs it any more; guarded by Set.mu
+	idle    idleness
+
+	cutsChanged chan struct{} // wakes tendCuts
+	watched     *fsm.Chain    // what lookAtChains saw last; only it uses this
+	converted   atomic.Pointer[convertedCuts]
+}
+
+// Alive says whether a chain takes batches.
+func (c *Chain) Alive() bool {
+	select {
+	case <-c.over:
+		return false
+	default:
+		return true
+	}
+}
+
+// Journaled reports whether the chain acknowledges from journals.
+func (c *Chain) Journaled() bool { return c.journal != nil }
+
+// AwaitDurable waits until fragment n and all before it are in the bucket. A nil chain is one whose
+// seal is committed.
+func (c *Chain) AwaitDurable(ctx context.Context, n uint64) error {
+	if c == nil {
+		return nil
+	}
+	return awaitSettled(ctx, n, c.Writer.After)
+}
+
+// AwaitCommitted is AwaitDurable, but on a journal chain it waits until all records so far are committed.
+func (c *Chain) AwaitCommitted(ctx context.Context, n uint64) error {
+	return awaitSettled(ctx, n, c.Writer.AfterCommit)
+}
+
+// awaitSettled waits for segment.Writer.After or AfterCommit.
+func awaitSettled(ctx context.Context, n uint64, after func(uint64, segment.Waiter) (bool, error)) error {
+	w := make(waiter, 1)
+	done, err := after(n, w)
+	if done || err != nil {
+		return err
+	}
+	select {
+	case err := <-w:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: not durable yet: %w", api.ErrUnavailable, ctx.Err())
+	}
+}
+
+// waiter is a segment.Waiter that somebody receives from.
+type waiter chan error
+
+func (w waiter) Settled(err error) { w <- err }
+
+// feedRetry is when a node whose feed ended because of the load had better ask
+// for another one.
+const feedRetry = time.Second
+
+// Feed is wal.Service.Feed.
+func (s *Set) Feed(ctx context.Context, epoch fragment.Epoch, send func(message []byte) error) error {
+	c := s.Get(epoch)
+	switch {
+	case s.tasks.Closed():
+		return api.ErrClosed
+	case c == nil:
+		return fmt.Errorf("%w: this node does not write chain %d", api.ErrMoved, uint64(epoch))
+	}
+	err := c.Writer.Feed(ctx, send)
+	switch {
+	case errors.Is(err, segment.ErrSealed), errors.Is(err, segment.ErrClosed):
+		return fmt.Errorf("%w: chain %d is over: %w", api.ErrMoved, uint64(epoch), err)
+	case errors.Is(err, segment.ErrSlow), errors.Is(err, segment.ErrFeeds):
+		return &api.BusyError{What: err.Error(), RetryAfter: feedRetry}
+	}
+	return err
+}

@@ -1,0 +1,121 @@
+package chains
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/tasks"
+)
+
+// Stop closes the tasks, and lets nothing more into any chain. The function that it returns
+// flushes and seals the chains. nil: it was called before.
+func (s *Set) Stop() (end func(context.Context) error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.tasks.Close() {
+		return nil
+	}
+	all, live := slices.Collect(maps.Values(s.chains)), s.stopLocked()
+	return func(ctx context.Context) error {
+		failures := make([]error, len(all))
+		var wg sync.WaitGroup
+		for i, c := range all {
+			end := s.letGo
+			if slices.Contains(live, c) {
+				end = s.end
+			}
+			wg.Go(func() { failures[i] = end(ctx, c) })
+		}
+		wg.Wait()
+		return s.closeError(all, failures)
+	}
+}
+
+// unsealedError says that all entries of a chain are in the bucket, but that it has no seal.
+type unsealedError struct{ error }
+
+func (e unsealedError) Unwrap() error { return e.error }
+
+// flushedError is the error of a Close that left only seals undone.
+type flushedError struct{ error }
+
+func (e flushedError) Unwrap() error { return e.error }
+
+// Flushed tells package node that no entry depends on this process any more.
+func (flushedError) Flushed() bool { return true }
+
+// closeError joins the errors of closing chains, and marks them if all entries are in the bucket.
+func (s *Set) closeError(chains []*Chain, failures []error) error {
+	if errors.Join(failures...) == nil {
+		return nil
+	}
+	for _, c := range chains {
+		if s.restsOnJournals(c) {
+			failures = append(failures, fmt.Errorf("chain %d has entries that are in journals only, not in the bucket", uint64(c.Epoch)))
+		}
+	}
+	if slices.ContainsFunc(failures, func(err error) bool { return err != nil && !errs.Has[unsealedError](err) }) {
+		return errors.Join(failures...)
+	}
+	return flushedError{errors.Join(failures...)}
+}
+
+// restsOnJournals reports whether a stopped chain has entries that only its seal would upload.
+func (s *Set) restsOnJournals(c *Chain) bool {
+	if m, ok := s.meta.Chain(c.Epoch); c.journal == nil || !ok || m.State == fsm.ChainSealed {
+		return false
+	}
+	return slices.ContainsFunc(c.journal.Held().Records, func(r journal.Record) bool { return len(r.Body) > 0 })
+}
+
+// end brings a chain of this node to its end: everything durable, cut, sealed.
+func (s *Set) end(ctx context.Context, c *Chain) error {
+	flushErr := c.Writer.Flush(ctx)
+	var cutErr error
+	if flushErr == nil {
+		cutErr = c.Writer.CutNow(ctx)
+	} else if errors.Is(flushErr, segment.ErrSealed) {
+		flushErr = nil // another sealer was faster
+	}
+	if err := errors.Join(flushErr, c.Writer.Close(ctx)); err != nil {
+		return fmt.Errorf("close chain %d: %w", uint64(c.Epoch), err)
+	}
+	if cutErr != nil && !errors.Is(cutErr, segment.ErrSealed) {
+		return unsealedError{fmt.Errorf("close chain %d: %w", uint64(c.Epoch), cutErr)}
+	}
+	// Nodes that stop together pass the leadership on, and a proposal may then get no answer.
+	for n := 0; ; n++ {
+		err := s.sealOwn(ctx, c)
+		if err == nil {
+			return nil
+		}
+		if !metadata.IsUncertain(err) || s.cfg.Alone || retry.Sleep(ctx, tasks.Backoff.Delay(n)) != nil {
+			return unsealedError{err}
+		}
+	}
+}
+
+// letGo stops the writer of a chain that takes nothing any more. One that is
+// being brought to its end is waited for.
+func (s *Set) letGo(ctx context.Context, c *Chain) error {
+	s.mu.RLock()
+	retired := c.retired
+	s.mu.RUnlock()
+	if retired {
+		select {
+		case <-c.settled:
+		case <-ctx.Done():
+		}
+	}
+	return c.Writer.Close(ctx)
+}

@@ -1,0 +1,140 @@
+package chains
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/segment"
+)
+
+// Every index repeats the state of every log that its chain ever held, and an index has at
+// most 16 MiB. So a writer replaces its chain once the states pass StateBytesMax, if that
+// sheds at least half as much. Logs that are still attached would only come back.
+var StateBytesMax = 4 << 20 // tests lower it
+
+// tendCuts does what the metadata and the clock ask of a chain's cuts, as long as the chain
+// takes batches. lookAtChains wakes it when the chain's metadata change.
+func (s *Set) tendCuts(c *Chain) {
+	tick := time.NewTicker(max(s.cfg.CutAge/8, time.Second))
+	defer tick.Stop()
+	var seen *fsm.Chain
+	for idle := false; ; {
+		var m *fsm.Chain
+		var request uint64
+		s.meta.View(func(st *fsm.State) {
+			m, _ = st.Chain(c.Epoch)
+			request = st.Collection().CutsRequested
+			idle = idle && st.Require(fsm.LevelCollection) == nil
+		})
+		if m != nil && m.State == fsm.ChainOpen {
+			if m != seen {
+				c.Writer.Compacted(c.cuts(m))
+				s.replaceIfBloated(c, m)
+				seen = m
+			}
+			var err error
+			switch {
+			case !c.Alive():
+			case request > m.CutsDone:
+				err = s.serveCuts(s.tasks.Context(), c, request)
+			case idle:
+				err = c.Writer.CutIdle(s.tasks.Context())
+			}
+			if err != nil && c.Alive() && c.Writer.Err() == nil && !errors.Is(err, context.Canceled) {
+				s.cfg.Logger.Warn("cut a chain for compaction", "chain", c.Epoch, "err", err)
+				s.tasks.Pause(4)
+				c.wakeCuts()
+			}
+		}
+		select {
+		case <-c.over:
+			return
+		case <-s.tasks.Context().Done():
+			return
+		case <-c.cutsChanged:
+			idle = false
+		case <-tick.C:
+			idle = true
+		}
+	}
+}
+
+func (c *Chain) wakeCuts() {
+	select {
+	case c.cutsChanged <- struct{}{}:
+	default:
+	}
+}
+
+// serveCuts answers an fsm RequestCuts.
+func (s *Set) serveCuts(ctx context.Context, c *Chain, request uint64) error {
+	if c.journal != nil { // a snapshot or backup that follows is to have all acknowledged entries
+		if err := c.upload(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.Writer.MakeCompactable(ctx); err != nil {
+		return err
+	}
+	_, err := s.meta.Propose(ctx, fsm.NewCutsDone(c.Epoch, request))
+	return err
+}
+
+// uploadPatience is how long a request for cuts waits for a journal's upload before it cuts without it.
+const uploadPatience = 5 * time.Second
+
+// upload flushes a journal chain. While that takes long it cuts what is in the bucket already,
+// because on a full disk the upload waits for the collection that waits for those cuts.
+func (c *Chain) upload(ctx context.Context) error {
+	for {
+		soon, cancel := context.WithTimeout(ctx, uploadPatience)
+		err := c.Writer.Flush(soon)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || c.Writer.Err() != nil {
+			return err
+		}
+		if err := c.Writer.MakeCompactable(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// replaceIfBloated ends a chain whose indexes carry too many states of logs that were
+// deleted or have moved. Its logs attach to the next chain with their next append.
+func (s *Set) replaceIfBloated(c *Chain, m *fsm.Chain) {
+	if n := len(m.Cuts); n == 0 || m.Cuts[n-1].Index.Size <= uint64(StateBytesMax) {
+		return
+	}
+	attached := make(map[fragment.LogID]bool)
+	for _, k := range s.meta.AttachedTo(c.Epoch) {
+		attached[k.Log] = true
+	}
+	gone := c.Writer.StateBytes(func(id fragment.LogID) bool { return !attached[id] })
+	if gone < StateBytesMax/2 || gone+c.Writer.StateBytes(func(id fragment.LogID) bool { return attached[id] }) <= StateBytesMax {
+		return
+	}
+	s.cfg.Logger.Info("replace a chain to drop the states of logs that have left it", "chain", c.Epoch, "bytes", gone)
+	s.Retire(c)
+}
+
+func (s *Set) commitCut(ctx context.Context, e fragment.Epoch, c segment.Cut) error {
+	_, err := s.meta.Propose(ctx, fsm.NewAddCut(e, fsm.Cut{From: c.From, To: c.To, Index: fsm.Ref(c.Index)}))
+	return err
+}
+
+// commitMerge puts a cut in the place of several. Only a chain's writer does: it
+// knows what it has cut, and has the indexes at hand. What it has not merged when
+// the chain ends stays so; that is little.
+func (s *Set) commitMerge(ctx context.Context, e fragment.Epoch, c segment.Cut) error {
+	_, err := s.meta.Propose(ctx, fsm.NewMergeCuts(e, c.From, c.To, fsm.Ref(c.Index)))
+	// Compaction is at work on the cuts, or has removed their bounds.
+	if errs.Has[*fsm.CompactionError](err) || errs.Has[*fsm.CutsError](err) && s.meta.Note(e).Compaction.Version > 0 {
+		return fmt.Errorf("%w: %w", segment.ErrStale, err)
+	}
+	return err
+}

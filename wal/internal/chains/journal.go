@@ -1,0 +1,296 @@
+package chains
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/internal/members"
+)
+
+const (
+	// journalRoomMax bounds what rests on journals alone. It holds fewer entries than the
+	// 2³² LSNs that a log skips when journals are lost.
+	journalRoomMax = 256 << 20
+	// journalStall is how long a member may make no progress before it counts as failed.
+	journalStall = 3 * time.Second
+	// journalLook is how often a chain's members are checked.
+	journalLook = 250 * time.Millisecond
+	// journalReplace is how long better members must be available before a chain is replaced.
+	// It outlasts a node's restart.
+	journalReplace = 15 * time.Second
+	// JournalRetry is how often logs that fell back to the bucket look for journals again.
+	JournalRetry = time.Second
+)
+
+// ErrNoJournals means that a journal chain could not be opened. Its logs go to a bucket chain.
+var ErrNoJournals = errors.New("no journal chain")
+
+// journalMeta is the part of a Meta that journal chains need.
+type journalMeta interface {
+	GrantJournaled(ctx context.Context, window uint32, log fragment.LogID, journals []string) (fragment.Epoch, error)
+	Renews(identity string) bool
+}
+
+// journals is what a Set knows about journals beyond its chains.
+type journals struct {
+	// room is separate from that of bucket chains, whose waiting batches would otherwise
+	// stop journal logs while the bucket is away.
+	room     *semaphore.Weighted
+	inUse    func() // reports room to Config.OnJournalBuffer
+	failures members.Failures
+
+	mu       sync.Mutex
+	failed   error // why the last chain could not be opened
+	failedAt time.Time
+	blocked  map[fragment.Epoch]error // chains that this node cannot seal for lack of journals
+}
+
+func (j *journals) init(c *Config) {
+	bytes := min(max(c.BufferBytes, BufferBytesMin), journalRoomMax)
+	j.room = semaphore.NewWeighted(bytes)
+	j.inUse = sync.OnceFunc(func() {
+		if c.OnJournalBuffer != nil {
+			c.OnJournalBuffer(bytes)
+		}
+	})
+	j.blocked = make(map[fragment.Epoch]error)
+}
+
+// openFailed keeps logs on bucket chains for a moment, and returns an ErrNoJournals.
+func (j *journals) openFailed(err error) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.failed, j.failedAt = err, time.Now()
+	return fmt.Errorf("%w: %v", ErrNoJournals, err)
+}
+
+// replication is the journal of one chain. It implements segment.Journal.
+type replication struct {
+	*journal.Sender
+	members []members.Node
+}
+
+func (r *replication) Append(n uint64, head, body []byte) { r.Send(n, head, body) }
+
+func (r *replication) identities() (all []string) {
+	for _, n := range r.members {
+		all = append(all, n.Identity)
+	}
+	return all
+}
+
+// SlotFor returns the slot of the chain that a log belongs on now.
+func (s *Set) SlotFor(m *fsm.Log) Slot {
+	var k Slot
+	if m.Config.Dedicated {
+		k.Log = m.ID
+	}
+	if !m.Config.Journal {
+		return k
+	}
+	journaled := Slot{k.Log, true}
+	s.mu.RLock()
+	open := s.slots[journaled] != nil
+	s.mu.RUnlock()
+	if open {
+		return journaled
+	}
+	if _, err := s.chooseMembers(); err == nil {
+		return journaled
+	}
+	return k
+}
+
+// candidates lists the nodes of the cluster.
+func (s *Set) candidates() (nodes []members.Node) {
+	s.meta.View(func(m *fsm.State) {
+		for n := range m.Nodes() {
+			if !n.Removed {
+				nodes = append(nodes, members.Node{Identity: n.Identity, Boot: n.Boot, Zone: n.Zone})
+			}
+		}
+	})
+	for i, n := range nodes {
+		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.meta.Source.(journalMeta).Renews(n.Identity)) && !s.journals.failures.Recent(n)
+	}
+	return nodes
+}
+
+// chooseMembers returns the members that a new journal chain would get, or why there can be none.
+func (s *Set) chooseMembers() ([]members.Node, error) {
+	if _, ok := s.meta.Source.(journalMeta); !ok || s.cfg.Journals == nil {
+		return nil, errors.New("this node has no journals")
+	}
+	j := &s.journals
+	j.mu.Lock()
+	failed, at := j.failed, j.failedAt
+	j.mu.Unlock()
+	if failed != nil && time.Since(at) < JournalRetry {
+		return nil, failed
+	}
+	return members.Choose(s.candidates(), s.meta.Self.Node, s.cfg.Journals.Copies)
+}
+
+// grant gets the epoch of a new chain, and the members of a journal chain.
+func (s *Set) grant(ctx context.Context, c *Chain, k Slot) (err error) {
+	if !k.journal {
+		c.Epoch, err = s.meta.Grant(ctx, s.cfg.Window, k.Log)
+		return err
+	}
+	c.journal = &replication{}
+	if c.journal.members, err = s.chooseMembers(); err != nil {
+		return err
+	}
+	c.Epoch, err = s.meta.Source.(journalMeta).GrantJournaled(ctx, s.cfg.Window, k.Log, c.journal.identities())
+	if errs.Has[*fsm.RemovedError](err) || errs.Has[*fsm.NotFoundError](err) {
+		return errors.New(err.Error()) // it may be about another node, and must not stop this one
+	}
+	return err
+}
+
+// withJournal adapts the options of a journal chain.
+func (s *Set) withJournal(c *Chain, o segment.Options) segment.Options {
+	if c.journal == nil {
+		return o
+	}
+	s.journals.inUse()
+	o.FlushInterval, o.Room = s.cfg.UploadInterval, s.journals.room
+	o.Journal = func(committed func(uint64)) segment.Journal {
+		c.journal.Sender = s.cfg.Journals.Store.NewSender(journal.SenderConfig{
+			Epoch: c.Epoch, Members: s.cfg.Journals.Members(c.journal.identities()), Committed: committed,
+		})
+		return c.journal
+	}
+	return o
+}
+
+// probeJournals waits until a new chain's first record is committed, so that no log moves to a
+// chain that cannot acknowledge.
+func (s *Set) probeJournals(ctx context.Context, c *Chain) error {
+	if c.journal == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, journalStall)
+	defer cancel()
+	if held, err := s.AwaitLease(ctx, c); err != nil || !held {
+		return err
+	}
+	c.Writer.Wake()
+	if err := awaitSettled(ctx, 0, c.Writer.AfterCommit); err == nil {
+		return nil
+	}
+	var problems []error
+	for i, m := range c.journal.Status() {
+		if n := c.journal.members[i]; m.Held == 0 {
+			s.journals.failures.Add(n)
+			problems = append(problems, fmt.Errorf("node %s: %w", n.Identity, memberProblem(m)))
+		}
+	}
+	return fmt.Errorf("too few journals of chain %d work: %w", uint64(c.Epoch), errors.Join(problems...))
+}
+
+func memberProblem(m journal.MemberStatus) error {
+	if m.Err != nil {
+		return m.Err
+	}
+	return errors.New("it does not answer")
+}
+
+// memberFailed reports whether a member takes no records. A full one waits for the bucket.
+func memberFailed(m journal.MemberStatus) bool {
+	return errors.Is(m.Err, journal.ErrDamaged) || m.Stalled >= journalStall && !errors.Is(m.Err, journal.ErrFull)
+}
+
+// tendJournals ends a journal chain that cannot commit any more, or that could have better
+// members. Its logs then attach to a new journal chain or, failing that, to a bucket chain.
+// It runs until the chain is sealed, because a chain that is being retired still needs commits.
+func (s *Set) tendJournals(c *Chain) {
+	failed := make([]bool, len(c.journal.members))
+	leased, best := time.Now(), time.Now() // since when the lease is held; when no members were better
+	for retry.Sleep(s.tasks.Context(), journalLook) == nil && c.Writer.Err() == nil {
+		if !s.meta.LeaseHeld(c.Epoch) {
+			leased = time.Now() // this node may be the one that is cut off
+		}
+		status := c.journal.Status()
+		fenced := slices.ContainsFunc(status, func(m journal.MemberStatus) bool { return errors.Is(m.Err, journal.ErrFenced) })
+		if !fenced && time.Since(leased) < journalStall {
+			continue
+		}
+		working := s.noteFailures(c, status, failed)
+		if fenced || len(working) < journal.Quorum(len(status)) {
+			s.endJournalChain(c, fenced)
+			return
+		}
+		// Replacing a chain needs the bucket. Without it, appends go on only on this one.
+		next, err := s.chooseMembers()
+		if err != nil || !members.Better(next, working) || s.cfg.Journals.Store.Stats().OldestAge > s.cfg.UploadInterval+journalStall {
+			best = time.Now()
+		} else if time.Since(best) >= journalReplace && c.Alive() {
+			s.cfg.Logger.Info("replace a journal chain to get better members", "chain", c.Epoch)
+			s.Retire(c)
+		}
+	}
+}
+
+// noteFailures records the members that have failed since the last call, and returns those that work.
+func (s *Set) noteFailures(c *Chain, status []journal.MemberStatus, failed []bool) (working []members.Node) {
+	nodes := s.candidates()
+	for i, m := range status {
+		n := c.journal.members[i]
+		if at := slices.IndexFunc(nodes, func(x members.Node) bool { return x.Identity == n.Identity }); at >= 0 {
+			n = nodes[at]
+		}
+		was := failed[i]
+		switch failed[i] = memberFailed(m); {
+		case !failed[i]:
+			n.Up = true
+			working = append(working, n)
+		case !was:
+			s.journals.failures.Add(n)
+			s.cfg.Logger.Warn("a journal of a chain has failed", "chain", c.Epoch, "node", n.Identity, "err", memberProblem(m))
+		}
+	}
+	return working
+}
+
+// endJournalChain stops a chain that cannot commit, and seals it from this node's memory.
+func (s *Set) endJournalChain(c *Chain, fenced bool) {
+	if !fenced {
+		s.cfg.Logger.Warn("too few journals of a chain work; it is sealed, and its logs move", "chain", c.Epoch)
+	}
+	s.mu.Lock()
+	if !s.tasks.Closed() && c.Alive() {
+		s.leaveLocked(c)
+		s.tasks.Go(func() { s.sealAndSettle(c) })
+	}
+	s.mu.Unlock()
+	c.Writer.Stop()
+}
+
+// NoJournals says why no journal chain can be opened now; nil if one can.
+func (s *Set) NoJournals() error {
+	_, err := s.chooseMembers()
+	return err
+}
+
+// FailingJournals names each member that takes no records of the chain, and why.
+func (c *Chain) FailingJournals() (failing []string) {
+	for i, m := range c.journal.Status() {
+		if memberFailed(m) {
+			failing = append(failing, fmt.Sprintf("node %s, chain %d: %v", c.journal.members[i].Identity, uint64(c.Epoch), memberProblem(m)))
+		}
+	}
+	return failing
+}

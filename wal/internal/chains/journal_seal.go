@@ -1,0 +1,117 @@
+package chains
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// blockedFor is how long a sealer's finding counts. Sealers take turns, and the advice of one
+// that is not asked again would become wrong.
+const blockedFor = time.Minute
+
+// blockedError is why a round of fencing did not let this node seal a chain.
+type blockedError struct {
+	error
+	at time.Time
+}
+
+func (e *blockedError) Unwrap() error { return e.error }
+
+// Blocked says why this node could not seal some chains lately.
+func (s *Set) Blocked() map[fragment.Epoch]error {
+	j := &s.journals
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	maps.DeleteFunc(j.blocked, func(_ fragment.Epoch, err error) bool {
+		b, ok := errors.AsType[*blockedError](err)
+		return ok && time.Since(b.at) > blockedFor
+	})
+	return maps.Clone(j.blocked)
+}
+
+// journalTail returns the records that the sealer of a chain needs; nil for a bucket chain.
+// attached says that logs are on the chain. Errors: *journal.TooFewError.
+func (s *Set) journalTail(ctx context.Context, c *fsm.Chain, attached bool) (*segment.Tail, error) {
+	if c.Kind != fsm.KindJournal {
+		return nil, nil
+	}
+	mine := s.Get(c.Epoch)
+	if mine != nil {
+		// A stopped writer sends nothing more, so it holds every record that can ever commit.
+		mine.Writer.Stop()
+		return segment.TailOf(mine.journal.Held()), nil
+	}
+	if s.cfg.Journals == nil {
+		return nil, fmt.Errorf("seal chain %d: it has journals, and this node cannot reach any", uint64(c.Epoch))
+	}
+	held, err := s.cfg.Journals.Recover(ctx, c.Epoch, c.Journals)
+	var running error
+	if attached && ctx.Err() == nil {
+		running = s.cfg.Journals.CheckGone(c.Journals, err)
+	}
+	if now, ok := s.meta.Chain(c.Epoch); ok && now.LossAccepted {
+		c = now // accepted while this round waited
+	}
+	s.journals.mu.Lock()
+	defer s.journals.mu.Unlock()
+	delete(s.journals.blocked, c.Epoch)
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case running != nil:
+		// Also after the loss was accepted: a node that has returned may have the entries.
+		s.journals.blocked[c.Epoch] = &blockedError{running, time.Now()}
+		return nil, running
+	case c.LossAccepted:
+		s.cfg.Logger.Error("seal a chain without enough journals; acknowledged entries may be lost", "chain", c.Epoch, "err", err)
+	case !attached:
+		held = journal.Held{Intact: true} // no log needs its records
+	default:
+		err = fmt.Errorf("%w (members: %v); start the missing nodes; if their journals are gone, see wpd cluster accept-loss %d", err, c.Journals, uint64(c.Epoch))
+		s.journals.blocked[c.Epoch] = &blockedError{err, time.Now()}
+		return nil, err
+	}
+	return segment.TailOf(held), nil
+}
+
+// CheckJournalsGone refuses to accept the loss of a journal whose node still runs.
+func (s *Set) CheckJournalsGone(ctx context.Context, e fragment.Epoch) error {
+	c, ok := s.meta.Chain(e)
+	if !ok || c.Kind != fsm.KindJournal || c.State != fsm.ChainSealing || s.cfg.Journals == nil {
+		return nil // the fsm says what is wrong
+	}
+	if last := s.Blocked()[e]; last != nil && s.cfg.Journals.CheckGone(c.Journals, last) == nil {
+		return nil
+	}
+	// A node that runs may have answered since, or this node has not asked yet.
+	_, short := s.cfg.Journals.Recover(ctx, e, c.Journals)
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("%w: ask for the journals of chain %d: %w", api.ErrUnavailable, uint64(e), err)
+	}
+	if err := s.cfg.Journals.CheckGone(c.Journals, short); err != nil {
+		return fmt.Errorf("%w: %w", api.ErrForbidden, err)
+	}
+	return nil
+}
+
+// sealEarlier seals a chain of an earlier boot while the node starts. A journal chain gets one
+// try: its other members may be down, and the node's other logs must not wait for them.
+func (s *Set) sealEarlier(ctx context.Context, c *fsm.Chain) error {
+	err := s.seal(ctx, c)
+	if errs.Has[*journal.TooFewError](err) {
+		s.cfg.Logger.Warn("a chain of an earlier boot cannot be sealed yet; its logs wait", "chain", c.Epoch, "err", err)
+		return nil // Watch goes on
+	}
+	return err
+}

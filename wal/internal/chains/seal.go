@@ -1,0 +1,88 @@
+package chains
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// seal ends a chain and commits where: first that it is being sealed, which is
+// never undone, then the seal. It may be repeated at any point, and by several
+// nodes at once.
+func (s *Set) seal(ctx context.Context, c *fsm.Chain) error {
+	if err := s.beginSeal(ctx, c); err != nil {
+		return err
+	}
+	return s.meta.RetryStale(ctx, func() error { return s.trySeal(ctx, c.Epoch) })
+}
+
+// trySeal walks a chain that is being sealed, and commits its seal. Another sealer may finish
+// first, and the chain may then be collected under this one. The walk would find a different
+// seal, so it is proposed only after the staleness check.
+func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
+	request := segment.SealRequest{
+		Sealer: s.identity(0),
+		Logger: s.cfg.Logger,
+		Check: func(key string, h fragment.Head) error {
+			if h.Incarnation == 0 {
+				return nil
+			}
+			return s.meta.CheckRaftIndex(ctx, key, h.Nonce, h.Incarnation, h.Applied)
+		},
+	}
+	var c metadata.NotedChain
+	s.meta.View(func(m *fsm.State) { c, request.Attached = metadata.NoteIn(m, e), chainmeta.Attachments(m, e) })
+	if c.State == fsm.ChainSealed {
+		return nil
+	}
+	request.Applied = c.At.Index
+	request.Chain = chainmeta.Chain(s.meta.Self.Cluster, c.Chain)
+	request.Cuts = chainmeta.Cuts(c.Cuts)
+	request.Durable = c.DurableHint
+	request.Fresh = func(ctx context.Context) error { return s.meta.CheckFresh(ctx, c) }
+	var err error
+	if request.Tail, err = s.journalTail(ctx, c.Chain, len(request.Attached) > 0); err != nil {
+		return err
+	}
+	sealed, err := segment.Seal(ctx, s.meta.Store, request)
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = cmp.Or(request.Fresh(ctx), err)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = s.meta.Propose(ctx, fsm.NewSeal(c.Epoch, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
+	if errs.Has[*fsm.StaleSealError](err) {
+		return nil // it is sealed
+	}
+	if err != nil {
+		return fmt.Errorf("commit the seal of chain %d: %w", uint64(c.Epoch), err)
+	}
+	s.cfg.Logger.Info("sealed chain", "chain", c.Epoch, "at", sealed.At, "lost", len(sealed.Lost))
+	return nil
+}
+
+// beginSeal says that a chain is being sealed, and how far its writer knows it
+// to be durable, unless the metadata hold all that already.
+func (s *Set) beginSeal(ctx context.Context, c *fsm.Chain) error {
+	var durable uint64
+	if mine := s.Get(c.Epoch); mine != nil {
+		durable = mine.Writer.Durable()
+	}
+	if c.State == fsm.ChainSealing && c.DurableHint >= durable {
+		return nil
+	}
+	if _, err := s.meta.Propose(ctx, fsm.NewBeginSeal(c.Epoch, durable, s.meta.Self.Node)); err != nil {
+		return fmt.Errorf("begin to seal chain %d: %w", uint64(c.Epoch), err)
+	}
+	return nil
+}

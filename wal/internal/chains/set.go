@@ -1,0 +1,176 @@
+// Package chains manages the life of the chains that a node writes: it opens them, follows
+// their leases and journals, commits their cuts, and seals them, and those of other nodes when
+// the metadata ask for it. It does not know what is appended to a log.
+//
+// A node writes one shared bucket chain. It opens a journal chain, and one chain for each
+// dedicated log, when a log needs it. A chain that is being sealed accepts no more batches.
+// Batches in flight are settled by the result of their create, or by the committed seal if the
+// store does not respond.
+package chains
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/tasks"
+)
+
+// Config is what a Set works with. wal.Config describes the settings.
+type Config struct {
+	segment.Options // of every chain; the Set adds what differs between them
+	Journals        *journal.Cluster
+	Window          uint32
+	UploadInterval  time.Duration
+	BufferBytes     int64
+	ChainsMax       int
+	OnJournalBuffer func(bytes int64)
+	Alone           bool // there are no other nodes
+	// Sealed is called once a chain's seal is committed and its appends are answered.
+	Sealed func(*Chain)
+}
+
+// Set is the chains of one node. Safe for concurrent use.
+type Set struct {
+	cfg       Config
+	meta      *metadata.Client
+	tasks     *tasks.Group  // closed under mu
+	granting  atomic.Int64  // chains that are being opened
+	fragments atomic.Uint64 // that became durable
+	journals  journals
+	failure   chan struct{} // closed with failed
+
+	mu      sync.RWMutex
+	slots   map[Slot]*chainSlot
+	chains  map[fragment.Epoch]*Chain // those this process wrote, until their seal is committed
+	sealing map[fragment.Epoch]bool   // chains that this node is sealing
+	awaited map[fragment.Epoch]chan struct{}
+	failed  error // why this node writes nothing any more
+}
+
+// New returns a Set without chains. Open must follow.
+func New(meta *metadata.Client, cfg Config) *Set {
+	s := &Set{
+		cfg: cfg, meta: meta, tasks: meta.Tasks, failure: make(chan struct{}),
+		slots: make(map[Slot]*chainSlot), chains: make(map[fragment.Epoch]*Chain),
+		sealing: make(map[fragment.Epoch]bool), awaited: make(map[fragment.Epoch]chan struct{}),
+	}
+	s.cfg.Room = semaphore.NewWeighted(max(cfg.BufferBytes, BufferBytesMin))
+	s.cfg.Durable = func(f *fragment.Frozen) {
+		s.fragments.Add(1)
+		cfg.Durable(f)
+	}
+	s.journals.init(&cfg)
+	return s
+}
+
+// Get returns a chain that this process wrote, until its seal is committed; otherwise nil.
+func (s *Set) Get(e fragment.Epoch) *Chain {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.chains[e]
+}
+
+// Shared returns the shared bucket chain; nil while there is none.
+func (s *Set) Shared() *Chain {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if b := s.slots[Slot{}]; b != nil {
+		return b.chain
+	}
+	return nil
+}
+
+// sealsAtOnce bounds how many chains a node seals at a time when it starts.
+const sealsAtOnce = 8
+
+// BufferBytesMin is the least room for what is not durable yet: the largest batch,
+// which is a little larger than a fragment, fits while another one is in flight.
+const BufferBytesMin = 3 * fragment.FragmentBytes
+
+// Open seals what earlier boots of this node left open, and opens a chain.
+func (s *Set) Open(ctx context.Context) error {
+	g, sealing := errgroup.WithContext(ctx)
+	g.SetLimit(sealsAtOnce)
+	for _, c := range s.unsealed() {
+		if c.Node == s.meta.Self.Node {
+			g.Go(func() error { return s.sealEarlier(sealing, c) })
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	b := &chainSlot{ready: make(chan struct{})}
+	s.slots[Slot{}] = b
+	return s.open(ctx, b)
+}
+
+// unsealed lists the chains that somebody has to end.
+func (s *Set) unsealed() []*fsm.Chain {
+	var all []*fsm.Chain
+	s.meta.View(func(m *fsm.State) { all = slices.Collect(m.Unsealed()) })
+	return all
+}
+
+func (s *Set) failLocked(err error) {
+	if s.failed != nil {
+		return
+	}
+	s.failed = err
+	s.cfg.Logger.Error("this node writes no more", "err", err)
+	for _, c := range s.stopLocked() {
+		s.tasks.Go(func() { s.settleAfterSeal(c) })
+	}
+	close(s.failure)
+}
+
+// stopLocked lets nothing more into any chain, and returns those that took
+// batches.
+func (s *Set) stopLocked() (stopped []*Chain) {
+	clear(s.slots)
+	for _, c := range s.chains {
+		if c.Alive() {
+			close(c.over)
+			stopped = append(stopped, c)
+		}
+	}
+	return stopped
+}
+
+// Live are those that take batches.
+func (s *Set) Live() []*Chain {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.DeleteFunc(slices.Collect(maps.Values(s.chains)), func(c *Chain) bool { return !c.Alive() })
+}
+
+// Fail stops this node's writing, because something that it rests on failed.
+func (s *Set) Fail(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.tasks.Closed() {
+		s.failLocked(err)
+	}
+}
+
+// Failed is closed when this node can't write any more; Err says why. Reads
+// go on.
+func (s *Set) Failed() <-chan struct{} { return s.failure }
+
+// Err says why Failed is closed.
+func (s *Set) Err() error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.failed
+}

@@ -1,0 +1,102 @@
+// Package metadata is how the parts of package wal use the replicated metadata: it looks up,
+// confirms, proposes and watches, and puts refusals into the errors of wal/api.
+package metadata
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/tasks"
+)
+
+// Timeout bounds a wait for the metadata, or for a change of a log's writer, in a call that has no
+// earlier deadline. Its caller may find another node that writes the log by then.
+const Timeout = 5 * time.Second
+
+// Client uses the metadata on behalf of one node. Safe for concurrent use.
+type Client struct {
+	Source
+	Self   Identity
+	Store  segment.Store // has the checkpoints
+	Tasks  *tasks.Group
+	Logger *slog.Logger
+}
+
+// Log returns what the metadata say of a log.
+func (s *Client) Log(id fragment.LogID) (*fsm.Log, error) {
+	var m *fsm.Log
+	s.View(func(st *fsm.State) { m, _ = st.Log(id) })
+	if m == nil {
+		return nil, fmt.Errorf("log %d: %w", id, api.ErrDeleted)
+	}
+	return m, nil
+}
+
+// Chain returns what the metadata say of a chain.
+func (s *Client) Chain(e fragment.Epoch) (c *fsm.Chain, ok bool) {
+	s.View(func(m *fsm.State) { c, ok = m.Chain(e) })
+	return c, ok
+}
+
+// AttachedTo lists the logs whose last extent is on a chain.
+func (s *Client) AttachedTo(e fragment.Epoch) (attachments []segment.Stay) {
+	s.View(func(m *fsm.State) { attachments = chainmeta.Attachments(m, e) })
+	return attachments
+}
+
+// Confirm makes View show all that was committed before the call.
+func (s *Client) Confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	if err := s.Source.Confirm(ctx); err != nil {
+		return fmt.Errorf("%w: ask the metadata who writes the log: %w", api.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// infoPatience is how long a question about a log waits for the leader before it
+// is answered from what this node knows.
+const infoPatience = time.Second
+
+// CatchUp makes View show all that was committed before the call, if there is
+// a leader to ask: whoever has moved or changed a log through one node sees it
+// through every other. Without one the node tells what it knows.
+func (s *Client) CatchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, infoPatience)
+	defer cancel()
+	if err := s.Confirm(ctx); err != nil {
+		s.Logger.Debug("tell of a log without asking the leader", "err", err)
+	}
+}
+
+// WatchShare is how many times as long as a look at the metadata the pause behind
+// it is, where it is a look at every log: it takes at most a tenth of a processor.
+const WatchShare = 10
+
+// Watch looks at the metadata, and again when they change, or tick does; not
+// before a pause has passed, at least so long, and share times as long as the look
+// took. It ends with the service.
+func (s *Client) Watch(tick <-chan time.Time, least time.Duration, share int, look func()) {
+	for {
+		changed := s.Changed()
+		begin := time.Now()
+		look()
+		if retry.Sleep(s.Tasks.Context(), max(least, time.Duration(share)*time.Since(begin))) != nil {
+			return
+		}
+		select {
+		case <-changed:
+		case <-tick:
+		case <-s.Tasks.Context().Done():
+			return
+		}
+	}
+}

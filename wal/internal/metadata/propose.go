@@ -1,0 +1,118 @@
+package metadata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// ProposeAtLevel proposes a command that may need a higher feature level. This node may
+// not have applied an upgrade yet that another node has confirmed, so it catches up before
+// it refuses.
+func (s *Client) ProposeAtLevel(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
+	r, err := s.Propose(ctx, c)
+	if !errs.Has[*fsm.LevelError](err) {
+		return r, err
+	}
+	s.CatchUp(ctx)
+	return s.Propose(ctx, c)
+}
+
+// ProposeTimeout bounds one try of a proposal whose outcome must be known.
+const ProposeTimeout = 10 * time.Second
+
+// ProposeUntilKnown proposes a command until it is known what came of it: a try
+// that was not answered may still be applied, as long as no later one was
+// applied or refused. The command must be one that takes effect once, however
+// often it is applied. The error is a refusal of the metadata; or nothing was
+// done; or the service is closing.
+func (s *Client) ProposeUntilKnown(c *fsmpb.Command) (fsm.Result, error) {
+	unsure := false
+	for n := 0; ; n++ {
+		ctx, cancel := context.WithTimeout(s.Tasks.Context(), ProposeTimeout)
+		r, err := s.Propose(ctx, c)
+		late := ctx.Err() != nil
+		cancel()
+		switch {
+		case err == nil, refused(err):
+			return r, err
+		case s.Tasks.Context().Err() != nil:
+			return r, api.ErrClosed
+		case !unsure && !late && !IsUncertain(err):
+			return r, err
+		}
+		unsure = true
+		s.Logger.Warn("the outcome of a change of the metadata is not known yet", "try", n+1, "err", err)
+		if !s.Tasks.Pause(n) {
+			return r, api.ErrClosed
+		}
+	}
+}
+
+// refused says that the metadata have refused a command, for good.
+func refused(err error) bool {
+	return errs.Has[*fsm.StaleError](err) || errs.Has[*fsm.ChainStateError](err) || errs.Has[*fsm.RangeError](err) ||
+		errs.Has[*fsm.InvalidError](err) || errors.Is(err, fsm.ErrNotFound)
+}
+
+// IsUncertain says that a command may have been applied, or may still be.
+func IsUncertain(err error) bool {
+	u, ok := errors.AsType[interface {
+		error
+		Uncertain() bool
+	}](err)
+	return ok && u.Uncertain()
+}
+
+// Refusal puts a refusal of the metadata into the words of the contract. What
+// is none becomes ErrUnavailable where nothing was done, and ErrUncertain where
+// the command may have been applied, or may still be.
+func Refusal(err error) error {
+	var stale *fsm.StaleError
+	var missing *fsm.NotFoundError
+	var name *fsm.NameError
+	var invalid *fsm.InvalidError
+	var held *fsm.HeldError
+	var level *fsm.LevelError
+	var quota *fsm.QuotaError
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, &held):
+		return &api.HeldError{Log: held.Log, Hold: api.Hold(held.Hold)}
+	case errors.As(err, &level):
+		return &api.LevelError{Need: level.Need, Have: level.Have}
+	case errors.As(err, &quota):
+		return (*api.LimitError)(quota)
+	case errors.As(err, &missing):
+		if missing.Deleted {
+			return fmt.Errorf("%w: %w", err, api.ErrDeleted)
+		}
+		return fmt.Errorf("%w: %w", err, api.ErrNotFound)
+	case errors.Is(err, fsm.ErrExists):
+		return fmt.Errorf("%w: %w", err, api.ErrExists)
+	case errors.As(err, &stale):
+		return &api.StaleError{What: stale.What + " of " + stale.Of, Have: stale.Want, Want: stale.Have}
+	case errors.As(err, &name), errors.As(err, &invalid):
+		return fmt.Errorf("%w: %w", api.ErrInvalid, err)
+	}
+	if IsUncertain(err) {
+		return fmt.Errorf("%w: metadata: %w", api.ErrUncertain, err)
+	}
+	return fmt.Errorf("%w: metadata: %w", api.ErrUnavailable, err)
+}
+
+// Harmless turns "may have been applied" into ErrUnavailable for a command that
+// does no harm when it is repeated, and after which nothing was taken.
+func Harmless(err error) error {
+	if errors.Is(err, api.ErrUncertain) {
+		return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+	}
+	return err
+}

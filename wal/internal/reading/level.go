@@ -1,0 +1,123 @@
+package reading
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Tail waits until a read of the log is as fresh as is asked, and returns the
+// tail that it is to see, and how old that is at most.
+func (s *Service) Tail(ctx context.Context, l *Log, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
+	if level.Uploaded {
+		return s.uploadedTail(ctx, l, level)
+	}
+	if !level.Linearizable {
+		err = s.Load(ctx, l)
+	}
+	if err == nil && level.AtLeast != 0 {
+		err = s.atLeast(ctx, l, level.AtLeast)
+	}
+	if err == nil && level.Linearizable {
+		tail, err = s.Linear(ctx, l)
+	}
+	if err == nil {
+		err = s.fresh(ctx, l, level.MaxLag)
+	}
+	if err != nil {
+		return 0, 0, err
+	}
+	age = s.age(l) // before the tail, which may only be newer
+	m, err := s.meta.Log(l.id)
+	if err != nil {
+		return 0, 0, err
+	}
+	if level.Linearizable {
+		return max(tail, m.First), age, nil
+	}
+	return l.tailBy(m), age, nil
+}
+
+// atLeast waits until a log has an LSN.
+func (s *Service) atLeast(ctx context.Context, l *Log, lsn fragment.LSN) error {
+	err := s.awaitTail(ctx, l, 0, func(durable fragment.LSN) bool { return durable > lsn })
+	if err != nil && ctx.Err() != nil {
+		tail, _ := l.Tail()
+		return &api.BeyondTailError{LSN: lsn, Tail: tail}
+	}
+	return err
+}
+
+// awaitTail waits until enough of a log is known to be durable, wherever it is
+// written meanwhile. What is known must not get older than most; 0: it may.
+// Errors: the context's; ErrDeleted, ErrClosed, *api.LagError.
+func (s *Service) awaitTail(ctx context.Context, l *Log, most time.Duration, enough func(durable fragment.LSN) bool) error {
+	for n := 0; ; n++ {
+		l.mu.Lock()
+		durable, deleted, moved := l.durable, l.deleted, l.moved
+		l.mu.Unlock()
+		switch {
+		case s.tasks.Closed():
+			return api.ErrClosed
+		case deleted:
+			return fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
+		case enough(durable):
+			return nil
+		}
+		err := s.Load(ctx, l)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil:
+			n = 0
+		case !errors.Is(err, api.ErrUnavailable) && !errors.Is(err, api.ErrMoved):
+			return err
+		}
+		if tail, err := l.Tail(); err == nil && enough(tail) {
+			return nil
+		}
+		if err := s.fresh(ctx, l, most); err != nil {
+			return err
+		}
+		if err := s.awaitMove(ctx, l, moved, s.patience(l, err, n, most)); err != nil {
+			return err
+		}
+	}
+}
+
+// patience is after how long a log is looked at again whose tail does not move;
+// 0: for ever.
+func (s *Service) patience(l *Log, err error, n int, most time.Duration) time.Duration {
+	switch {
+	case err != nil:
+		return followBackoff.Delay(n)
+	case most > 0:
+		return max(most-s.age(l), time.Millisecond)
+	}
+	return 0
+}
+
+// awaitMove waits until a log's tail may have moved, or some time has passed.
+func (s *Service) awaitMove(ctx context.Context, l *Log, moved <-chan struct{}, patience time.Duration) error {
+	if f := l.following(); f != nil {
+		f.enter()
+		defer f.leave()
+	}
+	var again <-chan time.Time
+	if patience > 0 {
+		t := time.NewTimer(patience)
+		defer t.Stop()
+		again = t.C
+	}
+	select {
+	case <-moved:
+	case <-again:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}

@@ -1,0 +1,137 @@
+package reading
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+)
+
+// Writer is what reading needs of this node's writing of one log.
+type Writer interface {
+	// Load makes the tail known of a log that no other node writes. False: its location has changed.
+	Load(ctx context.Context, at chains.Location) (done bool, err error)
+	// Knows reports whether the tail is known as of the end of an attachment.
+	Knows(fragment.Attachment) bool
+	// Current makes the tail as new as the call. Errors: *api.ElsewhereError.
+	Current(ctx context.Context) error
+	// Assigned is the next LSN to give out.
+	Assigned() fragment.LSN
+	// Upload starts the upload of the entries that rest on journals, if some lie before lsn.
+	Upload(lsn fragment.LSN)
+	// Forget drops the log, which was deleted.
+	Forget()
+}
+
+// Log is what readers know of one log. The writer publishes to it, and may hold its own lock meanwhile.
+type Log struct {
+	id     fragment.LogID
+	name   string
+	writer Writer
+	asks   rounds[fragment.LSN]
+
+	mu      sync.Mutex
+	chain   *chains.Chain // of this node, which the log is attached to; nil: none
+	deleted bool
+	durable fragment.LSN     // durable tail
+	recent  []fragment.Batch // committed and not uploaded; they end at durable
+	moved   chan struct{}    // closed and replaced whenever a follower may go on
+	heard   heard            // where durable comes from while chain is nil
+	current time.Time        // when durable was all there was, at the latest that is sure
+}
+
+// NewLog returns a log whose tail is not known yet.
+func NewLog(m *fsm.Log, w Writer) *Log {
+	return &Log{id: m.ID, name: m.Name, writer: w, moved: make(chan struct{})}
+}
+
+// SetChain says which chain of this node the log is attached to; nil: none. The entries that were
+// not uploaded are then in the bucket, or lost.
+func (l *Log) SetChain(c *chains.Chain) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.chain, l.recent = c, nil
+}
+
+func (l *Log) home() *chains.Chain {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.chain
+}
+
+// SetDeleted ends all reads of the log.
+func (l *Log) SetDeleted() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.deleted, l.chain, l.recent = true, nil, nil
+	l.wakeLocked()
+}
+
+// PublishCommitted shows readers batches that rest on journals, and end at a tail.
+func (l *Log) PublishCommitted(batches []fragment.Batch, tail fragment.LSN) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recent, l.durable = append(l.recent, batches...), tail
+	l.wakeLocked()
+}
+
+// PublishUploaded tells readers that the bucket has the entries before end.
+func (l *Log) PublishUploaded(end fragment.LSN) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.durable = max(l.durable, end)
+	if l.recent = slices.Delete(l.recent, 0, l.recentAt(end)); len(l.recent) == 0 {
+		l.recent = nil
+	}
+	l.wakeLocked()
+}
+
+// Watch returns the durable tail as this node knows it, and a channel that is closed when that may
+// have changed.
+func (l *Log) Watch() (fragment.LSN, <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.durable, l.moved
+}
+
+// Durable is Tail for a caller to whom a deletion does not matter.
+func (l *Log) Durable() fragment.LSN {
+	tail, _ := l.Watch()
+	return tail
+}
+
+// Tail returns the durable tail as this node knows it.
+func (l *Log) Tail() (fragment.LSN, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.deleted {
+		return 0, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
+	}
+	return l.durable, nil
+}
+
+// tailBy is tail, by what the metadata say of the log, too: what was trimmed was
+// durable, and that may be known here before the news of what became durable.
+func (l *Log) tailBy(m *fsm.Log) fragment.LSN {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(l.durable, m.OwnFirst())
+}
+
+// Wake lets everybody who waits for the log look again.
+func (l *Log) Wake() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.wakeLocked()
+}
+
+func (l *Log) wakeLocked() {
+	close(l.moved)
+	l.moved = make(chan struct{})
+}

@@ -1,0 +1,100 @@
+package reading
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+)
+
+// Describe completes the description that infoOf makes of a log's metadata: its writer, tail, extents
+// and sizes. Errors: metadata.ErrStale, among others.
+func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) api.LogInfo) (api.LogInfo, error) {
+	if err := s.Load(ctx, l); err != nil {
+		return api.LogInfo{}, err
+	}
+	st, err := s.chains.Locate(l.id)
+	if err != nil {
+		return api.LogInfo{}, err
+	}
+	m, info := st.Log, infoOf(st.Log)
+	if st.Chain != nil && st.Chain.State == fsm.ChainOpen && st.Node != nil {
+		info.Writer, info.Epoch = st.Node.Name, st.Chain.Epoch
+		info.Fallback = m.Config.Journal && st.Chain.Kind != fsm.KindJournal
+	}
+	info.Tail = l.tailBy(m)
+	uploaded, recentBytes := l.backlog()
+	info.NotUploaded, info.Bytes = uint64(info.Tail-min(info.Tail, max(uploaded, m.First))), recentBytes
+	if info.Fork.SharedBytes, err = s.sharedBytes(ctx, l, m); err != nil {
+		return api.LogInfo{}, err
+	}
+	for i, x := range m.Extents {
+		to := info.Tail
+		if i+1 < len(m.Extents) {
+			to = m.Extents[i+1].First
+		}
+		if to <= x.First {
+			continue
+		}
+		info.Extents = append(info.Extents, api.Extent{Chain: x.Epoch, Attachment: x.Attachment, From: x.First, To: to})
+		if err := s.measure(ctx, &info, x, min(to, info.Tail-fragment.LSN(info.NotUploaded))); err != nil {
+			return api.LogInfo{}, err
+		}
+	}
+	return info, nil
+}
+
+// measure adds up the bytes of an extent.
+func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, to fragment.LSN) error {
+	v, _, err := s.readable(ctx, x.Epoch)
+	if err != nil {
+		return err
+	}
+	k := segment.Stay{Log: info.ID, Attachment: x.Attachment, First: x.First}
+	for lsn := x.First; lsn < to; {
+		rows, err := s.reader.Rows(ctx, v.View, k, lsn, 1<<20)
+		if err != nil {
+			return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+		}
+		if len(rows) == 0 {
+			return nil
+		}
+		for _, r := range rows {
+			info.Bytes += uint64(r.Length)
+			if r.End() <= info.First {
+				info.TrimmedBytes += uint64(r.Length)
+			}
+			lsn = r.End()
+		}
+	}
+	return nil
+}
+
+// headReadBytes is more than the head of any object.
+const headReadBytes = 512
+
+// StoredAt is wal.Service.StoredAt.
+func (s *Service) StoredAt(ctx context.Context, l *Log, lsn fragment.LSN) (t fragment.Micros, err error) {
+	err = s.meta.RetryStale(ctx, func() error {
+		at, rows, err := s.rows(ctx, l, lsn, 1)
+		if err != nil || len(rows) == 0 || rows[0].Lost || !rows[0].Job.IsZero() {
+			return err
+		}
+		chain, n := at.view.Chain, rows[0].N
+		b, _, err := s.meta.Store.ReadRange(ctx, fragment.ChainKey(chain.Epoch, n), 0, headReadBytes)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return chains.StoreError(err, "read the time of LSN %d of log %q", lsn, l.name)
+		}
+		if h, err := fragment.DecodeHead(b); err == nil && h.Kind == fragment.KindFragment && h.Cluster == chain.Cluster && h.Epoch == chain.Epoch && h.N == n {
+			t = h.Time
+		}
+		return nil
+	})
+	return t, err
+}

@@ -1,0 +1,170 @@
+package reading
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// Position finds the LSN that a read starts at, by the log's tail.
+func (s *Service) Position(ctx context.Context, l *Log, r api.ReadRequest, tail fragment.LSN) (fragment.LSN, error) {
+	m, err := s.meta.Log(l.id)
+	if err != nil {
+		return 0, err
+	}
+	first := m.First
+	tail = max(tail, first) // trimmed meanwhile
+	switch r.From {
+	case api.FromEarliest:
+		return first, nil
+	case api.FromTail:
+		return tail, nil
+	case api.FromLSN:
+		lsn := fragment.LSN(r.Value)
+		switch {
+		case lsn == 0:
+			return 0, fmt.Errorf("%w: LSN 0: the first is 1", api.ErrInvalid)
+		case lsn < first:
+			return 0, &api.TrimmedError{LSN: lsn, First: first}
+		case lsn > tail:
+			return 0, &api.BeyondTailError{LSN: lsn, Tail: tail}
+		}
+		return lsn, nil
+	case api.FromLast:
+		return tail - fragment.LSN(min(r.Value, uint64(tail-first))), nil
+	case api.FromTime:
+		return s.atTime(ctx, l, first, tail, r.Time)
+	}
+	return 0, fmt.Errorf("%w: position %d", api.ErrInvalid, r.From)
+}
+
+// Reach makes known whether a log reaches lsn, which somebody names who may have
+// read up to it at another node. That can be more than its writer knows: while the
+// answer to a create is lost, whoever reads the bucket finds the fragment there.
+func (s *Service) Reach(ctx context.Context, l *Log, lsn fragment.LSN) error {
+	began := time.Now()
+	if err := s.Newest(ctx, l); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	durable, home := l.durable, l.chain != nil
+	l.mu.Unlock()
+	switch {
+	case lsn <= durable:
+		return nil
+	case !home:
+		st, err := s.confirmedThere(ctx, l)
+		if st.Chain != nil && st.Chain.Kind != fsm.KindJournal { // the bucket has no more than its writer
+			_, err = s.newestInBucket(ctx, l, st, began)
+		}
+		return err
+	}
+	return s.AwaitLanded(ctx, l, lsn)
+}
+
+// AwaitLanded waits until a log that this node writes is durable up to lsn, if so much
+// of it is on its way.
+func (s *Service) AwaitLanded(ctx context.Context, l *Log, lsn fragment.LSN) error {
+	if lsn > l.writer.Assigned() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, metadata.Timeout)
+	defer cancel()
+	err := s.awaitTail(ctx, l, 0, func(durable fragment.LSN) bool { return durable >= lsn })
+	if err != nil && ctx.Err() != nil {
+		return chains.StoreError(err, "wait for LSN %d of log %q, which is on its way", lsn, l.name)
+	}
+	return err
+}
+
+// atTime finds the first entry of [lo, hi) that was appended at t or later; hi
+// if there is none. Times never decrease within a log, so it halves the range,
+// by what the indexes say, and reads one slice at the end.
+// If the log is trimmed meanwhile, it searches what is left.
+func (s *Service) atTime(ctx context.Context, l *Log, lo, hi fragment.LSN, t fragment.Micros) (lsn fragment.LSN, err error) {
+	for {
+		lo, hi = l.recentAtTime(lo, hi, t)
+		err = s.meta.RetryStale(ctx, func() error {
+			lsn, err = s.searchTime(ctx, l, lo, hi, t)
+			return err
+		})
+		trimmed, ok := errors.AsType[*api.TrimmedError](err)
+		if !ok {
+			return lsn, err
+		}
+		lo = trimmed.First
+	}
+}
+
+func (s *Service) searchTime(ctx context.Context, l *Log, lo, hi fragment.LSN, t fragment.Micros) (fragment.LSN, error) {
+	for lo < hi {
+		mid := lo + (hi-lo)/2
+		at, rows, err := s.rows(ctx, l, mid, 1)
+		if err != nil {
+			return 0, err
+		}
+		if len(rows) == 0 {
+			return 0, fmt.Errorf("%w: LSN %d of log %d is not to be found", api.ErrUnavailable, mid, l.id)
+		}
+		switch row := rows[0]; {
+		case row.Lost:
+			// What follows the loss decides on which side t lies. If that is
+			// later than t, the loss may hold t: it is begun at, and told.
+			end, later, err := s.behindLoss(ctx, l, row.End(), hi, t)
+			if err != nil {
+				return 0, err
+			}
+			if later {
+				hi = max(lo, row.First)
+			} else {
+				lo = end
+			}
+		case row.TimeMax < t:
+			lo = row.End()
+		case row.TimeMin >= t:
+			hi = max(lo, row.First)
+		default:
+			slice, err := s.readSlice(ctx, at, row)
+			if err != nil {
+				return 0, chains.StoreError(err, "read log %d at LSN %d", l.id, row.First)
+			}
+			// Damage behind the last earlier batch may hold t, so it is not skipped.
+			for _, b := range slice.Batches {
+				if b.Time() < t {
+					lo = max(lo, b.To())
+				}
+			}
+			if lo < row.End() {
+				return min(max(lo, row.First), hi), nil
+			}
+			lo = min(row.End(), hi) // the row's later entries lie beyond a fork point
+		}
+	}
+	return lo, nil
+}
+
+// behindLoss finds the first slice at lsn or behind it that is not lost, and
+// says whether it begins at t or later; so does the end, hi.
+func (s *Service) behindLoss(ctx context.Context, l *Log, lsn, hi fragment.LSN, t fragment.Micros) (end fragment.LSN, later bool, err error) {
+	for lsn < hi {
+		_, rows, err := s.rows(ctx, l, lsn, 1)
+		if err != nil {
+			return 0, false, err
+		}
+		if len(rows) == 0 {
+			break
+		}
+		if !rows[0].Lost {
+			return lsn, rows[0].TimeMin >= t, nil
+		}
+		lsn = rows[0].End()
+	}
+	return lsn, true, nil
+}

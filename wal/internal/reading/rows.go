@@ -1,0 +1,139 @@
+package reading
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// place is an attachment of a log on a chain.
+type place struct {
+	view       chains.View
+	attachment segment.Stay
+	to         fragment.LSN // where the next extent begins; 0 for the last
+	// Of a shared extent: the log that reads it, and the row that was cut short at to.
+	fork  fragment.LogID
+	whole fragment.Row
+}
+
+// rows looks up up to most slices of a log from the one that holds lsn on; all
+// of one attachment. Errors: *api.TrimmedError, api.ErrDeleted, metadata.ErrStale.
+func (s *Service) rows(ctx context.Context, l *Log, lsn fragment.LSN, most int) (place, []fragment.Row, error) {
+	m, err := s.meta.Log(l.id)
+	if err != nil {
+		return place{}, nil, err
+	}
+	if shared := m.Fork.From(lsn); len(shared) > 0 && shared[0].First <= lsn {
+		return s.sharedRows(ctx, l, shared[0], lsn, most)
+	}
+	x, to, ok := extentOf(m, lsn)
+	if !ok {
+		return place{}, nil, s.unlessTrimmed(l, lsn)
+	}
+	at := place{attachment: segment.Stay{Log: l.id, Attachment: x.Attachment, First: x.First}, to: to}
+	rows, err := s.rowsAt(ctx, &at, x.Epoch, lsn, most)
+	if len(rows) == 0 || rows[0].Lost {
+		// Compaction drops trimmed rows. The log must be no older here than the chain was.
+		if err := s.unlessTrimmed(l, lsn); err != nil {
+			return place{}, nil, err
+		}
+	}
+	if err == nil && len(rows) > 0 && rows[0].Lost && to == 0 {
+		err = s.unlessAttachedAgain(ctx, at)
+	}
+	switch {
+	case err != nil:
+		return place{}, nil, chains.StoreError(err, "look up LSN %d of log %d", lsn, l.id)
+	case len(rows) == 0 && to > lsn:
+		// The chain is sealed, and the log went on behind these LSNs.
+		rows = []fragment.Row{{First: lsn, Count: uint64(to - lsn), Lost: true}}
+	case len(rows) > 0 && rows[0].Lost && to > lsn && rows[0].End() > to:
+		// The states that bound a hole may be those of a later attachment on the same chain.
+		hole := rows[0]
+		hole.Count = uint64(to - hole.First)
+		rows = []fragment.Row{hole}
+	}
+	return at, rows, nil
+}
+
+// unlessAttachedAgain returns metadata.ErrStale if the chain holds a later attachment of the log than the
+// last one that the metadata showed. The entries of that attachment look like a hole in this one.
+func (s *Service) unlessAttachedAgain(ctx context.Context, at place) error {
+	state, _, err := s.reader.State(ctx, at.view.View, at.attachment.Log)
+	if err == nil && state.Attachment > at.attachment.Attachment {
+		return fmt.Errorf("%w: log %d has attachment %d by now", metadata.ErrStale, at.attachment.Log, state.Attachment)
+	}
+	if errors.Is(err, fragment.ErrCorrupt) {
+		return nil // a lost index says nothing, and the caller reports the loss
+	}
+	return err
+}
+
+// unlessTrimmed returns *api.TrimmedError or api.ErrDeleted if an LSN is no longer kept.
+func (s *Service) unlessTrimmed(l *Log, lsn fragment.LSN) error {
+	m, err := s.meta.Log(l.id)
+	if err == nil && lsn < m.First {
+		return &api.TrimmedError{LSN: lsn, First: m.First}
+	}
+	return err
+}
+
+// rowsAt looks up slices in one chain. What was durable once is in the bucket,
+// also where the chain is followed and that was forgotten since.
+func (s *Service) rowsAt(ctx context.Context, at *place, e fragment.Epoch, lsn fragment.LSN, most int) (rows []fragment.Row, err error) {
+	for synced := false; ; synced = true {
+		var f *follow
+		if at.view, f, err = s.readable(ctx, e); err != nil {
+			return nil, err
+		}
+		rows, err = s.reader.Rows(ctx, at.view.View, at.attachment, lsn, most)
+		if err != nil || len(rows) > 0 || f == nil || synced {
+			return rows, err
+		}
+		if err := unlessOver(f.sync(ctx)); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// extentOf finds the extent that holds lsn, and where the next begins.
+func extentOf(m *fsm.Log, lsn fragment.LSN) (x fsm.Extent, to fragment.LSN, ok bool) {
+	for i := len(m.Extents) - 1; i >= 0; i-- {
+		if m.Extents[i].First <= lsn {
+			return m.Extents[i], to, true
+		}
+		to = m.Extents[i].First
+	}
+	return fsm.Extent{}, 0, false
+}
+
+// readSlice reads the slice of a row. Damage in the result is real. Errors: metadata.ErrStale if the
+// row has to be looked up again; the store's.
+func (s *Service) readSlice(ctx context.Context, at place, row fragment.Row) (segment.Slice, error) {
+	slice, err := s.reader.SliceIn(ctx, at.view.View, at.attachment, at.stored(row))
+	slice = at.forFork(slice)
+	if err != nil || len(slice.Damage) == 0 || row.Lost { // a lost row was checked when it was looked up
+		return slice, err
+	}
+	if used := at.view.Meta; !used.SameObjects(s.meta.Note(used.Epoch)) {
+		return segment.Slice{}, fmt.Errorf("%w: chain %d has changed", metadata.ErrStale, uint64(used.Epoch))
+	}
+	return slice, at.view.Fresh(ctx)
+}
+
+// Rows is wal.Service.Rows.
+func (s *Service) Rows(ctx context.Context, l *Log, from fragment.LSN, most int) (rows []fragment.Row, err error) {
+	err = s.meta.RetryStale(ctx, func() error {
+		_, rows, err = s.rows(ctx, l, from, max(most, 1))
+		return err
+	})
+	return slices.Clone(rows), err // the index is shared
+}

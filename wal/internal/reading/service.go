@@ -1,0 +1,79 @@
+// Package reading reads logs across chains, including those of other nodes: streams, positions,
+// prefetch, and how fresh a tail is. It sees this node's writing through Writer.
+//
+// A node follows another node's chain once for all its readers, and only while it has
+// readers. The writer's feed announces durable fragments, so an idle follower sends no
+// requests. If there is no feed and a reader waits, the follower checks the bucket: what is
+// durable there belongs to the chain, whether or not the writer is alive.
+//
+// A follower's view may be stale, and it reports by how much. A linearizable read asks
+// the writer, or the bucket once the writer can no longer write.
+package reading
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/tasks"
+)
+
+// Config is what a Service works with. wal.Config describes the settings.
+type Config struct {
+	Peers                            Peers
+	Cache                            *segment.Cache
+	DiskCache                        segment.DiskCache
+	PrefetchBytes, PrefetchNodeBytes int64
+}
+
+// Service serves the reads of one node. Safe for concurrent use.
+type Service struct {
+	Batches, Bytes, Losses atomic.Uint64 // given, and reported, to readers
+	BrokenFeeds, Walks     atomic.Uint64 // of chains that other nodes write
+
+	cfg     Config
+	meta    *metadata.Client
+	tasks   *tasks.Group
+	chains  *chains.Set
+	reader  *segment.Reader
+	ahead   shared // of all readers
+	follows follows
+}
+
+// New returns a Service. The caller runs Watch, and calls Close after the tasks have stopped.
+func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
+	return &Service{
+		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(),
+		reader: segment.NewReaderWithDisk(meta.Store, cfg.Cache, cfg.DiskCache), ahead: shared{most: cfg.PrefetchNodeBytes},
+	}
+}
+
+// Close ends the requests to the store.
+func (s *Service) Close() { s.reader.Close() }
+
+// Peers is how this package asks other nodes for what they write. nil in a Config:
+// this node is alone.
+type Peers interface {
+	// Follow opens the feed of a chain at the node that writes it, named by its
+	// identity. Messages are what Service.Feed of that node sends, unchanged
+	// and in order. The stream ends with an error when the chain is over, the
+	// node is gone or ctx ends.
+	Follow(ctx context.Context, node string, epoch fragment.Epoch) (FeedStream, error)
+	// Tail asks the node that writes a log, named by its identity, for the
+	// log's linearizable tail: Service.OwnerTail there. Up to known, the caller
+	// has seen the log in the bucket. It must not go on to a third node: one that
+	// does not write the log (any more) says so with an *api.ElsewhereError or
+	// ErrMoved.
+	Tail(ctx context.Context, node string, log fragment.LogID, known fragment.LSN) (fragment.LSN, error)
+}
+
+// FeedStream gives the messages of a feed.
+type FeedStream interface {
+	// Next returns the next message; the bytes are the caller's. Not safe for
+	// concurrent use.
+	Next() ([]byte, error)
+	Close() error
+}

@@ -1,0 +1,226 @@
+package reading
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// stream reads a log from a position on. It implements api.Stream.
+type stream struct {
+	s     *Service
+	l     *Log
+	r     api.ReadRequest
+	next  fragment.LSN // of the entry that comes next
+	left  uint64       // entries until Limit; unlimited if there is none
+	ahead *prefetcher
+	have  *fetch // the slice that next lies in, once it is here
+	ended bool
+	close func() // idempotent
+
+	redirects    bool // see Service.Read
+	redirectedTo fragment.Epoch
+	redirectedAt time.Time
+}
+
+// Read opens a stream. With redirects, it is wal.Service.ReadUntilMoved.
+func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects bool) (api.Stream, error) {
+	start, tail, err := s.startOf(ctx, l, r)
+	if errs.Has[*api.BeyondTailError](err) && ctx.Err() == nil {
+		// Whoever names it may have seen it elsewhere: this node may lag.
+		if err = s.Reach(ctx, l, fragment.LSN(r.Value)); err == nil {
+			start, tail, err = s.startOf(ctx, l, r)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.Level.Linearizable && !r.Follow && (r.To == 0 || r.To > tail) {
+		r.To = tail // what is known here may be more than the writer has told anybody
+	}
+	st := &stream{s: s, l: l, r: r, next: start, left: r.Limit, redirects: redirects}
+	if r.Limit == 0 {
+		st.left = 1<<64 - 1
+	}
+	st.ahead = newPrefetcher(s, l)
+	st.close = st.ahead.close
+	if r.Follow {
+		st.close = sync.OnceFunc(func() {
+			st.ahead.close()
+			s.removeReader(l)
+		})
+		s.addReader(l)
+	}
+	return st, nil
+}
+
+// startOf finds the LSN that a read starts at, and the tail that it is to see.
+func (s *Service) startOf(ctx context.Context, l *Log, r api.ReadRequest) (start, tail fragment.LSN, err error) {
+	if tail, _, err = s.Tail(ctx, l, r.Level); err == nil {
+		start, err = s.Position(ctx, l, r, tail)
+	}
+	return start, tail, err
+}
+
+// Position implements api.Stream.
+func (st *stream) Position() fragment.LSN { return st.next }
+
+// Close implements api.Stream.
+func (st *stream) Close() error {
+	st.close()
+	return nil
+}
+
+// Next implements api.Stream.
+func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
+	for {
+		if st.ended || st.left == 0 || st.r.To != 0 && st.next >= st.r.To {
+			return api.Chunk{}, io.EOF
+		}
+		tail, age, err := st.tail(ctx)
+		if err != nil {
+			return api.Chunk{}, err
+		}
+		chunk, err := st.from(ctx, tail, age)
+		if err != nil {
+			return api.Chunk{}, err
+		}
+		if len(chunk.Batches) > 0 {
+			bytes := 0
+			for _, b := range chunk.Batches {
+				bytes += b.Len()
+			}
+			st.s.Batches.Add(uint64(len(chunk.Batches)))
+			st.s.Bytes.Add(uint64(bytes))
+			return chunk, nil
+		}
+	}
+}
+
+// tail returns the durable tail, which is past next, and how old that is; at the
+// tail, a follower waits until it moves. It also notices that the log was
+// trimmed or deleted.
+func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duration, err error) {
+	s, l, most := st.s, st.l, st.r.Level.MaxLag
+	behind := func(durable fragment.LSN) bool { return st.next < durable }
+	if tail, err = l.Tail(); err != nil {
+		return 0, 0, err
+	}
+	switch {
+	case s.tasks.Closed():
+		return 0, 0, api.ErrClosed
+	case behind(tail):
+	case st.r.Follow:
+		var moved error
+		err := st.await(ctx, func(durable fragment.LSN) bool {
+			if behind(durable) {
+				return true
+			}
+			moved = st.redirect()
+			return moved != nil
+		})
+		if err = cmp.Or(err, moved); err != nil {
+			return 0, 0, err
+		}
+	default: // it may have moved to another node
+		if err := s.Load(ctx, l); err != nil {
+			return 0, 0, err
+		}
+	}
+	if err := s.fresh(ctx, l, most); err != nil {
+		return 0, 0, err
+	}
+	age = s.age(l) // before the tail, which may only be newer
+	if tail, err = l.Tail(); err != nil {
+		return 0, 0, err
+	}
+	if !behind(tail) {
+		st.ended = true
+		return 0, 0, io.EOF
+	}
+	if err := s.unlessTrimmed(l, st.next); err != nil {
+		return 0, 0, err
+	}
+	return tail, age, nil
+}
+
+// from returns what comes next of the slice that next lies in.
+func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration) (_ api.Chunk, err error) {
+	end := tail
+	if st.r.To != 0 {
+		end = min(end, st.r.To)
+	}
+	if st.left < uint64(end-st.next) {
+		end = st.next + fragment.LSN(st.left)
+	}
+	if st.have == nil || st.next >= st.have.row.End() {
+		if st.have, err = st.fetch(ctx, end); err != nil {
+			return api.Chunk{}, err
+		}
+	}
+	if err := st.lost(st.have.slice.Damage); err != nil {
+		return api.Chunk{}, err
+	}
+	end = min(end, st.have.row.End()) // a fork point may lie inside the last batch
+	chunk := api.Chunk{From: st.next, Tail: tail, Age: age}
+	to := st.next
+	for _, b := range st.have.slice.Batches {
+		if b.To() <= st.next {
+			continue
+		}
+		if b.From() > to && b.From() > st.next || b.From() >= end {
+			break // damage comes first, or the end
+		}
+		if st.r.Until != 0 && b.Time() >= st.r.Until {
+			st.ended = true
+			break
+		}
+		chunk.Batches = append(chunk.Batches, b)
+		to = b.To()
+	}
+	if len(chunk.Batches) == 0 && !st.ended {
+		st.have = nil
+		return api.Chunk{}, fmt.Errorf("%w: LSN %d of log %d is not where its index says", api.ErrUnavailable, st.next, st.l.id)
+	}
+	chunk.To = min(to, end)
+	st.left -= uint64(chunk.To - chunk.From)
+	if st.next = chunk.To; st.next >= st.have.row.End() {
+		st.have = nil // a follower may wait for long, and must not hold it
+	}
+	return chunk, nil
+}
+
+// fetch returns the batches that next lies in: from memory if they are not uploaded yet.
+func (st *stream) fetch(ctx context.Context, end fragment.LSN) (*fetch, error) {
+	batches, uploaded := st.l.recentFrom(st.next)
+	if len(batches) == 0 {
+		if uploaded > st.next {
+			end = min(end, uploaded)
+		}
+		return st.ahead.slice(ctx, st.next, end)
+	}
+	first := batches[0].From()
+	row := fragment.Row{First: first, Count: uint64(batches[len(batches)-1].To() - first)}
+	return &fetch{row: row, slice: segment.Slice{Batches: batches}}, nil
+}
+
+// lost reports damage that next lies in, once, and goes on behind it.
+func (st *stream) lost(damage []segment.Damage) error {
+	for _, d := range damage {
+		if d.From <= st.next && st.next < d.To {
+			from := st.next
+			st.next = d.To
+			st.s.Losses.Add(1)
+			return &api.DataLossError{Log: st.l.id, From: from, To: d.To, Object: d.Object, Err: d.Err}
+		}
+	}
+	return nil
+}

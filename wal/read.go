@@ -1,0 +1,126 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+)
+
+// Read implements api.Service.
+func (s *Service) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	return s.read(ctx, r, false)
+}
+
+// ReadUntilMoved is Read for a caller that can also read at other nodes. When a following stream
+// reaches the tail while another node writes the log with journals, Next returns an
+// *api.ElsewhereError: that node has entries before they are uploaded. The stream stays usable.
+func (s *Service) ReadUntilMoved(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	return s.read(ctx, r, true)
+}
+
+func (s *Service) read(ctx context.Context, r api.ReadRequest, redirects bool) (api.Stream, error) {
+	if r.Level.Uploaded {
+		return nil, fmt.Errorf("%w: the level 'uploaded' is for the tail, not for a read", api.ErrInvalid)
+	}
+	l, err := s.log(ctx, r.Log)
+	if err != nil {
+		return nil, err
+	}
+	return s.reads.Read(ctx, l.read, r, redirects)
+}
+
+// Tail implements api.Service.
+func (s *Service) Tail(ctx context.Context, id fragment.LogID, level api.Level) (fragment.LSN, error) {
+	tail, _, err := s.TailAge(ctx, id, level)
+	return tail, err
+}
+
+// TailAge is Tail, and how long ago, at most, that was the tail; math.MaxInt64
+// if that is not known.
+func (s *Service) TailAge(ctx context.Context, id fragment.LogID, level api.Level) (tail fragment.LSN, age time.Duration, err error) {
+	l, err := s.log(ctx, id)
+	if err != nil {
+		return 0, 0, err
+	}
+	return s.reads.Tail(ctx, l.read, level)
+}
+
+// Rows returns up to most index rows of a log, beginning with the one that holds
+// from. It reads no entries. None means that this node does not know that LSN yet.
+// Errors: *api.TrimmedError (the row is gone), ErrDeleted, ErrUnavailable.
+func (s *Service) Rows(ctx context.Context, id fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error) {
+	l, err := s.log(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return s.reads.Rows(ctx, l.read, from, most)
+}
+
+// Prefetched is how many bytes all readers have fetched ahead.
+func (s *Service) Prefetched() int64 { return s.reads.Prefetched() }
+
+// Feed tells another node what becomes durable in a chain that this node
+// writes, by messages of at most segment.FeedFrameMax bytes, which are shared
+// and must not be changed. It ends with the error of send, or ctx's; with
+// api.ErrMoved once the chain is over, or if it is none of this node's; with a
+// *api.BusyError if send is too slow, or there are too many feeds.
+func (s *Service) Feed(ctx context.Context, epoch fragment.Epoch, send func(message []byte) error) error {
+	return s.chains.Feed(ctx, epoch, send)
+}
+
+// OwnerTail is the linearizable tail of a log that this node writes, or that
+// nobody does, once it is at least known: see Peers.Tail. Errors:
+// *api.ElsewhereError, and those of Tail.
+func (s *Service) OwnerTail(ctx context.Context, id fragment.LogID, known fragment.LSN) (fragment.LSN, error) {
+	l, err := s.log(ctx, id)
+	if err != nil {
+		return 0, err
+	}
+	if err := s.current(ctx, l); err != nil {
+		return 0, err
+	}
+	if err := s.reads.AwaitLanded(ctx, l.read, known); err != nil {
+		return 0, err
+	}
+	tail, err := l.read.Tail()
+	l.Upload(tail) // the caller reads the entries from the bucket
+	return tail, err
+}
+
+// logWriter implements reading.Writer.
+type logWriter struct {
+	s *Service
+	*log
+}
+
+func (w logWriter) Load(ctx context.Context, at chains.Location) (bool, error) {
+	if at.Mine == nil {
+		return w.s.loadFree(ctx, w.log, at)
+	}
+	_, err := w.s.attached(ctx, w.log, w.visit()) // attached, and this node did not hear of it
+	return false, err
+}
+
+func (w logWriter) Current(ctx context.Context) error { return w.s.current(ctx, w.log) }
+
+func (w logWriter) Forget() { w.s.forget(w.log) }
+
+// Assigned is the next LSN to give out.
+func (l *log) Assigned() fragment.LSN {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.assigned
+}
+
+// Upload starts the upload of the entries that rest on journals, if some lie before lsn.
+func (l *log) Upload(lsn fragment.LSN) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c := l.chain; c != nil && c.Journaled() && l.read.Uploaded() < min(lsn, l.assigned) {
+		c.Writer.Upload(l.last)
+	}
+}

@@ -1,0 +1,104 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/logtime"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// expire deletes the log if it has expired, and returns api.ErrDeleted then. So no one sees
+// it again, whatever the next writer's clock says. Otherwise it returns when it will expire.
+func (w streamWriter) expire(ctx context.Context, l *log, renew bool) (fragment.Micros, error) {
+	m, err := w.s.meta.Log(l.id)
+	if err != nil || !streams.MayExpire(m.Config.Attributes) {
+		return 0, err
+	}
+	a, err := streams.ParseAttributes(m.Config.Attributes)
+	if err != nil {
+		return 0, err
+	}
+	_, held := m.LowestHold()
+	at := a.Expiry(0)
+	expired := !held && at <= fragment.Micros(time.Now().UnixMicro())
+	if a.TTL != nil {
+		if at, expired, err = w.use(ctx, l, m, a, renew); err != nil {
+			return 0, err
+		}
+	}
+	if !expired {
+		return at, nil
+	}
+	switch err := w.s.Delete(ctx, l.id); {
+	case errs.Has[*api.HeldError](err):
+		return at, nil
+	case err != nil && !errors.Is(err, api.ErrNotFound):
+		return 0, metadata.Harmless(err)
+	}
+	return 0, fmt.Errorf("log %q has expired: %w", l.name, api.ErrDeleted)
+}
+
+// use looks at the time to live of a log, which only its writer knows, and may renew it.
+func (w streamWriter) use(ctx context.Context, l *log, m *fsm.Log, a streams.Attributes, renew bool) (at fragment.Micros, expired bool, err error) {
+	turn := l.visit()
+	c, err := w.s.attached(ctx, l, turn)
+	if err != nil {
+		return 0, false, err
+	}
+	at, expired, n, err := l.use(c, m, a, renew)
+	switch {
+	case err != nil:
+	case expired: // a node that was taken over knows nothing of later renewals
+		var sure bool
+		if sure, err = w.s.confirmed(ctx, l, c); err == nil && !sure {
+			err = errChangingHands
+		}
+	case n != 0:
+		err = committed(ctx, c, n)
+	}
+	return at, expired, err
+}
+
+// use returns, in n, the fragment that stores the renewal; 0: it needs no storing.
+func (l *log) use(c *chains.Chain, m *fsm.Log, a streams.Attributes, renew bool) (at fragment.Micros, expired bool, n uint64, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.chain != c || l.shut != nil {
+		return 0, false, 0, errChangingHands
+	}
+	s, now := &l.stream, fragment.Micros(time.Now().UnixMicro())
+	stored := max(m.Created, l.time)
+	if s.state != nil {
+		stored = max(stored, s.state.Used)
+	}
+	if s.usedIn != l.attachment {
+		s.used, s.usedIn, s.expired = min(now, stored+a.RenewalStep()), l.attachment, false
+	}
+	appended := l.time
+	if logtime.Ahead(appended, now) {
+		appended = now - fragment.Micros(time.Since(l.load.at).Microseconds())
+	}
+	at = a.Expiry(max(s.used, appended))
+	if s.expired = len(m.Holds) == 0 && (s.expired || now > at); s.expired || !renew {
+		return at, s.expired, 0, nil
+	}
+	if now > stored+a.RenewalStep() {
+		change := &fragment.StreamState{Used: now}
+		n, err = c.Writer.Note(nil, fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time, Stream: change})
+		if err != nil {
+			return 0, false, 0, errChangingHands
+		}
+		s.state, l.last = s.state.Merge(change), n
+	}
+	s.used = now
+	return a.Expiry(now), false, n, nil
+}

@@ -1,0 +1,298 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// write is one append on its way into a chain: batches of a log and a change of its state, which
+// are stored together or not at all. Every front end's append becomes one.
+type write struct {
+	batches []fragment.Batch
+	change  *fragment.StreamState // nil: none
+	ready   int                   // see api.AppendRequest.ReadyBytes
+	done    func(api.Ack, error)
+
+	// check applies the rules of the append's protocol, under the log's lock. It may run several
+	// times. It stores and publishes nothing, but may set change, ack and err.
+	check func(*write) verdict
+	// stored, if set, updates what check looks at. It runs under the same lock, once the chain has the batches.
+	stored func(*write)
+	ifTail fragment.LSN
+	single [1]fragment.Batch // spares a slice of one batch its allocation
+
+	ack     api.Ack
+	err     error
+	log     *log
+	journal *chains.Chain // the journal chain that took the batches; nil: none did
+
+	metrics        *metrics
+	trace          *appendTrace
+	arrived        time.Time
+	entries, bytes int
+}
+
+// verdict is the result of write.check. Any but verdictStore counts only once the metadata have
+// confirmed that this node writes the log.
+type verdict int
+
+const (
+	verdictStore  verdict = iota
+	verdictAnswer         // ack and err are the answer, once all that the log has taken is durable
+	verdictRefuse         // err is the answer, at once
+)
+
+// submit counts a write, and hands it to send. If that returns nil, w.done gets the answer.
+func (s *Service) submit(ctx context.Context, w *write, send func() error) error {
+	m := s.metrics
+	w.metrics, w.trace, w.arrived = m, traceOf(ctx), time.Now()
+	for _, b := range w.batches {
+		if w.bytes += b.Len(); b.Len() > 0 {
+			w.entries += b.Count()
+		}
+	}
+	if m.waiting.Add(1) == 1 {
+		m.progress.Store(int64(w.arrived.Sub(m.start)))
+	}
+	err := s.admit()
+	if err == nil {
+		err = send()
+	}
+	switch {
+	case err == nil:
+		m.inFlight.Add(int64(w.bytes)) // or the answer was here first, and it is 0 again
+	case err == errWouldWait: // it comes again
+		m.waiting.Add(-1)
+	default:
+		m.answered(w.arrived, err)
+	}
+	return err
+}
+
+// offer attaches the log of a write and tries it there, until it is taken or answered.
+func (s *Service) offer(ctx context.Context, w *write) error {
+	l, turn := w.log, w.log.visit()
+	var sure *chains.Chain // surely wrote the log at some moment since the call
+	for {
+		c, err := s.attached(ctx, l, turn)
+		if err != nil {
+			return err
+		}
+		if err := s.chains.Reserve(ctx, c, w.bytes); err != nil {
+			if !c.Alive() && ctx.Err() == nil {
+				continue
+			}
+			if errs.Has[*api.BusyError](err) {
+				return err
+			}
+			return fmt.Errorf("%w: the buffer of entries that are not durable yet is full: %w", api.ErrUnavailable, err)
+		}
+		switch d, err := w.decide(c, c == sure); d {
+		case decidedTaken, decidedAnswered:
+			return err
+		case decidedOver:
+			if err != nil {
+				s.chains.Over(c, err) // and look for the next chain
+			}
+		case decidedUnsure:
+			ok, err := s.confirmed(ctx, l, c)
+			if err != nil {
+				return err
+			}
+			if ok {
+				sure = c
+			}
+		case decidedShut:
+			if err := s.reopened(ctx, l); err != nil {
+				return err
+			}
+		case decidedEntering, decidedMisplaced:
+			if err := s.prepare(ctx, l, c, d); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// decide commits a write, or decides what else becomes of it. The write has its bytes reserved on c,
+// and keeps them only if it is taken. sure says that the chain was open, and the log on it, at some
+// moment since the write came.
+func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
+	l := w.log
+	defer func() {
+		if d != decidedTaken {
+			c.Writer.Unreserve(w.bytes)
+		}
+	}()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if d, err := l.obstacle(c); d != decidedTaken {
+		return d, err
+	}
+	w.ack, w.err = api.Ack{}, nil
+	switch v := w.check(w); {
+	case v == verdictStore:
+		return w.commit(c)
+	case !sure:
+		return decidedUnsure, nil
+	case v == verdictRefuse:
+		return decidedAnswered, w.err
+	}
+	if c.Journaled() && w.ack.To > l.read.Uploaded() {
+		w.ack.Durability = api.DurabilityJournal
+	}
+	now, err := c.Writer.AfterCommit(l.last, w)
+	switch {
+	case now:
+		w.Settled(nil)
+	case err != nil:
+		return decidedOver, err
+	}
+	return decidedAnswered, nil
+}
+
+// commit stamps the batches and hands them to the chain with the change of state. Readers get them
+// when the bucket has them (Service.durable), or the journals do (Settled). The log's lock is held.
+func (w *write) commit(c *chains.Chain) (decided, error) {
+	l, clock := w.log, time.Now()
+	state := fragment.LogState{Log: l.id, Attachment: l.attachment, End: l.assigned, Time: l.time, Stream: w.change}
+	for _, b := range w.batches {
+		state.Time = max(state.Time, fragment.Micros(clock.UnixMicro()))
+		b.Stamp(fragment.Stamp{Log: l.id, Attachment: l.attachment, Epoch: c.Epoch, From: state.End, Time: state.Time})
+		state.End = b.To()
+	}
+	w.ack = api.Ack{From: l.assigned, To: state.End, Time: state.Time}
+	if c.Journaled() {
+		w.journal, w.ack.Durability = c, api.DurabilityJournal
+	}
+	var n uint64
+	var err error
+	if waiter := w.trace.waiter(c, w); len(w.batches) == 1 && w.change == nil {
+		n, err = c.Writer.Append(l.id, w.batches[0], w.ready, waiter) // its journal record is smaller
+	} else {
+		n, err = c.Writer.AppendAtomic(state, w.batches, waiter)
+	}
+	if err != nil {
+		for _, b := range w.batches {
+			b.Unstamp()
+		}
+		w.journal = nil
+		return decidedOver, err
+	}
+	l.assigned, l.time, l.last = state.End, state.Time, n
+	l.countLocked(clock, uint64(w.entries), w.bytes)
+	c.Taken.Add(uint64(w.bytes))
+	if w.change != nil {
+		if l.stream.state = l.stream.state.Merge(w.change); l.stream.closed() {
+			l.read.Wake() // the tail may never move again
+		}
+	}
+	if w.stored != nil {
+		w.stored(w)
+	}
+	return decidedTaken, nil
+}
+
+// Settled implements segment.Waiter. Readers get the batches before the client gets its answer.
+func (w *write) Settled(err error) {
+	ack, m := w.ack, w.metrics
+	if err != nil {
+		ack, err = api.Ack{}, overError(err)
+	} else if err = w.err; w.journal != nil {
+		w.log.mu.Lock()
+		if w.log.chain == w.journal {
+			w.log.read.PublishCommitted(w.batches, ack.To)
+		}
+		w.log.mu.Unlock()
+	}
+	m.inFlight.Add(-int64(w.bytes))
+	switch {
+	case err != nil:
+	case ack.Time < fragment.Micros(w.arrived.UnixMicro()):
+		m.repeats.Add(1) // it was appended before it came this time
+	default:
+		m.batches.Add(uint64(len(w.batches)))
+		m.entries.Add(uint64(w.entries))
+		m.bytes.Add(uint64(w.bytes))
+	}
+	m.answered(w.arrived, err)
+	w.done(ack, err)
+}
+
+// decided says what became of a batch.
+type decided int
+
+// obstacle says why the log takes no append on a chain now; decidedTaken: it does. l.mu is held.
+func (l *log) obstacle(c *chains.Chain) (decided, error) {
+	switch {
+	case l.deleted:
+		return decidedAnswered, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
+	case l.shut != nil:
+		return decidedShut, nil
+	case l.chain != c:
+		return decidedOver, nil
+	case c.Journaled() && !l.wantsJournal:
+		return decidedMisplaced, nil
+	case l.entering:
+		return decidedEntering, nil
+	}
+	return decidedTaken, nil
+}
+
+// prepare waits for what a log on a journal chain needs before it takes batches.
+func (s *Service) prepare(ctx context.Context, l *log, c *chains.Chain, d decided) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, metadata.Timeout)
+	defer cancel()
+	if d == decidedEntering {
+		err = s.settled(ctx, l)
+	} else {
+		err = s.move(ctx, l)
+	}
+	if over := c.Writer.Err(); over != nil {
+		s.chains.Over(c, over)
+		return nil // the caller looks for the next chain
+	}
+	if err == nil || errors.Is(err, api.ErrNotFound) || errors.Is(err, api.ErrMoved) {
+		return err
+	}
+	return unlessOurs(err)
+}
+
+// reopened waits until a log takes batches again.
+func (s *Service) reopened(ctx context.Context, l *log) error {
+	l.mu.Lock()
+	shut := l.shut
+	l.mu.Unlock()
+	if shut == nil {
+		return nil
+	}
+	select {
+	case <-shut:
+		return nil
+	case <-s.Failed():
+		return fmt.Errorf("%w: %w", api.ErrUnavailable, s.Err())
+	case <-s.tasks.Context().Done():
+		return api.ErrClosed
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the log is being handed over, or opened for an exclusive writer: %w", api.ErrUnavailable, ctx.Err())
+	}
+}
+
+// overError is what an append, or an answer that rested on one, gets when its
+// chain ends before it is durable: the identical batch, sent again, is
+// answered by what the committed seal says.
+func overError(err error) error {
+	if errors.Is(err, segment.ErrClosed) {
+		return fmt.Errorf("%w: %w", api.ErrUncertain, err)
+	}
+	return fmt.Errorf("%w: %w", api.ErrMoved, err)
+}
