@@ -168,12 +168,13 @@ func (l *log) enter(c *chains.Chain, r fsm.Result) {
 	defer l.mu.Unlock()
 	l.configureLocked(r.Log)
 	l.generation, l.released = r.Log.Generation, r.Log.Released
+	tail := l.read.Durable()
 	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
-		Generation: l.generation, First: l.read.Durable(), Trim: r.Log.First, Fork: attachedFork(r.Log),
+		Generation: l.generation, First: tail, Trim: r.Log.First, Fork: attachedFork(r.Log),
 		Attributes: r.Log.Config.Attributes,
 	}, fragment.LogState{
-		Log: l.id, Attachment: r.Attachment, End: l.read.Durable(), Time: l.time,
+		Log: l.id, Attachment: r.Attachment, End: tail, Time: l.time,
 		Dropped: l.producers.Dropped(), Producers: l.producers.States(),
 		Stream: l.stream.state,
 	})

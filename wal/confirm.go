@@ -66,7 +66,7 @@ func (s *Service) current(ctx context.Context, l *log) error {
 			return api.ErrClosed
 		}
 		if err := ctx.Err(); err != nil {
-			return fmt.Errorf("%w: log %q is changing hands: %w", api.ErrUnavailable, l.name, err)
+			return fmt.Errorf("%w: log %q is moving to another writer: %w", api.ErrUnavailable, l.name, err)
 		}
 		st, err := s.chains.Locate(l.id)
 		switch {

@@ -67,10 +67,10 @@ func (s *Service) proposeDelete(ctx context.Context, st chains.Location) (*fsm.L
 	// By the first try, then; but what the log was, it did not say. If its
 	// chain is open, nobody else can have attached it meanwhile.
 	if st.Mine == nil || !st.Mine.Alive() {
-		return nil, fmt.Errorf("%w: log %q is deleted, but perhaps its writer has not heard of it: %w", api.ErrUnavailable, st.Log.Name, err)
+		return nil, fmt.Errorf("%w: log %q is deleted, but its writer may not know that yet: %w", api.ErrUnavailable, st.Log.Name, err)
 	}
 	if c, ok := s.meta.Chain(st.Mine.Epoch); !ok || c.State != fsm.ChainOpen {
-		return nil, fmt.Errorf("%w: log %q is deleted, but perhaps its writer has not heard of it: %w", api.ErrUnavailable, st.Log.Name, err)
+		return nil, fmt.Errorf("%w: log %q is deleted, but its writer may not know that yet: %w", api.ErrUnavailable, st.Log.Name, err)
 	}
 	return st.Log, nil
 }

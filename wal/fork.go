@@ -96,7 +96,7 @@ func (s *Service) forkPoint(ctx context.Context, l *log, at fragment.LSN) (_ fra
 	case err != nil:
 		return 0, 0, err
 	case len(rows) == 0:
-		return 0, 0, fmt.Errorf("%w: LSN %d of log %q is durable, but not to be found yet", api.ErrUnavailable, at-1, l.name)
+		return 0, 0, fmt.Errorf("%w: LSN %d of log %q is durable, but this node cannot locate it yet", api.ErrUnavailable, at-1, l.name)
 	case rows[0].Lost:
 		return at, fragment.Micros(time.Now().UnixMicro()), nil
 	}

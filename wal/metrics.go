@@ -36,12 +36,12 @@ func newMetrics() *metrics {
 		start: time.Now(),
 		ackSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "wpd_wal_ack_seconds",
-			Help:    "Time from the arrival of a batch until it was acknowledged, the wait for room included. A rise means a slower store, or more bytes than it takes.",
+			Help:    "Time from the arrival of a batch until it was acknowledged, including the wait for buffer space. A rise means a slower store, or more bytes than it takes.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16), // 0.5 ms to 16 s
 		}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_wal_refused_batches_total",
-			Help: "Batches that were not acknowledged, by reason. unavailable, moved and uncertain ones are sent again by their clients, and a rise means trouble here or in the store; of the others, that clients are wrong, late, or several.",
+			Help: "Batches that were not acknowledged, by reason. Clients resend unavailable, moved and uncertain ones, and a rise of those means trouble in this node or the store. A rise of the others means invalid, outdated or competing clients.",
 		}, []string{"reason"}),
 	}
 	for _, r := range reasons { // from the start, so that the first one shows as a rise
@@ -64,7 +64,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 	}
 	for _, c := range []prometheus.Collector{
 		m.ackSeconds, m.refused,
-		counter("lost_ranges_total", "Ranges of acknowledged entries that readers were told are lost or damaged. Any rise is an alarm: wpd verify says what is hit.", s.reads.Losses.Load),
+		counter("lost_ranges_total", "Ranges of acknowledged entries that readers were told are lost or damaged. Any rise is an alarm: wpd verify lists the ranges.", s.reads.Losses.Load),
 		counter("appended_batches_total", "Batches acknowledged, each once. A fall of the rate means less load, or a store that hangs.", m.batches.Load),
 		counter("appended_entries_total", "Entries of acknowledged batches.", m.entries.Load),
 		counter("appended_bytes_total", "Bytes of acknowledged batches, as they are stored.", m.bytes.Load),
@@ -74,7 +74,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 		gauge("in_flight_bytes", "Bytes of batches that were taken and not answered yet. Near the buffer's size, appenders wait: the store is slower than they are.",
 			func() float64 { return float64(max(m.inFlight.Load(), 0)) }),
 		gauge("buffer_limit_bytes", "The setting buffer: appends wait while this much is not durable.", func() float64 { return float64(s.cfg.BufferBytes) }),
-		gauge("waiting_appends", "Appends that were not answered yet, those that wait for room included.",
+		gauge("waiting_appends", "Appends that were not answered yet, including those that wait for buffer space.",
 			func() float64 { return float64(max(m.waiting.Load(), 0)) }),
 		counter("cache_hits_total", "Look-ups that found a fragment or an index in the cache.", func() uint64 { h, _, _ := s.cache.Stats(); return h }),
 		counter("cache_misses_total", "Look-ups that went on to the object store. A rise means readers of what is old, or a cache that is too small.",
@@ -86,7 +86,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 			func() float64 { n, _ := s.population(); return float64(n) }),
 		gauge("chains", "Chains that this node writes: one for all logs, and one for each log in use that has its own. Each of these costs requests of its own.",
 			func() float64 { return float64(len(s.chains.Live())) }),
-		gauge("lapsed_leases", "Chains of these whose lease has lapsed: nothing is written to them until the leader renews it. Not 0 for long, while the node runs, means that it is cut off from the others.",
+		gauge("lapsed_leases", "Chains of this node whose lease has expired: nothing is written to them until the leader renews it. Not 0 for long, while the node runs, means that it is cut off from the others.",
 			func() float64 {
 				return float64(len(slices.DeleteFunc(s.chains.Live(), func(c *chains.Chain) bool { return s.meta.LeaseHeld(c.Epoch) })))
 			}),
@@ -94,7 +94,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 			func() float64 { return float64(s.fallbackLogs()) }),
 		gauge("journal_failing_members", "Journals of this node's chains that take no records. With one more, their logs fall back to the bucket. wpd status names them.",
 			func() float64 { return float64(len(s.JournalStatus().Failing)) }),
-		gauge("producers", "Producers in the tables of logs in use. A rise means more writers, or named ones that nobody removes; each takes memory.",
+		gauge("producers", "Producers in the tables of logs in use. A rise means more writers, or named producers that are no longer used; each takes memory.",
 			func() float64 { _, n := s.population(); return float64(n) }),
 		gauge("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.reads.Followed()) }),
 		counter("broken_feeds_total", "Feeds of other nodes' chains that broke; they are asked for again. A rise means that nodes, or the network between them, come and go.", s.reads.BrokenFeeds.Load),

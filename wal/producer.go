@@ -224,7 +224,7 @@ func (s *Service) newGeneration(l *log, what string, release bool) (fragment.Gen
 	case errors.Is(err, fsm.ErrNotFound):
 		s.forget(l) // whoever waits is to learn that the log is gone
 	case errs.Has[*fsm.ChainStateError](err), errs.Has[*fsm.StaleError](err):
-		return 0, fmt.Errorf("%w: %s: the log is changing hands: %w", api.ErrUnavailable, what, err)
+		return 0, fmt.Errorf("%w: %s: the log is moving to another writer: %w", api.ErrUnavailable, what, err)
 	}
 	return 0, fmt.Errorf("%s: %w", what, metadata.Harmless(metadata.Refusal(err)))
 }

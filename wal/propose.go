@@ -39,7 +39,7 @@ func afterShut[T any](ctx context.Context, s *Service, l *log, what string, f fu
 	case r := <-done:
 		return r.v, r.err
 	case <-ctx.Done():
-		return none, fmt.Errorf("%w: %s: nobody knows yet whether it was done: %w", api.ErrUnavailable, what, ctx.Err())
+		return none, fmt.Errorf("%w: %s: the outcome is not known yet: %w", api.ErrUnavailable, what, ctx.Err())
 	}
 }
 

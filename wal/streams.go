@@ -138,7 +138,7 @@ func (w streamWriter) wait(ctx context.Context, l *log, tail fragment.LSN, most 
 	}
 }
 
-var errChangingHands = fmt.Errorf("%w: the log is changing hands", api.ErrUnavailable)
+var errChangingHands = fmt.Errorf("%w: the log is moving to another writer", api.ErrUnavailable)
 
 // post appends by the rules of package streams.
 func (sw streamWriter) post(ctx context.Context, l *log, p *streams.Post) (result streams.Result, err error) {

@@ -45,7 +45,7 @@ func (s *Set) Reserve(ctx context.Context, c *Chain, n int) error {
 	err := c.Writer.Reserve(waiting, n)
 	if err != nil && ctx.Err() == nil && context.Cause(waiting) == errStalled {
 		return &api.BusyError{RetryAfter: storeRetry, What: fmt.Sprintf(
-			"no room: %d MiB are not durable yet, and for %v nothing has become so; the node's log says why", s.cfg.BufferBytes>>20, stallMax)}
+			"the buffer is full: %d MiB are not durable yet, and the store has accepted nothing for %v; the node's log says why", s.cfg.BufferBytes>>20, stallMax)}
 	}
 	return err
 }

@@ -24,7 +24,7 @@ func (s *Set) Over(c *Chain, err error) {
 		s.failLocked(err)
 		return
 	}
-	s.cfg.Logger.Warn("chain is being sealed by somebody else", "chain", c.Epoch)
+	s.cfg.Logger.Warn("chain is being sealed by another node", "chain", c.Epoch)
 	s.leaveLocked(c)
 	s.tasks.Go(func() { s.sealAndSettle(c) })
 }

@@ -63,7 +63,7 @@ func (s *Service) loadFollowed(ctx context.Context, l *Log, st chains.Location) 
 	v.Open = f.chain
 	state, _, err := s.reader.State(ctx, v.View, l.id)
 	if err != nil {
-		return false, fmt.Errorf("%w: look up where log %q stands on chain %d: %w", api.ErrUnavailable, l.name, uint64(f.epoch), err)
+		return false, fmt.Errorf("%w: look up the end of log %q on chain %d: %w", api.ErrUnavailable, l.name, uint64(f.epoch), err)
 	}
 	end := st.Last.First
 	if state.Attachment == st.Last.Attachment {

@@ -16,7 +16,7 @@ import (
 )
 
 // errSilent: only the log's writer can tell, and it does not answer.
-var errSilent = fmt.Errorf("%w: the log's writer does not answer, and may live", api.ErrUnavailable)
+var errSilent = fmt.Errorf("%w: the log's writer does not answer, but may still be running", api.ErrUnavailable)
 
 // silentPause is after how long a writer that did not answer is asked again.
 const silentPause = 50 * time.Millisecond

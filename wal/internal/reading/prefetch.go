@@ -192,7 +192,7 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn fragment.LSN, most int) err
 		return err
 	}
 	if len(p.rows) == 0 {
-		return fmt.Errorf("%w: LSN %d of log %d is durable, but not to be found yet", api.ErrUnavailable, lsn, p.l.id)
+		return fmt.Errorf("%w: LSN %d of log %d is durable, but this node cannot locate it yet", api.ErrUnavailable, lsn, p.l.id)
 	}
 	return nil
 }
