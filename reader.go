@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -218,7 +219,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 	case errors.Is(err, io.EOF):
 		r.done = io.EOF
 		return r.done
-	case is[*DataLossError](err):
+	case errs.Has[*DataLossError](err):
 		r.pos = max(r.pos, r.stream.Position())
 		r.noteLoss(err)
 	}
@@ -273,7 +274,7 @@ func (r *Reader) each(ctx context.Context, yield func(Entry, error) bool) {
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		if !yield(e, err) || err != nil && !is[*DataLossError](err) {
+		if !yield(e, err) || err != nil && !errs.Has[*DataLossError](err) {
 			return
 		}
 	}

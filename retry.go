@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -215,14 +216,14 @@ func kindOf(err error) kind {
 	switch {
 	case errors.Is(err, ErrUncertain), errors.Is(err, api.ErrMoved), errors.Is(err, ErrUnavailable):
 		return again
-	case is[*FencedError](err), is[*WrongClusterError](err), errors.Is(err, ErrNotFound), errors.Is(err, ErrClosed), errors.Is(err, ErrNotAllowed):
+	case errs.Has[*FencedError](err), errs.Has[*WrongClusterError](err), errors.Is(err, ErrNotFound), errors.Is(err, ErrClosed), errors.Is(err, ErrNotAllowed):
 		return fatal
 	case errors.Is(err, ErrUnknownProducer):
 		return unknown
 	case errors.Is(err, ErrStored):
 		return forgotten
-	case is[*TailError](err), is[*LimitError](err), errors.Is(err, ErrInvalid),
-		is[*fragment.LimitError](err), is[*fragment.VersionError](err):
+	case errs.Has[*TailError](err), errs.Has[*LimitError](err), errors.Is(err, ErrInvalid),
+		errs.Has[*fragment.LimitError](err), errs.Has[*fragment.VersionError](err):
 		return refused
 	}
 	if s, ok := errors.AsType[*SequenceError](err); ok {
@@ -232,11 +233,6 @@ func kindOf(err error) kind {
 		return gap
 	}
 	return again
-}
-
-func is[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
 }
 
 // canTurn reports whether a refusal could become an acknowledgement if an

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -37,7 +38,7 @@ func (w *Writer) endIfLost(ctx context.Context, o api.Opened) (ended bool) {
 		return false
 	}
 	err := w.checkStored(ctx, ack)
-	if certain && !is[*DataLossError](err) {
+	if certain && !errs.Has[*DataLossError](err) {
 		err = w.lossOf(ack) // the log cannot tell the whole range, for example after a trim
 	}
 	if err == nil {
@@ -45,7 +46,7 @@ func (w *Writer) endIfLost(ctx context.Context, o api.Opened) (ended bool) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if is[*DataLossError](err) {
+	if errs.Has[*DataLossError](err) {
 		err = fmt.Errorf("the writer has ended, because entries that it appended are lost: %w", err)
 		for _, b := range p.flight {
 			b.unknown = false // it follows a lost entry, so the log does not have it
@@ -68,7 +69,7 @@ func (w *Writer) checkStored(ctx context.Context, ack api.Ack) error {
 		if err == nil {
 			_, err = w.service.Tail(ctx, w.log, api.Level{AtLeast: last, Uploaded: true})
 		}
-		if err == nil || is[*DataLossError](err) || kindOf(err) != again {
+		if err == nil || errs.Has[*DataLossError](err) || kindOf(err) != again {
 			return err
 		}
 		if retry.Sleep(ctx, backoff.Jittered(n)) != nil {

@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -40,7 +41,7 @@ func (r *Recovery) chooseBase(ctx context.Context) error {
 		return err
 	}
 	newest, damage, err := checkpoint.Newest(ctx, bucket)
-	if unreadable(err) {
+	if errs.Damaged(err) {
 		damage = err
 	} else if err != nil {
 		return err
@@ -73,10 +74,6 @@ func (r *Recovery) chooseBase(ctx context.Context) error {
 		r.why += fmt.Sprintf(" (skipped: %v)", damage)
 	}
 	return r.checkCompactions(ctx, newest)
-}
-
-func unreadable(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
 }
 
 // committed is how far the base is known to be committed. A raft log does not say that.
@@ -176,7 +173,7 @@ func (r *Recovery) checkCompactions(ctx context.Context, newest *fsm.State) erro
 			if !cut.Compacted() || slices.Contains(recorded, cut) {
 				continue
 			}
-			if _, err := r.compactedIndex(ctx, c.Epoch, cut); unreadable(err) {
+			if _, err := r.compactedIndex(ctx, c.Epoch, cut); errs.Damaged(err) {
 				return &BaseError{Reason: fmt.Sprintf("the %s knows of more than %s holds: %v. Copy the missing objects, or recover from the bucket alone, "+
 					"with wpd cluster recover and a new data directory", r.base, r.config.BucketURL, err)}
 			} else if err != nil {
@@ -188,9 +185,5 @@ func (r *Recovery) checkCompactions(ctx context.Context, newest *fsm.State) erro
 }
 
 func (r *Recovery) compactedIndex(ctx context.Context, e fragment.Epoch, cut fsm.Cut) (*fragment.Index, error) {
-	return segment.ReadIndex(ctx, r.config.Bucket, segment.Chain{Cluster: r.me.cluster, Epoch: e}, []segment.Cut{segmentCut(cut)})
-}
-
-func segmentCut(c fsm.Cut) segment.Cut {
-	return segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)}
+	return segment.ReadIndex(ctx, r.config.Bucket, segment.Chain{Cluster: r.me.cluster, Epoch: e}, []segment.Cut{chainmeta.Cut(cut)})
 }

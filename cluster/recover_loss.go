@@ -11,7 +11,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -132,7 +134,7 @@ func (a *adoption) whole(ctx context.Context, c *fsm.Chain, there inventory) (bo
 			continue
 		}
 		x, err := a.r.compactedIndex(ctx, c.Epoch, cut)
-		if unreadable(err) {
+		if errs.Damaged(err) {
 			return false, nil
 		}
 		if err != nil || slices.ContainsFunc(x.Objects, func(o fragment.IndexObject) bool { return !there.has(o.ID) }) {
@@ -143,20 +145,13 @@ func (a *adoption) whole(ctx context.Context, c *fsm.Chain, there inventory) (bo
 }
 
 func (a *adoption) view(c *fsm.Chain) segment.View {
-	v := segment.View{
-		Chain:  segment.Chain{Cluster: a.r.me.cluster, Epoch: c.Epoch, Window: uint64(c.Window)},
-		Sealed: &segment.Cut{From: 1, To: c.Seal.At, Index: segment.Ref(c.Seal.Index)},
+	attached := chainmeta.Attachments(a.State, c.Epoch)
+	return segment.View{
+		Chain:    segment.Chain{Cluster: a.r.me.cluster, Epoch: c.Epoch, Window: uint64(c.Window)},
+		Cuts:     chainmeta.Cuts(c.Cuts),
+		Sealed:   chainmeta.Sealed(c),
+		Attached: func() []segment.Stay { return attached },
 	}
-	for _, cut := range c.Cuts {
-		v.Cuts, v.Sealed.From = append(v.Cuts, segmentCut(cut)), cut.To
-	}
-	var attached []segment.Stay
-	for l := range a.LogsOn(c.Epoch) {
-		x, _ := l.Last()
-		attached = append(attached, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
-	}
-	v.Attached = func() []segment.Stay { return attached }
-	return v
 }
 
 func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v segment.View, there inventory, l *fsm.Log, x fragment.SharedExtent) error {
@@ -164,7 +159,7 @@ func (a *adoption) extentLosses(ctx context.Context, reader *segment.Reader, v s
 	for from := max(x.First, l.First); x.End == 0 || from < x.End; {
 		rows, err := reader.Rows(ctx, v, stay, from, lossRows)
 		switch {
-		case err != nil && !unreadable(err):
+		case err != nil && !errs.Damaged(err):
 			return err
 		case err != nil, len(rows) == 0 && x.End != 0:
 			a.report.lose(l, from, x.End)

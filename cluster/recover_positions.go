@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -98,7 +99,7 @@ func (s *sealedLogs) End(ctx context.Context, l *fsm.Log) (fragment.LSN, error) 
 		return end, nil
 	}
 	switch st, ok, err := s.reader.State(ctx, v, l.ID); {
-	case unreadable(err): // the report has it as lost
+	case errs.Damaged(err): // the report has it as lost
 		return 0, nil
 	case err != nil:
 		return 0, fmt.Errorf("find the end of log %s: %w", l.Name, err)
@@ -115,7 +116,7 @@ func (s *sealedLogs) Read(ctx context.Context, l *fsm.Log, from fragment.LSN) it
 			stay := segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}
 			for next := max(from, x.First, l.First); stored && (x.End == 0 || next < x.End); {
 				rows, err := s.reader.Rows(ctx, v, stay, next, 1)
-				if unreadable(err) || err == nil && len(rows) == 0 {
+				if errs.Damaged(err) || err == nil && len(rows) == 0 {
 					break
 				}
 				var entries []positions.Entry

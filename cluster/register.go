@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // register makes this cluster and this boot known in the metadata, and compares
@@ -64,7 +65,7 @@ func (m *Member) checkCheckpoints(ctx context.Context) error {
 		return nil
 	}
 	recorded, err := checkpoint.Read(ctx, m.config.Bucket, point)
-	if unreadable(err) { // replaced since the listing, or damaged: it proves nothing
+	if errs.Damaged(err) { // replaced since the listing, or damaged: it proves nothing
 		return nil
 	}
 	if err == nil {

@@ -2,13 +2,13 @@ package segment
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // producerIdle is how long an anonymous producer is remembered after its last
@@ -204,7 +204,7 @@ func loadIndex(ctx context.Context, store Store, c Chain, cuts []Cut, attached f
 		x, err = readIndex(ctx, store, last.Index)
 		return err
 	})
-	if !errors.Is(err, fragment.ErrCorrupt) && !errors.Is(err, fs.ErrNotExist) {
+	if !errs.Damaged(err) {
 		return x, nil, err
 	}
 	base, remade, err := loadIndex(ctx, store, c, before, nil)

@@ -2,11 +2,10 @@ package segment
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // Compacted reports whether the cut is the result of a compaction. Then only the objects
@@ -35,17 +34,17 @@ func readCompacted(ctx context.Context, store Store, ref Ref) (x *fragment.Index
 	if err != nil {
 		return nil, err
 	}
-	var errs []error
+	var failures []error
 	for _, key := range fragment.CompactedIndexKeys(e, id.Job) {
 		ref.Key = key
 		err := rereading(func() (err error) {
 			x, err = readIndex(ctx, store, ref)
 			return err
 		})
-		if !errors.Is(err, fragment.ErrCorrupt) && !errors.Is(err, fs.ErrNotExist) {
+		if !errs.Damaged(err) {
 			return x, err
 		}
-		errs = append(errs, err)
+		failures = append(failures, err)
 	}
-	return nil, fmt.Errorf("neither copy of a compacted index can be read: %w; %w", errs[0], errs[1])
+	return nil, fmt.Errorf("neither copy of a compacted index can be read: %w; %w", failures[0], failures[1])
 }

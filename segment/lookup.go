@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // View is a chain as far as it can be read: its cuts, and either its seal or what is open.
@@ -187,7 +187,7 @@ func (r *Reader) load(ctx context.Context, v View, cuts []Cut) (*fragment.Index,
 		attached = v.Attached
 	}
 	x, rebuilt, err := loadIndex(ctx, r.indexStore(cut.Index), v.Chain, cuts, attached)
-	lost := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
+	lost := errs.Damaged(err)
 	if (lost || rebuilt != nil) && v.Fresh != nil {
 		if err := v.Fresh(ctx); err != nil {
 			return nil, err

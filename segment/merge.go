@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // A chain that lives for a year has a hundred thousand cuts, and each is an
@@ -59,7 +59,7 @@ func (w *Writer) mergeCuts(ctx context.Context) {
 		case errors.Is(err, ErrStale):
 			w.segment.full(cuts[i:j]) // compaction takes these
 			continue
-		case errors.Is(err, fragment.ErrCorrupt), errors.Is(err, fs.ErrNotExist):
+		case errs.Damaged(err):
 			// A merge would make a loss permanent. If the objects were collected, it is no loss.
 			w.opts.Logger.Debug("cuts are not merged", "chain", w.chain.Epoch, "from", cuts[i].From, "to", cuts[j-1].To, "err", err)
 			w.segment.full(cuts[i : i+1])

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // lastStored is how far a producer got in an earlier command.
@@ -37,7 +38,7 @@ func findLastStored(ctx context.Context, log *wpd.Log, producer string, count ui
 			"stop the other writer, then run the command again")
 	}
 	r, err := log.Reader(ctx, wpd.From(info.LastLSN), wpd.Limit(1), wpd.AtLeast(info.LastLSN))
-	if exit.IsType[*wpd.TrimmedError](err) {
+	if errs.Has[*wpd.TrimmedError](err) {
 		return s, exit.Advise(fmt.Errorf("the last entry of producer %s can't be compared with the input: %w", producer, err),
 			fmt.Sprintf("if it is the same input, append what is behind its first %s without --resume", output.Entries(count)))
 	}

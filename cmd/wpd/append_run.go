@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 const (
@@ -171,7 +172,7 @@ func (a *appending) pipeline(ctx context.Context, c *chunk, from int) error {
 		default:
 		}
 		switch {
-		case exit.IsType[*wpd.LimitError](err): // it was not even sent
+		case errs.Has[*wpd.LimitError](err): // it was not even sent
 			return a.at(c.numbers[i], err)
 		case err != nil && err == ctx.Err(): // nor this: there was no room
 			return context.Cause(ctx)
@@ -288,7 +289,7 @@ func (a *appending) partly(err error) error {
 	switch {
 	case err == nil, c.stored+c.unknown == 0, errors.Is(err, context.Canceled), exit.IsBrokenPipe(err):
 		return err
-	case exit.IsType[*wpd.DataLossError](err):
+	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "append the lost entries again; --producer and --resume find the place by themselves")
 	case c.stored == 0:
 		return exit.WithCode(exit.Unknown, err)

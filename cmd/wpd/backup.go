@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/dirurl"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -83,10 +84,10 @@ func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
 	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
 		err = exit.Advise(err, "this process reads the cluster's bucket itself: say with --from URL how it reaches it")
 	}
-	if exit.IsType[*node.BackupIncompleteError](err) {
+	if errs.Has[*node.BackupIncompleteError](err) {
 		err = adviseIncomplete(cmd, err)
 	}
-	if exit.IsType[*node.BackupDamageError](err) {
+	if errs.Has[*node.BackupDamageError](err) {
 		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again")
 	}
 	if r == nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/daemon"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
@@ -255,10 +256,10 @@ func stillWorks(ctx context.Context, addr string) bool {
 // runAdvice says what to do about a recovery that was to begin, and has not
 // succeeded. While nodes are alive, it does not begin.
 func runAdvice(err error) error {
-	if exit.IsType[*node.AliveError](err) {
+	if errs.Has[*node.AliveError](err) {
 		return recoverAdvice(err)
 	}
-	if exit.IsType[*node.JournalLossError](err) {
+	if errs.Has[*node.JournalLossError](err) {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, or give those entries up with --accept-journal-loss")
 	}
 	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
@@ -267,13 +268,13 @@ func runAdvice(err error) error {
 // recoverAdvice says what to do where the error alone leaves that open.
 func recoverAdvice(err error) error {
 	switch {
-	case exit.IsType[*node.AliveError](err):
+	case errs.Has[*node.AliveError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; a cluster that has a majority needs no recovery. --force goes on anyway, and stops them for good")
-	case exit.IsType[*cluster.SnapshotError](err):
+	case errs.Has[*cluster.SnapshotError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
-	case exit.IsType[*cluster.BaseError](err):
+	case errs.Has[*cluster.BaseError](err):
 		return exit.WithCode(exit.DataLoss, err)
-	case exit.IsType[*cluster.DataDirError](err):
+	case errs.Has[*cluster.DataDirError](err):
 		return exit.Advise(err, "use a new --data-dir, with a saved snapshot if there is one")
 	}
 	return daemon.OpenAdvice(err)

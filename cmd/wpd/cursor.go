@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 func newCursorCommand() *cobra.Command {
@@ -248,7 +249,7 @@ func cursorCommand(cmd *cobra.Command, run func(ctx context.Context, log *wpd.Lo
 				return err
 			}
 			switch err := run(ctx, log, args[1]); {
-			case exit.IsType[*wpd.TrimmedError](err), exit.IsType[*wpd.BeyondTailError](err):
+			case errs.Has[*wpd.TrimmedError](err), errs.Has[*wpd.BeyondTailError](err):
 				return exit.Advise(err, "a cursor must lie between the positions earliest and tail")
 			case errors.Is(err, wpd.ErrNotFound), errors.Is(err, wpd.ErrUncertain):
 				return exit.Advise(err, "wpd cursor list "+args[0]+" shows its cursors")

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // wholeObjects is a checkpoint.Reader on a source that gives only whole objects.
@@ -35,7 +36,7 @@ func (in *inspection) readCheckpoint(ctx context.Context, from checkpoint.Reader
 	}
 	s, err := checkpoint.Read(ctx, from, id)
 	_, newer := errors.AsType[*fragment.VersionError](err)
-	if err != nil && !newer && !errors.Is(err, fragment.ErrCorrupt) && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !newer && !errs.Damaged(err) {
 		return err
 	}
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/filter"
 )
 
@@ -274,7 +275,7 @@ func (s *selection) copy(ctx context.Context, r *wpd.Reader, out *readOutput) er
 		case err == nil:
 		case errors.Is(err, io.EOF):
 			return nil
-		case exit.IsType[*wpd.DataLossError](err):
+		case errs.Has[*wpd.DataLossError](err):
 			if err := out.lost(err); err != nil {
 				return err
 			}

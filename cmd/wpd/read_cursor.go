@@ -19,6 +19,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 
@@ -183,7 +184,7 @@ func (c *cursorRead) copy(ctx context.Context) error {
 		case errors.Is(err, io.EOF):
 			c.done.Store(uint64(c.r.Position()))
 			return nil
-		case c.skipLost && exit.IsType[*wpd.DataLossError](err):
+		case c.skipLost && errs.Has[*wpd.DataLossError](err):
 			if err := c.out.lost(err); err != nil {
 				return err
 			}
@@ -262,11 +263,11 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 
 func (c *cursorRead) advise(err error) error {
 	switch code, _ := exit.Classify(err); {
-	case exit.IsType[*wpd.TrimmedError](err):
+	case errs.Has[*wpd.TrimmedError](err):
 		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.log, c.name))
-	case exit.IsType[*wpd.DataLossError](err):
+	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "the cursor stays before these entries; wpd verify says what to repair, and --skip-lost gives them up")
-	case exit.IsType[*wpd.FencedError](err):
+	case errs.Has[*wpd.FencedError](err):
 		return exit.Advise(err, "a cursor has one reader at a time; give each consumer its own")
 	case code == exit.Unknown:
 		return exit.Advise(err, "the same command goes on at the cursor; the last entries may come again")

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -104,7 +105,7 @@ func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offli
 	}
 	for e, err := range b.Read(ctx, l, o) {
 		switch {
-		case exit.IsType[*wpd.DataLossError](err):
+		case errs.Has[*wpd.DataLossError](err):
 			losses = append(losses, err)
 			continue
 		case err != nil:

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // readOutput is where the entries go that wpd read reads, and what it has to
@@ -127,7 +128,7 @@ func (o *readOutput) stopped(next wpd.LSN, err error) error {
 		err = exit.Advise(err, o.resume(trimmed.First)+" starts at the first LSN left")
 	case errors.Is(err, wpd.ErrNotFound):
 		err = exit.Advise(err, "wpd log list shows the logs that exist; a new log of the same name starts at LSN 1")
-	case exit.IsType[*wpd.BeyondTailError](err), o.byTime && o.count == 0 && o.counts.Scanned == 0:
+	case errs.Has[*wpd.BeyondTailError](err), o.byTime && o.count == 0 && o.counts.Scanned == 0:
 	default:
 		said += "; to go on: " + o.resume(next)
 	}

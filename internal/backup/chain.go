@@ -8,6 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -55,12 +57,10 @@ func cutsEnd(c *fsm.Chain) uint64 {
 }
 
 // cutsOf returns the chain's cuts and, as a last one that may be empty, the rest up to its seal.
-func cutsOf(c *fsm.Chain) (all []segment.Cut) {
-	for _, x := range c.Cuts {
-		all = append(all, segment.Cut{From: x.From, To: x.To, Index: segment.Ref(x.Index)})
-	}
+func cutsOf(c *fsm.Chain) []segment.Cut {
+	all := chainmeta.Cuts(c.Cuts)
 	if c.State == fsm.ChainSealed && !c.Retired {
-		all = append(all, segment.Cut{From: cutsEnd(c), To: c.Seal.At, Index: segment.Ref(c.Seal.Index)})
+		all = append(all, *chainmeta.Sealed(c))
 	}
 	return all
 }
@@ -169,7 +169,7 @@ func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []segment.Cu
 		var there []byte
 		if have.keys[key] {
 			var err error
-			if there, err = read(ctx, p.Target, key); err != nil && !isDamage(err) {
+			if there, err = read(ctx, p.Target, key); err != nil && !errs.Damaged(err) {
 				return nil, err
 			}
 		}
@@ -181,7 +181,7 @@ func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []segment.Cu
 	}
 	if b == nil {
 		var err error
-		if b, err = p.readIndex(ctx, have.epoch, cuts); isDamage(err) {
+		if b, err = p.readIndex(ctx, have.epoch, cuts); errs.Damaged(err) {
 			return &fragment.Index{}, p.salvage(ctx, ref.Key, nil, err, nil)
 		} else if err != nil {
 			return nil, err
@@ -210,7 +210,7 @@ func matches(b []byte, ref segment.Ref) bool {
 // copy or from its fragments, which gives the same bytes.
 func (p *pass) readIndex(ctx context.Context, e fragment.Epoch, cuts []segment.Cut) ([]byte, error) {
 	ref, cluster := cuts[len(cuts)-1].Index, p.state.Cluster().ID
-	if b, err := read(ctx, p.Source, ref.Key); matches(b, ref) || err != nil && !isDamage(err) {
+	if b, err := read(ctx, p.Source, ref.Key); matches(b, ref) || err != nil && !errs.Damaged(err) {
 		return b, err
 	}
 	// Collection is the likely reason, and much cheaper to rule out than a rebuild.

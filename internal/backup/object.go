@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -52,10 +53,6 @@ type loaded struct {
 	replace   bool // the target holds a damaged version
 }
 
-func isDamage(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
-}
-
 func read(ctx context.Context, store segment.Store, key string) ([]byte, error) {
 	b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 	if err != nil {
@@ -90,7 +87,7 @@ func (p *pass) load(ctx context.Context, store segment.Store, o object) (l loade
 			break
 		}
 	}
-	if isDamage(err) {
+	if errs.Damaged(err) {
 		l.damage, err = err, nil
 	}
 	return l, err

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -83,7 +84,7 @@ func (p *pass) reachOf(ctx context.Context, c *fsm.Chain) (last, durable uint64,
 	if last > 0 {
 		key := fragment.ChainKey(c.Epoch, last)
 		b, _, err := p.Source.ReadRange(ctx, key, 0, fragment.HeadLen)
-		if err != nil && !isDamage(err) {
+		if err != nil && !errs.Damaged(err) {
 			return 0, 0, fmt.Errorf("read %s: %w", key, err)
 		}
 		switch h, err := fragment.DecodeHead(b); {
@@ -130,7 +131,7 @@ func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row
 		return nil, err
 	}
 	x, err := segment.ReadIndex(ctx, p.Source, segment.Chain{Cluster: p.state.Cluster().ID, Epoch: c.Epoch}, cutsOf(c))
-	if isDamage(err) {
+	if errs.Damaged(err) {
 		return nil, nil // it is reported with its cut
 	} else if err != nil {
 		return nil, err

@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 const (
@@ -132,7 +132,7 @@ func Newest(ctx context.Context, store Store) (s *fsm.State, skipped, err error)
 			}
 			// A manifest has no checksum, so an unknown version may be damage too.
 			_, newer := errors.AsType[*fragment.VersionError](err)
-			if !newer && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fragment.ErrCorrupt) {
+			if !newer && !errs.Damaged(err) {
 				return nil, nil, err
 			}
 			damage = append(damage, err)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -291,6 +292,5 @@ func (s *session) foreign(err error) error {
 }
 
 func isWrongCluster(err error) bool {
-	_, ok := errors.AsType[*api.WrongClusterError](err)
-	return ok
+	return errs.Has[*api.WrongClusterError](err)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // Checkpoint says which checkpoint of the metadata a Bucket started from.
@@ -32,7 +33,7 @@ func (b *Bucket) loadMetadata(ctx context.Context) error {
 	listed, err := checkpoint.List(ctx, b.store)
 	if err == nil && len(listed) > 0 {
 		err = b.loadCheckpoint(ctx)
-		if isDamage(err) {
+		if errs.Damaged(err) {
 			// The staleness check must not wait for checkpoints that cannot be read.
 			b.meta.id, b.checkpoint.Damage, err = listed[len(listed)-1], err, nil
 		}
@@ -121,7 +122,7 @@ func (v *verifier) checkpoints(ctx context.Context) error {
 				err = v.ownCheckpoint(s)
 			}
 			switch {
-			case isDamage(err) || isNewer(err):
+			case errs.Damaged(err) || isNewer(err):
 				problems = append(problems, Problem{Kind: kindOf(err), Object: id.Key(), Detail: "the checkpoint cannot be read: " + err.Error()})
 			case err != nil:
 				return err

@@ -3,14 +3,13 @@ package offline
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -199,7 +198,7 @@ func (f *Finder) Cuts(ctx context.Context, x *FoundChain, from uint64) (cuts []s
 				continue
 			}
 			_, size, err := readIndex(ctx, f.bucket.store, f.bucket.segment(x.Epoch), k)
-			if errors.Is(err, fragment.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) {
+			if errs.Damaged(err) {
 				continue
 			}
 			if err != nil {

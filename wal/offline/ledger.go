@@ -38,11 +38,6 @@ func cutLoss(cut fsm.Cut, err error) *loss {
 	return &loss{n: cut.From, count: cut.To - cut.From, key: cut.Index.Key, err: err}
 }
 
-// isDamage reports whether the store answered, and an object is missing or damaged.
-func isDamage(err error) bool {
-	return isMissing(err) || errors.Is(err, fragment.ErrCorrupt)
-}
-
 func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
 // problem is that of a loss that no lost range was put down to.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -128,9 +129,5 @@ func (c *chain) knownDurable() uint64 {
 
 // compactedIndex reads the index of a compacted cut from either copy.
 func (b *Bucket) compactedIndex(ctx context.Context, e fragment.Epoch, cut fsm.Cut) (*fragment.Index, error) {
-	return segment.ReadIndex(ctx, b.store, b.segment(e), []segment.Cut{segmentCut(cut)})
-}
-
-func segmentCut(c fsm.Cut) segment.Cut {
-	return segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)}
+	return segment.ReadIndex(ctx, b.store, b.segment(e), []segment.Cut{chainmeta.Cut(cut)})
 }

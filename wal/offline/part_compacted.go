@@ -2,11 +2,10 @@ package offline
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -167,7 +166,7 @@ func (p CompactedPart) confirmed(ctx context.Context, check func() ([]Problem, e
 
 // objectProblem turns damage into a problem. Any other error is the store's, and stays one.
 func objectProblem(key string, err error) ([]Problem, error) {
-	if errors.Is(err, fragment.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) || isNewer(err) {
+	if errs.Damaged(err) || isNewer(err) {
 		return []Problem{{Kind: kindOf(err), Object: key, Detail: reason(err)}}, nil
 	}
 	return nil, err

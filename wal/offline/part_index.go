@@ -7,6 +7,7 @@ import (
 	"io/fs"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -17,7 +18,7 @@ import (
 func CheckIndex(ctx context.Context, store segment.Store, c segment.Chain, ref segment.Ref, sure func(ctx context.Context) (bool, error)) (*fragment.Index, *Problem, error) {
 	for again := false; ; again = true {
 		x, err := namedIndex(ctx, store, c, ref)
-		switch damaged := errors.Is(err, fragment.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) || isNewer(err); {
+		switch damaged := errs.Damaged(err) || isNewer(err); {
 		case err == nil || !damaged:
 			return x, nil, err
 		case again:
@@ -42,8 +43,7 @@ func namedIndex(ctx context.Context, store segment.Store, c segment.Chain, ref s
 }
 
 func isNewer(err error) bool {
-	_, ok := errors.AsType[*fragment.VersionError](err)
-	return ok
+	return errs.Has[*fragment.VersionError](err)
 }
 
 // CheckCluster holds cluster.json against the metadata; nil: it is well. Errors:

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -48,7 +49,7 @@ func (r *reading) firstCut(ctx context.Context, st *stand) int {
 // compacted reads a stay's rows of one compacted cut.
 func (r *reading) compacted(ctx context.Context, g *ledger, st *stand, cut fsm.Cut) error {
 	x, err := r.bucket.compactedIndex(ctx, r.chain.epoch, cut)
-	if isDamage(err) {
+	if errs.Damaged(err) {
 		g.losses = append(g.losses, cutLoss(cut, err))
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -54,7 +55,7 @@ func (s *surveyor) seed(ctx context.Context, b *Bucket, c *chain, g *ledger) err
 	}
 	cut := c.cuts[len(c.cuts)-1]
 	x, err := b.compactedIndex(ctx, c.epoch, cut)
-	if isDamage(err) {
+	if errs.Damaged(err) {
 		s.unseeded = cutLoss(cut, err)
 		return nil
 	}

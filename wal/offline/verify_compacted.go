@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -59,7 +60,7 @@ var errIndexLost = errors.New("neither copy of this compacted index can be read"
 // compactedIndexes checks both copies of a compacted index. If neither can be read, it
 // enters the cut as lost and returns nil.
 func (cc *chainCheck) compactedIndexes(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
-	p := CompactedPart{Chain: cc.segment(cc.c.epoch), Cut: segmentCut(cut), Sure: func(ctx context.Context) (bool, error) { return true, cc.checkFresh(ctx) }}
+	p := CompactedPart{Chain: cc.segment(cc.c.epoch), Cut: chainmeta.Cut(cut), Sure: func(ctx context.Context) (bool, error) { return true, cc.checkFresh(ctx) }}
 	x, problems, err := p.CheckIndex(ctx, cc.store)
 	if err != nil {
 		return nil, err

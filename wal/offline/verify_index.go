@@ -7,6 +7,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -69,7 +70,7 @@ func (k *indexChecks) begin(ctx context.Context, n uint64) error {
 
 // unreadable reports an index that could not be read, unless the store or a collection is the cause.
 func (k *indexChecks) unreadable(ctx context.Context, key string, err error) error {
-	if !isDamage(err) && !isNewer(err) {
+	if !errs.Damaged(err) && !isNewer(err) {
 		return err
 	}
 	if err := k.cc.checkFresh(ctx); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // read is the benchmark of reads from the start.
@@ -32,7 +33,7 @@ func (b *bench) read(ctx context.Context) (*benchResult, error) {
 		}
 		p, err := b.measured(ctx, i, b.cfg.rounds, func(ctx context.Context) (*part, error) { return b.readOnce(ctx, l) })
 		if err != nil {
-			if exit.IsType[*exit.Error](err) {
+			if errs.Has[*exit.Error](err) {
 				failed = errors.Join(failed, err)
 				break
 			}

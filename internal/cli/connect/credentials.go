@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
@@ -183,9 +184,9 @@ func AdviseTLS(err error) error {
 		return err != nil && slices.ContainsFunc(causes, func(c error) bool { return strings.Contains(err.Error(), c.Error()) })
 	}
 	switch {
-	case exit.IsType[tls.RecordHeaderError](err):
+	case errs.Has[tls.RecordHeaderError](err):
 		return exit.Advise(err, "check the address; for a server without TLS: --tls=false")
-	case exit.IsType[*certs.RefusedError](err):
+	case errs.Has[*certs.RefusedError](err):
 		return exit.Advise(err, "give the server's authority with --tls-ca, and dial a host that its certificate names; renew an expired certificate")
 	case says(certs.ErrPlain, certs.ErrPlainToken):
 		return exit.Advise(err, "--tls-ca FILE or WPD_TLS_CA; or --tls, if the system trusts the server's authority")

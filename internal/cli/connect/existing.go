@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/sandbox"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -63,9 +64,9 @@ func (t Target) explain(err error) error {
 	switch {
 	case errors.Is(err, errNoCluster), errors.Is(err, sandbox.ErrNoNode):
 		return exit.Advise(exit.WithCode(exit.NotFound, err), "give the --bucket and the --data-dir that the node was run with")
-	case exit.IsType[*cluster.LockedError](err):
+	case errs.Has[*cluster.LockedError](err):
 		return exit.Advise(err, "ask the running node: --addr HOST:PORT")
-	case exit.IsType[*cluster.GroupError](err):
+	case errs.Has[*cluster.GroupError](err):
 		return exit.Advise(exit.WithCode(exit.Conflict, fmt.Errorf("data directory %s belongs to a member of a cluster, which cannot act alone", t.dataDir)),
 			"start the cluster, and ask any of its nodes: --addr HOST:PORT")
 	}

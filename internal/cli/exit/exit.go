@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cursors"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -94,45 +95,45 @@ func heldByCursors(err error) bool {
 // what they wrap.
 var kinds = []kind{
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
-	{IsType[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
-	{IsType[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
-	{IsType[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
-	{IsType[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
-	{IsType[*UnsafeError], DataLoss, "use another store; docs/stores.md says which are known, and what to set"},
-	{IsType[*node.UnsafeBucketError], DataLoss, tryUnsafe},
+	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
+	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
+	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
+	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
+	{errs.Has[*UnsafeError], DataLoss, "use another store; docs/stores.md says which are known, and what to set"},
+	{errs.Has[*node.UnsafeBucketError], DataLoss, tryUnsafe},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR"},
-	{IsType[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/security.md says what they must contain"},
-	{IsType[*node.BucketError], Unavailable, CheckAccess},
-	{IsType[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
+	{errs.Has[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/security.md says what they must contain"},
+	{errs.Has[*node.BucketError], Unavailable, CheckAccess},
+	{errs.Has[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
 	{anyOf(wpd.ErrNotAllowed), NotAllowed, "ask an admin for a token with that permission"},
-	{IsType[*wpd.LimitError], Limit, ""},
+	{errs.Has[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
 	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
-	{IsType[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},
-	{IsType[*wpd.BeyondTailError], NotFound, "wpd tail LOG waits for new entries"},
-	{IsType[*wpd.FencedError], Conflict, "somebody newer writes; open the writer again to take over"},
-	{IsType[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
-	{IsType[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
-	{IsType[*wpd.StaleError], Conflict, "try again"},
+	{errs.Has[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},
+	{errs.Has[*wpd.BeyondTailError], NotFound, "wpd tail LOG waits for new entries"},
+	{errs.Has[*wpd.FencedError], Conflict, "somebody newer writes; open the writer again to take over"},
+	{errs.Has[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
+	{errs.Has[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
+	{errs.Has[*wpd.StaleError], Conflict, "try again"},
 	{heldByCursors, Conflict, "cursors keep this hold: wpd cursor list LOG shows them, and wpd cursor set LOG NAME --hold=false ends one"},
-	{IsType[*wpd.HeldError], Conflict, "wpd log show lists the holds of a log"},
+	{errs.Has[*wpd.HeldError], Conflict, "wpd log show lists the holds of a log"},
 	{anyOf(wpd.ErrGCPaused), Conflict, "wpd gc resume"},
-	{IsType[*wpd.LevelError], Conflict, "wpd cluster upgrade"},
-	{IsType[*fsm.LevelError], Conflict, "wpd cluster upgrade"},
-	{IsType[*cluster.LockedError], Conflict, tryLocked},
+	{errs.Has[*wpd.LevelError], Conflict, "wpd cluster upgrade"},
+	{errs.Has[*fsm.LevelError], Conflict, "wpd cluster upgrade"},
+	{errs.Has[*cluster.LockedError], Conflict, tryLocked},
 	{isNewDataDir, Conflict, "the cluster's data directory; if all of them are lost: wpd cluster recover --bucket URL --data-dir DIR"},
-	{IsType[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
-	{IsType[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
-	{IsType[*cluster.RolledBackError], Conflict, "use the data directory that was used last"},
-	{IsType[*cluster.RecoveryCutError], Conflict, "run wpd cluster recover, or snapshot restore, again"},
-	{IsType[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
-	{IsType[*cluster.NameError], Conflict, ""},
-	{IsType[*cluster.VersionError], Conflict, "use a newer wpd"},
-	{IsType[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},
+	{errs.Has[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
+	{errs.Has[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
+	{errs.Has[*cluster.RolledBackError], Conflict, "use the data directory that was used last"},
+	{errs.Has[*cluster.RecoveryCutError], Conflict, "run wpd cluster recover, or snapshot restore, again"},
+	{errs.Has[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
+	{errs.Has[*cluster.NameError], Conflict, ""},
+	{errs.Has[*cluster.VersionError], Conflict, "use a newer wpd"},
+	{errs.Has[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},
 	{anyOf(context.DeadlineExceeded), Unavailable, tryTimeout},
 	{anyOf(wpd.ErrUnavailable, wpd.ErrClosed, cluster.ErrNotLeader, cluster.ErrBusy, cluster.ErrClosed), Unavailable, "try again"},
 	{anyOf(api.ErrForbidden), Unexpected, ""},
@@ -146,7 +147,7 @@ var kinds = []kind{
 // isNewDataDir reports whether a new data directory met a bucket that has a cluster.
 func isNewDataDir(err error) bool {
 	e, ok := errors.AsType[*cluster.OtherClusterError](err)
-	return ok && e.Fresh && e.Dir != "" || IsType[*cluster.NoGroupError](err)
+	return ok && e.Fresh && e.Dir != "" || errs.Has[*cluster.NoGroupError](err)
 }
 
 func anyOf(targets ...error) func(error) bool {
@@ -158,12 +159,6 @@ func anyOf(targets ...error) func(error) bool {
 		}
 		return false
 	}
-}
-
-// IsType reports whether err is or wraps an E.
-func IsType[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
 }
 
 // Classify returns the exit code of an error, and what may be tried.
@@ -187,7 +182,7 @@ func Classify(err error) (code int, try string) {
 // IsBrokenPipe says whether the reader of our output has left. That of a
 // connection is another matter.
 func IsBrokenPipe(err error) bool {
-	return errors.Is(err, syscall.EPIPE) && !IsType[*net.OpError](err)
+	return errors.Is(err, syscall.EPIPE) && !errs.Has[*net.OpError](err)
 }
 
 // headlines say in a word or two what went wrong, by exit code.
@@ -199,7 +194,7 @@ var headlines = map[int]string{
 
 // headline says in a word or two what an error is.
 func headline(code int, err error) string {
-	if IsType[*UnsafeError](err) || IsType[*node.UnsafeBucketError](err) {
+	if errs.Has[*UnsafeError](err) || errs.Has[*node.UnsafeBucketError](err) {
 		return "unsafe bucket" // nothing is lost yet
 	}
 	if errors.Is(err, ErrPartial) {
@@ -237,10 +232,10 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	switch {
 	case IsBrokenPipe(err):
 		return Pipe
-	case IsType[*QuietError](err):
+	case errs.Has[*QuietError](err):
 		quiet, _ := errors.AsType[*QuietError](err)
 		return quiet.Code
-	case interrupted && !IsType[*Error](err):
+	case interrupted && !errs.Has[*Error](err):
 		fmt.Fprintln(w, cmd.CommandPath()+": interrupted")
 		return Interrupted
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -87,14 +88,8 @@ func (w *World) Seal() {
 }
 
 func (w *World) view() segment.View {
-	c, v, end := w.Chain(), segment.View{Chain: w.chain}, uint64(1)
-	for _, x := range c.Cuts {
-		v.Cuts, end = append(v.Cuts, segment.Cut{From: x.From, To: x.To, Index: segment.Ref(x.Index)}), x.To
-	}
-	if c.State == fsm.ChainSealed {
-		v.Sealed = &segment.Cut{From: end, To: c.Seal.At, Index: segment.Ref(c.Seal.Index)}
-	}
-	return v
+	c := w.Chain()
+	return segment.View{Chain: w.chain, Cuts: chainmeta.Cuts(c.Cuts), Sealed: chainmeta.Sealed(c)}
 }
 
 // Read returns the batches of a log from its trim point on, the ranges that are lost, and

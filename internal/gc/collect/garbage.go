@@ -10,13 +10,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -235,9 +236,9 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) error {
 		return err
 	}
 	chain := segment.Chain{Cluster: f.state.Cluster().ID, Epoch: e}
-	x, err := segment.ReadIndex(ctx, f.store, chain, []segment.Cut{{From: c.From, To: c.To, Index: segment.Ref(c.Index)}})
+	x, err := segment.ReadIndex(ctx, f.store, chain, []segment.Cut{chainmeta.Cut(c)})
 	if err != nil {
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fragment.ErrCorrupt) {
+		if !errs.Damaged(err) {
 			if f.unread++; f.unread >= unreadIndexesMax || ctx.Err() != nil {
 				return err
 			}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"time"
 
@@ -14,6 +13,8 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/chainmeta"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -178,10 +179,7 @@ func (p *pass) round(ctx context.Context, compacted bool) error {
 // gather loads the next run of adjacent cuts of one kind, from object next on; nil if there is none.
 func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compacted bool) (r *run, err error) {
 	all := chain.Compactable()
-	cuts := make([]segment.Cut, len(all))
-	for i, c := range all {
-		cuts[i] = segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)}
-	}
+	cuts := chainmeta.Cuts(all)
 	var cluster fragment.ClusterID
 	p.cfg.Meta.View(func(s *fsm.State) { cluster = s.Cluster().ID })
 	for i, cut := range cuts {
@@ -197,10 +195,10 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		}
 		x, err := segment.ReadIndex(ctx, p.cfg.Store, segment.Chain{Cluster: cluster, Epoch: chain.Epoch, Window: uint64(chain.Window)}, cuts[:i+1])
 		switch {
-		case isDamage(err) && r != nil:
+		case errs.Damaged(err) && r != nil:
 			r.full = true
 			return r, nil
-		case isDamage(err):
+		case errs.Damaged(err):
 			if err := p.overtaken(ctx, chain); err != nil {
 				return nil, err
 			}
@@ -254,9 +252,4 @@ func (p *pass) returnAt(t time.Time) {
 	if p.due.IsZero() || t.Before(p.due) {
 		p.due = t
 	}
-}
-
-// isDamage reports whether the store answered, and the object is not what it should be.
-func isDamage(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt)
 }

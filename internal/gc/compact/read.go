@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // readsAtOnce bounds the requests of a job. Their bytes are bounded by the largest object.
@@ -46,7 +47,7 @@ func (j *job) read(ctx context.Context) error {
 			defer mu.Unlock()
 			j.stats.ReadBytes += uint64(to - from)
 			switch {
-			case isDamage(err):
+			case errs.Damaged(err):
 				damage = append(damage, err)
 			case err != nil:
 				return err

@@ -8,6 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -72,9 +74,7 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 			return err
 		}
 	}
-	for _, cut := range cuts {
-		c.cuts = append(c.cuts, segment.Cut{From: cut.From, To: cut.To, Index: segment.Ref(cut.Index)})
-	}
+	c.cuts = chainmeta.Cuts(cuts)
 	// The order is that of Compactor.Chain: the results of new cuts decide about older ones.
 	if chain.State != fsm.ChainSealed {
 		if err := c.uncut(ctx); err != nil {
@@ -166,7 +166,7 @@ func (c *chainSurvey) round(ctx context.Context, compacted bool) error {
 		}
 		x, err := segment.ReadIndex(ctx, c.Store, c.id, c.cuts[:i+1])
 		switch {
-		case isDamage(err):
+		case errs.Damaged(err):
 			c.Damaged(fmt.Errorf("objects [%d, %d) of chain %d: %w", cut.From, cut.To, uint64(c.id.Epoch), err))
 			continue
 		case err != nil:

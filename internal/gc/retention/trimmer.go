@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/logtime"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -253,6 +254,5 @@ func (t *trimmer) missing(lsn fragment.LSN) error {
 }
 
 func isLoss(err error) bool {
-	_, ok := errors.AsType[*api.DataLossError](err)
-	return ok
+	return errs.Has[*api.DataLossError](err)
 }

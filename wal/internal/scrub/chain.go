@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -156,7 +157,7 @@ func (v *visit) earlier(ctx context.Context, c *fsm.Chain, from uint64) (*fragme
 		}
 		chain, ref := v.x.cfg.Chain(c), segment.Ref(x.Index)
 		if x.Compacted() {
-			index, _, err := offline.CompactedPart{Chain: chain, Cut: segment.Cut{From: x.From, To: x.To, Index: ref}}.CheckIndex(ctx, v.x.store)
+			index, _, err := offline.CompactedPart{Chain: chain, Cut: chainmeta.Cut(x)}.CheckIndex(ctx, v.x.store)
 			return index, err
 		}
 		index, _, err := offline.CheckIndex(ctx, v.x.store, chain, ref, v.sure(func(c *fsm.Chain) bool { return names(c, ref) }))
@@ -173,7 +174,7 @@ func (x *Scrubber) stretch(c *fsm.Chain, n uint64) (stretch, bool) {
 	case i < len(c.Cuts) && c.Cuts[i].Compacted() && n == 0: // the opening is in no index
 		return stretch{from: 0, to: 1}, true
 	case i < len(c.Cuts) && c.Cuts[i].Compacted():
-		cut := segment.Cut{From: c.Cuts[i].From, To: c.Cuts[i].To, Index: segment.Ref(c.Cuts[i].Index)}
+		cut := chainmeta.Cut(c.Cuts[i])
 		return stretch{from: n, to: cut.To, index: &cut.Index, compacted: &cut}, true
 	case i < len(c.Cuts):
 		ref := segment.Ref(c.Cuts[i].Index)
