@@ -272,7 +272,7 @@ func (w *Writer) admit(ctx context.Context, bytes int) error {
 		return w.err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		busy := &BusyError{What: "no room: too much of what was appended before is not acknowledged yet", RetryAfter: backoff.Max}
+		busy := &BusyError{What: "the writer's buffer is full: too many earlier appends are not acknowledged yet", RetryAfter: backoff.Max}
 		return fmt.Errorf("append: %w: %w", busy, err)
 	}
 	return err

@@ -74,7 +74,7 @@ func TestCreateOwnConflict(t *testing.T) {
 		if err := w.Create(t.Context(), "k", []byte("mine")); err != nil {
 			t.Fatalf("Create = %v, want nil", err)
 		}
-		want := `# HELP wpd_blobstore_conflicts_total Creates that found an object. own: our own bytes, the reply had been lost; a rise means a flaky way to the store. other: a seal or another writer.
+		want := `# HELP wpd_blobstore_conflicts_total Creates that found an object. own: our own bytes, the reply had been lost; a rise means an unreliable network to the store. other: a seal or another writer.
 # TYPE wpd_blobstore_conflicts_total counter
 wpd_blobstore_conflicts_total{whose="own"} 1
 `

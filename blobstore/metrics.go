@@ -59,7 +59,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}, []string{"op", "result"})),
 		seconds: register(reg, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "wpd_blobstore_request_seconds",
-			Help:    "Time of one attempt at the object store, failed ones included. A rise means a slower store or a slower way to it.",
+			Help:    "Time of one attempt at the object store, failed ones included. A rise means a slower store or network.",
 			Buckets: prometheus.ExponentialBuckets(0.00025, 2, 18), // 250 µs to 33 s
 		}, []string{"op"})),
 		retries: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -68,7 +68,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}, []string{"op"})),
 		conflicts: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_blobstore_conflicts_total",
-			Help: "Creates that found an object. own: our own bytes, the reply had been lost; a rise means a flaky way to the store. other: a seal or another writer.",
+			Help: "Creates that found an object. own: our own bytes, the reply had been lost; a rise means an unreliable network to the store. other: a seal or another writer.",
 		}, []string{"whose"})),
 		bytes: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_blobstore_bytes_total",
@@ -80,19 +80,19 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		})),
 		hedges: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_blobstore_hedges_total",
-			Help: "Creates sent a second time because the first was slow, by which of them was stored. Many of second mean that hedging helps; many of neither, that the store has other troubles.",
+			Help: "Creates sent a second time because the first was slow, by which of them was stored. A high count of second means that hedging helps; a high count of neither means that the store has other problems.",
 		}, []string{"won"})),
 		limit: register(reg, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "wpd_blobstore_in_flight_limit_requests",
-			Help: "Requests in flight that the store is thought to take, by kind (writes, reads, background_writes, background_reads); 0: it has not throttled for long, there is no limit. A low one means that the store throttles or is slow; without requests it stays as it was.",
+			Help: "Adaptive limit on concurrent requests to the store, by kind (writes, reads, background_writes, background_reads); 0: no limit, because the store has not throttled recently. A low value means that the store throttles or is slow. It changes only while there are requests.",
 		}, []string{"kind"})),
 		waits: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_blobstore_limit_waits_total",
-			Help: "Requests that waited for the limit of those in flight, by kind. A rise means that the store takes less than is asked of it.",
+			Help: "Requests that waited for the concurrency limit, by kind. A rise means that the load exceeds what the store accepts.",
 		}, []string{"kind"})),
 		waited: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_blobstore_limit_wait_seconds_total",
-			Help: "Time that requests waited for the limit of those in flight, by kind.",
+			Help: "Time that requests waited for the concurrency limit, by kind.",
 		}, []string{"kind"})),
 	}
 }

@@ -90,7 +90,7 @@ func (p *pilot) RemoveFailedServer(s *autopilot.Server) {
 			m.logger.Warn("a dead node could not be removed, trying again", "identity", s.ID, "err", err)
 			return
 		}
-		m.logger.Warn("a node that was not heard of for long was removed", "identity", s.ID, "after", m.config.Autopilot.RemoveDeadAfter)
+		m.logger.Warn("removed a node that was unreachable for too long", "identity", s.ID, "after", m.config.Autopilot.RemoveDeadAfter)
 	})
 }
 

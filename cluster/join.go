@@ -26,7 +26,7 @@ import (
 // one. It may be asked again after any of them.
 func (m *Member) ServeJoin(ctx context.Context, r JoinRequest) (Joined, error) {
 	if !m.config.networked() {
-		return Joined{}, &RefusedError{Reason: "this node is alone, and has no address for raft"}
+		return Joined{}, &RefusedError{Reason: "this node runs without a cluster and has no address for raft"}
 	}
 	if err := checkJoin(r); err != nil {
 		return Joined{}, err

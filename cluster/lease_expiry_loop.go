@@ -111,7 +111,7 @@ func (m *Member) reportSeal(o sealOrder, err error) {
 		m.logger.Warn("could not have a chain sealed, trying again", "chain", o.epoch, "node", o.node, "sealer", o.sealer, "err", err)
 	case o.expired:
 		m.metrics.lease.takeovers.Inc()
-		m.logger.Warn("the lease of a node has lapsed, its chain is being sealed", "chain", o.epoch, "node", o.node,
+		m.logger.Warn("the lease of a node has expired, its chain is being sealed", "chain", o.epoch, "node", o.node,
 			"silent", o.silent, "durable", o.hint, "sealer", o.sealer)
 	default:
 		m.metrics.lease.sealers.Inc()

@@ -29,23 +29,23 @@ func newLeaseMetrics() *leaseMetrics {
 		}),
 		lapses: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "wpd_cluster_lease_lapses_total",
-			Help: "Leases of this node that lapsed by its own clocks, those that a planned end let lapse included. A rise means pauses of the process, a slow or changing leader, or a clock that jumps.",
+			Help: "Leases of this node that expired by its own clocks, including those of chains that ended as planned. A rise means pauses of the process, a slow or changing leader, or a clock that jumps.",
 		}),
 		timeouts: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "wpd_cluster_lease_timeouts_total",
-			Help: "Lapses in which no renewal was answered for lease_ttl. The planned end of a chain is not one. A rise means pauses, packet loss, or no leader.",
+			Help: "Leases that expired because no renewal was answered for lease_ttl. The planned end of a chain does not count. A rise means pauses, packet loss, or no leader.",
 		}),
 		skew: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_lease_clock_skew_seconds",
-			Help: "How far this node's wall clock is surely ahead of the leader's, less than 0 if behind. Beyond one second the node takes no logs: set its clock.",
+			Help: "Lower bound on how far this node's wall clock is ahead of the leader's; negative if it is behind. Beyond one second the node takes no logs: set its clock.",
 		}),
 		renewals: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_cluster_lease_renewals_total",
-			Help: "Renewals that this node sent, by outcome. A rise of any but renewed brings a lapse nearer: refused ones mean that the node was removed or started twice, others that there is no leader or none that answers.",
+			Help: "Renewals that this node sent, by outcome. Any outcome other than renewed risks lease expiry: refused means that the node was removed or started twice, the others that no leader answers.",
 		}, []string{"outcome"}),
 		renewSecs: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "wpd_cluster_lease_renew_seconds",
-			Help:    "Time from sending a renewal to its answer. Near the lease's time to live, leases lapse.",
+			Help:    "Time from sending a renewal to its answer. Near the lease's time to live, leases expire.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
 		}),
 		served: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -54,7 +54,7 @@ func newLeaseMetrics() *leaseMetrics {
 		}, []string{"outcome"}),
 		takeovers: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "wpd_cluster_lease_takeovers_total",
-			Help: "Chains that this node, as the leader, gave to another node to seal because their writer's lease lapsed. Each moves logs and costs a seal.",
+			Help: "Chains that this node, as the leader, gave to another node to seal because their writer's lease expired. Each moves logs and costs a seal.",
 		}),
 		sealers: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "wpd_cluster_lease_sealers_replaced_total",

@@ -35,7 +35,7 @@ func newMetrics() *metrics {
 	return &metrics{
 		commits: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_cluster_commits_total",
-			Help: "Commands of the raft log that were applied here, by kind, what a start catches up with included. They grow with chains, cuts and moves of logs, never with appends: beside wpd_wal_appended_batches_total they tell whether metadata is on the write path.",
+			Help: "Raft commands applied on this node, by kind, including those replayed at startup. They grow with chains, cuts and moves of logs, never with appends: compare with wpd_wal_appended_batches_total to see whether metadata is on the write path.",
 		}, []string{"command"}),
 		proposals: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "wpd_cluster_proposals_total",
@@ -56,15 +56,15 @@ func newMetrics() *metrics {
 		}),
 		failed: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_failed",
-			Help: "1 once this member can't go on and the node must be stopped.",
+			Help: "1 once this member has failed and the node must be stopped.",
 		}),
 		refused: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "wpd_cluster_raft_connections_refused_total",
-			Help: "Connections to raft's address that were not those of a member. A rise means a node of another cluster, one that was removed, or a stranger.",
+			Help: "Connections to raft's address that were not those of a member. A rise means a node of another cluster, a removed node, or an unknown client.",
 		}),
 		abdications: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "wpd_cluster_abdications_total",
-			Help: "Times that this leader gave leadership up because its disk or its state stood still, or its disk was nearly full. A rise means a disk that is about to fail.",
+			Help: "Times that this leader gave up leadership because its disk or its state machine stalled, or its disk was nearly full. A rise means a disk that is about to fail.",
 		}),
 		free: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_disk_free_bytes",
@@ -72,11 +72,11 @@ func newMetrics() *metrics {
 		}),
 		short: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_disk_short",
-			Help: "1 while the disk of the data directory is nearly full and the node takes no writes for that. It is an alarm: make room.",
+			Help: "1 while the disk of the data directory is nearly full and the node therefore refuses writes. Alert on it, and free disk space.",
 		}),
 		leads: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_leads",
-			Help: "1 while this member leads. What it says of the members counts only then.",
+			Help: "1 while this member is the leader. Its metrics about members are valid only then.",
 		}),
 		members: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_members",
@@ -84,11 +84,11 @@ func newMetrics() *metrics {
 		}),
 		membersWell: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_members_well",
-			Help: "Members that the leader has just heard of and that keep up. Less than all for long means that a node is to be repaired or removed.",
+			Help: "Members that are in contact with the leader and keep up with the raft log. A lasting shortfall means that a node must be repaired or removed.",
 		}),
 		tolerance: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "wpd_cluster_failure_tolerance",
-			Help: "How many voters may still fail before the group can decide nothing. 0 means that the next failure stops it.",
+			Help: "How many voters may still fail before the cluster loses its quorum. 0 means that the next failure stops it.",
 		}),
 		lease: newLeaseMetrics(),
 	}
@@ -110,7 +110,7 @@ func (m *metrics) register(r prometheus.Registerer, state *machine) error {
 		m.refused, m.abdications, m.free, m.short, m.leads, m.members, m.membersWell, m.tolerance,
 		gauge("wpd_cluster_applied_index", "Raft index of the last command applied here. A rise that follows appends means that metadata is on the write path.",
 			func(s *fsm.State) float64 { return float64(s.AppliedIndex()) }),
-		gauge("wpd_cluster_logs", "Logs in the metadata. A rise that does not end means that somebody makes a log for each of something.",
+		gauge("wpd_cluster_logs", "Logs in the metadata. Unbounded growth means that a client keeps creating logs, for example one per request.",
 			func(s *fsm.State) float64 { return float64(s.LogCount()) }),
 		gauge("wpd_cluster_chains", "Chains in the metadata, sealed ones included. A fast rise means restarts or lost leases.",
 			func(s *fsm.State) float64 { return float64(s.ChainCount()) }),

@@ -68,7 +68,7 @@ func (r *Recovery) Preview(ctx context.Context, f Found) (*RecoveryReport, error
 // the data directory. From feature level 2 on, it also writes them as a checkpoint.
 func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error) {
 	if goal := r.goal(f); goal != r.target {
-		return nil, fmt.Errorf("recover: incarnation %d was begun by somebody else while this one, %d, was being made: run it again", goal-1, r.target)
+		return nil, fmt.Errorf("recover: incarnation %d was started by another recovery while this one prepared incarnation %d: run it again", goal-1, r.target)
 	}
 	a, err := r.adopt(ctx, f, false)
 	if err != nil {

@@ -147,7 +147,7 @@ func (r *Recovery) checkPastPoint(ctx context.Context, damage error) error {
 	if damage == nil {
 		damage = errors.New("it has no checkpoint")
 	}
-	reason := fmt.Sprintf("garbage was collected from %s, but %v. Without a checkpoint, collected objects cannot be told from lost ones: put back %s and %s from a copy",
+	reason := fmt.Sprintf("garbage was collected from %s, but %v. Without a checkpoint, collected objects cannot be distinguished from lost ones: put back %s and %s from a copy",
 		r.config.BucketURL, damage, checkpoint.Prefix, checkpoint.PartsPrefix)
 	if known {
 		reason += fmt.Sprintf(", or restore a snapshot of incarnation %d, raft index %d or later", point.Incarnation, point.Index)

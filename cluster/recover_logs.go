@@ -108,7 +108,7 @@ func (a *adoption) strip(l *fsm.Log) error {
 	if err := a.put(next); err != nil {
 		return err
 	}
-	a.report.conflict("log %s (%d): attachment %d is not its own, as the bucket tells: it is taken away", l.Name, l.ID, l.Extents[i].Attachment)
+	a.report.conflict("log %s (%d): attachment %d does not belong to it according to the bucket, and is removed", l.Name, l.ID, l.Extents[i].Attachment)
 	return nil
 }
 
@@ -245,7 +245,7 @@ func (a *adoption) rebuild(known *fsm.Log, f facts, stays []offline.FoundStay) e
 		return err
 	}
 	if err := a.put(again); err != nil {
-		a.report.conflict("log %s (%d): the bucket contradicts the metadata, and what both say can't be put together: %v; it stays as the metadata have it", known.Name, known.ID, err)
+		a.report.conflict("log %s (%d): the bucket contradicts the metadata, and the two cannot be merged: %v; the version in the metadata is kept", known.Name, known.ID, err)
 		return a.put(*known)
 	}
 	a.report.conflict("log %s (%d): the bucket contradicts the metadata, and counts", again.Name, again.ID)

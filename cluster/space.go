@@ -26,7 +26,7 @@ type SpaceError struct {
 }
 
 func (e *SpaceError) Error() string {
-	return fmt.Sprintf("the disk of the data directory %s is nearly full: %d bytes are free, fewer than %d: make room there", e.Dir, e.Free, e.Min)
+	return fmt.Sprintf("the disk of the data directory %s is nearly full: %d bytes are free, fewer than %d: free space on it", e.Dir, e.Free, e.Min)
 }
 
 // space is how much space there is on the disk of the data directory.
@@ -92,12 +92,12 @@ func (m *Member) lookAtSpace() {
 		now := &SpaceError{Dir: m.config.Dir, Free: free, Min: least}
 		if s.short.Store(now); was == nil {
 			m.metrics.short.Set(1)
-			m.logger.Error("this node takes no writes until there is room", "err", now)
+			m.logger.Error("this node takes no writes until disk space is freed", "err", now)
 		}
 	case was != nil && free >= least+least/spaceSlack:
 		s.short.Store(nil)
 		m.metrics.short.Set(0)
-		m.logger.Warn("this node takes writes again: the disk of the data directory has room", "dir", m.config.Dir, "free", free)
+		m.logger.Warn("this node takes writes again: the disk of the data directory has free space", "dir", m.config.Dir, "free", free)
 	}
 }
 
@@ -117,10 +117,10 @@ func (m *Member) yield() {
 			err := m.TransferLeader(ctx, x.Identity)
 			if err == nil {
 				m.metrics.abdications.Inc()
-				m.logger.Error("this leader's disk is nearly full; it has handed leadership over", "to", x.Identity)
+				m.logger.Error("this leader's disk is nearly full; it has transferred leadership", "to", x.Identity)
 				return
 			}
-			m.logger.Warn("this leader's disk is nearly full, and it could not hand leadership over", "to", x.Identity, "err", err)
+			m.logger.Warn("this leader's disk is nearly full, and it could not transfer leadership", "to", x.Identity, "err", err)
 		}
 	}
 }

@@ -65,10 +65,10 @@ func (m *Member) handOver() bool {
 		err = ErrClosed
 	}
 	if err != nil {
-		m.logger.Warn("this leader can't work, and could not hand leadership over", "err", err)
+		m.logger.Warn("this leader is stalled and could not transfer leadership", "err", err)
 		return false
 	}
 	m.metrics.abdications.Inc()
-	m.logger.Error("this leader can't work and has handed leadership over", "apply", m.workBusy.lasts(), "limit", m.config.StallMax)
+	m.logger.Error("this leader is stalled and has transferred leadership", "apply", m.workBusy.lasts(), "limit", m.config.StallMax)
 	return true
 }

@@ -28,7 +28,7 @@ type ForeignError struct {
 }
 
 func (e *ForeignError) Error() string {
-	return fmt.Sprintf("%s holds %s: somebody else writes to this bucket under our chain epoch; "+
+	return fmt.Sprintf("%s holds %s: another process writes to this bucket under this node's chain epoch; "+
 		"stop all nodes and run 'wpd verify'", e.Key, e.Found)
 }
 
@@ -40,5 +40,5 @@ type LostError struct {
 }
 
 func (e *LostError) Error() string {
-	return fmt.Sprintf("fragment %d of chain %d is lost; a gap or damaged object stands at %s", e.N, uint64(e.Epoch), e.Object)
+	return fmt.Sprintf("fragment %d of chain %d is lost; a gap or damaged object is at %s", e.N, uint64(e.Epoch), e.Object)
 }

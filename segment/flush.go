@@ -116,7 +116,7 @@ func (w *Writer) put(key string, f *filling) error {
 		if known {
 			return err
 		}
-		w.opts.Logger.Warn("read back what stands in a fragment's place", "object", key, "err", err)
+		w.opts.Logger.Warn("read the existing object at the fragment's key", "object", key, "err", err)
 		if retry.Sleep(w.ctx, retryStore) != nil {
 			return err
 		}
@@ -139,7 +139,7 @@ func (w *Writer) whatStands(key string, f *filling) (err error, known bool) {
 	_, newer := errors.AsType[*fragment.VersionError](err)
 	switch {
 	case newer || errors.Is(err, fragment.ErrCorrupt):
-		return &ForeignError{Key: key, Found: fmt.Sprintf("something that can't be read (%v)", err)}, true
+		return &ForeignError{Key: key, Found: fmt.Sprintf("an object that can't be read (%v)", err)}, true
 	case err != nil:
 		return err, false
 	case head == f.frozen.Head:

@@ -148,7 +148,7 @@ func (f *Follower) ready(b *feedBody, told time.Time) error {
 		return err
 	}
 	if s.next.next() != durable+1 {
-		return fmt.Errorf("objects up to %d are durable, but those up to %d were told", durable, s.next.next()-1)
+		return fmt.Errorf("objects up to %d are durable, but those up to %d were announced", durable, s.next.next()-1)
 	}
 	s.ready, s.at = true, durable+1
 	f.mu.Lock()
@@ -243,7 +243,7 @@ func (f *Follower) alive(b *feedBody, told time.Time) error {
 		return err
 	}
 	if durable+1 != f.feed.at {
-		return fmt.Errorf("objects up to %d are durable, but those up to %d were told", durable, f.feed.at-1)
+		return fmt.Errorf("objects up to %d are durable, but those up to %d were announced", durable, f.feed.at-1)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

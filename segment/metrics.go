@@ -33,14 +33,14 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		return register(r, prometheus.NewCounter(prometheus.CounterOpts{Name: "wpd_segment_" + name, Help: help}))
 	}
 	m.creates = counter("creates_total", "Objects created by chains; each costs a request. A rise without more bytes means emptier fragments: see flush_interval.")
-	m.createErrors = counter("create_errors_total", "Creates that did not put our object in place: a chain was sealed, or closed. A rise while the node runs means that somebody else seals its chains.")
-	m.createBytes = counter("create_bytes_total", "Bytes of objects created by chains. By creates, it is how full fragments are.")
+	m.createErrors = counter("create_errors_total", "Creates that did not store this node's object because the chain was sealed or closed. A rise while the node runs means that another node seals its chains.")
+	m.createBytes = counter("create_bytes_total", "Bytes of objects created by chains. Divided by the number of creates, it gives the mean fragment size.")
 	m.createSeconds = register(r, prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: "wpd_segment_create_seconds", Help: "Time until an object was durable; a rise is a slow store.",
 		Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16),
 	}))
 	m.buffered = register(r, prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "wpd_segment_buffered_bytes", Help: "Bytes taken but not durable; at its limit, appenders wait.",
+		Name: "wpd_segment_buffered_bytes", Help: "Bytes accepted but not yet durable; at its limit, appenders wait.",
 	}))
 	m.cuts = counter("cuts_total", "Segments cut; each costs a request. A rise means more bytes, or that segments are cut too early.")
 	m.cutErrors = counter("cut_errors_total", "Cuts that did not succeed and will be tried again. A rise makes the next start after a crash longer.")

@@ -111,7 +111,7 @@ func readLink(ctx context.Context, store Store, c Chain, n uint64) (link, error)
 	l := link{n: n, head: head, directory: d}
 	if head.Epoch != c.Epoch || head.N != n || head.Cluster != c.Cluster || head.Kind == fragment.KindIndex || head.Kind == fragment.KindPack {
 		l.damage = &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(
-			"is a %s, object %d of chain %d of cluster %s: it stands in another's place", head.Kind, head.N, uint64(head.Epoch), head.Cluster)}
+			"is a %s, object %d of chain %d of cluster %s: it is stored under the wrong key", head.Kind, head.N, uint64(head.Epoch), head.Cluster)}
 	}
 	return l, nil
 }

@@ -61,7 +61,7 @@ func (c *Crew) race(h heat) ([][]race.Claim, error) {
 		return nil, fmt.Errorf("another process of the race says %.200q: %w", line, err)
 	}
 	if len(claims) != len(h.Keys) {
-		return nil, fmt.Errorf("another process of the race tells of %d races, not of %d", len(claims), len(h.Keys))
+		return nil, fmt.Errorf("another process of the race reports %d races instead of %d", len(claims), len(h.Keys))
 	}
 	return claims, nil
 }
@@ -82,7 +82,7 @@ func Serve(ctx context.Context, bucket *blobstore.Bucket, in io.Reader, out io.W
 			return fmt.Errorf("what to race for: %w", err)
 		}
 		if err := answers.Encode(h.run(ctx, bucket.Raw())); err != nil {
-			return fmt.Errorf("tell of a race: %w", err)
+			return fmt.Errorf("announce a race: %w", err)
 		}
 	}
 }

@@ -323,7 +323,7 @@ func TestUnclear(t *testing.T) {
 		r, err := doctor.Examine(t.Context(), b, o)
 		require.NoError(t, err)
 		requireVerdicts(t, r, map[string]doctor.Verdict{"one-winner": doctor.Unclear, "one-winner-8mib": doctor.Unclear})
-		require.Contains(t, r.Findings[0].Seen, "of 1 races, not of 4")
+		require.Contains(t, r.Findings[0].Seen, "reports 1 races instead of 4")
 		require.Contains(t, r.Findings[1].Seen, `"nonsense`)
 		require.NotContains(t, r.Findings[0].Seen+r.Findings[1].Seen, "%!")
 	})

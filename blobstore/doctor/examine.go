@@ -174,7 +174,7 @@ func (x *exam) access(ctx context.Context) error {
 	key := x.key("first")
 	if _, _, err := x.bucket.ReadRange(ctx, key, 0, 1); !errors.Is(err, fs.ErrNotExist) {
 		if err == nil {
-			err = errors.New("an object can be read that nobody has created")
+			err = errors.New("an object that was never created can be read")
 		}
 		return err
 	}

@@ -138,7 +138,7 @@ func (d *blobDriver) Delete(ctx context.Context, key string, opts *driver.Delete
 
 // SignedURL is not there: nobody serves the files.
 func (d *blobDriver) SignedURL(_ context.Context, key string, _ *driver.SignedURLOptions) (string, error) {
-	return "", fmt.Errorf("sign a URL of %q: nobody serves a file bucket: %w", key, errors.ErrUnsupported)
+	return "", fmt.Errorf("sign a URL of %q: a file bucket has no server: %w", key, errors.ErrUnsupported)
 }
 
 // Close closes the bucket itself.

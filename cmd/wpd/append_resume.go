@@ -34,7 +34,7 @@ func findLastStored(ctx context.Context, log *wpd.Log, producer string, count ui
 		return s, err
 	}
 	if info.Last != count {
-		return s, exit.Advise(conflict("producer %s went on meanwhile, from %d entries to %d: somebody else writes under its name", producer, count, info.Last),
+		return s, exit.Advise(conflict("producer %s has advanced meanwhile, from %d entries to %d: another client writes under its name", producer, count, info.Last),
 			"stop the other writer, then run the command again")
 	}
 	r, err := log.Reader(ctx, wpd.From(info.LastLSN), wpd.Limit(1), wpd.AtLeast(info.LastLSN))

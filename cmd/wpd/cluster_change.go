@@ -33,7 +33,7 @@ appends in flight are answered first, or retried at the new node.`,
 		}{args[0], from, args[1]}
 		switch from {
 		case "":
-			return tellResult(cmd, result, "log %s is written by %s now; nobody did before", args[0], args[1])
+			return tellResult(cmd, result, "log %s is written by %s now; it had no writer before", args[0], args[1])
 		case args[1]:
 			return tellResult(cmd, result, "nothing to do: log %s is written by %s", args[0], args[1])
 		}

@@ -32,14 +32,14 @@ func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverC
 
 func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {
 	from := map[string]string{
-		"none":           "none, but what the bucket tells",
+		"none":           "no snapshot; rebuilt from the bucket",
 		"snapshot":       "saved",
 		"data directory": "of data directory " + c.DataDir,
 		"checkpoint":     "the bucket's checkpoint",
 	}[r.Base]
-	behind := "as far as the bucket tells, these are the latest"
+	behind := "the bucket shows nothing newer"
 	if r.BucketRaftIndex > r.RaftIndex {
-		behind = fmt.Sprintf("the bucket tells of raft index %d: they are behind", r.BucketRaftIndex)
+		behind = fmt.Sprintf("the bucket records raft index %d: they are behind", r.BucketRaftIndex)
 	}
 	if r.RaftIndex > 0 {
 		from += fmt.Sprintf(", at raft index %d; %s", r.RaftIndex, behind)

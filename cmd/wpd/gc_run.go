@@ -70,7 +70,7 @@ func runGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
 	progress.Say("compacting and collecting")
 	r, err := c.RunGC(ctx)
 	progress.Clear()
-	const again = "what the cycle did stays done; run it again"
+	const again = "the cycle's progress is kept; run it again"
 	switch {
 	case err == nil:
 	case errors.Is(err, wpd.ErrUncertain):

@@ -57,7 +57,7 @@ where flags say otherwise. -o json prints the new log.`,
 			log, err := source.Fork(ctx, args[1], o)
 			switch {
 			case errors.Is(err, wpd.ErrUncertain):
-				return exit.Advise(err, "wpd log show "+args[1]+" tells whether it was done")
+				return exit.Advise(err, "wpd log show "+args[1]+" shows whether it was done")
 			case errors.As(err, new(*wpd.BeyondTailError)), errors.As(err, new(*wpd.TrimmedError)):
 				return exit.Advise(err, "choose an LSN from the first left to the tail, or leave --at out")
 			case err != nil:

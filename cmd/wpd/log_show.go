@@ -144,7 +144,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 	if info.Config.Dedicated {
 		chain = "of its own"
 	}
-	writer := "nobody now"
+	writer := "none at present"
 	if info.Writer != "" {
 		writer = fmt.Sprintf("%s, chain epoch %d", info.Writer, uint64(info.Epoch))
 	}

@@ -54,8 +54,8 @@ type cursorFlags struct {
 
 func (c *cursorFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.name, "cursor", "", "go on where this cursor stands, and move it")
-	f.StringVar(&c.exec, "exec", "", "with --cursor: hand entries to this shell command, and commit after it has succeeded")
+	f.StringVar(&c.name, "cursor", "", "read from this cursor's position, and advance it")
+	f.StringVar(&c.exec, "exec", "", "with --cursor: pass entries to this shell command, and commit after it has succeeded")
 	f.Uint64Var(&c.batch, "batch", 1000, "with --exec: the most entries for one run of the command")
 	f.BoolVar(&c.skipLost, "skip-lost", false, "with --cursor: move the cursor past lost entries instead of stopping at them")
 }

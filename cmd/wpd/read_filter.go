@@ -41,7 +41,7 @@ func (c *filterFlags) compile(cmd *cobra.Command) (*filter.Filter, error) {
 	case f.Changed("where") && c.where == "":
 		return nil, errors.New("--where is empty; want an expression, such as 'json.status >= 500'")
 	case c.count && f.Changed("cursor"):
-		return nil, errors.New("--count would move the cursor past entries that nobody got; wpd cursor list shows a cursor's lag")
+		return nil, errors.New("--count would move the cursor past entries that were not delivered; wpd cursor list shows a cursor's lag")
 	case c.where == "" && !c.count:
 		return nil, nil
 	}

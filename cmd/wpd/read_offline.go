@@ -24,7 +24,7 @@ func (s *selection) offlineOptions() (offline.ReadOptions, error) {
 	o := offline.ReadOptions{To: s.to}
 	switch {
 	case s.follow, s.linearizable, s.from.kind == placeTail:
-		return o, errors.New("a bucket alone can't be followed, and knows of no tail: --follow, --linearizable and --from tail need a server, or --data-dir")
+		return o, errors.New("a direct read from the bucket cannot follow a log or find its tail: --follow, --linearizable and --from tail need a server, or --data-dir")
 	case s.from.kind == placeLSN:
 		o.From = wpd.LSN(s.from.n)
 	case s.from.kind == placeLast:

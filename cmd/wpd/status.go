@@ -120,7 +120,7 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 		first = s
 	}
 	if last == nil {
-		return nil, errors.New("the node ended its answer before it told its rates")
+		return nil, errors.New("the node ended its answer before it reported its rates")
 	}
 	s, err := a.Status(ctx)
 	if err != nil {

@@ -96,7 +96,7 @@ func (s *Service) cutOpenChains(ctx context.Context, patience time.Duration) err
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-timeout.C:
-			return fmt.Errorf("chain %d of node %s was neither cut nor sealed within %s: its newest fragments stay for now", uint64(late.Epoch), late.Node, patience)
+			return fmt.Errorf("chain %d of node %s was neither cut nor sealed within %s: its newest fragments are kept for now", uint64(late.Epoch), late.Node, patience)
 		}
 	}
 }

@@ -100,7 +100,7 @@ func (s *Service) makeRoom(ctx context.Context, r *Report) error {
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return errors.Join(append([]error{fmt.Errorf("%w; delete or trim logs, or make room on the disk", full), err}, errs...)...)
+			return errors.Join(append([]error{fmt.Errorf("%w; delete or trim logs, or free space on the disk", full), err}, errs...)...)
 		}
 		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err

@@ -78,7 +78,7 @@ func (s *Store) Collectors() []prometheus.Collector {
 		s.metrics.fsync, s.metrics.damaged,
 		gauge("file_bytes", "Size of this node's journal files.",
 			func(st Stats) float64 { return float64(st.FileBytes) }),
-		gauge("pending_bytes", "Bytes that this node has sent to journals and not yet uploaded. A rise means that the bucket is slow or away.",
+		gauge("pending_bytes", "Bytes that this node has sent to journals and not yet uploaded. A rise means that the bucket is slow or unreachable.",
 			func(st Stats) float64 { return float64(st.PendingBytes) }),
 		gauge("oldest_pending_seconds", "Age of the oldest record that this node has not yet uploaded. It normally stays below the upload interval plus one upload.",
 			func(st Stats) float64 { return st.OldestAge.Seconds() }),

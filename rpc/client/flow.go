@@ -96,7 +96,7 @@ func (r *routes) await(ctx context.Context, cost int64) error {
 	case ctx.Err() == nil:
 		return api.ErrClosed
 	}
-	return fmt.Errorf("%w: no room, %d MiB are not answered yet: %w", api.ErrUnavailable, handedBytesMax>>20, ctx.Err())
+	return fmt.Errorf("%w: the queue of unanswered batches is full (%d MiB): %w", api.ErrUnavailable, handedBytesMax>>20, ctx.Err())
 }
 
 // targetLocked is the node that batches of a log go to.

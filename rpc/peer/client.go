@@ -79,7 +79,7 @@ func (c *Client) Close() error {
 	return errors.Join(errs...)
 }
 
-var errNoIdentity = errors.New("nobody has said who this node is")
+var errNoIdentity = errors.New("this node's identity is not set")
 
 // outgoing is the context of a call: ctx with who makes it.
 func (c *Client) outgoing(ctx context.Context) (context.Context, error) {
@@ -201,5 +201,5 @@ func (c *Client) silent(addr string, x *conn, before uint64) {
 	}
 	n.calls = nil
 	c.retireLocked(x)
-	c.cfg.Logger.Info("gave up a connection to a node: a call got no answer in its time", "addr", addr)
+	c.cfg.Logger.Info("closed a connection to a node: a call timed out", "addr", addr)
 }

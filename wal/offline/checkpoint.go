@@ -24,7 +24,7 @@ func (b *Bucket) Checkpoint() Checkpoint { return b.checkpoint }
 
 // ErrNoCheckpoint means that objects are missing from a bucket that may have been collected,
 // and that no checkpoint says which of them were garbage. It Is fragment.ErrCorrupt.
-var ErrNoCheckpoint = fmt.Errorf("%w: no checkpoint can be read, so collected objects cannot be told from lost ones", fragment.ErrCorrupt)
+var ErrNoCheckpoint = fmt.Errorf("%w: no checkpoint can be read, so collected objects cannot be distinguished from lost ones", fragment.ErrCorrupt)
 
 // loadMetadata sets b.meta from the newest readable checkpoint, or from Options.Metadata if
 // those are at least as new.

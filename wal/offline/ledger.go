@@ -45,7 +45,7 @@ func (l *loss) problem() Problem {
 	p := Problem{Kind: kindOf(l.err), Object: l.key, Objects: l.count, Detail: reason(l.err)}
 	switch {
 	case !l.settled:
-		p.Detail += "; nothing tells what it held"
+		p.Detail += "; its contents are unknown"
 	case p.Kind != KindNewer:
 		p.Detail += "; no entry is lost with it"
 	}

@@ -67,7 +67,7 @@ func (c *partCheck) finish() []Problem {
 			c.report(l.problem())
 		case first != l:
 			p := l.problem()
-			p.Detail = reason(l.err) + "; what is lost with it is told with " + first.key
+			p.Detail = reason(l.err) + "; its lost entries are reported with " + first.key
 			c.report(p)
 		}
 	}
@@ -126,7 +126,7 @@ func (c *partCheck) place(x *segment.Scanned, last bool) {
 	case !ok:
 		c.report(Problem{Kind: KindMismatch, Object: x.Key, Detail: fmt.Sprintf("is a %s, which the metadata do not know of here", x.Kind)})
 	case byWriter && c.Nonce != (fragment.Nonce{}) && x.Head.Nonce != c.Nonce:
-		c.report(Problem{Kind: KindMismatch, Object: x.Key, Detail: fmt.Sprintf("has nonce %s, the chain's writer has %s: somebody else wrote it", x.Head.Nonce, c.Nonce)})
+		c.report(Problem{Kind: KindMismatch, Object: x.Key, Detail: fmt.Sprintf("has nonce %s, the chain's writer has %s: another process wrote it", x.Head.Nonce, c.Nonce)})
 	}
 }
 
@@ -179,6 +179,6 @@ func (c *partCheck) lost(st *stand, from, to fragment.LSN, at []*loss) {
 func (c *partCheck) double(st *stand, n uint64, from, to fragment.LSN) {
 	c.report(Problem{
 		Kind: KindDouble, Object: fragment.ChainKey(c.Chain.Epoch, n), Log: st.log,
-		From: from, To: to, Detail: "holds entries that stand elsewhere too",
+		From: from, To: to, Detail: "holds entries that are also stored elsewhere",
 	})
 }

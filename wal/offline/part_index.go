@@ -22,7 +22,7 @@ func CheckIndex(ctx context.Context, store segment.Store, c segment.Chain, ref s
 		case err == nil || !damaged:
 			return x, nil, err
 		case again:
-			return nil, &Problem{Kind: kindOf(err), Object: ref.Key, Detail: reason(err) + "; it is an index: what it tells is made again from its chain, as long as that is whole"}, nil
+			return nil, &Problem{Kind: kindOf(err), Object: ref.Key, Detail: reason(err) + "; it is an index: it is rebuilt from its chain, as long as the chain is intact"}, nil
 		}
 		if must, err := sure(ctx); !must || err != nil {
 			return nil, nil, err

@@ -122,7 +122,7 @@ func (r *reading) reload(b *Bucket, maySkip bool) (err error) {
 
 // Why entries are lost that no damaged object held.
 var (
-	errUnknownEnd = errors.New("objects at the end of the log's last chain can't be read, and nothing tells how many entries they held")
+	errUnknownEnd = errors.New("objects at the end of the log's last chain can't be read, and it is unknown how many entries they held")
 	errNoChain    = fmt.Errorf("the chain that held these entries is gone: %w", fs.ErrNotExist)
 	errHole       = fmt.Errorf("nothing holds these entries, and no object is known to be missing: %w", fragment.ErrCorrupt)
 	errShort      = fmt.Errorf("the chain ends here, though the log went on: %w", fs.ErrNotExist)

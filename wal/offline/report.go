@@ -162,13 +162,13 @@ func reason(err error) string {
 		return fmt.Sprintf("at byte %d: %s", e.Offset, e.Reason)
 	}
 	if e, ok := errors.AsType[*segment.MisplacedError](err); ok {
-		return fmt.Sprintf("what stands here belongs elsewhere: %s %d of chain %d, cluster %s", e.Kind, e.N, uint64(e.Epoch), e.Cluster)
+		return fmt.Sprintf("the object at this key belongs elsewhere: %s %d of chain %d, cluster %s", e.Kind, e.N, uint64(e.Epoch), e.Cluster)
 	}
 	if e, ok := errors.AsType[*jsonError](err); ok {
 		return e.reason
 	}
 	if _, ok := errors.AsType[*segment.LostError](err); ok {
-		return "a gap stands for a fragment that the store lost"
+		return "a gap replaces a fragment that the store lost"
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return "is not there"

@@ -268,7 +268,7 @@ func (v *verifier) foreign(key string) {
 	case strings.HasPrefix(key, backup.Prefix):
 		return
 	case key == "probe/unsafe":
-		detail = "records that the bucket failed a startup check; wpd doctor tells more"
+		detail = "records that the bucket failed a startup check; wpd doctor shows details"
 	case strings.HasPrefix(key, "probe/"):
 		detail = "was left by a check of the bucket that was cut short; it may be deleted"
 	case strings.HasPrefix(key, "scratch/"):
@@ -289,7 +289,7 @@ func (v *verifier) lost(p Problem) {
 	case n < lostUnknown:
 		v.r.Lost += n
 	default:
-		p.Detail += "; nobody knows how many of these LSNs had an entry"
+		p.Detail += "; it is unknown how many of these LSNs had an entry"
 	}
 	v.r.problem(p)
 	if l := v.logs[p.Log]; l != nil {

@@ -228,7 +228,7 @@ func (cc *chainCheck) stands(x *segment.Scanned) {
 	states := x.Directory.States
 	for _, s := range x.Directory.Slices {
 		if _, ok := slices.BinarySearchFunc(states, s.Log, func(s fragment.LogState, id fragment.LogID) int { return cmp.Compare(s.Log, id) }); !ok {
-			cc.mismatch(x.Key, fmt.Sprintf("has entries of log %d, but does not say where it stands", s.Log))
+			cc.mismatch(x.Key, fmt.Sprintf("has entries of log %d, but does not record its position", s.Log))
 		}
 		if st := cc.g.stays[s.Attachment]; st == nil || st.log != s.Log || !st.attached && len(cc.g.all) == 0 {
 			cc.mismatch(x.Key, fmt.Sprintf("has entries of log %d under attachment %d, which is not its", s.Log, s.Attachment))
@@ -298,7 +298,7 @@ func (cc *chainCheck) finish(ctx context.Context) error {
 	case cc.tail == nil && cc.r.ProblemsTotal == short:
 		// Its writer seals what an earlier boot left before it begins another chain.
 		cc.r.problem(Problem{Kind: KindMissing, Object: cc.at, Detail: fmt.Sprintf(
-			"no seal stands here, though %s went on with chain %d", c.opening.Node, uint64(next.epoch))})
+			"the seal is missing, though %s continued with chain %d", c.opening.Node, uint64(next.epoch))})
 	}
 	if cc.beyond.Objects > 0 {
 		cc.r.note(cc.beyond)

@@ -175,12 +175,12 @@ func (k *indexChecks) end(c *indexCheck) {
 		}
 		have := "the chain does not have it"
 		if st != nil {
-			have = fmt.Sprintf("in the chain it stands at %d under attachment %d", st.next, st.attachment)
+			have = fmt.Sprintf("in the chain it is at %d under attachment %d", st.next, st.attachment)
 		}
-		c.mismatch(cc, fmt.Sprintf("says that log %d stands at LSN %d under attachment %d; %s", s.Log, s.End, s.Attachment, have))
+		c.mismatch(cc, fmt.Sprintf("says that log %d is at LSN %d under attachment %d; %s", s.Log, s.End, s.Attachment, have))
 	}
 	for _, st := range stands {
-		c.mismatch(cc, fmt.Sprintf("does not say where log %d stands", st.log))
+		c.mismatch(cc, fmt.Sprintf("does not record the position of log %d", st.log))
 	}
 }
 

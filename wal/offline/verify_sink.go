@@ -65,7 +65,7 @@ func (cc *chainCheck) lost(st *stand, from, to fragment.LSN, at []*loss) {
 // double implements sink.
 func (cc *chainCheck) double(st *stand, n uint64, from, to fragment.LSN) {
 	cc.r.problem(Problem{Kind: KindDouble, Object: fragment.ChainKey(cc.c.epoch, n), Log: st.log, Name: cc.name(st.log),
-		From: from, To: to, Detail: "holds entries that stand elsewhere too"})
+		From: from, To: to, Detail: "holds entries that are also stored elsewhere"})
 }
 
 func (cc *chainCheck) mismatch(key, detail string) {

@@ -109,7 +109,7 @@ func Judge(claims []Claim, there string) string {
 	case there == "":
 		return "" // none may have been stored
 	case !known:
-		return fmt.Sprintf("there are bytes that nobody sent, by %q", there)
+		return fmt.Sprintf("the object holds bytes that no writer sent, by %q", there)
 	case len(winners) == 1 && winners[0] != there:
 		return fmt.Sprintf("the create of %s succeeded, and what can be read is that of %s", winners[0], there)
 	}

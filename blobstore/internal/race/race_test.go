@@ -35,7 +35,7 @@ func TestJudge(t *testing.T) {
 		{"all told that they lost", []race.Outcome{l, l}, "b", "", true},
 		{"nothing is known", []race.Outcome{u, u}, "", "", false},
 		{"one was not answered, and may have been stored", []race.Outcome{u, l}, "", "", false},
-		{"bytes of a stranger", []race.Outcome{l, u}, "x", "nobody sent", false},
+		{"bytes of a stranger", []race.Outcome{l, u}, "x", "no writer sent", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var claims []race.Claim

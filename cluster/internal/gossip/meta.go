@@ -63,7 +63,7 @@ func (m Meta) encode() []byte {
 	return b
 }
 
-var errMetaShort = errors.New("what it tells of itself is cut short")
+var errMetaShort = errors.New("its gossip metadata is truncated")
 
 func decodeMeta(b []byte) (m Meta, err error) {
 	if len(b) < metaHeadBytes {

@@ -20,7 +20,7 @@ import (
 // whoever says nothing can't keep them out.
 const HandshakesMax = 64
 
-var errMuted = errors.New("this member can't work and speaks to nobody")
+var errMuted = errors.New("this member is stalled and has suspended its raft connections")
 
 // Verifier supplies this node's Hello and checks those of its peers. The layer
 // calls it from many goroutines at once.

@@ -135,7 +135,7 @@ func (c *checker) check(lsn uint64, data []byte) (payload, error) {
 	}
 	at := c.last
 	if p.seq != at.seq+1 || p.prev != at.prev {
-		return p, fmt.Errorf("LSN %d holds entry %d of producer %d, which follows checksum %08x; entry %d stands before it, with checksum %08x",
+		return p, fmt.Errorf("LSN %d holds entry %d of producer %d, which follows checksum %08x; entry %d precedes it, with checksum %08x",
 			lsn, p.seq, p.producer, p.prev, at.seq, at.prev)
 	}
 	at.seq, at.prev = p.seq, p.crc
@@ -158,7 +158,7 @@ func (c *checker) compare(streams []*stream) error {
 		case got.prev != s.prev:
 			return fmt.Errorf("log %d, producer %d: the last checksum read is %08x, %08x was appended", s.log, s.producer, got.prev, s.prev)
 		case got.sum != s.acked.sum:
-			return fmt.Errorf("log %d, producer %d: entries stand at other LSNs than those acknowledged", s.log, s.producer)
+			return fmt.Errorf("log %d, producer %d: entries are at other LSNs than those acknowledged", s.log, s.producer)
 		}
 	}
 	return nil

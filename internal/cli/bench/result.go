@@ -241,7 +241,7 @@ func (r *benchResult) rawText(ink output.Ink) string {
 		parts = append(parts, ink.Dim("("+r.RawMissing+")"))
 	}
 	if r.RawRemoved > 0 {
-		parts = append(parts, ink.Dim("("+output.Size(r.RawRemoved)+" of it were removed meanwhile: their room may have been used again)"))
+		parts = append(parts, ink.Dim("("+output.Size(r.RawRemoved)+" of it were removed meanwhile: their space may have been reused)"))
 	}
 	return strings.Join(parts, "  ")
 }

@@ -23,7 +23,7 @@ type siegeResult struct {
 	ReadRatio    float64       `json:"read_ratio"`
 	AppendChance float64       `json:"append_chance"` // the same of the calm before each attack: what chance makes of nothing
 	ReadChance   float64       `json:"read_chance"`
-	verification               // everybody was served, and all that was acknowledged is there
+	verification               // every client was served, and all that was acknowledged is there
 	Attacks      []siegeAttack `json:"attacks"`
 
 	Addr string `json:"addr"`
@@ -82,7 +82,7 @@ func (r *siegeResult) finish(rounds []siegeRound) {
 }
 
 func (r *siegeResult) print(w io.Writer, ink output.Ink) error {
-	verified := ink.Green("yes") + " everybody was served, and what was acknowledged is there"
+	verified := ink.Green("yes") + " every client was served, and what was acknowledged is there"
 	if !r.Verified {
 		verified = ink.Red("NO") + " " + r.VerifyProblem
 	}

@@ -284,7 +284,7 @@ func awaitTakeover(ctx context.Context, leader *client.Admin) (lapsed, sealed ti
 			return lapsed, time.Now(), nil
 		}
 		if err := retry.Sleep(ctx, 2*time.Millisecond); err != nil {
-			return lapsed, sealed, fmt.Errorf("nobody has taken over: %w", err)
+			return lapsed, sealed, fmt.Errorf("no node has taken over: %w", err)
 		}
 	}
 }
@@ -292,7 +292,7 @@ func awaitTakeover(ctx context.Context, leader *client.Admin) (lapsed, sealed ti
 func (r *takeoverResult) print(w io.Writer, ink output.Ink) error {
 	return output.Fields(w, ink, [][2]string{
 		{"taken over", fmt.Sprintf("%s logs, %s fragments, a store that answers after %s  (%s)", output.Count(r.Logs), output.Count(r.Fragments), msText(r.DelayMs), output.Plural(r.Rounds, "round"))},
-		{"lease lapsed", fmt.Sprintf("%s after the kill", msText(r.Lapse))},
+		{"lease expired", fmt.Sprintf("%s after the kill", msText(r.Lapse))},
 		{"sealed", fmt.Sprintf("%s after that", msText(r.Sealed))},
 		{"first append", fmt.Sprintf("p50 %s  worst %s", ink.Bold(msText(r.P50)), msText(r.Max))},
 		{"one to each log", fmt.Sprintf("p50 %s", msText(r.AllLogs))},

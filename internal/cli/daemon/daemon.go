@@ -105,7 +105,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.reloadUntilEnd(ctx, n, log)
 	select {
 	case <-ctx.Done():
-		log.Info("stopping: answering what was taken, flushing, sealing", "within", c.CloseTimeout)
+		log.Info("stopping: answering accepted requests, flushing, sealing", "within", c.CloseTimeout)
 		start := time.Now()
 		if err := closeWithin(n, c.CloseTimeout); err != nil {
 			code, _ := exit.Classify(err)

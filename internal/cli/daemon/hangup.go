@@ -39,7 +39,7 @@ func (s *Service) reloadUntilEnd(ctx context.Context, n *node.Node, log *slog.Lo
 		select {
 		case <-s.hangups:
 			if err := errors.Join(n.Reload(), s.reloadSettings(n, log)); err != nil {
-				log.Error("reload failed; what could not be read stays as it was", "err", err)
+				log.Error("reload failed; the previous values of unreadable files remain in use", "err", err)
 			} else {
 				log.Info("reloaded")
 			}

@@ -13,7 +13,7 @@ const (
 	tryUnknown = "check whether it took effect before you run it again"
 	tryTimeout = "try again, with a longer --timeout or with none"
 	tryLocked  = "stop that process"
-	tryUnsafe  = "wpd doctor --bucket URL tells more; use another store"
+	tryUnsafe  = "wpd doctor --bucket URL shows details; use another store"
 )
 
 // fitAdvice adapts advice to the command that failed.

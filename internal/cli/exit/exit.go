@@ -115,7 +115,7 @@ var kinds = []kind{
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
 	{errs.Has[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},
 	{errs.Has[*wpd.BeyondTailError], NotFound, "wpd tail LOG waits for new entries"},
-	{errs.Has[*wpd.FencedError], Conflict, "somebody newer writes; open the writer again to take over"},
+	{errs.Has[*wpd.FencedError], Conflict, "a newer writer has the log; open the writer again to take over"},
 	{errs.Has[*wpd.SequenceError], Conflict, "two writers seem to use one producer name"},
 	{errs.Has[*wpd.TailError], Conflict, "read up to the tail, then append with the new one"},
 	{errs.Has[*wpd.StaleError], Conflict, "try again"},
@@ -139,7 +139,7 @@ var kinds = []kind{
 	{anyOf(api.ErrForbidden), Unexpected, ""},
 	{anyOf(fs.ErrExist), Conflict, ""},
 	{anyOf(fs.ErrNotExist), NotFound, ""},
-	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "make room on the disk"},
+	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "free space on the disk"},
 	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
 	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
 }

@@ -166,7 +166,7 @@ func TestUnreadableObjects(t *testing.T) {
 		var c collect.Collector
 		r, err := c.Sweep(t.Context(), w.Store, s, false, func(context.Context) error { return nil })
 		require.ErrorIs(t, err, blobtest.ErrFault)
-		require.ErrorContains(t, err, "40 dead objects cannot be read, and stay, among them: read chains/")
+		require.ErrorContains(t, err, "40 dead objects cannot be read, and are kept, among them: read chains/")
 		require.EqualValues(t, 160, r.Objects)
 
 		bad.Remove()

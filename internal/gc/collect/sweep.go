@@ -53,7 +53,7 @@ func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, all bo
 	f.all = f.all || all
 	var objects, bytes atomic.Uint64
 	var errs []error
-	unread := failures{what: "dead objects cannot be read, and stay", most: unreadableMax, byDirectory: make(map[string]int)}
+	unread := failures{what: "dead objects cannot be read, and are kept", most: unreadableMax, byDirectory: make(map[string]int)}
 	failed := failures{what: "deletions failed", most: failuresMax, byDirectory: make(map[string]int)}
 	g, sweeping := errgroup.WithContext(ctx)
 	g.SetLimit(deletesAtOnce)

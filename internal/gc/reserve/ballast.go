@@ -125,7 +125,7 @@ func (b *ballast) open() error {
 	}
 	b.file, err = os.Create(filepath.Join(dir, "reserve"))
 	if err := os.RemoveAll(dir); err != nil {
-		b.log.Debug("the directory of the reserve stays", "err", err)
+		b.log.Debug("cannot remove the directory of the reserve", "err", err)
 	}
 	return err
 }

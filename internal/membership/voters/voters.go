@@ -22,7 +22,7 @@ func Problem(n *adminv1.Node, within time.Duration) string {
 	case !n.GetLeaseHeld():
 		return "holds no lease"
 	case time.Duration(n.GetLeaseAgeMicros())*time.Microsecond > within:
-		return "has not been heard from yet"
+		return "has not answered yet"
 	case n.GetDraining():
 		return "is draining, or short of disk space"
 	case n.GetTrails() > trailsMax:

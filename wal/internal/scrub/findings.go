@@ -47,7 +47,7 @@ type knownProblem struct {
 func newProgress() *progress {
 	return &progress{known: make(map[problemKey]*knownProblem), gauge: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "wpd_wal_scrub_problem",
-		Help: "1 for each object that is damaged, missing or not ours; at most 100 of them. Any is an alarm: wpd verify says more, wpd inspect shows what is left of it.",
+		Help: "1 for each object that is damaged, missing or foreign; at most 100 of them. Alert on any: wpd verify gives details, wpd inspect shows what is left of it.",
 	}, []string{"object", "kind"})}
 }
 

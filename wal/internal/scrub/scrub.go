@@ -109,7 +109,7 @@ func (x *Scrubber) pass(ctx context.Context) error {
 		}
 	}
 	for _, p := range x.progress.end() {
-		x.cfg.Logger.Info("scrub: object is well again, or nobody's loss any more, or another node's to scrub", "object", p.Object, "kind", p.Kind)
+		x.cfg.Logger.Info("scrub: object is intact again, no longer needed, or now scrubbed by another node", "object", p.Object, "kind", p.Kind)
 	}
 	return nil
 }
