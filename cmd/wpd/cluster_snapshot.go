@@ -56,7 +56,7 @@ writer uploaded. The file is saved all the same, and the command names those log
 		err = tellResult(cmd, struct {
 			File       string   `json:"file"`
 			Bytes      int64    `json:"bytes"`
-			Incomplete []string `json:"incomplete"`
+			Incomplete []string `json:"incomplete,omitempty"`
 		}{args[0], size, incomplete}, "saved %s to %s", output.Size(size), args[0])
 		if err != nil || len(incomplete) == 0 {
 			return err
