@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/node/process"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -38,8 +39,8 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		s.Refusal = err.Error()
 	}
 	n.member.View(func(m *fsm.State) { s.Logs = uint64(m.UserLogCount()) })
-	if logs := n.opened(); logs == nil {
-		s.Refusal = starting
+	if logs := n.router.Local(); logs == nil {
+		s.Refusal = router.Starting
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
 		s.Journals = n.journalStatus(logs)
@@ -72,7 +73,7 @@ func (n *Node) isDraining() bool { return n.draining.Err() != nil }
 // the logs are 0.
 func (n *Node) Stats() *adminv1.Stats {
 	var w wal.Stats
-	if logs := n.opened(); logs != nil {
+	if logs := n.router.Local(); logs != nil {
 		w = logs.Stats()
 	}
 	rss, peak := process.RSS()

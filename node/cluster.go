@@ -8,9 +8,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -36,12 +34,17 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 	if err != nil {
 		return err // who asks meanwhile finds the member that Serve has told of, closed
 	}
-	if n.service == nil {
-		n.member = m // those with company know it since Serve, and calls read it
-		n.auth.Attach(tokenstore.New(m))
+	if n.peers == nil {
+		n.setMember(m) // in a cluster Serve has done that
 	}
 	n.closers = append(n.closers, func(context.Context) error { return m.Close() })
 	return n.early
+}
+
+func (n *Node) setMember(m *cluster.Member) {
+	n.member = m
+	n.router.SetMeta(m)
+	n.auth.Attach(tokenstore.New(m))
 }
 
 // openCompany adds what a member needs that has company. The gRPC listener is
@@ -74,15 +77,14 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	}
 	client := peer.New(peer.Config{Dialer: n.dialer(), Logger: c.Logger})
 	n.closers = append(n.closers, func(context.Context) error { return client.Close() })
-	n.peers = &peers{client, n.addressOf}
+	n.peers = &peers{client, n.router.AddressOf}
 	member.Peers = n.peers
-	n.service = newService(n)
-	n.closers = append(n.closers, n.service.close)
+	n.router.SetPeers(client, n.dialer())
+	n.closers = append(n.closers, func(context.Context) error { return n.router.Close() })
 	member.Serve = func(m *cluster.Member) {
-		n.member = m // Open is waited for by whoever looks at it outside of calls
-		n.auth.Attach(tokenstore.New(m))
-		n.openCursors(n.service)
-		n.early = n.serveGRPC(n.service, m)
+		n.setMember(m) // Open is waited for by whoever looks at it outside of calls
+		n.openCursors()
+		n.early = n.serveGRPC()
 	}
 	return nil
 }
@@ -92,9 +94,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 func (n *Node) openService() {
 	n.member.SetReport(n.report)
 	n.server.Ready()
-	n.client = wpd.NewClient(clusterService{n.service, &n.collector, tokenstore.New(n.member), n.cursors})
-	n.client.SetTracerProvider(n.cfg.TracerProvider)
-	n.closers = append(n.closers, n.closeClient, n.leave)
+	n.closers = append(n.closers, n.leave)
 	n.wg.Go(n.balance)
 }
 
@@ -131,50 +131,6 @@ func (n *Node) otherAddrs() (addrs []string) {
 		}
 	})
 	return addrs
-}
-
-// addressIn is where a node serves gRPC; empty if it is not known, or no member
-// any more.
-func addressIn(s *fsm.State, identity string) string {
-	if x, ok := s.Node(identity); ok && !x.Removed {
-		return x.GRPC
-	}
-	return ""
-}
-
-// addressOf is addressIn the metadata as they are here.
-func (n *Node) addressOf(identity string) (addr string) {
-	n.member.View(func(s *fsm.State) { addr = addressIn(s, identity) })
-	return addr
-}
-
-// ownerOf is which node writes a log, and where that serves; empty: none does, or
-// it is not known.
-func (n *Node) ownerOf(log fragment.LogID) (identity, addr string) {
-	n.member.View(func(s *fsm.State) {
-		if c, ok := s.Owner(log); ok {
-			identity, addr = c.Node, addressIn(s, c.Node)
-		}
-	})
-	return identity, addr
-}
-
-// wroteLast says whether this node was the last one to write a log.
-func (n *Node) wroteLast(log fragment.LogID) (was bool) {
-	n.member.View(func(s *fsm.State) {
-		if l, ok := s.Log(log); ok {
-			x, _ := l.Last()
-			c, ok := s.Chain(x.Epoch)
-			was = ok && c.Node == n.member.Identity()
-		}
-	})
-	return was
-}
-
-// writerAddr is where the node serves that writes a log; empty: see ownerOf.
-func (n *Node) writerAddr(log fragment.LogID) string {
-	_, addr := n.ownerOf(log)
-	return addr
 }
 
 // advertised is where others reach a listener: what is configured, or where it

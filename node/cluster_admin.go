@@ -194,7 +194,7 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	n.member.View(func(s *fsm.State) { before = s.Collection().CutsRequested })
 	cutting, cancel := context.WithTimeout(ctx, snapshotCutsWait)
 	defer cancel()
-	_, err := n.here(cutting)
+	_, err := n.router.AwaitLocal(cutting)
 	if err == nil {
 		err = n.gc.CutOpenChains(cutting)
 	}
@@ -259,7 +259,7 @@ func viaNode[T any](ctx context.Context, n *Node, identity string, f func(*clien
 	if rpc.Forwarded(ctx) {
 		return answer, fmt.Errorf("%w: who has to do it has changed meanwhile", api.ErrUnavailable)
 	}
-	addr := n.addressOf(identity)
+	addr := n.router.AddressOf(identity)
 	if addr == "" {
 		return answer, fmt.Errorf("%w: node %s has no address", api.ErrUnavailable, identity)
 	}

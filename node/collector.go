@@ -13,21 +13,15 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/survey"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc"
-	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// These are what the client of a node stands on: its logs and its garbage collection.
+// clientService is what the client of a node calls.
 type (
-	singleService struct {
-		*wal.Service
-		*collector
-		api.Tokens
-		cursorCalls
-	}
-	clusterService struct {
-		*service
+	clientService struct {
+		*router.Router
 		*collector
 		api.Tokens
 		cursorCalls
@@ -58,7 +52,7 @@ func (c *collector) init(n *Node) {
 // begin admits a call once the node is open. The returned context also ends when the node
 // begins to close, and the node stays open until done is called.
 func (c *collector) begin(ctx context.Context) (_ context.Context, done func(), err error) {
-	if _, err := c.n.here(ctx); err != nil {
+	if _, err := c.n.router.AwaitLocal(ctx); err != nil {
 		return nil, nil, err
 	}
 	c.mu.Lock()
@@ -192,7 +186,7 @@ func (c *collector) nodes(ctx context.Context) []api.GCNode {
 	var others []*fsm.Node
 	c.n.member.View(func(m *fsm.State) {
 		for x := range m.Nodes() {
-			if !x.Removed && x.Identity != c.n.member.Identity() && c.n.service != nil {
+			if !x.Removed && x.Identity != c.n.member.Identity() && c.n.peers != nil {
 				others = append(others, x)
 			}
 		}
@@ -216,7 +210,7 @@ func (c *collector) nodes(ctx context.Context) []api.GCNode {
 }
 
 func (c *collector) askNode(ctx context.Context, x *fsm.Node) (api.GCNode, error) {
-	at, err := c.n.service.remotes.at(ctx, x.GRPC)
+	at, err := c.n.router.Remote(ctx, x.GRPC)
 	if err != nil {
 		return api.GCNode{}, err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/frontend/console"
 	"github.com/wpd-io/wpd/internal/frontend/localrpc"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -39,7 +40,7 @@ func (c consoleNode) Ready(ctx context.Context) error {
 	case <-c.n.served:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %s", api.ErrUnavailable, starting)
+		return fmt.Errorf("%w: %s", api.ErrUnavailable, router.Starting)
 	}
 }
 

@@ -101,7 +101,7 @@ func hasMajorityWithout(nodes []*adminv1.Node, name string, within time.Duration
 
 // drainLogs takes all logs off this node, and keeps new ones away from it.
 func (n *Node) drainLogs(ctx context.Context, progress func(left uint64) error) error {
-	logs, err := n.here(ctx)
+	logs, err := n.router.AwaitLocal(ctx)
 	if err != nil {
 		return err
 	}
@@ -147,9 +147,12 @@ func (n *Node) FillNode(ctx context.Context, name string) error {
 		_, err := viaNode(ctx, n, node.Identity, func(a *client.Admin) (nothing, error) { return nothing{}, a.FillNode(ctx, name) })
 		return err
 	}
-	if _, err := n.here(ctx); err != nil {
+	if _, err := n.router.AwaitLocal(ctx); err != nil {
 		return err
 	}
 	n.setDraining(false)
 	return nil
 }
+
+// nothing is the result of a call that has none.
+type nothing struct{}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc/server"
 )
 
@@ -35,3 +36,6 @@ func StoreRequests(n *Node) uint64 {
 	r := n.store.Requests()
 	return uint64(r.Create + r.Read + r.List + r.Delete)
 }
+
+// Router returns what the node's front ends call.
+func Router(n *Node) *router.Router { return n.router }

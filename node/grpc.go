@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -14,23 +13,24 @@ import (
 
 // serveGRPC serves the logs, and this node's own side, by gRPC. The console needs the server
 // even without a listener.
-func (n *Node) serveGRPC(logs server.Logs, m *cluster.Member) (err error) {
+func (n *Node) serveGRPC() (err error) {
 	if n.grpcListener == nil && !n.cfg.HTTPAPI.Enabled {
 		return nil
 	}
+	m := n.member
 	c := server.Config{
-		Logs: logs, Admin: n, Cluster: n, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
+		Logs: n.router, Admin: n, Cluster: n, Collector: &n.collector, Tokens: tokenstore.New(m), Auth: n.auth, Health: n.Ready,
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
 		Cursors: n.cursors, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,
 		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
 	}
-	if n.service != nil {
-		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.writerAddr, true
+	if n.peers != nil {
+		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true
 		c.Register = both(
-			peer.Register(c.ClusterID, &handlers{member: m, here: n.here}),
+			peer.Register(c.ClusterID, &handlers{member: m, here: n.router.AwaitLocal}),
 			peer.RegisterJournals(c.ClusterID, m.Identity(), n.localJournals))
-		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.streams, tracing.New(c.TracerProvider, c.NodeID)))
+		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.router.Streams(), tracing.New(c.TracerProvider, c.NodeID)))
 	}
 	n.server, err = server.New(c)
 	if err != nil {
@@ -52,7 +52,7 @@ func (n *Node) closeGRPC(ctx context.Context) error {
 	defer cancel()
 	done := make(chan struct{})
 	var flushing sync.WaitGroup
-	if n.service == nil {
+	if n.peers == nil {
 		flushing.Go(func() { n.flushUntil(ctx, done) })
 	}
 	err := n.server.Close(ctx)

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/internal/telemetry/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -87,8 +88,8 @@ func (n *Node) httpHandler() *auth.Mux {
 	mux.HandleFunc("POST /debug/pprof/symbol", profiles.Symbols) // from go tool pprof
 	mux.HandleFunc("GET /debug/pprof/trace", profiles.Trace)
 	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		name := starting
-		if n.opened() != nil {
+		name := router.Starting
+		if n.router.Local() != nil {
 			name = "wpd node " + n.member.Name()
 		}
 		answer(w, http.StatusOK, name+"\n\n"+strings.TrimSpace(httpPaths))

@@ -57,7 +57,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 		return httpConnectionsMax
 	}
 	config := httpapi.Config{
-		Logs: n.streams, Ready: n.readyForAPI, TokensRequired: c.tokensRequired(),
+		Logs: n.router.Streams(), Ready: n.readyForAPI, TokensRequired: c.tokensRequired(),
 		Requests: cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault), Console: n.newConsole(), Logger: c.Logger,
 	}
 	config.Origins, _ = httpapi.ParseOrigins(c.HTTPAPI.CORSOrigins) // validate has looked
@@ -82,11 +82,11 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 }
 
 func (n *Node) readyForAPI(ctx context.Context) error {
-	if n.opened() != nil {
+	if n.router.Local() != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, httpReadTimeout)
 	defer cancel()
-	_, err := n.here(ctx)
+	_, err := n.router.AwaitLocal(ctx)
 	return err
 }

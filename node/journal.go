@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -90,7 +91,7 @@ func (n *Node) localJournals(ctx context.Context) (journal.Member, error) {
 	case <-n.journalsOpen:
 		return n.journals, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, starting, ctx.Err())
+		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, router.Starting, ctx.Err())
 	}
 }
 

@@ -39,7 +39,7 @@ func (n *Node) journalStatus(logs *wal.Service) *adminv1.Journals {
 // wait. Errors: api.ErrNotFound, api.ErrInvalid (the chain does not wait for journals),
 // api.ErrForbidden (a node whose journal is missing still answers Raft).
 func (n *Node) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.LostRange, error) {
-	logs, err := n.here(ctx)
+	logs, err := n.router.AwaitLocal(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -57,5 +57,5 @@ func (n *Node) AcceptJournalLoss(ctx context.Context, chain uint64) ([]*adminv1.
 
 // answersRaft is journal.Cluster.Running.
 func (n *Node) answersRaft(identity string) (grpcAddr string, ok bool) {
-	return n.addressOf(identity), cluster.AnswersRaft(n.member, identity)
+	return n.router.AddressOf(identity), cluster.AnswersRaft(n.member, identity)
 }

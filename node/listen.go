@@ -109,7 +109,7 @@ func (n *Node) serve(name string, run func() error) {
 			return
 		}
 		n.cfg.Logger.Error("a listener has ended", slog.String("listener", name), slog.Any("err", err))
-		if logs, closed := n.here(n.draining); closed == nil {
+		if logs, closed := n.router.AwaitLocal(n.draining); closed == nil {
 			logs.Fail(fmt.Errorf("%s listener: %w", name, err))
 		}
 	})

@@ -37,7 +37,7 @@ func (n *Node) handOver(ctx context.Context, m cluster.Move) error {
 		if err := n.member.Confirm(ctx); err != nil {
 			return notNow("find out who writes the log", err)
 		}
-		if m.From, _ = n.ownerOf(m.Log); m.From == m.To {
+		if m.From, _ = n.router.OwnerOf(m.Log); m.From == m.To {
 			return nil
 		}
 	}
@@ -49,7 +49,7 @@ func (n *Node) release(ctx context.Context, identity string, log fragment.LogID)
 	case "":
 		return nil
 	case n.member.Identity():
-		logs, err := n.here(ctx)
+		logs, err := n.router.AwaitLocal(ctx)
 		if err != nil {
 			return err
 		}
@@ -61,7 +61,7 @@ func (n *Node) release(ctx context.Context, identity string, log fragment.LogID)
 // take has a node become the writer of a log that nobody writes.
 func (n *Node) take(ctx context.Context, identity string, log fragment.LogID) error {
 	if identity == n.member.Identity() {
-		logs, err := n.here(ctx)
+		logs, err := n.router.AwaitLocal(ctx)
 		if err != nil {
 			return err
 		}

@@ -22,9 +22,9 @@ import (
 	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/internal/gc/retention"
 	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Node is one running node. Safe for concurrent use.
@@ -48,14 +48,12 @@ type Node struct {
 	gc        *gc.Service
 	retention *retention.Service
 	cursors   *cursors.Service
-	service   *service // what is served by a node that is one of several; nil: logs
-	peers     *peers   // nil: there are none
+	router    *router.Router
+	peers     *peers // nil: there are none
 	client    *wpd.Client
 	server    *server.Server // nil without a listener and without the console
 	early     error          // why it could not be served before the node was open
-	ready     chan struct{}  // closed once calls can come for what is above
 	served    chan struct{}  // closed once Open has succeeded
-	streams   *streamLogs
 	job       exclusiveJob
 	check     storeCheck
 	drained   atomic.Bool // it takes no logs: see setDraining
@@ -92,12 +90,12 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := c.validate(); err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
-	n := &Node{cfg: c, started: time.Now(), ready: make(chan struct{}), measurements: measurements{swept: make(chan struct{})}}
+	n := &Node{cfg: c, started: time.Now(), measurements: measurements{swept: make(chan struct{})}}
 	n.journalsOpen, n.served = make(chan struct{}), make(chan struct{})
 	n.collector.init(n)
-	n.streams = newStreamLogs(n)
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
+	n.router = router.New(router.Config{Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Logger: c.Logger})
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("open node: %w", errors.Join(err, n.Close()))
@@ -116,8 +114,8 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := n.openLogs(blobstore.Patient(ctx)); err != nil {
 		return nil, err
 	}
-	if n.service == nil {
-		n.openCursors(n.logs)
+	if n.peers == nil {
+		n.openCursors()
 	}
 	if err := n.registerMetrics(); err != nil {
 		return nil, err
@@ -126,50 +124,19 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.sampleRequests()
-	close(n.ready)
-	n.wg.Go(n.streams.sweep)
-	if n.service != nil {
+	n.router.Start(n.logs)
+	n.wg.Go(n.router.Streams().Sweep)
+	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.cursors})
+	n.client.SetTracerProvider(c.TracerProvider)
+	n.closers = append(n.closers, n.closeClient)
+	if n.peers != nil {
 		n.openService()
-	} else {
-		n.client = wpd.NewClient(singleService{n.logs, &n.collector, tokenstore.New(n.member), n.cursors})
-		n.client.SetTracerProvider(c.TracerProvider)
-		n.closers = append(n.closers, n.closeClient)
-		if err := n.serveGRPC(n.logs, n.member); err != nil {
-			return nil, err
-		}
+	} else if err := n.serveGRPC(); err != nil {
+		return nil, err
 	}
 	close(n.served)
 	return n, nil
 }
-
-// opened returns the node's logs; nil: it is not open yet. Before, what a node
-// has must not be looked at, but for the member by calls that come by gRPC.
-func (n *Node) opened() *wal.Service {
-	select {
-	case <-n.ready:
-		return n.logs
-	default:
-		return nil
-	}
-}
-
-// here returns the node's logs, once it is open.
-func (n *Node) here(ctx context.Context) (*wal.Service, error) {
-	if logs := n.opened(); logs != nil {
-		return logs, nil
-	}
-	select {
-	case <-n.ready:
-		return n.logs, nil
-	case <-n.draining.Done():
-		return nil, api.ErrClosed
-	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: %s: %w", api.ErrUnavailable, starting, ctx.Err())
-	}
-}
-
-// starting is why a node can do nothing before it is open.
-const starting = "the node is starting"
 
 // openLogs opens the bucket, the metadata and the logs.
 func (n *Node) openLogs(ctx context.Context) (err error) {

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal"
@@ -109,7 +109,7 @@ func (p *peers) Follow(ctx context.Context, node string, epoch fragment.Epoch) (
 	}
 	f, err := p.client.Follow(ctx, addr, &peerv1.FollowRequest{ChainEpoch: uint64(epoch)})
 	if err != nil {
-		return nil, toWal(err)
+		return nil, router.PeerError(err)
 	}
 	return f, nil
 }
@@ -121,7 +121,7 @@ func (p *peers) Tail(ctx context.Context, node string, log fragment.LogID, known
 		return 0, err
 	}
 	r, err := p.client.Tail(ctx, addr, &peerv1.TailRequest{LogId: uint64(log), KnownLsn: uint64(known)})
-	return fragment.LSN(r.GetTailLsn()), toWal(err)
+	return fragment.LSN(r.GetTailLsn()), router.PeerError(err)
 }
 
 // Release has a node hand a log over. Errors are those of wal/api.
@@ -131,7 +131,7 @@ func (p *peers) Release(ctx context.Context, node string, log fragment.LogID) er
 		return err
 	}
 	_, err = p.client.Release(ctx, addr, &peerv1.ReleaseRequest{LogId: uint64(log)})
-	return toWal(err)
+	return router.PeerError(err)
 }
 
 // Take has a node write a log that nobody writes. Errors are those of wal/api.
@@ -141,7 +141,7 @@ func (p *peers) Take(ctx context.Context, node string, log fragment.LogID) error
 		return err
 	}
 	_, err = p.client.Take(ctx, addr, &peerv1.TakeRequest{LogId: uint64(log)})
-	return toWal(err)
+	return router.PeerError(err)
 }
 
 func (p *peers) find(node string) (addr string, err error) {
@@ -149,15 +149,4 @@ func (p *peers) find(node string) (addr string, err error) {
 		return "", fmt.Errorf("%w: node %s has no address", api.ErrUnavailable, node)
 	}
 	return addr, nil
-}
-
-// toWal puts what another node said, or that it said nothing, into the words of
-// wal/api. What is asked for here may be asked for again, whatever became of it.
-func toWal(err error) error {
-	_, broken := errors.AsType[*peer.BrokenError](err)
-	_, said := errors.AsType[*peer.Error](err)
-	if broken || said || errors.Is(err, io.EOF) {
-		return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
-	}
-	return err
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -23,9 +24,9 @@ func (n *Node) Ready(ctx context.Context) error {
 	if n.isDraining() {
 		return fmt.Errorf("draining: the node is about to stop: %w", api.ErrClosed)
 	}
-	logs := n.opened()
+	logs := n.router.Local()
 	if logs == nil {
-		return fmt.Errorf("%w: %s", api.ErrUnavailable, starting)
+		return fmt.Errorf("%w: %s", api.ErrUnavailable, router.Starting)
 	}
 	var errs []error
 	if err := logs.Ready(); err != nil {
@@ -34,7 +35,7 @@ func (n *Node) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmPatience)
 	defer cancel()
 	switch err := n.member.Confirm(ctx); {
-	case err != nil && n.service != nil && n.member.Leader() == "":
+	case err != nil && n.peers != nil && n.member.Leader() == "":
 		errs = append(errs, fmt.Errorf("metadata: there is no leader, or this node reaches no majority of the voters: %w", err))
 	case err != nil:
 		errs = append(errs, fmt.Errorf("metadata: %w", err))

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/segment"
@@ -341,9 +342,7 @@ func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoc
 				q.Attached = append(q.Attached, segment.Stay{Log: stay.Log, Attachment: stay.Attachment, First: max(stay.First, 1)})
 			}
 		}
-		for _, c := range f.Cuts[q.Chain.Epoch] {
-			q.Cuts = append(q.Cuts, segment.Cut{From: c.From, To: c.To, Index: segment.Ref(c.Index)})
-		}
+		q.Cuts = append(q.Cuts, chainmeta.Cuts(f.Cuts[q.Chain.Epoch])...)
 		q.Chain.Cluster = r.ClusterID()
 		q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
 		q.Applied, q.Logger = r.Applied(), r.cfg.Logger
@@ -362,13 +361,7 @@ func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoc
 	}
 	for _, c := range slices.Collect(r.State().Unsealed()) {
 		q := segment.SealRequest{Chain: segment.Chain{Epoch: c.Epoch, Node: c.Node, Boot: c.Boot, Window: uint64(c.Window)}, Durable: c.DurableHint}
-		for _, x := range c.Cuts {
-			q.Cuts = append(q.Cuts, segment.Cut{From: x.From, To: x.To, Index: segment.Ref(x.Index)})
-		}
-		for l := range r.State().LogsOn(c.Epoch) {
-			x, _ := l.Last()
-			q.Attached = append(q.Attached, segment.Stay{Log: l.ID, Attachment: x.Attachment, First: x.First})
-		}
+		q.Cuts, q.Attached = chainmeta.Cuts(c.Cuts), chainmeta.Attachments(r.State(), c.Epoch)
 		if err := seal(q); err != nil {
 			return nil, err
 		}

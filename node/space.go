@@ -32,7 +32,7 @@ func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
 // awaitedByCut reports whether a requested cut waits for a fragment. The last cut of an open
 // chain is compacted only once another follows it, and that one needs an object.
 func (n *Node) awaitedByCut(e fragment.Epoch, object uint64) (awaited bool) {
-	if n.opened() == nil {
+	if n.router.Local() == nil {
 		return false
 	}
 	n.member.View(func(m *fsm.State) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -149,7 +150,7 @@ func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name str
 		if err == nil && next > tail { // this node may lag
 			_, err = s.resolve(ctx, log, atLSN(next))
 		}
-		if err != nil && !is[*api.TrimmedError](err) {
+		if err != nil && !errs.Has[*api.TrimmedError](err) {
 			return api.Cursor{}, err
 		}
 	}

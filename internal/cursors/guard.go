@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -36,7 +37,7 @@ func (c change) guarded(ctx context.Context, do func(ctx context.Context, unless
 		return do(ctx, false)
 	case c.hold == nil || !*c.hold:
 		cursor, err := do(rpc.WithFlag(ctx, unlessHoldingKey), true)
-		if !is[*api.HeldError](err) {
+		if !errs.Has[*api.HeldError](err) {
 			return cursor, err
 		}
 	}

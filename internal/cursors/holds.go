@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -113,7 +114,7 @@ func (s *Service) applyFloor(ctx context.Context, log fragment.LogID, asOf, floo
 		}
 		if same := (hold{newest, keep.from}); slices.Contains(holds, same) {
 			keep = same
-		} else if _, err := s.cfg.Logs.SetHold(ctx, log, keep.public()); is[*api.TrimmedError](err) {
+		} else if _, err := s.cfg.Logs.SetHold(ctx, log, keep.public()); errs.Has[*api.TrimmedError](err) {
 			return nil // a newer hold has replaced it already
 		} else if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -33,7 +34,7 @@ func (sh *shard) setBack(ctx context.Context) (err error) {
 	for _, names := range t.logs {
 		for _, r := range names {
 			limit, err := t.recovery.Limit(ctx, r.log, r.next)
-			if is[*api.DataLossError](err) || errors.Is(err, fragment.ErrCorrupt) {
+			if errs.Has[*api.DataLossError](err) || errors.Is(err, fragment.ErrCorrupt) {
 				// One damaged log must not make the cursors of the others unusable.
 				s.cfg.Logger.Error("a cursor may be beyond the end of its log: check it with wpd cursor list", "log", uint64(r.log), "cursor", r.name, "err", err)
 			} else if err != nil {

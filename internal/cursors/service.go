@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -35,17 +35,14 @@ type Meta interface {
 }
 
 // Logs is the cluster's logs, wherever they are written.
-type Logs interface {
-	api.Service
-	api.Retention
-}
+type Logs = logcall.Logs
 
 // Config is what a Service works with.
 type Config struct {
 	Meta Meta
 	Logs Logs
 	// AtWriter calls f with the service of the node that writes a log, or with nil if that is this
-	// node. A repeatable f is called again after a take-over. nil: there are no other nodes.
+	// node. A repeatable f is called again after a take-over.
 	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error
 	// HideNames keeps the names of logs out of the metrics.
 	HideNames bool
@@ -185,15 +182,21 @@ type operation[T any] struct {
 }
 
 // do does the operation at the node that writes the shard's log.
-func (o operation[T]) do(ctx context.Context, s *Service) (T, error) {
-	began := time.Now()
-	for n := 0; ; n++ {
-		result, err := o.try(ctx, s)
-		transient := errors.Is(err, api.ErrUnavailable) || o.repeatable && errors.Is(err, api.ErrUncertain)
-		if !transient || rpc.Forwarded(ctx) || s.ctx.Err() != nil || time.Since(began) > callPatience || retry.Sleep(ctx, backoff.Jittered(n)) != nil {
-			return result, err
-		}
+func (o operation[T]) do(ctx context.Context, s *Service) (result T, err error) {
+	began, policy := time.Now(), logcall.Cursor
+	if o.repeatable {
+		policy = logcall.RepeatableCursor
 	}
+	err = policy.Do(func(int) (err error) {
+		result, err = o.try(ctx, s)
+		return err
+	}, func(n int, err error) error {
+		if rpc.Forwarded(ctx) || s.ctx.Err() != nil || time.Since(began) > callPatience || policy.Sleep(ctx, n) != nil {
+			return err
+		}
+		return nil
+	})
+	return result, err
 }
 
 func (o operation[T]) try(ctx context.Context, s *Service) (result T, err error) {
@@ -201,18 +204,13 @@ func (o operation[T]) try(ctx context.Context, s *Service) (result T, err error)
 	if err != nil {
 		return result, err
 	}
-	at := func(ctx context.Context, remote api.Cursors) (err error) {
+	err = s.cfg.AtWriter(ctx, log, o.repeatable, func(ctx context.Context, remote api.Cursors) (err error) {
 		if remote != nil {
 			result, err = o.remote(ctx, remote)
 		} else {
 			result, err = o.local(ctx, s.shard(shardOf(o.log), log))
 		}
 		return err
-	}
-	if s.cfg.AtWriter == nil {
-		err = at(ctx, nil)
-	} else {
-		err = s.cfg.AtWriter(ctx, log, o.repeatable, at)
-	}
+	})
 	return result, err
 }

@@ -11,8 +11,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/appender"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -134,7 +135,7 @@ func (sh *shard) round(calls []*call) error {
 		}
 		current := n > 0 || sh.table.base == 0
 		if current {
-			if err := sh.catchUp(ctx); is[*api.TrimmedError](err) {
+			if err := sh.catchUp(ctx); errs.Has[*api.TrimmedError](err) {
 				continue // there is a newer snapshot
 			} else if err != nil {
 				return err
@@ -156,7 +157,7 @@ func (sh *shard) round(calls []*call) error {
 			if current {
 				return nil
 			}
-		} else if err := sh.write(ctx); !is[*api.TailError](err) {
+		} else if err := sh.write(ctx); !errs.Has[*api.TailError](err) {
 			return err
 		}
 	}
@@ -172,7 +173,7 @@ func (sh *shard) write(ctx context.Context) error {
 	sh.last = t.replaced[0].key
 	e := t.pending()
 	data := e.encode()
-	_, err := appender.Once(ctx, sh.s.cfg.Logs, appender.Request{Log: sh.log, Entries: []fragment.Entry{{Data: data}}, IfTail: t.tail, Codec: fragment.CodecS2})
+	_, err := logcall.Once(ctx, sh.s.cfg.Logs, logcall.Request{Log: sh.log, Entries: []fragment.Entry{{Data: data}}, IfTail: t.tail, Codec: fragment.CodecS2})
 	if err != nil {
 		t.undo()
 		if errors.Is(err, api.ErrStored) {
@@ -182,9 +183,4 @@ func (sh *shard) write(ctx context.Context) error {
 	}
 	t.stored(t.tail, e, len(data))
 	return nil
-}
-
-func is[T error](err error) bool {
-	_, ok := errors.AsType[T](err)
-	return ok
 }

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/appender"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -46,16 +46,17 @@ func (x *entryService) AppendEntries(ctx context.Context, r *logv1.AppendEntries
 		return nil, errTooManyEntries
 	}
 	defer x.appending.Release(int64(size))
-	ack, err = x.append(span.Into(ctx), appender.Request{Log: log, Entries: entries, IfTail: fragment.LSN(r.GetIfTail())}, r.GetProducer())
+	ack, err = x.append(span.Into(ctx), logcall.Request{Log: log, Entries: entries, IfTail: fragment.LSN(r.GetIfTail())}, r.GetProducer())
 	return &logv1.AppendEntriesResponse{
 		FromLsn: uint64(ack.From), ToLsn: uint64(ack.To), TimeMicros: int64(ack.Time), Durability: logv1.Durability(ack.Durability),
 	}, err
 }
 
-func (x *entryService) append(ctx context.Context, r appender.Request, p *logv1.ProducerSequence) (api.Ack, error) {
-	logs := x.s.cfg.Logs
+func (x *entryService) append(ctx context.Context, r logcall.Request, p *logv1.ProducerSequence) (api.Ack, error) {
+	logs := x.s.logs
 	if p == nil {
-		return appender.Once(ctx, logs, r)
+		r.NoReuse = logs.noWriters
+		return logcall.Once(ctx, logs, r)
 	}
 	if p.GetProducerId() == 0 || p.GetEpoch() == 0 || p.GetSequence() == 0 || p.GetSequence() > math.MaxInt64 {
 		return api.Ack{}, fmt.Errorf("%w: a producer needs producer_id and epoch from OpenProducer, and a sequence from 1 to 2^63-1", api.ErrInvalid)
@@ -64,7 +65,7 @@ func (x *entryService) append(ctx context.Context, r appender.Request, p *logv1.
 	if err != nil {
 		return api.Ack{}, err
 	}
-	return appender.Send(ctx, logs, r, fragment.BatchMeta{
+	return logcall.Send(ctx, logs, r, fragment.BatchMeta{
 		Producer: fragment.ProducerID(p.GetProducerId()), ProducerEpoch: fragment.ProducerEpoch(p.GetEpoch()),
 		Generation: fragment.Generation(p.GetGeneration()), FirstSeq: p.GetSequence(),
 		LowestSeq: 1, // the log remembers the LSNs of as many batches as it can

@@ -95,7 +95,7 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 	s.metrics.reads.Inc()
 	defer s.reads.Add(-1)
 	defer s.metrics.reads.Dec()
-	scan, err := filter.Open(ctx, s.cfg.Logs, r)
+	scan, err := filter.Open(ctx, s.logs, r)
 	if err == nil {
 		defer scan.Release()
 		for page := (api.FilterPage{Next: scan.Position()}); err == nil; {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,13 +23,12 @@ type logService struct {
 	s *Server
 }
 
-func (l *logService) logs() Logs { return l.s.cfg.Logs }
+func (l *logService) logs() logcall.Logs { return l.s.logs }
 
 func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloResponse, error) {
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr}
-	_, m.KnowsRetention = c.Logs.(api.Retention)
-	_, m.KnowsForks = c.Logs.(api.Forks)
+	m.KnowsRetention, m.KnowsForks = l.s.logs.Retention != nil, l.s.logs.Forks != nil
 	m.KnowsDurability = true
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
@@ -135,13 +135,7 @@ func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*log
 }
 
 func (l *logService) GetTail(ctx context.Context, r *logv1.GetTailRequest) (*logv1.GetTailResponse, error) {
-	log, level := fragment.LogID(r.GetLogId()), rpc.LevelFrom(r.GetLevel())
-	aged, ok := l.logs().(Aged)
-	if !ok {
-		tail, err := l.logs().Tail(ctx, log, level)
-		return &logv1.GetTailResponse{TailLsn: uint64(tail)}, err
-	}
-	tail, age, err := aged.TailAge(ctx, log, level)
+	tail, age, err := l.logs().TailAge(ctx, fragment.LogID(r.GetLogId()), rpc.LevelFrom(r.GetLevel()))
 	return &logv1.GetTailResponse{TailLsn: uint64(tail), AgeMicros: uint64(max(age, 0).Microseconds())}, err
 }
 

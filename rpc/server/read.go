@@ -78,7 +78,7 @@ func (x *reading) run() error {
 
 // all sends until the end, which is io.EOF, or an error.
 func (x *reading) all() error {
-	src, err := x.s.cfg.Logs.Read(x.next, x.r)
+	src, err := x.s.logs.Read(x.next, x.r)
 	if err != nil {
 		return err
 	}
@@ -162,7 +162,7 @@ func (x *reading) open(at fragment.LSN, left uint64) error {
 	if r.Limit != 0 {
 		r.Limit = left
 	}
-	src, err := x.s.cfg.Logs.Read(x.next, r)
+	src, err := x.s.logs.Read(x.next, r)
 	if err == nil {
 		x.src = src
 	}

@@ -179,7 +179,7 @@ func (r *receiver) admit(b *incoming) (err error) {
 	if err := r.a.fly(0); err != nil {
 		return err
 	}
-	if b.limits, err = r.a.s.cfg.Logs.Limits(b.id.log); err != nil {
+	if b.limits, err = r.a.s.logs.Limits(b.id.log); err != nil {
 		return err
 	}
 	if most := b.limits.BatchBytesMax(); b.bytes > most {
@@ -252,7 +252,7 @@ func (r *receiver) complete(b *incoming) {
 	}
 	a.logTaken(id, batch)
 	span := b.trace.start(id.log, batch)
-	err = a.s.cfg.Logs.Append(span.Into(a.ctx), api.AppendRequest{Log: id.log, Batch: batch, IfTail: b.ifTail, ReadyBytes: b.ready}, func(ack api.Ack, err error) {
+	err = a.s.logs.Append(span.Into(a.ctx), api.AppendRequest{Log: id.log, Batch: batch, IfTail: b.ifTail, ReadyBytes: b.ready}, func(ack api.Ack, err error) {
 		span.Answer(ack, err)
 		a.answer(id, ack, err, true)
 	})

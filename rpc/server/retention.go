@@ -16,7 +16,7 @@ import (
 func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogRequest) (api.LogConfig, error) {
 	m := cmp.Or(r.GetConfig(), &logv1.LogConfig{})
 	config := rpc.ConfigFrom(m)
-	if _, ok := l.logs().(api.Retention); !ok || m.RetentionAgeMicros != nil && m.RetentionBytes != nil && m.Durability != nil {
+	if l.s.logs.Retention == nil || m.RetentionAgeMicros != nil && m.RetentionBytes != nil && m.Durability != nil {
 		return config, nil
 	}
 	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))

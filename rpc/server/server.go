@@ -29,6 +29,7 @@ import (
 // Server serves a node's logs. Safe for concurrent use.
 type Server struct {
 	cfg     Config
+	logs    *adaptedLogs
 	grpc    *grpc.Server
 	health  *health.Server
 	methods map[string]*method // by full name; fixed
@@ -77,7 +78,7 @@ func New(c Config) (*Server, error) {
 	}
 	l := c.Limits
 	s := &Server{
-		cfg: c, methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
+		cfg: c, logs: adapt(c.Logs), methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
 		tracer:         tracing.New(c.TracerProvider, c.NodeID),
 		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, all: make(map[*conn]struct{})},
 		clients:        callQuota{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
@@ -114,11 +115,11 @@ func New(c Config) (*Server, error) {
 	)
 	r := registrar{Server: s.grpc, s: s}
 	logv1.RegisterLogServiceServer(r, &logService{s: s})
-	if logs, ok := c.Logs.(api.Retention); ok {
-		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: logs})
+	if s.logs.Retention != nil {
+		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs})
 	}
-	if logs, ok := c.Logs.(api.Forks); ok {
-		logv1.RegisterForkServiceServer(r, &forkService{logs: logs})
+	if s.logs.Forks != nil {
+		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs})
 	}
 	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: semaphore.NewWeighted(l.ReceiveBytes)})
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})

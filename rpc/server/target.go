@@ -20,7 +20,7 @@ type logRequest interface {
 func (s *Server) logOf(ctx context.Context, r logRequest) (fragment.LogID, error) {
 	switch {
 	case r.GetLog() != "":
-		return s.cfg.Logs.Lookup(ctx, r.GetLog())
+		return s.logs.Lookup(ctx, r.GetLog())
 	case r.GetLogId() == 0:
 		return 0, fmt.Errorf("%w: the request has neither log nor log_id", api.ErrInvalid)
 	}

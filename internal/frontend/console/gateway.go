@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/frontend/localrpc"
 	"github.com/wpd-io/wpd/internal/retry"
@@ -218,7 +218,7 @@ func readBody(w http.ResponseWriter, r *http.Request, most int64, decode func([]
 		return &api.LimitError{What: "bytes of a request", Limit: uint64(most), Value: uint64(r.ContentLength)}
 	}
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, most))
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+	if errs.Has[*http.MaxBytesError](err) {
 		return &api.LimitError{What: "bytes of a request", Limit: uint64(most), Value: uint64(most + 1)}
 	}
 	if err == nil {

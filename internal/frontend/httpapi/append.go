@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -197,7 +198,7 @@ func charge(ctx context.Context, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	err := call.Charge(ctx, n)
-	if is[*api.BusyError](err) {
+	if errs.Has[*api.BusyError](err) {
 		return errors.Join(err, Errorf(http.StatusTooManyRequests, "nothing was stored"))
 	}
 	return err

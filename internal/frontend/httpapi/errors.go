@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -31,11 +32,6 @@ func badRequest(format string, args ...any) error {
 
 func conflict(format string, args ...any) error { return Errorf(http.StatusConflict, format, args...) }
 
-func is[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
-}
-
 // StatusOf returns the status code of an error; 0: the error is not for clients.
 func StatusOf(err error) int {
 	if e, ok := errors.AsType[*statusError](err); ok {
@@ -48,26 +44,26 @@ func StatusOf(err error) int {
 		return http.StatusUnauthorized
 	case errors.Is(err, api.ErrNotAllowed), errors.Is(err, api.ErrForbidden):
 		return http.StatusForbidden
-	case is[*api.DataLossError](err):
+	case errs.Has[*api.DataLossError](err):
 		return http.StatusInternalServerError
 	case errors.Is(err, api.ErrUnavailable), errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrClosed),
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return http.StatusServiceUnavailable
-	case errors.Is(err, streams.ErrGone), is[*api.TrimmedError](err):
+	case errors.Is(err, streams.ErrGone), errs.Has[*api.TrimmedError](err):
 		return http.StatusGone
 	case errors.Is(err, api.ErrNotFound):
 		return http.StatusNotFound
 	case errors.Is(err, api.ErrLogClosed):
 		return http.StatusConflict
-	case errors.Is(err, api.ErrInvalid), is[*api.BeyondTailError](err):
+	case errors.Is(err, api.ErrInvalid), errs.Has[*api.BeyondTailError](err):
 		return http.StatusBadRequest
-	case is[*fragment.LimitError](err):
+	case errs.Has[*fragment.LimitError](err):
 		return http.StatusRequestEntityTooLarge
-	case is[*api.LimitError](err):
+	case errs.Has[*api.LimitError](err):
 		return http.StatusTooManyRequests
-	case errors.Is(err, api.ErrExists), is[*api.FencedError](err), is[*api.HeldError](err), is[*api.StaleError](err):
+	case errors.Is(err, api.ErrExists), errs.Has[*api.FencedError](err), errs.Has[*api.HeldError](err), errs.Has[*api.StaleError](err):
 		return http.StatusConflict
-	case is[*api.LevelError](err):
+	case errs.Has[*api.LevelError](err):
 		return http.StatusNotImplemented
 	}
 	return 0

@@ -18,6 +18,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -252,7 +253,7 @@ func (c *chunk) fill(ctx context.Context, log fragment.LogID, to fragment.LSN, i
 		request.From = api.FromEarliest
 	}
 	source, err := c.s.cfg.Logs.Read(ctx, request)
-	if is[*api.BeyondTailError](err) { // the writer has these entries
+	if errs.Has[*api.BeyondTailError](err) { // the writer has these entries
 		return fmt.Errorf("%w: this node is behind: %v", api.ErrUnavailable, err)
 	} else if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -10,13 +10,25 @@ import (
 // Append implements api.Service. It appends locally if this node writes the log, and
 // forwards the batch to the writer otherwise. A batch that must wait, for example for a
 // hand-over, delays only later batches of the same log.
-func (s *service) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
-	if !s.lanes.hold(r.Log) {
+func (s *Router) Append(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+	if !s.single() {
+		return s.appendInOrder(ctx, r, done)
+	}
+	logs, err := s.AwaitLocal(ctx)
+	if err != nil {
+		return err
+	}
+	return logs.Append(ctx, r, done)
+}
+
+// appendInOrder is apart from Append so that its closure cannot cost a single node an allocation.
+func (s *Router) appendInOrder(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+	if !s.queues.has(r.Log) {
 		if tried, err := s.appendNow(ctx, r, done); tried {
 			return err
 		}
 	}
-	return s.lanes.put(ctx, r.Log, r.Batch.Len(), func() {
+	return s.queues.put(ctx, r.Log, r.Batch.Len(), func() {
 		if err := s.appendWaiting(ctx, r, done); err != nil {
 			done(api.Ack{}, err)
 		}
@@ -25,8 +37,8 @@ func (s *service) Append(ctx context.Context, r api.AppendRequest, done func(api
 
 // appendNow appends or forwards a batch if that needs no wait other than for buffer space.
 // Otherwise it does nothing and returns false.
-func (s *service) appendNow(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
-	logs := s.n.opened()
+func (s *Router) appendNow(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
+	logs := s.Local()
 	if logs == nil {
 		return false, nil
 	}
@@ -48,36 +60,25 @@ func (s *service) appendNow(ctx context.Context, r api.AppendRequest, done func(
 // appendWaiting appends or forwards a batch, and waits for the log's writer if necessary.
 // Batches of the log that are in flight to one node are answered before the next goes to
 // another, so that none overtakes another.
-func (s *service) appendWaiting(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
-	logs, err := s.n.here(ctx)
+func (s *Router) appendWaiting(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+	logs, err := s.AwaitLocal(ctx)
 	if err != nil {
 		return err
 	}
-	for n := 0; ; n++ {
-		addr, err := s.writerOf(ctx, r.Log)
-		if err != nil {
-			return err
-		}
+	return s.route(ctx, r.Log, func(addr string) error {
 		if err := s.routes.enter(ctx, r.Log, addr); err != nil {
 			return err
 		}
 		if addr == "" {
-			err = logs.Append(ctx, r, done)
-		} else {
-			err = s.forward(ctx, addr, r, done)
+			return logs.Append(ctx, r, done)
 		}
-		if err == nil {
-			return nil
-		}
-		if err := s.moving(ctx, n, err); err != nil {
-			return err
-		}
-	}
+		return s.forward(ctx, addr, r, done)
+	})
 }
 
 // forward connects to the node at addr and sends it a batch. The caller has entered the
 // log's route.
-func (s *service) forward(ctx context.Context, addr string, r api.AppendRequest, done func(api.Ack, error)) error {
+func (s *Router) forward(ctx context.Context, addr string, r api.AppendRequest, done func(api.Ack, error)) error {
 	at, err := s.remotes.at(ctx, addr)
 	if err != nil {
 		s.routes.leave(r.Log)
@@ -88,7 +89,7 @@ func (s *service) forward(ctx context.Context, addr string, r api.AppendRequest,
 
 // sendTo sends a batch to another node. The caller has entered the log's route; sendTo
 // leaves it when the batch is answered or refused.
-func (s *service) sendTo(ctx context.Context, at api.Service, r api.AppendRequest, done func(api.Ack, error)) error {
+func (s *Router) sendTo(ctx context.Context, at api.Service, r api.AppendRequest, done func(api.Ack, error)) error {
 	span := tracing.From(ctx).Child(tracing.Forward)
 	err := at.Append(span.Into(ctx), r, func(a api.Ack, err error) {
 		span.End(err)

@@ -1,14 +1,17 @@
-package node
+package router
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -22,33 +25,25 @@ const (
 	forwardedWaitsMax = 128
 )
 
-// streamLogs implements httpapi.Logs. It passes each request to the log's writer.
-type streamLogs struct {
-	n            *Node
+// Streams implements httpapi.Logs. It passes each request to the log's writer.
+type Streams struct {
+	router       *Router
 	calls, waits chan struct{}
 }
 
-func newStreamLogs(n *Node) *streamLogs {
-	return &streamLogs{n: n, calls: make(chan struct{}, forwardedCallsMax), waits: make(chan struct{}, forwardedWaitsMax)}
+// Read implements httpapi.Logs.
+func (s *Streams) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+	return s.router.Read(ctx, r)
 }
 
-func (s *streamLogs) logs() api.Service {
-	if s.n.service != nil {
-		return s.n.service
-	}
-	return s.n.logs
+// Delete implements httpapi.Logs.
+func (s *Streams) Delete(ctx context.Context, log fragment.LogID) error {
+	return s.router.Delete(ctx, log)
 }
 
-func (s *streamLogs) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
-	return s.logs().Read(ctx, r)
-}
-
-func (s *streamLogs) Delete(ctx context.Context, log fragment.LogID) error {
-	return s.logs().Delete(ctx, log)
-}
-
-func (s *streamLogs) Create(ctx context.Context, c streams.Creation) (fragment.LogID, error) {
-	return s.n.logs.Streams().Create(ctx, c)
+// Create implements httpapi.Logs.
+func (s *Streams) Create(ctx context.Context, c streams.Creation) (fragment.LogID, error) {
+	return s.router.logs.Streams().Create(ctx, c)
 }
 
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
@@ -57,17 +52,18 @@ func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
 	return l, err
 }
 
-func (s *streamLogs) Find(ctx context.Context, name string, fresh bool) (streams.Log, error) {
+// Find implements httpapi.Logs.
+func (s *Streams) Find(ctx context.Context, name string, fresh bool) (streams.Log, error) {
 	for ; ; fresh = true {
 		if fresh {
-			if err := s.n.member.Confirm(ctx); err != nil {
+			if err := s.router.meta.Confirm(ctx); err != nil {
 				return streams.Log{}, fmt.Errorf("%w: look up log %q: %w", api.ErrUnavailable, name, err)
 			}
 		}
 		var m *fsm.Log
 		var level uint64
 		var gone bool
-		s.n.member.View(func(st *fsm.State) {
+		s.router.meta.View(func(st *fsm.State) {
 			m, _ = st.LogByName(name)
 			level, gone = st.Cluster().Feature, fresh && m == nil && st.DeletedSource(name)
 		})
@@ -87,45 +83,46 @@ func (s *streamLogs) Find(ctx context.Context, name string, fresh bool) (streams
 
 // Do implements streams.Writer. It repeats a request that had no effect, or that may have its
 // effect twice, until ctx ends. A request of another node is tried once.
-func (s *streamLogs) Do(ctx context.Context, r streams.Request) (streams.Result, error) {
-	if _, err := s.n.here(ctx); err != nil {
+func (s *Streams) Do(ctx context.Context, r streams.Request) (streams.Result, error) {
+	if _, err := s.router.AwaitLocal(ctx); err != nil {
 		return streams.Result{}, err
 	}
-	var uncertain error
-	for try := 0; ; try++ {
-		result, err := s.try(ctx, r, try == 0)
-		again := errors.Is(err, api.ErrMoved) || errors.Is(err, api.ErrUnavailable) && !typed[*api.BusyError](err) || errors.Is(err, api.ErrClosed)
-		if errors.Is(err, api.ErrUncertain) {
-			uncertain, again = err, r.Repeatable()
-		}
-		if !again || rpc.Forwarded(ctx) || s.n.draining.Err() != nil ||
-			retry.Sleep(ctx, retry.Backoff{Min: movePause, Max: movePauseMax}.Delay(try)) != nil {
-			if err != nil && uncertain != nil && !errors.Is(err, api.ErrNotFound) {
-				err = uncertain
-			}
-			return result, err
-		}
+	policy := logcall.Post
+	if r.Repeatable() {
+		policy = logcall.RepeatablePost
 	}
+	var result streams.Result
+	var uncertain error
+	err := policy.Do(func(n int) (err error) {
+		if result, err = s.try(ctx, r, n == 0); errors.Is(err, api.ErrUncertain) {
+			uncertain = err
+		}
+		return err
+	}, func(n int, err error) error {
+		if rpc.Forwarded(ctx) || s.router.cfg.Draining.Err() != nil || policy.Sleep(ctx, n) != nil {
+			return err
+		}
+		return nil
+	})
+	if err != nil && uncertain != nil && !errors.Is(err, api.ErrNotFound) {
+		err = uncertain
+	}
+	return result, err
 }
 
-func typed[E error](err error) bool {
-	_, ok := errors.AsType[E](err)
-	return ok
-}
-
-func (s *streamLogs) try(ctx context.Context, r streams.Request, first bool) (result streams.Result, err error) {
-	n, addr := s.n, ""
-	if n.service != nil {
+func (s *Streams) try(ctx context.Context, r streams.Request, first bool) (result streams.Result, err error) {
+	addr := ""
+	if !s.router.single() {
 		// Any node can tell the state of a log that has no writer, unless it has a time to live
 		// and this node takes no logs.
-		if owner, _ := n.ownerOf(r.Log); owner != "" || r.Post != nil || r.Renew || !first {
-			if addr, err = n.service.writerOf(ctx, r.Log); err != nil {
+		if owner, _ := s.router.OwnerOf(r.Log); owner != "" || r.Post != nil || r.Renew || !first {
+			if addr, err = s.router.writerOf(ctx, r.Log); err != nil {
 				return result, s.unlessDeleted(ctx, r.Log, err)
 			}
 		}
 	}
 	if addr == "" {
-		return n.logs.Streams().Do(ctx, r)
+		return s.router.logs.Streams().Do(ctx, r)
 	}
 	if rpc.Forwarded(ctx) {
 		return result, fmt.Errorf("%w: another node writes the log", api.ErrMoved)
@@ -154,20 +151,20 @@ func (s *streamLogs) try(ctx context.Context, r streams.Request, first bool) (re
 		defer cancel()
 	}
 	// A paused writer would hold the call for long after its takeover.
-	_ = n.service.untilTakeover(ctx, addr, true, func(ctx context.Context) error {
-		result, err = n.peers.client.Stream(ctx, addr, r)
+	_ = s.router.untilTakeover(ctx, addr, true, func(ctx context.Context) error {
+		result, err = s.router.peers.Stream(ctx, addr, r)
 		return nil
 	})
 	// A node that stops ends its calls with ErrClosed, whatever they have done.
 	if broken, ok := errors.AsType[*peer.BrokenError](err); r.Post != nil && (ok && broken.Sent || errors.Is(err, api.ErrClosed)) {
 		return result, fmt.Errorf("%w: the append was not acknowledged: %v", api.ErrUncertain, err)
 	}
-	return result, toWal(err)
+	return result, PeerError(err)
 }
 
 // unlessDeleted explains why no writer was found for a log.
-func (s *streamLogs) unlessDeleted(ctx context.Context, log fragment.LogID, err error) error {
-	if s.n.member.Confirm(ctx) == nil && !s.n.hasLog(log) {
+func (s *Streams) unlessDeleted(ctx context.Context, log fragment.LogID, err error) error {
+	if s.router.meta.Confirm(ctx) == nil && !s.router.hasLog(log) {
 		return fmt.Errorf("log %d: %w", log, api.ErrDeleted)
 	}
 	return err
@@ -175,24 +172,23 @@ func (s *streamLogs) unlessDeleted(ctx context.Context, log fragment.LogID, err 
 
 // waitHere waits for entries by this node's feed of the writer's chain, which all logs share.
 // It sees a close without entries only when the wait is over, and entries only once they are uploaded.
-func (s *streamLogs) waitHere(ctx context.Context, r streams.Request) {
+func (s *Streams) waitHere(ctx context.Context, r streams.Request) {
 	ctx, cancel := context.WithTimeout(ctx, r.Wait)
 	defer cancel()
-	if _, err := s.n.logs.Tail(ctx, r.Log, api.Level{AtLeast: r.Tail}); errors.Is(err, api.ErrUnavailable) {
+	if _, err := s.router.logs.Tail(ctx, r.Log, api.Level{AtLeast: r.Tail}); errors.Is(err, api.ErrUnavailable) {
 		_ = retry.Sleep(ctx, time.Second) // the writer is asked next, and has the last word
 	}
 }
 
-// sweep deletes expired logs that this node writes, or that no node does.
-func (s *streamLogs) sweep() {
-	n := s.n
-	streams.Sweep(n.draining, s, func() (logs []streams.Log) {
-		n.member.View(func(st *fsm.State) {
+// Sweep deletes expired logs that this node writes, or that no node does.
+func (s *Streams) Sweep() {
+	streams.Sweep(s.router.cfg.Draining, s, func() (logs []streams.Log) {
+		s.router.meta.View(func(st *fsm.State) {
 			for m := range st.Logs("") {
 				if !streams.MayExpire(m.Config.Attributes) {
 					continue
 				}
-				if c, ok := st.Owner(m.ID); ok && c.Node != n.member.Identity() {
+				if c, ok := st.Owner(m.ID); ok && c.Node != s.router.meta.Identity() {
 					continue
 				}
 				if l, err := streamLogOf(m); err == nil { // a request for it reports the error
@@ -201,5 +197,13 @@ func (s *streamLogs) sweep() {
 			}
 		})
 		return logs
-	}, n.cfg.Logger)
+	}, s.router.cfg.Logger)
+}
+
+// PeerError turns another node's failure to answer a repeatable peer call into api.ErrUnavailable.
+func PeerError(err error) error {
+	if errs.Has[*peer.BrokenError](err) || errs.Has[*peer.Error](err) || errors.Is(err, io.EOF) {
+		return fmt.Errorf("%w: %w", api.ErrUnavailable, err)
+	}
+	return err
 }

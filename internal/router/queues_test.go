@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -10,22 +10,22 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// TestLanes: what waits for something of its own log holds up what comes behind
+// TestQueues: what waits for something of its own log holds up what comes behind
 // it, and no other log.
-func TestLanes(t *testing.T) {
-	var l lanes
+func TestQueues(t *testing.T) {
+	var l queues
 	l.init()
 	stuck, order := make(chan struct{}), make(chan string, 4)
 	put := func(log fragment.LogID, do func()) { require.NoError(t, l.put(t.Context(), log, 10, do)) }
-	require.False(t, l.hold(1))
+	require.False(t, l.has(1))
 	put(1, func() {
 		<-stuck
 		order <- "first"
 	})
 	put(1, func() { order <- "second" })
 	put(1, func() { order <- "third" })
-	require.True(t, l.hold(1))
-	require.False(t, l.hold(2))
+	require.True(t, l.has(1))
+	require.False(t, l.has(2))
 	put(2, func() { order <- "other" })
 	require.Equal(t, "other", <-order)
 	close(stuck)
@@ -33,17 +33,17 @@ func TestLanes(t *testing.T) {
 		require.Equal(t, want, <-order)
 	}
 	l.wait()
-	require.False(t, l.hold(1))
+	require.False(t, l.has(1))
 	require.Empty(t, l.all)
 	require.Zero(t, l.count.Load())
 }
 
-// TestLanesBounded: so much waits, and no more; then who brings more waits.
-func TestLanesBounded(t *testing.T) {
-	var l lanes
+// TestQueuesBounded: so much waits, and no more; then who brings more waits.
+func TestQueuesBounded(t *testing.T) {
+	var l queues
 	l.init()
 	stuck := make(chan struct{})
-	for i := range laneBytesMax / laneCost {
+	for i := range queueBytesMax / queueCost {
 		require.NoError(t, l.put(t.Context(), fragment.LogID(i+1), 1, func() { <-stuck }))
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -54,7 +54,7 @@ func TestLanesBounded(t *testing.T) {
 	close(stuck)
 	l.wait()
 	done := make(chan struct{})
-	require.NoError(t, l.put(t.Context(), 1, 2*laneBytesMax, func() { close(done) }), "a large one goes alone")
+	require.NoError(t, l.put(t.Context(), 1, 2*queueBytesMax, func() { close(done) }), "a large one goes alone")
 	<-done
 	l.wait()
 }

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -8,7 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
@@ -18,39 +19,39 @@ import (
 // Only the writer of a journal log has its entries before they are uploaded. So a node passes
 // reads of such a log on to the writer, and serves them from the bucket only if that fails.
 
-// writerPatience is how long a read waits for the writer before this node serves it.
-const writerPatience = time.Second
+// writerTimeout is how long a read waits for the writer before this node serves it.
+const writerTimeout = time.Second
 
 // journalWriter returns the open journal chain that a log is on, and where its writer
 // serves. The address is empty if there is no such chain, or this node writes it.
-func (n *Node) journalWriter(log fragment.LogID) (epoch fragment.Epoch, addr string) {
-	n.member.View(func(s *fsm.State) {
-		if c, ok := s.Owner(log); ok && c.Kind == fsm.KindJournal && c.Node != n.member.Identity() {
-			epoch, addr = c.Epoch, addressIn(s, c.Node)
+func (s *Router) journalWriter(log fragment.LogID) (epoch fragment.Epoch, addr string) {
+	s.meta.View(func(m *fsm.State) {
+		if c, ok := m.Owner(log); ok && c.Kind == fsm.KindJournal && c.Node != s.meta.Identity() && !s.single() {
+			epoch, addr = c.Epoch, addressIn(m, c.Node)
 		}
 	})
 	return epoch, addr
 }
 
-// askWriter has f done by the node at addr. False: this node must do it.
-func askWriter[T any](ctx context.Context, s *service, addr string, f func(context.Context, *client.Service) (T, error)) (v T, done bool, err error) {
+// askWriter calls f with the node at addr. False: this node must serve the call.
+func askWriter[T any](ctx context.Context, s *Router, addr string, f func(context.Context, *client.Service) (T, error)) (v T, done bool, err error) {
 	if addr == "" || rpc.Forwarded(ctx) {
 		return v, false, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, writerPatience)
+	ctx, cancel := context.WithTimeout(ctx, writerTimeout)
 	defer cancel()
 	writer, err := s.remotes.at(ctx, addr)
 	if err == nil {
 		v, err = f(ctx, writer)
 	}
-	return v, err == nil || ctx.Err() == nil && !isTrouble(err), err
+	return v, err == nil || ctx.Err() == nil && !logcall.RemoteRead.Retries(err), err
 }
 
 // addWritersTail adds the entries that only a journal log's writer has to this node's own
 // description. A writer may be too slow to describe the log, which reads indexes, and still
 // tell its tail at once. Sizes and extents stay those of the bucket.
-func (s *service) addWritersTail(ctx context.Context, info *api.LogInfo) {
-	_, addr := s.n.journalWriter(info.ID)
+func (s *Router) addWritersTail(ctx context.Context, info *api.LogInfo) {
+	_, addr := s.journalWriter(info.ID)
 	tail, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
 		return writer.Tail(ctx, info.ID, api.Level{})
 	})
@@ -61,15 +62,10 @@ func (s *service) addWritersTail(ctx context.Context, info *api.LogInfo) {
 	info.Tail = tail
 }
 
-// isTrouble reports whether an error is about the other node, not about the request.
-func isTrouble(err error) bool {
-	return errors.Is(err, api.ErrUnavailable) || errors.Is(err, api.ErrClosed) || errors.Is(err, api.ErrMoved)
-}
-
 // routedStream reads a log at this node or, while it is a journal log of another, at that one.
 // It implements api.Stream.
 type routedStream struct {
-	s    *service
+	s    *Router
 	logs *wal.Service
 	r    api.ReadRequest // what is still to come
 
@@ -82,15 +78,15 @@ type routedStream struct {
 	leave context.CancelFunc
 }
 
-// read implements service.Read.
-func (s *service) read(ctx context.Context, logs *wal.Service, r api.ReadRequest) (api.Stream, error) {
-	if rpc.Forwarded(ctx) {
+// read implements Router.Read.
+func (s *Router) read(ctx context.Context, logs *wal.Service, r api.ReadRequest) (api.Stream, error) {
+	if s.single() || rpc.Forwarded(ctx) {
 		return logs.Read(ctx, r)
 	}
 	st := &routedStream{s: s, logs: logs, r: r}
-	done, err := st.openThere(ctx)
+	done, err := st.openRemote(ctx)
 	if !done {
-		err = st.openHere(ctx)
+		err = st.openLocal(ctx)
 	}
 	if err != nil {
 		return nil, err
@@ -98,15 +94,15 @@ func (s *service) read(ctx context.Context, logs *wal.Service, r api.ReadRequest
 	return st, nil
 }
 
-func (st *routedStream) openHere(ctx context.Context) (err error) {
+func (st *routedStream) openLocal(ctx context.Context) (err error) {
 	st.src, err = st.logs.ReadUntilMoved(ctx, st.r)
 	return err
 }
 
-// openThere replaces the source with one at the log's writer. False: there is none to read at.
-func (st *routedStream) openThere(ctx context.Context) (done bool, err error) {
-	n, log := st.s.n, st.r.Log
-	epoch, addr := n.journalWriter(log)
+// openRemote replaces the source with one at the log's writer. False: there is none to read at.
+func (st *routedStream) openRemote(ctx context.Context) (done bool, err error) {
+	s, log := st.s, st.r.Log
+	epoch, addr := s.journalWriter(log)
 	src, done, err := askWriter(ctx, st.s, addr, func(ctx context.Context, writer *client.Service) (api.Stream, error) {
 		return writer.Read(ctx, st.r)
 	})
@@ -114,13 +110,13 @@ func (st *routedStream) openThere(ctx context.Context) (done bool, err error) {
 		return done, err
 	}
 	st.drop()
-	left, leave := context.WithCancel(n.closing)
+	left, leave := context.WithCancel(s.cfg.Closing)
 	st.src, st.addr, st.left, st.leave = src, addr, left, leave
 	go func() {
 		defer leave()
 		for left.Err() == nil {
-			changed := n.member.Changed()
-			if now, _ := n.journalWriter(log); now != epoch {
+			changed := s.meta.Changed()
+			if now, _ := s.journalWriter(log); now != epoch {
 				return
 			}
 			select {
@@ -153,11 +149,10 @@ func (st *routedStream) mark() {
 func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 	for try := 0; !st.ended; try++ {
 		if st.src == nil {
-			err := st.openHere(ctx)
+			err := st.openLocal(ctx)
 			// A follower waits for a takeover, as it does at the tail.
-			_, lags := errors.AsType[*api.LagError](err)
-			if st.r.Follow && !lags && errors.Is(err, api.ErrUnavailable) {
-				err = retry.Sleep(ctx, retry.Backoff{Min: movePause, Max: movePauseMax}.Delay(try))
+			if st.r.Follow && logcall.Follow.Retries(err) && !errs.Has[*api.LagError](err) {
+				err = logcall.Follow.Sleep(ctx, try)
 			}
 			if err != nil {
 				return api.Chunk{}, err
@@ -165,7 +160,6 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 			continue
 		}
 		c, err := st.next(ctx)
-		_, redirected := errors.AsType[*api.ElsewhereError](err)
 		switch {
 		case err == nil && st.r.Limit != 0:
 			st.r.Limit -= uint64(c.To - c.From)
@@ -173,14 +167,14 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 			return c, nil
 		case err == nil, ctx.Err() != nil:
 			return c, err
-		case st.addr != "" && (isTrouble(err) || errors.Is(err, context.Canceled)):
+		case st.addr != "" && (logcall.RemoteRead.Retries(err) || errors.Is(err, context.Canceled)):
 			st.drop()
-			if err := retry.Sleep(ctx, retry.Backoff{Min: movePause, Max: movePauseMax}.Delay(try)); err != nil {
+			if err := logcall.RemoteRead.Sleep(ctx, try); err != nil {
 				return c, err
 			}
-		case redirected:
+		case errs.Has[*api.ElsewhereError](err):
 			st.mark()
-			_, _ = st.openThere(ctx) // if that fails, the entries come here after their upload
+			_, _ = st.openRemote(ctx) // if that fails, the entries come here after their upload
 		default:
 			return c, err
 		}

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -20,11 +20,11 @@ const takeoverLeases = 3
 // untilTakeover makes a call to the node at addr. A repeatable call ends with api.ErrMoved
 // once that node's chains are sealed. Otherwise a paused node would hold it until the
 // connection times out, long after another node has taken over.
-func (s *service) untilTakeover(ctx context.Context, addr string, repeatable bool, call func(context.Context) error) error {
+func (s *Router) untilTakeover(ctx context.Context, addr string, repeatable bool, call func(context.Context) error) error {
 	if !repeatable {
 		return call(ctx)
 	}
-	chains := s.n.unsealedAt(addr)
+	chains := s.unsealedAt(addr)
 	if len(chains) == 0 {
 		return call(ctx)
 	}
@@ -34,8 +34,8 @@ func (s *service) untilTakeover(ctx context.Context, addr string, repeatable boo
 	defer cancel(nil)
 	watching.Go(func() {
 		for calling.Err() == nil {
-			changed := s.n.member.Changed()
-			left := s.n.unsealedAt(addr)
+			changed := s.meta.Changed()
+			left := s.unsealedAt(addr)
 			if !slices.ContainsFunc(chains, func(e fragment.Epoch) bool { return slices.Contains(left, e) }) {
 				cancel(api.ErrMoved)
 			}
@@ -49,8 +49,8 @@ func (s *service) untilTakeover(ctx context.Context, addr string, repeatable boo
 	if errors.Is(err, api.ErrUncertain) { // the connection broke: the node has probably died
 		select {
 		case <-calling.Done():
-		case <-s.n.draining.Done():
-		case <-time.After(takeoverLeases * s.n.cfg.Cluster.LeaseTTL):
+		case <-s.cfg.Draining.Done():
+		case <-time.After(takeoverLeases * s.cfg.LeaseTTL):
 		}
 	}
 	unanswered := errors.Is(err, api.ErrUncertain) || errors.Is(err, api.ErrUnavailable) || errors.Is(err, context.Canceled)
@@ -61,10 +61,10 @@ func (s *service) untilTakeover(ctx context.Context, addr string, repeatable boo
 }
 
 // unsealedAt returns the unsealed chains of the node that serves at addr.
-func (n *Node) unsealedAt(addr string) (chains []fragment.Epoch) {
-	n.member.View(func(s *fsm.State) {
-		for c := range s.Unsealed() {
-			if addressIn(s, c.Node) == addr {
+func (s *Router) unsealedAt(addr string) (chains []fragment.Epoch) {
+	s.meta.View(func(m *fsm.State) {
+		for c := range m.Unsealed() {
+			if addressIn(m, c.Node) == addr {
 				chains = append(chains, c.Epoch)
 			}
 		}
@@ -73,7 +73,7 @@ func (n *Node) unsealedAt(addr string) (chains []fragment.Epoch) {
 }
 
 // hasLog reports whether this node's metadata have a log.
-func (n *Node) hasLog(log fragment.LogID) (ok bool) {
-	n.member.View(func(s *fsm.State) { _, ok = s.Log(log) })
+func (s *Router) hasLog(log fragment.LogID) (ok bool) {
+	s.meta.View(func(m *fsm.State) { _, ok = m.Log(log) })
 	return ok
 }

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// routePatience is how long batches that are under way to a node may hold up
+// routeTimeout is how long batches that are in flight to a node may hold up
 // those for the log's next writer. Then the connection to that node is dropped:
-// what was under way on it has an unknown outcome, and comes again.
-const routePatience = time.Second
+// what was in flight on it has an unknown outcome, and comes again.
+const routeTimeout = time.Second
 
 // routes is where the batches are, log by log, that were forwarded and are not
 // answered yet. A log's are all at one node.
@@ -28,22 +28,22 @@ type routes struct {
 
 // route is where the batches of one log are.
 type route struct {
-	addr   string
-	flying int
-	idle   chan struct{} // closed with flying back at 0
+	addr     string
+	inFlight int
+	idle     chan struct{} // closed with inFlight back at 0
 }
 
 func (r *routes) init(drop func(string)) {
 	r.drop, r.all = drop, make(map[fragment.LogID]*route)
 }
 
-// enter waits until nothing of a log is under way elsewhere, and counts one
+// enter waits until nothing of a log is in flight elsewhere, and counts one
 // more batch to addr, if that is not this node. leave must follow then.
 func (r *routes) enter(ctx context.Context, log fragment.LogID, addr string) error {
 	if addr == "" && r.count.Load() == 0 {
 		return nil
 	}
-	late := time.NewTimer(routePatience)
+	late := time.NewTimer(routeTimeout)
 	defer late.Stop()
 	for {
 		x := r.join(log, addr)
@@ -55,7 +55,7 @@ func (r *routes) enter(ctx context.Context, log fragment.LogID, addr string) err
 		case <-late.C:
 			r.drop(x.addr)
 		case <-ctx.Done():
-			return fmt.Errorf("%w: batches are under way to the log's last writer: %w", api.ErrUnavailable, ctx.Err())
+			return fmt.Errorf("%w: earlier batches are still in flight to the log's previous writer: %w", api.ErrUnavailable, ctx.Err())
 		}
 	}
 }
@@ -80,7 +80,7 @@ func (r *routes) join(log fragment.LogID, addr string) *route {
 		x = &route{addr: addr, idle: make(chan struct{})}
 		r.all[log] = x
 	}
-	x.flying++
+	x.inFlight++
 	r.count.Add(1)
 	return nil
 }
@@ -91,7 +91,7 @@ func (r *routes) leave(log fragment.LogID) {
 	defer r.mu.Unlock()
 	r.count.Add(-1)
 	x := r.all[log]
-	if x.flying--; x.flying == 0 {
+	if x.inFlight--; x.inFlight == 0 {
 		delete(r.all, log)
 		close(x.idle)
 	}

@@ -1,4 +1,4 @@
-package node
+package router
 
 import (
 	"context"
@@ -14,7 +14,8 @@ import (
 // remotes are the connections to other nodes, for the calls of clients that are
 // forwarded to them: one for each, made when it is needed.
 type remotes struct {
-	n *Node
+	ctx    context.Context // of all dials
+	config client.Config   // without an address
 
 	mu     sync.Mutex
 	all    map[string]*remote // by address; guarded by mu
@@ -22,8 +23,8 @@ type remotes struct {
 	wg     sync.WaitGroup // of connections that are being ended
 }
 
-// dialPatience bounds the making of a connection to another node.
-const dialPatience = 5 * time.Second
+// dialTimeout bounds the making of a connection to another node.
+const dialTimeout = 5 * time.Second
 
 // remote is the connection to one node.
 type remote struct {
@@ -32,7 +33,9 @@ type remote struct {
 	err     error
 }
 
-func (r *remotes) init(n *Node) { r.n, r.all = n, make(map[string]*remote) }
+func (r *remotes) init(ctx context.Context, c client.Config) {
+	r.ctx, r.config, r.all = ctx, c, make(map[string]*remote)
+}
 
 // at returns the log service of the node at an address.
 func (r *remotes) at(ctx context.Context, addr string) (*client.Service, error) {
@@ -83,11 +86,11 @@ func (r *remotes) connected(addr string) api.Service {
 // next call tries again.
 func (r *remotes) dial(x *remote, addr string) {
 	defer close(x.done)
-	ctx, cancel := context.WithTimeout(r.n.closing, dialPatience)
+	ctx, cancel := context.WithTimeout(r.ctx, dialTimeout)
 	defer cancel()
-	x.service, x.err = client.Dial(ctx, client.Config{
-		Addrs: []string{addr}, Forwarded: true, Dialer: r.n.dialer(), Logger: r.n.cfg.Logger,
-	})
+	c := r.config
+	c.Addrs = []string{addr}
+	x.service, x.err = client.Dial(ctx, c)
 	if x.err != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -118,16 +121,16 @@ func (x *remote) close() error {
 }
 
 // close ends all of them.
-func (r *remotes) close(context.Context) error {
+func (r *remotes) close() error {
 	r.mu.Lock()
 	r.closed = true
 	all := r.all
 	r.all = nil
 	r.mu.Unlock()
-	var errs []error
+	var failures []error
 	for _, x := range all {
-		errs = append(errs, x.close())
+		failures = append(failures, x.close())
 	}
 	r.wg.Wait()
-	return errors.Join(errs...)
+	return errors.Join(failures...)
 }

@@ -1,0 +1,114 @@
+package logcall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// appendTimeout bounds one append. It outlasts a take-over by far.
+	appendTimeout = 30 * time.Second
+	// closeTimeout bounds the return of a producer, which otherwise expires.
+	closeTimeout = time.Second
+)
+
+// Request is a batch to append, for code inside a node that has no long-lived wpd.Writer.
+type Request struct {
+	Log     fragment.LogID
+	Entries []fragment.Entry // at least one
+	IfTail  fragment.LSN
+	Codec   fragment.Codec
+	NoReuse bool // Once opens a new producer, because the service cannot close any
+}
+
+// Once appends under an anonymous producer that it borrows for the call. Errors: those of Send.
+func Once(ctx context.Context, logs Logs, r Request) (ack api.Ack, err error) {
+	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
+	defer cancel()
+	err = borrow.Do(func(int) error {
+		o, err := logs.OpenProducer(ctx, api.OpenRequest{Log: r.Log, Reuse: !r.NoReuse})
+		if err != nil {
+			return err
+		}
+		meta := fragment.BatchMeta{Producer: o.ID, ProducerEpoch: o.Epoch, Generation: o.Generation, FirstSeq: o.Last + 1, LowestSeq: o.Last + 1}
+		ack, err = Send(ctx, logs, r, meta, fragment.Limits{EntryBytesMax: int(o.EntryBytesMax)})
+		if o.Closable && !errors.Is(err, api.ErrUncertain) {
+			closing, cancel := context.WithTimeout(ctx, closeTimeout)
+			_ = logs.CloseProducer(closing, r.Log, o.ID, o.Epoch) // if this fails, the producer expires
+			cancel()
+		}
+		if errors.Is(err, api.ErrUnknownProducer) {
+			return err
+		}
+		return Final(err)
+	}, func(n int, err error) error {
+		if borrow.Sleep(ctx, n) != nil {
+			return fmt.Errorf("%w: open a producer: %v", api.ErrUnavailable, err)
+		}
+		return nil
+	})
+	return ack, err
+}
+
+// Send appends as the given producer, and resends the identical batch until it has an answer.
+// After api.ErrUncertain the entries may be stored, now or later. After any other error except
+// api.ErrStored, this call has stored nothing.
+func Send(ctx context.Context, logs Logs, r Request, meta fragment.BatchMeta, limits fragment.Limits) (ack api.Ack, err error) {
+	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
+	defer cancel()
+	meta.Codec = r.Codec
+	doubt := false // an attempt may have stored the batch
+	err = resend.Do(func(int) error {
+		b := fragment.BatchBuilder{Limits: limits} // anew, because the service keeps and stamps the bytes
+		for _, e := range r.Entries {
+			if err := b.Add(e.Headers, e.Data); err != nil {
+				return Final(err)
+			}
+		}
+		a, taken, err := attempt(ctx, logs, api.AppendRequest{Log: r.Log, Batch: b.Finish(meta), IfTail: r.IfTail})
+		c := classOf(err)
+		ack, doubt = a, doubt || taken && c&busy == 0 && c&(resend.retry|closed) != 0
+		tail, _ := errors.AsType[*api.TailError](err)
+		// Past the wanted tail, no attempt that is still on its way can succeed.
+		if err == nil || errors.Is(err, api.ErrStored) || errors.Is(err, api.ErrDeleted) || tail != nil && tail.Tail > tail.Want {
+			doubt = false
+			return Final(err)
+		}
+		return err
+	}, func(n int, err error) error {
+		// The client must hear that it should slow down, unless the outcome is open.
+		if !doubt && classOf(err)&busy != 0 || resend.Sleep(ctx, n) != nil {
+			return err
+		}
+		return nil
+	})
+	switch {
+	case doubt:
+		err = fmt.Errorf("%w: the entries may be stored: %v", api.ErrUncertain, err)
+	case errors.Is(err, api.ErrMoved):
+		err = fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+	}
+	return ack, err
+}
+
+func attempt(ctx context.Context, logs Logs, r api.AppendRequest) (_ api.Ack, taken bool, _ error) {
+	type answer struct {
+		ack api.Ack
+		err error
+	}
+	done := make(chan answer, 1)
+	if err := logs.Append(ctx, r, func(ack api.Ack, err error) { done <- answer{ack, err} }); err != nil {
+		return api.Ack{}, false, err
+	}
+	select {
+	case a := <-done:
+		return a.ack, true, a.err
+	case <-ctx.Done():
+		return api.Ack{}, true, fmt.Errorf("%w: %v", api.ErrUncertain, context.Cause(ctx))
+	}
+}

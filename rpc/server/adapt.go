@@ -1,0 +1,50 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// adaptedLogs is Config.Logs as a logcall.Logs. A user's implementation may lack the optional
+// interfaces. Retention and Forks are then nil, and their gRPC services are not registered.
+type adaptedLogs struct {
+	Logs
+	Aged
+	api.Writers
+	api.Retention
+	api.Forks
+	noWriters bool
+}
+
+func adapt(l Logs) *adaptedLogs {
+	a := &adaptedLogs{Logs: l, Aged: fallback{l}, Writers: fallback{l}, noWriters: true}
+	if aged, ok := l.(Aged); ok {
+		a.Aged = aged
+	}
+	if w, ok := l.(api.Writers); ok {
+		a.Writers, a.noWriters = w, false
+	}
+	a.Retention, _ = l.(api.Retention)
+	a.Forks, _ = l.(api.Forks)
+	return a
+}
+
+// fallback implements Aged and api.Writers for Logs that do not.
+type fallback struct{ Logs }
+
+func (f fallback) TailAge(ctx context.Context, log fragment.LogID, l api.Level) (fragment.LSN, time.Duration, error) {
+	tail, err := f.Tail(ctx, log, l)
+	return tail, 0, err
+}
+
+func (fallback) CloseProducer(context.Context, fragment.LogID, fragment.ProducerID, fragment.ProducerEpoch) error {
+	return nil // the producer expires when it is idle
+}
+
+func (fallback) ReleaseExclusive(context.Context, fragment.LogID) error {
+	return fmt.Errorf("%w: this service cannot release an exclusive log", api.ErrInvalid)
+}
