@@ -65,6 +65,21 @@ var bans = map[string]map[string]string{
 	"wal/internal/metadata": {
 		module + "/wal/internal/chains": "the metadata client is below the other parts of wal",
 	},
+	"internal/router": {
+		module + "/cluster":            "the router asks the metadata through its own interface",
+		module + "/node":               "node only opens and closes the router",
+		module + "/rpc/server":         "the router knows no front end",
+		module + "/internal/frontend/": "the router knows no front end",
+	},
+	"internal/router/logcall": {
+		module + "/wal":             "front ends link it, and see logs through the contract",
+		module + "/fsm":             "front ends link it, and decide nothing",
+		module + "/internal/router": "it is below the router",
+	},
+	"internal/frontend/httpapi": {
+		module + "/wal":     "a front end reaches logs through the router",
+		module + "/cluster": "a front end reaches logs through the router",
+	},
 	"wal/api": {
 		module + "/wal":     "the contract is below both ends",
 		module + "/segment": "the contract is below both ends",
