@@ -16,7 +16,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -25,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/blobstore/doctor"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -367,19 +367,19 @@ func TestStalls(t *testing.T) {
 		require.Positive(t, rule.Hits())
 		return r, err
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, err := examine(t, blobtest.Fault{Kind: blobtest.Create, Match: func(op blobtest.Op) bool { return strings.Contains(op.Key, "/race/") }})
 		require.NoError(t, err)
 		requireVerdicts(t, r, map[string]doctor.Verdict{"one-winner": doctor.Unclear})
 		require.Regexp(t, `did not end within 2m0s \(race creates of one key: \d+ of 250\)`, r.Findings[0].Seen)
 	})
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, err := examine(t, blobtest.Fault{Kind: blobtest.Any, Skip: 2})
 		require.NoError(t, err)
 		require.Equal(t, doctor.Unclear, r.Result)
 		require.Contains(t, r.Findings[9].Seen, "did not end within 30s (delete objects: 0 of 20)")
 	})
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, err := examine(t, blobtest.Fault{Kind: blobtest.Any})
 		require.ErrorContains(t, err, "can't be used")
 	})

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -17,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
@@ -173,7 +173,7 @@ func TestClearVerdict(t *testing.T) {
 }
 
 func TestDoctorProgress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var stderr strings.Builder
 		p := &doctorProgress{line: &output.Progress{}, stderr: &stderr}
 		p.step("quick", 0, 0)

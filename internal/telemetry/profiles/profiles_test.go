@@ -9,11 +9,12 @@ import (
 	"runtime/pprof"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/pprof/profile"
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 func get(h http.HandlerFunc, path string) *httptest.ResponseRecorder {
@@ -66,7 +67,7 @@ func TestCPU(t *testing.T) {
 var things = pprof.NewProfile("things")
 
 func TestDifference(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		add := func(keys ...int) {
 			for _, key := range keys {
 				things.Add(key, 0)
