@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -335,6 +336,16 @@ func metErrors(s *scene) map[string]bool {
 		_, err = c.Create(ctx, name, wpd.LogConfig{})
 		is("ErrInvalid", err, wpd.ErrInvalid)
 	}
+	closed := create(s, s.p, "closed")
+	late, err := closed.Writer(ctx)
+	require.NoError(s, err)
+	closedID, err := s.p.Node.Logs().Lookup(ctx, "closed")
+	require.NoError(s, err)
+	_, err = s.p.Node.Logs().Streams().Do(ctx, streams.Request{Log: closedID, Post: &streams.Post{Close: true}})
+	require.NoError(s, err)
+	_, err = late.Append(ctx, []byte("x"))
+	is("ErrLogClosed", err, wpd.ErrLogClosed)
+	require.NoError(s, late.Close())
 	_, err = c.Create(ctx, "a", wpd.LogConfig{EntryBytesMax: 9 << 20})
 	asType[*wpd.LimitError](s, err)
 	_, err = log.Writer(ctx, wpd.ProducerID(strings.Repeat("a", 256)))
