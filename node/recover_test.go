@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/nodestate"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -136,6 +138,15 @@ func TestRestoreLogs(t *testing.T) {
 	put(t, openWriter(t, fresh), many("fresh")...)
 	require.NoError(t, fresh.Trim(t.Context(), 11))
 	create(t, p, "never-written")
+	cutUpTo := func(s *fsm.State) uint64 { // not their number, which merges lower
+		c, _ := s.Chain(1)
+		return c.Cuts[len(c.Cuts)-1].To
+	}
+	before := cutUpTo(metadataOf(t, metadata))
+	require.Eventually(t, func() (further bool) { // cuts are made in the background
+		nodestate.View(p.Node, func(s *fsm.State) { further = cutUpTo(s) > before })
+		return further
+	}, time.Minute, time.Millisecond)
 	// The next chain: every log is attached anew, and what was trimmed is told.
 	crash(t, w, p)
 	p = start(t, w)
@@ -189,11 +200,7 @@ func TestRestoreLogs(t *testing.T) {
 	whole(t, w)
 
 	// What was cut off the chains is taken in as it was: nobody reads it again.
-	for c := range metadataOf(t, metadata).Chains() {
-		now, ok := metadataNow.Chain(c.Epoch)
-		require.True(t, ok)
-		require.Greater(t, len(now.Cuts), len(c.Cuts), "chain %d", c.Epoch)
-	}
+	require.Greater(t, cutUpTo(metadataNow), before)
 	adopted, ok := metadataNow.Chain(2)
 	require.True(t, ok)
 	require.Equal(t, fsm.ChainSealed, adopted.State)

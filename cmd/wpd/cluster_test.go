@@ -75,7 +75,11 @@ func TestClusterCommands(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, load.Flows(t.Context()))
 
-	nodes := nodesOf(w)
+	var nodes []nodeJSON
+	require.Eventually(t, func() bool { // the leader may not have asked a node for its Raft index yet
+		nodes = nodesOf(w)
+		return !slices.ContainsFunc(nodes, func(n nodeJSON) bool { return n.Trails >= n.Index })
+	}, devcluster.StartWait, 50*time.Millisecond)
 	require.Len(t, nodes, 3)
 	leaders := 0
 	for i, n := range nodes {
@@ -86,7 +90,6 @@ func TestClusterCommands(t *testing.T) {
 		require.Equal(t, c.Nodes[i].HTTP, n.HTTP)
 		require.NotEmpty(t, n.Raft)
 		require.NotEmpty(t, n.Gossip)
-		require.Less(t, n.Trails, n.Index)
 		require.True(t, n.Lease)
 		require.Less(t, time.Duration(n.LeaseAge)*time.Microsecond, node.LeaseTTLDefault)
 		require.Len(t, n.Chains, 1)

@@ -101,24 +101,27 @@ func tailAt(acked []operation, at int64) wpd.LSN {
 // longer ago than it says, or than the caller has allowed, and shows nothing that
 // is not there at last.
 func TestStaleness(t *testing.T) {
-	hs := live(t, *seedFlag, testlevel.Pick(2, 4), 6)
 	told, behind := 0, make(map[bool]int)
-	for _, h := range hs.all {
-		acked := h.acked()
-		for _, f := range h.readers {
-			for _, a := range f.told {
-				told++
-				if a.tail < tailAt(acked, a.asked) {
-					behind[f.picky]++
-				}
-				if least := tailAt(acked, a.asked-int64(a.age)); a.tail < least || int(a.tail) > len(h.contents())+1 {
-					t.Errorf("seed %d, %s: a follower asked after %v was told that at most %v before the tail was %d; it was at least %d then, and is %d at last",
-						*seedFlag, h.name, time.Duration(a.asked-h.ops[0].call), a.age, a.tail, least, len(h.contents())+1)
+	// How often a fault leaves a follower behind depends on the scheduler, so one run may show too little.
+	for seed := *seedFlag; seed < *seedFlag+5 && behind[false] <= 10; seed++ {
+		hs := live(t, seed, testlevel.Pick(2, 4), 6)
+		for _, h := range hs.all {
+			acked := h.acked()
+			for _, f := range h.readers {
+				for _, a := range f.told {
+					told++
+					if a.tail < tailAt(acked, a.asked) {
+						behind[f.picky]++
+					}
+					if least := tailAt(acked, a.asked-int64(a.age)); a.tail < least || int(a.tail) > len(h.contents())+1 {
+						t.Errorf("seed %d, %s: a follower asked after %v was told that at most %v before the tail was %d; it was at least %d then, and is %d at last",
+							seed, h.name, time.Duration(a.asked-h.ops[0].call), a.age, a.tail, least, len(h.contents())+1)
+					}
 				}
 			}
 		}
+		t.Logf("%d answers, behind: %v; %v", told, behind, hs.faults)
 	}
-	t.Logf("%d answers, behind: %v; %v", told, behind, hs.faults)
 	require.Greater(t, told, 1000)
 	require.Greater(t, behind[false], 10, "followers were hardly ever behind: nothing is shown")
 }
