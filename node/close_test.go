@@ -147,8 +147,11 @@ func TestStopLastWithoutFlush(t *testing.T) {
 		log, err := c.Client().Create(t.Context(), "a", wpd.LogConfig{Durability: wpd.DurabilityJournal})
 		require.NoError(t, err)
 		w := openWriter(t, log)
-		_, err = w.Append(t.Context(), []byte("x"))
-		require.NoError(t, err)
+		c.Await("an acknowledgement from journals", func() bool { // a new cluster may fall back to the bucket at first
+			ack, err := w.AppendBatch(t.Context(), []wpd.Entry{{Data: []byte("x")}})
+			require.NoError(t, err)
+			return ack.Durability == wpd.DurabilityJournal
+		})
 		last := c.Writer("a")
 		hang := c.Node(last).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true})
 		_, err = w.Append(t.Context(), []byte("y"))
