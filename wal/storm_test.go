@@ -242,7 +242,8 @@ func TestStorm(t *testing.T) {
 		t.Run(e.name, func(t *testing.T) {
 			inStorm(t, s, func(s *storm) {
 				s.faults = map[string]int{e.name: 3}
-				for range 10 {
+				// A try has no effect if the node that it picks writes nothing just then.
+				for tries := 0; tries < 10 || tries < 100 && s.ledger.FaultCount() < 3; tries++ {
 					e.f(s)
 					s.wait(300 * time.Millisecond)
 				}
