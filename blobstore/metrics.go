@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"gocloud.dev/gcerrors"
+
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
 // op names an operation in metrics and errors.
@@ -51,49 +53,19 @@ func (b *Bucket) Requests() Requests {
 // newMetrics registers the metrics, or takes those that another bucket has
 // registered there.
 func newMetrics(reg prometheus.Registerer) *metrics {
+	s := metricset.Set{Prefix: "wpd_blobstore_", Shared: reg}
 	return &metrics{
-		attempts: map[op]*atomic.Uint64{opCreate: {}, opRead: {}, opList: {}, opDelete: {}},
-		requests: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_blobstore_requests_total",
-			Help: "Attempts made at the object store, by operation and result. A rise of results other than ok, exists and not_found means that the store is failing; each is retried.",
-		}, []string{"op", "result"})),
-		seconds: register(reg, prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "wpd_blobstore_request_seconds",
-			Help:    "Time of one attempt at the object store, failed ones included. A rise means a slower store or network.",
-			Buckets: prometheus.ExponentialBuckets(0.00025, 2, 18), // 250 µs to 33 s
-		}, []string{"op"})),
-		retries: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_blobstore_retries_total",
-			Help: "Attempts that repeated a failed one. A rise means that callers wait for the store longer than one request.",
-		}, []string{"op"})),
-		conflicts: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_blobstore_conflicts_total",
-			Help: "Creates that found an object. own: our own bytes, the reply had been lost; a rise means an unreliable network to the store. other: a seal or another writer.",
-		}, []string{"whose"})),
-		bytes: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_blobstore_bytes_total",
-			Help: "Bytes of objects created and read.",
-		}, []string{"op"})),
-		failing: register(reg, prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "wpd_blobstore_creates_failing",
-			Help: "Creates whose last attempt failed and that are being tried again. Above zero for long means that nothing is acknowledged: look at the log for the reason.",
-		})),
-		hedges: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_blobstore_hedges_total",
-			Help: "Creates sent a second time because the first was slow, by which of them was stored. A high count of second means that hedging helps; a high count of neither means that the store has other problems.",
-		}, []string{"won"})),
-		limit: register(reg, prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "wpd_blobstore_in_flight_limit_requests",
-			Help: "Adaptive limit on concurrent requests to the store, by kind (writes, reads, background_writes, background_reads); 0: no limit, because the store has not throttled recently. A low value means that the store throttles or is slow. It changes only while there are requests.",
-		}, []string{"kind"})),
-		waits: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_blobstore_limit_waits_total",
-			Help: "Requests that waited for the concurrency limit, by kind. A rise means that the load exceeds what the store accepts.",
-		}, []string{"kind"})),
-		waited: register(reg, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_blobstore_limit_wait_seconds_total",
-			Help: "Time that requests waited for the concurrency limit, by kind.",
-		}, []string{"kind"})),
+		attempts:  map[op]*atomic.Uint64{opCreate: {}, opRead: {}, opList: {}, opDelete: {}},
+		requests:  s.CounterVec("requests_total", "Attempts made at the object store, by operation and result. A rise of results other than ok, exists and not_found means that the store is failing; each is retried.", "op", "result"),
+		seconds:   s.HistogramVec("request_seconds", "Time of one attempt at the object store, failed ones included. A rise means a slower store or network.", prometheus.ExponentialBuckets(0.00025, 2, 18), "op"), // 250 µs to 33 s
+		retries:   s.CounterVec("retries_total", "Attempts that repeated a failed one. A rise means that callers wait for the store longer than one request.", "op"),
+		conflicts: s.CounterVec("conflicts_total", "Creates that found an object. own: our own bytes, the reply had been lost; a rise means an unreliable network to the store. other: a seal or another writer.", "whose"),
+		bytes:     s.CounterVec("bytes_total", "Bytes of objects created and read.", "op"),
+		failing:   s.Gauge("creates_failing", "Creates whose last attempt failed and that are being tried again. Above zero for long means that nothing is acknowledged: look at the log for the reason."),
+		hedges:    s.CounterVec("hedges_total", "Creates sent a second time because the first was slow, by which of them was stored. A high count of second means that hedging helps; a high count of neither means that the store has other problems.", "won"),
+		limit:     s.GaugeVec("in_flight_limit_requests", "Adaptive limit on concurrent requests to the store, by kind (writes, reads, background_writes, background_reads); 0: no limit, because the store has not throttled recently. A low value means that the store throttles or is slow. It changes only while there are requests.", "kind"),
+		waits:     s.CounterVec("limit_waits_total", "Requests that waited for the concurrency limit, by kind. A rise means that the load exceeds what the store accepts.", "kind"),
+		waited:    s.CounterVec("limit_wait_seconds_total", "Time that requests waited for the concurrency limit, by kind.", "kind"),
 	}
 }
 
@@ -102,22 +74,6 @@ func (m *metrics) limiter(kind string) *limiter {
 	return &limiter{
 		gauge: m.limit.WithLabelValues(kind), waits: m.waits.WithLabelValues(kind), seconds: m.waited.WithLabelValues(kind),
 	}
-}
-
-// register returns c, or the collector that is registered in its place.
-func register[C prometheus.Collector](reg prometheus.Registerer, c C) C {
-	if reg == nil {
-		return c
-	}
-	if err := reg.Register(c); err != nil {
-		if e, ok := errors.AsType[prometheus.AlreadyRegisteredError](err); ok {
-			if have, ok := e.ExistingCollector.(C); ok {
-				return have
-			}
-		}
-		panic(err) // two metrics of one name and different shape: a bug
-	}
-	return c
 }
 
 // done counts one attempt.

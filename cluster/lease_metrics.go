@@ -5,10 +5,13 @@ import (
 	"errors"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
 // leaseMetrics are those of leases, both ends, and of what is forwarded.
 type leaseMetrics struct {
+	set         *metricset.Set
 	held        prometheus.Gauge
 	lapses      prometheus.Counter
 	timeouts    prometheus.Counter
@@ -22,54 +25,23 @@ type leaseMetrics struct {
 }
 
 func newLeaseMetrics() *leaseMetrics {
+	s := &metricset.Set{Prefix: "wpd_cluster_"}
 	return &leaseMetrics{
-		held: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "wpd_cluster_lease_held",
-			Help: "Chains that this node holds the lease of. 0 on a node that writes logs means that it can't reach the leader, or that another node takes them over.",
-		}),
-		lapses: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "wpd_cluster_lease_lapses_total",
-			Help: "Leases of this node that expired by its own clocks, including those of chains that ended as planned. A rise means pauses of the process, a slow or changing leader, or a clock that jumps.",
-		}),
-		timeouts: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "wpd_cluster_lease_timeouts_total",
-			Help: "Leases that expired because no renewal was answered for lease_ttl. The planned end of a chain does not count. A rise means pauses, packet loss, or no leader.",
-		}),
-		skew: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "wpd_cluster_lease_clock_skew_seconds",
-			Help: "Lower bound on how far this node's wall clock is ahead of the leader's; negative if it is behind. Beyond one second the node takes no logs: set its clock.",
-		}),
-		renewals: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_cluster_lease_renewals_total",
-			Help: "Renewals that this node sent, by outcome. Any outcome other than renewed risks lease expiry: refused means that the node was removed or started twice, the others that no leader answers.",
-		}, []string{"outcome"}),
-		renewSecs: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name:    "wpd_cluster_lease_renew_seconds",
-			Help:    "Time from sending a renewal to its answer. Near the lease's time to live, leases expire.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
-		}),
-		served: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_cluster_lease_answers_total",
-			Help: "Renewals that this node answered as the leader, by outcome. Refused ones come from removed nodes and old starts.",
-		}, []string{"outcome"}),
-		takeovers: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "wpd_cluster_lease_takeovers_total",
-			Help: "Chains that this node, as the leader, gave to another node to seal because their writer's lease expired. Each moves logs and costs a seal.",
-		}),
-		sealers: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "wpd_cluster_lease_sealers_replaced_total",
-			Help: "Times that this node, as the leader, asked another node to seal a chain because the first was gone or slow. A rise means a slow store, or dying nodes.",
-		}),
-		forwardings: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_cluster_forwarded_total",
-			Help: "Calls that this node forwarded to the leader, by call and outcome. Proposals grow with chains and moves of logs, never with appends; uncertain ones mean that leaders die or can't be reached.",
-		}, []string{"call", "outcome"}),
+		set:         s,
+		held:        s.Gauge("lease_held", "Chains that this node holds the lease of. 0 on a node that writes logs means that it can't reach the leader, or that another node takes them over."),
+		lapses:      s.Counter("lease_lapses_total", "Leases of this node that expired by its own clocks, including those of chains that ended as planned. A rise means pauses of the process, a slow or changing leader, or a clock that jumps."),
+		timeouts:    s.Counter("lease_timeouts_total", "Leases that expired because no renewal was answered for lease_ttl. The planned end of a chain does not count. A rise means pauses, packet loss, or no leader."),
+		skew:        s.Gauge("lease_clock_skew_seconds", "Lower bound on how far this node's wall clock is ahead of the leader's; negative if it is behind. Beyond one second the node takes no logs: set its clock."),
+		renewals:    s.CounterVec("lease_renewals_total", "Renewals that this node sent, by outcome. Any outcome other than renewed risks lease expiry: refused means that the node was removed or started twice, the others that no leader answers.", "outcome"),
+		renewSecs:   s.Histogram("lease_renew_seconds", "Time from sending a renewal to its answer. Near the lease's time to live, leases expire.", prometheus.ExponentialBuckets(0.0005, 2, 14)),
+		served:      s.CounterVec("lease_answers_total", "Renewals that this node answered as the leader, by outcome. Refused ones come from removed nodes and old starts.", "outcome"),
+		takeovers:   s.Counter("lease_takeovers_total", "Chains that this node, as the leader, gave to another node to seal because their writer's lease expired. Each moves logs and costs a seal."),
+		sealers:     s.Counter("lease_sealers_replaced_total", "Times that this node, as the leader, asked another node to seal a chain because the first was gone or slow. A rise means a slow store, or dying nodes."),
+		forwardings: s.CounterVec("forwarded_total", "Calls that this node forwarded to the leader, by call and outcome. Proposals grow with chains and moves of logs, never with appends; uncertain ones mean that leaders die or can't be reached.", "call", "outcome"),
 	}
 }
 
-func (m *leaseMetrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.held, m.lapses, m.timeouts, m.skew, m.renewals, m.renewSecs, m.served, m.takeovers, m.sealers, m.forwardings}
-}
+func (m *leaseMetrics) collectors() []prometheus.Collector { return m.set.All }
 
 func (m *leaseMetrics) forwarded(call string, err error) {
 	m.forwardings.WithLabelValues(call, peerOutcome(err)).Inc()

@@ -230,7 +230,7 @@ func (m *Member) close() error {
 	if m.raft != nil {
 		errs = append(errs, m.raft.Shutdown().Error())
 	}
-	m.metrics.unregister(m.config.Registerer)
+	m.metrics.Unregister()
 	if m.stores != nil && m.Err() == nil {
 		errs = append(errs, m.stores.CloseClean())
 	} else if m.stores != nil {

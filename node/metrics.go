@@ -8,18 +8,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
 // registerMetrics exports who the node is, and how.
 func (n *Node) registerMetrics() error {
-	flag := func(name, help string, value func() bool) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "wpd_node_" + name, Help: help}, func() float64 {
-			if value() {
-				return 1
-			}
-			return 0
-		})
-	}
+	set := metricset.Set{All: []prometheus.Collector{n.cursors}}
 	if n.certs != nil {
 		if err := n.register(n.certificateExpiry()); err != nil {
 			return err
@@ -28,25 +22,19 @@ func (n *Node) registerMetrics() error {
 	if err := errors.Join(n.register(n.httpMetrics...), n.registerLogMetrics()); err != nil {
 		return err
 	}
-	return n.register(
-		n.cursors,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "wpd_cluster_sealing_chains", Help: "Chains of the whole cluster that wait for their seal. Their logs take no appends meanwhile; it normally takes seconds.",
-		}, n.sealingChains),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "wpd_node_info", Help: "Always 1; the labels say who answers.",
-			ConstLabels: prometheus.Labels{
-				"node": n.member.Name(), "identity": n.member.Identity(), "cluster": n.member.ClusterID().String(),
-				"version": n.cfg.Version, "commit": n.cfg.Commit,
-			},
-		}, func() float64 { return 1 }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "wpd_node_start_time_seconds", Help: "When the node began to open, in seconds since 1970. A rise is a restart.",
-		}, func() float64 { return float64(n.started.UnixMilli()) / 1e3 }),
-		flag("ready", "1 while nothing that the node knows speaks against appends; 0 for long is an alarm, /readyz says why.",
-			func() bool { return n.logs.Ready() == nil && !n.isDraining() }),
-		flag("draining", "1 once the node is about to stop.", n.isDraining),
-	)
+	set.GaugeFunc("wpd_cluster_sealing_chains", "Chains of the whole cluster that wait for their seal. Their logs take no appends meanwhile; it normally takes seconds.", n.sealingChains)
+	set.All = append(set.All, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "wpd_node_info", Help: "Always 1; the labels say who answers.",
+		ConstLabels: prometheus.Labels{
+			"node": n.member.Name(), "identity": n.member.Identity(), "cluster": n.member.ClusterID().String(),
+			"version": n.cfg.Version, "commit": n.cfg.Commit,
+		},
+	}, func() float64 { return 1 }))
+	set.GaugeFunc("wpd_node_start_time_seconds", "When the node began to open, in seconds since 1970. A rise is a restart.", func() float64 { return float64(n.started.UnixMilli()) / 1e3 })
+	set.Flag("wpd_node_ready", "1 while nothing that the node knows speaks against appends; 0 for long is an alarm, /readyz says why.",
+		func() bool { return n.logs.Ready() == nil && !n.isDraining() })
+	set.Flag("wpd_node_draining", "1 once the node is about to stop.", n.isDraining)
+	return n.register(set.All...)
 }
 
 func (n *Node) sealingChains() (count float64) {

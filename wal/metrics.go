@@ -1,19 +1,20 @@
 package wal
 
 import (
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 )
 
 // metrics counts what a Service does. Stats and what is exported are the same
 // numbers.
 type metrics struct {
+	*metricset.Set
 	start time.Time
 
 	batches, entries, bytes atomic.Uint64 // acknowledged, each once
@@ -26,23 +27,14 @@ type metrics struct {
 
 	ackSeconds prometheus.Histogram
 	refused    *prometheus.CounterVec // by reason
-
-	registerer prometheus.Registerer
-	registered []prometheus.Collector
 }
 
 func newMetrics() *metrics {
+	set := &metricset.Set{Prefix: "wpd_wal_"}
 	m := &metrics{
-		start: time.Now(),
-		ackSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name:    "wpd_wal_ack_seconds",
-			Help:    "Time from the arrival of a batch until it was acknowledged, including the wait for buffer space. A rise means a slower store, or more bytes than it takes.",
-			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 16), // 0.5 ms to 16 s
-		}),
-		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "wpd_wal_refused_batches_total",
-			Help: "Batches that were not acknowledged, by reason. Clients resend unavailable, moved and uncertain ones, and a rise of those means trouble in this node or the store. A rise of the others means invalid, outdated or competing clients.",
-		}, []string{"reason"}),
+		Set: set, start: time.Now(),
+		ackSeconds: set.Histogram("ack_seconds", "Time from the arrival of a batch until it was acknowledged, including the wait for buffer space. A rise means a slower store, or more bytes than it takes.", prometheus.ExponentialBuckets(0.0005, 2, 16)), // 0.5 ms to 16 s
+		refused:    set.CounterVec("refused_batches_total", "Batches that were not acknowledged, by reason. Clients resend unavailable, moved and uncertain ones, and a rise of those means trouble in this node or the store. A rise of the others means invalid, outdated or competing clients.", "reason"),
 	}
 	for _, r := range reasons { // from the start, so that the first one shows as a rise
 		m.refused.WithLabelValues(r.name)
@@ -50,83 +42,51 @@ func newMetrics() *metrics {
 	return m
 }
 
-// register exports the numbers of s; unregister takes them back.
+// register exports the numbers of s; Unregister takes them back.
 func (m *metrics) register(r prometheus.Registerer, s *Service) error {
-	if r == nil {
-		return nil
-	}
-	m.registerer = r
-	counter := func(name, help string, value func() uint64) prometheus.Collector {
-		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "wpd_wal_" + name, Help: help}, func() float64 { return float64(value()) })
-	}
-	gauge := func(name, help string, value func() float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "wpd_wal_" + name, Help: help}, value)
-	}
-	for _, c := range []prometheus.Collector{
-		m.ackSeconds, m.refused,
-		counter("lost_ranges_total", "Ranges of acknowledged entries that readers were told are lost or damaged. Any rise is an alarm: wpd verify lists the ranges.", s.reads.Losses.Load),
-		counter("appended_batches_total", "Batches acknowledged, each once. A fall of the rate means less load, or a store that hangs.", m.batches.Load),
-		counter("appended_entries_total", "Entries of acknowledged batches.", m.entries.Load),
-		counter("appended_bytes_total", "Bytes of acknowledged batches, as they are stored.", m.bytes.Load),
-		counter("repeated_batches_total", "Batches that were stored already and were sent again. A rise means that clients lose their connections, or that their answers come too late.", m.repeats.Load),
-		counter("read_batches_total", "Batches given to readers.", s.reads.Batches.Load),
-		counter("read_bytes_total", "Bytes of batches given to readers.", s.reads.Bytes.Load),
-		gauge("in_flight_bytes", "Bytes of batches that were taken and not answered yet. Near the buffer's size, appenders wait: the store is slower than they are.",
-			func() float64 { return float64(max(m.inFlight.Load(), 0)) }),
-		gauge("buffer_limit_bytes", "The setting buffer: appends wait while this much is not durable.", func() float64 { return float64(s.cfg.BufferBytes) }),
-		gauge("waiting_appends", "Appends that were not answered yet, including those that wait for buffer space.",
-			func() float64 { return float64(max(m.waiting.Load(), 0)) }),
-		counter("cache_hits_total", "Look-ups that found a fragment or an index in the cache.", func() uint64 { h, _, _ := s.cache.Stats(); return h }),
-		counter("cache_misses_total", "Look-ups that went on to the object store. A rise means readers of what is old, or a cache that is too small.",
-			func() uint64 { _, n, _ := s.cache.Stats(); return n }),
-		gauge("cache_bytes", "Bytes in the cache of fragments.", func() float64 { _, _, n := s.cache.Stats(); return float64(n) }),
-		gauge("prefetched_bytes", "Bytes that readers have fetched ahead, all together. At their limit, readers get only what they need next.",
-			func() float64 { return float64(s.Prefetched()) }),
-		gauge("attached_logs", "Logs attached to chains that this node writes. A rise means more logs in use, each of which takes memory.",
-			func() float64 { n, _ := s.population(); return float64(n) }),
-		gauge("chains", "Chains that this node writes: one for all logs, and one for each log in use that has its own. Each of these costs requests of its own.",
-			func() float64 { return float64(len(s.chains.Live())) }),
-		gauge("lapsed_leases", "Chains of this node whose lease has expired: nothing is written to them until the leader renews it. Not 0 for long, while the node runs, means that it is cut off from the others.",
-			func() float64 {
-				return float64(len(slices.DeleteFunc(s.chains.Live(), func(c *chains.Chain) bool { return s.meta.LeaseHeld(c.Epoch) })))
-			}),
-		gauge("journal_fallback_logs", "Logs with durability journal that this node acknowledges from the bucket, because too few journals work. wpd status says why.",
-			func() float64 { return float64(s.fallbackLogs()) }),
-		gauge("journal_failing_members", "Journals of this node's chains that take no records. With one more, their logs fall back to the bucket. wpd status names them.",
-			func() float64 { return float64(len(s.JournalStatus().Failing)) }),
-		gauge("producers", "Producers in the tables of logs in use. A rise means more writers, or named producers that are no longer used; each takes memory.",
-			func() float64 { _, n := s.population(); return float64(n) }),
-		gauge("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.reads.Followed()) }),
-		counter("broken_feeds_total", "Feeds of other nodes' chains that broke; they are asked for again. A rise means that nodes, or the network between them, come and go.", s.reads.BrokenFeeds.Load),
-		counter("walks_total", "Times that the bucket was asked what is durable of another node's chain. A rise means that readers wait while its writer can't be reached.", s.reads.Walks.Load),
-		s.scrub.ProblemGauge(),
-		counter("scrubbed_bytes_total", "Bytes read of the bucket to find damage. Its rate is at most scrub_rate; 0 for long, within a pass, is a store that does not answer.", s.scrub.BytesRead),
-		counter("scrub_passes_total", "Passes over what this node scrubs. No rise for much longer than the bytes take at scrub_rate means that the store does not answer.", func() uint64 { return s.Scrub().Passes }),
-		gauge("scrub_problems", "Objects, and lost ranges of entries, that are damaged, missing or not ours, and that the last passes have found. Not 0 is an alarm: wpd status names them.",
-			func() float64 { return float64(s.Scrub().ProblemsTotal) }),
-		gauge("scrub_skipped", "Objects and listings that the last passes could not read, as the store did not give them though it gave others. Not 0: look at the permissions, and the log.", func() float64 { return float64(s.Scrub().Skipped) }),
-		gauge("failed", "1 once this node writes nothing any more, and must be started again.",
-			func() float64 {
-				if s.Err() != nil {
-					return 1
-				}
-				return 0
-			}),
-	} {
-		if err := r.Register(c); err != nil {
-			m.unregister()
-			return fmt.Errorf("register metrics: %w", err)
-		}
-		m.registered = append(m.registered, c)
-	}
-	return nil
-}
-
-func (m *metrics) unregister() {
-	for _, c := range m.registered {
-		m.registerer.Unregister(c)
-	}
-	m.registered = nil
+	m.CounterFunc("lost_ranges_total", "Ranges of acknowledged entries that readers were told are lost or damaged. Any rise is an alarm: wpd verify lists the ranges.", s.reads.Losses.Load)
+	m.CounterFunc("appended_batches_total", "Batches acknowledged, each once. A fall of the rate means less load, or a store that hangs.", m.batches.Load)
+	m.CounterFunc("appended_entries_total", "Entries of acknowledged batches.", m.entries.Load)
+	m.CounterFunc("appended_bytes_total", "Bytes of acknowledged batches, as they are stored.", m.bytes.Load)
+	m.CounterFunc("repeated_batches_total", "Batches that were stored already and were sent again. A rise means that clients lose their connections, or that their answers come too late.", m.repeats.Load)
+	m.CounterFunc("read_batches_total", "Batches given to readers.", s.reads.Batches.Load)
+	m.CounterFunc("read_bytes_total", "Bytes of batches given to readers.", s.reads.Bytes.Load)
+	m.GaugeFunc("in_flight_bytes", "Bytes of batches that were taken and not answered yet. Near the buffer's size, appenders wait: the store is slower than they are.",
+		func() float64 { return float64(max(m.inFlight.Load(), 0)) })
+	m.GaugeFunc("buffer_limit_bytes", "The setting buffer: appends wait while this much is not durable.", func() float64 { return float64(s.cfg.BufferBytes) })
+	m.GaugeFunc("waiting_appends", "Appends that were not answered yet, including those that wait for buffer space.",
+		func() float64 { return float64(max(m.waiting.Load(), 0)) })
+	m.CounterFunc("cache_hits_total", "Look-ups that found a fragment or an index in the cache.", func() uint64 { h, _, _ := s.cache.Stats(); return h })
+	m.CounterFunc("cache_misses_total", "Look-ups that went on to the object store. A rise means readers of what is old, or a cache that is too small.",
+		func() uint64 { _, n, _ := s.cache.Stats(); return n })
+	m.GaugeFunc("cache_bytes", "Bytes in the cache of fragments.", func() float64 { _, _, n := s.cache.Stats(); return float64(n) })
+	m.GaugeFunc("prefetched_bytes", "Bytes that readers have fetched ahead, all together. At their limit, readers get only what they need next.",
+		func() float64 { return float64(s.Prefetched()) })
+	m.GaugeFunc("attached_logs", "Logs attached to chains that this node writes. A rise means more logs in use, each of which takes memory.",
+		func() float64 { n, _ := s.population(); return float64(n) })
+	m.GaugeFunc("chains", "Chains that this node writes: one for all logs, and one for each log in use that has its own. Each of these costs requests of its own.",
+		func() float64 { return float64(len(s.chains.Live())) })
+	m.GaugeFunc("lapsed_leases", "Chains of this node whose lease has expired: nothing is written to them until the leader renews it. Not 0 for long, while the node runs, means that it is cut off from the others.",
+		func() float64 {
+			return float64(len(slices.DeleteFunc(s.chains.Live(), func(c *chains.Chain) bool { return s.meta.LeaseHeld(c.Epoch) })))
+		})
+	m.GaugeFunc("journal_fallback_logs", "Logs with durability journal that this node acknowledges from the bucket, because too few journals work. wpd status says why.",
+		func() float64 { return float64(s.fallbackLogs()) })
+	m.GaugeFunc("journal_failing_members", "Journals of this node's chains that take no records. With one more, their logs fall back to the bucket. wpd status names them.",
+		func() float64 { return float64(len(s.JournalStatus().Failing)) })
+	m.GaugeFunc("producers", "Producers in the tables of logs in use. A rise means more writers, or named producers that are no longer used; each takes memory.",
+		func() float64 { _, n := s.population(); return float64(n) })
+	m.GaugeFunc("followed_chains", "Chains of other nodes that this one follows for its readers.", func() float64 { return float64(s.reads.Followed()) })
+	m.CounterFunc("broken_feeds_total", "Feeds of other nodes' chains that broke; they are asked for again. A rise means that nodes, or the network between them, come and go.", s.reads.BrokenFeeds.Load)
+	m.CounterFunc("walks_total", "Times that the bucket was asked what is durable of another node's chain. A rise means that readers wait while its writer can't be reached.", s.reads.Walks.Load)
+	m.All = append(m.All, s.scrub.ProblemGauge())
+	m.CounterFunc("scrubbed_bytes_total", "Bytes read of the bucket to find damage. Its rate is at most scrub_rate; 0 for long, within a pass, is a store that does not answer.", s.scrub.BytesRead)
+	m.CounterFunc("scrub_passes_total", "Passes over what this node scrubs. No rise for much longer than the bytes take at scrub_rate means that the store does not answer.", func() uint64 { return s.Scrub().Passes })
+	m.GaugeFunc("scrub_problems", "Objects, and lost ranges of entries, that are damaged, missing or not ours, and that the last passes have found. Not 0 is an alarm: wpd status names them.",
+		func() float64 { return float64(s.Scrub().ProblemsTotal) })
+	m.GaugeFunc("scrub_skipped", "Objects and listings that the last passes could not read, as the store did not give them though it gave others. Not 0: look at the permissions, and the log.", func() float64 { return float64(s.Scrub().Skipped) })
+	m.Flag("failed", "1 once this node writes nothing any more, and must be started again.", func() bool { return s.Err() != nil })
+	return m.Register(r)
 }
 
 // population counts the logs on chains of this node, and the producers of all

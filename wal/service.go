@@ -111,7 +111,7 @@ func (s *Service) free() {
 	s.tasks.Stop()
 	s.reads.Close()
 	s.cache.Close()
-	s.metrics.unregister()
+	s.metrics.Unregister()
 }
 
 // Fail stops this node's writing, because something that it rests on failed.

@@ -5,30 +5,25 @@ import (
 
 	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
 type metrics struct {
-	all []prometheus.Collector
-
+	metricset.Set
 	cycles, failures              prometheus.Counter
 	jobs, readBytes, writtenBytes prometheus.Counter
 	deletedObjects, deletedBytes  prometheus.Counter
 }
 
 func newMetrics() *metrics {
-	m := &metrics{}
-	counter := func(name, help string) prometheus.Counter {
-		c := prometheus.NewCounter(prometheus.CounterOpts{Name: "wpd_gc_" + name + "_total", Help: help})
-		m.all = append(m.all, c)
-		return c
-	}
-	m.cycles = counter("cycles", "Cycles of retention, compaction and collection that this node has run.")
-	m.failures = counter("failures", "Cycles in which a step failed. If it keeps rising, space is not freed: wpd gc status says why.")
-	m.jobs = counter("compactions", "Compactions that this node has committed.")
-	m.readBytes = counter("compaction_read_bytes", "Bytes of fragments and packs that compaction has read.")
-	m.writtenBytes = counter("compaction_written_bytes", "Bytes of packs and indexes that compaction has written.")
-	m.deletedObjects = counter("deleted_objects", "Objects that this node has deleted as garbage.")
-	m.deletedBytes = counter("deleted_bytes", "Bytes of those objects.")
+	m := &metrics{Set: metricset.Set{Prefix: "wpd_gc_"}}
+	m.cycles = m.Counter("cycles_total", "Cycles of retention, compaction and collection that this node has run.")
+	m.failures = m.Counter("failures_total", "Cycles in which a step failed. If it keeps rising, space is not freed: wpd gc status says why.")
+	m.jobs = m.Counter("compactions_total", "Compactions that this node has committed.")
+	m.readBytes = m.Counter("compaction_read_bytes_total", "Bytes of fragments and packs that compaction has read.")
+	m.writtenBytes = m.Counter("compaction_written_bytes_total", "Bytes of packs and indexes that compaction has written.")
+	m.deletedObjects = m.Counter("deleted_objects_total", "Objects that this node has deleted as garbage.")
+	m.deletedBytes = m.Counter("deleted_bytes_total", "Bytes of those objects.")
 	return m
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -106,15 +107,9 @@ func New(c Config) *Service {
 
 // Collectors returns the metrics, for the caller to register.
 func (s *Service) Collectors() []prometheus.Collector {
-	paused := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "wpd_gc_paused", Help: "1 while compaction and deletion are paused. No space is freed until wpd gc resume.",
-	}, func() float64 {
-		if s.collection().Paused {
-			return 1
-		}
-		return 0
-	})
-	return append(slices.Clip(s.metrics.all), paused)
+	set := metricset.Set{All: slices.Clip(s.metrics.All)}
+	set.Flag("wpd_gc_paused", "1 while compaction and deletion are paused. No space is freed until wpd gc resume.", func() bool { return s.collection().Paused })
+	return set.All
 }
 
 // Run does a cycle every Interval, until ctx ends.

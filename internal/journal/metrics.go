@@ -1,30 +1,28 @@
 package journal
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
-const metricPrefix = "wpd_journal_"
-
 type metrics struct {
+	set     *metricset.Set
 	fsync   prometheus.Histogram
 	damaged prometheus.Counter
 	recent  atomic.Int64 // moving average of fsync, in nanoseconds
 }
 
 func newMetrics() *metrics {
+	s := &metricset.Set{Prefix: "wpd_journal_"}
 	return &metrics{
-		fsync: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: metricPrefix + "fsync_seconds", Buckets: prometheus.ExponentialBuckets(50e-6, 2, 16),
-			Help: "Time to write and sync one group of records. A rise slows the appends to journal logs.",
-		}),
-		damaged: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: metricPrefix + "damaged_total",
-			Help: "Journals that were missing or corrupt, or could not be written. A rise means a failing or wiped disk.",
-		}),
+		set:     s,
+		fsync:   s.Histogram("fsync_seconds", "Time to write and sync one group of records. A rise slows the appends to journal logs.", prometheus.ExponentialBuckets(50e-6, 2, 16)),
+		damaged: s.Counter("damaged_total", "Journals that were missing or corrupt, or could not be written. A rise means a failing or wiped disk."),
 	}
 }
 
@@ -71,16 +69,10 @@ func (s *Store) Stats() Stats {
 
 // Collectors returns the store's metrics.
 func (s *Store) Collectors() []prometheus.Collector {
-	gauge := func(name, help string, value func(Stats) float64) prometheus.Collector {
-		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: metricPrefix + name, Help: help}, func() float64 { return value(s.Stats()) })
-	}
-	return []prometheus.Collector{
-		s.metrics.fsync, s.metrics.damaged,
-		gauge("file_bytes", "Size of this node's journal files.",
-			func(st Stats) float64 { return float64(st.FileBytes) }),
-		gauge("pending_bytes", "Bytes that this node has sent to journals and not yet uploaded. A rise means that the bucket is slow or unreachable.",
-			func(st Stats) float64 { return float64(st.PendingBytes) }),
-		gauge("oldest_pending_seconds", "Age of the oldest record that this node has not yet uploaded. It normally stays below the upload interval plus one upload.",
-			func(st Stats) float64 { return st.OldestAge.Seconds() }),
-	}
+	set := *s.metrics.set
+	set.All = slices.Clip(set.All)
+	set.GaugeFunc("file_bytes", "Size of this node's journal files.", func() float64 { return float64(s.Stats().FileBytes) })
+	set.GaugeFunc("pending_bytes", "Bytes that this node has sent to journals and not yet uploaded. A rise means that the bucket is slow or unreachable.", func() float64 { return float64(s.Stats().PendingBytes) })
+	set.GaugeFunc("oldest_pending_seconds", "Age of the oldest record that this node has not yet uploaded. It normally stays below the upload interval plus one upload.", func() float64 { return s.Stats().OldestAge.Seconds() })
+	return set.All
 }

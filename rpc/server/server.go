@@ -152,7 +152,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.starting.Store(c.Starting)
 	s.setHealth(status)
-	if err := s.metrics.register(c.Registerer); err != nil {
+	if err := s.metrics.Register(c.Registerer); err != nil {
 		return nil, fmt.Errorf("rpc server: register metrics: %w", err)
 	}
 	return s, nil
@@ -223,6 +223,6 @@ func (s *Server) close(ctx context.Context) (err error) {
 		err = fmt.Errorf("rpc server: calls were cut off: %w", ctx.Err())
 	}
 	s.receivers.Wait()
-	s.metrics.unregister()
+	s.metrics.Unregister()
 	return err
 }
