@@ -2,7 +2,9 @@ package wpd
 
 import (
 	"context"
+	"fmt"
 	"iter"
+	"reflect"
 	"sync"
 	"sync/atomic"
 
@@ -66,28 +68,12 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 // an error, such as ErrUnavailable while the object store does not answer. A log that
 // comes or goes meanwhile may be in the list or not.
 func (c *Client) Logs(ctx context.Context, prefix string) iter.Seq2[LogInfo, error] {
-	return func(yield func(LogInfo, error) bool) {
-		for after := ""; ; {
-			err := c.check()
-			var page []LogInfo
-			if err == nil {
-				page, err = c.service.List(ctx, prefix, after, 0)
-			}
-			if err != nil {
-				yield(LogInfo{}, err)
-				return
-			}
-			for _, info := range page {
-				if !yield(info, nil) {
-					return
-				}
-			}
-			if len(page) == 0 {
-				return
-			}
-			after = page[len(page)-1].Name
+	return pages(func(after string) ([]LogInfo, error) {
+		if err := c.check(); err != nil {
+			return nil, err
 		}
-	}
+		return c.service.List(ctx, prefix, after, 0)
+	}, func(info LogInfo) string { return info.Name })
 }
 
 // Delete removes the log that has the name now, for ever, with all that is
@@ -132,4 +118,13 @@ func (c *Client) unregister(w *Writer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.writers, w)
+}
+
+// serviceAs returns the client's service as one of the optional interfaces of package api.
+func serviceAs[S any](c *Client) (S, error) {
+	s, ok := c.service.(S)
+	if !ok {
+		return s, fmt.Errorf("%w: the service %T does not implement %v", ErrInvalid, c.service, reflect.TypeFor[S]())
+	}
+	return s, c.check()
 }

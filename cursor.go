@@ -69,7 +69,7 @@ func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
 		}
 		return fmt.Errorf("cursor %s does not pass LSN %d without SkipLost: %w", r.name, loss.From, loss)
 	}
-	cursors, err := r.log.cursors()
+	cursors, err := serviceAs[api.Cursors](r.log.client)
 	if err == nil {
 		_, err = cursors.CommitCursor(ctx, r.log.id, r.name, r.epoch, next)
 	}
@@ -90,7 +90,7 @@ func (l *Log) SetCursor(ctx context.Context, name string, to Position) (Cursor, 
 // cursor on are not trimmed, and the log can't be deleted. Errors: ErrNotFound, *TrimmedError,
 // ErrDeleted, ErrUncertain.
 func (l *Log) HoldCursor(ctx context.Context, name string, hold bool) (Cursor, error) {
-	cursors, err := l.cursors()
+	cursors, err := serviceAs[api.Cursors](l.client)
 	if err != nil {
 		return Cursor{}, err
 	}
@@ -99,7 +99,7 @@ func (l *Log) HoldCursor(ctx context.Context, name string, hold bool) (Cursor, e
 
 // DeleteCursor removes a cursor. Errors: ErrNotFound, ErrDeleted, ErrUncertain.
 func (l *Log) DeleteCursor(ctx context.Context, name string) error {
-	cursors, err := l.cursors()
+	cursors, err := serviceAs[api.Cursors](l.client)
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (l *Log) DeleteCursor(ctx context.Context, name string) error {
 
 // Cursor returns a cursor with its lag. Errors: ErrNotFound, ErrDeleted.
 func (l *Log) Cursor(ctx context.Context, name string) (Cursor, error) {
-	cursors, err := l.cursors()
+	cursors, err := serviceAs[api.Cursors](l.client)
 	if err != nil {
 		return Cursor{}, err
 	}
@@ -117,35 +117,13 @@ func (l *Log) Cursor(ctx context.Context, name string) (Cursor, error) {
 
 // Cursors lists the log's cursors by name, with their lag. It ends after an error.
 func (l *Log) Cursors(ctx context.Context) iter.Seq2[Cursor, error] {
-	return func(yield func(Cursor, error) bool) {
-		for after := ""; ; {
-			var page []Cursor
-			cursors, err := l.cursors()
-			if err == nil {
-				page, err = cursors.Cursors(ctx, l.id, after, 0)
-			}
-			if err != nil {
-				yield(Cursor{}, err)
-			}
-			if err != nil || len(page) == 0 {
-				return
-			}
-			for _, c := range page {
-				if !yield(c, nil) {
-					return
-				}
-			}
-			after = page[len(page)-1].Name
+	return pages(func(after string) ([]Cursor, error) {
+		cursors, err := serviceAs[api.Cursors](l.client)
+		if err != nil {
+			return nil, err
 		}
-	}
-}
-
-func (l *Log) cursors() (api.Cursors, error) {
-	c, ok := l.client.service.(api.Cursors)
-	if !ok {
-		return nil, fmt.Errorf("%w: the service %T does not implement api.Cursors", ErrInvalid, l.client.service)
-	}
-	return c, l.client.check()
+		return cursors.Cursors(ctx, l.id, after, 0)
+	}, func(c Cursor) string { return c.Name })
 }
 
 func (l *Log) cursorsAt(p Position) (api.Cursors, api.CursorStart, error) {
@@ -156,6 +134,6 @@ func (l *Log) cursorsAt(p Position) (api.Cursors, api.CursorStart, error) {
 	if at == api.CursorStays {
 		return nil, at, fmt.Errorf("%w: From(0); LSNs start at 1", ErrInvalid)
 	}
-	cursors, err := l.cursors()
+	cursors, err := serviceAs[api.Cursors](l.client)
 	return cursors, at, err
 }

@@ -2,7 +2,6 @@ package wpd
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -24,11 +23,8 @@ type ForkOptions struct {
 // does not change the other. The fork has no producers, holds or exclusive writer. Errors:
 // ErrExists, ErrDeleted, *TrimmedError, *BeyondTailError, *LevelError, ErrInvalid.
 func (l *Log) Fork(ctx context.Context, name string, o ForkOptions) (*Log, error) {
-	forks, ok := l.client.service.(api.Forks)
-	if !ok {
-		return nil, fmt.Errorf("%w: the service %T does not implement api.Forks", ErrInvalid, l.client.service)
-	}
-	if err := l.client.check(); err != nil {
+	forks, err := serviceAs[api.Forks](l.client)
+	if err != nil {
 		return nil, err
 	}
 	info, err := forks.Fork(ctx, api.ForkRequest{Source: l.id, Name: name, At: o.At, Config: o.Config})

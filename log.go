@@ -90,28 +90,12 @@ func (l *Log) Producer(ctx context.Context, name string) (ProducerInfo, error) {
 // Producers lists the log's named producers, by name, each as Producer tells
 // about it. It ends after an error. Errors: those of Producer.
 func (l *Log) Producers(ctx context.Context) iter.Seq2[ProducerInfo, error] {
-	return func(yield func(ProducerInfo, error) bool) {
-		for after := ""; ; {
-			err := l.client.check()
-			var page []ProducerInfo
-			if err == nil {
-				page, err = l.client.service.Producers(ctx, l.id, after, 0)
-			}
-			if err != nil {
-				yield(ProducerInfo{}, err)
-				return
-			}
-			for _, info := range page {
-				if !yield(info, nil) {
-					return
-				}
-			}
-			if len(page) == 0 {
-				return
-			}
-			after = page[len(page)-1].Name
+	return pages(func(after string) ([]ProducerInfo, error) {
+		if err := l.client.check(); err != nil {
+			return nil, err
 		}
-	}
+		return l.client.service.Producers(ctx, l.id, after, 0)
+	}, func(info ProducerInfo) string { return info.Name })
 }
 
 // Writer opens a writer; Close it when done. Without ProducerID it is a
@@ -131,12 +115,9 @@ func (l *Log) Writer(ctx context.Context, opts ...WriterOption) (*Writer, error)
 // ordinary writers be opened again. Writers that were fenced stay fenced. It does nothing
 // to a log that is not exclusive. Errors: *LevelError, ErrDeleted, ErrUnavailable, ErrUncertain.
 func (l *Log) ReleaseExclusive(ctx context.Context) error {
-	if err := l.client.check(); err != nil {
+	w, err := serviceAs[api.Writers](l.client)
+	if err != nil {
 		return err
-	}
-	w, ok := l.client.service.(api.Writers)
-	if !ok {
-		return fmt.Errorf("%w: the service %T does not implement api.Writers", ErrInvalid, l.client.service)
 	}
 	return w.ReleaseExclusive(ctx, l.id)
 }

@@ -2,7 +2,6 @@ package wpd
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/wpd-io/wpd/wal/api"
@@ -11,7 +10,7 @@ import (
 // TrimBefore drops all entries that were appended before t, and returns the first LSN left.
 // It is durable on return. Errors: *HeldError (nothing is trimmed then), ErrDeleted.
 func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
-	r, err := l.client.retention()
+	r, err := serviceAs[api.Retention](l.client)
 	if err != nil {
 		return 0, err
 	}
@@ -23,7 +22,7 @@ func (l *Log) TrimBefore(ctx context.Context, t time.Time) (LSN, error) {
 // the tail. A hold of that name is moved. Names follow the rules for logs' names, and a log
 // has at most 256 holds. Errors: *TrimmedError, *LevelError, ErrInvalid, ErrDeleted.
 func (l *Log) Hold(ctx context.Context, name string, from LSN) (Hold, error) {
-	r, err := l.client.retention()
+	r, err := serviceAs[api.Retention](l.client)
 	if err != nil {
 		return Hold{}, err
 	}
@@ -32,17 +31,9 @@ func (l *Log) Hold(ctx context.Context, name string, from LSN) (Hold, error) {
 
 // Release removes a hold. Errors: ErrNotFound, *LevelError, ErrDeleted.
 func (l *Log) Release(ctx context.Context, name string) error {
-	r, err := l.client.retention()
+	r, err := serviceAs[api.Retention](l.client)
 	if err != nil {
 		return err
 	}
 	return r.ReleaseHold(ctx, l.id, name)
-}
-
-func (c *Client) retention() (api.Retention, error) {
-	r, ok := c.service.(api.Retention)
-	if !ok {
-		return nil, fmt.Errorf("%w: the service %T does not implement api.Retention", ErrInvalid, c.service)
-	}
-	return r, c.check()
 }
