@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -21,6 +22,9 @@ type clusterBench struct {
 	rate    float64 // appends per second, of all logs
 	dir     string
 	compare string
+
+	command []string // that the nodes run in place of serve, if any
+	flags   []string // more for each node
 }
 
 // clusterResult is what one of them has found, or another benchmark that says
@@ -61,9 +65,12 @@ func (b *clusterBench) addFlags(cmd *cobra.Command) {
 	addCompareFlag(f, &b.compare)
 }
 
-// runAndPrint runs a benchmark and prints its result, beside an earlier one of
-// the same key with as many nodes.
-func (b *clusterBench) runAndPrint(cmd *cobra.Command, k benchKey, run func(ctx context.Context, p *output.Progress) (clusterResult, error)) error {
+// clusterRun is a benchmark on a cluster that has been started for it.
+type clusterRun func(context.Context, *devcluster.Cluster, *output.Progress) (clusterResult, error)
+
+// runAndPrint starts a cluster, runs a benchmark on it and prints the result, beside
+// an earlier one of the same key with as many nodes.
+func (b *clusterBench) runAndPrint(cmd *cobra.Command, k benchKey, run clusterRun) error {
 	switch {
 	case b.nodes < 3 || b.nodes > devcluster.NodesMax:
 		return exit.Usagef(cmd, "--nodes is %d; want 3 to %d", b.nodes, devcluster.NodesMax)
@@ -78,9 +85,18 @@ func (b *clusterBench) runAndPrint(cmd *cobra.Command, k benchKey, run func(ctx 
 		return exit.UsageError(cmd, err)
 	}
 	p := output.NewProgress(cmd)
-	r, err := run(cmd.Context(), p)
-	p.Clear()
-	if err != nil {
+	p.Say("starting %d nodes", b.nodes)
+	c, err := devcluster.StartWith(cmd.Context(), b.dir, b.nodes, func(x *devcluster.Node) {
+		x.Args = slices.Concat(b.command, x.Args[min(len(b.command), 1):], b.flags)
+	})
+	var r clusterResult
+	if err == nil {
+		if r, err = run(cmd.Context(), c, p); err != nil && cmd.Context().Err() == nil {
+			err = c.Blame(err)
+		}
+		err = errors.Join(err, c.Close())
+	}
+	if p.Clear(); err != nil {
 		return err
 	}
 	return printVerified(cmd, r, old)

@@ -43,7 +43,7 @@ type drainResult struct {
 }
 
 func newBenchDrainCommand() *cobra.Command {
-	b := &drainBenchmark{}
+	b := &drainBenchmark{clusterBench: clusterBench{flags: []string{"--moves-per-second", "0"}}}
 	cmd := &cobra.Command{
 		Use:   "drain",
 		Short: "Drain a node, and measure append latency meanwhile",
@@ -77,23 +77,17 @@ reads everything back and checks it.`,
 	return cmd
 }
 
-func (b *drainBenchmark) run(ctx context.Context, p *output.Progress) (_ clusterResult, err error) {
-	p.Say("starting %d nodes", b.nodes)
-	c, err := devcluster.Start(ctx, b.dir, b.nodes, "--moves-per-second", "0")
-	if err != nil {
+func (b *drainBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
+	if _, err := c.Settled(ctx); err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	if _, err := c.Settled(ctx); err != nil {
-		return nil, c.Blame(err)
-	}
 	if err := gather(ctx, c, 0, 0); err != nil { // so that all logs begin there
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	p.Say("making %s logs", output.Count(b.logs))
 	load, logs, err := openWriters(ctx, c, b.logs)
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	t := startTrickle(ctx, logs, load, b.rate)
 	r := &drainResult{Case: "drain", Nodes: b.nodes, Logs: b.logs, Rate: b.rate}
@@ -103,7 +97,7 @@ func (b *drainBenchmark) run(ctx context.Context, p *output.Progress) (_ cluster
 		before, during, took, err := b.round(ctx, c, t, i%b.nodes)
 		if err != nil {
 			t.stop()
-			return nil, c.Blame(errors.Join(fmt.Errorf("round %d: %w", i+1, err), t.end()))
+			return nil, errors.Join(fmt.Errorf("round %d: %w", i+1, err), t.end())
 		}
 		w := during.waits()
 		r.Rounds++

@@ -78,20 +78,14 @@ leadership before the kill to arrange that. It reports both kinds of round separ
 	return cmd
 }
 
-func (b *failoverBenchmark) run(ctx context.Context, p *output.Progress) (_ clusterResult, err error) {
-	p.Say("starting %d nodes", b.nodes)
-	c, err := devcluster.Start(ctx, b.dir, b.nodes)
+func (b *failoverBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
+	log, err := c.Client.Create(ctx, "failover", wpd.LogConfig{})
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	log, err := c.Client.Create(ctx, "failover", wpd.LogConfig{})
-	if err != nil {
-		return nil, c.Blame(err)
-	}
 	load, err := devcluster.StartSteady(ctx, log, b.rate)
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	r := &failoverResult{Case: "failover", Nodes: b.nodes, Rate: b.rate, Leading: b.leading, TTL: node.LeaseTTLDefault.Seconds() * 1e3}
 	var followers, leaders []float64
@@ -101,7 +95,7 @@ func (b *failoverBenchmark) run(ctx context.Context, p *output.Progress) (_ clus
 		took, err := b.round(ctx, c, log, load, led)
 		if err != nil {
 			_ = load.Stop() // what went wrong first is the error that counts
-			return nil, c.Blame(fmt.Errorf("round %d: %w", r.Rounds+1, err))
+			return nil, fmt.Errorf("round %d: %w", r.Rounds+1, err)
 		}
 		r.Rounds++
 		ms := output.Round(float64(took) / 1e6)

@@ -118,20 +118,11 @@ func (b *followersBenchmark) runAndPrint(cmd *cobra.Command) error {
 
 func (b *followersBenchmark) run(ctx context.Context) (_ *followersResult, err error) {
 	defer b.p.Clear()
-	c, err := b.dial(ctx)
+	log, remove, err := temporaryLog(ctx, b.dial, "followers")
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	log, err := c.Create(ctx, "bench/followers/"+newRunID(), wpd.LogConfig{})
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		cleaning, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		defer cancel()
-		err = errors.Join(err, c.Delete(cleaning, log.Name()))
-	}()
+	defer func() { err = errors.Join(err, remove()) }()
 	before, err := b.admin.Status(ctx)
 	if err != nil {
 		return nil, err
@@ -241,4 +232,21 @@ func (r *followersResult) print(w io.Writer, ink output.Ink) error {
 		ink.Dim("wake-up  "), output.Duration(time.Duration(r.WakeMs*1e6)),
 		ink.Dim("verified "), verified)
 	return err
+}
+
+// temporaryLog dials, and creates a log for one run. remove deletes it and closes the client.
+func temporaryLog(ctx context.Context, dial func(context.Context) (*wpd.Client, error), name string) (_ *wpd.Log, remove func() error, err error) {
+	c, err := dial(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	log, err := c.Create(ctx, "bench/"+name+"/"+newRunID(), wpd.LogConfig{})
+	if err != nil {
+		return nil, nil, errors.Join(err, c.Close())
+	}
+	return log, func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		defer cancel()
+		return errors.Join(c.Delete(ctx, log.Name()), c.Close())
+	}, nil
 }

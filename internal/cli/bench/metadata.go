@@ -95,22 +95,16 @@ node that restarted last.`,
 	return cmd
 }
 
-func (b *metadataBenchmark) run(ctx context.Context, p *output.Progress) (_ clusterResult, err error) {
-	p.Say("starting %d nodes", b.nodes)
-	c, err := devcluster.Start(ctx, b.dir, b.nodes)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
+func (b *metadataBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
 	r := &metadataResult{Case: "metadata", Nodes: b.nodes, Logs: b.logs}
 	begin := time.Now()
 	if err := b.makeLogs(ctx, c, p); err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	r.MakeSeconds = output.Round(time.Since(begin).Seconds())
 	for _, step := range []func(context.Context, *devcluster.Cluster, *output.Progress) error{r.memory, r.snapshots(b.rounds), r.restarts(b.rounds)} {
 		if err := step(ctx, c, p); err != nil {
-			return nil, c.Blame(err)
+			return nil, err
 		}
 	}
 	r.Rounds = b.rounds

@@ -95,30 +95,24 @@ per fragment, and its memory.`,
 // readersWarm is how long is appended before the readers come.
 const readersWarm = time.Second
 
-func (b *readersBenchmark) run(ctx context.Context, p *output.Progress) (_ clusterResult, err error) {
-	p.Say("starting %d nodes", b.nodes)
-	c, err := devcluster.Start(ctx, b.dir, b.nodes)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
+func (b *readersBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
 	log, err := c.Client.Create(ctx, "bench/readers", wpd.LogConfig{})
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	load, err := newLoad(ctx, &benchConfig{size: b.size, logs: 1, producers: 1, rate: b.rate, seed: 1}, func(ctx context.Context, _ int) (*wpd.Writer, error) {
 		return log.Writer(ctx)
 	})
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	if _, err := load.run(ctx, quota{duration: readersWarm}); err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	p.Say("starting a node anew")
 	writer, follower, err := b.choose(ctx, c, log)
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	m := &readersMeasurement{b: b, c: c, p: p, stream: load.streams[0], load: load}
 	defer func() { err = errors.Join(err, m.close()) }()
@@ -126,11 +120,11 @@ func (b *readersBenchmark) run(ctx context.Context, p *output.Progress) (_ clust
 		m.follower, err = connect.AdminAt(ctx, c.Nodes[follower].GRPC)
 	}
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	r, err := m.run(ctx, c.Nodes[follower].GRPC, log.Name())
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	return r, load.streams[0].writer.Close()
 }

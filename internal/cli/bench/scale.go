@@ -79,15 +79,9 @@ raw limit is measured too.`,
 	return cmd
 }
 
-func (b *scaleBenchmark) run(ctx context.Context, p *output.Progress) (_ clusterResult, err error) {
-	p.Say("starting %d nodes, and a single one", b.nodes)
-	c, err := devcluster.Start(ctx, b.dir, b.nodes)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
+func (b *scaleBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
 	if _, err := c.Settled(ctx); err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	addr, stop, err := serveForBench(ctx, b.dir)
 	if err != nil {
@@ -96,7 +90,7 @@ func (b *scaleBenchmark) run(ctx context.Context, p *output.Progress) (_ cluster
 	defer func() { err = errors.Join(err, stop()) }()
 	together, err := b.begin(ctx, p, c.Addrs())
 	if err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, together.close()) }()
 	single, err := b.begin(ctx, p, addr)
@@ -106,10 +100,10 @@ func (b *scaleBenchmark) run(ctx context.Context, p *output.Progress) (_ cluster
 	defer func() { err = errors.Join(err, single.close()) }()
 	r := &scaleResult{Case: "scale", Nodes: b.nodes, Size: int64(b.benchConfig.size), Logs: b.benchConfig.logs, Producers: b.benchConfig.producers}
 	if err := b.compare(ctx, r, together, single); err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	if r.Writers, err = writersOf(ctx, together.logs); err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	r.verification = verified(errors.Join(together.end(ctx), single.end(ctx)))
 	return r, ctx.Err()

@@ -132,20 +132,11 @@ func (b *siegeBenchmark) runAndPrint(cmd *cobra.Command) error {
 
 func (b *siegeBenchmark) run(ctx context.Context, attacks []siege.Attack) (_ *siegeResult, err error) {
 	defer b.p.Clear()
-	c, err := b.dial(ctx)
+	log, remove, err := temporaryLog(ctx, b.dial, "siege")
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	log, err := c.Create(ctx, "bench/siege/"+newRunID(), wpd.LogConfig{})
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		cleaning, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
-		defer cancel()
-		err = errors.Join(err, c.Delete(cleaning, log.Name()))
-	}()
+	defer func() { err = errors.Join(err, remove()) }()
 	v, err := beginVictims(ctx, log, b.rate)
 	if err != nil {
 		return nil, err

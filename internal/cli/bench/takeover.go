@@ -75,6 +75,8 @@ starts those appends together, once the first has succeeded.`,
 			case b.delay < 0 || b.delay > time.Second:
 				return exit.Usagef(cmd, "--delay is %v; want up to 1s", b.delay)
 			}
+			b.command = []string{"bench", "node", "--delay", b.delay.String()}
+			b.flags = []string{"--moves-per-second", "0", "--cut-fragments", fmt.Sprint(1 << 20), "--cut-age", "24h"}
 			return b.runAndPrint(cmd, benchKey{Case: "takeover", Logs: b.logs, DelayMs: b.delay.Seconds() * 1e3, Wanted: b.fragments}, b.run)
 		},
 	}
@@ -90,26 +92,17 @@ starts those appends together, once the first has succeeded.`,
 // takeoverProducers append at a time while a chain is filled.
 const takeoverProducers = 64
 
-func (b *takeoverBenchmark) run(ctx context.Context, p *output.Progress) (_ clusterResult, err error) {
-	p.Say("starting %d nodes", b.nodes)
-	c, err := devcluster.StartWith(ctx, b.dir, b.nodes, func(x *devcluster.Node) {
-		x.Args = append([]string{"bench", "node", "--delay", b.delay.String()}, x.Args[1:]...) // in place of serve
-		x.Args = append(x.Args, "--moves-per-second", "0", "--cut-fragments", fmt.Sprint(1<<20), "--cut-age", "24h")
-	})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
+func (b *takeoverBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
 	t := &takeover{b: b, c: c, p: p}
 	if err := t.begin(ctx); err != nil {
-		return nil, c.Blame(err)
+		return nil, err
 	}
 	r := &takeoverResult{Case: "takeover", Nodes: b.nodes, Logs: b.logs, DelayMs: b.delay.Seconds() * 1e3, Wanted: b.fragments}
 	var lapse, sealed []float64
 	for r.Rounds < b.rounds {
 		x, err := t.round(ctx, r.Rounds)
 		if err != nil {
-			return nil, c.Blame(fmt.Errorf("round %d: %w", r.Rounds+1, err))
+			return nil, fmt.Errorf("round %d: %w", r.Rounds+1, err)
 		}
 		r.Rounds++
 		r.Fragments = x.fragments
