@@ -12,29 +12,35 @@ const backlogMax = 128
 // Listen takes an address of the host for connections; port 0 takes a free
 // one. Errors: syscall.EADDRINUSE, syscall.EADDRNOTAVAIL.
 func (h *Host) Listen(addr string) (net.Listener, error) {
-	port, err := h.own("tcp", addr)
-	if err != nil {
+	l := &listener{host: h}
+	if err := h.bind("tcp", addr, func(p int) bool { return h.listeners[p] != nil }, func(a address) { l.addr, h.listeners[a.port] = a, l }); err != nil {
 		return nil, err
 	}
-	s := h.net
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if port == 0 {
-		port = h.portLocked(func(p int) bool { return h.listeners[p] != nil })
+	return l, nil
+}
+
+// bind calls take with an address of the host that is not in use. It calls both under the network's lock.
+func (h *Host) bind(network, addr string, inUse func(port int) bool, take func(address)) error {
+	port, err := h.own(network, addr)
+	if err != nil {
+		return err
 	}
-	a := address{"tcp", h.name, port}
+	h.net.mu.Lock()
+	defer h.net.mu.Unlock()
+	if port == 0 {
+		port = h.portLocked(inUse)
+	}
+	a := address{network, h.name, port}
 	switch {
 	case h.gone:
 		err = errUnplugged
-	case h.listeners[port] != nil:
+	case inUse(port):
 		err = os.NewSyscallError("bind", syscall.EADDRINUSE)
+	default:
+		take(a)
+		return nil
 	}
-	if err != nil {
-		return nil, &net.OpError{Op: "listen", Net: "tcp", Addr: a, Err: err}
-	}
-	l := &listener{host: h, addr: a}
-	h.listeners[port] = l
-	return l, nil
+	return &net.OpError{Op: "listen", Net: network, Addr: a, Err: err}
 }
 
 // listener implements net.Listener.

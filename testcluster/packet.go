@@ -42,30 +42,12 @@ type packetConn struct {
 // ListenPacket takes an address of the host for packets; port 0 takes a free
 // one. Errors: syscall.EADDRINUSE, syscall.EADDRNOTAVAIL.
 func (h *Host) ListenPacket(addr string) (net.PacketConn, error) {
-	port, err := h.own("udp", addr)
-	if err != nil {
+	c := &packetConn{host: h}
+	c.cond = sync.NewCond(&c.mu)
+	if err := h.bind("udp", addr, func(p int) bool { return h.packets[p] != nil }, func(a address) { c.addr, h.packets[a.port] = a, c }); err != nil {
 		return nil, err
 	}
-	s := h.net
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if port == 0 {
-		port = h.portLocked(func(p int) bool { return h.packets[p] != nil })
-	}
-	a := address{"udp", h.name, port}
-	switch {
-	case h.gone:
-		err = errUnplugged
-	case h.packets[port] != nil:
-		err = os.NewSyscallError("bind", syscall.EADDRINUSE)
-	}
-	if err != nil {
-		return nil, &net.OpError{Op: "listen", Net: "udp", Addr: a, Err: err}
-	}
-	p := &packetConn{host: h, addr: a}
-	p.cond = sync.NewCond(&p.mu)
-	h.packets[port] = p
-	return p, nil
+	return c, nil
 }
 
 // wakePacketsLocked lets all who read packets look again.

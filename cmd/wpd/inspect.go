@@ -108,16 +108,11 @@ func (in *inspection) readServer(cmd *cobra.Command, key string) error {
 
 // readBucket reads an object of a bucket.
 func (in *inspection) readBucket(cmd *cobra.Command, url, key string) (err error) {
-	ctx, cancel, err := connect.OfflineContext(cmd)
+	ctx, store, done, err := connect.OfflineBucket(cmd, url)
 	if err != nil {
 		return err
 	}
-	defer cancel()
-	store, err := connect.OpenExistingBucket(ctx, url)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, store.Close()) }()
+	defer func() { err = errors.Join(err, done()) }()
 	in.key = key
 	if in.bytes, in.Size, err = store.ReadRange(ctx, key, 0, objectBytesMax); err != nil {
 		return err

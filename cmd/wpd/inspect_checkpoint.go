@@ -35,8 +35,7 @@ func (in *inspection) readCheckpoint(ctx context.Context, from checkpoint.Reader
 		return nil
 	}
 	s, err := checkpoint.Read(ctx, from, id)
-	_, newer := errors.AsType[*fragment.VersionError](err)
-	if err != nil && !newer && !errs.Damaged(err) {
+	if err != nil && !errs.Has[*fragment.VersionError](err) && !errs.Damaged(err) {
 		return err
 	}
 	if err != nil {

@@ -44,16 +44,11 @@ func offlineBucket(cmd *cobra.Command) string {
 
 // withOfflineBucket finds the logs of a bucket without a node, and calls f with them.
 func withOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f func(context.Context, *offline.Bucket) error) (err error) {
-	ctx, cancel, err := connect.OfflineContext(cmd)
+	ctx, store, done, err := connect.OfflineBucket(cmd, url)
 	if err != nil {
 		return err
 	}
-	defer cancel()
-	store, err := connect.OpenExistingBucket(ctx, url)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, store.Close()) }()
+	defer func() { err = errors.Join(err, done()) }()
 	b, err := offline.Open(ctx, store, offline.Options{Progress: func(p offline.Progress) {
 		say.Say("looking for logs: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}})

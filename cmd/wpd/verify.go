@@ -90,16 +90,11 @@ func runVerify(cmd *cobra.Command, bucket string, keep int) error {
 
 // verifyBucket reads a bucket in this process.
 func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress) (_ *offline.Report, err error) {
-	ctx, cancel, err := connect.OfflineContext(cmd)
+	ctx, store, done, err := connect.OfflineBucket(cmd, url)
 	if err != nil {
 		return nil, err
 	}
-	defer cancel()
-	store, err := connect.OpenExistingBucket(ctx, url)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, store.Close()) }()
+	defer func() { err = errors.Join(err, done()) }()
 	return offline.Verify(ctx, store, offline.VerifyOptions{Keep: keep, Options: offline.Options{Progress: func(p offline.Progress) {
 		say.Say("verifying: %s of %s objects, %s", output.Count(p.Objects), output.Count(p.Of), output.Size(int64(p.Bytes)))
 	}}})

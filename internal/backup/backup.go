@@ -21,6 +21,7 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/segment"
@@ -115,8 +116,7 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 		if err == nil {
 			return fsm.Restore(&snapshot)
 		}
-		_, busy := errors.AsType[*api.BusyError](err)
-		if !busy && !errors.Is(err, api.ErrUnavailable) || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
+		if !errs.Has[*api.BusyError](err) && !errors.Is(err, api.ErrUnavailable) || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
 			return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
 		}
 	}

@@ -131,8 +131,7 @@ func Newest(ctx context.Context, store Store) (s *fsm.State, skipped, err error)
 				return s, errors.Join(damage...), nil
 			}
 			// A manifest has no checksum, so an unknown version may be damage too.
-			_, newer := errors.AsType[*fragment.VersionError](err)
-			if !newer && !errs.Damaged(err) {
+			if !errs.Has[*fragment.VersionError](err) && !errs.Damaged(err) {
 				return nil, nil, err
 			}
 			damage = append(damage, err)

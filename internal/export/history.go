@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // pageReadBytes is about a page, so that reading one takes few requests.
@@ -57,10 +58,8 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
 	}
 	lsn := wpd.LSN(row[lsnColumn].Int64())
 	for e, err := range x.cfg.Source.Read(ctx, Range{lsn, lsn + 1}) {
-		_, trimmed := errors.AsType[*wpd.TrimmedError](err)
-		_, lost := errors.AsType[*wpd.DataLossError](err)
 		switch {
-		case trimmed || lost: // there is nothing to compare
+		case errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err): // there is nothing to compare
 			return nil
 		case err != nil:
 			return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/testcluster"
 )
@@ -87,12 +88,7 @@ func (k *keeper) start(ctx context.Context) {
 // damning says whether an error of a start shows that something was done wrong
 // before: no fault here excuses it.
 func damning(err error) bool {
-	_, copied := errors.AsType[*cluster.CopiedError](err)
-	_, removed := errors.AsType[*cluster.RemovedError](err)
-	_, damaged := errors.AsType[*cluster.DataDirError](err)
-	_, rolledBack := errors.AsType[*cluster.RolledBackError](err)
-	_, other := errors.AsType[*cluster.OtherClusterError](err)
-	return copied || removed || damaged || rolledBack || other
+	return errs.Has[*cluster.CopiedError](err) || errs.Has[*cluster.RemovedError](err) || errs.Has[*cluster.DataDirError](err) || errs.Has[*cluster.RolledBackError](err) || errs.Has[*cluster.OtherClusterError](err)
 }
 
 // failed ends a node that has said that it can't go on.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 const (
@@ -27,11 +28,10 @@ func (w *world) catchUp(ctx context.Context, rnd *rand.Rand) {
 		limited, cancel := context.WithTimeout(ctx, readerSpan)
 		err := w.readAll(limited, rnd, up.Client(), name)
 		cancel()
-		_, trimmed := errors.AsType[*wpd.TrimmedError](err)
 		switch {
 		case err == nil:
 			w.did(wholeReads, 1)
-		case trimmed, excused(err), errors.Is(err, wpd.ErrClosed), errors.Is(err, context.Canceled):
+		case errs.Has[*wpd.TrimmedError](err), excused(err), errors.Is(err, wpd.ErrClosed), errors.Is(err, context.Canceled):
 		case errors.Is(err, wpd.ErrNotFound) && !errors.Is(err, errMidway): // a new node may not know the log yet
 		default:
 			w.Errorf("read %s through %s: %v", name, n.Name, err)

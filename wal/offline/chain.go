@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -180,8 +181,7 @@ func enter(ctx context.Context, store segment.Store, g *ledger, x *segment.Scann
 		g.damage(x, x.Damage, true) // an opening holds nothing of a log
 	case x.Damage != nil:
 		l := g.damage(x, x.Damage, false)
-		_, misplaced := errors.AsType[*segment.MisplacedError](x.Damage)
-		if misplaced || x.Kind == fragment.KindGap || !errors.Is(x.Damage, fragment.ErrCorrupt) {
+		if errs.Has[*segment.MisplacedError](x.Damage) || x.Kind == fragment.KindGap || !errors.Is(x.Damage, fragment.ErrCorrupt) {
 			return nil
 		}
 		saved, err := segment.Salvage(ctx, store, e, x.N, g.logOf)

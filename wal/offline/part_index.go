@@ -50,9 +50,8 @@ func isNewer(err error) bool {
 // whatever keeps the store from answering.
 func CheckCluster(ctx context.Context, store segment.Store, id fragment.ClusterID) (*Problem, error) {
 	have, err := readCluster(ctx, store)
-	_, damaged := errors.AsType[*jsonError](err)
 	switch {
-	case damaged || errors.Is(err, fs.ErrNotExist):
+	case errs.Has[*jsonError](err) || errors.Is(err, fs.ErrNotExist):
 		return &Problem{Kind: kindOf(err), Object: fragment.ClusterKey, Detail: reason(err)}, nil
 	case err == nil && have != id:
 		return &Problem{Kind: KindMisplaced, Object: fragment.ClusterKey, Detail: fmt.Sprintf("is of cluster %s, this is cluster %s", have, id)}, nil

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
@@ -167,20 +168,24 @@ func (t Target) Context(ctx context.Context) (context.Context, context.CancelFun
 	return context.WithTimeout(ctx, t.timeout)
 }
 
-// OfflineContext is the context of a command that reads a bucket by itself.
-func OfflineContext(cmd *cobra.Command) (context.Context, context.CancelFunc, error) {
+// OfflineBucket opens a bucket for a command that reads it without a node. done closes it and ends ctx.
+func OfflineBucket(cmd *cobra.Command, url string) (ctx context.Context, store *blobstore.Bucket, done func() error, err error) {
 	t := Target{}
 	t.timeout, _ = cmd.Flags().GetDuration("timeout")
 	switch {
 	case cmd.Flags().Changed("addr"):
-		return nil, nil, exit.Usagef(cmd, "--addr and --bucket exclude each other: a server has its own bucket")
+		return nil, nil, nil, exit.Usagef(cmd, "--addr and --bucket exclude each other: a server has its own bucket")
 	case cmd.Flags().Changed("journal-dir"):
-		return nil, nil, exit.UsageError(cmd, errJournalDir)
+		return nil, nil, nil, exit.UsageError(cmd, errJournalDir)
 	case t.timeout < 0:
-		return nil, nil, exit.Usagef(cmd, "--timeout is %v; want a time, or 0 for none", t.timeout)
+		return nil, nil, nil, exit.Usagef(cmd, "--timeout is %v; want a time, or 0 for none", t.timeout)
 	}
 	ctx, cancel := t.Context(cmd.Context())
-	return ctx, cancel, nil
+	if store, err = OpenExistingBucket(ctx, url); err != nil {
+		cancel()
+		return nil, nil, nil, err
+	}
+	return ctx, store, func() error { defer cancel(); return store.Close() }, nil
 }
 
 // open starts a node in this process, with the bucket and the data directory

@@ -8,7 +8,6 @@ package collect
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"sort"
@@ -105,8 +104,7 @@ func (f *finder) garbage(ctx context.Context) iter.Seq2[Object, error] {
 				if err == nil && why == "" {
 					continue
 				}
-				_, goOn := errors.AsType[*IndexError](err)
-				if !yield(Object{Key: key, Reason: why}, err) || err != nil && !goOn {
+				if !yield(Object{Key: key, Reason: why}, err) || err != nil && !errs.Has[*IndexError](err) {
 					return
 				}
 			}
