@@ -37,6 +37,8 @@ const (
 	offBatchFirstSeq      = 80
 	offBatchLowestSeq     = 88
 	offBatchGeneration    = 96
+
+	optionalKafkaCodec = 0x07 // the optional feature bits that hold BatchMeta.KafkaCodec
 )
 
 var le = binary.LittleEndian
@@ -60,6 +62,9 @@ func (b Batch) Count() int { return int(le.Uint32(b.b[offBatchCount:])) }
 
 // Codec is how the entries are compressed.
 func (b Batch) Codec() Codec { return Codec(b.b[offBatchCodec]) }
+
+// KafkaCodec is BatchMeta.KafkaCodec; 0 for a batch of any other producer.
+func (b Batch) KafkaCodec() uint8 { return b.b[offBatchOptional] & optionalKafkaCodec }
 
 // RawLen is the size of the entries before compression, in bytes.
 func (b Batch) RawLen() int { return int(le.Uint32(b.b[offBatchRawLength:])) }

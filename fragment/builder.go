@@ -10,6 +10,9 @@ type BatchMeta struct {
 	LowestSeq     uint64 // at most FirstSeq
 	Generation    Generation
 	Codec         Codec
+	// KafkaCodec is the compression that a Kafka producer chose for the entries, by Kafka's
+	// number, at most 7. It does not affect how they are stored.
+	KafkaCodec uint8
 }
 
 // BatchBuilder collects entries into a batch. The zero value is ready, with
@@ -145,6 +148,7 @@ func (b *BatchBuilder) Finish(m BatchMeta) Batch {
 	copy(buf, batchMagic)
 	buf[offBatchVersion] = batchVersion
 	buf[offBatchCodec] = byte(codec)
+	buf[offBatchOptional] = m.KafkaCodec & optionalKafkaCodec
 	le.PutUint32(buf[offBatchLength:], uint32(len(buf)))
 	le.PutUint16(buf[offBatchHeaderLen:], batchHeaderLen)
 	le.PutUint32(buf[offBatchCount:], uint32(b.count))

@@ -1,0 +1,35 @@
+package topics
+
+import (
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// BatchBytesMax bounds the sum of Batch.Batches, which must fit into one fragment.
+const BatchBytesMax = fragment.BatchBytesMax
+
+// ErrUnknownProducer refuses the first batch that a log sees of a producer if its sequence is
+// not 0, because an earlier batch may be on its way. Clients then send their oldest batch, and
+// that is accepted. Is api.ErrUnavailable.
+var ErrUnknownProducer = fmt.Errorf("%w: the partition does not know this producer: send its oldest batch again", api.ErrUnavailable)
+
+// Batch is one Kafka record batch.
+type Batch struct {
+	Log fragment.LogID
+	// Batches hold its records, one entry each. Their BatchMeta has only Codec and KafkaCodec.
+	// Their bytes belong to the service from the call on.
+	Batches  []fragment.Batch
+	Producer Producer
+	// ReadyBytes is as in api.AppendRequest.
+	ReadyBytes int
+}
+
+// Producer is the producer of a batch, as on the wire. A negative ID means that it is not
+// idempotent.
+type Producer struct {
+	ID       int64
+	Epoch    int16
+	Sequence int32 // of the first record
+}

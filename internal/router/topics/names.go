@@ -1,0 +1,44 @@
+package topics
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// NameBytesMax is Kafka's limit on a topic's name.
+const NameBytesMax = 249
+
+// Both errors are api.ErrInvalid too.
+var (
+	ErrName       = fmt.Errorf("%w topic name", api.ErrInvalid)
+	ErrPartitions = fmt.Errorf("%w number of partitions", api.ErrInvalid)
+)
+
+// LogName returns a topic's name as a log's name, on which permissions are checked. Kafka's names
+// have no slash, so two dots stand for one. Errors: ErrName.
+func LogName(topic string) (string, error) {
+	if topic == "" || len(topic) > NameBytesMax {
+		return "", fmt.Errorf("%w: it has %d bytes, want 1 to %d", ErrName, len(topic), NameBytesMax)
+	}
+	for i := range len(topic) {
+		if c := topic[i]; !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '.' || c == '_' || c == '-') {
+			return "", fmt.Errorf("%w %q: byte %d is not one of A-Z a-z 0-9 . _ -", ErrName, topic, i)
+		}
+	}
+	log := strings.ReplaceAll(topic, "..", "/")
+	for part := range strings.SplitSeq(log, "/") {
+		if part == "" || part == "." {
+			return "", fmt.Errorf("%w %q: two dots stand for a slash, and %q is not a log's name", ErrName, topic, log)
+		}
+	}
+	return log, nil
+}
+
+// NameOf reverses LogName. False: no topic's name stands for the log.
+func NameOf(log string) (string, bool) {
+	topic := strings.ReplaceAll(log, "/", "..")
+	back, err := LogName(topic)
+	return topic, err == nil && back == log
+}
