@@ -116,6 +116,15 @@ func (b Batch) headerLen() int { return int(le.Uint16(b.b[offBatchHeaderLen:])) 
 // the headers of its batches, which hold the checksums of all the rest.
 func (b Batch) header() []byte { return b.b[:b.headerLen()] }
 
+// SetGeneration changes the generation of a batch that is not stamped. The caller must be the
+// only user of the bytes.
+func (b Batch) SetGeneration(g Generation) {
+	if g != b.Generation() {
+		le.PutUint64(b.b[offBatchGeneration:], uint64(g))
+		le.PutUint32(b.b[offBatchPayloadSum:], payloadSum(b.b, b.headerLen()))
+	}
+}
+
 // Stamp says where a batch was put in its log.
 type Stamp struct {
 	Log        LogID

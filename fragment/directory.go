@@ -83,6 +83,7 @@ type Attached struct {
 	Trim          LSN    // the first LSN left when the log was attached
 	Fork          *Fork  // nil unless this is the first attachment of a fork
 	Attributes    string // of a log that was created over HTTP
+	Topic         Topic
 }
 
 // Tags of the directory's sections. A reader skips an unknown section, unless
@@ -99,6 +100,7 @@ const (
 	sectionRecovered = 0x89
 	sectionForks     = 0x8a
 	sectionStreams   = 0x8b
+	sectionKafka     = 0x8c
 )
 
 func (d *Directory) encode() []byte {
@@ -119,6 +121,7 @@ func (d *Directory) encode() []byte {
 	section(sectionRecovered, d.Recovered != nil, d.appendRecovered)
 	section(sectionForks, d.forks() > 0, d.appendForks)
 	section(sectionStreams, d.hasStreams(), d.appendStreams)
+	section(sectionKafka, d.HasKafka(), d.appendKafka)
 	return out
 }
 
@@ -138,11 +141,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionStreams:
+		case tag >= sectionOpening && tag <= sectionKafka:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionStreams, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionKafka, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -184,6 +187,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeForks(c)
 	case sectionStreams:
 		d.decodeStreams(c)
+	case sectionKafka:
+		d.decodeKafka(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

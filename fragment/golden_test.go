@@ -120,7 +120,17 @@ func goldens(t testing.TB) map[string]Frozen {
 		Attached: []Attached{attached[0], {Log: 2, Attachment: 12, Name: "s", First: 1, Trim: 1, Attributes: `{"type":"text/plain"}`}},
 		States:   streamed, Index: &Index{From: 1, To: 65, States: streamed[1:]},
 	}
+	produced := goldenStates(t)
+	produced[1].Kafka = &KafkaState{Floor: 7, Producers: []*KafkaProducer{
+		{ID: 5, Batches: []KafkaBatch{{Count: 10_000, From: 7, Time: 2000}}},
+		{ID: 1<<63 - 1, Epoch: 3, Batches: []KafkaBatch{{Sequence: 1<<31 - 2, Count: 5, From: 10_007, Time: 2500}, {Sequence: 3, Count: 1, From: 10_012, Time: 3000}}},
+	}}
+	kafka := &Directory{
+		Attached: []Attached{attached[0], {Log: 2, Attachment: 12, Name: "t~1", First: 1, Trim: 1, Topic: Topic{1, 300, `{"cleanup.policy":"compact"}`}}},
+		States:   produced, Index: &Index{From: 1, To: 65, States: produced[1:]},
+	}
 	return map[string]Frozen{
+		"kafka":     {Object: Encode(goldenHead(KindFragment, 64), kafka)},
 		"streams":   {Object: Encode(goldenHead(KindFragment, 64), streams)},
 		"pack":      pack.Freeze(goldenHead(KindPack, 1).Cluster, 0x2a, job, 1),
 		"compacted": {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: compacted})},
@@ -235,7 +245,7 @@ func dump(t testing.TB, f Frozen) []byte {
 	for _, a := range d.Attached {
 		fork := a.Fork
 		a.Fork = nil
-		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes:}", "}").Replace(fmt.Sprintf("attached %+v", a)))
+		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes: Topic:{ID:0 Partitions:0 Settings:}", "", " Topic:{ID:0 Partitions:0 Settings:}", "").Replace(fmt.Sprintf("attached %+v", a)))
 		if fork != nil {
 			fmt.Fprintf(&out, "  fork %+v\n", *fork)
 		}
@@ -262,6 +272,12 @@ func dumpStates(out *bytes.Buffer, states []LogState) {
 		fmt.Fprintf(out, "state log=%d attachment=%d end=%d time=%d dropped=%#x\n", s.Log, s.Attachment, s.End, s.Time, uint64(s.Dropped))
 		if s.Stream != nil {
 			fmt.Fprintf(out, "  stream %+v\n", *s.Stream)
+		}
+		if s.Kafka != nil {
+			fmt.Fprintf(out, "  kafka floor=%d\n", s.Kafka.Floor)
+			for _, p := range s.Kafka.Producers {
+				fmt.Fprintf(out, "    %+v\n", *p)
+			}
 		}
 		for _, p := range s.Producers {
 			fmt.Fprintf(out, "  producer %#x %q epoch=%d last=%d lowest=%d time=%d\n", uint64(p.ID), p.Name, p.Epoch, p.Last, p.Lowest, p.Time)

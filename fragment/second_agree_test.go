@@ -48,7 +48,7 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		o.Attached = append(o.Attached, second.Attached{
 			Log: uint64(a.Log), Attachment: uint64(a.Attachment), Name: a.Name, EntryMax: uint64(a.EntryBytesMax),
 			Generation: uint64(a.Generation), First: uint64(a.First), Trim: uint64(a.Trim), Fork: forkInSecond(a.Fork),
-			Attributes: a.Attributes,
+			Attributes: a.Attributes, Topic: second.Topic{ID: uint64(a.Topic.ID), Partitions: uint64(a.Topic.Partitions), Settings: a.Topic.Settings},
 		})
 	}
 	if x := dir.Index; x != nil {
@@ -79,6 +79,16 @@ func statesInSecond(states []fragment.LogState) (all []second.State) {
 				y.Stored = append(y.Stored, second.Stored{First: b.First, Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time), Sum: b.Sum})
 			}
 			x.Producers = append(x.Producers, y)
+		}
+		if k := s.Kafka; k != nil {
+			x.Kafka = &second.Kafka{Floor: uint64(k.Floor)}
+			for _, p := range k.Producers {
+				y := second.KafkaProducer{ID: uint64(p.ID), Epoch: uint64(p.Epoch)}
+				for _, b := range p.Batches {
+					y.Batches = append(y.Batches, second.KafkaBatch{Sequence: uint64(b.Sequence), Count: uint64(b.Count), From: uint64(b.From), Time: int64(b.Time)})
+				}
+				x.Kafka.Producers = append(x.Kafka.Producers, y)
+			}
 		}
 		if t := s.Stream; t != nil {
 			x.Stream = &second.Stream{Version: t.Version, Closed: t.Closed, Seq: t.Seq, Used: int64(t.Used)}

@@ -18,6 +18,7 @@ type LogState struct {
 	Dropped    ProducerID // the highest anonymous producer forgotten so far
 	Producers  []ProducerState
 	Stream     *StreamState // nil: appends over HTTP left nothing
+	Kafka      *KafkaState  // nil: no idempotent Kafka producer wrote
 }
 
 // ProducerState is where a producer stands in a log.
@@ -53,6 +54,7 @@ func (s LogState) Merge(later LogState) LogState {
 	s.Time = max(s.Time, later.Time)
 	s.Dropped = max(s.Dropped, later.Dropped)
 	s.Stream = s.Stream.Merge(later.Stream)
+	s.Kafka = s.Kafka.Merge(later.Kafka)
 	if len(later.Producers) == 0 {
 		return s
 	}

@@ -1,8 +1,11 @@
 package segment
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -11,7 +14,12 @@ import (
 // state. They go into one fragment and one journal record, so a crash keeps all or nothing.
 // s names the log, and says where it ends after the batches. It has no producers.
 func (w *Writer) AppendAtomic(s fragment.LogState, batches []fragment.Batch, waiter Waiter) (uint64, error) {
-	return w.append(s, batches, true, 0, waiter)
+	return w.AppendAtomicReady(s, batches, 0, waiter)
+}
+
+// AppendAtomicReady is AppendAtomic with Append's hint of how many bytes are ready.
+func (w *Writer) AppendAtomicReady(s fragment.LogState, batches []fragment.Batch, ready int, waiter Waiter) (uint64, error) {
+	return w.append(s, batches, true, ready, waiter)
 }
 
 func (f *filling) addAtomic(s fragment.LogState, batches []fragment.Batch) {
@@ -20,6 +28,31 @@ func (f *filling) addAtomic(s fragment.LogState, batches []fragment.Batch) {
 	}
 	if s.Stream != nil || len(batches) == 0 {
 		f.note(s) // the next fragment repeats it: the loss of one must not open a closed log
+	} else if s.Kafka != nil {
+		f.addKafka(s)
+	}
+}
+
+// addKafka adds the change of a Kafka producer. Like that of any producer's batch, it is not repeated.
+func (f *filling) addKafka(s fragment.LogState) {
+	t := f.log(s.Log, s.Attachment)
+	if t.kafka == nil {
+		t.kafka = make(map[int64]*fragment.KafkaProducer)
+	}
+	for _, p := range s.Kafka.Producers {
+		if t.kafka[p.ID] == nil {
+			f.extra += s.Kafka.EncodedMax()
+		}
+		t.kafka[p.ID] = p
+	}
+}
+
+// mergeKafka puts what addKafka has collected into the log's state.
+func (t *touched) mergeKafka() {
+	if len(t.kafka) > 0 {
+		byID := func(a, b *fragment.KafkaProducer) int { return cmp.Compare(a.ID, b.ID) }
+		change := &fragment.KafkaState{Producers: slices.SortedFunc(maps.Values(t.kafka), byID)}
+		t.state.Kafka = t.state.Kafka.Merge(change.Newest(fragment.KafkaProducersMax))
 	}
 }
 

@@ -106,6 +106,10 @@ func (w *Writer) cut(ctx context.Context, t *tally) error {
 // so that an index can be made again from its chain, to the byte.
 func expire(states map[fragment.LogID]fragment.LogState) {
 	for id, s := range states {
+		if kafka := s.Kafka.Expire(s.Time); kafka != s.Kafka {
+			s.Kafka = kafka
+			states[id] = s
+		}
 		var kept []fragment.ProducerState
 		for _, p := range s.Producers {
 			if p.Name == "" && p.Time < s.Time-producerIdle {
@@ -140,7 +144,7 @@ func writeIndex(ctx context.Context, store Store, cluster fragment.ClusterID, e 
 // encodeIndex encodes an index in at most so many bytes, if it can: where it
 // is too large, fewer batches per producer are remembered. A retry of one that
 // is forgotten is refused as stored; it is never stored again. Likewise,
-// a stream then remembers fewer producers.
+// a stream then remembers fewer producers, and a log fewer Kafka producers.
 func encodeIndex(cluster fragment.ClusterID, e fragment.Epoch, x *fragment.Index, bytesMax int) fragment.Object {
 	head := fragment.Head{Kind: fragment.KindIndex, Epoch: e, N: x.To, Cluster: cluster}
 	o := fragment.Encode(head, &fragment.Directory{Index: x})
@@ -158,6 +162,7 @@ func encodeIndex(cluster fragment.ClusterID, e fragment.Epoch, x *fragment.Index
 				stream.Producers = stream.Producers[max(0, len(stream.Producers)-16*keep):]
 				s.Stream = &stream
 			}
+			s.Kafka = s.Kafka.Newest(2 * keep * keep)
 			less.States[i] = s
 		}
 		o = fragment.Encode(head, &fragment.Directory{Index: &less})

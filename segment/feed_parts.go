@@ -77,13 +77,13 @@ func (p *splitter) log(l fragment.IndexLog) bool {
 
 // state splits a state by producers; merged, the pieces are the whole.
 func (p *splitter) state(s fragment.LogState) bool {
-	if !p.take(stateBytesMax + s.Stream.EncodedMax()) {
+	if !p.take(stateBytesMax + s.Stream.EncodedMax() + s.Kafka.EncodedMax()) {
 		return false
 	}
 	p.part.States = append(p.part.States, s)
 	piece := &p.part.States[len(p.part.States)-1]
 	piece.Producers = nil
-	s.Stream = nil // the first piece has it
+	s.Stream, s.Kafka = nil, nil // the first piece has them
 	for i, x := range s.Producers {
 		part := p.part
 		if !p.take(producerBytesMax + len(x.Name) + storedBytesMax*len(x.Batches)) {

@@ -56,6 +56,7 @@ type carryOver struct {
 type touched struct {
 	state     fragment.LogState
 	producers map[fragment.ProducerID]*fragment.ProducerState
+	kafka     map[int64]*fragment.KafkaProducer
 }
 
 func newFilling(n uint64) *filling {
@@ -126,6 +127,7 @@ func (f *filling) note(s fragment.LogState) {
 	t.state.Time = max(t.state.Time, s.Time)
 	t.state.Dropped = max(t.state.Dropped, s.Dropped)
 	t.state.Stream = t.state.Stream.Merge(s.Stream)
+	t.state.Kafka = t.state.Kafka.Merge(s.Kafka)
 	for _, p := range s.Producers {
 		have := t.producer(p.ID)
 		if have.Epoch == 0 { // nothing of it yet
@@ -142,7 +144,7 @@ func (f *filling) note(s fragment.LogState) {
 
 // noteBytes is about how much a state takes in a directory.
 func noteBytes(s fragment.LogState) int {
-	n := 32 + s.Stream.EncodedMax()
+	n := 32 + s.Stream.EncodedMax() + s.Kafka.EncodedMax()
 	for _, p := range s.Producers {
 		n += 64 + len(p.Name) + 16*len(p.Batches)
 	}
@@ -157,6 +159,7 @@ func (f *filling) states() []fragment.LogState {
 			t.state.Producers = append(t.state.Producers, *p)
 		}
 		slices.SortFunc(t.state.Producers, func(a, b fragment.ProducerState) int { return cmp.Compare(a.ID, b.ID) })
+		t.mergeKafka()
 		states = append(states, t.state)
 	}
 	slices.SortFunc(states, func(a, b fragment.LogState) int { return cmp.Compare(a.Log, b.Log) })

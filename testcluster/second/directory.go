@@ -37,6 +37,7 @@ type (
 		Trim                        uint64
 		Fork                        *Fork // nil: the record has none
 		Attributes                  string
+		Topic                       Topic
 	}
 )
 
@@ -75,6 +76,8 @@ func (o *Object) directory(b []byte) {
 			o.forks(s)
 		case 0x8b:
 			o.streams(s)
+		case 0x8c:
+			o.kafka(s)
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

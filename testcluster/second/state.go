@@ -8,6 +8,7 @@ type (
 		Dropped              uint64
 		Producers            []Producer
 		Stream               *Stream
+		Kafka                *Kafka
 	}
 	// Producer is how far one producer was.
 	Producer struct {
