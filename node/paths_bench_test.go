@@ -46,7 +46,7 @@ const pathEntries = 16 << 10
 var pathEntry = make([]byte, 1<<10)
 
 func openPath(b *testing.B, via string, durability wpd.Durability) (*wpd.Log, *wpd.Writer) {
-	n, err := node.Open(b.Context(), node.Config{Bucket: "file://" + b.TempDir(), DataDir: b.TempDir(), Listen: "127.0.0.1:0"})
+	n, err := node.Open(b.Context(), node.Config{Bucket: "file://" + b.TempDir(), DataDir: b.TempDir(), Listen: "127.0.0.1:0", JournalCopies: 1})
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, n.Close()) })
 	client := n.Client()
