@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cursors/shardlog"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
@@ -59,10 +60,10 @@ func (s *Service) onCursor(ctx context.Context, name string, o operation[api.Cur
 func (s *Service) find(t *table, k key, create bool) (record, error) {
 	r := t.get(k)
 	if r.next == 0 && create && t.count >= perShardMax {
-		t.drop(s.deleted)
+		t.Drop(s.shards.Deleted)
 	}
 	switch {
-	case s.deleted(k.log):
+	case s.shards.Deleted(k.log):
 		return r, fmt.Errorf("log %d: %w", k.log, api.ErrDeleted)
 	case r.next != 0:
 	case !create:
@@ -83,7 +84,7 @@ func (s *Service) resolve(ctx context.Context, log fragment.LogID, p api.CursorS
 	if p.From != api.FromLSN && p.From != api.FromLast && p.Value != 0 || p.From != api.FromTime && p.Time != 0 {
 		return 0, fmt.Errorf("%w: the position has a value or a time that its kind does not use", api.ErrInvalid)
 	}
-	if err := s.confirm(ctx); err != nil {
+	if err := s.shards.Confirm(ctx); err != nil {
 		return 0, err
 	}
 	stream, err := s.cfg.Logs.Read(ctx, api.ReadRequest{Log: log, From: p.From, Value: p.Value, Time: p.Time, Level: api.Level{Linearizable: true}})
@@ -123,7 +124,7 @@ func (s *Service) open(ctx context.Context, k key, start fragment.LSN) (api.Curs
 			return at.OpenCursor(ctx, k.log, k.name, atLSN(start))
 		},
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
-			return inRound(ctx, sh, true, func(_ context.Context, t *table) (api.Cursor, error) {
+			return shardlog.Do(ctx, sh, true, func(_ context.Context, t *table) (api.Cursor, error) {
 				r, err := s.find(t, k, start != 0)
 				if err != nil {
 					return api.Cursor{}, err
@@ -160,7 +161,7 @@ func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name str
 			return at.CommitCursor(ctx, log, name, epoch, next)
 		},
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
-			return inRound(ctx, sh, true, func(_ context.Context, t *table) (api.Cursor, error) {
+			return shardlog.Do(ctx, sh, true, func(_ context.Context, t *table) (api.Cursor, error) {
 				r, err := s.find(t, key{log, name}, false)
 				switch {
 				case err != nil:
@@ -223,7 +224,7 @@ func (s *Service) DeleteCursor(ctx context.Context, log fragment.LogID, name str
 // replace changes a cursor in any way, and keeps the log's hold in step.
 func (s *Service) replace(ctx context.Context, sh *shard, k key, create, unlessHolding bool, edit func(*table, *record)) (api.Cursor, error) {
 	holds := false
-	c, err := inRound(ctx, sh, true, func(ctx context.Context, t *table) (api.Cursor, error) {
+	c, err := shardlog.Do(ctx, sh, true, func(ctx context.Context, t *table) (api.Cursor, error) {
 		r, err := s.find(t, k, create)
 		if err != nil {
 			return api.Cursor{}, err
@@ -234,7 +235,7 @@ func (s *Service) replace(ctx context.Context, sh *shard, k key, create, unlessH
 		held := r.hold
 		edit(t, &r)
 		if holds = held || r.hold; r.hold {
-			if _, err := s.cfg.Logs.SetHold(ctx, k.log, hold{t.tail, r.next}.public()); err != nil {
+			if _, err := s.cfg.Logs.SetHold(ctx, k.log, hold{t.Tail(), r.next}.public()); err != nil {
 				return api.Cursor{}, err
 			}
 		}
@@ -255,7 +256,7 @@ func (s *Service) Cursor(ctx context.Context, log fragment.LogID, name string) (
 		log: log, repeatable: true,
 		remote: func(ctx context.Context, at api.Cursors) (api.Cursor, error) { return at.Cursor(ctx, log, name) },
 		local: func(ctx context.Context, sh *shard) (api.Cursor, error) {
-			return inRound(ctx, sh, false, func(_ context.Context, t *table) (api.Cursor, error) {
+			return shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (api.Cursor, error) {
 				r, err := s.find(t, key{log, name}, false)
 				return r.public(), err
 			})
@@ -279,7 +280,7 @@ func (s *Service) Cursors(ctx context.Context, log fragment.LogID, after string,
 			return at.Cursors(ctx, log, after, limit)
 		},
 		local: func(ctx context.Context, sh *shard) ([]api.Cursor, error) {
-			return inRound(ctx, sh, false, func(_ context.Context, t *table) (page []api.Cursor, _ error) {
+			return shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (page []api.Cursor, _ error) {
 				for _, name := range slices.Sorted(maps.Keys(t.logs[log])) {
 					if name > after && len(page) < limit {
 						page = append(page, t.logs[log][name].public())
@@ -302,11 +303,11 @@ func (s *Service) addLag(ctx context.Context, log fragment.LogID, all []api.Curs
 	if rpc.Forwarded(ctx) || len(all) == 0 { // the tail may have to wait for a take-over
 		return nil
 	}
-	if err := s.confirm(ctx); err != nil {
+	if err := s.shards.Confirm(ctx); err != nil {
 		return err
 	}
 	tail, err := s.cfg.Logs.Tail(ctx, log, api.Level{Linearizable: true})
-	first := s.first(log)
+	first := s.shards.First(log)
 	for i, c := range all {
 		all[i].Lag, all[i].Trimmed = uint64(tail-min(tail, c.Next)), c.Next < first
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cursors/shardlog"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -57,9 +58,9 @@ type floors struct {
 	of         map[fragment.LogID]fragment.LSN
 }
 
-func (sh *shard) floors(ctx context.Context) (floors, error) {
-	return inRound(ctx, sh, false, func(_ context.Context, t *table) (floors, error) {
-		f := floors{asOf: t.tail, base: t.base, of: map[fragment.LogID]fragment.LSN{}}
+func floorsOf(ctx context.Context, sh *shard) (floors, error) {
+	return shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (floors, error) {
+		f := floors{asOf: t.Tail(), base: t.Base(), of: map[fragment.LogID]fragment.LSN{}}
 		need := func(r record) {
 			if old, ok := f.of[r.log]; r.hold && (!ok || r.next < old) {
 				f.of[r.log] = r.next
@@ -79,7 +80,7 @@ func (sh *shard) floors(ctx context.Context) (floors, error) {
 
 // moveHolds brings the holds of some logs of a shard in line with their cursors.
 func (s *Service) moveHolds(ctx context.Context, sh *shard, logs []fragment.LogID) error {
-	f, err := sh.floors(ctx)
+	f, err := floorsOf(ctx, sh)
 	if err != nil {
 		return err
 	}

@@ -3,18 +3,16 @@ package cursors
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cursors/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -23,7 +21,6 @@ const (
 	seriesMax = 100
 	// scrapePatience bounds a scrape's wait for shards and tails.
 	scrapePatience = 3 * time.Second
-	tailsAtOnce    = 16
 )
 
 var (
@@ -48,15 +45,15 @@ type lag struct {
 
 // Collect implements prometheus.Collector.
 func (s *Service) Collect(out chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(s.ctx, scrapePatience)
+	ctx, cancel := context.WithTimeout(s.shards.Context(), scrapePatience)
 	defer cancel()
 	failed, count := 0, 0
 	byLog := map[fragment.LogID][]record{}
-	for _, sh := range s.choose(false) {
-		some, err := inRound(ctx, sh, false, func(_ context.Context, t *table) (map[fragment.LogID][]record, error) {
+	for _, sh := range s.shards.Choose(false) {
+		some, err := shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (map[fragment.LogID][]record, error) {
 			some := map[fragment.LogID][]record{}
 			for log, names := range t.logs {
-				if !s.deleted(log) {
+				if !s.shards.Deleted(log) {
 					some[log] = slices.Collect(maps.Values(names))
 				}
 			}
@@ -66,29 +63,17 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 			failed++
 		}
 	}
-	var (
-		g    errgroup.Group
-		mu   sync.Mutex
-		lags []lag
-	)
-	g.SetLimit(tailsAtOnce)
+	tails, silent := s.shards.Tails(ctx, maps.Keys(byLog), api.Level{})
+	failed += silent
+	var lags []lag
 	for log, records := range byLog {
 		count += len(records)
-		g.Go(func() error {
-			tail, err := s.cfg.Logs.Tail(ctx, log, api.Level{})
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				for _, r := range records {
-					lags = append(lags, lag{r.key, uint64(tail - min(tail, r.next))})
-				}
-			} else if !errors.Is(err, api.ErrDeleted) {
-				failed++
+		if tail, ok := tails[log]; ok {
+			for _, r := range records {
+				lags = append(lags, lag{r.key, uint64(tail - min(tail, r.next))})
 			}
-			return nil
-		})
+		}
 	}
-	_ = g.Wait() // they return no error
 	slices.SortFunc(lags, func(a, b lag) int {
 		return cmp.Or(cmp.Compare(b.entries, a.entries), cmp.Compare(a.log, b.log), cmp.Compare(a.name, b.name))
 	})

@@ -5,34 +5,20 @@ import (
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/cursors/positions"
-)
-
-// A snapshot is due after deltasMin other entries, if these have a quarter of its size, and after
-// deltasMax in any case. That bounds both the bytes written and the entries that a take-over reads.
-const (
-	deltasMin = 32
-	deltasMax = 1024
+	"github.com/wpd-io/wpd/internal/cursors/shardlog"
 )
 
 // table is the cursors of a shard, as of an LSN of its log.
 type table struct {
+	shardlog.Progress
 	logs  map[fragment.LogID]map[string]record
 	count int
 	epoch uint64
 
-	tail       fragment.LSN // all entries before it are applied
-	base       fragment.LSN // of the newest snapshot; 0: the next entry must be one
-	baseBytes  int
-	deltaBytes int // since base
-
 	replaced []record // the earlier states of what a round has changed and not stored yet
-
-	checked  bool                // no cursor is beyond what a recovery kept: see setBack
-	recovery *positions.Recovery // that came after the last entry; nil: none is known
 }
 
-func newTable() *table { return &table{logs: map[fragment.LogID]map[string]record{}, tail: 1} }
+func newTable() *table { return &table{logs: map[fragment.LogID]map[string]record{}} }
 
 func (t *table) get(k key) record {
 	r := t.logs[k.log][k.name]
@@ -61,16 +47,21 @@ func (t *table) change(r record) {
 	t.put(r)
 }
 
-// undo takes back the round's changes. Its epochs stay used.
-func (t *table) undo() {
-	for _, r := range slices.Backward(t.replaced) {
-		t.put(r)
+// Changes implements shardlog.Table.
+func (t *table) Changes() int { return len(t.replaced) }
+
+// Settle implements shardlog.Table. The epochs of changes that it takes back stay used.
+func (t *table) Settle(stored bool) {
+	if !stored {
+		for _, r := range slices.Backward(t.replaced) {
+			t.put(r)
+		}
 	}
 	t.replaced = nil
 }
 
-// drop forgets the cursors of deleted logs. Log ids are never reused, so no entry records that.
-func (t *table) drop(deleted func(fragment.LogID) bool) {
+// Drop implements shardlog.Table.
+func (t *table) Drop(deleted func(fragment.LogID) bool) {
 	for log, names := range t.logs {
 		if deleted(log) {
 			t.count -= len(names)
@@ -79,29 +70,31 @@ func (t *table) drop(deleted func(fragment.LogID) bool) {
 	}
 }
 
-func (t *table) snapshotDue() bool {
-	deltas := t.tail - t.base - 1
-	return t.base == 0 || deltas >= deltasMax || deltas >= deltasMin && t.deltaBytes >= t.baseBytes/4
-}
-
-// pending returns the entry that stores the round's changes.
-func (t *table) pending() entry {
-	e := entry{base: t.base, epoch: t.epoch}
-	if t.snapshotDue() {
-		e.base = t.tail
+// Pending implements shardlog.Table.
+func (t *table) Pending() (_ []byte, base fragment.LSN, subject any) {
+	if len(t.replaced) == 1 {
+		subject = t.replaced[0].key
+	}
+	e := entry{base: t.Base(), epoch: t.epoch}
+	if t.SnapshotDue() {
+		e.base = t.Tail()
 		for _, names := range t.logs {
 			e.records = slices.AppendSeq(e.records, maps.Values(names))
 		}
-		return e
+	} else {
+		for _, r := range t.replaced {
+			e.records = append(e.records, t.get(r.key))
+		}
 	}
-	for _, r := range t.replaced {
-		e.records = append(e.records, t.get(r.key))
-	}
-	return e
+	return e.encode(), e.base, subject
 }
 
-// replay takes in a stored entry of so many bytes.
-func (t *table) replay(lsn fragment.LSN, e entry, bytes int) {
+// Replay implements shardlog.Table.
+func (t *table) Replay(lsn fragment.LSN, data []byte) (fragment.LSN, error) {
+	e, err := decodeEntry(data)
+	if err != nil {
+		return 0, err
+	}
 	if e.base == lsn {
 		clear(t.logs)
 		t.count = 0
@@ -109,14 +102,9 @@ func (t *table) replay(lsn fragment.LSN, e entry, bytes int) {
 	for _, r := range e.records {
 		t.put(r)
 	}
-	t.stored(lsn, e, bytes)
+	t.epoch = max(t.epoch, e.epoch)
+	return e.base, nil
 }
 
-// stored notes that the table is as of this entry.
-func (t *table) stored(lsn fragment.LSN, e entry, bytes int) {
-	t.tail, t.epoch, t.replaced = lsn+1, max(t.epoch, e.epoch), nil
-	t.recovery = nil
-	if t.deltaBytes += bytes; e.base == lsn {
-		t.base, t.baseBytes, t.deltaBytes = lsn, bytes, 0
-	}
-}
+// Lost implements shardlog.Table. It skips as many epochs as the entries can have given out.
+func (t *table) Lost(entries uint64) { t.epoch += entries * shardlog.RoundCallsMax }

@@ -1,0 +1,97 @@
+package shardlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// catchUp makes the table show all that was stored before the call.
+func (sh *Shard[T]) catchUp(ctx context.Context) error {
+	t := sh.table
+	tail, err := sh.set.cfg.Logs.Tail(ctx, sh.Log, api.Level{Linearizable: true})
+	if err != nil || tail <= t.progress().Tail() {
+		return err
+	}
+	from, lost := t.progress().Tail(), false
+	noteLoss := func(*api.DataLossError) { lost = true }
+	err = sh.read(ctx, api.FromLSN, tail-1, tail, sh.set.cfg.NewTable(), func(base fragment.LSN) { from = max(from, base) }, noteLoss)
+	if err == nil && !lost {
+		err = sh.read(ctx, api.FromLSN, from, tail, t, nil, noteLoss)
+	}
+	if err != nil {
+		sh.table = sh.set.cfg.NewTable() // it may have passed a loss
+	} else if lost {
+		err = sh.salvage(ctx, tail)
+	}
+	return err
+}
+
+// salvage builds the table from all that can still be read. Positions may go back
+// or vanish. Refusing instead would leave the shard unusable for ever.
+func (sh *Shard[T]) salvage(ctx context.Context, tail fragment.LSN) error {
+	sh.table = sh.set.cfg.NewTable()
+	t := sh.set.cfg.NewTable()
+	err := sh.read(ctx, api.FromEarliest, 0, tail, t, nil, func(loss *api.DataLossError) {
+		sh.set.cfg.Logger.Error(fmt.Sprintf("updates of %[1]ss are lost: check their positions with wpd %[1]s list", sh.set.cfg.Noun), "shard", sh.Name, "err", loss)
+		t.Lost(uint64(loss.To - loss.From))
+	})
+	if err == nil {
+		t.progress().last, t.progress().base = tail-1, 0
+		sh.table = t
+	}
+	return err
+}
+
+// read replays the entries of the shard's log, up to an LSN that is durable, into a table. each,
+// unless nil, gets their bases.
+func (sh *Shard[T]) read(ctx context.Context, from api.From, lsn, to fragment.LSN, t T, each func(base fragment.LSN), lost func(*api.DataLossError)) error {
+	stream, err := sh.set.cfg.Logs.Read(ctx, api.ReadRequest{Log: sh.Log, From: from, Value: uint64(lsn), To: to, Level: api.Level{AtLeast: to - 1}})
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	for {
+		chunk, err := stream.Next(ctx)
+		switch loss, isLoss := errors.AsType[*api.DataLossError](err); {
+		case isLoss:
+			lost(loss)
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		}
+		for _, b := range chunk.Batches {
+			if b.From() < chunk.From || b.From() >= chunk.To {
+				continue
+			}
+			base, err := sh.replayBatch(t, b)
+			if err != nil {
+				return fmt.Errorf("entry %d of %s: %w", b.From(), sh.Name, err)
+			}
+			if each != nil {
+				each(base)
+			}
+		}
+	}
+}
+
+// replayBatch replays the entry of a batch. A shard's batches have one each.
+func (sh *Shard[T]) replayBatch(t T, b fragment.Batch) (fragment.LSN, error) {
+	if err := b.Verify(sh.Log); err != nil {
+		return 0, err
+	}
+	entries, err := b.Entries()
+	if err != nil {
+		return 0, err
+	}
+	e, ok := entries.Next()
+	if !ok {
+		return 0, entries.Err()
+	}
+	return replay(t, b.From(), e.Data)
+}

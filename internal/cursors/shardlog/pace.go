@@ -1,0 +1,45 @@
+package shardlog
+
+import (
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+const writesBurst = 100
+
+// Pacer bounds how often shards append while several consumers are active. So fragments, and the
+// cuts that Raft commits for them, do not grow with the consumers. Shards that share a Pacer begin
+// their rounds together, so that their entries share fragments. Safe for concurrent use.
+type Pacer struct {
+	mu      sync.Mutex
+	limiter *rate.Limiter
+	turn    time.Time // at which the waiting rounds begin
+	used    bool      // an entry was appended since the last turn was given out
+	last    any       // the subject of the last entry
+}
+
+// NewPacer returns a Pacer that gives out so many turns a second, after a burst of 100.
+func NewPacer(perSecond int) *Pacer {
+	return &Pacer{limiter: rate.NewLimiter(rate.Limit(perSecond), writesBurst)}
+}
+
+// delay returns how long a round must wait.
+func (p *Pacer) delay() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
+	if p.used && !p.turn.After(now) {
+		p.used, p.turn = false, now.Add(p.limiter.ReserveN(now, 1).DelayFrom(now))
+	}
+	return p.turn.Sub(now)
+}
+
+// wrote notes an append. A consumer that is the only active one is not slowed down.
+func (p *Pacer) wrote(subject any) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.used = p.used || subject == nil || subject != p.last
+	p.last = subject
+}

@@ -1,0 +1,231 @@
+package shardlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Count is the number of shards. It is part of the stored formats.
+const Count = 16
+
+const (
+	// callPatience is how long a call that can be repeated is, for example during a take-over.
+	callPatience = 15 * time.Second
+	tailsAtOnce  = 16
+)
+
+// Meta is the replicated metadata. The contracts are those of cluster.Member.
+type Meta interface {
+	View(func(*fsm.State))
+	Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error)
+	Confirm(ctx context.Context) error
+	Identity() string
+	Leads() bool
+}
+
+// Config is what a Set works with.
+type Config[T Table] struct {
+	// Noun is what the tables hold, and its command. For "cursor", the logs are $cursors/NN.
+	Noun     string
+	Meta     Meta
+	Logs     logcall.Logs
+	NewTable func() T
+	Pacer    func() *Pacer // of a shard
+	Journal  bool          // new shards get journal durability
+	Logger   *slog.Logger
+}
+
+// Set is this node's copies of the shards of one kind. Safe for concurrent use.
+type Set[T Table] struct {
+	cfg     Config[T]
+	ctx     context.Context // of all rounds
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu     sync.Mutex
+	shards [Count]*Shard[T] // those that were used here
+}
+
+// New returns a Set that works until ctx ends. It does nothing by itself.
+func New[T Table](ctx context.Context, c Config[T]) *Set[T] {
+	s := &Set[T]{cfg: c}
+	s.ctx, s.cancel = context.WithCancel(ctx)
+	return s
+}
+
+// Context returns a context that ends with the set.
+func (s *Set[T]) Context() context.Context { return s.ctx }
+
+// Close ends all rounds.
+func (s *Set[T]) Close() {
+	s.mu.Lock()
+	s.cancel()
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// Go runs f in a goroutine that Close waits for, unless the set is closed.
+func (s *Set[T]) Go(f func()) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.running.Go(f)
+	return true
+}
+
+func logName(noun string, i int) string {
+	return fmt.Sprintf("%s%ss/%02d", fsm.InternalPrefix, noun, i)
+}
+
+// Shard returns this node's copy of a shard whose log has the given id.
+func (s *Set[T]) Shard(i int, log fragment.LogID) *Shard[T] {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.shards[i] == nil {
+		s.shards[i] = &Shard[T]{Log: log, Name: logName(s.cfg.Noun, i), set: s, pace: s.cfg.Pacer(), table: s.cfg.NewTable()}
+	}
+	return s.shards[i]
+}
+
+// Log returns the id of a shard's log; 0 if this node knows none.
+func (s *Set[T]) Log(i int) (id fragment.LogID) {
+	s.cfg.Meta.View(func(m *fsm.State) {
+		if l, ok := m.LogByName(logName(s.cfg.Noun, i)); ok {
+			id = l.ID
+		}
+	})
+	return id
+}
+
+// Create makes the log of a shard, unless it exists, and returns its id.
+func (s *Set[T]) Create(ctx context.Context, i int) (fragment.LogID, error) {
+	name, config := logName(s.cfg.Noun, i), fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax, Journal: s.cfg.Journal}
+	r, err := s.cfg.Meta.Propose(ctx, fsm.NewCreateInternalLog(name, config, fragment.Micros(time.Now().UnixMicro())))
+	if other, ok := errors.AsType[*fsm.ExistsError](err); ok {
+		return other.ID, nil
+	} else if level, ok := errors.AsType[*fsm.LevelError](err); ok {
+		return 0, &api.LevelError{Need: level.Need, Have: level.Have}
+	} else if err != nil {
+		return 0, fmt.Errorf("%w: create %s: %v", api.ErrUnavailable, name, err)
+	}
+	return r.Log.ID, nil
+}
+
+// Choose returns all shards that exist, or this node's share: those that it writes and, on the
+// leader, those that nobody writes. It frees the memory of the others.
+func (s *Set[T]) Choose(all bool) map[int]*Shard[T] {
+	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
+	var logs [Count]fragment.LogID
+	s.cfg.Meta.View(func(m *fsm.State) {
+		for i := range Count {
+			if l, ok := m.LogByName(logName(s.cfg.Noun, i)); ok {
+				if c, attached := m.Owner(l.ID); all || attached && c.Node == me || !attached && leads {
+					logs[i] = l.ID
+				}
+			}
+		}
+	})
+	chosen := map[int]*Shard[T]{}
+	for i, log := range logs {
+		if log != 0 {
+			chosen[i] = s.Shard(i, log)
+			continue
+		}
+		s.mu.Lock()
+		s.shards[i] = nil // its waiting calls are still served
+		s.mu.Unlock()
+	}
+	return chosen
+}
+
+// Trim drops the entries before a snapshot. It proposes nothing if there are none.
+func (sh *Shard[T]) Trim(ctx context.Context, base fragment.LSN) error {
+	if base <= sh.set.First(sh.Log) {
+		return nil
+	}
+	return sh.set.cfg.Logs.Trim(ctx, sh.Log, base)
+}
+
+// Retry calls try until it gets past a take-over. A forwarded call is left to its sender.
+func (s *Set[T]) Retry(ctx context.Context, repeatable bool, try func() error) error {
+	began, policy := time.Now(), logcall.Cursor
+	if repeatable {
+		policy = logcall.RepeatableCursor
+	}
+	return policy.Do(func(int) error { return try() }, func(n int, err error) error {
+		if rpc.Forwarded(ctx) || s.ctx.Err() != nil || time.Since(began) > callPatience || policy.Sleep(ctx, n) != nil {
+			return err
+		}
+		return nil
+	})
+}
+
+// Confirm makes this node know all logs and trims that were committed before the call.
+func (s *Set[T]) Confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, callPatience)
+	defer cancel()
+	if err := s.cfg.Meta.Confirm(ctx); err != nil {
+		return fmt.Errorf("%w: ask the leader: %v", api.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// Deleted reports whether this node knows that a log was deleted.
+func (s *Set[T]) Deleted(log fragment.LogID) (deleted bool) {
+	s.cfg.Meta.View(func(m *fsm.State) {
+		_, exists := m.Log(log)
+		deleted = !exists && log != 0 && log <= m.HighestLog()
+	})
+	return deleted
+}
+
+// First returns the first LSN left of a log, as far as this node knows.
+func (s *Set[T]) First(log fragment.LogID) (first fragment.LSN) {
+	s.cfg.Meta.View(func(m *fsm.State) {
+		if l, ok := m.Log(log); ok {
+			first = l.First
+		}
+	})
+	return first
+}
+
+// Tails returns the tails of those logs that answer, and how many others are not deleted.
+func (s *Set[T]) Tails(ctx context.Context, logs iter.Seq[fragment.LogID], level api.Level) (tails map[fragment.LogID]fragment.LSN, failed int) {
+	var (
+		g  errgroup.Group
+		mu sync.Mutex
+	)
+	tails = map[fragment.LogID]fragment.LSN{}
+	g.SetLimit(tailsAtOnce)
+	for log := range logs {
+		g.Go(func() error {
+			tail, err := s.cfg.Logs.Tail(ctx, log, level)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				tails[log] = tail
+			} else if !errors.Is(err, api.ErrDeleted) {
+				failed++
+			}
+			return nil
+		})
+	}
+	_ = g.Wait() // they return no error
+	return tails, failed
+}

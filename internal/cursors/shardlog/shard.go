@@ -1,0 +1,182 @@
+package shardlog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// RoundCallsMax bounds the calls that share an entry.
+	RoundCallsMax = 4096
+	// roundPatience bounds a round. It outlasts a take-over by far.
+	roundPatience = 30 * time.Second
+)
+
+var backoff = retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
+
+// Shard serves calls in rounds. A round applies all waiting calls to the table, in their order,
+// and stores their changes as one entry. Only the goroutine that runs the rounds uses the table.
+type Shard[T Table] struct {
+	Log  fragment.LogID
+	Name string
+
+	set  *Set[T]
+	pace *Pacer
+
+	mu      sync.Mutex
+	waiting []*call[T]
+	running bool
+
+	table T
+}
+
+type call[T Table] struct {
+	ctx   context.Context
+	apply func(context.Context, T) error
+	done  func(error)
+	err   error
+	wrote bool
+}
+
+// Do runs f on the current table, and returns once what it has seen and changed is durable.
+// f may run several times; the last run counts. writes says that f may change something.
+func Do[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f func(context.Context, T) (R, error)) (R, error) {
+	return Start(ctx, sh, writes, f)()
+}
+
+// Start is Do in two steps. It gives the call its place in the order, and does not block.
+func Start[T Table, R any](ctx context.Context, sh *Shard[T], writes bool, f func(context.Context, T) (R, error)) (wait func() (R, error)) {
+	var result, none R
+	done := make(chan error, 1)
+	err := sh.Enqueue(ctx, func(ctx context.Context, t T) (err error) {
+		result, err = f(ctx, t)
+		return err
+	}, func(err error) { done <- err })
+	if err != nil {
+		done <- err
+	}
+	return func() (R, error) {
+		select {
+		case err := <-done:
+			if err != nil {
+				return none, err
+			}
+			return result, nil
+		case <-ctx.Done():
+			if writes {
+				return none, fmt.Errorf("%w: the %s may have been changed: %w", api.ErrUncertain, sh.set.cfg.Noun, ctx.Err())
+			}
+			return none, fmt.Errorf("%w: read %ss: %w", api.ErrUnavailable, sh.set.cfg.Noun, ctx.Err())
+		}
+	}
+}
+
+// Enqueue is Start with a callback, which runs before the next round begins and must not block.
+// If ctx ends before the call's round begins, neither function is called. Errors: api.ErrClosed.
+func (sh *Shard[T]) Enqueue(ctx context.Context, apply func(context.Context, T) error, done func(error)) error {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	if !sh.running && !sh.set.Go(sh.run) {
+		return api.ErrClosed
+	}
+	sh.running, sh.waiting = true, append(sh.waiting, &call[T]{ctx: ctx, apply: apply, done: done})
+	return nil
+}
+
+// run does rounds until no call waits.
+func (sh *Shard[T]) run() {
+	for {
+		_ = retry.Sleep(sh.set.ctx, sh.pace.delay()) // the round fails if the node closes
+		calls := sh.take()
+		if len(calls) == 0 {
+			return
+		}
+		err := sh.round(calls)
+		for _, c := range calls {
+			switch noun := sh.set.cfg.Noun; {
+			case err == nil:
+			case c.wrote && errors.Is(err, api.ErrUncertain):
+				c.err = fmt.Errorf("%w: the %s may have been changed: %s: %v", api.ErrUncertain, noun, sh.Name, err)
+			default:
+				c.err = fmt.Errorf("%w: %ss in %s: %v", api.ErrUnavailable, noun, sh.Name, err)
+			}
+			c.done(c.err)
+		}
+	}
+}
+
+func (sh *Shard[T]) take() []*call[T] {
+	sh.mu.Lock()
+	defer sh.mu.Unlock()
+	sh.waiting = slices.DeleteFunc(sh.waiting, func(c *call[T]) bool { return c.ctx.Err() != nil })
+	n := min(len(sh.waiting), RoundCallsMax)
+	calls := sh.waiting[:n]
+	sh.waiting, sh.running = slices.Clone(sh.waiting[n:]), n > 0
+	return calls
+}
+
+// round assumes at first that the table is current. A conditional append that succeeds proves
+// it. If that fails, or there is nothing to append, the round catches up and starts again.
+func (sh *Shard[T]) round(calls []*call[T]) error {
+	ctx, cancel := context.WithTimeout(sh.set.ctx, roundPatience)
+	defer cancel()
+	for n := 0; ; n++ {
+		if err := retry.Sleep(ctx, min(time.Duration(max(n-1, 0))*backoff.Min, backoff.Max)); err != nil {
+			return err
+		}
+		current := n > 0 || sh.table.progress().base == 0
+		if current {
+			if err := sh.catchUp(ctx); errs.Has[*api.TrimmedError](err) {
+				continue // there is a newer snapshot
+			} else if err != nil {
+				return err
+			}
+		}
+		t := sh.table
+		if t.progress().SnapshotDue() {
+			t.Drop(sh.set.Deleted)
+		}
+		if err := sh.setBack(ctx); err != nil {
+			return err
+		}
+		for _, c := range calls {
+			before := t.Changes()
+			c.err = c.apply(ctx, t)
+			c.wrote = t.Changes() > before
+		}
+		if t.Changes() == 0 {
+			if current {
+				return nil
+			}
+		} else if err := sh.write(ctx); !errs.Has[*api.TailError](err) {
+			return err
+		}
+	}
+}
+
+// write stores the table's changes, or undoes them.
+func (sh *Shard[T]) write(ctx context.Context) error {
+	t, p := sh.table, sh.table.progress()
+	data, base, subject := t.Pending()
+	ack, err := logcall.Once(ctx, sh.set.cfg.Logs, logcall.Request{Log: sh.Log, Entries: []fragment.Entry{{Data: data}}, IfTail: p.Tail(), Codec: fragment.CodecS2})
+	if ack.Durability != api.DurabilityJournal { // whose uploads are paced already
+		sh.pace.wrote(subject)
+	}
+	if t.Settle(err == nil); errors.Is(err, api.ErrStored) {
+		return api.ErrUncertain // the next round reads it
+	} else if err != nil {
+		return err
+	}
+	p.advance(p.Tail(), base, len(data))
+	return nil
+}

@@ -1,0 +1,91 @@
+// Package shardlog keeps tables in internal logs, without a Raft commit per update. Cursors and
+// consumer groups are stored this way.
+//
+// A [Set] has sixteen shards. A shard is an internal log that is created on first use. Each of its
+// entries is either a snapshot of the shard's table or the changes of one round of calls.
+//
+// Each entry is appended on the condition that the log's tail is the one that it was computed
+// from. So any node may work on any shard at any time, and sending calls to the node that writes
+// the log only avoids conflicts.
+package shardlog
+
+import (
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
+)
+
+// A snapshot is due after deltasMin other entries, if these have a quarter of its size, and after
+// deltasMax in any case. That bounds both the bytes written and the entries that a take-over reads.
+const (
+	deltasMin = 32
+	deltasMax = 1024
+)
+
+// Table is the content of a shard. It embeds Progress. Only one goroutine uses it.
+type Table interface {
+	// Replay applies a stored entry, and returns the LSN of the snapshot that the entry builds on.
+	// If that is lsn, the entry is a snapshot and replaces everything.
+	Replay(lsn fragment.LSN, entry []byte) (base fragment.LSN, err error)
+	// Lost says that so many entries could not be replayed.
+	Lost(entries uint64)
+	// Drop forgets what is about deleted logs. Log ids are never reused, so no entry records that.
+	Drop(deleted func(fragment.LogID) bool)
+	// SetBack lowers each position to its limit after a recovery, as changes of the round.
+	SetBack(limit Limit) error
+
+	// Changes grows with each change of the round, from 0.
+	Changes() int
+	// Pending returns the entry that stores the changes at Tail, and its base. It must be a
+	// snapshot if SnapshotDue. subject names the only consumer that changed, or is nil.
+	Pending() (entry []byte, base fragment.LSN, subject any)
+	// Settle ends the round. It takes the changes back unless they were stored.
+	Settle(stored bool)
+
+	progress() *Progress
+}
+
+// Limit returns the position of a named consumer, or the end that a recovery left the log with if
+// that is lower.
+type Limit func(name string, log fragment.LogID, lsn fragment.LSN) (fragment.LSN, error)
+
+// Progress says how much of its log a table shows.
+type Progress struct {
+	last       fragment.LSN // applied entry
+	base       fragment.LSN
+	baseBytes  int
+	deltaBytes int // since base
+
+	checked  bool                // no position is beyond what a recovery kept: see setBack
+	recovery *positions.Recovery // that came after the last entry; nil: none is known
+}
+
+func (p *Progress) progress() *Progress { return p }
+
+// Tail returns the LSN before which all entries are applied.
+func (p *Progress) Tail() fragment.LSN { return p.last + 1 }
+
+// Base returns the LSN of the newest snapshot; 0: the next entry must be one.
+func (p *Progress) Base() fragment.LSN { return p.base }
+
+// SnapshotDue reports whether the next entry must be a snapshot.
+func (p *Progress) SnapshotDue() bool {
+	deltas := p.last - p.base
+	return p.base == 0 || deltas >= deltasMax || deltas >= deltasMin && p.deltaBytes >= p.baseBytes/4
+}
+
+// advance notes that the table is as of an entry of so many bytes.
+func (p *Progress) advance(lsn, base fragment.LSN, bytes int) {
+	p.last, p.recovery = lsn, nil
+	if p.deltaBytes += bytes; base == lsn {
+		p.base, p.baseBytes, p.deltaBytes = lsn, bytes, 0
+	}
+}
+
+// replay is Table.Replay, and advances the table.
+func replay(t Table, lsn fragment.LSN, entry []byte) (fragment.LSN, error) {
+	base, err := t.Replay(lsn, entry)
+	if err == nil {
+		t.progress().advance(lsn, base, len(entry))
+	}
+	return base, err
+}
