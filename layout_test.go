@@ -80,6 +80,11 @@ var bans = map[string]map[string]string{
 		module + "/wal":     "a front end reaches logs through the router",
 		module + "/cluster": "a front end reaches logs through the router",
 	},
+	"internal/frontend/kafka": {
+		module + "/wal":                    "a front end reaches logs through the router",
+		module + "/cluster":                "a front end reaches logs through the router",
+		"github.com/twmb/franz-go/pkg/kgo": "only tests need a Kafka client",
+	},
 	"wal/api": {
 		module + "/wal":     "the contract is below both ends",
 		module + "/segment": "the contract is below both ends",

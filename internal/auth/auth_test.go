@@ -69,7 +69,8 @@ func TestNoRuleIsDenied(t *testing.T) {
 	require.ErrorIs(t, err, api.ErrNotAllowed)
 	require.Panics(t, func() { NewMux(nil).Handle("GET /new", http.NotFoundHandler()) })
 	for action, r := range rules {
-		require.Equal(t, strings.Contains(action, "ealth") || action == "GET /readyz", r.kind == kindOpen, action)
+		login := action == "kafka/ApiVersions" || strings.HasPrefix(action, "kafka/SASL")
+		require.Equal(t, strings.Contains(action, "ealth") || action == "GET /readyz" || login, r.kind == kindOpen, action)
 	}
 }
 

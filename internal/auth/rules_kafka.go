@@ -1,0 +1,34 @@
+package auth
+
+import "maps"
+
+// kafkaRules has the rule of every Kafka API. A request names many topics or groups, so its
+// handler checks each.
+var kafkaRules = map[string]rule{
+	"kafka/ApiVersions":      open,
+	"kafka/SASLHandshake":    open,
+	"kafka/SASLAuthenticate": open,
+	"kafka/Connect":          authenticated, // a connection's credentials, before its first other request
+
+	"kafka/InitProducerID":  authenticated,
+	"kafka/DescribeCluster": authenticated,
+	"kafka/Metadata":        inHandler,
+	"kafka/Produce":         inHandler,
+	"kafka/Fetch":           inHandler,
+	"kafka/ListOffsets":     inHandler,
+	"kafka/DescribeConfigs": inHandler,
+
+	"kafka/CreateTopics":            inHandler,
+	"kafka/CreatePartitions":        inHandler,
+	"kafka/DeleteTopics":            inHandler,
+	"kafka/DeleteRecords":           inHandler,
+	"kafka/AlterConfigs":            inHandler,
+	"kafka/IncrementalAlterConfigs": inHandler,
+
+	"kafka/FindCoordinator": inHandler,
+}
+
+func init() { maps.Copy(rules, kafkaRules) }
+
+// IsOpen reports whether an action needs no credentials.
+func IsOpen(action string) bool { return ruleOf(action).kind == kindOpen }

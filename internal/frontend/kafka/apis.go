@@ -1,0 +1,100 @@
+package kafka
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/internal/auth"
+)
+
+// apis lists what the server answers, besides groupAPIs. Each API also needs a rule
+// "kafka/NAME" in internal/auth/rules.go, and a row in layouts.
+func (s *Server) apis() []*endpoint {
+	return []*endpoint{
+		handle(0, 4, s.apiVersions),
+		handle(0, 1, s.saslHandshake),
+		handle(0, 2, s.saslAuthenticate),
+		handle(0, 4, s.findCoordinator),
+	}
+}
+
+// endpoint is one API, with the versions that are served.
+type endpoint struct {
+	key, min, max int16
+	name, action  string // the action is the name of its rule
+	layout        []field
+	metrics       endpointMetrics
+
+	// start, if set, runs in the connection's reader, while earlier requests are unanswered.
+	// It returns the function that waits for the response.
+	start func(*request, kmsg.Request) (answer, error)
+	// serve runs once all earlier requests of the connection are answered.
+	serve func(context.Context, *request, kmsg.Request) (kmsg.Response, error)
+}
+
+// answer returns a request's response, or nil if the client expects none.
+type answer func(context.Context) (kmsg.Response, error)
+
+// handle makes the endpoint of a handler. The handler may wait for long: its context ends when
+// the client goes, its token ends, or the server closes. The server sets the response's version.
+// An error closes the connection, so a handler reports what a client can handle in its response.
+func handle[Req kmsg.Request, Resp kmsg.Response](oldest, newest int16, h func(context.Context, *request, Req) (Resp, error)) *endpoint {
+	var req Req
+	e := newEndpoint(req.Key(), oldest, newest)
+	e.serve = func(ctx context.Context, r *request, req kmsg.Request) (kmsg.Response, error) {
+		return h(ctx, r, req.(Req))
+	}
+	return e
+}
+
+func newEndpoint(key, oldest, newest int16) *endpoint {
+	name := kmsg.NameForKey(key)
+	return &endpoint{key: key, min: oldest, max: newest, name: name, action: "kafka/" + name, layout: layoutOf(kmsg.Key(key))}
+}
+
+// request is what a handler knows of a request besides its body.
+type request struct {
+	conn     *conn
+	endpoint *endpoint
+	clientID string
+	// call has the caller's permissions. A denial by it goes to the audit log.
+	call *auth.Call
+	// response is the share of the response budget that the handler took for what it returns.
+	response share
+}
+
+// peer returns the client's address, as HOST:PORT.
+func (r *request) peer() string { return r.conn.peer }
+
+// audited runs one item of an administrative request, such as the deletion of one topic, and
+// gives it a line in the audit log. f checks the permission with its own call.
+func (r *request) audited(ctx context.Context, field, name string, f func(*auth.Call) error) error {
+	call, err := r.conn.server.cfg.Auth.Begin(ctx, r.endpoint.action, r.conn.cred)
+	call.Audit(field, name)
+	if err == nil {
+		err = f(call)
+	}
+	call.End(err)
+	return err
+}
+
+func (s *Server) apiVersions(context.Context, *request, *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
+	resp := kmsg.NewPtrApiVersionsResponse()
+	for _, key := range slices.Sorted(maps.Keys(s.endpoints)) {
+		e := s.endpoints[key]
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: e.min, MaxVersion: e.max})
+	}
+	return resp, nil
+}
+
+// olderVersions answers an ApiVersions request that is too new. It is sent in version 0.
+func olderVersions(e *endpoint) kmsg.Response {
+	resp := kmsg.NewPtrApiVersionsResponse()
+	resp.ErrorCode = kerr.UnsupportedVersion.Code
+	resp.ApiKeys = []kmsg.ApiVersionsResponseApiKey{{ApiKey: e.key, MinVersion: e.min, MaxVersion: e.max}}
+	return resp
+}

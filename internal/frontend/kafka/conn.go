@@ -1,0 +1,406 @@
+package kafka
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// The limits of a request's size.
+	anonymousBytesMax = 64 << 10
+	requestBytesMax   = 4 << 20
+	produceBytesMax   = 100 << 20
+
+	// unansweredMax bounds the requests of one connection that overlap.
+	unansweredMax = 64
+
+	loginTimeout    = 10 * time.Second // from connecting until the first request that needs credentials
+	idleTimeout     = 10 * time.Minute // as Kafka's connections.max.idle.ms, so clients expect it
+	stallTimeout    = 5 * time.Second  // for the next bytes of a request or a response
+	transferTimeout = time.Minute      // for all of them
+
+	headerBytes = 8 // of a request: key, version and correlation id
+)
+
+// protocolError is a request that no response can refuse. It closes the connection.
+type protocolError struct{ error }
+
+func malformed(format string, args ...any) error { return protocolError{fmt.Errorf(format, args...)} }
+
+// conn is one client's connection. Its reader decodes requests, and starts those that may
+// overlap. Its writer runs the others, and sends all responses in the order of the requests.
+type conn struct {
+	server *Server
+	socket net.Conn
+	in     *bufio.Reader
+	peer   string
+	opened time.Time
+
+	ctx     context.Context // ends with the connection
+	end     context.CancelCauseFunc
+	waiting context.Context // also ends when the server drains
+	queue   chan *exchange
+	unsent  atomic.Int32 // exchanges that the writer has not finished
+	known   atomic.Bool  // the credentials were accepted
+
+	// The reader and the SASL handlers take turns with these.
+	cred      auth.Credentials
+	mechanism string
+	bareToken bool // the next frame is a SASL message without a header
+	unwatch   func()
+}
+
+// exchange is a request that waits for its response.
+type exchange struct {
+	request
+	correlation int32
+	version     int16
+	begun       time.Time
+	answer      answer
+	held        [2]share
+	done        chan struct{} // nil if later requests may overlap with it
+}
+
+func (x *exchange) release() {
+	x.held[0].release()
+	x.held[1].release()
+}
+
+func (s *Server) serveConn(socket net.Conn) {
+	c := &conn{
+		server: s, socket: socket, in: bufio.NewReaderSize(socket, 4<<10), peer: socket.RemoteAddr().String(), opened: time.Now(),
+		queue: make(chan *exchange, unansweredMax), unwatch: func() {},
+	}
+	c.cred.Peer = c.peer
+	c.ctx, c.end = context.WithCancelCause(s.closing)
+	context.AfterFunc(c.ctx, func() { _ = socket.Close() }) // the cause says what went wrong
+	var stopWaiting context.CancelFunc
+	c.waiting, stopWaiting = context.WithCancel(c.ctx)
+	defer stopWaiting()
+	defer context.AfterFunc(s.draining, stopWaiting)()
+
+	// The reader may be blocked in the socket when the server drains, so the writer ends the connection.
+	written := make(chan struct{})
+	go func() {
+		defer close(written)
+		c.writeAll()
+	}()
+	if err := c.readAll(); s.draining.Err() == nil {
+		c.end(err)
+	}
+	close(c.queue)
+	<-written
+	c.end(api.ErrClosed)
+	c.unwatch()
+	c.report(context.Cause(c.ctx))
+}
+
+// report counts and logs a connection that the server had to close.
+func (c *conn) report(err error) {
+	var reason string
+	switch {
+	case errors.As(err, new(protocolError)), errors.Is(err, certs.ErrPlain):
+		reason = closedMalformed
+	case errors.Is(err, api.ErrNotAllowed):
+		reason = closedDenied
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		reason = closedStalled
+	default:
+		c.server.cfg.Logger.Debug("a Kafka connection ended", "peer", c.peer, "err", err)
+		return
+	}
+	c.server.metrics.closed.WithLabelValues(reason).Inc()
+	c.server.warn("closed a Kafka connection", "peer", c.peer, "err", err)
+}
+
+func (c *conn) readAll() error {
+	var last *exchange
+	for {
+		// Reading on during a long request is how the server notices that the client has gone.
+		if err := c.awaitRequest(last); err != nil {
+			return err
+		}
+		if last != nil && last.done != nil {
+			<-last.done
+		}
+		if err := context.Cause(c.waiting); err != nil {
+			return err
+		}
+		x, err := c.read()
+		if err != nil {
+			return err
+		}
+		if last = x; x != nil {
+			c.queue <- x
+		}
+	}
+}
+
+// awaitRequest returns when the next request has begun to arrive.
+func (c *conn) awaitRequest(last *exchange) error {
+	for c.in.Buffered() == 0 {
+		known, deadline := c.known.Load(), c.opened.Add(loginTimeout)
+		if known {
+			deadline = time.Now().Add(idleTimeout)
+		}
+		if err := c.socket.SetReadDeadline(deadline); err != nil {
+			return err
+		}
+		_, err := c.in.Peek(1)
+		switch {
+		case !errors.Is(err, os.ErrDeadlineExceeded):
+			return err
+		case known && c.unsent.Load() == 0:
+			return io.EOF
+		case !known:
+			if last != nil && last.done != nil {
+				<-last.done // it may be the SASL exchange
+			}
+			// A client may need no SASL, and have nothing to ask yet.
+			if !c.known.Load() && c.login(c.waiting) != nil {
+				return fmt.Errorf("the client did not authenticate within %v: %w", loginTimeout, err)
+			}
+		}
+	}
+	return nil
+}
+
+// fill reads len(b) bytes of a request.
+func (c *conn) fill(b []byte, deadline time.Time) error {
+	for len(b) > 0 {
+		if c.in.Buffered() == 0 {
+			if err := c.socket.SetReadDeadline(nextDeadline(deadline)); err != nil {
+				return err
+			}
+		}
+		n, err := c.in.Read(b)
+		if err != nil {
+			return fmt.Errorf("read a request: %w", err)
+		}
+		b = b[n:]
+	}
+	return nil
+}
+
+func nextDeadline(last time.Time) time.Time {
+	if next := time.Now().Add(stallTimeout); next.Before(last) {
+		return next
+	}
+	return last
+}
+
+// read reads and decodes one request. It returns nil if that needs no response.
+func (c *conn) read() (_ *exchange, err error) {
+	s, x := c.server, &exchange{request: request{conn: c}}
+	deadline := time.Now().Add(transferTimeout)
+	var head [4 + headerBytes]byte
+	if err := c.fill(head[:4], deadline); err != nil {
+		return nil, err
+	}
+	size := int(int32(binary.BigEndian.Uint32(head[:])))
+	if c.bareToken {
+		return nil, c.readBareToken(size, deadline)
+	}
+	switch {
+	case head[0] == certs.HandshakeByte:
+		return nil, malformed("the client speaks TLS, but this port has none")
+	case size < headerBytes || size > produceBytesMax:
+		return nil, malformed("a request of %d bytes; want %d to %d", size, headerBytes, produceBytesMax)
+	}
+	if err := c.fill(head[4:], deadline); err != nil {
+		return nil, err
+	}
+	key, version := int16(binary.BigEndian.Uint16(head[4:])), int16(binary.BigEndian.Uint16(head[6:]))
+	x.endpoint, x.version, x.correlation = s.endpoints[key], version, int32(binary.BigEndian.Uint32(head[8:]))
+	e := x.endpoint
+	tooNew := key == kmsg.ApiVersions.Int16() && version > e.max
+	switch {
+	case e == nil:
+		return nil, malformed("the API %s (key %d) is not served", kmsg.NameForKey(key), key)
+	case (version < e.min || version > e.max) && !tooNew:
+		return nil, malformed("version %d of %s is not served; want %d to %d", version, e.name, e.min, e.max)
+	}
+	if x.call, err = c.begin(e); err != nil {
+		return nil, err
+	}
+	if limit := c.sizeLimit(e); size > limit {
+		return nil, malformed("a %s request of %d bytes is over the limit of %d", e.name, size, limit)
+	}
+	defer func() {
+		if err != nil {
+			x.release()
+		}
+	}()
+	frame, err := c.readFrame(x, size-headerBytes, deadline)
+	if err != nil {
+		return nil, err
+	}
+	x.begun = time.Now()
+	s.metrics.received.Add(float64(4 + size))
+	if tooNew {
+		x.version, x.answer = 0, func(context.Context) (kmsg.Response, error) { return olderVersions(e), nil }
+		c.unsent.Add(1)
+		return x, nil
+	}
+	req, err := c.decode(x, frame)
+	if err != nil {
+		return nil, err
+	}
+	c.unsent.Add(1)
+	if e.start == nil {
+		x.done = make(chan struct{})
+		x.answer = func(ctx context.Context) (kmsg.Response, error) { return e.serve(ctx, &x.request, req) }
+		return x, nil
+	}
+	x.answer, err = e.start(&x.request, req)
+	x.held[0].release()
+	recycle(frame)
+	return x, err
+}
+
+func (c *conn) sizeLimit(e *endpoint) int {
+	switch {
+	case auth.IsOpen(e.action):
+		return anonymousBytesMax
+	case e.key == kmsg.Produce.Int16():
+		return int(min(produceBytesMax, c.server.frames.size))
+	}
+	return requestBytesMax
+}
+
+// readFrame takes memory for a large request only after its first bytes have come, so a false
+// length costs nothing.
+func (c *conn) readFrame(x *exchange, size int, deadline time.Time) (frame []byte, err error) {
+	if size > smallBytes {
+		if err := c.socket.SetReadDeadline(nextDeadline(deadline)); err != nil {
+			return nil, err
+		}
+		if _, err := c.in.Peek(c.in.Size()); err != nil {
+			return nil, fmt.Errorf("read a request: %w", err)
+		}
+		if x.held[0], err = c.server.frames.take(c.waiting, size); err != nil {
+			return nil, err
+		}
+		deadline = time.Now().Add(transferTimeout) // the wait was not the client's fault
+	}
+	if x.endpoint.start != nil {
+		frame = buffer(size)[:size]
+	} else {
+		frame = make([]byte, size) // the handler may keep parts of it
+	}
+	return frame, c.fill(frame, deadline)
+}
+
+func (c *conn) decode(x *exchange, frame []byte) (kmsg.Request, error) {
+	req := kmsg.RequestForKey(x.endpoint.key)
+	req.SetVersion(x.version)
+	clientID, body, elements, err := inspect(frame, x.endpoint.layout, req)
+	if err == nil {
+		if x.held[1], err = c.server.decoded.take(c.waiting, elements*elementBytes); err != nil {
+			return nil, err
+		}
+		x.clientID, err = string(clientID), req.ReadFrom(body)
+	}
+	if err != nil {
+		return nil, malformed("%s request, version %d: %w", x.endpoint.name, x.version, err)
+	}
+	return req, nil
+}
+
+// writeAll answers the queued requests. It empties the queue even after the connection has ended.
+func (c *conn) writeAll() {
+	draining := c.server.draining.Done()
+	for {
+		select {
+		case x, ok := <-c.queue:
+			if !ok {
+				return
+			}
+			if err := c.respond(x); err != nil {
+				c.end(err)
+			}
+			x.release()
+			x.response.release()
+			c.unsent.Add(-1)
+			if x.done != nil {
+				close(x.done)
+			}
+		case <-draining:
+			draining = nil
+		}
+		if draining == nil && c.unsent.Load() == 0 {
+			c.end(api.ErrClosed)
+		}
+	}
+}
+
+// lastWords is the error of a handler whose response is sent before the connection is closed.
+type lastWords struct{ error }
+
+func (e lastWords) Unwrap() error { return e.error }
+
+func (c *conn) respond(x *exchange) error {
+	if err := context.Cause(c.ctx); err != nil {
+		return err
+	}
+	ctx := c.waiting
+	if x.done == nil {
+		ctx = c.ctx // what was handed to a log is answered, also while the server drains
+	}
+	resp, failure := x.answer(ctx)
+	if failure != nil && !errors.As(failure, new(lastWords)) {
+		return failure
+	}
+	x.endpoint.metrics.observe(time.Since(x.begun))
+	if resp == nil {
+		return nil
+	}
+	x.release()
+	resp.SetVersion(x.version)
+	b := binary.BigEndian.AppendUint32(buffer(int(x.response.bytes / 2))[:4], uint32(x.correlation))
+	if resp.IsFlexible() && resp.Key() != kmsg.ApiVersions.Int16() {
+		b = append(b, 0) // no tagged fields
+	}
+	b = resp.AppendTo(b)
+	defer recycle(b)
+	if x.response.bytes == 0 {
+		var err error
+		if x.response, err = c.server.responses.take(c.ctx, len(b)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(failure, c.write(b))
+}
+
+// write sends a frame, whose first four bytes are left for its size.
+func (c *conn) write(b []byte) error {
+	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
+	c.server.metrics.sent.Add(float64(len(b)))
+	deadline := time.Now().Add(transferTimeout)
+	for len(b) > 0 {
+		if err := c.socket.SetWriteDeadline(nextDeadline(deadline)); err != nil {
+			return err
+		}
+		// A write that timed out cannot be continued with TLS, so progress is measured in parts.
+		n, err := c.socket.Write(b[:min(len(b), 256<<10)])
+		if err != nil {
+			return fmt.Errorf("send a response: %w", err)
+		}
+		b = b[n:]
+	}
+	return nil
+}

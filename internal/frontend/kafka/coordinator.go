@@ -1,0 +1,51 @@
+package kafka
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// The kinds of coordinators.
+const (
+	ofGroup       = 0
+	ofTransaction = 1
+)
+
+// noTransactions goes with TRANSACTIONAL_ID_AUTHORIZATION_FAILED, the one error after which
+// every client stops at once.
+const noTransactions = "wpd has no transactions: remove transactional.id; idempotent producers work"
+
+func (s *Server) findCoordinator(ctx context.Context, r *request, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
+	keys := req.CoordinatorKeys
+	if req.Version < 4 {
+		keys = []string{req.CoordinatorKey}
+	}
+	resp := kmsg.NewPtrFindCoordinatorResponse()
+	for _, key := range keys {
+		var c kmsg.FindCoordinatorResponseCoordinator
+		switch req.CoordinatorType {
+		case ofGroup:
+			c = s.groupCoordinator(ctx, r, key)
+		case ofTransaction:
+			s.refuseTransaction(r)
+			c = noCoordinator(key, kerr.TransactionalIDAuthorizationFailed, noTransactions)
+		default:
+			c = noCoordinator(key, kerr.InvalidRequest, fmt.Sprintf("the coordinator type is %d, want 0 for a group", req.CoordinatorType))
+		}
+		resp.Coordinators = append(resp.Coordinators, c)
+		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
+	}
+	return resp, nil
+}
+
+func noCoordinator(key string, code *kerr.Error, why string) kmsg.FindCoordinatorResponseCoordinator {
+	return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1, ErrorCode: code.Code, ErrorMessage: &why}
+}
+
+// refuseTransaction logs the reason, because most clients do not print it.
+func (s *Server) refuseTransaction(r *request) {
+	s.warn("refused a Kafka transaction", "peer", r.peer(), "client", r.clientID, "reason", noTransactions)
+}

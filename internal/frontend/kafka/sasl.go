@@ -1,0 +1,129 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// SCRAM is missing because it needs a salted secret, and only a token's SHA-256 is stored.
+const (
+	plain       = "PLAIN"
+	oauthBearer = "OAUTHBEARER"
+)
+
+var mechanisms = []string{plain, oauthBearer}
+
+// loginAction is the rule of a connection, as opposed to its requests.
+const loginAction = "kafka/Connect"
+
+// begin applies an API's rule to the connection's credentials.
+func (c *conn) begin(e *endpoint) (*auth.Call, error) {
+	if auth.IsOpen(e.action) {
+		return nil, nil
+	}
+	if !c.known.Load() {
+		if err := c.login(c.waiting); err != nil {
+			return nil, err
+		}
+	}
+	call, err := c.server.cfg.Auth.Begin(c.waiting, e.action, c.cred)
+	if err != nil {
+		call.End(err)
+	}
+	return call, err
+}
+
+// login checks the connection's credentials, and has the connection end when they do.
+func (c *conn) login(ctx context.Context) error {
+	c.cred.Certificate, _ = certs.PeerOf(certs.StateOf(c.socket))
+	call, err := c.server.cfg.Auth.Begin(ctx, loginAction, c.cred)
+	if call.End(err); err != nil {
+		return err
+	}
+	c.unwatch()
+	c.unwatch = call.Watch(c.end)
+	c.known.Store(true)
+	return nil
+}
+
+func (s *Server) saslHandshake(_ context.Context, r *request, req *kmsg.SASLHandshakeRequest) (*kmsg.SASLHandshakeResponse, error) {
+	resp := kmsg.NewPtrSASLHandshakeResponse()
+	resp.SupportedMechanisms = mechanisms
+	if !slices.Contains(mechanisms, req.Mechanism) {
+		resp.ErrorCode = kerr.UnsupportedSaslMechanism.Code
+		return resp, nil
+	}
+	r.conn.mechanism, r.conn.bareToken = req.Mechanism, req.Version == 0
+	return resp, nil
+}
+
+func (s *Server) saslAuthenticate(ctx context.Context, r *request, req *kmsg.SASLAuthenticateRequest) (*kmsg.SASLAuthenticateResponse, error) {
+	resp := kmsg.NewPtrSASLAuthenticateResponse()
+	if r.conn.mechanism == "" {
+		err := malformed("SaslAuthenticate came without a SaslHandshake")
+		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new(err.Error())
+		return resp, lastWords{err}
+	}
+	err := r.conn.authenticate(ctx, string(req.SASLAuthBytes))
+	if errors.Is(err, api.ErrNotAllowed) {
+		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, new(err.Error())
+		return resp, lastWords{err}
+	}
+	// A client gives up after a refusal. If the node cannot tell, it only closes the connection.
+	return resp, err
+}
+
+// readBareToken serves the SASL exchange that follows version 0 of the handshake.
+func (c *conn) readBareToken(size int, deadline time.Time) error {
+	if size < 0 || size > anonymousBytesMax {
+		return malformed("a SASL message of %d bytes is over the limit of %d", size, anonymousBytesMax)
+	}
+	message := make([]byte, size)
+	if err := c.fill(message, deadline); err != nil {
+		return err
+	}
+	if err := c.authenticate(c.waiting, string(message)); err != nil {
+		return err
+	}
+	return c.write(make([]byte, 4))
+}
+
+func (c *conn) authenticate(ctx context.Context, message string) error {
+	token, err := tokenOf(c.mechanism, message)
+	c.mechanism, c.bareToken = "", false
+	if err != nil {
+		c.server.cfg.Auth.Denied(loginAction, c.peer, err)
+		return err
+	}
+	c.cred.Authorization = "Bearer " + token
+	return c.login(ctx)
+}
+
+// tokenOf reads the client's message of RFC 4616 or RFC 7628. The user's name does not count.
+func tokenOf(mechanism, message string) (string, error) {
+	if mechanism == plain {
+		if parts := strings.SplitN(message, "\x00", 4); len(parts) == 3 && parts[2] != "" {
+			return parts[2], nil
+		}
+		return "", fmt.Errorf("%w: the PLAIN message has no password; give a wpd token as the password", api.ErrUnauthenticated)
+	}
+	for pair := range strings.SplitSeq(message, "\x01") {
+		if value, ok := strings.CutPrefix(pair, "auth="); ok {
+			if scheme, token, _ := strings.Cut(value, " "); strings.EqualFold(scheme, "Bearer") && token != "" {
+				return token, nil
+			}
+		}
+	}
+	return "", fmt.Errorf("%w: the OAUTHBEARER message has no bearer; give a wpd token as the bearer", api.ErrUnauthenticated)
+}
