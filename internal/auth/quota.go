@@ -46,7 +46,15 @@ func (c *Call) Charge(ctx context.Context, bytes int) error {
 	if deadline, ok := ctx.Deadline(); waiters.Add(1) > waitersMax || ok && time.Until(deadline) < wait {
 		return &api.BusyError{What: fmt.Sprintf("%s is over its quota of %.0f appended bytes per second", c.who, l.Limit()), RetryAfter: wait}
 	}
-	for ; bytes > 0; bytes -= l.Burst() { // a batch may be larger than the burst
+	return c.Pace(ctx, bytes)
+}
+
+// Pace is Charge without a refusal, for a caller that holds no buffer while it waits.
+func (c *Call) Pace(ctx context.Context, bytes int) error {
+	if !c.HasQuota() {
+		return nil
+	}
+	for l := c.who.quota.limiter; bytes > 0; bytes -= l.Burst() { // a batch may be larger than the burst
 		r := l.ReserveN(time.Now(), min(bytes, l.Burst()))
 		if retry.Sleep(ctx, r.Delay()) != nil {
 			r.Cancel()

@@ -19,6 +19,21 @@ func (s *Server) apis() []*endpoint {
 		handle(0, 1, s.saslHandshake),
 		handle(0, 2, s.saslAuthenticate),
 		handle(0, 4, s.findCoordinator),
+
+		s.produceAPI(),
+		handle(0, 4, s.initProducerID),
+		handle(4, 12, s.fetch),
+		handle(1, 6, s.listOffsets),
+		handle(0, 12, s.metadata),
+
+		handle(2, 7, s.createTopics),
+		handle(0, 3, s.createPartitions),
+		handle(1, 6, s.deleteTopics),
+		handle(0, 2, s.deleteRecords),
+		handle(1, 4, s.describeConfigs),
+		handle(0, 2, s.alterConfigs),
+		handle(0, 1, s.incrementalAlterConfigs),
+		handle(0, 1, s.describeCluster),
 	}
 }
 
@@ -30,8 +45,8 @@ type endpoint struct {
 	metrics       endpointMetrics
 
 	// start, if set, runs in the connection's reader, while earlier requests are unanswered.
-	// It returns the function that waits for the response.
-	start func(*request, kmsg.Request) (answer, error)
+	// It reads the request's body, and returns the function that waits for the response.
+	start func(*incoming) (answer, error)
 	// serve runs once all earlier requests of the connection are answered.
 	serve func(context.Context, *request, kmsg.Request) (kmsg.Response, error)
 }
@@ -45,6 +60,7 @@ type answer func(context.Context) (kmsg.Response, error)
 func handle[Req kmsg.Request, Resp kmsg.Response](oldest, newest int16, h func(context.Context, *request, Req) (Resp, error)) *endpoint {
 	var req Req
 	e := newEndpoint(req.Key(), oldest, newest)
+	e.layout = layoutOf(kmsg.Key(e.key))
 	e.serve = func(ctx context.Context, r *request, req kmsg.Request) (kmsg.Response, error) {
 		return h(ctx, r, req.(Req))
 	}
@@ -53,7 +69,7 @@ func handle[Req kmsg.Request, Resp kmsg.Response](oldest, newest int16, h func(c
 
 func newEndpoint(key, oldest, newest int16) *endpoint {
 	name := kmsg.NameForKey(key)
-	return &endpoint{key: key, min: oldest, max: newest, name: name, action: "kafka/" + name, layout: layoutOf(kmsg.Key(key))}
+	return &endpoint{key: key, min: oldest, max: newest, name: name, action: "kafka/" + name}
 }
 
 // request is what a handler knows of a request besides its body.
@@ -63,8 +79,12 @@ type request struct {
 	clientID string
 	// call has the caller's permissions. A denial by it goes to the audit log.
 	call *auth.Call
-	// response is the share of the response budget that the handler took for what it returns.
-	response share
+
+	frame, decoded share
+	// response is for a handler that takes memory before it builds a large response.
+	response      share
+	responseBytes int      // about; 0: unknown
+	buffers       [][]byte // in the response; recycled once that is encoded
 }
 
 // peer returns the client's address, as HOST:PORT.

@@ -2,14 +2,19 @@ package kafka
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // smallBytes is what a request or a response may have without a share of a budget. The limit of
 // connections bounds those, so heartbeats get through while large requests wait.
-const smallBytes = 32 << 10
+const smallBytes = 16 << 10
+
+var errNoMemory = fmt.Errorf("%w: the memory for Kafka requests has been in use for %v", api.ErrUnavailable, transferTimeout)
 
 // budget bounds the bytes that all connections hold for one purpose.
 type budget struct {
@@ -20,30 +25,78 @@ type budget struct {
 
 func newBudget(size int64) *budget { return &budget{size: size, free: semaphore.NewWeighted(size)} }
 
-// share is a part of a budget. The zero share is empty.
+// share counts bytes against a budget.
 type share struct {
-	of    *budget
-	bytes int64
+	of      *budget
+	counted int64
+	held    int64 // of the budget: nothing for the first smallBytes, and never more than it has
 }
 
-// take waits for n bytes, or for the whole budget if that is smaller.
-func (b *budget) take(ctx context.Context, n int) (share, error) {
-	if n <= smallBytes {
-		return share{}, nil
-	}
-	bytes := min(int64(n), b.size)
-	if b.free.Acquire(ctx, bytes) != nil {
-		return share{}, context.Cause(ctx)
-	}
-	b.used.Add(bytes)
-	return share{b, bytes}, nil
+func (s *share) missing(n int) int64 {
+	return min(max(s.counted+int64(n)-smallBytes, 0), s.of.size) - s.held
 }
 
-// release gives the share back. Idempotent.
+// tryTake counts n more bytes if they are free, and no other share waits.
+func (s *share) tryTake(n int) bool {
+	more := s.missing(n)
+	if more > 0 && (s.counted > 0 && s.counted+int64(n) > s.of.size || !s.of.free.TryAcquire(more)) {
+		return false
+	}
+	s.add(n, more)
+	return true
+}
+
+// take waits for n more bytes. The wait is bounded, because two shares may wait for each other.
+func (s *share) take(ctx context.Context, n int) error {
+	if s.tryTake(n) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, transferTimeout, errNoMemory)
+	defer cancel()
+	more := s.missing(n)
+	if s.of.free.Acquire(ctx, more) != nil {
+		return context.Cause(ctx)
+	}
+	s.add(n, more)
+	return nil
+}
+
+func (s *share) add(n int, held int64) {
+	s.counted += int64(n)
+	if held > 0 {
+		s.held += held
+		s.of.used.Add(held)
+	}
+}
+
+// release gives all back. The share can be used again.
 func (s *share) release() {
-	if s.bytes > 0 {
-		s.of.used.Add(-s.bytes)
-		s.of.free.Release(s.bytes)
-		s.bytes = 0
+	if s.held > 0 {
+		s.of.used.Add(-s.held)
+		s.of.free.Release(s.held)
+	}
+	s.counted, s.held = 0, 0
+}
+
+// slots bounds how many do something at once.
+type slots chan struct{}
+
+func (s slots) tryEnter() bool {
+	select {
+	case s <- struct{}{}:
+		return true
+	default:
+		return false
 	}
 }
+
+func (s slots) enter(ctx context.Context) error {
+	select {
+	case s <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s slots) leave() { <-s }

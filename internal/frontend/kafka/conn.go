@@ -16,6 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/router/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -62,6 +63,9 @@ type conn struct {
 	mechanism string
 	bareToken bool // the next frame is a SASL message without a header
 	unwatch   func()
+
+	watcher topics.Watcher // of the writer; nil before the first fetch
+	readers keptReaders
 }
 
 // exchange is a request that waits for its response.
@@ -71,13 +75,12 @@ type exchange struct {
 	version     int16
 	begun       time.Time
 	answer      answer
-	held        [2]share
 	done        chan struct{} // nil if later requests may overlap with it
 }
 
 func (x *exchange) release() {
-	x.held[0].release()
-	x.held[1].release()
+	x.frame.release()
+	x.decoded.release()
 }
 
 func (s *Server) serveConn(socket net.Conn) {
@@ -106,6 +109,10 @@ func (s *Server) serveConn(socket net.Conn) {
 	<-written
 	c.end(api.ErrClosed)
 	c.unwatch()
+	c.readers.expire(0)
+	if c.watcher != nil {
+		c.watcher.Close()
+	}
 	c.report(context.Cause(c.ctx))
 }
 
@@ -128,14 +135,14 @@ func (c *conn) report(err error) {
 }
 
 func (c *conn) readAll() error {
-	var last *exchange
+	var last chan struct{} // of the last request, unless the next may overlap with it
 	for {
 		// Reading on during a long request is how the server notices that the client has gone.
 		if err := c.awaitRequest(last); err != nil {
 			return err
 		}
-		if last != nil && last.done != nil {
-			<-last.done
+		if last != nil {
+			<-last
 		}
 		if err := context.Cause(c.waiting); err != nil {
 			return err
@@ -144,14 +151,15 @@ func (c *conn) readAll() error {
 		if err != nil {
 			return err
 		}
-		if last = x; x != nil {
+		if last = nil; x != nil {
+			last = x.done
 			c.queue <- x
 		}
 	}
 }
 
 // awaitRequest returns when the next request has begun to arrive.
-func (c *conn) awaitRequest(last *exchange) error {
+func (c *conn) awaitRequest(last chan struct{}) error {
 	for c.in.Buffered() == 0 {
 		known, deadline := c.known.Load(), c.opened.Add(loginTimeout)
 		if known {
@@ -167,8 +175,8 @@ func (c *conn) awaitRequest(last *exchange) error {
 		case known && c.unsent.Load() == 0:
 			return io.EOF
 		case !known:
-			if last != nil && last.done != nil {
-				<-last.done // it may be the SASL exchange
+			if last != nil {
+				<-last // it may be the SASL exchange
 			}
 			// A client may need no SASL, and have nothing to ask yet.
 			if !c.known.Load() && c.login(c.waiting) != nil {
@@ -205,7 +213,8 @@ func nextDeadline(last time.Time) time.Time {
 
 // read reads and decodes one request. It returns nil if that needs no response.
 func (c *conn) read() (_ *exchange, err error) {
-	s, x := c.server, &exchange{request: request{conn: c}}
+	s := c.server
+	x := &exchange{request: request{conn: c, frame: share{of: s.frames}, decoded: share{of: s.decoded}, response: share{of: s.responses}}}
 	deadline := time.Now().Add(transferTimeout)
 	var head [4 + headerBytes]byte
 	if err := c.fill(head[:4], deadline); err != nil {
@@ -237,88 +246,88 @@ func (c *conn) read() (_ *exchange, err error) {
 	if x.call, err = c.begin(e); err != nil {
 		return nil, err
 	}
-	if limit := c.sizeLimit(e); size > limit {
+	if limit := sizeLimit(e); size > limit {
 		return nil, malformed("a %s request of %d bytes is over the limit of %d", e.name, size, limit)
-	}
-	defer func() {
-		if err != nil {
-			x.release()
-		}
-	}()
-	frame, err := c.readFrame(x, size-headerBytes, deadline)
-	if err != nil {
-		return nil, err
 	}
 	x.begun = time.Now()
 	s.metrics.received.Add(float64(4 + size))
-	if tooNew {
-		x.version, x.answer = 0, func(context.Context) (kmsg.Response, error) { return olderVersions(e), nil }
-		c.unsent.Add(1)
-		return x, nil
+	// From here on the connection waits for the response when the server drains.
+	c.unsent.Add(1)
+	in := &incoming{x: x, left: size - headerBytes, deadline: deadline}
+	switch {
+	case tooNew:
+		in.skip(in.left)
+		x.version, x.answer, err = 0, func(context.Context) (kmsg.Response, error) { return olderVersions(e), nil }, in.err
+	case e.start != nil:
+		x.clientID, in.flexible = in.string(), x.body().IsFlexible()
+		in.tags()
+		x.answer, err = e.start(in)
+	default:
+		err = c.decode(in)
 	}
-	req, err := c.decode(x, frame)
 	if err != nil {
+		x.release()
+		c.unsent.Add(-1)
 		return nil, err
 	}
-	c.unsent.Add(1)
-	if e.start == nil {
-		x.done = make(chan struct{})
-		x.answer = func(ctx context.Context) (kmsg.Response, error) { return e.serve(ctx, &x.request, req) }
-		return x, nil
-	}
-	x.answer, err = e.start(&x.request, req)
-	x.held[0].release()
-	recycle(frame)
-	return x, err
+	return x, nil
 }
 
-func (c *conn) sizeLimit(e *endpoint) int {
+func (x *exchange) body() kmsg.Request {
+	req := kmsg.RequestForKey(x.endpoint.key)
+	req.SetVersion(x.version)
+	return req
+}
+
+func sizeLimit(e *endpoint) int {
 	switch {
 	case auth.IsOpen(e.action):
 		return anonymousBytesMax
-	case e.key == kmsg.Produce.Int16():
-		return int(min(produceBytesMax, c.server.frames.size))
+	case e.start != nil:
+		return produceBytesMax
 	}
 	return requestBytesMax
 }
 
-// readFrame takes memory for a large request only after its first bytes have come, so a false
+// reserve takes memory for the next size bytes. It waits for the first of them before, so a false
 // length costs nothing.
-func (c *conn) readFrame(x *exchange, size int, deadline time.Time) (frame []byte, err error) {
-	if size > smallBytes {
-		if err := c.socket.SetReadDeadline(nextDeadline(deadline)); err != nil {
-			return nil, err
-		}
-		if _, err := c.in.Peek(c.in.Size()); err != nil {
-			return nil, fmt.Errorf("read a request: %w", err)
-		}
-		if x.held[0], err = c.server.frames.take(c.waiting, size); err != nil {
-			return nil, err
-		}
-		deadline = time.Now().Add(transferTimeout) // the wait was not the client's fault
+func (c *conn) reserve(x *exchange, size int) error {
+	if size <= smallBytes {
+		return nil
 	}
-	if x.endpoint.start != nil {
-		frame = buffer(size)[:size]
-	} else {
-		frame = make([]byte, size) // the handler may keep parts of it
+	if err := c.socket.SetReadDeadline(time.Now().Add(stallTimeout)); err != nil {
+		return err
 	}
-	return frame, c.fill(frame, deadline)
+	if _, err := c.in.Peek(c.in.Size()); err != nil {
+		return fmt.Errorf("read a request: %w", err)
+	}
+	return x.frame.take(c.waiting, size)
 }
 
-func (c *conn) decode(x *exchange, frame []byte) (kmsg.Request, error) {
-	req := kmsg.RequestForKey(x.endpoint.key)
-	req.SetVersion(x.version)
+// decode reads a whole request, for a handler that runs in the writer.
+func (c *conn) decode(in *incoming) error {
+	x, req := in.x, in.x.body()
+	if err := c.reserve(x, in.left); err != nil {
+		return err
+	}
+	in.resume()
+	frame := in.read(make([]byte, in.left)) // the handler may keep parts of it
+	if in.err != nil {
+		return in.err
+	}
 	clientID, body, elements, err := inspect(frame, x.endpoint.layout, req)
 	if err == nil {
-		if x.held[1], err = c.server.decoded.take(c.waiting, elements*elementBytes); err != nil {
-			return nil, err
+		if err := x.decoded.take(c.waiting, elements*elementBytes); err != nil {
+			return err
 		}
 		x.clientID, err = string(clientID), req.ReadFrom(body)
 	}
 	if err != nil {
-		return nil, malformed("%s request, version %d: %w", x.endpoint.name, x.version, err)
+		return malformed("%s request, version %d: %w", x.endpoint.name, x.version, err)
 	}
-	return req, nil
+	x.done = make(chan struct{})
+	x.answer = func(ctx context.Context) (kmsg.Response, error) { return x.endpoint.serve(ctx, &x.request, req) }
+	return nil
 }
 
 // writeAll answers the queued requests. It empties the queue even after the connection has ended.
@@ -371,15 +380,17 @@ func (c *conn) respond(x *exchange) error {
 	}
 	x.release()
 	resp.SetVersion(x.version)
-	b := binary.BigEndian.AppendUint32(buffer(int(x.response.bytes / 2))[:4], uint32(x.correlation))
+	b := binary.BigEndian.AppendUint32(buffer(x.responseBytes)[:4], uint32(x.correlation))
 	if resp.IsFlexible() && resp.Key() != kmsg.ApiVersions.Int16() {
 		b = append(b, 0) // no tagged fields
 	}
 	b = resp.AppendTo(b)
 	defer recycle(b)
-	if x.response.bytes == 0 {
-		var err error
-		if x.response, err = c.server.responses.take(c.ctx, len(b)); err != nil {
+	for _, used := range x.buffers {
+		recycle(used)
+	}
+	if x.response.counted == 0 {
+		if err := x.response.take(c.ctx, len(b)); err != nil {
 			return err
 		}
 	}

@@ -18,15 +18,14 @@ import (
 const (
 	// elementsMax bounds the array elements and tagged fields of one request.
 	elementsMax = 100_000
-	// elementBytes is the memory that an element takes, decoded and as a part of the response.
-	elementBytes = 256
+	// elementBytes is about the memory that a decoded element takes.
+	elementBytes = 128
 )
 
 // layouts has the fields of each request, in the served versions. A number is a field of that many
 // bytes, s a string, b bytes, and [ ] an array of structures. A field that begins with * is an
 // array of that type. @3 limits a field to versions from 3 on, and @1-4 to that range.
 var layouts = map[kmsg.Key]string{
-	kmsg.Produce:                 "s@3 6 [ s [ 4 b ] ]",
 	kmsg.Fetch:                   "17 8@7 [ s [ 4 4@9 8 4@12 8@5 4 ] ] [@7 s *4 ] s@11",
 	kmsg.ListOffsets:             "4 1@2 [ s [ 4 4@4 8 ] ]",
 	kmsg.Metadata:                "[ 16@10 s ] 1@4 1@8-10 1@8",

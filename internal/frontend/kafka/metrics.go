@@ -17,7 +17,7 @@ const (
 // metrics has only fixed label values, so that clients cannot add series.
 type metrics struct {
 	all            []prometheus.Collector
-	closed         *prometheus.CounterVec
+	closed, errors *prometheus.CounterVec
 	received, sent prometheus.Counter
 }
 
@@ -40,6 +40,7 @@ func newMetrics(s *Server) *metrics {
 		return c
 	}
 	requests := counters("wpd_kafka_requests_total", "Kafka requests that were answered, by API.", "api")
+	m.errors = counters("wpd_kafka_errors_total", "Topics and partitions that were answered with an error, by API and Kafka's code.", "api", "code")
 	bytes := counters("wpd_kafka_bytes_total", "Bytes of Kafka requests (received) and responses (sent).", "direction")
 	m.received, m.sent = bytes.WithLabelValues("received"), bytes.WithLabelValues("sent")
 	m.closed = counters("wpd_kafka_connections_closed_total", "Kafka connections that the node closed, by reason: limit, malformed, denied or stalled. The node's log has the details.", "reason")
@@ -47,7 +48,7 @@ func newMetrics(s *Server) *metrics {
 		m.closed.WithLabelValues(reason)
 	}
 	seconds := prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "wpd_kafka_produce_seconds", Help: "Time from the last byte of a Produce request to its response.", Buckets: prometheus.ExponentialBuckets(0.00025, 2, 17),
+		Name: "wpd_kafka_produce_seconds", Help: "Time from the first byte of a Produce request to its response.", Buckets: prometheus.ExponentialBuckets(0.00025, 2, 17),
 	})
 	for _, e := range s.endpoints {
 		if e.metrics.requests = requests.WithLabelValues(e.name); e.start != nil {
@@ -62,7 +63,9 @@ func newMetrics(s *Server) *metrics {
 		}),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "wpd_kafka_buffer_bytes", Help: "Memory reserved for Kafka requests and responses in progress. At its limit, large requests wait.",
-		}, func() float64 { return float64(s.frames.used.Load() + s.decoded.used.Load() + s.responses.used.Load()) }))
+		}, func() float64 {
+			return float64(s.frames.used.Load() + s.decoded.used.Load() + s.responses.used.Load() + s.kept.used.Load())
+		}))
 	return m
 }
 

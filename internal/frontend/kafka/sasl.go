@@ -32,6 +32,11 @@ func (c *conn) begin(e *endpoint) (*auth.Call, error) {
 	if auth.IsOpen(e.action) {
 		return nil, nil
 	}
+	// No response can say this, and the client tries another node after the connection is closed.
+	if err := c.server.cfg.Topics.Ready(); err != nil {
+		c.server.warn("cannot serve Kafka clients", "peer", c.peer, "err", err)
+		return nil, err
+	}
 	if !c.known.Load() {
 		if err := c.login(c.waiting); err != nil {
 			return nil, err

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/router/topics"
@@ -21,7 +22,7 @@ import (
 // The defaults of Config.
 const (
 	ConnectionsDefault = 4096
-	BufferBytesDefault = 256 << 20
+	BufferBytesDefault = 128 << 20
 )
 
 // Config configures a Server.
@@ -30,6 +31,11 @@ type Config struct {
 	Logs   logcall.Logs
 	Auth   *auth.Authorizer // nil: nothing is checked
 	Logger *slog.Logger
+
+	// AutoCreate lets a Metadata request create the topics that it names.
+	AutoCreate bool
+	// Partitions is for topics that are created without a number; default 1.
+	Partitions int
 
 	// Connections bounds the open connections.
 	Connections int
@@ -44,8 +50,13 @@ type Server struct {
 	metrics   *metrics
 	warnings  loglimit.Limiter
 
-	// A request takes from these in this order, so that no two wait for each other.
-	frames, decoded, responses *budget
+	frames    *budget // requests and record batches as they arrived
+	decoded   *budget // the elements of requests
+	responses *budget
+	kept      *budget // what readers hold between fetches
+	coders    slots   // each decompresses or compresses up to records.BytesMax
+	reads     slots   // each holds one slice of a log, which the cache may have dropped
+	converted convertedCache
 
 	draining context.Context // ends when Close begins
 	drain    context.CancelFunc
@@ -61,9 +72,13 @@ type Server struct {
 func New(c Config) *Server {
 	c.Connections = cmp.Or(c.Connections, ConnectionsDefault)
 	c.BufferBytes = cmp.Or(c.BufferBytes, BufferBytesDefault)
+	c.Partitions = cmp.Or(c.Partitions, 1)
+	part := c.BufferBytes / 16
 	s := &Server{
 		cfg: c, endpoints: make(map[int16]*endpoint),
-		frames: newBudget(c.BufferBytes / 2), decoded: newBudget(c.BufferBytes / 4), responses: newBudget(c.BufferBytes / 4),
+		frames: newBudget(2 * part), decoded: newBudget(2 * part), responses: newBudget(4 * part), kept: newBudget(3 * part),
+		coders: make(slots, max(c.BufferBytes/(4*records.BytesMax), 1)), reads: make(slots, max(c.BufferBytes>>21, readsAtOnce)),
+		converted: convertedCache{room: int(part), byKey: make(map[convertedKey][]byte)},
 	}
 	s.closing, s.giveUp = context.WithCancel(context.Background())
 	s.draining, s.drain = context.WithCancel(s.closing)

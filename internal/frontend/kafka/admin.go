@@ -1,0 +1,198 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// adminContext applies a request's timeout. For Kafka a timeout of 0 means "start it, and do not
+// wait", so a short one must not cancel the change.
+func adminContext(ctx context.Context, millis int32) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, max(time.Duration(millis)*time.Millisecond, lookupTimeout))
+}
+
+// administer runs f if the caller has the permission on a topic, and audits the result.
+func (r *request) administer(ctx context.Context, need auth.Permission, topic string, checkOnly bool, f func(context.Context, *auth.Call) error) error {
+	return r.audited(ctx, "topic", topic, func(call *auth.Call) error {
+		if checkOnly {
+			call.Audit("validate_only", true)
+		}
+		if err := allow(call, need, topic); err != nil {
+			return err
+		}
+		return f(auth.With(ctx, call), call)
+	})
+}
+
+// asConfigError blames the settings if the logs refuse a topic for no other reason.
+func asConfigError(err error) error {
+	if errors.Is(err, api.ErrInvalid) && !errors.Is(err, topics.ErrName) && !errors.Is(err, topics.ErrPartitions) {
+		return refuse(kerr.InvalidConfig, "%v", err)
+	}
+	return err
+}
+
+func (s *Server) createTopics(ctx context.Context, r *request, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
+	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
+	defer cancel()
+	resp := kmsg.NewPtrCreateTopicsResponse()
+	for i, asked := range req.Topics {
+		out := kmsg.NewCreateTopicsResponseTopic()
+		out.Topic = asked.Topic
+		out.ErrorCode, out.ErrorMessage = s.explain(r, r.administer(ctx, auth.Create, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
+			if i >= describedMax {
+				return refuse(kerr.InvalidRequest, "a request can create at most %d topics", describedMax)
+			}
+			partitions, v, err := s.wantedTopic(asked)
+			if err != nil {
+				return err
+			}
+			call.Audit("partitions", partitions)
+			call.Audit("settings", v)
+			var c topics.Config
+			v.store(&c)
+			t, err := s.cfg.Topics.Create(ctx, asked.Topic, partitions, c, req.ValidateOnly)
+			if err != nil {
+				return asConfigError(err)
+			}
+			if out.NumPartitions, out.ReplicationFactor = int32(partitions), 1; !req.ValidateOnly {
+				out.TopicID = t.ID
+			}
+			for _, d := range describeTopic(c) {
+				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: d.Name, Value: d.Value, Source: int8(d.Source)})
+			}
+			return nil
+		}))
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp, nil
+}
+
+// wantedTopic ignores where replicas are to be: the bucket keeps the copies.
+func (s *Server) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions int, _ values, _ error) {
+	switch partitions = int(asked.NumPartitions); {
+	case asked.ReplicationFactor == 0 || asked.ReplicationFactor < -1:
+		return 0, nil, refuse(kerr.InvalidReplicationFactor, "the replication factor is %d; want -1, or 1 or more", asked.ReplicationFactor)
+	case len(asked.ReplicaAssignment) > 0 && partitions != -1:
+		return 0, nil, refuse(kerr.InvalidRequest, "give the number of partitions or their assignment, not both")
+	case len(asked.ReplicaAssignment) > 0:
+		partitions = len(asked.ReplicaAssignment)
+	case partitions == -1:
+		partitions = s.cfg.Partitions
+	}
+	v := make(values)
+	for _, c := range asked.Configs {
+		if err := v.change(kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value); err != nil {
+			return 0, nil, err
+		}
+	}
+	return partitions, v, nil
+}
+
+func (s *Server) createPartitions(ctx context.Context, r *request, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
+	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
+	defer cancel()
+	resp := kmsg.NewPtrCreatePartitionsResponse()
+	for _, asked := range req.Topics {
+		out := kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic}
+		out.ErrorCode, out.ErrorMessage = s.explain(r, r.administer(ctx, auth.Admin, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
+			call.Audit("partitions", asked.Count)
+			_, err := s.cfg.Topics.Grow(ctx, asked.Topic, int(asked.Count), req.ValidateOnly)
+			return err
+		}))
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp, nil
+}
+
+func (s *Server) deleteTopics(ctx context.Context, r *request, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
+	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
+	defer cancel()
+	for _, name := range req.TopicNames {
+		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
+	}
+	resp := kmsg.NewPtrDeleteTopicsResponse()
+	for _, asked := range req.Topics {
+		out := kmsg.DeleteTopicsResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID}
+		var err error
+		if asked.Topic == nil {
+			var t *topics.Topic
+			if t, err = r.topicByID(ctx, asked.TopicID); err == nil {
+				out.Topic = &t.Name
+			}
+		}
+		if err == nil {
+			err = r.administer(ctx, auth.Delete, *out.Topic, false, func(ctx context.Context, _ *auth.Call) error {
+				if asked.Topic == nil { // this node may not know yet that the name has a new topic
+					if t, err := s.cfg.Topics.Describe(ctx, *out.Topic); err != nil {
+						return err
+					} else if t.ID != asked.TopicID {
+						return refuse(kerr.UnknownTopicID, "no topic has the id %x", asked.TopicID)
+					}
+				}
+				return s.cfg.Topics.Delete(ctx, *out.Topic)
+			})
+		}
+		out.ErrorCode, out.ErrorMessage = s.explain(r, err)
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp, nil
+}
+
+func (s *Server) deleteRecords(ctx context.Context, r *request, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
+	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
+	defer cancel()
+	resp := kmsg.NewPtrDeleteRecordsResponse()
+	for _, asked := range req.Topics {
+		rt := kmsg.DeleteRecordsResponseTopic{Topic: asked.Topic}
+		for _, p := range asked.Partitions {
+			out := kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: -1}
+			out.ErrorCode = s.code(r, r.administer(ctx, auth.Trim, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
+				call.Audit("partition", p.Partition)
+				call.Audit("offset", p.Offset)
+				first, err := s.trim(ctx, asked.Topic, p.Partition, p.Offset)
+				if err == nil {
+					out.LowWatermark = int64(first) - 1
+				}
+				return err
+			}))
+			rt.Partitions = append(rt.Partitions, out)
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	return resp, nil
+}
+
+// trim drops a partition's records before an offset, and returns the first LSN left.
+func (s *Server) trim(ctx context.Context, topic string, partition int32, offset int64) (fragment.LSN, error) {
+	t, err := s.cfg.Topics.Find(ctx, topic)
+	if err != nil {
+		return 0, err
+	}
+	p, err := partitionOf(t, partition)
+	before := fragment.LSN(offset) + 1
+	switch {
+	case err != nil:
+	case offset == latest:
+		before, _, err = s.position(ctx, p.Log, latest)
+	case offset < 0:
+		err = refuse(kerr.OffsetOutOfRange, "the offset is %d; want 0 or more, or -1 for the end", offset)
+	}
+	if err == nil {
+		err = s.cfg.Logs.Trim(ctx, p.Log, before)
+	}
+	if err != nil {
+		return 0, err
+	}
+	first, _, err := s.position(ctx, p.Log, earliest)
+	return max(first, before), err
+}

@@ -1,0 +1,190 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// lookupTimeout bounds the work of a request that names no timeout. It is below the clients'
+// own timeouts, so they get an error for the slow item and answers for the others.
+const lookupTimeout = 8 * time.Second
+
+// hostPort splits an advertised address, which its node has validated.
+func hostPort(addr string) (string, int32) {
+	host, text, _ := net.SplitHostPort(addr)
+	port, _ := strconv.ParseUint(text, 10, 16)
+	return host, int32(port)
+}
+
+func rackOf(b topics.Broker) *string {
+	if b.Zone == "" {
+		return nil
+	}
+	return &b.Zone
+}
+
+// controllerOf names a broker for administrative requests. Any will do.
+func controllerOf(l topics.Layout) int32 {
+	if l.Self == topics.NoBroker && len(l.Brokers) > 0 {
+		return l.Brokers[0].ID
+	}
+	return l.Self
+}
+
+func (s *Server) metadata(ctx context.Context, r *request, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	resp := kmsg.NewPtrMetadataResponse()
+	var found []*topics.Topic // for each of resp.Topics; nil after an error
+	var logs []fragment.LogID
+	add := func(rt kmsg.MetadataResponseTopic, t *topics.Topic) {
+		if t != nil {
+			rt.Topic, rt.TopicID = &t.Name, t.ID
+			for _, p := range t.Partitions {
+				logs = append(logs, p.Log)
+			}
+			if req.IncludeTopicAuthorizedOperations {
+				rt.AuthorizedOperations = operationsOn(r.call, t.Log)
+			}
+		}
+		resp.Topics, found = append(resp.Topics, rt), append(found, t)
+	}
+	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
+		all, err := s.cfg.Topics.List(lookup)
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range all {
+			if r.call.Sees(t.Log) {
+				add(kmsg.NewMetadataResponseTopic(), t)
+			}
+		}
+	}
+	seen := make(map[topics.ID]bool) // or a small request could have a huge response
+	for _, asked := range req.Topics {
+		rt := kmsg.NewMetadataResponseTopic()
+		rt.Topic, rt.TopicID = asked.Topic, asked.TopicID
+		var t *topics.Topic
+		var err error
+		if asked.Topic == nil || *asked.Topic == "" && asked.TopicID != [16]byte{} {
+			if t, err = r.topicByID(lookup, asked.TopicID); req.Version < 12 {
+				rt.Topic = new("")
+			}
+		} else {
+			t, err = s.findOrCreate(lookup, r, *asked.Topic, req.Version < 4 || req.AllowAutoTopicCreation)
+		}
+		if rt.ErrorCode = s.code(r, err); err != nil {
+			add(rt, nil)
+		} else if !seen[t.ID] {
+			seen[t.ID] = true
+			add(rt, t)
+		}
+	}
+	if err := r.response.take(ctx, len(logs)*2*elementBytes); err != nil {
+		return nil, err
+	}
+	layout := s.cfg.Topics.Layout(logs)
+	resp.ClusterID, resp.ControllerID = &layout.Cluster, controllerOf(layout)
+	for _, b := range layout.Brokers {
+		host, port := hostPort(b.Addr)
+		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: host, Port: port, Rack: rackOf(b)})
+	}
+	leaders := layout.Leaders
+	for i, t := range found {
+		if t != nil {
+			resp.Topics[i].Partitions, leaders = partitionsLedBy(leaders[:len(t.Partitions)]), leaders[len(t.Partitions):]
+		}
+	}
+	return resp, nil
+}
+
+// partitionsLedBy reports no leader epochs. Clients use them to detect truncation, and an offset
+// never changes its meaning here.
+func partitionsLedBy(leaders []int32) []kmsg.MetadataResponseTopicPartition {
+	all := make([]kmsg.MetadataResponseTopicPartition, len(leaders))
+	for i, leader := range leaders {
+		all[i] = kmsg.MetadataResponseTopicPartition{Partition: int32(i), Leader: leader, LeaderEpoch: -1}
+		if leader == topics.NoBroker {
+			all[i].ErrorCode = kerr.LeaderNotAvailable.Code
+		} else {
+			all[i].Replicas, all[i].ISR = leaders[i:i+1], leaders[i:i+1]
+		}
+	}
+	return all
+}
+
+// topicByID does not tell a topic that the caller may not see from one that does not exist.
+func (r *request) topicByID(ctx context.Context, id topics.ID) (*topics.Topic, error) {
+	t, err := r.conn.server.cfg.Topics.FindID(ctx, id)
+	if errors.Is(err, api.ErrNotFound) || err == nil && !r.call.Sees(t.Log) {
+		return nil, refuse(kerr.UnknownTopicID, "no topic has the id %x", id)
+	}
+	return t, err
+}
+
+func (s *Server) findOrCreate(ctx context.Context, r *request, name string, create bool) (*topics.Topic, error) {
+	t, err := r.topic(ctx, auth.Any, name)
+	if !create || !s.cfg.AutoCreate || !errors.Is(err, api.ErrNotFound) {
+		return t, err
+	}
+	err = r.audited(ctx, "create_topic", name, func(call *auth.Call) error {
+		if err = allow(call, auth.Create, name); err == nil {
+			t, err = s.cfg.Topics.Create(auth.With(ctx, call), name, s.cfg.Partitions, topics.Config{}, false)
+		}
+		return err
+	})
+	if errors.Is(err, api.ErrExists) || errors.Is(err, api.ErrUncertain) {
+		return s.cfg.Topics.Find(ctx, name)
+	}
+	return t, err
+}
+
+// operationsOn returns the caller's permissions as a set of Kafka's ACL operations.
+func operationsOn(call *auth.Call, log string) (set int32) {
+	set = 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs
+	for _, permission := range call.Describe(log).Can {
+		switch permission {
+		case auth.Read.String():
+			set |= 1 << kmsg.ACLOperationRead
+		case auth.Append.String():
+			set |= 1 << kmsg.ACLOperationWrite
+		case auth.Create.String():
+			set |= 1 << kmsg.ACLOperationCreate
+		case auth.Delete.String():
+			set |= 1 << kmsg.ACLOperationDelete
+		case auth.Admin.String():
+			set |= 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationAlterConfigs
+		}
+	}
+	return set
+}
+
+func (s *Server) describeCluster(_ context.Context, r *request, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
+	const brokers = 1
+	resp := kmsg.NewPtrDescribeClusterResponse()
+	if req.Version >= 1 && req.EndpointType != brokers {
+		resp.ErrorCode, resp.ErrorMessage = s.explain(r, refuse(kerr.MismatchedEndpointType, "wpd has no controllers: connect to its nodes as brokers"))
+		return resp, nil
+	}
+	layout := s.cfg.Topics.Layout(nil)
+	resp.ClusterID, resp.ControllerID = layout.Cluster, controllerOf(layout)
+	for _, b := range layout.Brokers {
+		host, port := hostPort(b.Addr)
+		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: host, Port: port, Rack: rackOf(b)})
+	}
+	if req.IncludeClusterAuthorizedOperations {
+		resp.ClusterAuthorizedOperations = 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs | 1<<kmsg.ACLOperationIdempotentWrite
+	}
+	return resp, nil
+}

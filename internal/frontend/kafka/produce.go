@@ -1,0 +1,222 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// produceTimeoutMin overrides a shorter timeout in a request. Kafka applies that only to
+// replication, so clients may send a value that is too short for a bucket.
+const produceTimeoutMin = 10 * time.Second
+
+var errNoAnswer = fmt.Errorf("%w: the batch was not durable within the request's timeout", api.ErrUncertain)
+
+// produceAPI serves versions 0 to 2 only to refuse them. If they are not advertised, older
+// librdkafka does not compress.
+func (s *Server) produceAPI() *endpoint {
+	e := newEndpoint(kmsg.Produce.Int16(), 0, 9)
+	e.start = s.produce
+	return e
+}
+
+// production is a Produce request whose batches are with their logs.
+type production struct {
+	r        *request
+	acks     int16
+	deadline time.Time
+	topics   []producedTopic
+
+	mu   sync.Mutex // also for the outcomes
+	open int        // batches without an outcome, and one more while the request is read
+	done chan struct{}
+}
+
+type producedTopic struct {
+	name       string
+	appendTime bool
+	outcomes   []*outcome
+}
+
+type outcome struct {
+	partition int32
+	ack       api.Ack
+	err       error
+}
+
+// produce hands each batch to its log as soon as it has arrived. So a request of any size holds
+// the memory of one batch, and the next request is read while this one waits for the bucket.
+func (s *Server) produce(in *incoming) (answer, error) {
+	p := &production{r: &in.x.request, open: 1, done: make(chan struct{})}
+	var refused error
+	if in.x.version < 3 {
+		refused = refuse(kerr.UnsupportedVersion, "version %d of Produce is too old; want 3, of Kafka 0.11, or later", in.x.version)
+	} else if in.string() != "" {
+		refused = refuse(kerr.TransactionalIDAuthorizationFailed, noTransactions)
+	}
+	if p.acks = in.int16(); p.acks < -1 || p.acks > 1 {
+		refused = refuse(kerr.InvalidRequiredAcks, "acks is %d; want -1, 0 or 1", p.acks)
+	}
+	timeout := max(time.Duration(in.int32())*time.Millisecond, produceTimeoutMin)
+	for n := in.length(4); n > 0 && in.element(); n-- {
+		s.produceTopic(in, p, refused)
+		in.tags()
+	}
+	in.tags()
+	in.skip(in.left)
+	p.deadline = time.Now().Add(timeout)
+	p.settle(new(outcome), api.Ack{}, nil)
+	return p.answer, in.err
+}
+
+func (s *Server) produceTopic(in *incoming, p *production, refused error) {
+	out := producedTopic{name: in.string()}
+	var t *topics.Topic
+	var o records.Options
+	if refused == nil && in.err == nil {
+		t, refused = p.r.topic(p.r.conn.waiting, auth.Append, out.name)
+	}
+	if t != nil {
+		out.appendTime = t.Config.Settings[topics.TimestampType] == logAppendTime
+		o.AppendTime, o.NeedKeys = out.appendTime, strings.Contains(t.Config.Settings[topics.CleanupPolicy], compact)
+		o.Limits.EntryBytesMax = int(cmp.Or(t.Config.EntryBytesMax, fragment.EntryBytesDefault))
+	}
+	for n := in.length(4); n > 0 && in.element(); n-- {
+		result := &outcome{partition: in.int32(), err: refused}
+		out.outcomes = append(out.outcomes, result)
+		size := in.length(4)
+		var partition topics.Partition
+		if result.err == nil && in.err == nil {
+			partition, result.err = partitionOf(t, result.partition)
+		}
+		if result.err == nil && size > o.Limits.EntryBytesMax {
+			result.err = &api.LimitError{What: "bytes of a batch (max.message.bytes)", Limit: uint64(o.Limits.EntryBytesMax), Value: uint64(size)}
+		}
+		if result.err != nil {
+			in.skip(size)
+		} else if in.err == nil {
+			in.fail(s.produceBatch(in, p, result, partition.Log, size, o))
+		}
+		in.tags()
+	}
+	p.topics = append(p.topics, out)
+}
+
+// produceBatch reads a batch and appends it. An error closes the connection: a batch that could
+// succeed later is never refused here, or the producer's next batch could overtake it.
+func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log fragment.LogID, size int, o records.Options) error {
+	c := in.x.conn
+	if err := p.r.call.Pace(c.waiting, size); err != nil {
+		return err
+	}
+	defer in.x.frame.release()
+	if err := c.reserve(in.x, size); err != nil {
+		return err
+	}
+	in.resume()
+	defer in.resume()
+	b := in.read(buffer(size)[:size])
+	if in.err != nil {
+		return in.err
+	}
+	leave := func() {}
+	if records.Compressed(b) {
+		if err := s.coders.enter(c.waiting); err != nil {
+			return err
+		}
+		leave = sync.OnceFunc(s.coders.leave)
+	}
+	defer leave()
+	d, err := records.Decode(b, o)
+	if recycle(b); err != nil {
+		result.err = err
+		return nil
+	}
+	if d.Bytes <= 2*size+smallBytes { // otherwise the slot stands for its memory while the log is full
+		leave()
+	}
+	p.mu.Lock()
+	p.open++
+	p.mu.Unlock()
+	result.err = errNoAnswer
+	batch := topics.Batch{
+		Log: log, Batches: d.Batches, ReadyBytes: d.Bytes + in.left,
+		Producer: topics.Producer{ID: d.Producer, Epoch: d.ProducerEpoch, Sequence: d.Sequence},
+	}
+	// The batch outlives its connection: with acks=0, a client closes that right after sending.
+	s.cfg.Topics.Append(s.closing, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
+	return nil
+}
+
+func (p *production) settle(o *outcome, ack api.Ack, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	o.ack, o.err = ack, err
+	if p.open--; p.open == 0 {
+		close(p.done)
+	}
+}
+
+func (p *production) answer(ctx context.Context) (kmsg.Response, error) {
+	timeout := time.NewTimer(time.Until(p.deadline))
+	defer timeout.Stop()
+	select {
+	case <-p.done:
+	case <-timeout.C:
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	resp := kmsg.NewPtrProduceResponse()
+	var failed error
+	for _, t := range p.topics {
+		rt := kmsg.ProduceResponseTopic{Topic: t.name, Partitions: make([]kmsg.ProduceResponseTopicPartition, len(t.outcomes))}
+		for i, pending := range t.outcomes {
+			p.mu.Lock()
+			o := *pending
+			p.mu.Unlock()
+			rp := &rt.Partitions[i]
+			rp.Default()
+			rp.Partition, rp.BaseOffset = o.partition, -1
+			if rp.ErrorCode, rp.ErrorMessage = p.r.conn.server.explain(p.r, o.err); o.err != nil {
+				failed = o.err
+				continue
+			}
+			if rp.BaseOffset = int64(o.ack.From) - 1; t.appendTime {
+				rp.LogAppendTime = int64(o.ack.Time / 1000)
+			}
+		}
+		resp.Topics = append(resp.Topics, rt)
+	}
+	if p.acks == 0 {
+		return nil, failed // closing the connection is the only way to tell the client
+	}
+	return resp, nil
+}
+
+// initProducerID stores nothing: 63 random bits do not collide.
+func (s *Server) initProducerID(_ context.Context, r *request, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
+	resp := kmsg.NewPtrInitProducerIDResponse()
+	if req.TransactionalID != nil {
+		s.refuseTransaction(r)
+		resp.ErrorCode, resp.ProducerID, resp.ProducerEpoch = kerr.TransactionalIDAuthorizationFailed.Code, -1, -1
+		return resp, nil
+	}
+	var id [8]byte
+	_, err := rand.Read(id[:])
+	resp.ProducerID = int64(binary.BigEndian.Uint64(id[:]) >> 1)
+	return resp, err
+}
