@@ -47,9 +47,17 @@ type coders struct {
 	gzipWriter *gzip.Writer
 	lz4Reader  *lz4.Reader
 	lz4Writer  *lz4.Writer
-	zstdReader *zstd.Decoder // with one goroutine, the caller's, so it needs no Close
-	zstdWriter *zstd.Encoder
 }
+
+// The zstd coders are shared, and start no goroutines.
+var (
+	zstdReader = sync.OnceValues(func() (*zstd.Decoder, error) {
+		return zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true))
+	})
+	zstdWriter = sync.OnceValues(func() (*zstd.Encoder, error) {
+		return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(4))
+	})
+)
 
 var idleCoders = sync.Pool{New: func() any { return new(coders) }}
 
@@ -134,16 +142,15 @@ func (c *coders) snappyBlock(b []byte) error {
 }
 
 // unzstd decodes in one piece, because a stream would allocate the window that its header asks for.
-func (c *coders) unzstd(b []byte) (err error) {
-	if c.zstdReader == nil {
-		if c.zstdReader, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true)); err != nil {
-			return err
-		}
+func (c *coders) unzstd(b []byte) error {
+	d, err := zstdReader()
+	if err != nil {
+		return err
 	}
 	if cap(c.raw) < BytesMax {
 		c.raw = make([]byte, 0, BytesMax)
 	}
-	raw, err := c.zstdReader.DecodeAll(b, c.raw[:0:BytesMax])
+	raw, err := d.DecodeAll(b, c.raw[:0:BytesMax])
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) {
 		return errTooLarge
 	}
@@ -160,12 +167,11 @@ func (c *coders) compress(codec Codec, dst []byte) (_ []byte, err error) {
 		dst = slices.Grow(dst, s2.MaxEncodedLen(len(c.raw)))
 		return dst[:len(dst)+len(s2.EncodeSnappy(dst[len(dst):cap(dst)], c.raw))], nil
 	case Zstd:
-		if c.zstdWriter == nil {
-			if c.zstdWriter, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1)); err != nil {
-				return nil, err
-			}
+		e, err := zstdWriter()
+		if err != nil {
+			return nil, err
 		}
-		return c.zstdWriter.EncodeAll(c.raw, dst), nil
+		return e.EncodeAll(c.raw, dst), nil
 	case Gzip:
 		if c.gzipWriter == nil {
 			if c.gzipWriter, err = gzip.NewWriterLevel(nil, gzip.BestSpeed); err != nil {
