@@ -69,6 +69,10 @@ type Config struct {
 	// JournalBytes bounds the file of one journal, 128 MiB to 4 GiB; default 256 MiB.
 	JournalBytes int64
 
+	// MemoryLimit is how many bytes the node may use in all. It lowers its caches and the
+	// budgets of its listeners to fit. 0: no limit is known. The program sets Go's own limit.
+	MemoryLimit int64
+
 	// MinFree is how many bytes must be free on the disk of DataDir: with fewer,
 	// the node takes no appends and no logs, and leads no more than it must,
 	// until there is space. Default 256 MiB, negative: any number will do.
@@ -175,6 +179,8 @@ func (c *Config) validate() error {
 		return errors.New("no data directory: a node keeps its own state there; only mem:// needs none")
 	case c.CloseTimeout < 0 || c.RequestTimeout < 0:
 		return errors.New("a timeout is negative")
+	case c.MemoryLimit < 0:
+		return errors.New("the memory limit is negative")
 	case c.HedgePercent < 0 || c.HedgePercent > 100:
 		return fmt.Errorf("HedgePercent is %d, want 0 to 100", c.HedgePercent)
 	}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -27,6 +28,7 @@ func RemoteJournals(n, other *Node) journal.Member {
 func APIHandler(n *Node) http.Handler {
 	var s http.Server
 	n.cfg.HTTPAPI.Enabled = true
+	n.plan = budget.Divide(n.cfg.wants())
 	n.serveAPI(&s, auth.NewMux(n.auth))
 	return s.Handler
 }

@@ -23,7 +23,8 @@ func (n *Node) serveGRPC() (err error) {
 		ClusterID: m.ClusterID().String(), NodeID: m.Name(), Version: n.cfg.Version,
 		Reflection: n.cfg.Reflection, Limits: n.cfg.Limits, Logger: n.cfg.Logger, Registerer: n.cfg.Registerer,
 		Cursors: n.cursors, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,
-		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
+		TrialConnections: n.plan.GRPCTrials,
+		TLS:              n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
 	}
 	if n.peers != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true

@@ -15,15 +15,15 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/internal/telemetry/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // What the HTTP listener bears. Operators and their tools need little. The API
-// raises the connections and the timeouts for itself.
+// sets its own deadlines.
 const (
-	httpConnectionsMax = 64
 	httpHeaderBytesMax = 16 << 10
 	httpReadTimeout    = 10 * time.Second // of a request, its header included
 	httpWriteTimeout   = 2 * time.Minute  // a profile may take that long
@@ -57,7 +57,9 @@ func (n *Node) serveHTTP() {
 		MaxHeaderBytes: httpHeaderBytesMax,
 		ErrorLog:       slog.NewLogLogger(n.cfg.Logger.Handler(), slog.LevelDebug),
 	}
-	connections := n.serveAPI(s, mux)
+	connections := n.plan.HTTPRequests + n.plan.HTTPSpare
+	s.ConnState = httpapi.EvictIdle(connections)
+	n.serveAPI(s, mux)
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, httpCloseTimeout)
 		defer cancel()
@@ -66,7 +68,7 @@ func (n *Node) serveHTTP() {
 		}
 		return s.Close()
 	})
-	l := n.secureHTTP(s, netutil.LimitListener(n.httpListener, connections))
+	l := n.secureHTTP(s, netutil.LimitListener(httpapi.Listen(n.httpListener), connections+n.plan.HTTPSpare))
 	n.serve(httpListener, func() error { return s.Serve(l) })
 }
 

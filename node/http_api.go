@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -28,9 +27,6 @@ type HTTPAPIConfig struct {
 	Requests int
 }
 
-// httpSpareConnections is how many connections the listener has beyond the API's requests.
-const httpSpareConnections = 256
-
 func (c *Config) tokensRequired() bool {
 	return c.TLS.required() || c.Auth.RootTokenFile != "" && !c.TLS.transitional()
 }
@@ -50,15 +46,16 @@ func (c *Config) validateHTTPAPI() error {
 	return nil
 }
 
-// serveAPI adds the API to the listener's server, and returns how many connections that bears.
-func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
+// serveAPI adds the API to the listener's server.
+func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 	c := &n.cfg
 	if !c.HTTPAPI.Enabled {
-		return httpConnectionsMax
+		return
 	}
 	config := httpapi.Config{
 		Logs: n.router.Streams(), Ready: n.readyForAPI, TokensRequired: c.tokensRequired(),
-		Requests: cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault), Console: n.newConsole(), Logger: c.Logger,
+		Requests: n.plan.HTTPRequests, BodyBytes: n.plan.HTTPBodies, ResponseBytes: n.plan.HTTPResponses, FetchBytes: n.plan.HTTPFetches,
+		Console: n.newConsole(), Logger: c.Logger,
 	}
 	config.Origins, _ = httpapi.ParseOrigins(c.HTTPAPI.CORSOrigins) // validate has looked
 	for _, addr := range []string{c.HTTPListen, c.Cluster.AdvertiseHTTP} {
@@ -75,10 +72,8 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) (connections int) {
 		front.Wait()
 		return nil
 	})
-	s.Handler, s.ConnState = front, httpapi.EvictIdle(config.Requests+httpSpareConnections)
 	metrics := httpapi.NewMetrics()
-	s.Handler, n.httpMetrics = metrics.Wrap(s.Handler), metrics.Collectors()
-	return config.Requests + 2*httpSpareConnections
+	s.Handler, n.httpMetrics = metrics.Wrap(front), metrics.Collectors()
 }
 
 func (n *Node) readyForAPI(ctx context.Context) error {

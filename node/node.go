@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/internal/cursors"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/internal/gc/retention"
@@ -30,6 +31,7 @@ import (
 // Node is one running node. Safe for concurrent use.
 type Node struct {
 	cfg     Config
+	plan    budget.Plan
 	started time.Time
 
 	grpcListener, httpListener net.Listener // nil: none
@@ -92,6 +94,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: c, started: time.Now(), measurements: measurements{swept: make(chan struct{})}}
 	n.journalsOpen, n.served = make(chan struct{}), make(chan struct{})
+	n.fitLimits()
 	n.collector.init(n)
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())

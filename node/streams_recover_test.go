@@ -34,7 +34,7 @@ func TestStreamStateIsRecovered(t *testing.T) {
 					return got
 				}
 				want(201, "PUT", "open", "")
-				want(200, "POST", "open", "1", producerHeaders(2, 0, "Stream-Seq", "m")...)
+				offset := nextOffset(want(200, "POST", "open", "1", producerHeaders(2, 0, "Stream-Seq", "m")...))
 				want(201, "PUT", "closed", "[1,2]", "Stream-Closed", "true")
 				if compacted {
 					report, err := p.Client().RunGC(t.Context())
@@ -48,7 +48,7 @@ func TestStreamStateIsRecovered(t *testing.T) {
 				p = start(t, w)
 				api = node.APIHandler(p.Node)
 				if !compacted { // no checkpoint tells the feature level
-					want(501, "HEAD", "open", "")
+					want(422, "HEAD", "open", "")
 					_, _, err := p.Node.UpgradeCluster(t.Context())
 					require.NoError(t, err)
 				}
@@ -59,6 +59,7 @@ func TestStreamStateIsRecovered(t *testing.T) {
 				want(409, "POST", "closed", "9")
 				require.Equal(t, "[1,2]", want(200, "GET", "open", "").Body.String())
 				require.Equal(t, "[1,2]", want(200, "GET", "closed", "").Body.String())
+				require.Equal(t, "[2]", want(200, "GET", "open?offset="+offset, "").Body.String())
 				stop(t, p)
 			})
 		})

@@ -33,21 +33,24 @@ func newStreamCluster(t *testing.T, nodes int, opts ...testcluster.Option) *stre
 	return &streamCluster{Cluster: testcluster.New(t, nodes, opts...), t: t, handlers: make(map[*node.Node]http.Handler)}
 }
 
-// do makes a request at node i. headers are keys and values in turn.
-func (c *streamCluster) do(i int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
+func (c *streamCluster) handler(i int) http.Handler {
 	n := c.Node(i).Node()
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.handlers[n] == nil {
 		c.handlers[n] = node.APIHandler(n)
 	}
-	h := c.handlers[n]
-	c.mu.Unlock()
+	return c.handlers[n]
+}
+
+// do makes a request at node i. headers are keys and values in turn.
+func (c *streamCluster) do(i int, method, path, body string, headers ...string) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequest(method, "http://localhost/v1/stream/"+path, strings.NewReader(body))
 	r.Header.Set("Content-Type", "application/json")
 	for ; len(headers) > 0; headers = headers[2:] {
 		r.Header.Set(headers[0], headers[1])
 	}
-	h.ServeHTTP(w, r)
+	c.handler(i).ServeHTTP(w, r)
 	return w
 }
 
@@ -164,18 +167,26 @@ func TestStreamStateSurvives(t *testing.T) {
 	})
 }
 
-// TestStreamPlainAppendIsNeverRepeated: without a producer, a lost answer is reported as unknown.
-func TestStreamPlainAppendIsNeverRepeated(t *testing.T) {
+// TestStreamPlainAppendAcrossTakeover: without a producer too, a lost answer is found out.
+func TestStreamPlainAppendAcrossTakeover(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newStreamCluster(t, 3, testcluster.WithLinks(testcluster.Link{Delay: time.Millisecond}, testcluster.Link{Delay: 20 * time.Millisecond}))
-		writer, other := c.create("s", wpd.DurabilityBucket)
-		c.want(204, other, "POST", "s", "1")
-		answer := make(chan int)
-		go func() { answer <- c.do(other, "POST", "s", "2").Code }()
-		time.Sleep(30 * time.Millisecond) // the bucket has it, and its answer is on the way
-		c.Kill(writer)
-		require.Equal(t, 504, <-answer)
-		require.Equal(t, "[0,1,2]", c.want(200, other, "GET", "s", "").Body.String())
+		for _, after := range []time.Duration{0, 30} { // at 30 ms the bucket has it, and its answer is on the way
+			name := fmt.Sprint("s", int(after))
+			writer, other := c.create(name, wpd.DurabilityBucket)
+			c.want(204, other, "POST", name, "1")
+			began, answer := time.Now(), make(chan *httptest.ResponseRecorder)
+			go func() { answer <- c.do(other, "POST", name, "2", "Stream-Seq", "a") }()
+			time.Sleep(after * time.Millisecond)
+			c.Kill(writer)
+			w := <-answer
+			require.Equal(t, 204, w.Code, w.Body)
+			require.Greater(t, time.Since(began), time.Second, "it waited for the takeover")
+			require.Contains(t, nextOffset(w), httpapi.Offset(4))
+			require.Equal(t, "[0,1,2]", c.want(200, other, "GET", name, "").Body.String())
+			c.Start(writer)
+			c.AwaitReady()
+		}
 	})
 }
 
@@ -384,12 +395,12 @@ func TestStreamLongPollWithFilter(t *testing.T) {
 		w, took := poll("-1", "1", "2")
 		require.Equal(t, 204, w.Code)
 		require.InDelta(t, 10, took.Seconds(), 1)
-		require.Equal(t, "0000000000000000_0000000000000003", w.Header().Get("Stream-Next-Offset"))
+		require.Regexp(t, "^0000000000000000_0000000000000003_", nextOffset(w))
 
 		w, took = poll(w.Header().Get("Stream-Next-Offset"), "3", "[6,4]")
 		require.Equal(t, "[6]", w.Body.String())
 		require.InDelta(t, 6, took.Seconds(), 1)
-		require.Equal(t, "0000000000000000_0000000000000006", w.Header().Get("Stream-Next-Offset"))
+		require.Regexp(t, "^0000000000000000_0000000000000006_", nextOffset(w))
 		require.Contains(t, w.Header().Get("Filter-Counts"), `"scanned":3,"matched":1`)
 	})
 }

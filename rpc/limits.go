@@ -54,6 +54,9 @@ const (
 	// PeerConnectionsMax bounds those of other nodes, which have slots of their
 	// own: a few of each node.
 	PeerConnectionsMax = 256
+	// TrialConnectionsMax bounds those beyond ConnectionsMax that have not said
+	// yet whether they are of a node.
+	TrialConnectionsMax = 1024
 	// StreamsMax bounds the calls at a time of one connection.
 	StreamsMax = 256
 	// HeaderBytesMax bounds the metadata of a call.

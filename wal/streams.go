@@ -52,6 +52,12 @@ func (w streamWriter) Create(ctx context.Context, c streams.Creation) (fragment.
 
 // Do implements streams.Writer. Further errors: *api.ElsewhereError.
 func (w streamWriter) Do(ctx context.Context, r streams.Request) (res streams.Result, err error) {
+	pending := ctx
+	if r.Post != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, streams.AdmitTimeout)
+		defer cancel()
+	}
 	l, err := w.s.log(ctx, r.Log)
 	if err != nil {
 		return res, err
@@ -60,7 +66,7 @@ func (w streamWriter) Do(ctx context.Context, r streams.Request) (res streams.Re
 	switch {
 	case err != nil:
 	case r.Post != nil:
-		res, err = w.post(ctx, l, r.Post)
+		res, err = w.post(ctx, pending, l, r.Post)
 	default:
 		if r.Wait > 0 {
 			w.wait(ctx, l, r.Tail, r.Wait)
@@ -140,8 +146,8 @@ func (w streamWriter) wait(ctx context.Context, l *log, tail fragment.LSN, most 
 
 var errChangingHands = fmt.Errorf("%w: the log is moving to another writer", api.ErrUnavailable)
 
-// post appends by the rules of package streams.
-func (sw streamWriter) post(ctx context.Context, l *log, p *streams.Post) (result streams.Result, err error) {
+// post appends by the rules of package streams. ctx bounds the admission, and pending the wait for the outcome.
+func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Post) (result streams.Result, err error) {
 	l.mu.Lock()
 	limits, generation := l.limits, l.generation
 	l.mu.Unlock()
@@ -172,8 +178,8 @@ func (sw streamWriter) post(ctx context.Context, l *log, p *streams.Post) (resul
 	}
 	select {
 	case err = <-settled:
-	case <-ctx.Done():
-		err = ctx.Err()
+	case <-pending.Done():
+		err = pending.Err()
 	}
 	switch {
 	case err == nil:

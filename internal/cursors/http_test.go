@@ -61,10 +61,10 @@ func TestOverHTTP(t *testing.T) {
 	}
 	do(reader, "GET /v1/cursors/shop/orders", 200, "[]")
 	do(reader, "GET"+c, 404, "billing")
-	do(reader, "POST"+c, 200, `"offset":"`+zero+`00","epoch":1,`)
+	require.Regexp(t, `"offset":"`+zero+`00_\w+","epoch":1,`, do(reader, "POST"+c, 200, ""))
 	do(reader, "PUT"+c+"?epoch=1&offset="+zero+"04", 200, zero+"04")
 	do(reader, "GET"+c, 200, `"lag":6`)
-	do(reader, "POST"+c+"?offset=now", 200, `"offset":"`+zero+`04","epoch":2,`)
+	require.Regexp(t, `"offset":"`+zero+`04_\w+","epoch":2,`, do(reader, "POST"+c+"?offset=now", 200, ""))
 	do(reader, "PUT"+c+"?epoch=1&offset="+zero+"05", 409, "fenced")
 	for _, query := range []string{"", "?epoch=2", "?epoch=&offset=" + zero + "05", "?epok=2&offset=now", "?offset=5", "?offset=" + zero + "11", "?hold=yes"} {
 		do(reader, "PUT"+c+query, 400, "")

@@ -20,19 +20,23 @@ type stream struct {
 	t      *testing.T
 	url    string
 	client *http.Client
+	life   string // what its offsets end in
 }
 
 func newStream(t *testing.T) *stream {
 	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", HTTPListen: "127.0.0.1:0", HTTPAPI: node.HTTPAPIConfig{Enabled: true}})
 	require.NoError(t, err)
-	s := &stream{t, "http://" + n.HTTPAddr().String() + "/v1/stream/s", &http.Client{Transport: &http.Transport{}}}
+	s := &stream{t, "http://" + n.HTTPAddr().String() + "/v1/stream/s", &http.Client{Transport: &http.Transport{}}, ""}
 	t.Cleanup(func() {
 		s.client.CloseIdleConnections()
 		require.NoError(t, n.Close())
 	})
-	s.want(201, "PUT", "", "")
+	h, _ := s.want(201, "PUT", "", "")
+	s.life = strings.TrimPrefix(h.Get("Stream-Next-Offset"), httpapi.Offset(1))
 	return s
 }
+
+func (s *stream) offset(next fragment.LSN) string { return httpapi.Offset(next) + s.life }
 
 func (s *stream) do(method, query, body string, headers ...string) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(s.t.Context(), method, s.url+"?"+query, strings.NewReader(body))
@@ -72,7 +76,7 @@ func TestHTTPCatchUp(t *testing.T) {
 	s.want(204, "POST", "", `[{"n":1},{"n":2},{},{"n":3},{"n":0}]`)
 	h, body := s.want(200, "GET", query("json.n > 1", 1), "")
 	require.Equal(t, `[{"n":2},{"n":3}]`, body)
-	require.Equal(t, httpapi.Offset(6), h.Get("Stream-Next-Offset"))
+	require.Equal(t, s.offset(6), h.Get("Stream-Next-Offset"))
 	require.Equal(t, "true", h.Get("Stream-Up-To-Date"))
 	require.Equal(t, "private, no-cache", h.Get("Cache-Control"))
 	require.JSONEq(t, `{"scanned":5,"matched":2,"missingField":1,"notJson":0,"failed":0}`, h.Get("Filter-Counts"))
@@ -94,7 +98,7 @@ func TestHTTPCatchUp(t *testing.T) {
 	for _, step := range [][2]fragment.LSN{{1, 9}, {9, 10}} {
 		h, body = s.want(200, "GET", query(`text.matches("x{500}")`, step[0])+"&live=long-poll", "")
 		require.Equal(t, "[]", body)
-		require.Equal(t, httpapi.Offset(step[1]), h.Get("Stream-Next-Offset"))
+		require.Equal(t, s.offset(step[1]), h.Get("Stream-Next-Offset"))
 		require.Empty(t, h.Get("Stream-Up-To-Date"))
 	}
 	_, body = s.want(400, "GET", query(`text.matches("x{500}")`, 10), "")
@@ -126,7 +130,7 @@ func TestHTTPLive(t *testing.T) {
 	defer events.Body.Close()
 	lines := bufio.NewReader(events.Body)
 	upTo := func(next fragment.LSN) (text string) {
-		for !strings.HasSuffix(text, "id:"+httpapi.Offset(next)+"\n") {
+		for !strings.HasSuffix(text, "}\nid:"+s.offset(next)+"\n") {
 			line, err := lines.ReadString('\n')
 			require.NoError(t, err, text)
 			text += line
@@ -140,11 +144,11 @@ func TestHTTPLive(t *testing.T) {
 	text := upTo(5)
 	require.Contains(t, text, "event: data\ndata:[{\"n\":2}]\n")
 	require.Contains(t, text, `"filterCounts":{"scanned":4,"matched":1,"missingField":1,`)
-	require.Equal(t, httpapi.Offset(5)+`[{"n":2}]`, <-polled)
+	require.Equal(t, s.offset(5)+`[{"n":2}]`, <-polled)
 
 	s.want(204, "POST", "", `{"n":0}`, "Stream-Closed", "true")
 	require.Contains(t, upTo(6), `"streamClosed":true`)
 	h, _ := s.want(204, "GET", query("json.n > 1", 5)+"&live=long-poll", "")
-	require.Equal(t, httpapi.Offset(6), h.Get("Stream-Next-Offset"))
+	require.Equal(t, s.offset(6), h.Get("Stream-Next-Offset"))
 	require.Equal(t, "true", h.Get("Stream-Closed"))
 }

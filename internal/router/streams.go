@@ -29,6 +29,7 @@ const (
 type Streams struct {
 	router       *Router
 	calls, waits chan struct{}
+	ids          postIDs
 }
 
 // Read implements httpapi.Logs.
@@ -42,12 +43,15 @@ func (s *Streams) Delete(ctx context.Context, log fragment.LogID) error {
 }
 
 // Create implements httpapi.Logs.
-func (s *Streams) Create(ctx context.Context, c streams.Creation) (fragment.LogID, error) {
-	return s.router.logs.Streams().Create(ctx, c)
+func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log, err error) {
+	l.Attributes = c.Attributes
+	l.ID, err = s.router.logs.Streams().Create(ctx, c)
+	s.router.meta.View(func(st *fsm.State) { l.Cluster, l.Level = st.Cluster().ID, st.Cluster().Feature })
+	return l, err
 }
 
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
-	l = streams.Log{ID: m.ID, Created: m.Created, First: m.First, EntryBytesMax: int(m.Config.EntryBytesMax)}
+	l = streams.Log{ID: m.ID, Created: m.Created, First: m.First, EntryBytesMax: int(m.Config.EntryBytesMax), Origin: m.Fork}
 	l.Attributes, err = streams.ParseAttributes(m.Config.Attributes)
 	return l, err
 }
@@ -61,15 +65,18 @@ func (s *Streams) Find(ctx context.Context, name string, fresh bool) (streams.Lo
 			}
 		}
 		var m *fsm.Log
+		var cluster fragment.ClusterID
 		var level uint64
 		var gone bool
 		s.router.meta.View(func(st *fsm.State) {
 			m, _ = st.LogByName(name)
-			level, gone = st.Cluster().Feature, fresh && m == nil && st.DeletedSource(name)
+			cluster, level, gone = st.Cluster().ID, st.Cluster().Feature, fresh && m == nil && st.DeletedSource(name)
 		})
 		switch {
 		case m != nil && level >= fsm.LevelStreams:
-			return streamLogOf(m)
+			l, err := streamLogOf(m)
+			l.Cluster, l.Level = cluster, level
+			return l, err
 		case !fresh:
 		case level < fsm.LevelStreams:
 			return streams.Log{}, &api.LevelError{Need: fsm.LevelStreams, Have: max(level, 1)}
@@ -82,24 +89,50 @@ func (s *Streams) Find(ctx context.Context, name string, fresh bool) (streams.Lo
 }
 
 // Do implements streams.Writer. It repeats a request that had no effect, or that may have its
-// effect twice, until ctx ends. A request of another node is tried once.
+// effect twice. It gives up a Post after streams.AdmitTimeout, unless an attempt may have stored
+// it, and any request when ctx ends. A request of another node is tried once.
 func (s *Streams) Do(ctx context.Context, r streams.Request) (streams.Result, error) {
 	if _, err := s.router.AwaitLocal(ctx); err != nil {
 		return streams.Result{}, err
 	}
-	policy := logcall.Post
+	if r.Repeatable() || s.router.single() || rpc.Forwarded(ctx) {
+		return s.repeat(ctx, r)
+	}
+	lent, done := s.identify(r.Log, r.Post)
+	if lent == nil {
+		return s.repeat(ctx, r)
+	}
+	defer done()
+	r.Post = lent
+	result, err := s.repeat(ctx, r)
+	if result.Verdict == streams.Duplicate {
+		result.Verdict = streams.Stored // by an earlier attempt of this call
+	}
+	return result, err
+}
+
+func (s *Streams) repeat(ctx context.Context, r streams.Request) (streams.Result, error) {
+	policy, routing := logcall.Post, ctx
 	if r.Repeatable() {
 		policy = logcall.RepeatablePost
+	}
+	if r.Post != nil {
+		var cancel context.CancelFunc
+		routing, cancel = context.WithTimeout(ctx, streams.AdmitTimeout)
+		defer cancel()
 	}
 	var result streams.Result
 	var uncertain error
 	err := policy.Do(func(n int) (err error) {
-		if result, err = s.try(ctx, r, n == 0); errors.Is(err, api.ErrUncertain) {
-			uncertain = err
+		switch result, err = s.try(ctx, routing, r, n == 0); {
+		case errors.Is(err, api.ErrUncertain):
+			uncertain, routing = err, ctx
+		case uncertain != nil && errs.Has[*api.BusyError](err):
+			return uncertain
 		}
 		return err
 	}, func(n int, err error) error {
-		if rpc.Forwarded(ctx) || s.router.cfg.Draining.Err() != nil || policy.Sleep(ctx, n) != nil {
+		if rpc.Forwarded(ctx) || s.router.cfg.Draining.Err() != nil || policy.Sleep(routing, n) != nil {
 			return err
 		}
 		return nil
@@ -110,14 +143,15 @@ func (s *Streams) Do(ctx context.Context, r streams.Request) (streams.Result, er
 	return result, err
 }
 
-func (s *Streams) try(ctx context.Context, r streams.Request, first bool) (result streams.Result, err error) {
+// try makes one attempt. routing bounds the waits before the request is sent to the writer.
+func (s *Streams) try(ctx, routing context.Context, r streams.Request, first bool) (result streams.Result, err error) {
 	addr := ""
 	if !s.router.single() {
 		// Any node can tell the state of a log that has no writer, unless it has a time to live
 		// and this node takes no logs.
 		if owner, _ := s.router.OwnerOf(r.Log); owner != "" || r.Post != nil || r.Renew || !first {
-			if addr, err = s.router.writerOf(ctx, r.Log); err != nil {
-				return result, s.unlessDeleted(ctx, r.Log, err)
+			if addr, err = s.router.writerOf(routing, r.Log); err != nil {
+				return result, s.unlessDeleted(routing, r.Log, err)
 			}
 		}
 	}
@@ -140,7 +174,7 @@ func (s *Streams) try(ctx context.Context, r streams.Request, first bool) (resul
 		select {
 		case s.calls <- struct{}{}:
 			defer func() { <-s.calls }()
-		case <-ctx.Done():
+		case <-routing.Done():
 			return result, &api.BusyError{What: "too many requests wait for other nodes"}
 		}
 	}

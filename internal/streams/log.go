@@ -10,6 +10,12 @@ import (
 // ErrGone means that a log was deleted and forks of it remain. The protocol reserves its name.
 var ErrGone = errors.New("the stream was deleted, and forks of it remain")
 
+// The feature levels of what older nodes would refuse or misread.
+const (
+	LevelLives         uint64 = 4 // offsets that name their log
+	LevelLentProducers uint64 = 4 // see LentPrefix
+)
+
 // Log is what the metadata say of a log.
 type Log struct {
 	ID            fragment.LogID
@@ -17,6 +23,10 @@ type Log struct {
 	First         fragment.LSN
 	EntryBytesMax int
 	Attributes
+	Origin *fragment.Fork // nil: it is no fork
+
+	Cluster fragment.ClusterID
+	Level   uint64 // the cluster's feature level
 }
 
 // Creation describes a new log.

@@ -6,6 +6,7 @@ package streams
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -16,6 +17,15 @@ import (
 type Writer interface {
 	Do(ctx context.Context, r Request) (Result, error)
 }
+
+// AdmitTimeout bounds the wait for a log's writer, and there for room in the buffer. It covers a
+// takeover. Only the context bounds the wait for the outcome of a Post that the writer has taken.
+const AdmitTimeout = 20 * time.Second
+
+// LentPrefix begins the name of a producer that a node lends to a post without one. No header can
+// have such a name. Each post has a new epoch and sequence 0. The stream remembers the post's
+// end in place of the sequence, so a Duplicate has the same Tail as the first answer.
+const LentPrefix = "\x00@"
 
 // Request asks for the state of a log as of the call, or changes it.
 type Request struct {
@@ -55,6 +65,7 @@ const (
 	Gap                // the sequence is not the producer's next
 	SeqBehind          // Seq is not above the last one
 	TailMoved          // the tail is not at IfTail
+	Forgotten          // Gap of an unknown producer, in a stream that has forgotten some
 )
 
 // Result is the answer to a request. All that it says is durable.
@@ -83,7 +94,10 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, 
 		}
 	}
 	sameEpoch := last != nil && p.Epoch == last.Epoch
+	lent := strings.HasPrefix(p.Producer, LentPrefix)
 	switch {
+	case lent && sameEpoch:
+		r.Verdict, r.Tail, r.Closed = Duplicate, fragment.LSN(last.Sequence), p.Close
 	case p.Epoch < r.Epoch:
 		r.Verdict = StaleEpoch
 	case r.Closed && sameEpoch && p.Sequence == last.Sequence && last.Version == state.Closed,
@@ -115,6 +129,9 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, 
 	}
 	if p.Producer != "" {
 		change.Producers = []fragment.StreamProducer{{Name: p.Producer, Epoch: p.Epoch, Sequence: p.Sequence, Version: change.Version}}
+	}
+	if lent {
+		change.Producers[0].Sequence = uint64(r.Tail)
 	}
 	return r, change
 }

@@ -21,7 +21,7 @@ const (
 	// speaks at once gets in however many come that are silent. Each costs a few
 	// KB; that they are many, and not closed at once, slows down those who come
 	// again as soon as they are.
-	trialsMax = 1024
+	trialsMax = rpc.TrialConnectionsMax
 	// trialTimeout bounds how long one of them may say nothing.
 	trialTimeout = time.Second
 )
@@ -41,7 +41,7 @@ var errRefused = errors.New("the connection is not let in")
 // conns are the connections of a server. Clients and nodes have slots of their
 // own; which of them a connection is, the first bytes on it say.
 type conns struct {
-	clientsMax, peersMax int
+	clientsMax, peersMax, trialsMax int
 
 	mu      sync.Mutex // guards what follows
 	all     map[*conn]struct{}
@@ -79,7 +79,7 @@ func (l *conns) admit(c *conn) (silent *conn, err error) {
 	case l.clients < l.clientsMax:
 		l.clients++
 	default:
-		if len(l.trials) >= trialsMax {
+		if len(l.trials) >= l.trialsMax {
 			i := slices.IndexFunc(l.trials, (*conn).silent)
 			if i < 0 {
 				return nil, errRefused

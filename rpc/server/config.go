@@ -100,6 +100,8 @@ type Config struct {
 	// Reflection lets anybody ask for the protobuf descriptors.
 	Reflection bool
 	Limits     Limits
+	// TrialConnections lowers rpc.TrialConnectionsMax; 0: it does not.
+	TrialConnections int
 	// TLS returns the configuration for one connection; nil: there is no TLS.
 	// Handlers find the connection's state in peer.FromContext. Only a node's
 	// certificate then gives access to the services of Register.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func New(c Config) (*Server, error) {
 	s := &Server{
 		cfg: c, logs: adapt(c.Logs), methods: make(map[string]*method), metrics: newMetrics(), health: health.NewServer(),
 		tracer:         tracing.New(c.TracerProvider, c.NodeID),
-		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, all: make(map[*conn]struct{})},
+		conns:          conns{clientsMax: l.Connections, peersMax: l.PeerConnections, trialsMax: cmp.Or(c.TrialConnections, trialsMax), all: make(map[*conn]struct{})},
 		clients:        callQuota{calls: pool{most: l.Calls}, waiting: pool{most: l.WaitingCalls}, backlog: newBacklog(l.ReceiveBytes)},
 		peers:          callQuota{calls: pool{most: l.PeerCalls}, waiting: pool{most: l.PeerCalls}, backlog: newBacklog(l.ReceiveBytes)},
 		receiveWhole:   semaphore.NewWeighted(l.ReceiveBytes / 4),

@@ -70,7 +70,10 @@ func (s *Service) Run(ctx context.Context) error {
 	c.Version, c.Commit = v.Version, v.Commit
 	c.Level = s.Level()
 	c.Logger = slog.New(s.handler(c.Level))
-	memory.Prepare(&c.Log)
+	if c.MemoryLimit == 0 {
+		c.MemoryLimit = memory.ContainerLimit()
+	}
+	memory.PrepareWithin(&c.Log, c.MemoryLimit)
 	log := c.Logger
 	log.Info("wpd starts", "version", v.Version, "commit", v.Commit, "node", c.Name,
 		"bucket", blobstore.Redact(c.Bucket), "data_dir", c.DataDir, "listen", c.Listen, "http_listen", c.HTTPListen,

@@ -44,14 +44,25 @@ var hugePages sync.Once
 // below, unless GOMEMLIMIT says so: without it, garbage would be as large as
 // what is in use. And it asks for huge pages for that much. The buffer of journal logs is
 // added once it is used: garbage would fill it in a node that has none.
-func Prepare(c *wal.Config) {
+func Prepare(c *wal.Config) { PrepareWithin(c, 0) }
+
+// outsideHeap is what Go's limit must leave of the process's: the program's text, and what the
+// kernel holds for its sockets.
+const outsideHeap = 80 << 20
+
+// PrepareWithin is Prepare for a process that may use so many bytes in all; 0: any number.
+func PrepareWithin(c *wal.Config, total int64) {
 	TakeBallast(NodeBallast)
-	limit := Limit(*c)
-	hugePages.Do(func() { preferHugePages(limit) })
+	limit := func(journal int64) int64 {
+		if total == 0 {
+			return Limit(*c) + journal
+		}
+		return min(Limit(*c)+journal, max(total-outsideHeap, total/2))
+	}
+	hugePages.Do(func() { preferHugePages(limit(0)) })
 	if os.Getenv("GOMEMLIMIT") == "" {
-		limit += int64(len(ballast)) // which Go counts
-		debug.SetMemoryLimit(limit)
-		c.OnJournalBuffer = func(bytes int64) { debug.SetMemoryLimit(limit + bytes) }
+		c.OnJournalBuffer = func(bytes int64) { debug.SetMemoryLimit(limit(bytes) + int64(len(ballast))) } // which Go counts
+		c.OnJournalBuffer(0)
 	}
 }
 

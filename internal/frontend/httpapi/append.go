@@ -5,17 +5,12 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
-	"slices"
 	"strconv"
-	"time"
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/streams"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 func (s *Server) append(w http.ResponseWriter, r *http.Request) error {
@@ -31,27 +26,37 @@ func (s *Server) append(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var result streams.Result
-	err = s.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error {
-		request := streams.Request{Log: st.ID, Post: post, Renew: st.TTL != nil}
-		var refused error
+	return s.post(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) (refused error) {
 		if post.Messages, refused = postedMessages(r.Header, st, body, post.Close); refused != nil {
-			// That the stream is deleted or closed takes precedence.
-			request = streams.Request{Log: st.ID}
+			return s.refuse(ctx, w, st, refused)
 		}
-		if result, err = s.cfg.Logs.Do(ctx, request); err != nil || refused == nil {
+		release, err := s.holdMessages(post.Messages)
+		defer release()
+		if err != nil {
 			return err
 		}
-		if result.Closed && StatusOf(refused) == http.StatusConflict {
-			result.Verdict = streams.Closed
-			return nil
+		result, err := s.send(ctx, streams.Request{Log: st.ID, Post: post, Renew: st.TTL != nil})
+		if err != nil {
+			return err
 		}
-		return refused
+		return answerPost(w, st, post, result)
 	})
+}
+
+// refuse returns the error for a body that does not fit. That the stream is deleted or closed
+// takes precedence.
+func (s *Server) refuse(ctx context.Context, w http.ResponseWriter, st stream, refused error) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	state, err := s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID})
 	if err != nil {
 		return err
 	}
-	return answerPost(w, post, result)
+	if state.Closed && StatusOf(refused) == http.StatusConflict {
+		state.Verdict = streams.Closed
+		return answerPost(w, st, nil, state)
+	}
+	return refused
 }
 
 func postedMessages(header http.Header, st stream, body []byte, closes bool) ([][]byte, error) {
@@ -110,13 +115,13 @@ func split(contentType string, body []byte) ([][]byte, error) {
 	return messages, nil
 }
 
-func answerPost(w http.ResponseWriter, p *streams.Post, r streams.Result) error {
+func answerPost(w http.ResponseWriter, st stream, p *streams.Post, r streams.Result) error {
 	h := w.Header()
 	number := func(key string, n uint64) { h.Set(key, strconv.FormatUint(n, 10)) }
 	switch r.Verdict {
 	case streams.Stored, streams.Duplicate:
 	case streams.Closed:
-		setPosition(h, r.Tail, true)
+		st.setPosition(h, r.Tail, true)
 		return conflict("the stream is closed")
 	case streams.StaleEpoch:
 		number("Producer-Epoch", r.Epoch)
@@ -127,12 +132,15 @@ func answerPost(w http.ResponseWriter, p *streams.Post, r streams.Result) error 
 		number("Producer-Expected-Seq", r.Next)
 		number("Producer-Received-Seq", p.Sequence)
 		return conflict("Producer-Seq is %d, but %d comes next", p.Sequence, r.Next)
+	case streams.Forgotten:
+		return Errorf(http.StatusPreconditionFailed, "Producer-Seq is %d, but the stream does not know producer %q, so nothing was stored. "+
+			"The stream has forgotten it or was created anew, or its first request is missing: begin again with Producer-Seq 0", p.Sequence, p.Producer)
 	case streams.SeqBehind:
 		return conflict("Stream-Seq %q does not sort after the stream's last one", p.Seq)
 	default:
 		return errors.New("the log's writer gave an unknown verdict")
 	}
-	setPosition(h, r.Tail, r.Closed)
+	st.setPosition(h, r.Tail, r.Closed)
 	code := http.StatusNoContent
 	if p.Producer != "" {
 		number("Producer-Epoch", r.Epoch)
@@ -143,63 +151,4 @@ func answerPost(w http.ResponseWriter, p *streams.Post, r streams.Result) error 
 	}
 	w.WriteHeader(code)
 	return nil
-}
-
-// firstRead is the most memory that a body takes before any of it has arrived.
-const firstRead = 16 << 10
-
-var errTooLarge = Errorf(http.StatusRequestEntityTooLarge, "the body has more than %d bytes: send it in several requests", bodyBytesMax)
-
-// readBody reads a request's body, and charges it to the caller's quota. release must follow,
-// also after an error.
-func (s *Server) readBody(w http.ResponseWriter, r *http.Request) (body []byte, release func(), err error) {
-	held := 0
-	release = func() { s.bodies.Release(int64(held)) }
-	most := int(r.ContentLength)
-	switch {
-	case r.ContentLength > bodyBytesMax:
-		return nil, release, errTooLarge
-	case r.ContentLength == 0:
-		return nil, release, nil
-	case r.ContentLength < 0:
-		most = bodyBytesMax
-	}
-	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
-		return nil, release, Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %.40q is not supported: send the body as it is", encoding)
-	}
-	if most > firstRead {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout)) // else the listener's shorter one stays
-	}
-	for err == nil {
-		if len(body) == held {
-			more := min(max(3*held, firstRead), most+1-held) // one byte more shows the end
-			if !s.bodies.TryAcquire(int64(more)) {
-				return nil, release, &api.BusyError{What: "too many bytes of request bodies are in progress"}
-			}
-			body, held = slices.Grow(body, more), held+more
-		}
-		var n int
-		n, err = r.Body.Read(body[len(body):held])
-		if body = body[:len(body)+n]; len(body) > most {
-			return nil, release, errTooLarge
-		}
-	}
-	if err != io.EOF {
-		return nil, release, badRequest("the body is incomplete, and nothing was stored: %v", err)
-	}
-	return body, release, charge(r.Context(), len(body))
-}
-
-func charge(ctx context.Context, n int) error {
-	call := auth.From(ctx)
-	if call == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	err := call.Charge(ctx, n)
-	if errs.Has[*api.BusyError](err) {
-		return errors.Join(err, Errorf(http.StatusTooManyRequests, "nothing was stored"))
-	}
-	return err
 }

@@ -55,7 +55,7 @@ func (s *Server) checkHost(h http.Header, r *http.Request) error {
 		h[key] = value
 	}
 	// A page can point a name of its own at this machine, and is then of the same origin.
-	if !s.cfg.TokensRequired && !s.ownHost(r.Host) && !slices.Contains(s.cfg.Origins, baseURL(r)) {
+	if !s.cfg.TokensRequired && !s.ownHost(r.Host) && !slices.Contains(s.cfg.Origins, schemeOf(r)+r.Host) {
 		return Errorf(http.StatusForbidden, "host %.300q is refused, because this node needs no token: "+
 			"use localhost or an IP address, or name the server's own URL in --http-cors-origin", r.Host)
 	}
@@ -85,7 +85,7 @@ func (s *Server) checkBrowser(h http.Header, r *http.Request) error {
 		return Errorf(http.StatusForbidden, "a stream is not served as a page's %.40q: use fetch or EventSource", dest)
 	}
 	switch origin := r.Header.Get("Origin"); {
-	case origin == "", origin == baseURL(r):
+	case origin == "", origin == originOf(r):
 	case slices.Contains(s.cfg.Origins, origin), slices.Contains(s.cfg.Origins, AnyOrigin):
 		h.Set("Access-Control-Allow-Origin", origin)
 		h.Set("Access-Control-Expose-Headers", exposedHeaders)
@@ -102,13 +102,6 @@ func (s *Server) ownHost(host string) bool {
 	host = strings.ToLower(strings.Trim(host, "[]"))
 	_, err := netip.ParseAddr(host)
 	return err == nil || host == "localhost" || slices.Contains(s.cfg.Hosts, host)
-}
-
-func baseURL(r *http.Request) string {
-	if r.TLS != nil {
-		return "https://" + r.Host
-	}
-	return "http://" + r.Host
 }
 
 // preflight needs no token, because browsers send none. It tells nothing of any log.

@@ -40,3 +40,16 @@ func EvictIdle(most int) func(net.Conn, http.ConnState) {
 		}
 	}
 }
+
+// Listen prepares the connections of a listener for slow readers.
+func Listen(l net.Listener) net.Listener { return listener{l} }
+
+type listener struct{ net.Listener }
+
+func (l listener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if tcp, ok := c.(*net.TCPConn); ok {
+		limitUnsent(tcp)
+	}
+	return c, err
+}

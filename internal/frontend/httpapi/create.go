@@ -74,9 +74,9 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request) error {
 		h := w.Header()
 		h.Set("Content-Type", cmp.Or(st.ContentType, defaultType))
 		if code == http.StatusCreated {
-			h.Set("Location", baseURL(r)+streamPrefix+name)
+			h.Set("Location", originOf(r)+prefixOf(r.Header)+streamPrefix+name)
 		}
-		setPosition(h, state.Tail, state.Closed)
+		st.setPosition(h, state.Tail, state.Closed)
 		w.WriteHeader(code)
 		return nil
 	}
@@ -108,8 +108,13 @@ func (s *Server) createNew(ctx context.Context, name string, q putRequest, body 
 	if messages = append(prefix, messages...); len(messages) == 0 && !q.closed {
 		c.Content = ""
 	}
-	st.name, st.Attributes = name, c.Attributes
-	if st.ID, err = s.cfg.Logs.Create(ctx, c); err != nil {
+	release, err := s.holdMessages(messages)
+	defer release()
+	if err != nil {
+		return st, state, err
+	}
+	st.name = name
+	if st.Log, err = s.cfg.Logs.Create(ctx, c); err != nil {
 		return st, state, err
 	}
 	state.Tail = c.Start
@@ -180,7 +185,10 @@ func equal[T comparable](a, b *T) bool { return a == b || a != nil && b != nil &
 // inside an entry, the fork is before that entry, and prefix is the part to append to it.
 func (s *Server) forkPoint(ctx context.Context, q putRequest) (source stream, at fragment.LSN, prefix [][]byte, err error) {
 	source, state, err := s.open(ctx, q.source, false)
-	switch at = cmp.Or(q.at, state.Tail); {
+	if err == nil {
+		at, err = source.locate(q.at)
+	}
+	switch at = cmp.Or(at, state.Tail); {
 	case errors.Is(err, streams.ErrGone):
 		return source, 0, nil, conflict("the source: %v", err)
 	case err != nil:
@@ -188,7 +196,7 @@ func (s *Server) forkPoint(ctx context.Context, q putRequest) (source stream, at
 	case q.ContentType != "" && mediaType(q.ContentType) != mediaType(source.ContentType):
 		return source, 0, nil, conflict("Content-Type is %q, but the source's is %s", q.ContentType, cmp.Or(source.ContentType, defaultType))
 	case at > state.Tail:
-		return source, 0, nil, badRequest("Stream-Fork-Offset is beyond the source's end, %s", Offset(state.Tail))
+		return source, 0, nil, badRequest("Stream-Fork-Offset is beyond the source's end, %s", source.offset(state.Tail))
 	case q.sub == 0:
 		return source, at, nil, nil
 	case at == state.Tail || source.isJSON() && q.sub > uint64(state.Tail-at):
@@ -196,16 +204,16 @@ func (s *Server) forkPoint(ctx context.Context, q putRequest) (source stream, at
 	case source.isJSON():
 		return source, at + fragment.LSN(q.sub), nil, nil
 	}
-	c, err := s.read(ctx, source, at, at+1, nil)
+	c, err := s.read(ctx, source, at, at+1, nil, chunkBytesMax)
 	if err != nil {
 		return source, 0, nil, err
 	}
 	defer c.release()
-	switch size := uint64(len(c.data)); {
+	switch size := uint64(c.bytes); {
 	case q.sub > size:
 		return source, 0, nil, badRequest("Stream-Fork-Sub-Offset is %d, but the message at the offset has %d bytes", q.sub, size)
 	case q.sub == size:
 		return source, at + 1, nil, nil
 	}
-	return source, at, [][]byte{append([]byte(nil), c.data[:q.sub]...)}, nil
+	return source, at, [][]byte{append([]byte(nil), c.pieces[0].data[:q.sub]...)}, nil
 }

@@ -24,12 +24,12 @@ type cursorJSON struct {
 	Trimmed bool      `json:"trimmed,omitempty"`
 }
 
-func cursorTo(c api.Cursor) cursorJSON {
-	return cursorJSON{Name: c.Name, Offset: Offset(c.Next), Epoch: c.Epoch, Hold: c.Hold, Updated: c.Updated.UTC()}
+func (r cursorRequest) cursorTo(c api.Cursor) cursorJSON {
+	return cursorJSON{Name: c.Name, Offset: r.stream.offset(c.Next), Epoch: c.Epoch, Hold: c.Hold, Updated: c.Updated.UTC()}
 }
 
-func cursorWithLag(c api.Cursor) cursorJSON {
-	j := cursorTo(c)
+func (r cursorRequest) cursorWithLag(c api.Cursor) cursorJSON {
+	j := r.cursorTo(c)
 	j.Lag, j.Trimmed = &c.Lag, c.Trimmed
 	return j
 }
@@ -37,7 +37,7 @@ func cursorWithLag(c api.Cursor) cursorJSON {
 // cursorRequest is a request about the cursors of a log.
 type cursorRequest struct {
 	cursors api.Cursors
-	log     fragment.LogID
+	stream  stream
 	name    string
 	query   url.Values
 }
@@ -61,7 +61,7 @@ func (s *Server) HandleCursors(cursors func() api.Cursors) {
 			}
 			var result any
 			err = s.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) (err error) {
-				result, err = h(cursorRequest{cursors(), st.ID, r.PathValue("cursor"), query}, ctx)
+				result, err = h(cursorRequest{cursors(), st, r.PathValue("cursor"), query}, ctx)
 				return err
 			})
 			if err != nil {
@@ -85,21 +85,29 @@ func (s *Server) HandleCursors(cursors func() api.Cursors) {
 }
 
 func (r cursorRequest) list(ctx context.Context) (any, error) {
-	page, err := r.cursors.Cursors(ctx, r.log, r.query.Get("after"), 0)
+	page, err := r.cursors.Cursors(ctx, r.stream.ID, r.query.Get("after"), 0)
 	all := []cursorJSON{}
 	for _, c := range page {
-		all = append(all, cursorWithLag(c))
+		all = append(all, r.cursorWithLag(c))
 	}
 	return all, err
 }
 
 func (r cursorRequest) get(ctx context.Context) (any, error) {
-	c, err := r.cursors.Cursor(ctx, r.log, r.name)
-	return cursorWithLag(c), err
+	c, err := r.cursors.Cursor(ctx, r.stream.ID, r.name)
+	return r.cursorWithLag(c), err
 }
 
 func (r cursorRequest) delete(ctx context.Context) (any, error) {
-	return nil, r.cursors.DeleteCursor(ctx, r.log, r.name)
+	return nil, r.cursors.DeleteCursor(ctx, r.stream.ID, r.name)
+}
+
+func (r cursorRequest) locate(offset string) (fragment.LSN, error) {
+	p, err := parsePosition(offset)
+	if err != nil {
+		return 0, err
+	}
+	return r.stream.locate(p)
 }
 
 // position returns the offset of the request, or absent.
@@ -112,7 +120,7 @@ func (r cursorRequest) position(absent api.CursorStart) (api.CursorStart, error)
 	case offset == "now":
 		return api.CursorStart{From: api.FromTail}, nil
 	default:
-		lsn, err := ParseOffset(offset)
+		lsn, err := r.locate(offset)
 		return api.CursorStart{From: api.FromLSN, Value: uint64(lsn)}, err
 	}
 }
@@ -122,8 +130,8 @@ func (r cursorRequest) open(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := r.cursors.OpenCursor(ctx, r.log, r.name, start)
-	return cursorTo(c), err
+	c, err := r.cursors.OpenCursor(ctx, r.stream.ID, r.name, start)
+	return r.cursorTo(c), err
 }
 
 func (r cursorRequest) put(ctx context.Context) (any, error) {
@@ -148,8 +156,8 @@ func (r cursorRequest) put(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := r.cursors.SetCursor(ctx, r.log, r.name, to, hold)
-	return cursorTo(c), err
+	c, err := r.cursors.SetCursor(ctx, r.stream.ID, r.name, to, hold)
+	return r.cursorTo(c), err
 }
 
 func (r cursorRequest) commit(ctx context.Context) (any, error) {
@@ -157,10 +165,10 @@ func (r cursorRequest) commit(ctx context.Context) (any, error) {
 	if err != nil || r.query.Has("hold") {
 		return nil, badRequest("a commit takes the epoch that POST gave and an offset, and nothing else")
 	}
-	next, err := ParseOffset(r.query.Get("offset"))
+	next, err := r.locate(r.query.Get("offset"))
 	if err != nil {
 		return nil, err
 	}
-	c, err := r.cursors.CommitCursor(ctx, r.log, r.name, epoch, next)
-	return cursorTo(c), err
+	c, err := r.cursors.CommitCursor(ctx, r.stream.ID, r.name, epoch, next)
+	return r.cursorTo(c), err
 }

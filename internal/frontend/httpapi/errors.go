@@ -32,7 +32,8 @@ func badRequest(format string, args ...any) error {
 
 func conflict(format string, args ...any) error { return Errorf(http.StatusConflict, format, args...) }
 
-// StatusOf returns the status code of an error; 0: the error is not for clients.
+// StatusOf returns the status code of an error; 0: the error is not for clients. Clients repeat
+// a request for ever after 429 and 5xx, so an error that does not pass by itself has neither.
 func StatusOf(err error) int {
 	if e, ok := errors.AsType[*statusError](err); ok {
 		return e.code
@@ -45,7 +46,7 @@ func StatusOf(err error) int {
 	case errors.Is(err, api.ErrNotAllowed), errors.Is(err, api.ErrForbidden):
 		return http.StatusForbidden
 	case errs.Has[*api.DataLossError](err):
-		return http.StatusInternalServerError
+		return http.StatusGone
 	case errors.Is(err, api.ErrUnavailable), errors.Is(err, api.ErrMoved), errors.Is(err, api.ErrClosed),
 		errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return http.StatusServiceUnavailable
@@ -59,12 +60,10 @@ func StatusOf(err error) int {
 		return http.StatusBadRequest
 	case errs.Has[*fragment.LimitError](err):
 		return http.StatusRequestEntityTooLarge
-	case errs.Has[*api.LimitError](err):
-		return http.StatusTooManyRequests
+	case errs.Has[*api.LimitError](err), errs.Has[*api.LevelError](err):
+		return http.StatusUnprocessableEntity
 	case errors.Is(err, api.ErrExists), errs.Has[*api.FencedError](err), errs.Has[*api.HeldError](err), errs.Has[*api.StaleError](err):
 		return http.StatusConflict
-	case errs.Has[*api.LevelError](err):
-		return http.StatusNotImplemented
 	}
 	return 0
 }
@@ -78,13 +77,7 @@ func (s *Server) describe(r *http.Request, err error) (code int, text string) {
 		s.cfg.Logger.Error("serve an HTTP request", "method", r.Method, "path", r.URL.Path, "err", err)
 		return http.StatusInternalServerError, "internal error; the node's log has the reason"
 	}
-	text = err.Error()
-	if e, ok := errors.AsType[*api.TrimmedError](err); ok {
-		text += "; what is left begins at offset " + Offset(e.First)
-	} else if e, ok := errors.AsType[*api.DataLossError](err); ok {
-		text += "; the stream continues at offset " + Offset(e.To)
-	}
-	return code, text
+	return code, err.Error()
 }
 
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -17,10 +18,17 @@ import (
 // heartbeat is how often an idle event stream gets a comment, which keeps proxies from closing it.
 const heartbeat = 20 * time.Second
 
+// An event stream reads eventsChunkMin at first, and more only while its client takes each
+// chunk within eventsChunkTime. A slow client so holds little memory.
+const (
+	eventsChunkMin  = 256 << 10
+	eventsChunkTime = time.Second
+)
+
 // events serves a read as server-sent events.
 func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state streams.Result, q getRequest) error {
-	ctx := r.Context()
-	c, err := s.read(ctx, st, q.from, state.Tail, q.filter)
+	ctx, most := r.Context(), eventsChunkMin
+	c, err := s.read(ctx, st, q.from.next, state.Tail, q.filter, most)
 	if err != nil {
 		return err
 	}
@@ -35,16 +43,18 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 	out, cursor := http.NewResponseController(w), nextCursor(q.cursor)
 	// A failed write makes all later ones fail, so only Flush is checked.
 	send := func(write func()) bool {
-		_ = out.SetWriteDeadline(time.Now().Add(writeTimeout))
 		write()
 		return out.Flush() == nil
 	}
 	f := s.follow(st, state)
 	defer f.stop()
 	for end := time.Now().Add(eventsTimeMax); err == nil; {
-		at := c.to
-		sent := send(func() { writeEvents(w, c, text, state, cursor) })
+		at, began := c.to, time.Now()
+		sent := send(func() { writeEvents(w, st, c, text, state, cursor) })
 		c.release()
+		if most = min(2*most, chunkBytesMax); at >= state.Tail || time.Since(began) > eventsChunkTime {
+			most = eventsChunkMin
+		}
 		if !sent || at >= state.Tail && state.Closed {
 			return nil
 		}
@@ -58,7 +68,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 			return nil
 		}
 		if err == nil {
-			c, err = s.read(ctx, st, at, state.Tail, q.filter)
+			c, err = s.read(ctx, st, at, state.Tail, q.filter, most)
 		}
 		if s.ctx.Err() != nil && err == nil {
 			c.release()
@@ -73,27 +83,48 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 	return nil
 }
 
-// writeEvents writes a chunk's data event, if it has entries, and its control event.
-func writeEvents(w io.Writer, c *chunk, text bool, state streams.Result, cursor string) {
-	put := func(s string) { _, _ = io.WriteString(w, s) }
-	if c.entries > 0 {
-		put("event: data\n")
-		if text {
-			writeLines(w, c.data)
-		} else {
-			put("data:")
-			e := base64.NewEncoder(base64.StdEncoding, w)
-			_, _ = e.Write(c.data)
-			_ = e.Close()
-			put("\n")
+// writeEvents writes a data event for each piece of a chunk, and a control event behind each.
+// A chunk without entries gets a control event alone.
+func writeEvents(w io.Writer, st stream, c *chunk, text bool, state streams.Result, cursor string) {
+	for ; len(c.pieces) > 0; c.drop() {
+		p := c.pieces[0]
+		if c.isJSON {
+			p.data[0] = '['
+			p.data = append(p.data, ']')
 		}
-		put("\n")
+		if len(c.pieces) == 1 {
+			p.to = c.to
+		}
+		writeData(w, p.data, text, st.offset(p.to))
+		if len(c.pieces) > 1 {
+			writeControl(w, st, c, p.to, state, cursor)
+		}
 	}
-	offset, fields := Offset(c.to), `"streamCursor":"`+cursor+`"`
+	writeControl(w, st, c, c.to, state, cursor)
+}
+
+// writeData gives the event an id too, so that an EventSource that is cut off before the
+// control event does not get the entries again.
+func writeData(w io.Writer, data []byte, text bool, id string) {
+	_, _ = io.WriteString(w, "event: data\n")
+	if text {
+		writeLines(w, data)
+	} else {
+		_, _ = io.WriteString(w, "data:")
+		e := base64.NewEncoder(base64.StdEncoding, w)
+		_, _ = e.Write(data)
+		_ = e.Close()
+		_, _ = io.WriteString(w, "\n")
+	}
+	_, _ = io.WriteString(w, "id:"+id+"\n\n")
+}
+
+func writeControl(w io.Writer, st stream, c *chunk, next fragment.LSN, state streams.Result, cursor string) {
+	offset, fields := st.offset(next), `"streamCursor":"`+cursor+`"`
 	switch {
-	case c.to >= state.Tail && state.Closed:
+	case next >= state.Tail && state.Closed:
 		fields = `"streamClosed":true,"upToDate":true`
-	case c.to >= state.Tail:
+	case next >= state.Tail:
 		fields += `,"upToDate":true`
 	}
 	if c.filter != nil {
@@ -102,7 +133,7 @@ func writeEvents(w io.Writer, c *chunk, text bool, state streams.Result, cursor 
 			fields += `,"filterWarnings":` + warnings
 		}
 	}
-	put("event: control\ndata:{\"streamNextOffset\":\"" + offset + `",` + fields + "}\nid:" + offset + "\n\n")
+	_, _ = io.WriteString(w, "event: control\ndata:{\"streamNextOffset\":\""+offset+`",`+fields+"}\nid:"+offset+"\n\n")
 }
 
 // writeLines writes text as data lines. CR, LF and CRLF all end a line of an event stream,

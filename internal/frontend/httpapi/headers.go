@@ -14,43 +14,19 @@ import (
 )
 
 const (
-	offsetDigits = 16
-	counterMax   = 1<<53 - 1 // of a producer's epoch and sequence
-	ttlMax       = 100 * 365 * 24 * 3600
+	counterMax = 1<<53 - 1 // of a producer's epoch and sequence
+	ttlMax     = 100 * 365 * 24 * 3600
 
 	jsonType    = "application/json"
 	defaultType = "application/octet-stream"
 )
-
-// Offset returns the offset in front of an LSN. It is the number of LSNs before it, in two
-// groups of decimal digits, which is the form that the protocol's other servers use.
-func Offset(next fragment.LSN) string {
-	n := uint64(next - 1)
-	text := []byte("0000000000000000_0000000000000000")
-	for i := len(text) - 1; n > 0; i-- {
-		if i != offsetDigits {
-			text[i], n = '0'+byte(n%10), n/10
-		}
-	}
-	return string(text)
-}
-
-// ParseOffset reverses Offset.
-func ParseOffset(s string) (fragment.LSN, error) {
-	if high, low, _ := strings.Cut(s, "_"); len(high) == offsetDigits && len(low) == offsetDigits {
-		if n, err := strconv.ParseUint(high+low, 10, 63); err == nil {
-			return fragment.LSN(n + 1), nil
-		}
-	}
-	return 0, badRequest("%.80q is no offset of this server: use the Stream-Next-Offset of a response", s)
-}
 
 func checkName(name string) error {
 	if err := fsm.CheckName(name); err != nil {
 		return badRequest("%.600v", err)
 	}
 	if first, _, _ := strings.Cut(name, "/"); first == "__ds" {
-		return Errorf(http.StatusNotImplemented, "paths below __ds are reserved for subscriptions, which wpd does not have")
+		return Errorf(http.StatusNotFound, "paths below __ds are reserved for subscriptions, which wpd does not have")
 	}
 	return nil
 }
@@ -137,8 +113,8 @@ type putRequest struct {
 	streams.Attributes // only those that are given
 	closed             bool
 
-	source string       // empty: it is no fork
-	at     fragment.LSN // 0: the source's tail
+	source string   // empty: it is no fork
+	at     position // zero: the source's tail
 	sub    uint64
 }
 
@@ -170,24 +146,20 @@ func parsePut(header http.Header) (q putRequest, err error) {
 	case offset == "" && q.sub > 0:
 		return q, badRequest("Stream-Fork-Sub-Offset needs Stream-Fork-Offset")
 	case offset == "-1":
-		q.at = 1
+		q.at.next = 1
 	case offset != "" && offset != "now":
-		if q.at, err = ParseOffset(offset); err != nil {
+		if q.at, err = parsePosition(offset); err != nil {
 			return q, err
 		}
 	}
 	var ok bool
-	if q.source, ok = strings.CutPrefix(path, streamPrefix); !ok {
-		return q, badRequest("Stream-Forked-From is %.300q, want a path that begins with %s", path, streamPrefix)
+	prefix := prefixOf(header) + streamPrefix
+	if q.source, ok = strings.CutPrefix(path, prefix); !ok {
+		q.source, ok = strings.CutPrefix(path, streamPrefix)
 	}
-	q.Fork = digest(fmt.Appendf(nil, "%s %d %d", q.source, q.at, q.sub))
+	if !ok {
+		return q, badRequest("Stream-Forked-From is %.300q, want a path that begins with %.300s", path, prefix)
+	}
+	q.Fork = digest(fmt.Appendf(nil, "%s %d %d", q.source, q.at.next, q.sub))
 	return q, checkName(q.source)
-}
-
-// setPosition tells where a response ends.
-func setPosition(h http.Header, next fragment.LSN, closed bool) {
-	h.Set("Stream-Next-Offset", Offset(next))
-	if closed {
-		h.Set("Stream-Closed", "true")
-	}
 }

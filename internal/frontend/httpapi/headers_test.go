@@ -14,21 +14,27 @@ import (
 	"github.com/wpd-io/wpd/internal/streams"
 )
 
+func (p position) text() string { return strings.TrimSuffix(Offset(p.next)+"_"+p.life, "_") }
+
 func FuzzOffset(f *testing.F) {
+	for _, life := range []string{"_0a1b2c3d7", "_", "a", "_a_b", "_G"} {
+		f.Add("0000000000000000_0000000000000003"+life, uint64(4), uint64(1<<64-1))
+	}
 	f.Add("0000000000000000_0000000000000000", uint64(0), uint64(9))
 	f.Add("9999999999999999_9999999999999999", uint64(9_999_999_999_999_999), uint64(10_000_000_000_000_000))
 	f.Add("+000000000000000_000000000000_001", uint64(1<<63-1), uint64(1))
 	f.Fuzz(func(t *testing.T, text string, x, y uint64) {
-		if lsn, err := ParseOffset(text); err == nil {
-			require.Equal(t, text, Offset(lsn), "a position has one offset")
+		if p, err := parsePosition(text); err == nil {
+			require.Equal(t, text, p.text(), "a position has one offset")
 		} else {
 			require.Equal(t, http.StatusBadRequest, StatusOf(err))
 		}
 		a, b := fragment.LSN(x%(1<<63)+1), fragment.LSN(y%(1<<63)+1)
-		require.Equal(t, a < b, Offset(a) < Offset(b))
-		back, err := ParseOffset(Offset(a))
+		st := stream{Log: streams.Log{ID: fragment.LogID(y), Level: x % 5}}
+		require.Equal(t, a < b, st.offset(a) < st.offset(b))
+		back, err := parsePosition(st.offset(a))
 		require.NoError(t, err)
-		require.Equal(t, a, back)
+		require.Equal(t, position{a, st.life()}, back)
 	})
 }
 
@@ -45,7 +51,7 @@ func FuzzHeaders(f *testing.F) {
 		}
 		accepted := func(err error) bool {
 			if err != nil {
-				require.Contains(t, []int{http.StatusBadRequest, http.StatusNotImplemented}, StatusOf(err))
+				require.Contains(t, []int{http.StatusBadRequest, http.StatusNotFound}, StatusOf(err))
 			}
 			return err == nil
 		}
@@ -64,9 +70,9 @@ func FuzzHeaders(f *testing.F) {
 			require.Equal(t, q.Attributes, back)
 			require.Equal(t, q.Expiry(1) != 0, q.TTL != nil || q.ExpiresAt != nil)
 		}
-		if q, err := parseGet(query, h); accepted(err) && q.from != 0 {
+		if q, err := parseGet(query, h); accepted(err) && q.from.next != 0 {
 			values, _ := url.ParseQuery(query)
-			require.Contains(t, []string{values.Get("offset"), h.Get("Last-Event-ID")}, Offset(q.from))
+			require.Contains(t, []string{values.Get("offset"), h.Get("Last-Event-ID")}, q.from.text())
 		}
 	})
 }

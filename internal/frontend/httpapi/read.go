@@ -1,34 +1,24 @@
 package httpapi
 
 import (
-	"bytes"
 	"cmp"
-	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
-	"unicode/utf8"
 
-	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/internal/streams"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // getRequest is the query of a read.
 type getRequest struct {
-	from   fragment.LSN // 0: the first LSN left
-	now    bool         // from the tail
-	live   string       // empty, liveLongPoll or liveEvents
+	from   position // zero: the first LSN left
+	now    bool     // from the tail
+	live   string   // empty, liveLongPoll or liveEvents
 	cursor uint64
 
 	filter    *filter.Filter // nil: none
@@ -65,7 +55,7 @@ func parseGet(rawQuery string, header http.Header) (q getRequest, err error) {
 	case offsets[0] == "now":
 		q.now = true
 	default:
-		q.from, err = ParseOffset(offsets[0])
+		q.from, err = parsePosition(offsets[0])
 	}
 	return q, err
 }
@@ -81,13 +71,16 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	st, state, err := s.open(r.Context(), r.PathValue("name"), true)
+	if err == nil {
+		_, err = st.locate(q.from)
+	}
 	switch {
 	case err != nil:
 		return err
-	case q.now, q.from == 0 && st.First >= state.Tail:
-		q.from = state.Tail
-	case q.from > state.Tail:
-		return badRequest("the offset is beyond the stream's end, %s", Offset(state.Tail))
+	case q.now, q.from.next == 0 && st.First >= state.Tail:
+		q.from.next = state.Tail
+	case q.from.next > state.Tail:
+		return badRequest("the offset is beyond the stream's end, %s", st.offset(state.Tail))
 	}
 	if q.live == liveEvents {
 		return s.events(w, r, st, state, q)
@@ -104,7 +97,7 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, state streams.Result, q getRequest, c *chunk) {
 	h, atEnd := w.Header(), c.to >= state.Tail
 	closed := atEnd && state.Closed
-	setPosition(h, c.to, closed)
+	st.setPosition(h, c.to, closed)
 	if atEnd {
 		h.Set("Stream-Up-To-Date", "true")
 	}
@@ -118,7 +111,7 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 		}
 	}
 	h.Set("Cache-Control", "no-store")
-	if q.live != "" && c.entries == 0 && atEnd {
+	if q.live != "" && len(c.pieces) == 0 && atEnd {
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
@@ -134,8 +127,8 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 	}
 	h.Set("Content-Type", cmp.Or(st.ContentType, defaultType))
 	h.Set("Content-Disposition", "attachment")
-	h.Set("Content-Length", strconv.Itoa(len(c.data)))
-	_, _ = w.Write(c.data) // a client that has left
+	h.Set("Content-Length", strconv.Itoa(c.length()))
+	_ = c.writeTo(w) // a client that has left
 }
 
 // cacheControl lets caches keep only what cannot change. A response that says "up to date"
@@ -156,7 +149,7 @@ func (s *Server) head(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	h := w.Header()
-	setPosition(h, state.Tail, state.Closed)
+	st.setPosition(h, state.Tail, state.Closed)
 	h.Set("Content-Type", cmp.Or(st.ContentType, defaultType))
 	h.Set("Cache-Control", "no-store")
 	if st.TTL != nil {
@@ -182,154 +175,4 @@ func nextCursor(client uint64) string {
 		cursor = client + 1 + rand.Uint64N(cursorJitterMax)
 	}
 	return strconv.FormatUint(cursor, 10)
-}
-
-const (
-	// A response ends with the first slice of the log that takes it past chunkBytes, so that
-	// the next one fetches no slice again. It ends within a slice only past chunkBytesMax.
-	chunkBytes    = 4 << 20
-	chunkBytesMax = 16 << 20
-	// freeBytes of each response are outside the budget, so that slow readers of large
-	// responses cannot starve those who follow the tail.
-	freeBytes = 16 << 10
-)
-
-// chunk is the entries [from, to), or those of them that match, as a response's body.
-type chunk struct {
-	from, to fragment.LSN
-	data     []byte
-	entries  int            // in data
-	filter   *filter.Filter // nil: none
-	workEnd  uint64         // of the filter
-	s        *Server
-	held     int // of the budget for responses
-}
-
-var chunks = sync.Pool{New: func() any { return new(chunk) }}
-
-// release ends the use of the chunk.
-func (c *chunk) release() {
-	c.s.responses.Release(int64(c.held))
-	*c = chunk{data: c.data[:0]}
-	chunks.Put(c)
-}
-
-// read returns the first part of the entries [from, to). from 0 is the first LSN left.
-func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, f *filter.Filter) (*chunk, error) {
-	c := chunks.Get().(*chunk)
-	c.s, c.from, c.to = s, from, from
-	if f != nil {
-		c.filter, c.workEnd = f, f.Work()+chunkWork
-		defer f.Release()
-	}
-	isJSON := st.isJSON()
-	if isJSON {
-		c.data = append(c.data, '[')
-	}
-	// An error behind some entries is left for the next request to meet.
-	if err := c.fill(ctx, st.ID, to, isJSON); err != nil && c.from == c.to {
-		c.release()
-		return nil, err
-	}
-	if isJSON {
-		c.data = append(c.data, ']')
-	}
-	if cap(c.data) > 4*max(len(c.data), freeBytes) { // a slow reader must not keep far more than the budget counts
-		large := c.data
-		c.data = bytes.Clone(large)
-		chunks.Put(&chunk{data: large[:0]})
-	}
-	return c, nil
-}
-
-func (c *chunk) fill(ctx context.Context, log fragment.LogID, to fragment.LSN, isJSON bool) error {
-	if c.from == to {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	request := api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(c.from), To: to, Level: api.Level{AtLeast: to - 1}}
-	if c.from == 0 {
-		request.From = api.FromEarliest
-	}
-	source, err := c.s.cfg.Logs.Read(ctx, request)
-	if errs.Has[*api.BeyondTailError](err) { // the writer has these entries
-		return fmt.Errorf("%w: this node is behind: %v", api.ErrUnavailable, err)
-	} else if err != nil {
-		return err
-	}
-	defer source.Close()
-	c.from, c.to = source.Position(), source.Position()
-	for c.to < to && len(c.data) < chunkBytes && !c.workDone() {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		part, err := source.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			return fmt.Errorf("%w: this node is behind", api.ErrUnavailable)
-		} else if err != nil {
-			return err
-		}
-		for _, b := range part.Batches {
-			if len(c.data) >= chunkBytesMax || c.workDone() {
-				return nil
-			}
-			if err := c.add(log, b, part.To, isJSON); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-func (c *chunk) workDone() bool { return c.filter != nil && c.filter.Work() >= c.workEnd }
-
-// add takes the entries of a batch from c.to up to an LSN.
-func (c *chunk) add(log fragment.LogID, b fragment.Batch, to fragment.LSN, isJSON bool) error {
-	if more := len(c.data) + b.RawLen() - freeBytes - c.held; more > 0 {
-		if !c.s.responses.TryAcquire(int64(more)) {
-			return &api.BusyError{What: "too many bytes of responses are waiting for their readers"}
-		}
-		c.held += more
-	}
-	lost := func(err error) error {
-		return &api.DataLossError{Log: log, From: c.to, To: min(b.To(), to), Object: "(a batch in memory)", Err: err}
-	}
-	if err := b.Verify(log); err != nil {
-		return lost(err)
-	}
-	entries, err := b.Entries()
-	if err != nil {
-		return lost(err)
-	}
-	for lsn := b.From(); lsn < min(b.To(), to) && !c.workDone(); lsn++ {
-		e, ok := entries.Next()
-		if !ok {
-			return lost(entries.Err())
-		}
-		if lsn < c.to {
-			continue
-		}
-		if c.filter != nil {
-			if matched, err := c.filter.Match(api.Match{Entry: e, LSN: lsn, Time: b.Time()}); err != nil {
-				return err
-			} else if !matched {
-				c.to = lsn + 1
-				continue
-			}
-		}
-		if isJSON && c.entries > 0 {
-			c.data = append(c.data, ',')
-		}
-		// What was posted is valid. Other clients can append any bytes, which must not break the array.
-		if isJSON && b.Producer() != 0 && !(json.Valid(e.Data) && utf8.Valid(e.Data)) {
-			if rest, ok := bytes.CutPrefix(e.Data, []byte("\ufeff")); ok && json.Valid(rest) && utf8.Valid(rest) {
-				e.Data = rest // as a filter sees it
-			} else {
-				e.Data, _ = json.Marshal(string(e.Data)) // a string always encodes
-			}
-		}
-		c.data, c.to, c.entries = append(c.data, e.Data...), lsn+1, c.entries+1
-	}
-	return nil
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
@@ -27,12 +28,10 @@ const (
 	RequestsDefault = 10_000
 
 	bodyBytesMax  = 4 << 20
-	messagesMax   = 100_000   // of one JSON array
-	textBytesMax  = 255       // of Content-Type, Stream-Seq and Producer-Id
-	bufferedMax   = 256 << 20 // of all request bodies, and again of all responses
-	bodyTimeout   = time.Minute
-	writeTimeout  = time.Minute
-	callTimeout   = 20 * time.Second // covers a takeover
+	messagesMax   = 100_000 // of one JSON array
+	textBytesMax  = 255     // of Content-Type, Stream-Seq and Producer-Id
+	callTimeout   = streams.AdmitTimeout
+	pendingMax    = 10 * time.Minute // for the outcome of an append
 	longPollWait  = 10 * time.Second
 	eventsTimeMax = time.Hour
 )
@@ -49,7 +48,7 @@ type Logs interface {
 	// Find returns a log by its name. Unless fresh is set, the log may have been deleted
 	// through another node. Errors: api.ErrNotFound, streams.ErrGone, *api.LevelError.
 	Find(ctx context.Context, name string, fresh bool) (streams.Log, error)
-	Create(ctx context.Context, c streams.Creation) (fragment.LogID, error)
+	Create(ctx context.Context, c streams.Creation) (streams.Log, error)
 	Delete(ctx context.Context, log fragment.LogID) error
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
 }
@@ -68,6 +67,9 @@ type Config struct {
 	TokensRequired bool
 	// Requests bounds the requests in progress, event streams included.
 	Requests int
+	// These bound the memory of all requests: their bodies, their responses, and the slices
+	// that they fetch from the bucket.
+	BodyBytes, ResponseBytes, FetchBytes int64
 	// Console, if set, serves /ui/ behind the checks of Origin and Host and the limit of
 	// requests. It authorizes its calls itself.
 	Console http.Handler
@@ -81,7 +83,9 @@ type Server struct {
 	cfg Config
 	mux *auth.Mux
 
-	requests, bodies, responses *semaphore.Weighted
+	requests                   *semaphore.Weighted
+	bodies, responses, fetches *budget.Pool
+	gaps                       gaps
 
 	ctx context.Context // ends when the node begins to shut down
 
@@ -95,7 +99,7 @@ type Server struct {
 func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
 	s := &Server{
 		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
-		bodies: semaphore.NewWeighted(bufferedMax), responses: semaphore.NewWeighted(bufferedMax),
+		bodies: budget.NewPool(c.BodyBytes), responses: budget.NewPool(c.ResponseBytes), fetches: budget.NewPool(c.FetchBytes),
 	}
 	s.Handle("PUT /v1/stream/{name...}", s.traced(s.create))
 	s.Handle("POST /v1/stream/{name...}", s.traced(s.append))
@@ -135,6 +139,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if !strings.HasPrefix(r.URL.Path, apiPrefix) {
 		s.mux.ServeHTTP(w, r)
 		return
+	} else if isEventSource(r) {
+		w = &eventSourceWriter{ResponseWriter: w}
 	}
 	switch err := check(w.Header(), r); {
 	case err != nil:
@@ -145,10 +151,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.fail(w, r, errShutdown)
 	case !s.requests.TryAcquire(1):
 		w.Header().Set("Connection", "close")
-		s.fail(w, r, &api.BusyError{What: fmt.Sprintf("this node has %d requests in progress, which is its limit (http_requests)", s.cfg.Requests)})
+		s.fail(w, r, &api.BusyError{What: fmt.Sprintf("this node has %d requests in progress, which is its limit (http_requests, or less to fit its memory and open files)", s.cfg.Requests)})
 	default:
 		defer s.requests.Release(1)
-		next.ServeHTTP(w, r)
+		if console { // it sets its own deadlines
+			next.ServeHTTP(w, r)
+		} else {
+			paced(next, w, r)
+		}
 	}
 }
 
@@ -163,18 +173,33 @@ type stream struct {
 // on finds a log and calls f with it. If the log turns out to be deleted, its name may belong
 // to a newer one, so it looks again.
 func (s *Server) on(ctx context.Context, name string, f func(context.Context, stream) error) error {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return s.find(ctx, ctx, name, f)
+}
+
+// post is on for an append. Its request stays open while the outcome is pending, because
+// clients repeat one that has timed out.
+func (s *Server) post(ctx context.Context, name string, f func(context.Context, stream) error) error {
+	ctx, cancel := context.WithTimeout(ctx, pendingMax)
+	defer cancel()
+	finding, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return s.find(finding, ctx, name, f)
+}
+
+func (s *Server) find(finding, calling context.Context, name string, f func(context.Context, stream) error) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	for fresh := false; ; fresh = true {
-		log, err := s.cfg.Logs.Find(ctx, name, fresh)
+		log, err := s.cfg.Logs.Find(finding, name, fresh)
 		if err != nil {
 			return err
 		}
-		if err := f(ctx, stream{log, name}); fresh || !errors.Is(err, api.ErrDeleted) {
-			return err
+		st := stream{log, name}
+		if err := f(calling, st); fresh || !errors.Is(err, api.ErrDeleted) && !errors.Is(err, errOtherLife) {
+			return st.explain(err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -169,8 +170,10 @@ func (p *prefetcher) fill(ctx context.Context, lsn, end fragment.LSN, want int, 
 			}
 			p.ahead += f.ahead
 		}
+		if err := p.ask(ctx, f); err != nil {
+			return err
+		}
 		p.rows = p.rows[1:]
-		p.ask(f)
 		lsn = row.End()
 	}
 	return nil
@@ -198,17 +201,24 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn fragment.LSN, most int) err
 }
 
 // ask starts to read a slice; one that is in the cache is there at once.
-func (p *prefetcher) ask(f *fetch) {
+func (p *prefetcher) ask(ctx context.Context, f *fetch) error {
 	row, at := f.row, p.at
+	batches := p.s.cfg.Cache.Row(at.view.Chain.Epoch, at.attachment, at.stored(row))
+	if batches == nil && f.ahead == 0 {
+		if err := streams.AwaitFetch(ctx, int(row.Length)); err != nil {
+			return err
+		}
+	}
 	p.queue = append(p.queue, f)
 	p.bytes += int64(row.Length)
-	if batches := p.s.cfg.Cache.Row(at.view.Chain.Epoch, at.attachment, at.stored(row)); batches != nil {
+	if batches != nil {
 		f.slice = at.forFork(segment.Slice{Batches: batches})
 		close(f.done)
-		return
+		return nil
 	}
 	p.wg.Go(func() {
 		defer close(f.done)
 		f.slice, f.err = p.s.readSlice(p.ctx, at, row)
 	})
+	return nil
 }

@@ -1,0 +1,94 @@
+package httpapi
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+var (
+	errTooLarge   = Errorf(http.StatusRequestEntityTooLarge, "the body has more than %d bytes: send it in several requests", bodyBytesMax)
+	errBodiesFull = &api.BusyError{What: "too many bytes of request bodies are in progress"}
+)
+
+// readBody reads a request's body, and charges it to the caller's quota. release must follow,
+// also after an error.
+func (s *Server) readBody(_ http.ResponseWriter, r *http.Request) (body []byte, release func(), err error) {
+	client := pacerOf(r.Context())
+	hold := s.bodies.Hold(client)
+	most := int(r.ContentLength)
+	switch {
+	case r.ContentLength > bodyBytesMax:
+		return nil, hold.Release, errTooLarge
+	case r.ContentLength == 0:
+		return nil, hold.Release, nil
+	case r.ContentLength < 0:
+		most = bodyBytesMax
+	}
+	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		return nil, hold.Release, Errorf(http.StatusUnsupportedMediaType, "Content-Encoding %.40q is not supported: send the body as it is", encoding)
+	}
+	for err == nil {
+		if len(body) == cap(body) {
+			if body, err = grow(r.Context(), hold, body, most+1); err != nil { // one byte more shows the end
+				return nil, hold.Release, err
+			}
+		}
+		var n int
+		n, err = client.read(r.Body, body[len(body):min(len(body)+pieceBytes, cap(body))])
+		if body = body[:len(body)+n]; len(body) > most {
+			return nil, hold.Release, errTooLarge
+		}
+	}
+	switch err {
+	case io.EOF:
+		return body, hold.Release, charge(r.Context(), len(body))
+	case errAborted:
+		return nil, hold.Release, &api.BusyError{What: err.Error()}
+	}
+	return nil, hold.Release, badRequest("the body is incomplete, and nothing was stored: %v", err)
+}
+
+// grow enlarges a body's buffer. It grows with what has arrived, so a client that only
+// announces a large body takes little memory.
+func grow(ctx context.Context, hold *budget.Hold, body []byte, most int) ([]byte, error) {
+	size := min(max(8*len(body), budget.FreeBytes), most)
+	if !hold.TryTakeSpare(size - len(body)) {
+		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		defer cancel()
+		if size = most; hold.Take(ctx, size-len(body)) != nil {
+			return nil, errBodiesFull
+		}
+	}
+	return append(make([]byte, 0, size), body...), nil
+}
+
+// holdMessages accounts for the list of a body's messages, which can be far larger than the body.
+func (s *Server) holdMessages(messages [][]byte) (release func(), err error) {
+	const sliceBytes = 24
+	hold := s.bodies.Hold(nil)
+	if !hold.TryTake(cap(messages) * sliceBytes) {
+		err = errBodiesFull
+	}
+	return hold.Release, err
+}
+
+func charge(ctx context.Context, n int) error {
+	call := auth.From(ctx)
+	if call == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	err := call.Charge(ctx, n)
+	if errs.Has[*api.BusyError](err) {
+		return errors.Join(err, Errorf(http.StatusTooManyRequests, "nothing was stored"))
+	}
+	return err
+}

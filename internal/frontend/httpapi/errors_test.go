@@ -1,0 +1,24 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// TestLastingErrorsAreFinal: clients repeat a request for ever after 429 and 5xx.
+func TestLastingErrorsAreFinal(t *testing.T) {
+	st := stream{Log: streams.Log{ID: 7, Level: streams.LevelLives}}
+	lost := st.explain(fmt.Errorf("read: %w", &api.DataLossError{Log: 7, From: 3, To: 9, Object: "x"}))
+	require.Equal(t, http.StatusGone, StatusOf(lost))
+	require.ErrorContains(t, lost, "continues at offset 0000000000000000_0000000000000008_000000007")
+	require.Equal(t, lost, st.explain(lost))
+	require.Equal(t, http.StatusUnprocessableEntity, StatusOf(&api.LevelError{Need: 3, Have: 2}))
+	require.Equal(t, http.StatusUnprocessableEntity, StatusOf(&api.LimitError{What: "cursors of a log"}))
+	require.Equal(t, http.StatusNotFound, StatusOf(checkName("__ds/subscriptions/x")))
+}

@@ -1,0 +1,71 @@
+package httpapi
+
+import (
+	"context"
+	"hash/maphash"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/streams"
+)
+
+// A stream may not know a producer because its first request is still on the way, or because
+// the stream has forgotten it or was created anew. The protocol answers both with 409 and
+// "0 comes next". Its client then waits for its earlier requests and repeats this one. If those
+// were answered long ago, it repeats or waits for ever.
+const (
+	// overtakingMax is the highest sequence for which that client is sure to ask again.
+	overtakingMax = 4
+	// firstWait is how long any other request waits for its producer's first.
+	firstWait = 5 * time.Second
+)
+
+var firstPause = retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}
+
+func unknownProducer(r streams.Result) bool {
+	return r.Verdict == streams.Forgotten || r.Verdict == streams.Gap && r.Next == 0
+}
+
+// send makes a request with a Post. The verdict for a producer that stays unknown is Forgotten.
+func (s *Server) send(ctx context.Context, r streams.Request) (streams.Result, error) {
+	result, err := s.cfg.Logs.Do(ctx, r)
+	if err != nil || !unknownProducer(result) || result.Verdict == streams.Gap && r.Post.Sequence <= overtakingMax && s.gaps.first(r.Log, r.Post) {
+		return result, err
+	}
+	for n, end := 0, time.Now().Add(firstWait); err == nil && unknownProducer(result); n++ {
+		if time.Now().After(end) {
+			result.Verdict = streams.Forgotten
+			break
+		}
+		if err = retry.Sleep(ctx, firstPause.Delay(n)); err == nil {
+			result, err = s.cfg.Logs.Do(ctx, r)
+		}
+	}
+	return result, err
+}
+
+// gaps remembers recent requests of unknown producers. A request that it has lost gets one more 409.
+type gaps struct {
+	mu   sync.Mutex
+	seen [1024]uint64
+}
+
+var gapSeed = maphash.MakeSeed()
+
+// first reports whether the request comes for the first time.
+func (g *gaps) first(log fragment.LogID, p *streams.Post) bool {
+	type request struct {
+		log             fragment.LogID
+		producer        string
+		epoch, sequence uint64
+	}
+	hash := maphash.Comparable(gapSeed, request{log, p.Producer, p.Epoch, p.Sequence})
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	slot := &g.seen[hash%uint64(len(g.seen))]
+	first := *slot != hash
+	*slot = hash
+	return first
+}

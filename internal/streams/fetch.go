@@ -1,0 +1,20 @@
+package streams
+
+import "context"
+
+type fetchGateKey struct{}
+
+// WithFetchGate returns a context whose reads call gate before they fetch a slice of so many
+// bytes that they need at once. No budget of the log service covers those, so a front end with
+// thousands of readers must bound them. An error of gate becomes that of the read.
+func WithFetchGate(ctx context.Context, gate func(ctx context.Context, bytes int) error) context.Context {
+	return context.WithValue(ctx, fetchGateKey{}, gate)
+}
+
+// AwaitFetch calls the context's gate, if it has one.
+func AwaitFetch(ctx context.Context, bytes int) error {
+	if gate, ok := ctx.Value(fetchGateKey{}).(func(context.Context, int) error); ok {
+		return gate(ctx, bytes)
+	}
+	return nil
+}

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"cmp"
+
+	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/frontend/httpapi"
+	"github.com/wpd-io/wpd/rpc"
+)
+
+func (c *Config) wants() budget.Wants {
+	log, limits := c.Log.WithDefaults(), c.Limits.WithDefaults()
+	w := budget.Wants{
+		Memory: c.MemoryLimit, Files: budget.OpenFilesMax(),
+		Buffer: log.BufferBytes, Cache: max(log.CacheBytes, 0), Prefetch: log.PrefetchNodeBytes,
+		GRPCClients: limits.Connections, GRPCPeers: limits.PeerConnections, GRPCTrials: rpc.TrialConnectionsMax,
+	}
+	if c.HTTPAPI.Enabled {
+		w.HTTPRequests = cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault)
+	}
+	return w
+}
+
+// fitLimits lowers the settings that the memory limit or the limit of open files does not
+// allow, and logs them.
+func (n *Node) fitLimits() {
+	c := &n.cfg
+	w := c.wants()
+	n.plan = budget.Divide(w)
+	p := n.plan
+	var lowered []any
+	lower := func(setting string, want, got int64) bool {
+		if got < want {
+			lowered = append(lowered, setting, got)
+		}
+		return got < want
+	}
+	if lower("cache", w.Cache, p.Cache) {
+		c.Log.CacheBytes = p.Cache
+	}
+	if lower("prefetch_total", w.Prefetch, p.Prefetch) {
+		c.Log.PrefetchNodeBytes = p.Prefetch
+	}
+	if lower("connections_max", int64(w.GRPCClients), int64(p.GRPCClients)) {
+		c.Limits.Connections = p.GRPCClients
+	}
+	if lower("peer_connections_max", int64(w.GRPCPeers), int64(p.GRPCPeers)) {
+		c.Limits.PeerConnections = p.GRPCPeers
+	}
+	lower("http_requests", int64(w.HTTPRequests), int64(p.HTTPRequests))
+	lower("kafka_connections", int64(w.KafkaConnections), int64(p.KafkaConnections))
+	if len(lowered) > 0 {
+		c.Logger.Info("settings are lowered to fit the node's limits", append([]any{"memory_limit", w.Memory, "open_files", w.Files}, lowered...)...)
+	}
+	if p.Lacks > 0 {
+		c.Logger.Warn("the memory limit is too low for full load: raise it, or lower buffer", "memory_limit", w.Memory, "needed", w.Memory+p.Lacks)
+	}
+}
