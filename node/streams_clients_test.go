@@ -107,6 +107,9 @@ func TestUnknownProducerGetsAFinalStatus(t *testing.T) {
 		c.want(200, 0, "POST", "s", "0", producerHeaders(0, 0)...)
 		require.Equal(t, "1", (<-overtaking).Header().Get("Producer-Expected-Seq"))
 		require.Equal(t, "[0]", c.want(200, 0, "GET", "s", "").Body.String())
+
+		c.want(204, 0, "POST", "s", "", "Stream-Closed", "true")
+		require.Equal(t, "1", c.want(409, 0, "POST", "s", "1", producerHeaders(0, 1)...).Header().Get("Producer-Expected-Seq"))
 	})
 }
 

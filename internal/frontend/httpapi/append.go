@@ -26,7 +26,7 @@ func (s *Server) append(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return s.post(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) (refused error) {
+	err = s.post(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) (refused error) {
 		if post.Messages, refused = postedMessages(r.Header, st, body, post.Close); refused != nil {
 			return s.refuse(ctx, w, st, refused)
 		}
@@ -41,6 +41,12 @@ func (s *Server) append(w http.ResponseWriter, r *http.Request) error {
 		}
 		return answerPost(w, st, post, result)
 	})
+	// The protocol's client takes every 409 for a gap, and repeats the request for ever unless
+	// the expected sequence is its own.
+	if h := w.Header(); post.Producer != "" && StatusOf(err) == http.StatusConflict && h.Get("Producer-Expected-Seq") == "" {
+		h.Set("Producer-Expected-Seq", strconv.FormatUint(post.Sequence, 10))
+	}
+	return err
 }
 
 // refuse returns the error for a body that does not fit. That the stream is deleted or closed
