@@ -3,9 +3,12 @@ package cluster
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 	autopilot "github.com/hashicorp/raft-autopilot"
+
+	"github.com/wpd-io/wpd/internal/membership/suffrage"
 )
 
 // trailsMax is how many raft indexes a member may be behind and still count as
@@ -94,33 +97,37 @@ func (p *pilot) RemoveFailedServer(s *autopilot.Server) {
 	})
 }
 
-// promoter gives votes to healthy members while there are fewer voters than there should be.
+// promoter has package suffrage decide who votes.
 type promoter struct {
 	autopilot.StablePromoter
-	voters int
-	// staying reports whether a member holds a lease and is not draining.
-	staying func(identity string) bool
+	m *Member
 }
 
-// CalculatePromotionsAndDemotions implements autopilot.Promoter. A member must have been
-// healthy for a while, unless the number of voters is even. One more voter then leaves the
-// majority as large as it is, so even an unreliable one can only help.
-func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) autopilot.RaftChanges {
-	stable := p.StablePromoter.CalculatePromotionsAndDemotions(c, s).Promotions
-	var healthy []raft.ServerID
-	for id, server := range s.Servers {
-		if server.State == autopilot.RaftNonVoter && server.Health.Healthy && !slices.Contains(stable, id) {
-			healthy = append(healthy, id)
+// CalculatePromotionsAndDemotions implements autopilot.Promoter. With an odd number of voters,
+// autopilot demotes a dead one before it promotes, as suffrage requires.
+func (p *promoter) CalculatePromotionsAndDemotions(c *autopilot.Config, s *autopilot.State) (changes autopilot.RaftChanges) {
+	m := p.m
+	var members []suffrage.Member
+	for _, server := range m.servers() {
+		x := suffrage.Member{ID: string(server.ID), Voter: server.Suffrage == raft.Voter, Leader: string(server.ID) == m.me.Identity}
+		known := s.Servers[server.ID]
+		if known == nil || known.HasVotingRights() != x.Voter {
+			return changes // autopilot has not seen the last change yet
 		}
+		if n := m.roster.node(x.ID); n != nil {
+			x.Zone = n.Zone
+		}
+		if x.Healthy, x.For = known.Health.Healthy, m.silence(server.ID); x.Healthy {
+			x.For = time.Since(known.Health.StableSince)
+		}
+		members = append(members, x)
 	}
-	slices.Sort(stable)
-	slices.Sort(healthy)
-	var changes autopilot.RaftChanges
-	for i, id := range slices.Concat(stable, healthy) {
-		voters := len(s.Voters) + len(changes.Promotions)
-		if voters < p.voters && (i < len(stable) || voters%2 == 0) && p.staying(string(id)) {
-			changes.Promotions = append(changes.Promotions, id)
-		}
+	next := suffrage.Policy{Voters: m.config.Autopilot.Voters, Stable: s.ServerStabilizationTime(c), Staying: m.staying}.Next(members)
+	if next.Demote != "" {
+		changes.Demotions = []raft.ServerID{raft.ServerID(next.Demote)}
+	}
+	for _, id := range next.Promote {
+		changes.Promotions = append(changes.Promotions, raft.ServerID(id))
 	}
 	return changes
 }

@@ -19,7 +19,7 @@ func (m *Member) leaderLoop() {
 	defer tick.Stop()
 	ap := autopilot.New(m.raft, &pilot{m},
 		autopilot.WithLogger(raftlog.New(m.logger)),
-		autopilot.WithPromoter(&promoter{voters: m.config.Autopilot.Voters, staying: m.staying}),
+		autopilot.WithPromoter(&promoter{m: m}),
 		autopilot.WithUpdateInterval(m.config.Autopilot.Interval),
 		autopilot.WithReconcileInterval(m.config.Autopilot.Interval))
 	ctx, cancel := context.WithCancel(m.life)

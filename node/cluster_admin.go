@@ -27,6 +27,8 @@ var _ server.Cluster = (*Node)(nil)
 func (n *Node) Cluster(context.Context) (*adminv1.GetClusterResponse, error) {
 	m := n.member
 	r := &adminv1.GetClusterResponse{NodeId: m.Name(), ClusterId: m.ClusterID().String()}
+	zone, zones := n.majorityZone()
+	r.MajorityZone, r.Zones = zone, uint32(zones)
 	leader := m.Leader()
 	for _, x := range m.Members() {
 		if x.Role == cluster.RoleVoter {

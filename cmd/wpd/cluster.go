@@ -77,6 +77,8 @@ type clusterStatus struct {
 	Incarnation uint64 `json:"incarnation"`
 	Feature     uint64 `json:"feature_level"`
 	FeatureMax  uint64 `json:"feature_level_max"` // what all nodes know
+	Zones       uint32 `json:"zones"`
+	Majority    string `json:"majority_zone"` // holds a majority of the voters; "": none does
 }
 
 func newClusterStatusCommand() *cobra.Command {
@@ -95,6 +97,7 @@ func newClusterStatusCommand() *cobra.Command {
 			Cluster: c.GetClusterId(), Leader: c.GetLeaderNodeId(), Answered: c.GetNodeId(), Nodes: c.GetNodes(), Voters: c.GetVoters(),
 			Logs: c.GetLogs(), Open: c.GetChainsOpen(), Sealing: c.GetChainsSealing(), Sealed: c.GetChainsSealed(),
 			RaftIndex: c.GetRaftIndex(), Incarnation: c.GetIncarnation(), Feature: c.GetFeatureLevel(), FeatureMax: c.GetFeatureLevelMax(),
+			Zones: c.GetZones(), Majority: c.GetMajorityZone(),
 		}
 		return output.Result(cmd, s, s.print)
 	})
@@ -113,10 +116,16 @@ func (s *clusterStatus) print(w io.Writer, ink output.Ink) error {
 	if s.FeatureMax > s.Feature {
 		feature += fmt.Sprintf(" (all nodes know %d: wpd cluster upgrade)", s.FeatureMax)
 	}
+	nodes := fmt.Sprintf("%d, %d of them vote", s.Nodes, s.Voters)
+	if s.Majority != "" && s.Nodes > 1 {
+		nodes += "; " + ink.Red("zone "+s.Majority+" holds a majority of the voters, so its loss stops the cluster")
+	} else if s.Zones > 1 {
+		nodes += fmt.Sprintf("; in %d zones", s.Zones)
+	}
 	return output.Fields(w, ink, [][2]string{
 		{"cluster", s.Cluster},
 		{"leader", leader},
-		{"nodes", fmt.Sprintf("%d, %d of them vote", s.Nodes, s.Voters)},
+		{"nodes", nodes},
 		{"logs", output.Count(s.Logs)},
 		{"chains", fmt.Sprintf("%s open%s, %s sealed", output.Count(s.Open), sealing, output.Count(s.Sealed))},
 		{"raft index", fmt.Sprintf("%d at %s", s.RaftIndex, s.Answered)},

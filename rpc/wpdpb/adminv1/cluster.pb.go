@@ -77,8 +77,12 @@ type GetClusterResponse struct {
 	ChainsOpen      uint64 `protobuf:"varint,11,opt,name=chains_open,json=chainsOpen,proto3" json:"chains_open,omitempty"`
 	ChainsSealing   uint64 `protobuf:"varint,12,opt,name=chains_sealing,json=chainsSealing,proto3" json:"chains_sealing,omitempty"`
 	ChainsSealed    uint64 `protobuf:"varint,13,opt,name=chains_sealed,json=chainsSealed,proto3" json:"chains_sealed,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The zone that holds a majority of the voters; empty: none does.
+	MajorityZone string `protobuf:"bytes,20,opt,name=majority_zone,json=majorityZone,proto3" json:"majority_zone,omitempty"`
+	// How many zones have nodes.
+	Zones         uint32 `protobuf:"varint,21,opt,name=zones,proto3" json:"zones,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetClusterResponse) Reset() {
@@ -198,6 +202,20 @@ func (x *GetClusterResponse) GetChainsSealing() uint64 {
 func (x *GetClusterResponse) GetChainsSealed() uint64 {
 	if x != nil {
 		return x.ChainsSealed
+	}
+	return 0
+}
+
+func (x *GetClusterResponse) GetMajorityZone() string {
+	if x != nil {
+		return x.MajorityZone
+	}
+	return ""
+}
+
+func (x *GetClusterResponse) GetZones() uint32 {
+	if x != nil {
+		return x.Zones
 	}
 	return 0
 }
@@ -1251,7 +1269,7 @@ var File_wpd_admin_v1_cluster_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x1awpd/admin/v1/cluster.proto\x12\fwpd.admin.v1\"\x13\n" +
-	"\x11GetClusterRequest\"\xb3\x03\n" +
+	"\x11GetClusterRequest\"\xee\x03\n" +
 	"\x12GetClusterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12 \n" +
@@ -1269,7 +1287,9 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\vchains_open\x18\v \x01(\x04R\n" +
 	"chainsOpen\x12%\n" +
 	"\x0echains_sealing\x18\f \x01(\x04R\rchainsSealing\x12#\n" +
-	"\rchains_sealed\x18\r \x01(\x04R\fchainsSealed\"\x12\n" +
+	"\rchains_sealed\x18\r \x01(\x04R\fchainsSealed\x12#\n" +
+	"\rmajority_zone\x18\x14 \x01(\tR\fmajorityZone\x12\x14\n" +
+	"\x05zones\x18\x15 \x01(\rR\x05zones\"\x12\n" +
 	"\x10ListNodesRequest\"=\n" +
 	"\x11ListNodesResponse\x12(\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x12.wpd.admin.v1.NodeR\x05nodes\"\xb2\x04\n" +

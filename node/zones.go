@@ -1,0 +1,33 @@
+package node
+
+import (
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/suffrage"
+)
+
+// majorityZone returns the zone that holds a majority of the voters, if any, and the number of
+// zones that have nodes.
+func (n *Node) majorityZone() (zone string, zones int) {
+	members := n.member.Members()
+	var voters []string
+	seen := make(map[string]bool)
+	n.member.View(func(s *fsm.State) {
+		for _, m := range members {
+			zone := ""
+			if x, ok := s.Node(m.Identity); ok && x.Zone != "" {
+				zone, seen[x.Zone] = x.Zone, true
+			}
+			if m.Role == cluster.RoleVoter {
+				voters = append(voters, zone)
+			}
+		}
+	})
+	return suffrage.MajorityZone(voters), len(seen)
+}
+
+// zonesAtRisk is false for a cluster that was put into a single zone on purpose.
+func (n *Node) zonesAtRisk() bool {
+	zone, zones := n.majorityZone()
+	return zone != "" && zones > 1
+}
