@@ -65,16 +65,24 @@ func (w *Writer) dueLocked() (bool, time.Duration) {
 	case f.full(w.opts.FragmentBytes) || f.n <= w.flush:
 		return true, 0
 	}
+	wait := w.fillTimeLocked(f)
+	if wait <= 0 && w.journal == nil { // the upload interval is a promise
+		wait = w.opts.Budget.Wait(&w.turn)
+	}
+	return wait <= 0, wait
+}
+
+// fillTimeLocked returns how long the open fragment may still fill, the budget aside.
+func (w *Writer) fillTimeLocked(f *filling) time.Duration {
 	if every := w.opts.FlushInterval; every > 0 {
-		wait := every - time.Since(w.sent)
-		return wait <= 0, wait
+		return every - time.Since(w.sent)
 	}
 	now := time.Now()
 	wait := w.linger.patience(now, max(patienceMin, w.latency/2)-now.Sub(f.since))
 	if w.flying == 0 || wait <= 0 {
 		wait = w.linger.wait(now, f, w.opts.FragmentBytes, w.latency)
 	}
-	return wait <= 0, wait
+	return wait
 }
 
 // Wake starts what may be started: Options.Lease says yes again.
@@ -242,6 +250,7 @@ func (w *Writer) stopLocked(err error) {
 	w.err = err
 	w.end()
 	w.timer.Stop()
+	w.opts.Budget.Cancel(&w.turn)
 	if over := w.opts.Over; over != nil && !errors.Is(err, ErrClosed) && w.ctx.Err() == nil {
 		w.wg.Go(func() { over(err) })
 	}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 )
 
 // Chain says which chain is meant, and who writes it.
@@ -43,6 +44,9 @@ type Options struct {
 	// whenever a fragment is full), which saves request cost at the price of
 	// latency. 0 flushes as soon as it pays.
 	FlushInterval time.Duration
+	// Budget delays fragments that are neither full nor flushed. With a Journal it only
+	// counts them. nil: none.
+	Budget *requestcost.Budget
 	// Room bounds, in bytes, what is not durable yet of all writers that share
 	// it; any batch must fit. nil: one of (Window + 4) × FragmentBytes, and at
 	// least 24 MiB, for this writer alone.

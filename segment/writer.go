@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 )
 
 // Writer writes one chain. Safe for concurrent use; what belongs to one log
@@ -48,6 +49,8 @@ type Writer struct {
 	idle      *sync.Cond          // acked or flying moved, or err was set
 	err       error               // why the chain is over
 	sealedAt  uint64              // number of its committed seal; 0: not known
+
+	turn requestcost.Reservation // of the open fragment; guarded by mu
 }
 
 // Create opens a chain by winning the create of its object 0, and returns its
@@ -251,6 +254,7 @@ func (w *Writer) touchLocked() *filling {
 // begins the next.
 func (w *Writer) closeLocked(full bool) {
 	w.linger.closed(full)
+	w.opts.Budget.Spend(&w.turn)
 	w.closed = append(w.closed, w.open)
 	w.open = newFilling(w.open.n + 1)
 	w.unsettled[w.open.n] = w.open

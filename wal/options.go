@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 )
@@ -39,6 +40,9 @@ type Config struct {
 	// that is not full is flushed only when this has passed since the last.
 	// Default 0: as soon as it pays.
 	FlushInterval time.Duration
+	// Budget limits the creates of fragments that are not full; nil: none. A node makes it from
+	// its RequestBudget.
+	Budget *requestcost.Budget
 	// UploadInterval is FlushInterval for entries that were acknowledged from journals:
 	// their upload starts within this time. Default 1 s.
 	UploadInterval time.Duration

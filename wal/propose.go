@@ -43,9 +43,9 @@ func afterShut[T any](ctx context.Context, s *Service, l *log, what string, f fu
 	}
 }
 
-// flushed is settled, without waiting for the flush interval.
+// flushed is settled, without waiting for the flush interval or the budget.
 func (s *Service) flushed(ctx context.Context, l *log) error {
-	if c := l.home(); c != nil && s.cfg.FlushInterval > 0 {
+	if c := l.home(); c != nil && (s.cfg.FlushInterval > 0 || s.cfg.Budget != nil) {
 		return c.Writer.Flush(ctx)
 	}
 	return s.settled(ctx, l)

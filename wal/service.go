@@ -62,7 +62,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.chains = chains.New(s.meta, chains.Config{
 		Options: segment.Options{
 			FragmentBytes: cfg.FragmentBytes, FlushInterval: cfg.FlushInterval, CutBytes: cfg.CutBytes, CutAge: cfg.CutAge, CutFragments: cfg.CutFragments,
-			Durable: s.durable, Applied: cfg.Meta.Applied, Cache: s.cache, Logger: cfg.Logger, Metrics: s.segments,
+			Budget: cfg.Budget, Durable: s.durable, Applied: cfg.Meta.Applied, Cache: s.cache, Logger: cfg.Logger, Metrics: s.segments,
 		},
 		Journals: cfg.Journals, Window: cfg.Window, UploadInterval: cfg.UploadInterval, BufferBytes: cfg.BufferBytes, ChainsMax: cfg.ChainsMax,
 		OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Sealed: s.sealed,
