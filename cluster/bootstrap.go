@@ -201,7 +201,7 @@ func (m *Member) newRaft(conf *raft.Config, watched *raftstore.FailStop) error {
 			if err != nil {
 				return err
 			}
-			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, snaps, persistentTransport{m.answers.watch(m.transport), m})
+			m.raft, err = raft.NewRaft(conf, watchedMachine{m.machine, &m.workBusy}, watched, watched, snaps, newQuietTransport(persistentTransport{m.answers.watch(m.transport), m}, m))
 			return err
 		})
 	})

@@ -1,0 +1,72 @@
+package cluster
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// quietTransport sends fewer empty requests to members without a vote. Raft sends each member
+// about 25 a second, and one more whenever the leader confirms itself, as it does for every
+// lease renewal: their number would grow with the square of the cluster's size.
+//
+// A request that tells such a member nothing new gets the member's last response again, if that
+// is recent. Nothing rests on it: only voters count for commits and confirmations, and answers
+// sees real responses only. The member still hears from the leader twice per Config.Heartbeat.
+type quietTransport struct {
+	raftTransport
+	m *Member
+
+	mu   sync.Mutex
+	last map[raft.ServerID]exchange // of members without a vote
+}
+
+// exchange is the last replication request that a member accepted.
+type exchange struct {
+	term, index, commit uint64 // index is that of the member's last entry afterwards
+	response            raft.AppendEntriesResponse
+	sent                time.Time
+	beat                time.Time // when that request or a later heartbeat was sent
+}
+
+func newQuietTransport(t raftTransport, m *Member) *quietTransport {
+	return &quietTransport{raftTransport: t, m: m, last: make(map[raft.ServerID]exchange)}
+}
+
+// AppendEntries implements raft.Transport.
+func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	now, heartbeat := time.Now(), args.PrevLogEntry == 0 && len(args.Entries) == 0
+	t.mu.Lock()
+	x, known := t.last[id]
+	t.mu.Unlock()
+	if known && x.term == args.Term && len(args.Entries) == 0 {
+		// Heartbeats wait longer, so that they are sent only while replication is held up.
+		every := t.m.config.Heartbeat
+		repeats := args.PrevLogEntry == x.index && args.LeaderCommitIndex == x.commit && now.Sub(x.sent) < every/4
+		if (repeats || heartbeat && now.Sub(x.beat) < every/3) && t.nonVoter(id) {
+			*resp = x.response
+			return nil
+		}
+	}
+	err := t.raftTransport.AppendEntries(id, target, args, resp)
+	accepted := err == nil && resp.Success && t.nonVoter(id)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch x, known = t.last[id]; {
+	case !accepted:
+		delete(t.last, id)
+	case !heartbeat:
+		index := args.PrevLogEntry + uint64(len(args.Entries))
+		t.last[id] = exchange{term: args.Term, index: index, commit: args.LeaderCommitIndex, response: *resp, sent: now, beat: now}
+	case known:
+		x.beat = now
+		t.last[id] = x
+	}
+	return err
+}
+
+func (t *quietTransport) nonVoter(id raft.ServerID) bool {
+	return slices.ContainsFunc(t.m.servers(), func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Nonvoter })
+}
