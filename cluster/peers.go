@@ -51,10 +51,21 @@ type Report struct {
 	Logs        uint64        // attached to them
 	BytesPerSec uint64        // appended, within the last seconds
 
+	// SteadyBytesPerSec is the traffic of the logs whose rate has lasted. Busiest are the first
+	// 32 of those, in descending order. The leader moves only them to balance traffic.
+	SteadyBytesPerSec uint64
+	Busiest           []LogRate
+
 	// What follows is filled in by the member.
 
 	Draining  bool          // it shall get no logs, or has no disk space for them
 	ClockSkew time.Duration // how far its wall clock is ahead of the leader's, if it takes no logs for that; else 0
+}
+
+// LogRate is the traffic of one log.
+type LogRate struct {
+	Log         fragment.LogID
+	BytesPerSec uint64
 }
 
 // ChainReport says how far a chain is durable.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/telemetry/lograte"
 )
 
 // Place returns the identity of the node that shall write a log which nobody
@@ -127,6 +128,8 @@ type nodeLoad struct {
 	identity, zone string
 	logs           uint64
 	rate           float64 // bytes per second
+	steady         float64 // the part of rate that is no burst
+	unlisted       float64 // the highest steady rate of a log that is not in Report.Busiest
 	takes          bool    // it may get logs
 	leaves         bool    // it drains: its logs go elsewhere
 }
@@ -145,7 +148,10 @@ func (t *leaseTable) loadsLocked(s *fsm.State, now time.Duration) (nodes []nodeL
 		}
 		x := nodeLoad{
 			identity: n.Identity, zone: n.Zone, leaves: at.report.Draining, takes: !at.report.Draining && !at.skewed,
-			logs: at.report.Logs + at.load.pending(), rate: at.load.rate,
+			logs: at.report.Logs + at.load.pending(), rate: at.load.rate, steady: float64(at.report.SteadyBytesPerSec),
+		}
+		if busiest := at.report.Busiest; len(busiest) >= lograte.BusiestMax {
+			x.unlisted = float64(busiest[len(busiest)-1].BytesPerSec)
 		}
 		switch {
 		case x.leaves:

@@ -5,11 +5,10 @@ import (
 	"slices"
 )
 
-// plan decides which logs move: those of nodes that are being drained, then
-// those that are in another zone than they should be, then as many as it takes
-// to balance the nodes. active says that balancing is under way, and the second
-// result whether it is afterwards. nodes are changed to what the moves make of
-// them.
+// plan decides which logs move: those of nodes that are being drained, then those that are in
+// another zone than they should be, then busy logs to balance the traffic, then as many as it
+// takes to balance the numbers of logs. active says that the last is under way, and the second
+// result whether it is afterwards. nodes are changed to what the moves make of them.
 func plan(nodes []nodeLoad, logs []logLoad, most int, active bool) ([]Move, bool) {
 	b := newBalance(nodes)
 	b.take(logs)
@@ -17,15 +16,17 @@ func plan(nodes []nodeLoad, logs []logLoad, most int, active bool) ([]Move, bool
 	}
 	for len(b.moves) < most && b.homeward() {
 	}
-	limit := moveStart
+	for len(b.moves) < most && b.levelTraffic() {
+	}
+	limit := moveStart*b.fairLogs + b.heavyLogs(logs)
 	if active {
-		limit = moveStop
+		limit = moveStop * b.fairLogs
 	}
 	for len(b.moves) < most {
 		if !b.level(limit) {
 			return b.moves, false
 		}
-		limit, active = moveStop, true
+		limit, active = moveStop*b.fairLogs, true
 	}
 	return b.moves, active
 }
@@ -34,8 +35,9 @@ func plan(nodes []nodeLoad, logs []logLoad, most int, active bool) ([]Move, bool
 type balance struct {
 	nodes  []nodeLoad
 	shares []float64 // of all work, see sharesOf
-	fair   float64   // what each node that takes logs should have
 	takers int
+	// What each node that takes logs should have, and the sum of all logs.
+	fairLogs, fairRate, allLogs float64
 
 	logs   [][]logLoad // that may move, by owner and id
 	astray []logLoad   // of these, those in a zone that is not theirs
@@ -55,10 +57,13 @@ func newBalance(nodes []nodeLoad) *balance {
 
 func (b *balance) weigh() {
 	b.shares = sharesOf(b.nodes)
-	b.fair = 0
-	for _, s := range b.shares {
-		b.fair += s / float64(max(b.takers, 1))
+	var rate float64
+	b.allLogs = 0
+	for _, n := range b.nodes {
+		b.allLogs += float64(n.logs)
+		rate += n.rate
 	}
+	b.fairLogs, b.fairRate = b.allLogs/float64(max(b.takers, 1)), rate/float64(max(b.takers, 1))
 }
 
 func (b *balance) take(logs []logLoad) {
@@ -75,13 +80,26 @@ func (b *balance) take(logs []logLoad) {
 	}
 }
 
-// gap returns by how much of a fair share the nodes differ.
-func (b *balance) gap() float64 {
-	to := b.target("", false)
-	if to < 0 || b.fair == 0 {
-		return 0
+// gap returns by how much of a fair share the numbers of logs differ, as far as level counts it.
+func (b *balance) gap() (gap float64) {
+	for from := range b.nodes {
+		for to, n := range b.nodes {
+			if n.takes && b.allLogs > 0 {
+				gap = max(gap, b.surplus(from, to)/b.fairLogs)
+			}
+		}
 	}
-	return (slices.Max(b.shares) - b.shares[to]) / b.fair
+	return gap
+}
+
+// surplus returns how many more logs one node has than another. It is less if the other has more
+// traffic: choose keeps new logs away from a busy node, and level must not bring them there.
+func (b *balance) surplus(from, to int) float64 {
+	logs := float64(b.nodes[from].logs) - float64(b.nodes[to].logs)
+	if b.nodes[to].rate <= b.nodes[from].rate {
+		return logs
+	}
+	return min(logs, (b.shares[from]-b.shares[to])*b.allLogs)
 }
 
 // target returns the node with the least to do of those that take logs, in the
@@ -125,23 +143,17 @@ func (b *balance) homeward() bool {
 	return true
 }
 
-// level moves one log from a node with much to do to one with little, if they
-// differ by more than limit of a fair share and by less afterwards. So no log
-// goes back and forth.
+// level moves one log from a node with many to one with few, if they differ by more than
+// limit logs and by less afterwards. So no log goes back and forth.
 func (b *balance) level(limit float64) bool {
-	order := make([]int, len(b.nodes)) // by work
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(b.shares[i], b.shares[j]) })
+	order := b.order(func(n nodeLoad) float64 { return float64(n.logs) })
 	for h := len(order) - 1; h > 0; h-- {
 		from := order[h]
 		for _, to := range order[:h] {
-			gap := b.shares[from] - b.shares[to]
-			if gap <= limit*b.fair || 2*b.weight(from) > gap {
-				break // those that follow have more to do
+			if gap := b.surplus(from, to); gap <= limit || gap < 2 {
+				continue
 			}
-			if i := b.movable(from, to); i >= 0 {
+			if i := b.quietest(from, to); i >= 0 {
 				b.move(from, i, to)
 				return true
 			}
@@ -150,26 +162,41 @@ func (b *balance) level(limit float64) bool {
 	return false
 }
 
-// movable returns which log of a node may go to another, -1 if none may. None
-// leaves its own zone for balance.
-func (b *balance) movable(from, to int) int {
-	if !b.nodes[to].takes {
-		return -1
+// order returns the indexes of the nodes, in ascending order of a value.
+func (b *balance) order(by func(nodeLoad) float64) []int {
+	order := make([]int, len(b.nodes))
+	for i := range order {
+		order[i] = i
 	}
-	for i := len(b.logs[from]) - 1; i >= 0; i-- {
-		zone := b.logs[from][i].zone
-		if zone == "" || zone != b.nodes[from].zone || zone == b.nodes[to].zone {
-			return i
-		}
-	}
-	return -1
+	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(by(b.nodes[i]), by(b.nodes[j])) })
+	return order
 }
 
-// weight returns what part of all work a log of a node is. What each log costs
-// is not told, so all logs of a node weigh the same.
-func (b *balance) weight(node int) float64 {
-	return b.shares[node] / float64(max(b.nodes[node].logs, 1))
+// movable reports whether a log may go to another node. None leaves its own zone for balance.
+func (b *balance) movable(l logLoad, from, to int) bool {
+	return b.nodes[to].takes && (l.zone == "" || l.zone != b.nodes[from].zone || l.zone == b.nodes[to].zone)
 }
+
+// quietest returns the log of a node that level moves to another, -1 if there is none. It is
+// never one that levelTraffic would move back.
+func (b *balance) quietest(from, to int) int {
+	best, least := -1, 0.0
+	for i := len(b.logs[from]) - 1; i >= 0; i-- {
+		l := b.logs[from][i]
+		if rate := b.rateOf(l, from); b.movable(l, from, to) && (best < 0 || rate < least) {
+			if best, least = i, rate; l.rate == 0 {
+				break
+			}
+		}
+	}
+	if least > 0 && b.nodes[to].rate-b.nodes[from].rate+2*least > b.rateTolerance()/2 {
+		return -1
+	}
+	return best
+}
+
+// rateOf returns the most that a log's steady rate can be.
+func (b *balance) rateOf(l logLoad, node int) float64 { return cmp.Or(l.rate, b.nodes[node].unlisted) }
 
 // move moves the log with that index.
 func (b *balance) move(from, index, to int) {
@@ -177,9 +204,9 @@ func (b *balance) move(from, index, to int) {
 	b.moves = append(b.moves, Move{Log: l.id, From: b.nodes[from].identity, To: b.nodes[to].identity})
 	b.logs[from] = slices.Delete(b.logs[from], index, index+1)
 	n := &b.nodes[from]
-	rate := n.rate / float64(max(n.logs, 1))
+	rate := b.rateOf(l, from)
 	n.logs--
-	n.rate -= rate
+	n.rate, n.steady = max(n.rate-rate, 0), max(n.steady-rate, 0)
 	b.nodes[to].logs++
 	b.nodes[to].rate += rate
 	b.weigh()

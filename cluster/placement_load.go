@@ -64,10 +64,16 @@ func sharesOf(nodes []nodeLoad) []float64 {
 // places are a leader's latest choices.
 type places struct {
 	latest map[fragment.LogID]place
-	moved  map[fragment.LogID]time.Duration // when each was told to move
-	active bool                             // moves go on until all is balanced
+	moved  map[fragment.LogID]moved
+	active bool // moves go on until all is balanced
 	swept  time.Duration
 	looked time.Duration // when all logs were looked at last
+}
+
+// moved is a log that was told to move.
+type moved struct {
+	at   time.Duration
+	rate float64 // its steady rate then; its next writer needs a while to know it
 }
 
 type place struct {
@@ -88,12 +94,12 @@ func (p *places) choose(id fragment.LogID, identity string, now time.Duration) {
 	p.latest[id] = place{identity, now}
 }
 
-func (p *places) move(x Move, now time.Duration) {
+func (p *places) move(x Move, rate float64, now time.Duration) {
 	p.choose(x.Log, x.To, now)
 	if p.moved == nil {
-		p.moved = make(map[fragment.LogID]time.Duration)
+		p.moved = make(map[fragment.LogID]moved)
 	}
-	p.moved[x.Log] = now
+	p.moved[x.Log] = moved{now, rate}
 }
 
 // sweep forgets what no longer counts, now and then.
@@ -107,8 +113,8 @@ func (p *places) sweep(now time.Duration) {
 			delete(p.latest, id)
 		}
 	}
-	for id, at := range p.moved {
-		if now-at >= moveMemory {
+	for id, x := range p.moved {
+		if now-x.at >= moveMemory {
 			delete(p.moved, id)
 		}
 	}

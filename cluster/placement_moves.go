@@ -54,7 +54,8 @@ func (t *leaseTable) movesLocked(s *fsm.State, most int) []Move {
 	logs := t.logsLocked(s, nodes, now)
 	moves, t.places.active = plan(nodes, logs, most, t.places.active)
 	for _, x := range moves {
-		t.places.move(x, now)
+		i, _ := slices.BinarySearchFunc(logs, x.Log, func(l logLoad, id fragment.LogID) int { return cmp.Compare(l.id, id) })
+		t.places.move(x, logs[i].rate, now)
 		t.nodes[x.To].load.placed++
 	}
 	for _, n := range nodes { // what is told from now on changes it only slowly
@@ -73,7 +74,11 @@ func (p *places) due(nodes []nodeLoad, now time.Duration) bool {
 			return true
 		}
 	}
-	return now-p.looked >= scanSoon && newBalance(nodes).gap() > moveStart
+	if now-p.looked < scanSoon {
+		return false
+	}
+	b := newBalance(nodes)
+	return b.gap() > moveStart || b.unevenTraffic()
 }
 
 // logLoad is a log that somebody writes.
@@ -81,16 +86,21 @@ type logLoad struct {
 	id    fragment.LogID
 	owner int // index of the node
 	zone  string
-	rests bool // it has moved lately, or is about to
+	rate  float64 // steady bytes per second, if it is among its node's busiest; else 0
+	rests bool    // it has moved lately, or is about to
 }
 
 // logsLocked returns the logs of the nodes, by id, and counts them anew: a log
 // that is about to move counts where it goes.
 func (t *leaseTable) logsLocked(s *fsm.State, nodes []nodeLoad, now time.Duration) []logLoad {
 	index := make(map[string]int, len(nodes))
+	rates := make(map[fragment.LogID]float64)
 	for i := range nodes {
 		index[nodes[i].identity] = i
 		nodes[i].logs = 0
+		for _, l := range t.nodes[nodes[i].identity].report.Busiest {
+			rates[l.Log] = float64(l.BytesPerSec)
+		}
 	}
 	var logs []logLoad
 	for l := range s.Logs("") {
@@ -98,9 +108,9 @@ func (t *leaseTable) logsLocked(s *fsm.State, nodes []nodeLoad, now time.Duratio
 		if !attached || c.State != fsm.ChainOpen {
 			continue
 		}
-		x := logLoad{id: l.ID, zone: l.Config.Zone}
-		if at, ok := t.places.moved[l.ID]; ok && now-at < moveMemory {
-			x.rests = true
+		x := logLoad{id: l.ID, zone: l.Config.Zone, rate: rates[l.ID]}
+		if m, ok := t.places.moved[l.ID]; ok && now-m.at < moveMemory {
+			x.rests, x.rate = true, cmp.Or(x.rate, m.rate)
 		}
 		owner := c.Node
 		if chosen, ok := t.places.chosen(l.ID, now); ok {

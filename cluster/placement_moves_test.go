@@ -82,7 +82,7 @@ func TestPlan(t *testing.T) {
 		"all drain":            {[]nodeLoad{draining("a", 90), draining("b", 10)}, 0, []uint64{90, 10}, 0},
 		"one must not get any": {[]nodeLoad{skewed("a", 0), n("b", 100, 0), n("c", 100, 0)}, 0, []uint64{0, 100, 100}, 0},
 		"but may give":         {[]nodeLoad{skewed("a", 100), n("b", 100, 0), n("c", 10, 0)}, 0, nil, 0},
-		"bytes count":          {[]nodeLoad{n("a", 100, 900*mb), n("b", 100, 0)}, 0, nil, 0},
+		"no rates of logs":     {[]nodeLoad{n("a", 100, 900*mb), n("b", 100, 0)}, 0, []uint64{100, 100}, 0},
 		"bytes are noise":      {[]nodeLoad{n("a", 100, 1000), n("b", 100, 0)}, 0, []uint64{100, 100}, 0},
 		"one hot log":          {[]nodeLoad{n("a", 1, 900*mb), n("b", 100, 0), n("c", 100, 0)}, 0, []uint64{1, 100, 100}, 0},
 	} {

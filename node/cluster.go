@@ -92,7 +92,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 // openService has the node take part in what nodes do together. On the way out,
 // all that it writes is handed over first.
 func (n *Node) openService() {
-	n.member.SetReport(n.report)
+	n.member.SetReport(n.trackBusiest(n.report))
 	n.server.Ready()
 	n.closers = append(n.closers, n.leave)
 	n.wg.Go(n.balance)

@@ -16,11 +16,14 @@ import (
 func renewalTo(r cluster.Renewal) *peerv1.RenewRequest {
 	q := &peerv1.RenewRequest{
 		Identity: r.Identity, Boot: r.Boot, Incarnation: r.Incarnation, Applied: r.Applied, ClockMicros: r.Clock.UnixMicro(),
-		Logs: r.Report.Logs, BytesPerSec: r.Report.BytesPerSec,
+		Logs: r.Report.Logs, BytesPerSec: r.Report.BytesPerSec, SteadyBytesPerSec: r.Report.SteadyBytesPerSec,
 		Draining: r.Report.Draining, ClockSkewMicros: r.Report.ClockSkew.Microseconds(),
 	}
 	for _, c := range r.Report.Chains {
 		q.Chains = append(q.Chains, &peerv1.ChainReport{Epoch: uint64(c.Epoch), Durable: c.Durable})
+	}
+	for _, l := range r.Report.Busiest {
+		q.Busiest = append(q.Busiest, &peerv1.LogRate{LogId: uint64(l.Log), BytesPerSec: l.BytesPerSec})
 	}
 	return q
 }
@@ -31,11 +34,14 @@ func renewalFrom(q *peerv1.RenewRequest) cluster.Renewal {
 		Clock: time.UnixMicro(q.GetClockMicros()),
 		Report: cluster.Report{
 			Logs: q.GetLogs(), BytesPerSec: q.GetBytesPerSec(), Draining: q.GetDraining(),
-			ClockSkew: micros(q.GetClockSkewMicros()),
+			ClockSkew: micros(q.GetClockSkewMicros()), SteadyBytesPerSec: q.GetSteadyBytesPerSec(),
 		},
 	}
 	for _, c := range q.GetChains() {
 		r.Report.Chains = append(r.Report.Chains, cluster.ChainReport{Epoch: fragment.Epoch(c.GetEpoch()), Durable: c.GetDurable()})
+	}
+	for _, l := range q.GetBusiest() {
+		r.Report.Busiest = append(r.Report.Busiest, cluster.LogRate{Log: fragment.LogID(l.GetLogId()), BytesPerSec: l.GetBytesPerSec()})
 	}
 	return r
 }

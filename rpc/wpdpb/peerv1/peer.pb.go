@@ -396,8 +396,11 @@ type RenewRequest struct {
 	// How far its wall clock is ahead of the leader's, if it takes no logs for
 	// that.
 	ClockSkewMicros int64 `protobuf:"varint,10,opt,name=clock_skew_micros,json=clockSkewMicros,proto3" json:"clock_skew_micros,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Traffic of the logs whose rate has lasted, and the 32 busiest of them in descending order.
+	SteadyBytesPerSec uint64     `protobuf:"varint,20,opt,name=steady_bytes_per_sec,json=steadyBytesPerSec,proto3" json:"steady_bytes_per_sec,omitempty"`
+	Busiest           []*LogRate `protobuf:"bytes,21,rep,name=busiest,proto3" json:"busiest,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RenewRequest) Reset() {
@@ -500,6 +503,73 @@ func (x *RenewRequest) GetClockSkewMicros() int64 {
 	return 0
 }
 
+func (x *RenewRequest) GetSteadyBytesPerSec() uint64 {
+	if x != nil {
+		return x.SteadyBytesPerSec
+	}
+	return 0
+}
+
+func (x *RenewRequest) GetBusiest() []*LogRate {
+	if x != nil {
+		return x.Busiest
+	}
+	return nil
+}
+
+// LogRate is the traffic of one log.
+type LogRate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	BytesPerSec   uint64                 `protobuf:"varint,2,opt,name=bytes_per_sec,json=bytesPerSec,proto3" json:"bytes_per_sec,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogRate) Reset() {
+	*x = LogRate{}
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogRate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogRate) ProtoMessage() {}
+
+func (x *LogRate) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogRate.ProtoReflect.Descriptor instead.
+func (*LogRate) Descriptor() ([]byte, []int) {
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *LogRate) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *LogRate) GetBytesPerSec() uint64 {
+	if x != nil {
+		return x.BytesPerSec
+	}
+	return 0
+}
+
 // ChainReport says how far a chain is durable.
 type ChainReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -512,7 +582,7 @@ type ChainReport struct {
 
 func (x *ChainReport) Reset() {
 	*x = ChainReport{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -524,7 +594,7 @@ func (x *ChainReport) String() string {
 func (*ChainReport) ProtoMessage() {}
 
 func (x *ChainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[6]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -537,7 +607,7 @@ func (x *ChainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainReport.ProtoReflect.Descriptor instead.
 func (*ChainReport) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ChainReport) GetEpoch() uint64 {
@@ -569,7 +639,7 @@ type RenewResponse struct {
 
 func (x *RenewResponse) Reset() {
 	*x = RenewResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +651,7 @@ func (x *RenewResponse) String() string {
 func (*RenewResponse) ProtoMessage() {}
 
 func (x *RenewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[7]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +664,7 @@ func (x *RenewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewResponse.ProtoReflect.Descriptor instead.
 func (*RenewResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RenewResponse) GetEpochs() []uint64 {
@@ -636,7 +706,7 @@ type NodeAge struct {
 
 func (x *NodeAge) Reset() {
 	*x = NodeAge{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +718,7 @@ func (x *NodeAge) String() string {
 func (*NodeAge) ProtoMessage() {}
 
 func (x *NodeAge) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[8]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +731,7 @@ func (x *NodeAge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAge.ProtoReflect.Descriptor instead.
 func (*NodeAge) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *NodeAge) GetIdentity() string {
@@ -687,7 +757,7 @@ type PlaceRequest struct {
 
 func (x *PlaceRequest) Reset() {
 	*x = PlaceRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -699,7 +769,7 @@ func (x *PlaceRequest) String() string {
 func (*PlaceRequest) ProtoMessage() {}
 
 func (x *PlaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[9]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -712,7 +782,7 @@ func (x *PlaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceRequest.ProtoReflect.Descriptor instead.
 func (*PlaceRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PlaceRequest) GetLogId() uint64 {
@@ -731,7 +801,7 @@ type PlaceResponse struct {
 
 func (x *PlaceResponse) Reset() {
 	*x = PlaceResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +813,7 @@ func (x *PlaceResponse) String() string {
 func (*PlaceResponse) ProtoMessage() {}
 
 func (x *PlaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[10]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +826,7 @@ func (x *PlaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceResponse.ProtoReflect.Descriptor instead.
 func (*PlaceResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PlaceResponse) GetIdentity() string {
@@ -782,7 +852,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +864,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[11]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +877,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *JoinRequest) GetIdentity() string {
@@ -855,7 +925,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +937,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[12]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +950,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *JoinResponse) GetRefusal() Refusal {
@@ -906,7 +976,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +988,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[13]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1001,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReleaseRequest) GetLogId() uint64 {
@@ -949,7 +1019,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1031,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[14]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1044,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 type TakeRequest struct {
@@ -986,7 +1056,7 @@ type TakeRequest struct {
 
 func (x *TakeRequest) Reset() {
 	*x = TakeRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -998,7 +1068,7 @@ func (x *TakeRequest) String() string {
 func (*TakeRequest) ProtoMessage() {}
 
 func (x *TakeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[15]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1011,7 +1081,7 @@ func (x *TakeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeRequest.ProtoReflect.Descriptor instead.
 func (*TakeRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TakeRequest) GetLogId() uint64 {
@@ -1029,7 +1099,7 @@ type TakeResponse struct {
 
 func (x *TakeResponse) Reset() {
 	*x = TakeResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1111,7 @@ func (x *TakeResponse) String() string {
 func (*TakeResponse) ProtoMessage() {}
 
 func (x *TakeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[16]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1124,7 @@ func (x *TakeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeResponse.ProtoReflect.Descriptor instead.
 func (*TakeResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 type FollowRequest struct {
@@ -1066,7 +1136,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1148,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[17]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1161,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FollowRequest) GetChainEpoch() uint64 {
@@ -1111,7 +1181,7 @@ type FollowResponse struct {
 
 func (x *FollowResponse) Reset() {
 	*x = FollowResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1193,7 @@ func (x *FollowResponse) String() string {
 func (*FollowResponse) ProtoMessage() {}
 
 func (x *FollowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[18]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1206,7 @@ func (x *FollowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
 func (*FollowResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FollowResponse) GetMessage() []byte {
@@ -1156,7 +1226,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1168,7 +1238,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[19]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1181,7 +1251,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TailRequest) GetLogId() uint64 {
@@ -1207,7 +1277,7 @@ type TailResponse struct {
 
 func (x *TailResponse) Reset() {
 	*x = TailResponse{}
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1289,7 @@ func (x *TailResponse) String() string {
 func (*TailResponse) ProtoMessage() {}
 
 func (x *TailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_peer_proto_msgTypes[20]
+	mi := &file_wpd_peer_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1302,7 @@ func (x *TailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailResponse.ProtoReflect.Descriptor instead.
 func (*TailResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_wpd_peer_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TailResponse) GetTailLsn() uint64 {
@@ -1257,7 +1327,7 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"\x10\n" +
 	"\x0eConfirmRequest\"'\n" +
 	"\x0fConfirmResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xcf\x02\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\xb0\x03\n" +
 	"\fRenewRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x18\n" +
@@ -1269,7 +1339,12 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\vincarnation\x18\b \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bdraining\x18\t \x01(\bR\bdraining\x12*\n" +
 	"\x11clock_skew_micros\x18\n" +
-	" \x01(\x03R\x0fclockSkewMicros\"=\n" +
+	" \x01(\x03R\x0fclockSkewMicros\x12/\n" +
+	"\x14steady_bytes_per_sec\x18\x14 \x01(\x04R\x11steadyBytesPerSec\x12.\n" +
+	"\abusiest\x18\x15 \x03(\v2\x14.wpd.peer.v1.LogRateR\abusiest\"D\n" +
+	"\aLogRate\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\"\n" +
+	"\rbytes_per_sec\x18\x02 \x01(\x04R\vbytesPerSec\"=\n" +
 	"\vChainReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\x04R\adurable\"\x99\x01\n" +
@@ -1347,7 +1422,7 @@ func file_wpd_peer_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_peer_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_wpd_peer_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_wpd_peer_v1_peer_proto_goTypes = []any{
 	(ErrorReason)(0),        // 0: wpd.peer.v1.ErrorReason
 	(Refusal)(0),            // 1: wpd.peer.v1.Refusal
@@ -1357,50 +1432,52 @@ var file_wpd_peer_v1_peer_proto_goTypes = []any{
 	(*ConfirmRequest)(nil),  // 5: wpd.peer.v1.ConfirmRequest
 	(*ConfirmResponse)(nil), // 6: wpd.peer.v1.ConfirmResponse
 	(*RenewRequest)(nil),    // 7: wpd.peer.v1.RenewRequest
-	(*ChainReport)(nil),     // 8: wpd.peer.v1.ChainReport
-	(*RenewResponse)(nil),   // 9: wpd.peer.v1.RenewResponse
-	(*NodeAge)(nil),         // 10: wpd.peer.v1.NodeAge
-	(*PlaceRequest)(nil),    // 11: wpd.peer.v1.PlaceRequest
-	(*PlaceResponse)(nil),   // 12: wpd.peer.v1.PlaceResponse
-	(*JoinRequest)(nil),     // 13: wpd.peer.v1.JoinRequest
-	(*JoinResponse)(nil),    // 14: wpd.peer.v1.JoinResponse
-	(*ReleaseRequest)(nil),  // 15: wpd.peer.v1.ReleaseRequest
-	(*ReleaseResponse)(nil), // 16: wpd.peer.v1.ReleaseResponse
-	(*TakeRequest)(nil),     // 17: wpd.peer.v1.TakeRequest
-	(*TakeResponse)(nil),    // 18: wpd.peer.v1.TakeResponse
-	(*FollowRequest)(nil),   // 19: wpd.peer.v1.FollowRequest
-	(*FollowResponse)(nil),  // 20: wpd.peer.v1.FollowResponse
-	(*TailRequest)(nil),     // 21: wpd.peer.v1.TailRequest
-	(*TailResponse)(nil),    // 22: wpd.peer.v1.TailResponse
+	(*LogRate)(nil),         // 8: wpd.peer.v1.LogRate
+	(*ChainReport)(nil),     // 9: wpd.peer.v1.ChainReport
+	(*RenewResponse)(nil),   // 10: wpd.peer.v1.RenewResponse
+	(*NodeAge)(nil),         // 11: wpd.peer.v1.NodeAge
+	(*PlaceRequest)(nil),    // 12: wpd.peer.v1.PlaceRequest
+	(*PlaceResponse)(nil),   // 13: wpd.peer.v1.PlaceResponse
+	(*JoinRequest)(nil),     // 14: wpd.peer.v1.JoinRequest
+	(*JoinResponse)(nil),    // 15: wpd.peer.v1.JoinResponse
+	(*ReleaseRequest)(nil),  // 16: wpd.peer.v1.ReleaseRequest
+	(*ReleaseResponse)(nil), // 17: wpd.peer.v1.ReleaseResponse
+	(*TakeRequest)(nil),     // 18: wpd.peer.v1.TakeRequest
+	(*TakeResponse)(nil),    // 19: wpd.peer.v1.TakeResponse
+	(*FollowRequest)(nil),   // 20: wpd.peer.v1.FollowRequest
+	(*FollowResponse)(nil),  // 21: wpd.peer.v1.FollowResponse
+	(*TailRequest)(nil),     // 22: wpd.peer.v1.TailRequest
+	(*TailResponse)(nil),    // 23: wpd.peer.v1.TailResponse
 }
 var file_wpd_peer_v1_peer_proto_depIdxs = []int32{
 	0,  // 0: wpd.peer.v1.Error.reason:type_name -> wpd.peer.v1.ErrorReason
-	8,  // 1: wpd.peer.v1.RenewRequest.chains:type_name -> wpd.peer.v1.ChainReport
-	10, // 2: wpd.peer.v1.RenewResponse.nodes:type_name -> wpd.peer.v1.NodeAge
-	1,  // 3: wpd.peer.v1.JoinResponse.refusal:type_name -> wpd.peer.v1.Refusal
-	3,  // 4: wpd.peer.v1.PeerService.Propose:input_type -> wpd.peer.v1.ProposeRequest
-	5,  // 5: wpd.peer.v1.PeerService.Confirm:input_type -> wpd.peer.v1.ConfirmRequest
-	7,  // 6: wpd.peer.v1.PeerService.Renew:input_type -> wpd.peer.v1.RenewRequest
-	11, // 7: wpd.peer.v1.PeerService.Place:input_type -> wpd.peer.v1.PlaceRequest
-	13, // 8: wpd.peer.v1.PeerService.Join:input_type -> wpd.peer.v1.JoinRequest
-	15, // 9: wpd.peer.v1.PeerService.Release:input_type -> wpd.peer.v1.ReleaseRequest
-	17, // 10: wpd.peer.v1.PeerService.Take:input_type -> wpd.peer.v1.TakeRequest
-	19, // 11: wpd.peer.v1.PeerService.Follow:input_type -> wpd.peer.v1.FollowRequest
-	21, // 12: wpd.peer.v1.PeerService.Tail:input_type -> wpd.peer.v1.TailRequest
-	4,  // 13: wpd.peer.v1.PeerService.Propose:output_type -> wpd.peer.v1.ProposeResponse
-	6,  // 14: wpd.peer.v1.PeerService.Confirm:output_type -> wpd.peer.v1.ConfirmResponse
-	9,  // 15: wpd.peer.v1.PeerService.Renew:output_type -> wpd.peer.v1.RenewResponse
-	12, // 16: wpd.peer.v1.PeerService.Place:output_type -> wpd.peer.v1.PlaceResponse
-	14, // 17: wpd.peer.v1.PeerService.Join:output_type -> wpd.peer.v1.JoinResponse
-	16, // 18: wpd.peer.v1.PeerService.Release:output_type -> wpd.peer.v1.ReleaseResponse
-	18, // 19: wpd.peer.v1.PeerService.Take:output_type -> wpd.peer.v1.TakeResponse
-	20, // 20: wpd.peer.v1.PeerService.Follow:output_type -> wpd.peer.v1.FollowResponse
-	22, // 21: wpd.peer.v1.PeerService.Tail:output_type -> wpd.peer.v1.TailResponse
-	13, // [13:22] is the sub-list for method output_type
-	4,  // [4:13] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	9,  // 1: wpd.peer.v1.RenewRequest.chains:type_name -> wpd.peer.v1.ChainReport
+	8,  // 2: wpd.peer.v1.RenewRequest.busiest:type_name -> wpd.peer.v1.LogRate
+	11, // 3: wpd.peer.v1.RenewResponse.nodes:type_name -> wpd.peer.v1.NodeAge
+	1,  // 4: wpd.peer.v1.JoinResponse.refusal:type_name -> wpd.peer.v1.Refusal
+	3,  // 5: wpd.peer.v1.PeerService.Propose:input_type -> wpd.peer.v1.ProposeRequest
+	5,  // 6: wpd.peer.v1.PeerService.Confirm:input_type -> wpd.peer.v1.ConfirmRequest
+	7,  // 7: wpd.peer.v1.PeerService.Renew:input_type -> wpd.peer.v1.RenewRequest
+	12, // 8: wpd.peer.v1.PeerService.Place:input_type -> wpd.peer.v1.PlaceRequest
+	14, // 9: wpd.peer.v1.PeerService.Join:input_type -> wpd.peer.v1.JoinRequest
+	16, // 10: wpd.peer.v1.PeerService.Release:input_type -> wpd.peer.v1.ReleaseRequest
+	18, // 11: wpd.peer.v1.PeerService.Take:input_type -> wpd.peer.v1.TakeRequest
+	20, // 12: wpd.peer.v1.PeerService.Follow:input_type -> wpd.peer.v1.FollowRequest
+	22, // 13: wpd.peer.v1.PeerService.Tail:input_type -> wpd.peer.v1.TailRequest
+	4,  // 14: wpd.peer.v1.PeerService.Propose:output_type -> wpd.peer.v1.ProposeResponse
+	6,  // 15: wpd.peer.v1.PeerService.Confirm:output_type -> wpd.peer.v1.ConfirmResponse
+	10, // 16: wpd.peer.v1.PeerService.Renew:output_type -> wpd.peer.v1.RenewResponse
+	13, // 17: wpd.peer.v1.PeerService.Place:output_type -> wpd.peer.v1.PlaceResponse
+	15, // 18: wpd.peer.v1.PeerService.Join:output_type -> wpd.peer.v1.JoinResponse
+	17, // 19: wpd.peer.v1.PeerService.Release:output_type -> wpd.peer.v1.ReleaseResponse
+	19, // 20: wpd.peer.v1.PeerService.Take:output_type -> wpd.peer.v1.TakeResponse
+	21, // 21: wpd.peer.v1.PeerService.Follow:output_type -> wpd.peer.v1.FollowResponse
+	23, // 22: wpd.peer.v1.PeerService.Tail:output_type -> wpd.peer.v1.TailResponse
+	14, // [14:23] is the sub-list for method output_type
+	5,  // [5:14] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_wpd_peer_v1_peer_proto_init() }
@@ -1414,7 +1491,7 @@ func file_wpd_peer_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_peer_v1_peer_proto_rawDesc), len(file_wpd_peer_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
