@@ -36,6 +36,7 @@ type WriterOption func(*writerOptions)
 
 type writerOptions struct {
 	exclusive bool
+	term      uint32
 	name      string
 	linger    time.Duration
 	inFlight  int
@@ -47,6 +48,14 @@ type writerOptions struct {
 // next exclusive writer. The log refuses ordinary writers, also after Close,
 // until Log.ReleaseExclusive.
 func Exclusive() WriterOption { return func(o *writerOptions) { o.exclusive = true } }
+
+// ExclusiveAt is Exclusive for a writer with a term of its own, such as a database's epoch.
+// If the log has seen a higher term, the open gets a *FencedError and fences nobody. Of equal
+// terms the last to open wins. A log's term never falls, also not by ReleaseExclusive or a
+// recovery, and Exclusive counts as term 0. A higher term needs feature level 4 (*LevelError).
+func ExclusiveAt(term uint32) WriterOption {
+	return func(o *writerOptions) { o.exclusive, o.term = true, term }
+}
 
 // ProducerID names the producer, with at most 255 bytes. A name lasts: the
 // log remembers how far the producer got (Writer.Stored), so that a program

@@ -73,9 +73,13 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	service := l.client.service
 	_, closes := service.(api.Writers)
 	reuse := closes && o.name == ""
-	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive, Reuse: reuse})
+	// A term goes without Exclusive, so that a node that does not know terms fences nobody.
+	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive && o.term == 0, Term: o.term, Reuse: reuse})
 	if err != nil {
 		return nil, err
+	}
+	if o.term != 0 && opened.Generation.Term() != o.term {
+		return nil, fmt.Errorf("%w: the server does not know terms; ExclusiveAt needs a newer one, at feature level 4", ErrInvalid)
 	}
 	if o.inFlight <= 0 {
 		o.inFlight = inFlightBytesDefault

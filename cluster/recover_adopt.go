@@ -201,6 +201,9 @@ func (a *adoption) begin() error {
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && fsm.Internal(s.Attached.Name) }) {
 			level = max(level, fsm.LevelCursors)
 		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Generation.Term() != 0 }) {
+			level = max(level, fsm.LevelTerms)
+		}
 	}
 	if have := a.Cluster().Feature; have < level {
 		if err := a.do(fsm.NewSetFeature(have, level)); err != nil {

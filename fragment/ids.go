@@ -26,6 +26,9 @@ type Attachment uint64
 // writer was ever opened.
 type Generation uint64
 
+// Term is the upper 32 bits: the highest term that an exclusive writer has given, or 0.
+func (g Generation) Term() uint32 { return uint32(g >> 32) }
+
 // ProducerID identifies a producer within a log. Its upper 32 bits are the
 // attachment under which it was given out, so that no id is ever given twice.
 // 0 means none.

@@ -58,12 +58,18 @@ func NewDetach(id fragment.LogID, a fragment.Attachment, end fragment.LSN) *fsmp
 	}}}
 }
 
-// NewOpenExclusive starts the generation g, one above the present one, for
+// NextGeneration is the one that follows g for an exclusive writer with a term: the
+// first of that term if it is higher than g's.
+func NextGeneration(g fragment.Generation, term uint32) fragment.Generation {
+	return max(g+1, fragment.Generation(term)<<32)
+}
+
+// NewOpenExclusive starts the generation g, as NextGeneration gives it, for
 // the owner of the log, which is attached under a to an open chain. Not
 // repeatable: an owner that does not know the outcome looks at the log.
 func NewOpenExclusive(id fragment.LogID, a fragment.Attachment, g fragment.Generation) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_OpenExclusive{OpenExclusive: &fsmpb.OpenExclusive{
-		Log: uint64(id), Attachment: uint64(a), Generation: uint64(g),
+		Log: uint64(id), Attachment: uint64(a), Generation: uint64(g), Term: g.Term(),
 	}}}
 }
 

@@ -33,6 +33,9 @@ const LevelReleaseExclusive uint64 = 3
 // LevelForks is the feature level of forks.
 const LevelForks uint64 = 3
 
+// LevelTerms is the feature level of exclusive writers that give a term.
+const LevelTerms uint64 = 4
+
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. Who adds one raises FeatureLevel and puts its full name here.
 var levels = map[protoreflect.FullName]uint64{
@@ -53,6 +56,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.LogConfig.journal":              LevelJournal,
 	"wpd.fsm.v1.GrantChain.journals":            LevelJournal,
 	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,
+
+	"wpd.fsm.v1.OpenExclusive.term": LevelTerms,
 
 	"wpd.fsm.v1.Command.fork_log":   LevelForks,
 	"wpd.fsm.v1.CreateLog.internal": LevelCursors,

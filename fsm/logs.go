@@ -78,14 +78,16 @@ func (s *State) openExclusive(c *fsmpb.OpenExclusive, released bool) (Result, er
 	if err != nil {
 		return Result{}, err
 	}
+	next := *old
+	next.Generation = NextGeneration(old.Generation, c.GetTerm())
 	switch g := c.GetGeneration(); {
 	case g == 0:
 		return Result{}, &InvalidError{Field: "generation", Reason: "is zero"}
-	case g-1 != uint64(old.Generation):
+	case !released && c.GetTerm() < old.Generation.Term():
+		return Result{}, &StaleError{What: "term", Of: old.of(), Have: uint64(old.Generation.Term()), Want: uint64(c.GetTerm())}
+	case g != uint64(next.Generation):
 		return Result{}, &StaleError{What: "generation", Of: old.of(), Have: uint64(old.Generation), Want: g - 1}
 	}
-	next := *old
-	next.Generation++
 	next.Released = released
 	s.putLog(&next)
 	return Result{Log: &next, Generation: next.Generation}, nil

@@ -114,7 +114,7 @@ func LevelFrom(m *logv1.Level) api.Level {
 func OpenTo(r api.OpenRequest) *logv1.OpenProducerRequest {
 	return &logv1.OpenProducerRequest{
 		LogId: uint64(r.Log), Name: r.Name, ProducerId: uint64(r.ID), Epoch: uint64(r.Epoch), Exclusive: r.Exclusive, Generation: uint64(r.Generation),
-		Reuse: r.Reuse,
+		Reuse: r.Reuse, Term: r.Term,
 	}
 }
 
@@ -122,7 +122,7 @@ func OpenFrom(m *logv1.OpenProducerRequest) api.OpenRequest {
 	return api.OpenRequest{
 		Log: fragment.LogID(m.GetLogId()), Name: m.GetName(), ID: fragment.ProducerID(m.GetProducerId()),
 		Epoch: fragment.ProducerEpoch(m.GetEpoch()), Exclusive: m.GetExclusive(), Generation: fragment.Generation(m.GetGeneration()),
-		Reuse: m.GetReuse(),
+		Reuse: m.GetReuse(), Term: m.GetTerm(),
 	}
 }
 

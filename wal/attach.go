@@ -167,7 +167,7 @@ func (l *log) enter(c *chains.Chain, r fsm.Result) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.configureLocked(r.Log)
-	l.generation, l.released = r.Log.Generation, r.Log.Released
+	l.generation, l.released, l.recorded = r.Log.Generation, r.Log.Released, r.Log.Generation.Term()
 	tail := l.read.Durable()
 	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),

@@ -29,7 +29,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 	}
 	turn := l.visit()
 	var generation fragment.Generation
-	if r.Exclusive {
+	if r.Exclusive = r.Exclusive || r.Term != 0; r.Exclusive {
 		// What would be refused must not fence anybody first.
 		if _, err := s.mine(ctx, l, turn); err != nil {
 			return api.Opened{}, err
@@ -40,7 +40,7 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 		if err != nil {
 			return api.Opened{}, err
 		}
-		if generation, err = s.exclude(ctx, l, turn, false); err != nil {
+		if generation, err = s.exclude(ctx, l, turn, r.Term, false); err != nil {
 			return api.Opened{}, err
 		}
 	}
@@ -98,6 +98,8 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 	switch {
 	case l.deleted:
 		return nil, fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
+	case r.Exclusive && r.Term < l.generation.Term():
+		return nil, termError(r.Term, l.generation)
 	case l.generation != r.Generation && !r.Exclusive && r.ID == 0 && (!l.released || r.Generation != 0):
 		return nil, &api.FencedError{What: "generation", Have: uint64(r.Generation), Want: uint64(l.generation)}
 	case old != nil:
@@ -117,6 +119,10 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 	}
 	// Its first life ends before it stored anything.
 	return &fragment.ProducerState{ID: r.ID, Epoch: 1}, p.Admit(r.ID)
+}
+
+func termError(term uint32, present fragment.Generation) error {
+	return &api.FencedError{What: "term", Have: uint64(term), Want: uint64(present.Term())}
 }
 
 // raise is what Service.raise does while the log holds still. n is the
@@ -178,7 +184,7 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 // the proposal is known. Who asked is told before that, when ctx ends, that
 // nothing is sure: a generation that nobody holds fences, and the next open is
 // above it. With release, the new generation is that of all ordinary writers.
-func (s *Service) exclude(ctx context.Context, l *log, turn uint64, release bool) (fragment.Generation, error) {
+func (s *Service) exclude(ctx context.Context, l *log, turn uint64, term uint32, release bool) (fragment.Generation, error) {
 	if err := l.gate.lock(ctx); err != nil {
 		return 0, err
 	}
@@ -194,18 +200,49 @@ func (s *Service) exclude(ctx context.Context, l *log, turn uint64, release bool
 	if release {
 		what = "release an exclusive log"
 	}
-	return afterShut(ctx, s, l, what, func() (fragment.Generation, error) { return s.newGeneration(l, what, release) })
+	return afterShut(ctx, s, l, what, func() (fragment.Generation, error) {
+		g, err := s.newGeneration(l, what, term, release)
+		if err == nil && term != 0 {
+			err = s.recordTerm(ctx, l, term)
+		}
+		return g, err
+	})
+}
+
+// recordTerm puts a term into the bucket, so that a recovery finds it even if its writer
+// never appends. Only an attach record can carry it, so a new term begins a new stay.
+// The gate is held, and the log shut.
+func (s *Service) recordTerm(ctx context.Context, l *log, term uint32) error {
+	l.mu.Lock()
+	c, recorded := l.chain, l.recorded
+	l.mu.Unlock()
+	if c != nil && recorded < term {
+		if err := s.detach(l, c); err != nil {
+			return err
+		}
+	}
+	if _, err := s.attachGated(ctx, l); err != nil {
+		return err
+	}
+	if err := s.flushed(ctx, l); err != nil {
+		return fmt.Errorf("%w: store term %d: %w", api.ErrUnavailable, term, err)
+	}
+	return nil
 }
 
 // newGeneration commits one. The gate is held, and the log shut.
-func (s *Service) newGeneration(l *log, what string, release bool) (fragment.Generation, error) {
+func (s *Service) newGeneration(l *log, what string, term uint32, release bool) (fragment.Generation, error) {
 	l.mu.Lock()
-	attachment, next, exclusive := l.attachment, l.generation+1, l.exclusive()
+	attachment, present, exclusive := l.attachment, l.generation, l.exclusive()
 	l.mu.Unlock()
+	if !release && term < present.Term() {
+		return 0, termError(term, present)
+	}
+	next := fsm.NextGeneration(present, term)
 	command := fsm.NewOpenExclusive(l.id, attachment, next)
 	if release {
 		if !exclusive {
-			return next - 1, nil // another call was faster
+			return present, nil // another call was faster
 		}
 		command = fsm.NewReleaseExclusive(l.id, attachment, next)
 	}

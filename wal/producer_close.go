@@ -38,7 +38,7 @@ func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) erro
 	exclusive := l.exclusive()
 	l.mu.Unlock()
 	if exclusive {
-		_, err = s.exclude(ctx, l, turn, true)
+		_, err = s.exclude(ctx, l, turn, 0, true)
 	}
 	return err
 }

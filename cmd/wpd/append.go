@@ -29,6 +29,7 @@ type appendCommand struct {
 	producer  string
 	resume    bool
 	exclusive bool
+	term      uint32
 	atomic    bool
 	compress  string
 	linger    time.Duration
@@ -64,7 +65,9 @@ again with --resume. It compares the last stored entry with the same position in
 input, skips what is stored, and continues. A rerun without --resume appends the whole
 input again.
 
-After --exclusive the log refuses ordinary writers, until wpd log release LOG --exclusive.`
+After --exclusive the log refuses ordinary writers, until wpd log release LOG --exclusive.
+--term is --exclusive for a writer with a term of its own: it is refused if the log has
+seen a higher term. --exclusive alone counts as term 0.`
 
 func newAppendCommand() *cobra.Command {
 	var c appendCommand
@@ -95,6 +98,7 @@ func newAppendCommand() *cobra.Command {
 	f.StringVar(&c.producer, "producer", "", "name under which the log counts the stored entries, for --resume; a rerun without --resume appends the input again")
 	f.BoolVar(&c.resume, "resume", false, "skip the part of the input that the producer has already stored")
 	f.BoolVar(&c.exclusive, "exclusive", false, "take over the log: fence all earlier writers, and refuse ordinary ones until wpd log release LOG --exclusive")
+	f.Uint32Var(&c.term, "term", 0, "like --exclusive, but refused if the log has seen a higher term")
 	f.BoolVar(&c.atomic, "atomic", false, "store the whole input as one batch, or nothing (at most 1,000 entries and 4 MiB)")
 	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
 	f.DurationVar(&c.linger, "linger", 0, "how long an entry may wait to join a batch while others are in flight (default: a fraction of the acknowledgement time, 1ms to 100ms)")
@@ -131,8 +135,8 @@ func (c *appendCommand) options(cmd *cobra.Command) ([]wpd.WriterOption, error) 
 		return nil, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
 	}
 	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec)}
-	if c.exclusive {
-		opts = append(opts, wpd.Exclusive())
+	if c.exclusive || cmd.Flags().Changed("term") {
+		opts = append(opts, wpd.ExclusiveAt(c.term))
 	}
 	if cmd.Flags().Changed("linger") {
 		opts = append(opts, wpd.Linger(c.linger))
@@ -195,7 +199,13 @@ func (a *appending) openWriter(ctx context.Context, client *wpd.Client, opts []w
 	}
 	a.writer, err = log.Writer(ctx, opts...)
 	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "generation" {
-		err = exit.Advise(err, "add --exclusive to take over, or let all writers in: wpd log release "+a.log+" --exclusive")
+		take := "--exclusive"
+		if term := wpd.Generation(fenced.Want).Term(); term != 0 {
+			take = fmt.Sprint("--term ", term)
+		}
+		err = exit.Advise(err, "add "+take+" to take over, or let all writers in: wpd log release "+a.log+" --exclusive")
+	} else if ok && fenced.What == "term" {
+		err = exit.Advise(err, fmt.Sprintf("only if this writer is meant to take over: --term %d, or higher", fenced.Want))
 	}
 	if err != nil {
 		return 0, err

@@ -82,6 +82,7 @@ type logJSON struct {
 	EntryBytesMax uint32              `json:"entry_bytes_max"`
 	ConfigVersion uint64              `json:"config_version"`
 	Generation    fragment.Generation `json:"generation"` // counts the exclusive writers and releases
+	Term          uint32              `json:"term"`       // the highest of an exclusive writer
 	Exclusive     bool                `json:"exclusive"`  // ordinary writers are refused
 	Created       time.Time           `json:"created"`
 	Dedicated     bool                `json:"dedicated"` // has a chain of its own
@@ -119,7 +120,7 @@ func makeLogJSON(info wpd.LogInfo) logJSON {
 	j := logJSON{
 		Name: info.Name, ID: info.ID, FirstLSN: info.First, TailLSN: info.Tail, Bytes: info.Bytes, TrimmedBytes: info.TrimmedBytes,
 		EntryBytesMax: entryBytesMax(info), ConfigVersion: info.ConfigVersion, Generation: info.Generation, Created: info.Created.UTC(),
-		Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
+		Term: info.Generation.Term(), Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []holdJSON{}, Expired: info.Expired.UTC(),
 		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
 		Fork: makeForkJSON(info.Fork),

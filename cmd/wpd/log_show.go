@@ -158,7 +158,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"writer", writer},
 		{"chain", chain},
 		{"zone", cmp.Or(info.Config.Zone, "any")},
-		{"generation", strconv.FormatUint(uint64(info.Generation), 10)},
+		{"generation", generationText(info.Generation)},
 		{"exclusive", map[bool]string{false: "no", true: "yes"}[info.Exclusive]},
 		{"created", momentText(info.Created)},
 	}
@@ -281,4 +281,11 @@ func momentText(t time.Time) string {
 		return "-"
 	}
 	return t.UTC().Format("2006-01-02T15:04:05Z")
+}
+
+func generationText(g wpd.Generation) string {
+	if g.Term() == 0 {
+		return strconv.FormatUint(uint64(g), 10)
+	}
+	return fmt.Sprintf("%d (term %d)", g, g.Term())
 }

@@ -1894,6 +1894,7 @@ type OpenExclusive struct {
 	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
 	Attachment    uint64                 `protobuf:"varint,2,opt,name=attachment,proto3" json:"attachment,omitempty"`
 	Generation    uint64                 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	Term          uint32                 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"` // the writer's own; a higher one than the log's starts at generation term << 32
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1945,6 +1946,13 @@ func (x *OpenExclusive) GetAttachment() uint64 {
 func (x *OpenExclusive) GetGeneration() uint64 {
 	if x != nil {
 		return x.Generation
+	}
+	return 0
+}
+
+func (x *OpenExclusive) GetTerm() uint32 {
+	if x != nil {
+		return x.Term
 	}
 	return 0
 }
@@ -4832,7 +4840,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\x04R\x03end\"a\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end\"u\n" +
 	"\rOpenExclusive\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1e\n" +
 	"\n" +
@@ -4840,7 +4848,8 @@ const file_fsm_proto_rawDesc = "" +
 	"attachment\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
-	"generation\"D\n" +
+	"generation\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\rR\x04term\"D\n" +
 	"\x04Trim\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x12\n" +

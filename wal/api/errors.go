@@ -67,13 +67,16 @@ func (e *sentinel) Unwrap() error { return e.is }
 // FencedError: somebody newer has taken over as producer, or as exclusive
 // writer. Nothing was stored.
 type FencedError struct {
-	What       string // "producer epoch", "generation" or "cursor epoch"
+	What       string // "producer epoch", "generation", "term" or "cursor epoch"
 	Have, Want uint64 // what the batch carried, what the log is at
 }
 
 func (e *FencedError) Error() string {
 	if e.What == "cursor epoch" {
 		return fmt.Sprintf("fenced: the cursor is at epoch %d, not %d: it has a newer reader, or was set", e.Want, e.Have)
+	}
+	if e.What == "term" && e.Have == 0 {
+		return fmt.Sprintf("fenced: the log is at term %d, and an exclusive writer must give that term or a higher one", e.Want)
 	}
 	if e.What == "generation" && e.Have == 0 {
 		return fmt.Sprintf("fenced: an exclusive writer took the log (generation %d); "+

@@ -145,6 +145,9 @@ type OpenRequest struct {
 	// Reuse lets a new anonymous producer continue one that was closed. The caller
 	// numbers its entries from Opened.Last + 1, as with a named one.
 	Reuse bool
+	// Term, unless 0, implies Exclusive. An exclusive open with a lower term than the
+	// log's is a *FencedError, and fences nobody.
+	Term uint32
 }
 
 // Opened says how far the producer got. Everything it speaks of is durable.

@@ -1673,7 +1673,12 @@ type OpenProducerRequest struct {
 	Generation uint64 `protobuf:"varint,6,opt,name=generation,proto3" json:"generation,omitempty"`
 	// A new anonymous producer may continue one that was closed. The caller
 	// numbers its entries from last_sequence + 1, as with a named one.
-	Reuse         bool `protobuf:"varint,7,opt,name=reuse,proto3" json:"reuse,omitempty"`
+	Reuse bool `protobuf:"varint,7,opt,name=reuse,proto3" json:"reuse,omitempty"`
+	// Like exclusive, but refused as fenced if the log has seen a higher term;
+	// exclusive alone counts as term 0. Needs feature level 4. Leave exclusive
+	// unset, so that a node that does not know terms fences nobody, and check
+	// that the upper 32 bits of the response's generation are the term.
+	Term          uint32 `protobuf:"varint,8,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1755,6 +1760,13 @@ func (x *OpenProducerRequest) GetReuse() bool {
 		return x.Reuse
 	}
 	return false
+}
+
+func (x *OpenProducerRequest) GetTerm() uint32 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
 }
 
 type OpenProducerResponse struct {
@@ -3193,7 +3205,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0fGetTailResponse\x12\x19\n" +
 	"\btail_lsn\x18\x01 \x01(\x04R\atailLsn\x12\x1d\n" +
 	"\n" +
-	"age_micros\x18\x02 \x01(\x04R\tageMicros\"\xcb\x01\n" +
+	"age_micros\x18\x02 \x01(\x04R\tageMicros\"\xdf\x01\n" +
 	"\x13OpenProducerRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1f\n" +
@@ -3204,7 +3216,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x06 \x01(\x04R\n" +
 	"generation\x12\x14\n" +
-	"\x05reuse\x18\a \x01(\bR\x05reuse\"\xad\x02\n" +
+	"\x05reuse\x18\a \x01(\bR\x05reuse\x12\x12\n" +
+	"\x04term\x18\b \x01(\rR\x04term\"\xad\x02\n" +
 	"\x14OpenProducerResponse\x12\x1f\n" +
 	"\vproducer_id\x18\x01 \x01(\x04R\n" +
 	"producerId\x12\x14\n" +
