@@ -13,7 +13,7 @@ import (
 type Permission uint8
 
 // The permissions. Admin on a log includes the others on that log. Admin on all logs also
-// covers the cluster, and Metrics.
+// covers the cluster, Metrics and Group. Group is about consumer groups, not logs.
 const (
 	Create Permission = 1 << iota
 	Append
@@ -22,12 +22,13 @@ const (
 	Delete
 	Admin
 	Metrics
+	Group
 
 	// Any lets a caller see that a log exists, with its size and its settings.
 	Any = Create | Append | Read | Trim | Delete | Admin
 )
 
-var permissionNames = []string{"create", "append", "read", "trim", "delete", "admin", "metrics"}
+var permissionNames = []string{"create", "append", "read", "trim", "delete", "admin", "metrics", "group"}
 
 func (p Permission) String() string {
 	var names []string
@@ -67,6 +68,8 @@ func ParseGrant(s string) (Grant, error) {
 	}
 	g.name, g.prefix = strings.CutSuffix(scope, "*")
 	switch {
+	case g.permissions == Group && (scope == "" || !scopePattern.MatchString(scope)):
+		return invalid("want for example group:billing, group:team-a.* or group:*; only a prefix covers names with characters other than A-Z a-z 0-9 . _ / -")
 	case scope == "":
 		return invalid("it names no log; want for example %[1]s:orders, %[1]s:orders/* or %[1]s:*", g.permissions&Any)
 	case !scopePattern.MatchString(scope):

@@ -91,7 +91,11 @@ func (s *Store) CreateToken(ctx context.Context, name string, secretHash []byte,
 		if err != nil {
 			return api.Token{}, err
 		}
-		allow[i] = g.String()
+		if allow[i] = g.String(); g.AboutGroups() {
+			if err := s.require(ctx, fsm.LevelGroups); err != nil {
+				return api.Token{}, err
+			}
+		}
 	}
 	now := time.Now()
 	t := fsm.Token{
@@ -139,6 +143,20 @@ func (s *Store) RevokeToken(ctx context.Context, name string) error {
 // ResumeToken implements api.Tokens.
 func (s *Store) ResumeToken(ctx context.Context, name string) error {
 	return s.propose(ctx, name, fsm.NewResumeToken(name))
+}
+
+// require refuses a grant that an older node would ignore as a whole.
+func (s *Store) require(ctx context.Context, level uint64) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	if err := s.member.Confirm(ctx); err != nil {
+		return fmt.Errorf("%w: ask the leader for the feature level: %w", api.ErrUnavailable, err)
+	}
+	s.member.View(func(st *fsm.State) { err = st.Require(level) })
+	if e, ok := errors.AsType[*fsm.LevelError](err); ok {
+		return &api.LevelError{Need: e.Need, Have: e.Have}
+	}
+	return err
 }
 
 func checkName(name string) error {
