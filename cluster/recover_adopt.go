@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -194,6 +195,9 @@ func (a *adoption) begin() error {
 	for _, c := range a.found.Chains {
 		if c.Opening != nil && c.Opening.Type == fragment.OpeningJournal {
 			level = max(level, fsm.LevelJournal)
+		}
+		if c.StreamFloors {
+			level = max(level, streams.LevelManyProducers)
 		}
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Fork != nil }) {
 			level = max(level, fsm.LevelForks)

@@ -101,6 +101,7 @@ const (
 	sectionForks     = 0x8a
 	sectionStreams   = 0x8b
 	sectionKafka     = 0x8c
+	sectionFloors    = 0x8d // in place of sectionStreams
 )
 
 func (d *Directory) encode() []byte {
@@ -120,8 +121,10 @@ func (d *Directory) encode() []byte {
 	section(sectionCompacted, d.Index != nil && d.Index.Compacted, func(b []byte) []byte { return appendCompacted(b, d.Index) })
 	section(sectionRecovered, d.Recovered != nil, d.appendRecovered)
 	section(sectionForks, d.forks() > 0, d.appendForks)
-	section(sectionStreams, d.hasStreams(), d.appendStreams)
+	floors := d.HasStreamFloors()
+	section(sectionStreams, d.hasStreams() && !floors, d.appendStreams)
 	section(sectionKafka, d.HasKafka(), d.appendKafka)
+	section(sectionFloors, floors, d.appendStreams)
 	return out
 }
 
@@ -141,11 +144,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionKafka:
+		case tag >= sectionOpening && tag <= sectionFloors:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionKafka, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionFloors, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -185,8 +188,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.Index = c.compacted()
 	case sectionForks:
 		d.decodeForks(c)
-	case sectionStreams:
-		d.decodeStreams(c)
+	case sectionStreams, sectionFloors:
+		d.decodeStreams(c, tag == sectionFloors)
 	case sectionKafka:
 		d.decodeKafka(c)
 	case sectionRecovered:

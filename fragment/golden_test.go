@@ -120,6 +120,9 @@ func goldens(t testing.TB) map[string]Frozen {
 		Attached: []Attached{attached[0], {Log: 2, Attachment: 12, Name: "s", First: 1, Trim: 1, Attributes: `{"type":"text/plain"}`}},
 		States:   streamed, Index: &Index{From: 1, To: 65, States: streamed[1:]},
 	}
+	crowded := goldenStates(t)
+	crowded[0].Stream = &StreamState{Version: 1, Seq: "a"}
+	crowded[1].Stream = &StreamState{Version: 300, Floor: 200, Producers: streamed[1].Stream.Producers}
 	produced := goldenStates(t)
 	produced[1].Kafka = &KafkaState{Floor: 7, Producers: []*KafkaProducer{
 		{ID: 5, Batches: []KafkaBatch{{Count: 10_000, From: 7, Time: 2000}}},
@@ -131,6 +134,7 @@ func goldens(t testing.TB) map[string]Frozen {
 	}
 	return map[string]Frozen{
 		"kafka":     {Object: Encode(goldenHead(KindFragment, 64), kafka)},
+		"floors":    {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: crowded, Index: &Index{From: 1, To: 65, States: crowded[1:]}})},
 		"streams":   {Object: Encode(goldenHead(KindFragment, 64), streams)},
 		"pack":      pack.Freeze(goldenHead(KindPack, 1).Cluster, 0x2a, job, 1),
 		"compacted": {Object: Encode(goldenHead(KindIndex, 10), &Directory{Index: compacted})},
@@ -271,7 +275,7 @@ func dumpStates(out *bytes.Buffer, states []LogState) {
 	for _, s := range states {
 		fmt.Fprintf(out, "state log=%d attachment=%d end=%d time=%d dropped=%#x\n", s.Log, s.Attachment, s.End, s.Time, uint64(s.Dropped))
 		if s.Stream != nil {
-			fmt.Fprintf(out, "  stream %+v\n", *s.Stream)
+			fmt.Fprintln(out, strings.Replace(fmt.Sprintf("  stream %+v", *s.Stream), " Floor:0}", "}", 1))
 		}
 		if s.Kafka != nil {
 			fmt.Fprintf(out, "  kafka floor=%d\n", s.Kafka.Floor)

@@ -91,7 +91,7 @@ func statesInSecond(states []fragment.LogState) (all []second.State) {
 			}
 		}
 		if t := s.Stream; t != nil {
-			x.Stream = &second.Stream{Version: t.Version, Closed: t.Closed, Seq: t.Seq, Used: int64(t.Used)}
+			x.Stream = &second.Stream{Version: t.Version, Closed: t.Closed, Seq: t.Seq, Used: int64(t.Used), Floor: t.Floor}
 			for _, p := range t.Producers {
 				x.Stream.Producers = append(x.Stream.Producers, second.StreamProducer(p))
 			}

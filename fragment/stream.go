@@ -6,8 +6,10 @@ import (
 )
 
 const (
-	// streamProducersMax is how many producers a StreamState remembers: those that wrote last.
-	streamProducersMax = 1024
+	// StreamProducersFew is how many producers a StreamState without a Floor remembers: those that wrote last.
+	StreamProducersFew = 1024
+	// streamProducersMax bounds those of one with a Floor. Its writer keeps fewer.
+	streamProducersMax = 1 << 15
 	attributesBytesMax = 1 << 10
 	streamProducerMin  = 4
 	streamStateMin     = 6
@@ -21,6 +23,9 @@ type StreamState struct {
 	Seq       string           // the highest Stream-Seq
 	Used      Micros           // the time of a read that renewed the log's time to live
 	Producers []StreamProducer // by Version
+	// Floor is the lowest Version of a producer that is remembered. It needs feature level 4.
+	// Once a log has one, each change with a producer has it too.
+	Floor uint64
 }
 
 // StreamProducer is the last request of a producer that appends over HTTP.
@@ -36,11 +41,20 @@ func (s *StreamState) Merge(t *StreamState) *StreamState {
 	if s == nil || t == nil {
 		return cmp.Or(s, t)
 	}
-	return &StreamState{
+	merged := &StreamState{
 		Version: max(s.Version, t.Version), Closed: max(s.Closed, t.Closed), Seq: max(s.Seq, t.Seq), Used: max(s.Used, t.Used),
-		Producers: mergeStreamProducers(s.Producers, t.Producers),
+		Floor: max(s.Floor, t.Floor),
 	}
+	all := mergeStreamProducers(s.Producers, t.Producers)
+	first := max(0, len(all)-StreamProducersFew)
+	if merged.Floor != 0 {
+		first, _ = slices.BinarySearchFunc(all, StreamProducer{Version: merged.Floor}, byVersion)
+	}
+	merged.Producers = all[first:]
+	return merged
 }
+
+func byVersion(x, y StreamProducer) int { return cmp.Compare(x.Version, y.Version) }
 
 func mergeStreamProducers(a, b []StreamProducer) []StreamProducer {
 	if len(a) < len(b) {
@@ -48,6 +62,12 @@ func mergeStreamProducers(a, b []StreamProducer) []StreamProducer {
 	}
 	if len(b) == 0 {
 		return a
+	}
+	if len(b) == 1 && b[0].Version > a[len(a)-1].Version { // each append comes here
+		if i := slices.IndexFunc(a, func(p StreamProducer) bool { return p.Name == b[0].Name }); i >= 0 {
+			return slices.Concat(a[:i], a[i+1:], b)
+		}
+		return slices.Concat(a, b)
 	}
 	few := make(map[string]StreamProducer, len(b))
 	for _, p := range b {
@@ -68,9 +88,14 @@ func mergeStreamProducers(a, b []StreamProducer) []StreamProducer {
 			all = append(all, p)
 		}
 	}
-	slices.SortStableFunc(all, func(x, y StreamProducer) int { return cmp.Compare(x.Version, y.Version) })
-	return all[max(0, len(all)-streamProducersMax):]
+	if !slices.IsSortedFunc(all, byVersion) {
+		slices.SortStableFunc(all, byVersion)
+	}
+	return all
 }
+
+// EncodedMax is the most bytes that the producer takes in a directory.
+func (p StreamProducer) EncodedMax() int { return 32 + len(p.Name) }
 
 // EncodedMax is the most bytes that the state takes in a directory. s may be nil.
 func (s *StreamState) EncodedMax() int {
@@ -79,7 +104,7 @@ func (s *StreamState) EncodedMax() int {
 	}
 	n := 48 + len(s.Seq)
 	for _, p := range s.Producers {
-		n += 32 + len(p.Name)
+		n += p.EncodedMax()
 	}
 	return n
 }
@@ -99,6 +124,13 @@ func hasAttributes(a Attached) bool { return a.Attributes != "" }
 
 func (d *Directory) hasStreams() bool {
 	return slices.ContainsFunc(d.Attached, hasAttributes) || slices.ContainsFunc(d.States, hasStream) || slices.ContainsFunc(d.indexStates(), hasStream)
+}
+
+// HasStreamFloors reports whether a stream's state has a Floor, which needs feature level 4. The
+// streams section then has another tag, and a floor in each state.
+func (d *Directory) HasStreamFloors() bool {
+	has := func(s LogState) bool { return s.Stream != nil && s.Stream.Floor != 0 }
+	return slices.ContainsFunc(d.States, has) || slices.ContainsFunc(d.indexStates(), has)
 }
 
 // appendSparse encodes the items that have something, each behind its position.
@@ -131,8 +163,14 @@ func decodeSparse[T any](c *cursor, items []T, itemMin int, decode func(*T)) {
 
 func (d *Directory) appendStreams(dst []byte) []byte {
 	dst = appendSparse(dst, d.Attached, hasAttributes, func(dst []byte, a Attached) []byte { return appendBytes(dst, a.Attributes) })
-	dst = appendSparse(dst, d.States, hasStream, appendStream)
-	return appendSparse(dst, d.indexStates(), hasStream, appendStream)
+	floors := d.HasStreamFloors()
+	state := func(dst []byte, of LogState) []byte {
+		if floors {
+			dst = appendUvarint(dst, of.Stream.Floor)
+		}
+		return appendStream(dst, of)
+	}
+	return appendSparse(appendSparse(dst, d.States, hasStream, state), d.indexStates(), hasStream, state)
 }
 
 func appendStream(dst []byte, of LogState) []byte {
@@ -147,30 +185,41 @@ func appendStream(dst []byte, of LogState) []byte {
 	return dst
 }
 
-func (d *Directory) decodeStreams(c *cursor) {
+func (d *Directory) decodeStreams(c *cursor, floors bool) {
+	if d.hasStreams() {
+		c.fail("two sections of streams")
+	}
 	decodeSparse(c, d.Attached, 2, func(a *Attached) {
 		if a.Attributes = c.string(attributesBytesMax); a.Attributes == "" {
 			c.fail("streams: empty attributes")
 		}
 	})
-	decodeSparse(c, d.States, streamStateMin, c.stream)
-	decodeSparse(c, d.indexStates(), streamStateMin, c.stream)
-	if !d.hasStreams() {
+	state := func(of *LogState) { c.stream(of, floors) }
+	decodeSparse(c, d.States, streamStateMin, state)
+	decodeSparse(c, d.indexStates(), streamStateMin, state)
+	if !d.hasStreams() || floors != d.HasStreamFloors() {
 		c.fail("an empty section")
 	}
 }
 
-func (c *cursor) stream(of *LogState) {
-	s := &StreamState{Version: c.uvarint(), Closed: c.uvarint(), Seq: c.string(nameBytesMax), Used: c.micros()}
+func (c *cursor) stream(of *LogState, floors bool) {
+	floor, most := uint64(0), StreamProducersFew
+	if floors {
+		floor = c.uvarint()
+	}
+	if floor != 0 {
+		most = streamProducersMax
+	}
+	s := &StreamState{Version: c.uvarint(), Closed: c.uvarint(), Seq: c.string(nameBytesMax), Used: c.micros(), Floor: floor}
 	n := c.count(streamProducerMin)
-	if n > streamProducersMax {
-		c.fail("streams: %d producers of log %d, at most %d", n, of.Log, streamProducersMax)
+	if n > most {
+		c.fail("streams: %d producers of log %d, at most %d", n, of.Log, most)
 		return
 	}
 	s.Producers = sliceFor[StreamProducer](n)
 	for i := range n {
 		p := StreamProducer{Name: c.string(nameBytesMax), Epoch: c.uvarint(), Sequence: c.uvarint(), Version: c.uvarint()}
-		if i > 0 && p.Version <= s.Producers[i-1].Version {
+		if p.Version < floor || i > 0 && p.Version <= s.Producers[i-1].Version {
 			c.fail("streams: producers of log %d are out of order", of.Log)
 		}
 		s.Producers = append(s.Producers, p)

@@ -18,8 +18,8 @@ func TestStreamStateMerge(t *testing.T) {
 		changes = append(changes, &StreamState{Version: v, Seq: fmt.Sprintf("%05d", v), Producers: []StreamProducer{p}})
 		want = want.Merge(changes[v-1])
 	}
-	require.Len(t, want.Producers, streamProducersMax)
-	require.Equal(t, changes[2499].Producers[0], want.Producers[streamProducersMax-1])
+	require.Len(t, want.Producers, StreamProducersFew)
+	require.Equal(t, changes[2499].Producers[0], want.Producers[StreamProducersFew-1])
 
 	changes = append(changes, changes[:500]...)
 	rnd.Shuffle(len(changes), func(i, j int) { changes[i], changes[j] = changes[j], changes[i] })

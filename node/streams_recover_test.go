@@ -1,8 +1,10 @@
 package node_test
 
 import (
+	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -12,6 +14,40 @@ import (
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
+
+// TestManyProducersAreRecovered: a stream knows the first of 1,100 producers, also after the loss of
+// the data directory. Their format tells the feature level.
+func TestManyProducersAreRecovered(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := quietWorld(t, blobtest.NewMem())
+		p := start(t, w)
+		api := node.APIHandler(p.Node)
+		do := func(method string, producer, seq int) int {
+			got, r := httptest.NewRecorder(), httptest.NewRequest(method, "http://localhost/v1/stream/s", strings.NewReader("x"))
+			r.Header = http.Header{"Content-Type": {"text/plain"}, "Producer-Id": {strconv.Itoa(producer)}, "Producer-Epoch": {"0"}, "Producer-Seq": {strconv.Itoa(seq)}}
+			api.ServeHTTP(got, r)
+			return got.Code
+		}
+		require.Equal(t, 201, do("PUT", 0, 0))
+		require.Equal(t, 200, do("POST", 0, 0))
+		codes := make(chan int)
+		for i := range 1099 {
+			go func() { codes <- do("POST", 1+i, 0) }()
+		}
+		for range 1099 {
+			require.Equal(t, 200, <-codes)
+		}
+		p.Crash()
+
+		w.Dir = filepath.Join(t.TempDir(), "recovered")
+		recovered(t, w, nil)
+		p = start(t, w)
+		api = node.APIHandler(p.Node)
+		require.Equal(t, 204, do("POST", 0, 0))
+		require.Equal(t, 200, do("POST", 0, 1))
+		stop(t, p)
+	})
+}
 
 // TestStreamStateIsRecovered loses the data directory. A stream's producers, Stream-Seq and
 // closing come back from the bucket, also when compaction has replaced their fragments.

@@ -159,7 +159,11 @@ func encodeIndex(cluster fragment.ClusterID, e fragment.Epoch, x *fragment.Index
 			}
 			if s.Stream != nil {
 				stream := *s.Stream
-				stream.Producers = stream.Producers[max(0, len(stream.Producers)-16*keep):]
+				if stream.Floor == 0 {
+					stream.Producers = stream.Producers[max(0, len(stream.Producers)-16*keep):]
+				} else if n := len(stream.Producers) - 8*keep*keep; n > 0 {
+					stream.Producers, stream.Floor = stream.Producers[n:], stream.Producers[n].Version
+				}
 				s.Stream = &stream
 			}
 			s.Kafka = s.Kafka.Newest(2 * keep * keep)

@@ -77,6 +77,13 @@ func (p *splitter) log(l fragment.IndexLog) bool {
 
 // state splits a state by producers; merged, the pieces are the whole.
 func (p *splitter) state(s fragment.LogState) bool {
+	if s.Kafka != nil && s.Stream != nil && stateBytesMax+s.Stream.EncodedMax()+s.Kafka.EncodedMax() > partBytes {
+		alone := s // the rest cannot fit behind it, so it begins the next part
+		alone.Producers, alone.Kafka, s.Stream = nil, nil, nil
+		if !p.state(alone) {
+			return false
+		}
+	}
 	if !p.take(stateBytesMax + s.Stream.EncodedMax() + s.Kafka.EncodedMax()) {
 		return false
 	}

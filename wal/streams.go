@@ -151,13 +151,15 @@ func (sw streamWriter) post(ctx, pending context.Context, l *log, p *streams.Pos
 	l.mu.Lock()
 	limits, generation := l.limits, l.generation
 	l.mu.Unlock()
+	var level uint64
+	sw.s.meta.View(func(st *fsm.State) { level = st.Cluster().Feature })
 	settled := make(chan error, 1)
 	w := &write{log: l, done: func(_ api.Ack, err error) { settled <- err }}
 	if w.batches, err = p.Batches(limits, generation); err != nil {
 		return streams.Result{}, err
 	}
 	w.check = func(w *write) verdict {
-		switch result, w.change = streams.Decide(l.stream.state, l.assigned, p); {
+		switch result, w.change = streams.Decide(l.stream.state, l.assigned, p, level); {
 		case result.Verdict != streams.Stored:
 			return verdictAnswer
 		case l.exclusive():

@@ -80,8 +80,8 @@ type Result struct {
 }
 
 // Decide applies the protocol's rules to a post. state may be nil. For a post that is to be
-// stored, change is what it adds to the state; nil: nothing.
-func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, change *fragment.StreamState) {
+// stored, change is what it adds to the state; nil: nothing. level is the cluster's feature level.
+func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post, level uint64) (r Result, change *fragment.StreamState) {
 	if state == nil {
 		state = &fragment.StreamState{}
 	}
@@ -109,6 +109,8 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, 
 		r.Verdict = Duplicate
 	case p.Epoch > r.Epoch && p.Sequence != 0:
 		r.Verdict = EpochStart
+	case last == nil && p.Sequence != 0 && floorAfter(state, level) > 1:
+		r.Verdict = Forgotten
 	case p.Epoch == r.Epoch && p.Sequence != r.Next:
 		r.Verdict = Gap
 	case p.Seq != "" && p.Seq <= state.Seq:
@@ -129,6 +131,7 @@ func Decide(state *fragment.StreamState, tail fragment.LSN, p *Post) (r Result, 
 	}
 	if p.Producer != "" {
 		change.Producers = []fragment.StreamProducer{{Name: p.Producer, Epoch: p.Epoch, Sequence: p.Sequence, Version: change.Version}}
+		change.Floor = floorAfter(state, level)
 	}
 	if lent {
 		change.Producers[0].Sequence = uint64(r.Tail)

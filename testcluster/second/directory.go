@@ -74,8 +74,8 @@ func (o *Object) directory(b []byte) {
 			must(o.Kind == Fragment && o.Recovered.Final <= 1, "a section for recovered fragments")
 		case 0x8a:
 			o.forks(s)
-		case 0x8b:
-			o.streams(s)
+		case 0x8b, 0x8d:
+			o.streams(s, tag == 0x8d)
 		case 0x8c:
 			o.kafka(s)
 		default:

@@ -6,6 +6,7 @@ type (
 		Version, Closed uint64
 		Seq             string
 		Used            int64
+		Floor           uint64
 		Producers       []StreamProducer
 	}
 	// StreamProducer is the last request of a producer over HTTP.
@@ -16,10 +17,14 @@ type (
 )
 
 // streams reads the section that adds to the attached logs and the states.
-func (o *Object) streams(c *cursor) {
+func (o *Object) streams(c *cursor, floors bool) {
 	sparse(c, o.Attached, func(a *Attached) { a.Attributes = c.text() })
 	stream := func(s *State) {
-		s.Stream = &Stream{Version: c.uvarint(), Closed: c.uvarint(), Seq: c.text(), Used: c.zigzag()}
+		var floor uint64
+		if floors {
+			floor = c.uvarint()
+		}
+		s.Stream = &Stream{Floor: floor, Version: c.uvarint(), Closed: c.uvarint(), Seq: c.text(), Used: c.zigzag()}
 		s.Stream.Producers = list(c, func() StreamProducer { return StreamProducer{c.text(), c.uvarint(), c.uvarint(), c.uvarint()} })
 	}
 	sparse(c, o.States, stream)

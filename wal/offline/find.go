@@ -34,6 +34,7 @@ type FoundChain struct {
 	// Highest is the highest incarnation that any object of its writer tells of,
 	// and Applied the highest raft index of that.
 	Highest, Applied uint64
+	StreamFloors     bool        // an object has a fragment.StreamState with a Floor
 	Objects          uint64      // that were listed, also those beyond its end
 	End              uint64      // objects [0, End) are the chain
 	Sealed           bool        // object End is its seal
@@ -124,6 +125,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		if o.Damage != nil || o.Kind != fragment.KindOpening && o.Kind != fragment.KindFragment {
 			return // a seal or a gap tells of who put it there
 		}
+		x.StreamFloors = x.StreamFloors || o.Directory.HasStreamFloors()
 		h := o.Head
 		if x.Incarnation == 0 {
 			x.Incarnation, x.Time = h.Incarnation, h.Time

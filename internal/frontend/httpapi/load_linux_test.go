@@ -138,7 +138,8 @@ func BenchmarkOverload(b *testing.B) {
 		meanwhile := make(chan float64)
 		go func() { meanwhile <- n.p99("healthy") }()
 		closeAll := n.stall(1000, reader)
-		arriving = append(arriving, <-meanwhile/alone)
+		arriving = append(arriving, <-meanwhile)
+		time.Sleep(3 * time.Second) // until their sockets are full
 		ratios = append(ratios, n.p99("healthy")/alone)
 		closeAll()
 		time.Sleep(time.Second / 2)
@@ -146,7 +147,7 @@ func BenchmarkOverload(b *testing.B) {
 	slices.Sort(ratios)
 	slices.Sort(arriving)
 	b.ReportMetric(ratios[1], "p99-beside/alone")
-	b.ReportMetric(arriving[1], "p99-arriving/alone")
+	b.ReportMetric(arriving[1], "p99-arriving-s")
 	b.ReportMetric(float64(n.refused.Swap(0)), "reads-refused")
 
 	defer n.stall(1100, func(int) string { return "/healthz" })()
