@@ -10,7 +10,7 @@
 {{- mulf $number (get $units $unit) | int64 -}}
 {{- end -}}
 
-{{/* A node sizes its heap by its settings, not by the container's limit. Below this sum it would be killed under load. */}}
+{{/* A node shrinks its caches to make room for its listeners within this sum. It does not shrink its buffers. */}}
 {{- define "wpd.validateMemory" -}}
 {{- $c := merge (dict) (.Values.config | default dict) -}}
 {{- $size := dict -}}
