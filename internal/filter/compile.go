@@ -53,6 +53,8 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 		cel.Variable("headers", cel.MapType(cel.StringType, cel.StringType)),
 		cel.Variable("text", cel.StringType),
 		cel.Variable("json", cel.DynType),
+		cel.Function(nowFunction, cel.Overload("now", nil, cel.TimestampType, cel.FunctionBinding(now))),
+		cel.Function("lowerAscii", cel.MemberOverload("string_lower_ascii", []*cel.Type{cel.StringType}, cel.StringType, cel.UnaryBinding(lowerASCII))),
 		cel.CrossTypeNumericComparisons(true),
 		cel.ParserRecursionLimit(nestingMax),
 		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals()),
@@ -80,6 +82,7 @@ func Compile(expression string) (*Filter, error) {
 	}
 	f.vars = variables{headers: make(map[string]string), fields: fieldsOf(tree), decoder: decoder{meter: &f.meter}}
 	f.linter = newLinter(tree)
+	f.usesClock = len(ast.MatchDescendants(ast.NavigateAST(tree), ast.FunctionMatcher(nowFunction))) > 0
 	f.frame.Activation = &f.vars
 	f.program, err = env.Program(checked, cel.CustomDecoratorV2(f.meter.instrument(tree, prices)), cel.EvalOptions(cel.OptOptimize))
 	if err != nil { // a constant that cannot be computed, such as int("x")

@@ -28,7 +28,12 @@ type Filter struct {
 	linter  *linter // nil without a program
 	counts  api.FilterCounts
 	work    uint64
+
+	usesClock bool
 }
+
+// UsesClock reports whether the expression calls now(), so that its results must not be cached.
+func (f *Filter) UsesClock() bool { return f.usesClock }
 
 // Match reports whether an entry matches, and counts it. The only error is that the expression
 // costs too much for this entry, which is then not counted. It is an api.ErrInvalid.

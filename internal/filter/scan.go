@@ -210,6 +210,12 @@ func (s *Scan) Release() {
 	s.dropChunk()
 }
 
+// Rewind takes back the matches of the last page from the ith on, and calls Release. The counts keep them.
+func (s *Scan) Rewind(i int) {
+	s.at, s.left, s.pending = s.matches[i].LSN, s.left+uint64(len(s.matches)-i), nil
+	s.Release()
+}
+
 // Close implements api.FilterStream.
 func (s *Scan) Close() error {
 	s.Release()
