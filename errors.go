@@ -33,7 +33,7 @@ var (
 	// ErrInvalid: the call itself is malformed; the text says how.
 	ErrInvalid = api.ErrInvalid
 	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and takes no more
-	// entries. Is ErrInvalid too.
+	// entries. It refuses an append, and ends a read with Follow. Is ErrInvalid too.
 	ErrLogClosed = api.ErrLogClosed
 	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
 	// done. It ends a Writer.

@@ -124,7 +124,8 @@ func Until(t time.Time) ReadOption {
 // Limit ends the read after n entries. 0 means no end.
 func Limit(n uint64) ReadOption { return func(o *readOptions) { o.request.Limit = n } }
 
-// Follow waits at the durable tail, and goes on as entries become durable.
+// Follow waits at the durable tail, and goes on as entries become durable. After the last entry
+// of a log that was closed over HTTP, the read ends with ErrLogClosed.
 func Follow() ReadOption { return func(o *readOptions) { o.request.Follow = true } }
 
 // AtLeast waits until the entry at this LSN is durable and can be seen: with

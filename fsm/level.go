@@ -21,6 +21,9 @@ const LevelJournal uint64 = 3
 // LevelStreams is the feature level of the HTTP API: attributes, closing and its producers.
 const LevelStreams uint64 = 3
 
+// LevelRetype is the feature level at which the content type of a log can be changed.
+const LevelRetype uint64 = 4
+
 // LevelCursors is the feature level of internal logs, which keep the cursors.
 const LevelCursors uint64 = 3
 
@@ -58,6 +61,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.accept_journal_loss":    LevelJournal,
 
 	"wpd.fsm.v1.OpenExclusive.term": LevelTerms,
+
+	"wpd.fsm.v1.ConfigureLog.replace_attributes": LevelRetype,
 
 	"wpd.fsm.v1.Command.fork_log":   LevelForks,
 	"wpd.fsm.v1.CreateLog.internal": LevelCursors,

@@ -59,7 +59,9 @@ func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	config.Attributes = old.Config.Attributes
+	if !c.GetReplaceAttributes() {
+		config.Attributes = old.Config.Attributes
+	}
 	if c.GetVersion() != old.ConfigVersion {
 		if c.GetVersion() == old.ConfigVersion-1 && config == old.Config {
 			return Result{Log: old}, nil

@@ -154,7 +154,9 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	case "delete":
 		return NewDeleteLog(log)
 	case "configure":
-		return NewConfigureLog(log, num("version"), config)
+		c := NewConfigureLog(log, num("version"), config)
+		c.GetConfigureLog().ReplaceAttributes = num("replace") != 0
+		return c
 	case "attach":
 		return NewAttach(log, epoch, fragment.LSN(num("first")), fragment.Attachment(num("previous")), num("blank") == 1)
 	case "detach":

@@ -124,7 +124,7 @@ type LogConfig struct {
 	RetentionBytes uint64
 	Journal        bool // written to a KindJournal chain where there can be one; needs feature level 3
 	// Attributes are what a log was created with over HTTP, such as its content type: at most
-	// 1 KiB of printable ASCII. ConfigureLog keeps them. They need feature level 3.
+	// 1 KiB of printable ASCII. ConfigureLog keeps them unless it says otherwise. They need feature level 3.
 	Attributes string
 }
 

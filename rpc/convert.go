@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -22,7 +23,7 @@ func ConfigTo(c api.LogConfig) *logv1.LogConfig {
 	}
 	return &logv1.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAgeMicros: &age, RetentionBytes: &c.RetentionBytes,
-		Durability: logv1.Durability(c.Durability).Enum(),
+		Durability: logv1.Durability(c.Durability).Enum(), ContentType: strings.ToValidUTF8(c.ContentType, "\ufffd"),
 	}
 }
 
@@ -31,7 +32,8 @@ func ConfigFrom(m *logv1.LogConfig) api.LogConfig {
 	return api.LogConfig{
 		EntryBytesMax: m.GetEntryBytesMax(), Dedicated: m.GetDedicated(), Zone: m.GetZone(),
 		RetentionAge: time.Duration(min(max(m.GetRetentionAgeMicros(), -ageMax), ageMax)) * time.Microsecond, RetentionBytes: m.GetRetentionBytes(),
-		Durability: api.Durability(min(uint32(m.GetDurability()), math.MaxUint8)), // an unknown one stays unknown
+		Durability:  api.Durability(min(uint32(m.GetDurability()), math.MaxUint8)), // an unknown one stays unknown
+		ContentType: m.GetContentType(),
 	}
 }
 
@@ -49,6 +51,7 @@ func LogTo(l api.LogInfo) *logv1.Log {
 		Writer: l.Writer, ChainEpoch: uint64(l.Epoch), ExpiredMicros: microsTo(l.Expired),
 		Released:    l.Generation != 0 && !l.Exclusive,
 		NotUploaded: l.NotUploaded, Fallback: l.Fallback,
+		LastAppendMicros: microsTo(l.LastAppend), Closed: l.Closed, ExpiresAtMicros: microsTo(l.ExpiresAt), TtlMicros: durationTo(l.TTL),
 	}
 	if f := l.Fork; f.At != 0 {
 		m.Fork = &logv1.Fork{Source: f.Source, SourceId: uint64(f.SourceID), AtLsn: uint64(f.At), SharedBytes: f.SharedBytes}
@@ -72,6 +75,7 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		Writer: m.GetWriter(), Epoch: fragment.Epoch(m.GetChainEpoch()), Expired: microsFrom(m.GetExpiredMicros()),
 		Exclusive:   m.GetGeneration() != 0 && !m.GetReleased(),
 		NotUploaded: m.GetNotUploaded(), Fallback: m.GetFallback(),
+		LastAppend: microsFrom(m.GetLastAppendMicros()), Closed: m.GetClosed(), ExpiresAt: microsFrom(m.GetExpiresAtMicros()), TTL: DurationFrom(m.GetTtlMicros()),
 	}
 	f := m.GetFork()
 	l.Fork = api.ForkInfo{Source: f.GetSource(), SourceID: fragment.LogID(f.GetSourceId()), At: fragment.LSN(f.GetAtLsn()), SharedBytes: f.GetSharedBytes()}

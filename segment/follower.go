@@ -16,6 +16,8 @@ type FollowerOptions struct {
 	Durable func(ends []fragment.End)
 	// Reset is called when ends may have moved that Durable was not told of.
 	Reset func()
+	// Closed, if set, is called after Durable for a log that takes no entries from end on.
+	Closed func(log fragment.LogID, end fragment.LSN)
 }
 
 // Follower is a chain that is not sealed, as far as it is known to be durable
@@ -208,4 +210,21 @@ func (h *followed) cover(cuts []Cut) (jumped bool) {
 		}
 	}
 	return false
+}
+
+// report passes on what take has found in a link.
+func (f *Follower) report(l link, ends []fragment.End) {
+	f.opts.Durable(ends)
+	if f.opts.Closed == nil || l.lost() {
+		return
+	}
+	states := l.directory.States
+	if x := l.sum(); x != nil {
+		states = x.States
+	}
+	for _, s := range states {
+		if s.Stream != nil && s.Stream.Closed != 0 {
+			f.opts.Closed(s.Log, s.End)
+		}
+	}
 }

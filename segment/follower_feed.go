@@ -194,7 +194,7 @@ func (f *Follower) fragment(b *feedBody, told time.Time) error {
 		}
 		ends := s.next.take(l)
 		if s.shown {
-			f.opts.Durable(ends)
+			f.report(l, ends)
 		}
 	}
 	f.toldLocked(told)

@@ -91,7 +91,7 @@ func (f *Follower) takeLinks(links []link, began time.Time) (hole bool, err erro
 // takeLinkLocked takes in a link, unless the feed was faster.
 func (f *Follower) takeLinkLocked(l link) {
 	if l.n == f.have.next() {
-		f.opts.Durable(f.have.take(l))
+		f.report(l, f.have.take(l))
 	}
 }
 
@@ -126,7 +126,7 @@ func (f *Follower) leap(ctx context.Context, store Store, fresh func(context.Con
 	defer f.mu.Unlock()
 	if f.have.next() == from {
 		for _, l := range links {
-			f.opts.Durable(f.have.take(l))
+			f.report(l, f.have.take(l))
 		}
 	}
 	return nil

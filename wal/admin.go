@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
@@ -22,6 +23,12 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 	config, err := configOf(c)
 	if err != nil {
 		return api.LogInfo{}, err
+	}
+	if c.ContentType != "" {
+		if err := streams.CheckContentType(c.ContentType); err != nil {
+			return api.LogInfo{}, err
+		}
+		config.Attributes = streams.Attributes{ContentType: c.ContentType}.String()
 	}
 	created := fragment.Micros(time.Now().UnixMicro())
 	create := fsm.NewCreateLog(name, config, created)
@@ -70,6 +77,7 @@ func infoOf(m *fsm.Log) api.LogInfo {
 	if m.Config.Journal {
 		info.Config.Durability = api.DurabilityJournal
 	}
+	streams.Describe(m.Config.Attributes, &info)
 	if f := m.Fork; f != nil {
 		info.Fork = api.ForkInfo{Source: f.Ancestors[0].Name, SourceID: f.Ancestors[0].Log, At: f.At}
 	}
@@ -167,13 +175,35 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	if _, err := s.meta.ProposeAtLevel(ctx, fsm.NewConfigureLog(id, version, config)); err != nil {
+	retyped := false
+	if c.ContentType != "" {
+		if config.Attributes, retyped, err = s.retype(ctx, id, version, c.ContentType); err != nil {
+			return api.LogInfo{}, err
+		}
+	}
+	command := fsm.NewConfigureLog(id, version, config)
+	command.GetConfigureLog().ReplaceAttributes = retyped
+	if _, err := s.meta.ProposeAtLevel(ctx, command); err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
 	}
 	if m, err := s.meta.Log(id); err == nil {
 		s.heed(l, m) // at once here; another node that writes it hears of it soon
 	}
 	return s.info(ctx, id)
+}
+
+// retype is streams.Retype for the attributes that a log has at a version of its configuration, or later.
+func (s *Service) retype(ctx context.Context, id fragment.LogID, version uint64, contentType string) (string, bool, error) {
+	m, err := s.meta.Log(id)
+	if err == nil && m.ConfigVersion < version {
+		if err = s.meta.Confirm(ctx); err == nil {
+			m, err = s.meta.Log(id)
+		}
+	}
+	if err != nil {
+		return "", false, err
+	}
+	return streams.Retype(m.Config.Attributes, contentType)
 }
 
 // Trim implements api.Service.

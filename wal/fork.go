@@ -51,6 +51,15 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, edit func(*fsm.Lo
 		}
 	}
 	config.Attributes = streams.Inherited(source.Config.Attributes)
+	if r.Config != nil {
+		var retyped bool
+		if config.Attributes, retyped, err = streams.Retype(config.Attributes, r.Config.ContentType); retyped && err == nil {
+			s.meta.View(func(st *fsm.State) { err = metadata.Refusal(st.Require(fsm.LevelRetype)) })
+		}
+		if err != nil {
+			return api.LogInfo{}, err
+		}
+	}
 	edit(&config)
 	create := fsm.NewCreateLog(r.Name, config, fragment.Micros(time.Now().UnixMicro())).GetCreateLog()
 	create.Creator = auth.From(ctx).Creator()

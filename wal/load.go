@@ -53,5 +53,6 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)
 	l.stream.state = state.Stream
 	l.read.PublishUploaded(state.End) // it may have been attached elsewhere since, and be known to be longer
+	l.read.PublishState(state)
 	return nil
 }

@@ -90,14 +90,20 @@ func (r *recentTimes) record(now, took time.Duration) {
 
 func (r *recentTimes) quantiles(now time.Duration) (p50, p99, highest time.Duration) {
 	turn := int64(now / recentStep)
-	all := newRecentHistogram()
+	var all *hdrhistogram.Histogram // an idle node is asked every second, and allocates nothing
 	r.mu.Lock()
 	for _, slot := range r.slots {
 		if slot.h != nil && slot.turn > turn-recentSlots {
+			if all == nil {
+				all = newRecentHistogram()
+			}
 			all.Merge(slot.h)
 		}
 	}
 	r.mu.Unlock()
+	if all == nil {
+		return 0, 0, 0
+	}
 	micros := func(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
 	return micros(all.ValueAtQuantile(50)), micros(all.ValueAtQuantile(99)), micros(all.Max())
 }

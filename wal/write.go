@@ -214,6 +214,9 @@ func (w *write) Settled(err error) {
 		}
 		w.log.mu.Unlock()
 	}
+	if err == nil && w.change != nil && w.change.Closed != 0 {
+		w.log.read.PublishClosed(ack.To)
+	}
 	m.inFlight.Add(-int64(w.bytes))
 	switch {
 	case err != nil:

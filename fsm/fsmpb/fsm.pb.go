@@ -1689,12 +1689,14 @@ func (x *DeleteLog) GetLog() uint64 {
 
 // ConfigureLog replaces a configuration, decided on "version".
 type ConfigureLog struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
-	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Config        *LogConfig             `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Log     uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Config  *LogConfig             `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
+	// The attributes of config count too. Otherwise the log keeps its own.
+	ReplaceAttributes bool `protobuf:"varint,37,opt,name=replace_attributes,json=replaceAttributes,proto3" json:"replace_attributes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ConfigureLog) Reset() {
@@ -1746,6 +1748,13 @@ func (x *ConfigureLog) GetConfig() *LogConfig {
 		return x.Config
 	}
 	return nil
+}
+
+func (x *ConfigureLog) GetReplaceAttributes() bool {
+	if x != nil {
+		return x.ReplaceAttributes
+	}
+	return false
 }
 
 // Attach begins an extent of a log on an open chain.
@@ -4824,11 +4833,12 @@ const file_fsm_proto_rawDesc = "" +
 	"\vtime_micros\x18\x04 \x01(\x03R\n" +
 	"timeMicros\"\x1d\n" +
 	"\tDeleteLog\x12\x10\n" +
-	"\x03log\x18\x01 \x01(\x04R\x03log\"i\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\"\x98\x01\n" +
 	"\fConfigureLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12-\n" +
-	"\x06config\x18\x03 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\"x\n" +
+	"\x06config\x18\x03 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12-\n" +
+	"\x12replace_attributes\x18% \x01(\bR\x11replaceAttributes\"x\n" +
 	"\x06Attach\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +

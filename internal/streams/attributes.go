@@ -3,16 +3,21 @@ package streams
 import (
 	"encoding/json"
 	"fmt"
+	"mime"
 	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Attributes are what a stream was created with. They never change. A log that was not
-// created over HTTP has none.
+// Attributes are what a stream was created with. Only the content type can change. A log that
+// was not created over HTTP has at most a content type.
 type Attributes struct {
 	ContentType string `json:"type,omitempty"`
+	// Retyped says that the content type was set after the log could have got entries. Those
+	// that were posted before were not checked against it. It needs feature level 4.
+	Retyped bool `json:"retyped,omitempty"`
 	// TTL is after how many seconds without a read or an append the stream expires; nil: never.
 	TTL *int64 `json:"ttl,omitempty"`
 	// ExpiresAt is when the stream expires; nil: never.
@@ -52,7 +57,43 @@ func Inherited(source string) string {
 	if err != nil || a.ContentType == "" {
 		return ""
 	}
-	return Attributes{ContentType: a.ContentType}.String()
+	return Attributes{ContentType: a.ContentType, Retyped: a.Retyped}.String()
+}
+
+// contentTypeBytesMax is also the limit of the header Content-Type.
+const contentTypeBytesMax = 255
+
+// CheckContentType refuses what cannot be sent as a Content-Type. Errors: api.ErrInvalid.
+func CheckContentType(s string) error {
+	media, _, err := mime.ParseMediaType(s)
+	if err != nil || !strings.Contains(media, "/") || len(s) > contentTypeBytesMax || strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return fmt.Errorf("%w: the content type is %.80q; want a media type of at most %d bytes, such as application/json or text/plain", api.ErrInvalid, s, contentTypeBytesMax)
+	}
+	return nil
+}
+
+// Retype returns the stored attributes of an existing log with another content type. An empty
+// one changes nothing. Errors: api.ErrInvalid.
+func Retype(stored, contentType string) (_ string, changed bool, _ error) {
+	a, err := ParseAttributes(stored)
+	if err != nil || contentType == "" || contentType == a.ContentType {
+		return stored, false, err
+	}
+	a.ContentType, a.Retyped = contentType, true
+	return a.String(), true, CheckContentType(contentType)
+}
+
+// Describe adds what stored attributes say to a log's description. Those that cannot be parsed
+// add nothing; a request for the stream reports them.
+func Describe(stored string, info *api.LogInfo) {
+	a, _ := ParseAttributes(stored)
+	info.Config.ContentType = a.ContentType
+	if a.TTL != nil {
+		info.TTL = time.Duration(*a.TTL) * time.Second
+	}
+	if a.ExpiresAt != nil {
+		info.ExpiresAt = time.UnixMicro(int64(a.Expiry(0)))
+	}
 }
 
 // MayExpire reports, without parsing them, whether stored attributes can have an expiry.

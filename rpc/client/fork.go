@@ -26,6 +26,12 @@ func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, err
 	if r.Config != nil {
 		q.Config = rpc.ConfigTo(*r.Config)
 	}
-	a, err := ask(ctx, s.pool, changes, q, forksOf, logv1.ForkServiceClient.ForkLog)
-	return s.logOf(a.GetLog(), err)
+	call := func() (*logv1.Log, error) {
+		a, err := ask(ctx, s.pool, changes, q, forksOf, logv1.ForkServiceClient.ForkLog)
+		return a.GetLog(), err
+	}
+	if r.Config != nil && r.Config.ContentType != "" {
+		return s.withContentType(ctx, *r.Config, call)
+	}
+	return s.logOf(call())
 }

@@ -30,6 +30,9 @@ func (s *Service) requireRetention(ctx context.Context) error {
 // limits in it, so the node is asked first. The answer is checked too, because the client
 // may have changed nodes in between.
 func (s *Service) withConfig(ctx context.Context, c api.LogConfig, call func() (*logv1.Log, error)) (api.LogInfo, error) {
+	if c.ContentType != "" {
+		return s.withContentType(ctx, c, call)
+	}
 	if c.Durability != api.DurabilityBucket {
 		return s.withDurability(ctx, call)
 	}
@@ -42,6 +45,22 @@ func (s *Service) withConfig(ctx context.Context, c api.LogConfig, call func() (
 	m, err := call()
 	if config := m.GetConfig(); err == nil && (config == nil || config.RetentionBytes == nil) {
 		err = fmt.Errorf("%w: a node of an older version stored the configuration of log %q without its retention limits", api.ErrUncertain, m.GetName())
+	}
+	return s.logOf(m, err)
+}
+
+// withContentType is withConfig for a content type. A node that knows it also knows durability.
+func (s *Service) withContentType(ctx context.Context, c api.LogConfig, call func() (*logv1.Log, error)) (api.LogInfo, error) {
+	a, err := askLog(ctx, s.pool, harmless, &logv1.HelloRequest{}, logv1.LogServiceClient.Hello)
+	if err != nil {
+		return api.LogInfo{}, err
+	}
+	if !a.GetKnowsContentType() {
+		return api.LogInfo{}, fmt.Errorf("%w: node %s runs version %s, which cannot set the content type %s: upgrade it", api.ErrForbidden, a.GetNodeId(), a.GetVersion(), c.ContentType)
+	}
+	m, err := call()
+	if err == nil && m.GetConfig().GetContentType() == "" {
+		err = fmt.Errorf("%w: a node of an older version stored the configuration of log %q without its content type", api.ErrUncertain, m.GetName())
 	}
 	return s.logOf(m, err)
 }

@@ -52,6 +52,7 @@ type Stream interface {
 	// outside [Chunk.From, Chunk.To). The bytes are shared and must not be
 	// changed; they may be kept. Errors: io.EOF at the end,
 	// *DataLossError (the next call continues behind it), *TrimmedError,
+	// ErrLogClosed (with Follow, at the end of a closed log),
 	// ErrDeleted, ErrClosed, *LagError, ErrUnavailable (the next call tries
 	// again), or the context's.
 	Next(ctx context.Context) (Chunk, error)

@@ -79,6 +79,10 @@ type LogConfig struct {
 	// Durability says when an append is acknowledged. It can be changed under load. While too
 	// few journals work, a log with DurabilityJournal is acknowledged from the bucket.
 	Durability Durability
+	// ContentType is the media type under which /v1/stream serves the log, such as
+	// application/json. It cannot be removed: if it is empty, Configure keeps the present one and
+	// a fork gets its source's. A new log needs feature level 3 for it, and a change level 4.
+	ContentType string
 }
 
 // LogInfo tells about a log.
@@ -109,6 +113,15 @@ type LogInfo struct {
 	// Fallback says that the log has DurabilityJournal, and is acknowledged from the bucket for now.
 	Fallback bool
 	Fork     ForkInfo
+	// LastAppend is the time of the newest entry; zero if the log has stored none of its own,
+	// or all are trimmed and collected.
+	LastAppend time.Time
+	// Closed says that the log was closed over HTTP, and takes no more entries.
+	Closed bool
+	// A log that was created over HTTP may be deleted at ExpiresAt, or after TTL without use.
+	// Zero means never.
+	ExpiresAt time.Time
+	TTL       time.Duration
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.

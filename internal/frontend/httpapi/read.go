@@ -115,7 +115,10 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 		w.WriteHeader(http.StatusNoContent)
 		return
 	}
-	if !q.now {
+	if !q.now && (q.filter == nil || !q.filter.UsesClock()) {
+		if st.Retyped {
+			q.filterTag += ":" + digest([]byte(st.ContentType))
+		}
 		// The time of creation tells apart the logs of two clusters that had the same address.
 		tag := fmt.Sprintf(`"%d-%x:%d:%d:%.1s%.1s%s"`, st.ID, st.Created, c.from, c.to, strconv.FormatBool(atEnd), strconv.FormatBool(closed), q.filterTag)
 		h.Set("ETag", tag)

@@ -188,9 +188,11 @@ type HelloResponse struct {
 	// The node knows LogConfig.durability. A node that does not ignores it.
 	KnowsDurability bool `protobuf:"varint,10,opt,name=knows_durability,json=knowsDurability,proto3" json:"knows_durability,omitempty"`
 	// The node has ForkService.
-	KnowsForks    bool `protobuf:"varint,65,opt,name=knows_forks,json=knowsForks,proto3" json:"knows_forks,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KnowsForks bool `protobuf:"varint,65,opt,name=knows_forks,json=knowsForks,proto3" json:"knows_forks,omitempty"`
+	// The node knows LogConfig.content_type. A node that does not ignores it.
+	KnowsContentType bool `protobuf:"varint,37,opt,name=knows_content_type,json=knowsContentType,proto3" json:"knows_content_type,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HelloResponse) Reset() {
@@ -279,6 +281,13 @@ func (x *HelloResponse) GetKnowsForks() bool {
 	return false
 }
 
+func (x *HelloResponse) GetKnowsContentType() bool {
+	if x != nil {
+		return x.KnowsContentType
+	}
+	return false
+}
+
 // LogConfig is what can be set per log.
 type LogConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -294,7 +303,10 @@ type LogConfig struct {
 	// ConfigureLog keeps the present limit.
 	RetentionBytes *uint64 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3,oneof" json:"retention_bytes,omitempty"`
 	// When an append is acknowledged. If absent, ConfigureLog keeps the present one.
-	Durability    *Durability `protobuf:"varint,6,opt,name=durability,proto3,enum=wpd.log.v1.Durability,oneof" json:"durability,omitempty"`
+	Durability *Durability `protobuf:"varint,6,opt,name=durability,proto3,enum=wpd.log.v1.Durability,oneof" json:"durability,omitempty"`
+	// The media type under which /v1/stream serves the log. If empty, ConfigureLog keeps the
+	// present one, and a fork gets its source's.
+	ContentType   string `protobuf:"bytes,37,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -369,6 +381,13 @@ func (x *LogConfig) GetDurability() Durability {
 		return *x.Durability
 	}
 	return Durability_DURABILITY_UNSPECIFIED
+}
+
+func (x *LogConfig) GetContentType() string {
+	if x != nil {
+		return x.ContentType
+	}
+	return ""
 }
 
 // Hold keeps a log's entries from an LSN on from being trimmed, and the log from being deleted.
@@ -530,9 +549,16 @@ type Log struct {
 	// The log has DURABILITY_JOURNAL, and is acknowledged from the bucket for now.
 	Fallback bool `protobuf:"varint,21,opt,name=fallback,proto3" json:"fallback,omitempty"`
 	// Absent unless the log is a fork.
-	Fork          *Fork `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Fork *Fork `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
+	// Time of the newest entry; 0: the log has none of its own in store.
+	LastAppendMicros int64 `protobuf:"varint,70,opt,name=last_append_micros,json=lastAppendMicros,proto3" json:"last_append_micros,omitempty"`
+	// The log was closed over HTTP, and takes no more entries.
+	Closed bool `protobuf:"varint,71,opt,name=closed,proto3" json:"closed,omitempty"`
+	// The log is deleted at that time, or after so long without use; 0: never.
+	ExpiresAtMicros int64  `protobuf:"varint,72,opt,name=expires_at_micros,json=expiresAtMicros,proto3" json:"expires_at_micros,omitempty"`
+	TtlMicros       uint64 `protobuf:"varint,73,opt,name=ttl_micros,json=ttlMicros,proto3" json:"ttl_micros,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
@@ -703,6 +729,34 @@ func (x *Log) GetFork() *Fork {
 		return x.Fork
 	}
 	return nil
+}
+
+func (x *Log) GetLastAppendMicros() int64 {
+	if x != nil {
+		return x.LastAppendMicros
+	}
+	return 0
+}
+
+func (x *Log) GetClosed() bool {
+	if x != nil {
+		return x.Closed
+	}
+	return false
+}
+
+func (x *Log) GetExpiresAtMicros() int64 {
+	if x != nil {
+		return x.ExpiresAtMicros
+	}
+	return 0
+}
+
+func (x *Log) GetTtlMicros() uint64 {
+	if x != nil {
+		return x.TtlMicros
+	}
+	return 0
 }
 
 // Fork says where a log was forked.
@@ -2729,7 +2783,8 @@ type ReadRequest struct {
 	UntilMicros int64 `protobuf:"varint,6,opt,name=until_micros,json=untilMicros,proto3" json:"until_micros,omitempty"`
 	// End after so many entries; 0: no.
 	Limit uint64 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Wait at the tail for more.
+	// Wait at the tail for more. After the last entry of a closed log, the call ends with
+	// ERROR_REASON_INVALID and conflict set.
 	Follow        bool   `protobuf:"varint,8,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level         *Level `protobuf:"bytes,9,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3089,7 +3144,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\x8b\x02\n" +
+	"\fHelloRequest\"\xb9\x02\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3102,7 +3157,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x10knows_durability\x18\n" +
 	" \x01(\bR\x0fknowsDurability\x12\x1f\n" +
 	"\vknows_forks\x18A \x01(\bR\n" +
-	"knowsForks\"\xc3\x02\n" +
+	"knowsForks\x12,\n" +
+	"\x12knows_content_type\x18% \x01(\bR\x10knowsContentType\"\xe6\x02\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -3111,7 +3167,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0fretention_bytes\x18\x05 \x01(\x04H\x01R\x0eretentionBytes\x88\x01\x01\x12;\n" +
 	"\n" +
 	"durability\x18\x06 \x01(\x0e2\x16.wpd.log.v1.DurabilityH\x02R\n" +
-	"durability\x88\x01\x01B\x17\n" +
+	"durability\x88\x01\x01\x12!\n" +
+	"\fcontent_type\x18% \x01(\tR\vcontentTypeB\x17\n" +
 	"\x15_retention_age_microsB\x12\n" +
 	"\x10_retention_bytesB\r\n" +
 	"\v_durability\"5\n" +
@@ -3125,7 +3182,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x91\x05\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xa2\x06\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -3151,7 +3208,12 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\breleased\x185 \x01(\bR\breleased\x12!\n" +
 	"\fnot_uploaded\x18\x14 \x01(\x04R\vnotUploaded\x12\x1a\n" +
 	"\bfallback\x18\x15 \x01(\bR\bfallback\x12$\n" +
-	"\x04fork\x18A \x01(\v2\x10.wpd.log.v1.ForkR\x04fork\"u\n" +
+	"\x04fork\x18A \x01(\v2\x10.wpd.log.v1.ForkR\x04fork\x12,\n" +
+	"\x12last_append_micros\x18F \x01(\x03R\x10lastAppendMicros\x12\x16\n" +
+	"\x06closed\x18G \x01(\bR\x06closed\x12*\n" +
+	"\x11expires_at_micros\x18H \x01(\x03R\x0fexpiresAtMicros\x12\x1d\n" +
+	"\n" +
+	"ttl_micros\x18I \x01(\x04R\tttlMicros\"u\n" +
 	"\x04Fork\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\x04R\bsourceId\x12\x15\n" +

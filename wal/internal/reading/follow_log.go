@@ -69,6 +69,7 @@ func (s *Service) loadFollowed(ctx context.Context, l *Log, st chains.Location) 
 	if state.Attachment == st.Last.Attachment {
 		end = max(end, state.End)
 	}
+	l.PublishState(state)
 	f.tell(l, st.Last.Attachment, end, turn)
 	return l.hears(f, st.Last.Attachment), nil
 }

@@ -40,6 +40,7 @@ type Log struct {
 	chain   *chains.Chain // of this node, which the log is attached to; nil: none
 	deleted bool
 	durable fragment.LSN     // durable tail
+	end     fragment.LSN     // the tail at which the log was closed; 0: no close is known
 	recent  []fragment.Batch // committed and not uploaded; they end at durable
 	moved   chan struct{}    // closed and replaced whenever a follower may go on
 	heard   heard            // where durable comes from while chain is nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -29,6 +30,7 @@ func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) ap
 		info.Fallback = m.Config.Journal && st.Chain.Kind != fsm.KindJournal
 	}
 	info.Tail = l.tailBy(m)
+	info.Closed, info.LastAppend = l.endsBy(info.Tail), l.recentTime()
 	uploaded, recentBytes := l.backlog()
 	info.NotUploaded, info.Bytes = uint64(info.Tail-min(info.Tail, max(uploaded, m.First))), recentBytes
 	if info.Fork.SharedBytes, err = s.sharedBytes(ctx, l, m); err != nil {
@@ -50,7 +52,17 @@ func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) ap
 	return info, nil
 }
 
-// measure adds up the bytes of an extent.
+// recentTime is the time of the newest batch that is not uploaded; zero if there is none.
+func (l *Log) recentTime() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.recent) == 0 {
+		return time.Time{}
+	}
+	return time.UnixMicro(int64(l.recent[len(l.recent)-1].Time()))
+}
+
+// measure adds up the bytes of an extent, and notes its last append.
 func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, to fragment.LSN) error {
 	v, _, err := s.readable(ctx, x.Epoch)
 	if err != nil {
@@ -69,6 +81,9 @@ func (s *Service) measure(ctx context.Context, info *api.LogInfo, x fsm.Extent, 
 			info.Bytes += uint64(r.Length)
 			if r.End() <= info.First {
 				info.TrimmedBytes += uint64(r.Length)
+			}
+			if t := time.UnixMicro(int64(r.TimeMax)); !r.Lost && t.After(info.LastAppend) {
+				info.LastAppend = t
 			}
 			lsn = r.End()
 		}

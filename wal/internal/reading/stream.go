@@ -121,7 +121,7 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 	case st.r.Follow:
 		var moved error
 		err := st.await(ctx, func(durable fragment.LSN) bool {
-			if behind(durable) {
+			if behind(durable) || l.endsBy(st.next) {
 				return true
 			}
 			moved = st.redirect()
@@ -143,6 +143,9 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 		return 0, 0, err
 	}
 	if !behind(tail) {
+		if st.r.Follow && l.endsBy(st.next) {
+			return 0, 0, st.errClosed()
+		}
 		st.ended = true
 		return 0, 0, io.EOF
 	}

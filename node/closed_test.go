@@ -1,0 +1,125 @@
+package node_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/compat"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// Followers and Log.Info learn of a close at every node, also if no entry comes with it.
+func TestClosedLog(t *testing.T) {
+	withBothDurabilities(t, func(t *testing.T, d wpd.Durability) {
+		c := newStreamCluster(t, 3)
+		writer, other := c.create("s", d)
+		at := func(i int) *wpd.Log {
+			l, err := c.Node(i).Client().Log(t.Context(), "s")
+			require.NoError(t, err)
+			return l
+		}
+		follow := func(l *wpd.Log, opts ...wpd.ReadOption) func() {
+			var data string
+			ended := make(chan error, 1)
+			go func() {
+				var last error
+				for e, err := range l.Read(t.Context(), wpd.Earliest, append(opts, wpd.Follow())...) {
+					data, last = data+string(e.Data), err
+				}
+				ended <- last
+			}()
+			return func() {
+				select {
+				case err := <-ended:
+					require.ErrorIs(t, err, wpd.ErrLogClosed)
+					require.Equal(t, "01", data)
+				case <-time.After(time.Minute):
+					t.Fatal("a follower still waits")
+				}
+			}
+		}
+		followers := []func(){follow(at(writer)), follow(at(other)), follow(c.log("s")), follow(c.log("s"), wpd.Where("size > 0"))}
+		appended := time.Now()
+		c.want(204, other, "POST", "s", "1")
+		time.Sleep(10 * time.Second)
+		info, err := at(other).Info(t.Context())
+		require.NoError(t, err)
+		require.False(t, info.Closed)
+		require.WithinDuration(t, appended, info.LastAppend, time.Second)
+		require.False(t, info.LastAppend.Before(appended))
+
+		c.want(204, other, "POST", "s", "", "Stream-Closed", "true")
+		for _, ends := range followers {
+			ends()
+		}
+		closed := func(nodes ...int) {
+			for _, i := range nodes {
+				follow(at(i))()
+				info, err := at(i).Info(t.Context())
+				require.NoError(t, err)
+				require.True(t, info.Closed)
+			}
+		}
+		closed(0, 1, 2)
+		c.Kill(writer)
+		c.Start(writer)
+		c.AwaitReady()
+		closed(writer)
+
+		fork, err := c.log("s").Fork(t.Context(), "fork", wpd.ForkOptions{})
+		require.NoError(t, err)
+		info, err = fork.Info(t.Context())
+		require.NoError(t, err)
+		require.False(t, info.Closed)
+	})
+}
+
+func TestContentType(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, ctx := newStreamCluster(t, 1), t.Context()
+		_, err := c.Client().Create(ctx, "s", wpd.LogConfig{ContentType: "json"})
+		require.ErrorIs(t, err, wpd.ErrInvalid)
+		l, err := c.Client().Create(ctx, "s", wpd.LogConfig{ContentType: "text/plain"})
+		require.NoError(t, err)
+		served := func() string { return c.want(200, 0, "HEAD", "s", "").Header().Get("Content-Type") }
+		require.Equal(t, "text/plain", served())
+
+		require.NoError(t, l.Configure(ctx, func(c *wpd.LogConfig) { c.Zone = "z" }))
+		require.NoError(t, l.Configure(ctx, func(c *wpd.LogConfig) { *c = wpd.LogConfig{} }), "as a program that knows no content type may")
+		require.Equal(t, "text/plain", served())
+
+		retype := func(c *wpd.LogConfig) { c.ContentType = "application/json" }
+		require.NoError(t, l.Configure(ctx, retype))
+		require.Equal(t, "application/json", served())
+
+		c.want(201, 0, "PUT", "expiring", "", "Stream-Expires-At", "2200-01-01T00:00:00Z")
+		require.NoError(t, c.log("expiring").Configure(ctx, func(c *wpd.LogConfig) { c.ContentType = "text/csv" }))
+		info, err := c.log("expiring").Info(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "text/csv", info.Config.ContentType)
+		require.Equal(t, 2200, info.ExpiresAt.UTC().Year(), "the other attributes stay")
+	})
+}
+
+func TestContentTypeNeedsAnUpgrade(t *testing.T) {
+	data, ctx := compat.ReleasedData(t), t.Context()
+	n, err := node.Open(ctx, node.Config{Bucket: data.Bucket, DataDir: data.DataDir})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, n.Close()) }()
+	l, err := n.Client().Log(ctx, data.Logs[0].Name)
+	require.NoError(t, err)
+	retype := func(c *wpd.LogConfig) { c.ContentType = "text/plain" }
+	var level *wpd.LevelError
+	require.ErrorAs(t, l.Configure(ctx, retype), &level)
+	require.EqualValues(t, 4, level.Need)
+	_, err = l.Fork(ctx, "fork", wpd.ForkOptions{Config: &wpd.LogConfig{ContentType: "text/plain"}})
+	require.ErrorAs(t, err, &level)
+	require.EqualValues(t, 4, level.Need)
+	_, _, err = n.UpgradeCluster(ctx)
+	require.NoError(t, err)
+	require.NoError(t, l.Configure(ctx, retype))
+}
