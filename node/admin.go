@@ -33,7 +33,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		StartedMicros: n.started.UnixMicro(), NowMicros: time.Now().UnixMicro(),
 		Bucket: n.store.URL(), DataDir: n.cfg.DataDir,
 		Boot: n.member.Boot(), Incarnation: n.member.Incarnation(), RaftIndex: n.member.Applied(),
-		Draining: n.isDraining(), Stats: n.Stats(),
+		Draining: n.isDraining(), Stats: n.Stats(), History: n.requests.activity.Intervals(),
 	}
 	if err := n.member.Space(); err != nil {
 		s.Refusal = err.Error()
@@ -72,29 +72,34 @@ func (n *Node) isDraining() bool { return n.draining.Err() != nil }
 // the last second, whoever asks and whenever. Before the node is open, those of
 // the logs are 0.
 func (n *Node) Stats() *adminv1.Stats {
+	s := n.counters()
+	rss, peak := process.RSS()
+	s.RssBytes, s.RssPeakBytes, s.CpuMicros = uint64(rss), uint64(peak), uint64(process.CPU().Microseconds())
+	if n.server != nil {
+		appends, reads := n.server.Stats()
+		s.AppendStreams, s.ReadStreams = uint64(appends), uint64(reads)
+	}
+	return s
+}
+
+// counters are the Stats of the logs and the bucket, which cost no system call.
+func (n *Node) counters() *adminv1.Stats {
 	var w wal.Stats
 	if logs := n.router.Local(); logs != nil {
 		w = logs.Stats()
 	}
-	rss, peak := process.RSS()
 	r := n.store.Requests()
-	s := &adminv1.Stats{
+	return &adminv1.Stats{
 		NowMicros:       time.Now().UnixMicro(),
 		AppendedBatches: w.AppendedBatches, AppendedEntries: w.AppendedEntries, AppendedBytes: w.AppendedBytes,
 		ReadBatches: w.ReadBatches, ReadBytes: w.ReadBytes,
 		Creates: w.Creates, CreatedBytes: w.CreatedBytes,
 		CacheHits: w.CacheHits, CacheMisses: w.CacheMisses, CacheBytes: uint64(w.CacheBytes),
 		InFlightBytes: uint64(w.InFlightBytes),
-		RssBytes:      uint64(rss), RssPeakBytes: uint64(peak), CpuMicros: uint64(process.CPU().Microseconds()),
-		AckP50Micros: uint64(w.AckP50.Microseconds()), AckP99Micros: uint64(w.AckP99.Microseconds()),
+		AckP50Micros:  uint64(w.AckP50.Microseconds()), AckP99Micros: uint64(w.AckP99.Microseconds()),
 		AckMaxMicros: uint64(w.AckMax.Microseconds()),
 		Requests:     &adminv1.RequestCounts{Create: r.Create, Read: r.Read, List: r.List, Delete: r.Delete},
 	}
-	if n.server != nil {
-		appends, reads := n.server.Stats()
-		s.AppendStreams, s.ReadStreams = uint64(appends), uint64(reads)
-	}
-	return s
 }
 
 // Settings are those of the configuration.

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/frontend/console"
 	"github.com/wpd-io/wpd/internal/frontend/localrpc"
 	"github.com/wpd-io/wpd/internal/router"
@@ -52,6 +53,14 @@ func (c consoleNode) View(f func(*fsm.State)) { c.n.member.View(f) }
 
 func (c consoleNode) Rows(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error) {
 	return c.n.logs.Rows(ctx, log, from, most)
+}
+
+func (c consoleNode) List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error) {
+	return c.n.router.List(ctx, prefix, after, limit)
+}
+
+func (c consoleNode) Cursors(ctx context.Context) ([]cursors.OfLog, error) {
+	return c.n.cursors.All(ctx)
 }
 
 func (c consoleNode) Self() console.Self {

@@ -27,6 +27,7 @@ func TestConsoleOverview(t *testing.T) {
 		var o struct {
 			Health   string
 			Problems []struct{ Text string }
+			History  []struct{ Time, EntriesPerSecond float64 }
 			Nodes    []struct {
 				State string
 				Node  struct{ Role string }
@@ -35,7 +36,7 @@ func TestConsoleOverview(t *testing.T) {
 		}
 		look := func() {
 			time.Sleep(2 * time.Second)
-			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/ui/api/console/Overview", strings.NewReader("{}"))
+			w, r := httptest.NewRecorder(), httptest.NewRequest("POST", "/ui/api/console/Overview", strings.NewReader(`{"historyFrom":0}`))
 			r.Header.Set("Content-Type", "application/json")
 			r.Header.Set("Authorization", "Bearer "+strings.TrimSpace(string(root)))
 			begin := time.Now()
@@ -44,7 +45,17 @@ func TestConsoleOverview(t *testing.T) {
 			require.Equal(t, 200, w.Code, w.Body.String())
 			require.NoError(t, json.Unmarshal(w.Body.Bytes(), &o))
 		}
+		requireWrites(t, c, other, "before")
+		time.Sleep(time.Minute)
 		look()
+		require.GreaterOrEqual(t, len(o.History), 11, "the charts have what came before the first page")
+		appended := 0.0
+		for i, p := range o.History {
+			require.Equal(t, o.History[0].Time+5*float64(i), p.Time)
+			appended += p.EntriesPerSecond
+		}
+		require.Positive(t, appended)
+
 		requireWrites(t, c, other, "a")
 		look()
 		require.Equal(t, "ok", o.Health, o.Problems)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -21,6 +22,8 @@ const (
 type requestHistory struct {
 	mu      sync.Mutex
 	samples []requestSample // the oldest first; never empty once the node is open
+
+	activity nodestats.History // for the console's charts
 }
 
 type requestSample struct {
@@ -34,6 +37,18 @@ func (n *Node) sampleRequests() {
 	n.wg.Go(func() {
 		for retry.Sleep(n.draining, sampleEvery) == nil {
 			n.requests.add(n.store.Requests())
+		}
+	})
+	n.wg.Go(func() {
+		tick := time.NewTicker(nodestats.SampleEvery)
+		defer tick.Stop()
+		for {
+			n.requests.activity.Add(n.counters())
+			select {
+			case <-tick.C:
+			case <-n.draining.Done():
+				return
+			}
 		}
 	})
 }

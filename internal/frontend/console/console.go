@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/frontend/localrpc"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -38,6 +39,10 @@ type Node interface {
 	View(f func(*fsm.State))
 	// Rows returns index rows of a log, beginning with the one that holds from.
 	Rows(ctx context.Context, log fragment.LogID, from fragment.LSN, most int) ([]fragment.Row, error)
+	// List is api.Service.List.
+	List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
+	// Cursors returns the cursors of all logs.
+	Cursors(ctx context.Context) ([]cursors.OfLog, error)
 	// Self describes the node.
 	Self() Self
 	// Survey asks all nodes how they are. It returns what it has soon after ctx ends.
@@ -83,6 +88,8 @@ type console struct {
 	Config
 	bodies  *semaphore.Weighted // bytes of the requests in progress
 	monitor monitor
+	sizes   shared[map[fragment.LogID]logSize]
+	cursors shared[[]cursors.OfLog]
 	own     map[string]ownCall
 }
 
@@ -98,6 +105,7 @@ func New(cfg Config) http.Handler {
 		"console/Usage":      handle(c.usage),
 		"console/SearchLogs": handle(c.searchLogs),
 		"console/GetStorage": handle(c.storage),
+		"console/Consumers":  handle(c.consumers),
 	}
 	return c
 }

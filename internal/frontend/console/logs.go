@@ -29,8 +29,25 @@ const (
 type searchRequest struct {
 	Query  string `json:"query"`  // part of the name, in any case
 	Writer string `json:"writer"` // only the logs that this node writes
-	Offset int    `json:"offset"`
-	Limit  int    `json:"limit"`
+	Sort   string `json:"sort"`   // see sortLogs
+	paging
+}
+
+type paging struct {
+	Offset int `json:"offset"`
+	Limit  int `json:"limit"`
+}
+
+func (p paging) check() error {
+	if p.Offset < 0 || p.Limit < 0 || p.Limit > pageMax {
+		return fmt.Errorf("%w: offset %d and limit %d: want an offset of 0 or more, and a limit from 0 to %d", api.ErrInvalid, p.Offset, p.Limit, pageMax)
+	}
+	return nil
+}
+
+func pageOf[T any](all []T, p paging) []T {
+	rest := all[min(p.Offset, len(all)):]
+	return rest[:min(cmp.Or(p.Limit, pageDefault), len(rest))]
 }
 
 type searchResult struct {
@@ -46,28 +63,29 @@ type foundLog struct {
 // searchLogs matches names in the metadata, which costs no request to the bucket, and gets the
 // details of one page only.
 func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (searchResult, error) {
-	if q.Offset < 0 || q.Limit < 0 || q.Limit > pageMax {
-		return searchResult{}, fmt.Errorf("%w: offset %d and limit %d: want an offset of 0 or more, and a limit from 0 to %d", api.ErrInvalid, q.Offset, q.Limit, pageMax)
+	if err := q.check(); err != nil {
+		return searchResult{}, err
 	}
-	query, limit := strings.ToLower(q.Query), cmp.Or(q.Limit, pageDefault)
-	var total int
-	var page []*logv1.Log
+	query := strings.ToLower(q.Query)
+	var matches []*fsm.Log
 	c.Node.View(func(s *fsm.State) {
 		for l := range s.Logs("") {
-			if fsm.Internal(l.Name) || !strings.Contains(strings.ToLower(l.Name), query) || !who.Sees(l.Name) || q.Writer != "" && writerOf(s, l) != q.Writer {
-				continue
-			}
-			if total++; total > q.Offset && len(page) < limit {
-				page = append(page, &logv1.Log{Name: l.Name, Id: uint64(l.ID)})
+			if !fsm.Internal(l.Name) && strings.Contains(strings.ToLower(l.Name), query) && who.Sees(l.Name) && (q.Writer == "" || writerOf(s, l) == q.Writer) {
+				matches = append(matches, l)
 			}
 		}
 	})
+	if err := c.sortLogs(ctx, matches, q.Sort); err != nil {
+		return searchResult{}, err
+	}
+	page := pageOf(matches, q.paging)
 	ctx, cancel := context.WithTimeout(ctx, detailsTimeout)
 	defer cancel()
 	found := make([]foundLog, len(page))
 	var g errgroup.Group
 	g.SetLimit(detailsAtOnce)
-	for i, l := range page {
+	for i, m := range page {
+		l := &logv1.Log{Name: m.Name, Id: uint64(m.ID)}
 		g.Go(func() error {
 			r, err := invoke[*logv1.GetLogResponse](ctx, c.Node, who, getLog, &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: l.GetId()}})
 			switch {
@@ -81,7 +99,7 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 			return nil
 		})
 	}
-	return searchResult{total, found}, g.Wait()
+	return searchResult{len(matches), found}, g.Wait()
 }
 
 func writerOf(s *fsm.State, l *fsm.Log) string {

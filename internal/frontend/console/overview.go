@@ -15,9 +15,8 @@ const (
 	surveyEvery = time.Second
 	// surveyTimeout is how long a survey waits for a node.
 	surveyTimeout = 2 * time.Second
-	// rateSpanMax is the longest time between two surveys that gives a point of the charts.
+	// rateSpanMax is the longest time between two surveys that gives a node's present rates.
 	rateSpanMax = 15 * time.Second
-	historySpan = 5 * time.Minute
 )
 
 type overview struct {
@@ -39,7 +38,7 @@ type nodeStatus struct {
 	Now    point   `json:"now"`
 }
 
-// point is the activity of a node, or of all nodes, between two surveys.
+// point is the activity of a node between two surveys, or of all nodes in an interval of their history.
 type point struct {
 	Time      float64  `json:"time"` // Unix seconds
 	Entries   float64  `json:"entriesPerSecond"`
@@ -51,25 +50,22 @@ type point struct {
 	Creates   float64  `json:"createsPerSecond"`
 }
 
-// add adds a node's activity. Percentiles cannot be added, so the slowest node's count.
-func (p *point) add(from, to *adminv1.Stats) {
+// between is a node's activity between two surveys.
+func between(from, to *adminv1.Stats) point {
 	perSecond := func(counter func(*adminv1.Stats) uint64) float64 { return nodestats.PerSecond(from, to, counter) }
-	p.Entries += perSecond((*adminv1.Stats).GetAppendedEntries)
-	p.Bytes += perSecond((*adminv1.Stats).GetAppendedBytes)
-	p.ReadBytes += perSecond((*adminv1.Stats).GetReadBytes)
-	p.Creates += perSecond(func(s *adminv1.Stats) uint64 { return s.GetRequests().GetCreate() })
-	p.Requests += perSecond(func(s *adminv1.Stats) uint64 {
-		r := s.GetRequests()
-		return r.GetCreate() + r.GetRead() + r.GetList() + r.GetDelete()
-	})
-	p.AckP50, p.AckP99 = slower(p.AckP50, to.GetAckP50Micros()), slower(p.AckP99, to.GetAckP99Micros())
+	return point{
+		Time:    float64(to.GetNowMicros()) / 1e6,
+		Entries: perSecond((*adminv1.Stats).GetAppendedEntries), Bytes: perSecond((*adminv1.Stats).GetAppendedBytes),
+		ReadBytes: perSecond((*adminv1.Stats).GetReadBytes), Requests: perSecond(nodestats.Requests), Creates: perSecond(nodestats.CreateRequests),
+		AckP50: millis(to.GetAckP50Micros()), AckP99: millis(to.GetAckP99Micros()),
+	}
 }
 
-func slower(ms *float64, micros uint64) *float64 {
-	if v := float64(micros) / 1000; micros > 0 && (ms == nil || v > *ms) {
-		return &v
+func millis(micros uint64) *float64 {
+	if micros == 0 {
+		return nil
 	}
-	return ms
+	return new(float64(micros) / 1000)
 }
 
 // monitor keeps the last survey and the history of the charts. It works only while a page asks.
@@ -78,6 +74,7 @@ type monitor struct {
 	at      time.Time  // when the last survey ended
 	last    overview   // with the problems of all logs; never changed, only replaced
 	samples map[string]sample
+	history history
 }
 
 // sample is what the last survey saw of a node.
@@ -88,7 +85,12 @@ type sample struct {
 	waiting time.Duration
 }
 
-func (c *console) overview(ctx context.Context, who caller, _ struct{}) (overview, error) {
+type overviewRequest struct {
+	// HistoryFrom asks for the points of the charts from this Unix time on; absent: for none.
+	HistoryFrom *float64 `json:"historyFrom"`
+}
+
+func (c *console) overview(ctx context.Context, who caller, q overviewRequest) (overview, error) {
 	m := &c.monitor
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -102,6 +104,7 @@ func (c *console) overview(ctx context.Context, who caller, _ struct{}) (overvie
 	}
 	o := m.last
 	o.Problems = visibleProblems(o.Problems, who)
+	o.History = slices.DeleteFunc(append([]point{}, o.History...), func(p point) bool { return q.HistoryFrom == nil || p.Time < *q.HistoryFrom })
 	return o, nil
 }
 
@@ -115,10 +118,9 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 	if now.Sub(m.at) > rateSpanMax {
 		m.samples = nil
 	}
-	total, measured := point{Time: float64(now.UnixMilli()) / 1000}, false
 	samples := make(map[string]sample)
 	for _, x := range s.Members {
-		n := nodeStatus{Node: message{x.Node}, State: "unreachable", Now: point{Time: total.Time}}
+		n := nodeStatus{Node: message{x.Node}, State: "unreachable", Now: point{Time: float64(now.Unix())}}
 		this := sample{stats: x.Status.GetStats(), started: x.Status.GetStartedMicros()}
 		if x.Err == nil {
 			if n.State = nodestats.State(x.Status); n.State == "serving" && x.Node.GetDraining() {
@@ -126,9 +128,7 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 			}
 			n.Uptime, n.RSS = (x.Status.GetNowMicros()-this.started)/1e6, this.stats.GetRssBytes()
 			if before, ok := m.samples[x.Node.GetIdentity()]; ok && before.started == this.started {
-				n.CPU, measured = nodestats.Between(before.stats, this.stats).CPU, true
-				n.Now.add(before.stats, this.stats)
-				total.add(before.stats, this.stats)
+				n.CPU, n.Now = nodestats.Between(before.stats, this.stats).CPU, between(before.stats, this.stats)
 				if before.stats.GetInFlightBytes() > 0 && this.stats.GetInFlightBytes() > 0 && before.stats.GetCreates() == this.stats.GetCreates() {
 					this.waiting = before.waiting + now.Sub(m.at)
 				}
@@ -142,10 +142,7 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 	if len(o.Problems) > 0 {
 		o.Health = o.Problems[0].Severity
 	}
-	o.History = slices.DeleteFunc(append([]point{}, m.last.History...), func(p point) bool { return total.Time-p.Time > historySpan.Seconds() })
-	if measured {
-		o.History = append(o.History, total)
-	}
+	o.History = m.history.update(s.Members)
 	m.at, m.last, m.samples = now, o, samples
 	return nil
 }

@@ -37,31 +37,52 @@ func surveyOf(members ...Member) Survey {
 	return Survey{Cluster: &adminv1.GetClusterResponse{LeaderNodeId: "n1"}, Bucket: "s3://b", Members: members}
 }
 
-func TestCharts(t *testing.T) {
+func TestRatesAndCost(t *testing.T) {
 	var m monitor
 	record := func(second int64, n2Started int64) {
-		status := func(started int64, ack uint64) *adminv1.GetStatusResponse {
+		status := func(started int64) *adminv1.GetStatusResponse {
 			up := uint64(second - started)
 			return &adminv1.GetStatusResponse{StartedMicros: started * 1e6, Stats: &adminv1.Stats{
-				NowMicros: second * 1e6, AppendedEntries: 10 * up, AppendedBytes: 100 * up, AckP50Micros: ack, Requests: &adminv1.RequestCounts{Create: up, Read: 2 * up},
+				NowMicros: second * 1e6, AppendedEntries: 10 * up, AppendedBytes: 100 * up, AckP50Micros: 3000, Requests: &adminv1.RequestCounts{Create: up, Read: 2 * up},
 			}}
 		}
-		require.NoError(t, m.record(surveyOf(member("n1", status(0, 3000)), member("n2", status(n2Started, 1000))), time.Unix(second, 0), 0))
+		require.NoError(t, m.record(surveyOf(member("n1", status(0)), member("n2", status(n2Started))), time.Unix(second, 0), 0))
 	}
 	record(100, 0)
-	require.Empty(t, m.last.History, "one survey tells no rates")
+	require.Zero(t, m.last.Nodes[0].Now.Entries, "one survey tells no rates")
 	record(102, 0)
-	require.Equal(t, []point{{Time: 102, Entries: 20, Bytes: 200, AckP50: new(3.0), Requests: 6, Creates: 2}}, m.last.History)
+	require.Equal(t, point{Time: 102, Entries: 10, Bytes: 100, AckP50: new(3.0), Requests: 3, Creates: 1}, m.last.Nodes[1].Now)
 	require.Equal(t, "ok", m.last.Health)
 	require.InDelta(t, 2*0.005*720, m.last.Cost.Dollars, 1e-9)
 	require.False(t, m.last.Cost.Assumed)
 
 	record(104, 103)
-	require.Equal(t, 10.0, m.last.History[1].Entries, "a node that has restarted counts from its next survey")
-	record(200, 103)
-	require.Len(t, m.last.History, 2, "an average over a long pause is no point")
-	record(403, 103)
-	require.Len(t, m.last.History, 1, "old points are dropped")
+	require.Zero(t, m.last.Nodes[1].Now.Entries, "a node that has restarted counts from its next survey")
+}
+
+func TestCharts(t *testing.T) {
+	// active is a node that has appended 10 entries a second in the intervals that end at from to to.
+	active := func(name string, from, to int64, ack uint64) Member {
+		s := &adminv1.GetStatusResponse{}
+		for end := from; end <= to; end += 5 {
+			s.History = append(s.History, &adminv1.Activity{EndMicros: end * 1e6, AppendedEntries: 50, AckP50Micros: ack})
+		}
+		return member(name, s)
+	}
+	var h history
+	rates := func(members ...Member) (all []float64) {
+		for _, p := range h.update(members) {
+			all = append(all, p.Entries)
+		}
+		return all
+	}
+	require.Equal(t, []point{{Time: 5, Entries: 10, AckP50: new(1.0)}, {Time: 10, Entries: 20, AckP50: new(3.0)}},
+		h.update([]Member{active("n1", 5, 15, 1000), active("n2", 10, 10, 3000)}), "n2 has not finished the last interval")
+	require.Equal(t, []float64{10, 20, 10, 10}, rates(active("n1", 5, 20, 0), member("n2", nil)), "a dead node's past stays")
+	require.Equal(t, []float64{10, 20, 10, 10, 20}, rates(active("n1", 5, 25, 0), active("n2", 25, 25, 0)), "and that of one that has restarted")
+	require.Len(t, rates(active("n1", 5, 100, 0), active("n2", 25, 25, 0)), 20-stepsLateMax, "a slow clock does not stop the charts")
+	require.Len(t, rates(active("n1", 405, 4000, 0)), 720)
+	require.Len(t, h.nodes, 1)
 }
 
 func TestProblems(t *testing.T) {
@@ -70,12 +91,15 @@ func TestProblems(t *testing.T) {
 	dead.Err = errors.New("refused")
 	noLeader := surveyOf()
 	noLeader.Cluster.LeaderNodeId = ""
+	silentLeader := surveyOf()
+	silentLeader.LeaderErr = errors.New("rpc error: code = Unavailable")
 	one := func(s *status) Survey { return surveyOf(member("n1", s)) }
 	for says, c := range map[string]struct {
 		health string
 		survey Survey
 	}{
 		"Node n2 does not answer": {warning, surveyOf(dead)},
+		"n1, does not answer. If": {critical, silentLeader},
 		"has no leader":           {critical, noLeader},
 		"for now: the disk is":    {warning, one(&status{Refusal: "the disk is nearly full"})},
 		"stopped writing: why":    {critical, one(&status{Failure: "why", Refusal: "less severe"})},
@@ -90,6 +114,7 @@ func TestProblems(t *testing.T) {
 		require.Equal(t, c.health, m.last.Health, says)
 		require.Contains(t, m.last.Problems[0].Text, says)
 		require.NotContains(t, m.last.Problems[0].Text, "%!")
+		require.NotContains(t, m.last.Problems[0].Text, "rpc error")
 	}
 }
 

@@ -50,7 +50,7 @@ func clusterProblems(s Survey) (all []problem) {
 	case leader == "":
 		add(critical, "The cluster has no leader, or this node cannot reach a majority. Logs cannot be created or moved, and appends stop when the leases end.")
 	case s.LeaderErr != nil:
-		add(critical, "The leader, %s, does not answer: %v.", leader, s.LeaderErr)
+		add(critical, "The leader, %s, does not answer. If a majority is left, it elects another within seconds.", leader)
 	}
 	// Every node lists the chains that are being sealed, but only a chain's sealer knows its problem.
 	for _, m := range s.Members {

@@ -88,7 +88,9 @@ type GetStatusResponse struct {
 	Scrub    *Scrub    `protobuf:"bytes,20,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	Journals *Journals `protobuf:"bytes,40,opt,name=journals,proto3" json:"journals,omitempty"`
 	// Of the logs that the node writes or has examined, the first 1,000 by name.
-	LogsAhead     []*LogAhead `protobuf:"bytes,45,rep,name=logs_ahead,json=logsAhead,proto3" json:"logs_ahead,omitempty"`
+	LogsAhead []*LogAhead `protobuf:"bytes,45,rep,name=logs_ahead,json=logsAhead,proto3" json:"logs_ahead,omitempty"`
+	// The last hour since the node started, the oldest first.
+	History       []*Activity `protobuf:"bytes,37,rep,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,117 @@ func (x *GetStatusResponse) GetLogsAhead() []*LogAhead {
 	return nil
 }
 
+func (x *GetStatusResponse) GetHistory() []*Activity {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// Activity is what a node did in five seconds.
+type Activity struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The end of the interval, by the node's clock: a multiple of five seconds.
+	EndMicros       int64  `protobuf:"varint,1,opt,name=end_micros,json=endMicros,proto3" json:"end_micros,omitempty"`
+	AppendedEntries uint64 `protobuf:"varint,2,opt,name=appended_entries,json=appendedEntries,proto3" json:"appended_entries,omitempty"`
+	AppendedBytes   uint64 `protobuf:"varint,3,opt,name=appended_bytes,json=appendedBytes,proto3" json:"appended_bytes,omitempty"`
+	ReadBytes       uint64 `protobuf:"varint,4,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
+	// Requests to the bucket, and those of them that create an object.
+	Requests uint64 `protobuf:"varint,5,opt,name=requests,proto3" json:"requests,omitempty"`
+	Creates  uint64 `protobuf:"varint,6,opt,name=creates,proto3" json:"creates,omitempty"`
+	// Acknowledgement times in the slowest of its seconds; 0: there was none.
+	AckP50Micros  uint64 `protobuf:"varint,7,opt,name=ack_p50_micros,json=ackP50Micros,proto3" json:"ack_p50_micros,omitempty"`
+	AckP99Micros  uint64 `protobuf:"varint,8,opt,name=ack_p99_micros,json=ackP99Micros,proto3" json:"ack_p99_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Activity) Reset() {
+	*x = Activity{}
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Activity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Activity) ProtoMessage() {}
+
+func (x *Activity) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Activity.ProtoReflect.Descriptor instead.
+func (*Activity) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Activity) GetEndMicros() int64 {
+	if x != nil {
+		return x.EndMicros
+	}
+	return 0
+}
+
+func (x *Activity) GetAppendedEntries() uint64 {
+	if x != nil {
+		return x.AppendedEntries
+	}
+	return 0
+}
+
+func (x *Activity) GetAppendedBytes() uint64 {
+	if x != nil {
+		return x.AppendedBytes
+	}
+	return 0
+}
+
+func (x *Activity) GetReadBytes() uint64 {
+	if x != nil {
+		return x.ReadBytes
+	}
+	return 0
+}
+
+func (x *Activity) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *Activity) GetCreates() uint64 {
+	if x != nil {
+		return x.Creates
+	}
+	return 0
+}
+
+func (x *Activity) GetAckP50Micros() uint64 {
+	if x != nil {
+		return x.AckP50Micros
+	}
+	return 0
+}
+
+func (x *Activity) GetAckP99Micros() uint64 {
+	if x != nil {
+		return x.AckP99Micros
+	}
+	return 0
+}
+
 // LogAhead is a log whose new entries get a time in the future. Times never decrease within a
 // log, and an earlier entry was appended while a clock was ahead of this node's.
 type LogAhead struct {
@@ -289,7 +402,7 @@ type LogAhead struct {
 
 func (x *LogAhead) Reset() {
 	*x = LogAhead{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +414,7 @@ func (x *LogAhead) String() string {
 func (*LogAhead) ProtoMessage() {}
 
 func (x *LogAhead) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +427,7 @@ func (x *LogAhead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogAhead.ProtoReflect.Descriptor instead.
 func (*LogAhead) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LogAhead) GetLog() string {
@@ -357,7 +470,7 @@ type Journals struct {
 
 func (x *Journals) Reset() {
 	*x = Journals{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +482,7 @@ func (x *Journals) String() string {
 func (*Journals) ProtoMessage() {}
 
 func (x *Journals) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +495,7 @@ func (x *Journals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Journals.ProtoReflect.Descriptor instead.
 func (*Journals) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Journals) GetLogs() uint64 {
@@ -469,7 +582,7 @@ type SealingChain struct {
 
 func (x *SealingChain) Reset() {
 	*x = SealingChain{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +594,7 @@ func (x *SealingChain) String() string {
 func (*SealingChain) ProtoMessage() {}
 
 func (x *SealingChain) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +607,7 @@ func (x *SealingChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealingChain.ProtoReflect.Descriptor instead.
 func (*SealingChain) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SealingChain) GetChainEpoch() uint64 {
@@ -548,7 +661,7 @@ type Scrub struct {
 
 func (x *Scrub) Reset() {
 	*x = Scrub{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +673,7 @@ func (x *Scrub) String() string {
 func (*Scrub) ProtoMessage() {}
 
 func (x *Scrub) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +686,7 @@ func (x *Scrub) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Scrub.ProtoReflect.Descriptor instead.
 func (*Scrub) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Scrub) GetOff() bool {
@@ -672,7 +785,7 @@ type ScrubProblem struct {
 
 func (x *ScrubProblem) Reset() {
 	*x = ScrubProblem{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -684,7 +797,7 @@ func (x *ScrubProblem) String() string {
 func (*ScrubProblem) ProtoMessage() {}
 
 func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -697,7 +810,7 @@ func (x *ScrubProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubProblem.ProtoReflect.Descriptor instead.
 func (*ScrubProblem) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ScrubProblem) GetKind() string {
@@ -775,7 +888,7 @@ type Listener struct {
 
 func (x *Listener) Reset() {
 	*x = Listener{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -787,7 +900,7 @@ func (x *Listener) String() string {
 func (*Listener) ProtoMessage() {}
 
 func (x *Listener) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -800,7 +913,7 @@ func (x *Listener) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Listener.ProtoReflect.Descriptor instead.
 func (*Listener) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Listener) GetName() string {
@@ -853,7 +966,7 @@ type Stats struct {
 
 func (x *Stats) Reset() {
 	*x = Stats{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +978,7 @@ func (x *Stats) String() string {
 func (*Stats) ProtoMessage() {}
 
 func (x *Stats) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +991,7 @@ func (x *Stats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stats.ProtoReflect.Descriptor instead.
 func (*Stats) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Stats) GetNowMicros() int64 {
@@ -1042,7 +1155,7 @@ type RequestCounts struct {
 
 func (x *RequestCounts) Reset() {
 	*x = RequestCounts{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1167,7 @@ func (x *RequestCounts) String() string {
 func (*RequestCounts) ProtoMessage() {}
 
 func (x *RequestCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1180,7 @@ func (x *RequestCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCounts.ProtoReflect.Descriptor instead.
 func (*RequestCounts) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RequestCounts) GetCreate() uint64 {
@@ -1108,7 +1221,7 @@ type WatchStatsRequest struct {
 
 func (x *WatchStatsRequest) Reset() {
 	*x = WatchStatsRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1120,7 +1233,7 @@ func (x *WatchStatsRequest) String() string {
 func (*WatchStatsRequest) ProtoMessage() {}
 
 func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1133,7 +1246,7 @@ func (x *WatchStatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsRequest.ProtoReflect.Descriptor instead.
 func (*WatchStatsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WatchStatsRequest) GetIntervalMicros() uint64 {
@@ -1152,7 +1265,7 @@ type WatchStatsResponse struct {
 
 func (x *WatchStatsResponse) Reset() {
 	*x = WatchStatsResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1277,7 @@ func (x *WatchStatsResponse) String() string {
 func (*WatchStatsResponse) ProtoMessage() {}
 
 func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1290,7 @@ func (x *WatchStatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchStatsResponse.ProtoReflect.Descriptor instead.
 func (*WatchStatsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WatchStatsResponse) GetStats() *Stats {
@@ -1195,7 +1308,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1320,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1333,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 type GetConfigResponse struct {
@@ -1232,7 +1345,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1357,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1370,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetConfigResponse) GetSettings() []*Setting {
@@ -1280,7 +1393,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1292,7 +1405,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1305,7 +1418,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Setting) GetKey() string {
@@ -1339,7 +1452,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1464,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1477,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -1384,7 +1497,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1396,7 +1509,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1409,7 +1522,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetLogLevelResponse) GetPrevious() string {
@@ -1429,7 +1542,7 @@ type ReadObjectRequest struct {
 
 func (x *ReadObjectRequest) Reset() {
 	*x = ReadObjectRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1554,7 @@ func (x *ReadObjectRequest) String() string {
 func (*ReadObjectRequest) ProtoMessage() {}
 
 func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1567,7 @@ func (x *ReadObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectRequest.ProtoReflect.Descriptor instead.
 func (*ReadObjectRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ReadObjectRequest) GetKey() string {
@@ -1476,7 +1589,7 @@ type ReadObjectResponse struct {
 
 func (x *ReadObjectResponse) Reset() {
 	*x = ReadObjectResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1488,7 +1601,7 @@ func (x *ReadObjectResponse) String() string {
 func (*ReadObjectResponse) ProtoMessage() {}
 
 func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1501,7 +1614,7 @@ func (x *ReadObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadObjectResponse.ProtoReflect.Descriptor instead.
 func (*ReadObjectResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadObjectResponse) GetSize() uint64 {
@@ -1526,7 +1639,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1651,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1664,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 type VerifyResponse struct {
@@ -1567,7 +1680,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1579,7 +1692,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1592,7 +1705,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VerifyResponse) GetKind() isVerifyResponse_Kind {
@@ -1647,7 +1760,7 @@ type VerifyProgress struct {
 
 func (x *VerifyProgress) Reset() {
 	*x = VerifyProgress{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1772,7 @@ func (x *VerifyProgress) String() string {
 func (*VerifyProgress) ProtoMessage() {}
 
 func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1785,7 @@ func (x *VerifyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyProgress.ProtoReflect.Descriptor instead.
 func (*VerifyProgress) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *VerifyProgress) GetObjects() uint64 {
@@ -1703,7 +1816,7 @@ type MeasureRawRequest struct {
 
 func (x *MeasureRawRequest) Reset() {
 	*x = MeasureRawRequest{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1715,7 +1828,7 @@ func (x *MeasureRawRequest) String() string {
 func (*MeasureRawRequest) ProtoMessage() {}
 
 func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1728,7 +1841,7 @@ func (x *MeasureRawRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRawRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *MeasureRawRequest) GetObjectBytes() uint32 {
@@ -1768,7 +1881,7 @@ type MeasureRawResponse struct {
 
 func (x *MeasureRawResponse) Reset() {
 	*x = MeasureRawResponse{}
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1893,7 @@ func (x *MeasureRawResponse) String() string {
 func (*MeasureRawResponse) ProtoMessage() {}
 
 func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_wpd_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1906,7 @@ func (x *MeasureRawResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRawResponse.ProtoReflect.Descriptor instead.
 func (*MeasureRawResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_wpd_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MeasureRawResponse) GetElapsedMicros() uint64 {
@@ -1829,7 +1942,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\"\x12\n" +
-	"\x10GetStatusRequest\"\xe3\x05\n" +
+	"\x10GetStatusRequest\"\x95\x06\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -1858,7 +1971,19 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x05scrub\x18\x14 \x01(\v2\x13.wpd.admin.v1.ScrubR\x05scrub\x122\n" +
 	"\bjournals\x18( \x01(\v2\x16.wpd.admin.v1.JournalsR\bjournals\x125\n" +
 	"\n" +
-	"logs_ahead\x18- \x03(\v2\x16.wpd.admin.v1.LogAheadR\tlogsAhead\"=\n" +
+	"logs_ahead\x18- \x03(\v2\x16.wpd.admin.v1.LogAheadR\tlogsAhead\x120\n" +
+	"\ahistory\x18% \x03(\v2\x16.wpd.admin.v1.ActivityR\ahistory\"\x9c\x02\n" +
+	"\bActivity\x12\x1d\n" +
+	"\n" +
+	"end_micros\x18\x01 \x01(\x03R\tendMicros\x12)\n" +
+	"\x10appended_entries\x18\x02 \x01(\x04R\x0fappendedEntries\x12%\n" +
+	"\x0eappended_bytes\x18\x03 \x01(\x04R\rappendedBytes\x12\x1d\n" +
+	"\n" +
+	"read_bytes\x18\x04 \x01(\x04R\treadBytes\x12\x1a\n" +
+	"\brequests\x18\x05 \x01(\x04R\brequests\x12\x18\n" +
+	"\acreates\x18\x06 \x01(\x04R\acreates\x12$\n" +
+	"\x0eack_p50_micros\x18\a \x01(\x04R\fackP50Micros\x12$\n" +
+	"\x0eack_p99_micros\x18\b \x01(\x04R\fackP99Micros\"=\n" +
 	"\bLogAhead\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x1f\n" +
 	"\vtime_micros\x18\x02 \x01(\x03R\n" +
@@ -2002,64 +2127,66 @@ func file_wpd_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_admin_proto_rawDescData
 }
 
-var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_wpd_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_wpd_admin_v1_admin_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),    // 0: wpd.admin.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),   // 1: wpd.admin.v1.GetStatusResponse
-	(*LogAhead)(nil),            // 2: wpd.admin.v1.LogAhead
-	(*Journals)(nil),            // 3: wpd.admin.v1.Journals
-	(*SealingChain)(nil),        // 4: wpd.admin.v1.SealingChain
-	(*Scrub)(nil),               // 5: wpd.admin.v1.Scrub
-	(*ScrubProblem)(nil),        // 6: wpd.admin.v1.ScrubProblem
-	(*Listener)(nil),            // 7: wpd.admin.v1.Listener
-	(*Stats)(nil),               // 8: wpd.admin.v1.Stats
-	(*RequestCounts)(nil),       // 9: wpd.admin.v1.RequestCounts
-	(*WatchStatsRequest)(nil),   // 10: wpd.admin.v1.WatchStatsRequest
-	(*WatchStatsResponse)(nil),  // 11: wpd.admin.v1.WatchStatsResponse
-	(*GetConfigRequest)(nil),    // 12: wpd.admin.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),   // 13: wpd.admin.v1.GetConfigResponse
-	(*Setting)(nil),             // 14: wpd.admin.v1.Setting
-	(*SetLogLevelRequest)(nil),  // 15: wpd.admin.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil), // 16: wpd.admin.v1.SetLogLevelResponse
-	(*ReadObjectRequest)(nil),   // 17: wpd.admin.v1.ReadObjectRequest
-	(*ReadObjectResponse)(nil),  // 18: wpd.admin.v1.ReadObjectResponse
-	(*VerifyRequest)(nil),       // 19: wpd.admin.v1.VerifyRequest
-	(*VerifyResponse)(nil),      // 20: wpd.admin.v1.VerifyResponse
-	(*VerifyProgress)(nil),      // 21: wpd.admin.v1.VerifyProgress
-	(*MeasureRawRequest)(nil),   // 22: wpd.admin.v1.MeasureRawRequest
-	(*MeasureRawResponse)(nil),  // 23: wpd.admin.v1.MeasureRawResponse
+	(*Activity)(nil),            // 2: wpd.admin.v1.Activity
+	(*LogAhead)(nil),            // 3: wpd.admin.v1.LogAhead
+	(*Journals)(nil),            // 4: wpd.admin.v1.Journals
+	(*SealingChain)(nil),        // 5: wpd.admin.v1.SealingChain
+	(*Scrub)(nil),               // 6: wpd.admin.v1.Scrub
+	(*ScrubProblem)(nil),        // 7: wpd.admin.v1.ScrubProblem
+	(*Listener)(nil),            // 8: wpd.admin.v1.Listener
+	(*Stats)(nil),               // 9: wpd.admin.v1.Stats
+	(*RequestCounts)(nil),       // 10: wpd.admin.v1.RequestCounts
+	(*WatchStatsRequest)(nil),   // 11: wpd.admin.v1.WatchStatsRequest
+	(*WatchStatsResponse)(nil),  // 12: wpd.admin.v1.WatchStatsResponse
+	(*GetConfigRequest)(nil),    // 13: wpd.admin.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),   // 14: wpd.admin.v1.GetConfigResponse
+	(*Setting)(nil),             // 15: wpd.admin.v1.Setting
+	(*SetLogLevelRequest)(nil),  // 16: wpd.admin.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil), // 17: wpd.admin.v1.SetLogLevelResponse
+	(*ReadObjectRequest)(nil),   // 18: wpd.admin.v1.ReadObjectRequest
+	(*ReadObjectResponse)(nil),  // 19: wpd.admin.v1.ReadObjectResponse
+	(*VerifyRequest)(nil),       // 20: wpd.admin.v1.VerifyRequest
+	(*VerifyResponse)(nil),      // 21: wpd.admin.v1.VerifyResponse
+	(*VerifyProgress)(nil),      // 22: wpd.admin.v1.VerifyProgress
+	(*MeasureRawRequest)(nil),   // 23: wpd.admin.v1.MeasureRawRequest
+	(*MeasureRawResponse)(nil),  // 24: wpd.admin.v1.MeasureRawResponse
 }
 var file_wpd_admin_v1_admin_proto_depIdxs = []int32{
-	7,  // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
-	8,  // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
-	5,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
-	3,  // 3: wpd.admin.v1.GetStatusResponse.journals:type_name -> wpd.admin.v1.Journals
-	2,  // 4: wpd.admin.v1.GetStatusResponse.logs_ahead:type_name -> wpd.admin.v1.LogAhead
-	4,  // 5: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
-	6,  // 6: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
-	9,  // 7: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
-	8,  // 8: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
-	14, // 9: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
-	21, // 10: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
-	0,  // 11: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
-	10, // 12: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
-	12, // 13: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
-	15, // 14: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
-	17, // 15: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
-	19, // 16: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
-	22, // 17: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
-	1,  // 18: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
-	11, // 19: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
-	13, // 20: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
-	16, // 21: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
-	18, // 22: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
-	20, // 23: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
-	23, // 24: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
-	18, // [18:25] is the sub-list for method output_type
-	11, // [11:18] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	8,  // 0: wpd.admin.v1.GetStatusResponse.listeners:type_name -> wpd.admin.v1.Listener
+	9,  // 1: wpd.admin.v1.GetStatusResponse.stats:type_name -> wpd.admin.v1.Stats
+	6,  // 2: wpd.admin.v1.GetStatusResponse.scrub:type_name -> wpd.admin.v1.Scrub
+	4,  // 3: wpd.admin.v1.GetStatusResponse.journals:type_name -> wpd.admin.v1.Journals
+	3,  // 4: wpd.admin.v1.GetStatusResponse.logs_ahead:type_name -> wpd.admin.v1.LogAhead
+	2,  // 5: wpd.admin.v1.GetStatusResponse.history:type_name -> wpd.admin.v1.Activity
+	5,  // 6: wpd.admin.v1.Journals.sealing:type_name -> wpd.admin.v1.SealingChain
+	7,  // 7: wpd.admin.v1.Scrub.problems:type_name -> wpd.admin.v1.ScrubProblem
+	10, // 8: wpd.admin.v1.Stats.requests:type_name -> wpd.admin.v1.RequestCounts
+	9,  // 9: wpd.admin.v1.WatchStatsResponse.stats:type_name -> wpd.admin.v1.Stats
+	15, // 10: wpd.admin.v1.GetConfigResponse.settings:type_name -> wpd.admin.v1.Setting
+	22, // 11: wpd.admin.v1.VerifyResponse.progress:type_name -> wpd.admin.v1.VerifyProgress
+	0,  // 12: wpd.admin.v1.AdminService.GetStatus:input_type -> wpd.admin.v1.GetStatusRequest
+	11, // 13: wpd.admin.v1.AdminService.WatchStats:input_type -> wpd.admin.v1.WatchStatsRequest
+	13, // 14: wpd.admin.v1.AdminService.GetConfig:input_type -> wpd.admin.v1.GetConfigRequest
+	16, // 15: wpd.admin.v1.AdminService.SetLogLevel:input_type -> wpd.admin.v1.SetLogLevelRequest
+	18, // 16: wpd.admin.v1.AdminService.ReadObject:input_type -> wpd.admin.v1.ReadObjectRequest
+	20, // 17: wpd.admin.v1.AdminService.Verify:input_type -> wpd.admin.v1.VerifyRequest
+	23, // 18: wpd.admin.v1.AdminService.MeasureRaw:input_type -> wpd.admin.v1.MeasureRawRequest
+	1,  // 19: wpd.admin.v1.AdminService.GetStatus:output_type -> wpd.admin.v1.GetStatusResponse
+	12, // 20: wpd.admin.v1.AdminService.WatchStats:output_type -> wpd.admin.v1.WatchStatsResponse
+	14, // 21: wpd.admin.v1.AdminService.GetConfig:output_type -> wpd.admin.v1.GetConfigResponse
+	17, // 22: wpd.admin.v1.AdminService.SetLogLevel:output_type -> wpd.admin.v1.SetLogLevelResponse
+	19, // 23: wpd.admin.v1.AdminService.ReadObject:output_type -> wpd.admin.v1.ReadObjectResponse
+	21, // 24: wpd.admin.v1.AdminService.Verify:output_type -> wpd.admin.v1.VerifyResponse
+	24, // 25: wpd.admin.v1.AdminService.MeasureRaw:output_type -> wpd.admin.v1.MeasureRawResponse
+	19, // [19:26] is the sub-list for method output_type
+	12, // [12:19] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_admin_proto_init() }
@@ -2067,7 +2194,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 	if File_wpd_admin_v1_admin_proto != nil {
 		return
 	}
-	file_wpd_admin_v1_admin_proto_msgTypes[20].OneofWrappers = []any{
+	file_wpd_admin_v1_admin_proto_msgTypes[21].OneofWrappers = []any{
 		(*VerifyResponse_Progress)(nil),
 		(*VerifyResponse_Report)(nil),
 	}
@@ -2077,7 +2204,7 @@ func file_wpd_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_admin_proto_rawDesc), len(file_wpd_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -18,6 +18,18 @@ test("the overview covers the whole cluster", async ({ ui, page, cluster }) => {
     await expect(ui.region("Store requests")).toContainText(/creates (0\.\d*)?[1-9]/, { timeout: 100 });
   }).toPass({ intervals: [100], timeout: 60_000 });
 
+  // A new page has what happened while no page was open.
+  await page.goto("about:blank");
+  const left = Date.now() / 1000;
+  const history = async () =>
+    (await cluster.call<{ history: { time: number }[] }>("console/Overview", { historyFrom: left })).history;
+  await expect.poll(async () => (await history()).length, { intervals: [6000] }).toBeGreaterThan(0);
+  const answer = page.waitForResponse((response) => response.request().postData() === '{"historyFrom":0}');
+  await page.goto(`${cluster.origin("n1")}/ui/#/overview`);
+  const points = ((await (await answer).json()) as { history: { time: number; entriesPerSecond: number }[] }).history;
+  expect(points.some((point) => point.entriesPerSecond > 0)).toBe(true);
+  expect(points.at(-1)?.time).toBeGreaterThan(left);
+
   await ui.button("Measure storage").click();
   await expect(ui.region("Monthly cost")).toContainText(/Total.*\$\d/);
   await ui.inspect("overview");

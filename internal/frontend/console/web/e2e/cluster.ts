@@ -156,18 +156,28 @@ export class Cluster {
     return this.wpd(["token", "create", name, ...grants.flatMap((grant) => ["--allow", grant])]);
   }
 
-  /** Makes a call of the console as root, which is much cheaper than a process. */
-  async call<T>(method: string, body: object): Promise<T> {
+  private send(method: string, path: string, more: Record<string, string>, body?: string): Promise<string> {
     const node = names.find((name) => this.running.has(name)) ?? "n1";
-    const headers = { authorization: `Bearer ${this.root}`, "content-type": "application/json" };
-    const answer = await new Promise<string>((done, fail) => {
-      request(`${this.origin(node)}/ui/api/${method}`, { method: "POST", agent: this.agent, headers }, (response) => {
-        text(response).then((got) => (response.statusCode === 200 ? done(got) : fail(new Error(`${method}: ${got}`))), fail);
+    const headers = { authorization: `Bearer ${this.root}`, ...more };
+    return new Promise<string>((done, fail) => {
+      request(this.origin(node) + path, { method, agent: this.agent, headers }, (response) => {
+        text(response).then((got) => ((response.statusCode ?? 0) < 300 ? done(got) : fail(new Error(`${path}: ${got}`))), fail);
       })
         .on("error", fail)
-        .end(JSON.stringify(body));
+        .end(body);
     });
-    return JSON.parse(answer) as T;
+  }
+
+  /** Makes a call of the console as root, which is much cheaper than a process. */
+  async call<T>(method: string, body: object): Promise<T> {
+    return JSON.parse(
+      await this.send("POST", `/ui/api/${method}`, { "content-type": "application/json" }, JSON.stringify(body)),
+    ) as T;
+  }
+
+  /** Makes a request of the HTTP API, without a body. */
+  async stream(method: string, name: string, headers: Record<string, string>) {
+    await this.send(method, `/v1/stream/${name}`, headers);
   }
 
   async log(name: string): Promise<Log> {

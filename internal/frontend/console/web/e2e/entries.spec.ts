@@ -74,6 +74,7 @@ test("binary and large entries", async ({ ui, page, cluster }) => {
   const large = "0123456789".repeat(5000) + "the end";
   await cluster.create("blobs", [{ data: Buffer.from([0xde, 0xad, 0xbe, 0xef, 0]) }, { data: "" }, { data: large }]);
   await ui.open("log?name=blobs");
+  await expect(ui.rows("Entries").first()).toContainText("de ad be ef 00");
   await expect(ui.rows("Entries").nth(1)).toContainText("empty");
   await expect(ui.rows("Entries").last()).not.toContainText("the end");
   await ui.button("Show all").click();
@@ -85,6 +86,50 @@ test("binary and large entries", async ({ ui, page, cluster }) => {
   expect(readFileSync(await (await download).path(), "utf8")).toBe(large);
 
   await ui.button("Hex").click();
-  await expect(ui.rows("Entries").first()).toContainText("de ad be ef 00");
+  await expect(ui.rows("Entries").last()).toContainText("30 31 32 33");
   await ui.inspect("entries-hex");
+});
+
+test("a word as the filter, and folded JSON", async ({ ui, page, cluster }) => {
+  const cart = JSON.stringify({ note: "Gift Wrap", items: range(1, 30), paid: true });
+  await cluster.create("shop/carts", [...orders(1, 3), { data: Buffer.from("\xff\0gift wrap", "latin1") }, { data: cart }]);
+  await ui.open("log?name=shop/carts&format=json");
+  await ui.field("Filter").fill("gift wrap");
+  await ui.button("Apply").click();
+  await expect(ui.lsns()).toHaveText(["4", "5"]);
+  await expect(page.getByText(`'text.lowerAscii().contains("gift wrap")'`)).toBeVisible();
+
+  const row = ui.rows("Entries").last();
+  await expect(row).not.toContainText("paid");
+  await ui.button("Fold").last().click();
+  await expect(row).toContainText('"items": [ 30 items ], "paid": true');
+  await ui.inspect("entries-folded");
+  await ui.button("Unfold").click();
+  await expect(row).not.toContainText("30 items");
+});
+
+test("a JSON stream, until it is closed", async ({ ui, page, cluster }) => {
+  await cluster.stream("PUT", "chat", { "content-type": "text/plain", "stream-ttl": "7200" });
+  await ui.open("log?name=chat&tab=settings");
+  await expect(ui.region("Details")).toContainText("after 2h without use");
+  await ui.button("Edit settings").click();
+  await ui.fill({ "Content type": "application/json" });
+  await ui.inspect("settings-content-type");
+  await ui.submit("Save");
+  await expect(ui.region("Settings")).toContainText("application/json");
+
+  await ui.go("log?name=chat&live=1");
+  await ui.button("Append").click();
+  await ui.fill({ Data: '{"text": "hello"' });
+  await ui.dialog().getByRole("button", { name: "Append" }).click();
+  await expect(ui.dialog().getByRole("alert")).toContainText("not valid JSON");
+  await ui.fill({ Data: '{"text": "hello"}' });
+  await ui.submit("Append");
+  await expect(ui.lsns()).toHaveText(["1"]);
+
+  await cluster.stream("POST", "chat", { "stream-closed": "true" });
+  await expect(page.getByText("This log is closed")).toBeVisible();
+  await expect(page.getByText("Closed", { exact: true })).toBeVisible();
+  await expect(ui.button("Append")).toBeHidden();
+  await ui.inspect("stream-closed");
 });

@@ -40,6 +40,10 @@ for (const durability of ["bucket", "journal"]) {
       await expect(ui.region("Problems")).toContainText(`Node ${writer} does not answer`);
       await expect(ui.row("Nodes", writer)).toContainText("unreachable");
       await ui.inspect("overview-dead-node");
+      await ui.link("Cluster").click();
+      await expect(ui.region("Garbage collection")).toContainText(`Node ${writer} does not answer.`);
+      await expect(page.getByRole("main")).not.toContainText(/rpc error|dial tcp/);
+      await ui.inspect("cluster-dead-node");
     } finally {
       producer.child.kill();
     }

@@ -37,3 +37,24 @@ test("the list with 10,000 logs", async ({ ui, page, cluster }) => {
   await expect(ui.field("Search logs")).toHaveValue("NT/987");
   expect(Math.max(...(await Promise.all(answers)))).toBeLessThan(100_000);
 });
+
+test("sorting, and the last append", async ({ ui, page, cluster }) => {
+  await cluster.create("sorted/a", orders(1, 2));
+  await cluster.create("sorted/b", orders(1, 3));
+  await cluster.create("sorted/c", orders(1, 1));
+  await cluster.create("sorted/d");
+  const listed = page.getByRole("table", { name: "Logs", exact: true }).getByRole("link");
+  await ui.open("logs?q=sorted/");
+  await expect(ui.row("Logs", "sorted/a")).toContainText(/\d\d:\d\d:\d\d.*\d\d:\d\d:\d\d/);
+  for (const [column, order] of [
+    ["Entries", "bacd"],
+    ["Entries", "dcab"],
+    ["Name", "abcd"],
+    ["Last append", "cbad"],
+  ] as const) {
+    await ui.button(column).click();
+    await expect(listed).toHaveText(Array.from(order, (letter) => `sorted/${letter}`));
+  }
+  await expect(page.getByRole("columnheader", { name: "Last append" })).toHaveAttribute("aria-sort", "descending");
+  await ui.inspect("logs-sorted");
+});

@@ -10,6 +10,7 @@ import { useQuery } from "./hooks/use-query";
 import { useRoute } from "./hooks/use-route";
 import { href, type Route } from "./lib/route";
 import { ClusterPage } from "./pages/cluster/page";
+import { ConsumersPage } from "./pages/consumers/page";
 import { LogPage } from "./pages/log/page";
 import { LogsPage } from "./pages/logs/page";
 import { OverviewPage } from "./pages/overview/page";
@@ -70,6 +71,7 @@ function Shell({ setToken }: { setToken: (token: string) => void }) {
 
 function Page({ identity, page, params }: Route & { identity: Identity }) {
   if (page === "logs") return <LogsPage params={params} />;
+  if (page === "consumers") return <ConsumersPage params={params} />;
   if (page === "log" && params.name) return <LogPage name={params.name} params={params} />;
   const needsMetrics = page === "overview" || page === "cluster";
   if (needsMetrics && identity.metrics) return page === "overview" ? <OverviewPage /> : <ClusterPage />;

@@ -94,7 +94,9 @@ export interface GCStatus {
 const cluster = "wpd.admin.v1.ClusterService/";
 const gc = "wpd.admin.v1.GCService/";
 
-export const getOverview = (signal: AbortSignal) => call<Overview>("console/Overview", {}, { signal });
+/** The history has the points from historyFrom on, in Unix seconds. Without it, it is empty. */
+export const getOverview = (signal: AbortSignal, historyFrom?: number) =>
+  call<Overview>("console/Overview", { historyFrom }, { signal });
 
 /** Lists the whole bucket, so it is never polled. */
 export const getUsage = () => call<Usage>("console/Usage", {}, { timeoutMs: 600_000 });

@@ -1,9 +1,12 @@
+import { sentence } from "../lib/sentence";
+
 /** The fields of wpd.log.v1.Error that the console uses. */
 export interface ErrorDetail {
   reason?: string;
   message?: string;
   from?: string;
   to?: string;
+  conflict?: boolean;
 }
 
 export class ApiError extends Error {
@@ -15,7 +18,7 @@ export class ApiError extends Error {
     readonly status: number,
     readonly detail: ErrorDetail,
   ) {
-    super(detail.message ?? `The node answered with status ${status}.`);
+    super(detail.message ? sentence(detail.message) : `The node answered with status ${status}.`);
     this.reason = detail.reason?.replace(/^ERROR_REASON_(UNSPECIFIED)?/, "") ?? "";
   }
 }
@@ -26,6 +29,11 @@ export function asError(thrown: unknown): Error {
 
 export function hasReason(error: unknown, ...reasons: string[]): boolean {
   return error instanceof ApiError && reasons.includes(error.reason);
+}
+
+/** Whether the error says that a log is closed: it ends a live tail, and refuses an append. */
+export function isClosed(error: unknown): boolean {
+  return error instanceof ApiError && error.reason === "INVALID" && error.detail.conflict === true;
 }
 
 export function isOffline(error: unknown): boolean {

@@ -9,6 +9,7 @@ export interface LogConfig {
   retentionAgeMicros?: string;
   retentionBytes?: string;
   durability?: "DURABILITY_UNSPECIFIED" | "DURABILITY_JOURNAL";
+  contentType?: string;
 }
 
 export interface Hold {
@@ -32,6 +33,10 @@ export interface Log {
   writer: string;
   holds: Hold[];
   fallback: boolean;
+  lastAppendMicros: string;
+  closed: boolean;
+  expiresAtMicros: string;
+  ttlMicros: string;
   fork?: { source: string; sourceId: string; atLsn: string };
 }
 
@@ -67,6 +72,7 @@ export interface FoundLog {
 
 export const entryCount = (log: Log) => BigInt(log.tailLsn) - BigInt(log.firstLsn);
 export const usesJournal = (config?: LogConfig) => config?.durability === "DURABILITY_JOURNAL";
+export const takesJson = (log: Log) => /^application\/json\s*(;|$)/i.test(log.config?.contentType ?? "");
 
 /** The most cursors or producers that one call returns. */
 export const listMax = 1000;
@@ -74,8 +80,10 @@ export const listMax = 1000;
 const logs = "wpd.log.v1.LogService/";
 const retention = "wpd.log.v1.RetentionService/";
 
-export const searchLogs = (request: { query: string; writer: string; offset: number; limit: number }, signal: AbortSignal) =>
-  call<{ total: number; logs: FoundLog[] }>("console/SearchLogs", request, { signal });
+export const searchLogs = (
+  request: { query: string; writer: string; sort: string; offset: number; limit: number },
+  signal: AbortSignal,
+) => call<{ total: number; logs: FoundLog[] }>("console/SearchLogs", request, { signal });
 
 export const getLog = async (which: { name: string } | { id: string }, signal: AbortSignal) =>
   (await call<{ log: Log }>(logs + "GetLog", which, { signal })).log;

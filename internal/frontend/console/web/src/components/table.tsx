@@ -5,6 +5,8 @@ export interface Column<T> {
   cell: (row: T) => ComponentChildren;
   /** Numbers and buttons are aligned to the right. */
   right?: boolean;
+  /** Makes the title a button that sorts by the column. */
+  sort?: { order?: "ascending" | "descending"; onClick: () => void };
 }
 
 interface Props<T> {
@@ -23,9 +25,15 @@ export function Table<T>({ label, columns, rows, rowKey }: Props<T>) {
       <table aria-label={label}>
         <thead>
           <tr>
-            {shown.map(({ title, right }) => (
-              <th key={title} scope="col" class={right ? "right" : undefined}>
-                {title}
+            {shown.map(({ title, right, sort }) => (
+              <th key={title} scope="col" class={right ? "right" : undefined} aria-sort={sort?.order}>
+                {sort ? (
+                  <button type="button" class="sort" onClick={sort.onClick}>
+                    {title}
+                  </button>
+                ) : (
+                  title
+                )}
               </th>
             ))}
           </tr>

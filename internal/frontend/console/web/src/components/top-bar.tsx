@@ -12,7 +12,7 @@ interface Props {
 }
 
 export function TopBar({ identity, page, connected, onSignOut }: Props) {
-  const titles = identity?.metrics ? ["Overview", "Logs", "Cluster"] : ["Logs"];
+  const titles = identity?.metrics ? ["Overview", "Logs", "Consumers", "Cluster"] : ["Logs", "Consumers"];
   return (
     <header class="top">
       <div>

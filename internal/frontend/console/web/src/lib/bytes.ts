@@ -21,6 +21,17 @@ export function toText(bytes: Uint8Array, cut = false): string {
   return new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes, { stream: cut });
 }
 
+/** Whether bytes are not UTF-8, or more than a fifth of them are control characters that text does not use. */
+export function isBinary(bytes: Uint8Array, cut = false): boolean {
+  try {
+    new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: cut });
+  } catch {
+    return true;
+  }
+  const usual = [0x09, 0x0a, 0x0d, 0x1b];
+  return bytes.filter((byte) => byte < 0x20 && !usual.includes(byte)).length > bytes.length / 5;
+}
+
 /** Spells out control characters, and those that would reorder the text around them. */
 export function visible(text: string): string {
   return text.replace(/(?![\t\n])[\p{Cc}\p{Bidi_Control}\ufeff]/gu, (c) => `\\u${hex(c.charCodeAt(0), 4)}`);

@@ -21,10 +21,10 @@ export function parseLsnOrTime(what: string, text: string): { lsn: bigint } | { 
   return /^\d+$/.test(text) ? { lsn: parseLsn(what, text) } : { micros: parseTime(what, text) };
 }
 
-export function parseStart(text: string): Start {
+export function parseStart(text: string, what = "From"): Start {
   if (text === "earliest") return { from: "READ_FROM_EARLIEST" };
   if (/^-[1-9]\d{0,17}$/.test(text)) return { from: "READ_FROM_LAST", value: -BigInt(text) };
-  const at = parseLsnOrTime("From", text);
+  const at = parseLsnOrTime(what, text);
   return "lsn" in at ? { from: "READ_FROM_LSN", value: at.lsn } : { from: "READ_FROM_TIME", timeMicros: at.micros };
 }
 

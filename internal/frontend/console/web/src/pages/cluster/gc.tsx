@@ -4,6 +4,7 @@ import { Loaded, Notice } from "../../components/states";
 import { useAction } from "../../hooks/use-action";
 import { useQuery } from "../../hooks/use-query";
 import { count, moment, plural, size } from "../../lib/format";
+import { sentence } from "../../lib/sentence";
 import { useCli, useIdentity } from "../../session";
 
 export function GarbageCollection() {
@@ -39,7 +40,7 @@ function Status({ status }: { status: GCStatus }) {
     <>
       {troubled.map(({ nodeId, unreachable, lastError }) => (
         <Notice key={nodeId} tone="warn">
-          {unreachable ? `${nodeId} does not answer: ${unreachable}` : `The last cycle on ${nodeId} failed: ${lastError}`}
+          {unreachable ? `Node ${nodeId} does not answer.` : sentence(`The last cycle on ${nodeId} failed: ${lastError}`)}
         </Notice>
       ))}
       <Facts

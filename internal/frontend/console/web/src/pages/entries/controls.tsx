@@ -31,7 +31,12 @@ export function Controls({ selection, format, go, onFormat, onLive }: Props) {
   return (
     <form class="toolbar entry-controls" aria-label="Select entries" onSubmit={onSubmit}>
       <Field label="From" value={from} onInput={setFrom} placeholder="LSN, time or -5m" />
-      <Field label="Filter" value={where} onInput={setWhere} placeholder={'json.status >= 500 && headers["region"] == "eu"'} />
+      <Field
+        label="Filter"
+        value={where}
+        onInput={setWhere}
+        placeholder={'A word, or json.status >= 500 && headers["region"] == "eu"'}
+      />
       <button type="submit">Apply</button>
       <div class="segments" role="group" aria-label="Format">
         {Object.entries(formats).map(([id, title]) => (

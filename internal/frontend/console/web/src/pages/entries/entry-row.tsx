@@ -1,4 +1,4 @@
-import { Component } from "preact";
+import { Component, Fragment, type ComponentChild } from "preact";
 import { useState } from "preact/hooks";
 import type { Entry } from "../../api/entries";
 import { byteLength, decode } from "../../lib/bytes";
@@ -8,6 +8,7 @@ import { logHref } from "../../lib/route";
 import { previewData, previewHeaders, type Format } from "./preview";
 
 const coloredTokensMax = 20_000;
+const outerOpeningMax = "{\n    ".length; // with the indentation of the second level
 
 interface Props {
   entry: Entry;
@@ -30,7 +31,9 @@ export class EntryRow extends Component<Props> {
 function Row({ entry, logName, format, showHeaders }: Props) {
   const [all, setAll] = useState(false);
   const bytes = byteLength(entry.data);
-  const data = previewData(entry.data, format, all);
+  const [folded, setFolded] = useState<ReadonlySet<number>>(new Set());
+  const toggle = (at: number) => setFolded(new Set(folded.has(at) ? [...folded].filter((x) => x !== at) : [...folded, at]));
+  const data = previewData(entry.data, format, all, folded);
   const headers = previewHeaders(entry.headers, all);
   return (
     <tr>
@@ -51,8 +54,8 @@ function Row({ entry, logName, format, showHeaders }: Props) {
         {bytes === 0 ? (
           <em class="muted">empty</em>
         ) : (
-          <pre class={format}>
-            {colored(data.tokens)}
+          <pre class={data.format}>
+            {drawn(data.tokens, folded, toggle)}
             {data.cut && " …"}
           </pre>
         )}
@@ -72,17 +75,36 @@ function Row({ entry, logName, format, showHeaders }: Props) {
   );
 }
 
-function colored(tokens: Token[]) {
-  if (tokens.length > coloredTokensMax) return tokens.map((token) => token.text).join("");
-  return tokens.map(({ kind, text }, i) =>
-    kind === "layout" ? (
-      text
-    ) : (
-      <span key={i} class={`json-${kind}`}>
-        {text}
-      </span>
-    ),
-  );
+/** Of very many tokens, none gets a color, and only the outer levels can be folded. */
+function drawn(tokens: Token[], folded: ReadonlySet<number>, toggle: (at: number) => void) {
+  const many = tokens.length > coloredTokensMax;
+  const parts: ComponentChild[] = [];
+  for (const [i, { kind, text, fold }] of tokens.entries()) {
+    const before = parts.at(-1);
+    if (fold !== undefined && (!many || text.length <= outerOpeningMax || folded.has(fold))) {
+      const isFolded = folded.has(fold);
+      parts.push(
+        <Fragment key={`fold ${fold}`}>
+          <button
+            type="button"
+            class="fold"
+            aria-label={isFolded ? "Unfold" : "Fold"}
+            aria-expanded={!isFolded}
+            onClick={() => toggle(fold)}
+          />
+          {text}
+        </Fragment>,
+      );
+    } else if (kind !== "layout" && !many) {
+      parts.push(
+        <span key={i} class={`json-${kind}`}>
+          {text}
+        </span>,
+      );
+    } else if (typeof before === "string") parts[parts.length - 1] = before + text;
+    else parts.push(text);
+  }
+  return parts;
 }
 
 function download(entry: Entry, logName: string) {

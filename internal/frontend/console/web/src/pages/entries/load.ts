@@ -6,6 +6,7 @@ import { getLog } from "../../api/logs";
 import { pause } from "../../lib/pause";
 import { parseStart } from "../../lib/position";
 import { parseLsn } from "../../lib/units";
+import { expressionOf } from "./filter";
 import { follow, readBackward, readForward, type Page, type Read } from "./reader";
 
 /** Without from and before, the page is the log's last. Live ignores both. */
@@ -27,10 +28,11 @@ export interface Entries {
 const retryMs = 1000;
 
 export async function load(
-  { logId, from, before, where, live }: Selection,
+  { logId, from, before, where: typed, live }: Selection,
   signal: AbortSignal,
   update: (change: Partial<Entries>) => void,
 ) {
+  const where = expressionOf(typed);
   const read: Read = (request) => readEntries({ ...request, logId, where }, signal);
   const show = (page: Page) => update({ page, phase: "reading" });
   async function wait() {

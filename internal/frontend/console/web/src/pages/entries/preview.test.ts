@@ -21,6 +21,24 @@ test("control characters are spelled out", () => {
   expect(preview("a\u202eb\0\tc", "text").text).toBe("a\\u202eb\\u0000\tc");
 });
 
+test.each(["text", "json"] as const)("binary data is shown as hex in the format %s", (format) => {
+  expect(previewData(btoa("\xde\xad\xbe\xef"), format, false).tokens[0]?.text).toContain("de ad be ef");
+  expect(preview("\n\x05hello\x10\x01", format).text).toContain("0a 05 68");
+  expect(preview("\x1b[31mred\x1b[0m\r\n", format).text).toContain("red");
+});
+
+test("long objects and arrays can be folded", () => {
+  const data = encodeText(JSON.stringify({ short: [1], long: Array(100).fill({ a: "[\n" }), last: true }));
+  const folds = previewData(data, "json", false).tokens.flatMap(({ fold }) => fold ?? []);
+  expect(folds).toHaveLength(2);
+  const text = (folded: number[]) =>
+    previewData(data, "json", false, new Set(folded))
+      .tokens.map((token) => token.text)
+      .join("");
+  expect(text(folds.slice(1))).toBe('{\n  "short": [\n    1\n  ],\n  "long": [ 100 items ],\n  "last": true\n}');
+  expect(text(folds)).toBe("{ 3 keys }");
+});
+
 test("hex", () => {
   expect(preview("é!", "hex").text).toBe(`00000000  ${"c3 a9 21".padEnd(47)}  ..!`);
 });

@@ -1,5 +1,5 @@
 import { useState } from "preact/hooks";
-import { ApiError, hasReason } from "../../api/errors";
+import { ApiError, hasReason, isClosed } from "../../api/errors";
 import { entryCount, type Log } from "../../api/logs";
 import { Command } from "../../components/command";
 import { PageButton } from "../../components/page-button";
@@ -8,6 +8,7 @@ import { logHref, navigate, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { Controls } from "./controls";
 import { EntryTable } from "./entry-table";
+import { expressionOf } from "./filter";
 import type { Entries, Selection } from "./load";
 import { pageRows } from "./reader";
 import { Summary } from "./summary";
@@ -30,7 +31,7 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
   }
   const started = page.to > 0n;
   const range = page.to > page.from ? { from: String(page.from), to: String(page.to) } : { from: from || `-${pageRows}` };
-  const flags = { where, format: format === "json" && "json" };
+  const flags = { where: expressionOf(where), format: format === "json" && "json" };
 
   return (
     <div class="card">
@@ -97,6 +98,7 @@ function emptyText(log: Log, { where, live }: Selection, { phase }: Entries): st
 
 /** Says why a read ended, and offers a way on. */
 function ReadError({ error, go }: { error: Error; go: (position: Params) => void }) {
+  if (isClosed(error)) return <Notice tone="warn">This log is closed, so no more entries will come.</Notice>;
   const lost = error instanceof ApiError && error.reason === "DATA_LOSS" ? error.detail : undefined;
   const button = (label: string, position: Params) => (
     <button type="button" class="small" onClick={() => go(position)}>

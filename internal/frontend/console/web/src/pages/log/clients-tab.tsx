@@ -1,10 +1,11 @@
 import { useCallback } from "preact/hooks";
-import { listCursors, listMax, listProducers, type Cursor } from "../../api/logs";
-import { Badge, Card } from "../../components/layout";
+import { listCursors, listMax, listProducers } from "../../api/logs";
+import { Lag } from "../../components/lag";
+import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
-import { count, moment, plural } from "../../lib/format";
+import { count, moment } from "../../lib/format";
 import { useCli } from "../../session";
 import { LsnLink } from "./lsn-link";
 import type { LogView } from "./view";
@@ -20,11 +21,6 @@ export function ClientsTab(view: LogView) {
 
 function cutNote(rows?: unknown[]) {
   return rows?.length === listMax && <small>The first {count(listMax)}. The command below lists all.</small>;
-}
-
-function Lag({ cursor }: { cursor: Cursor }) {
-  if (cursor.trimmed) return <Badge tone="bad">its entries were trimmed</Badge>;
-  return cursor.lag === "0" ? <Badge tone="good">up to date</Badge> : <>{plural(cursor.lag, "entry", "entries")}</>;
 }
 
 function Cursors(view: LogView) {

@@ -11,6 +11,7 @@ export function ConfigFields({ form, onChange }: { form: ConfigForm; onChange: (
       <Field label="Chain" {...bind("chain")} options={["shared", "dedicated"]} hint="Dedicated suits a busy log" />
       <Field label="Entry limit" {...bind("entry-bytes-max")} placeholder="1MiB" hint="At most 8MiB" />
       <Field label="Zone" {...bind("zone")} placeholder="any" hint="Preferred for the log's writer" />
+      <Field label="Content type" {...bind("content-type")} placeholder="none" hint="Over HTTP, for example application/json" />
     </div>
   );
 }

@@ -1,13 +1,13 @@
 // A log's configuration as the text of a form.
 
-import { usesJournal, type LogConfig } from "../../api/logs";
-import { size } from "../../lib/format";
+import { usesJournal, type Log, type LogConfig } from "../../api/logs";
+import { moment, size } from "../../lib/format";
 import type { Flags } from "../../lib/shell";
 import { durationText, parseDuration, parseSize, sizeText } from "../../lib/units";
 
 /** Except for chain, the keys are the CLI's flags. */
 export type ConfigForm = Record<
-  "retention-age" | "retention-bytes" | "durability" | "entry-bytes-max" | "zone" | "chain",
+  "retention-age" | "retention-bytes" | "durability" | "entry-bytes-max" | "zone" | "content-type" | "chain",
   string
 >;
 
@@ -18,6 +18,7 @@ export function formOf(config?: LogConfig): ConfigForm {
     durability: usesJournal(config) ? "journal" : "bucket",
     "entry-bytes-max": sizeText(String(config?.entryBytesMax ?? 0)),
     zone: config?.zone ?? "",
+    "content-type": config?.contentType ?? "",
     chain: config?.dedicated ? "dedicated" : "shared",
   };
 }
@@ -31,6 +32,7 @@ export function parseForm(form: ConfigForm): LogConfig {
     durability: form.durability === "journal" ? "DURABILITY_JOURNAL" : "DURABILITY_UNSPECIFIED",
     entryBytesMax,
     zone: form.zone,
+    contentType: form["content-type"].trim(),
     dedicated: form.chain === "dedicated",
   };
 }
@@ -41,9 +43,15 @@ export function changedFlags(before: ConfigForm, after: ConfigForm): Flags {
   for (const key of Object.keys(after) as (keyof ConfigForm)[]) {
     if (after[key] === before[key]) continue;
     if (key === "chain") flags[after.chain === "dedicated" ? "dedicated" : "dedicated=false"] = true;
-    else flags[key] = key === "zone" ? [after.zone] : after[key].replaceAll(" ", "") || "0";
+    else flags[key] = key === "zone" || key === "content-type" ? [after[key]] : after[key].replaceAll(" ", "") || "0";
   }
   return flags;
+}
+
+/** When a stream that was created over HTTP is deleted. Empty: never. */
+export function expiryText({ expiresAtMicros, ttlMicros }: Log): string {
+  if (expiresAtMicros !== "0") return `at ${moment(expiresAtMicros)}`;
+  return ttlMicros === "0" ? "" : `after ${durationText(ttlMicros)} without use`;
 }
 
 export function retentionText(config?: LogConfig): string {

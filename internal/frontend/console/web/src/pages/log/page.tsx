@@ -13,6 +13,7 @@ import { useIdentity } from "../../session";
 import { EntriesTab } from "../entries/tab";
 import { AppendDialog } from "./append-dialog";
 import { ClientsTab } from "./clients-tab";
+import { expiryText } from "./config";
 import { DeleteDialog } from "./delete-dialog";
 import { ForkDialog } from "./fork-dialog";
 import { SettingsTab } from "./settings-tab";
@@ -79,7 +80,7 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
 
   const actions = (
     <>
-      {can("append") && (
+      {can("append") && !log.closed && (
         <DialogButton class="primary" label="Append">
           {(close) => <AppendDialog {...view} reload={entriesChanged} onClose={close} />}
         </DialogButton>
@@ -104,6 +105,9 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
         <span>{size(log.bytes)}</span>
         <span>{log.writer ? `Written by ${log.writer}` : "No writer now"}</span>
         <span>{usesJournal(log.config) ? "Journal" : "Bucket"} durability</span>
+        {log.config?.contentType && <span>{log.config.contentType}</span>}
+        {expiryText(log) && <span>Expires {expiryText(log)}</span>}
+        {log.closed && <span>Closed</span>}
       </PageHeader>
       <Tabs
         label="Log"

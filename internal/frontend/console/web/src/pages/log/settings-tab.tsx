@@ -6,7 +6,7 @@ import { Notice } from "../../components/states";
 import { moment, size } from "../../lib/format";
 import { logHref } from "../../lib/route";
 import { useCli } from "../../session";
-import { changedFlags, formOf, parseForm } from "./config";
+import { changedFlags, expiryText, formOf, parseForm } from "./config";
 import { ConfigFields } from "./config-fields";
 import { Holds } from "./holds";
 import type { LogDialogProps, LogView } from "./view";
@@ -32,6 +32,7 @@ export function SettingsTab(view: LogView) {
               Chain: form.chain,
               "Entry limit": form["entry-bytes-max"] || "1MiB",
               Zone: form.zone || "any",
+              "Content type": form["content-type"] || "none",
             }}
           />
         </Card>
@@ -40,9 +41,12 @@ export function SettingsTab(view: LogView) {
             items={{
               ID: log.id,
               Created: moment(log.createdMicros),
+              "Last append": log.lastAppendMicros !== "0" && moment(log.lastAppendMicros),
+              Closed: log.closed && "yes, it takes no more entries",
+              Expires: expiryText(log),
               LSNs: `first ${log.firstLsn}, tail ${log.tailLsn}`,
               Stored: size(log.bytes) + (log.trimmedBytes === "0" ? "" : `, ${size(log.trimmedBytes)} of them trimmed`),
-              "Last expiry": moment(log.expiredMicros),
+              "Last retention trim": moment(log.expiredMicros),
               "Exclusive writer": log.generation !== "0" && !log.released && `yes, generation ${log.generation}`,
               "Forked from": log.fork && <Source fork={log.fork} />,
             }}
@@ -70,7 +74,11 @@ function SettingsDialog({ log: current, reload, onClose }: LogDialogProps) {
   const limited = (["retention-age", "retention-bytes"] as const).some((key) => flags[key] && flags[key] !== "0");
 
   async function submit() {
-    await configureLog(log, parseForm(form));
+    const config = parseForm(form);
+    if (log.config?.contentType && !config.contentType) {
+      throw new Error("A content type cannot be removed. For any bytes, use application/octet-stream.");
+    }
+    await configureLog(log, config);
     reload();
   }
   return (

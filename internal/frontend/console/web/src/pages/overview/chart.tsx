@@ -16,7 +16,7 @@ const gapSeconds = 10;
 const windowSecondsMin = 60;
 const clock = (seconds: number) => timestamp(seconds * 1e6).slice(11, 19);
 
-/** The node samples only while somebody watches. A null breaks the line where it did not. */
+/** A null breaks the line where no node was running. */
 function columns(spec: ChartSpec, history: Point[]): uPlot.AlignedData {
   const rows = history.flatMap((point, i) => {
     const afterGap = point.time - (history[i - 1] ?? point).time > gapSeconds;
@@ -63,7 +63,7 @@ function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => 
         size: 26,
         space: 90,
         grid: { show: false },
-        incrs: [10, 15, 30, 60, 120, 300],
+        incrs: [10, 15, 30, 60, 120, 300, 600, 900, 1800],
         values: (_, ticks) => ticks.map(clock),
       },
       {
@@ -126,7 +126,7 @@ export function Chart({ spec, history }: { spec: ChartSpec; history: Point[] }) 
   );
   return (
     <Card title={spec.title} actions={legend}>
-      <div ref={box} class="chart" role="img" aria-label={`${spec.title} in the last minutes`} />
+      <div ref={box} class="chart" role="img" aria-label={`${spec.title} in the last hour`} />
     </Card>
   );
 }

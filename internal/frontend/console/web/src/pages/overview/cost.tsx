@@ -4,6 +4,7 @@ import { Card, Facts } from "../../components/layout";
 import { Notice } from "../../components/states";
 import { useAction } from "../../hooks/use-action";
 import { count, dollars, plural, size } from "../../lib/format";
+import { sentence } from "../../lib/sentence";
 import { useCli, useIdentity } from "../../session";
 
 export function Cost({ overview: { cost, bucket } }: { overview: Overview }) {
@@ -24,7 +25,7 @@ export function Cost({ overview: { cost, bucket } }: { overview: Overview }) {
       {error && <Notice tone="bad">{error.message}</Notice>}
       {usage?.skipped.map((text) => (
         <Notice key={text} tone="warn">
-          Left out: {text}
+          {sentence(`Left out: ${text}`)}
         </Notice>
       ))}
       <Facts

@@ -1,13 +1,16 @@
-import { getOverview, type Member, type Overview } from "../../api/cluster";
+import { useState } from "preact/hooks";
+import type { Member, Overview } from "../../api/cluster";
 import { Card, PageHeader, Tile } from "../../components/layout";
 import { memberColumns } from "../../components/member-columns";
 import { Loaded, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
 import { compact, count, dollars, duration, plural, size } from "../../lib/format";
+import { sentence } from "../../lib/sentence";
 import { useCli } from "../../session";
 import { Chart, type ChartSpec } from "./chart";
 import { Cost } from "./cost";
+import { overviewLoader } from "./history";
 
 const perSecond = (n: number) => `${compact(n)}/s`;
 const bytesPerSecond = (n: number) => `${size(n)}/s`;
@@ -35,7 +38,8 @@ const charts: ChartSpec[] = [
 const healths = { ok: ["good", "Healthy"], warning: ["warn", "Warning"], critical: ["bad", "Critical"] } as const;
 
 export function OverviewPage() {
-  const query = useQuery(getOverview, 2000);
+  const [load] = useState(overviewLoader);
+  const query = useQuery(load, 2000);
   return (
     <>
       <PageHeader title="Overview" />
@@ -47,7 +51,7 @@ export function OverviewPage() {
               <Card title="Problems">
                 {overview.problems.map(({ severity, node, text }) => (
                   <Notice key={node + text} tone={severity === "critical" ? "bad" : "warn"}>
-                    {text}
+                    {sentence(text)}
                   </Notice>
                 ))}
               </Card>

@@ -1,0 +1,71 @@
+package console_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/node"
+)
+
+// fill creates a log with so many entries.
+func (w *world) fill(token, name string, entries int) {
+	w.call(200, token, logService+"CreateLog", `{"name":"`+name+`"}`)
+	if entries > 0 {
+		w.call(200, token, appendEntries, `{"log":"`+name+`","entries":[{}`+strings.Repeat(",{}", entries-1)+`]}`)
+	}
+}
+
+func TestSort(t *testing.T) {
+	w := open(t, node.Config{})
+	w.fill("", "b", 30)
+	w.fill("", "d", 0)
+	w.fill("", "a", 20)
+	w.fill("", "c", 10)
+	for by, want := range map[string]string{
+		"": "abc", "-name": "dcb", "created": "bda", "-entries": "bac", "entries": "dca", "-size": "bac", "-appended": "cab",
+	} {
+		o, got := w.call(200, "", "console/SearchLogs", `{"limit":3,"sort":"`+by+`"}`), ""
+		for i := range o["logs"].([]any) {
+			got += o.at("logs", i, "log", "name").(string)
+		}
+		require.Equal(t, want, got, by)
+	}
+	require.Contains(t, w.call(400, "", "console/SearchLogs", `{"sort":"age"}`).at("error", "message"), "appended")
+}
+
+func TestConsumers(t *testing.T) {
+	w := open(t, node.Config{Auth: withTokens(t)})
+	for _, name := range []string{"shop/orders", "secret", "trimmed", "deleted"} {
+		w.fill(root, name, 10)
+	}
+	set := func(log, name string, next int, hold bool) {
+		w.call(200, root, "wpd.log.v1.CursorService/SetCursor", fmt.Sprintf(`{"log":%q,"name":%q,"to":{"from":"READ_FROM_LSN","value":%d},"hold":%t}`, log, name, next, hold))
+	}
+	set("shop/orders", "billing", 9, false)
+	set("shop/orders", "audit", 2, true)
+	set("secret", "mailer", 6, false)
+	set("trimmed", "late", 8, false)
+	set("deleted", "gone", 1, false)
+	w.call(200, root, logService+"TrimLog", `{"logId":3,"beforeLsn":9}`)
+	w.call(200, root, logService+"DeleteLog", `{"logId":4}`)
+	list := func(token, request string) (rows []string) {
+		o := w.call(200, token, "console/Consumers", request)
+		for i := range o["consumers"].([]any) {
+			c := object(o.at("consumers", i).(map[string]any))
+			require.Equal(t, true, c["lagKnown"])
+			rows = append(rows, fmt.Sprint(c["log"], " ", c.at("cursor", "name"), " ", c.at("cursor", "lag"), " ", c["canReset"]))
+		}
+		return rows
+	}
+	require.Equal(t, []string{"trimmed late 3 true", "shop/orders audit 9 true", "secret mailer 5 true", "shop/orders billing 2 true"}, list(root, "{}"))
+	require.Equal(t, []string{"secret mailer 5 true"}, list(root, `{"offset":2,"limit":1}`))
+	require.Equal(t, []string{"secret mailer 5 true"}, list(root, `{"query":"MAIL"}`))
+	reader := w.token("reader", wpd.TokenConfig{}, "read:shop/*", "append:secret")
+	require.Equal(t, []string{"shop/orders audit 9 false", "shop/orders billing 2 true"}, list(reader, "{}"))
+	require.EqualValues(t, 0, w.call(200, reader, "console/Consumers", `{"query":"secret"}`)["total"])
+	w.call(401, "", "console/Consumers", "{}")
+}

@@ -1,0 +1,27 @@
+import { expect, orders, test } from "./fixtures";
+
+test("consumers by lag, and a reset", async ({ ui, cluster }) => {
+  await cluster.create("lag/orders", orders(1, 50));
+  await cluster.create("lag/mail", orders(1, 20));
+  for (const [log, name, value] of [
+    ["lag/orders", "billing", 41],
+    ["lag/orders", "audit", 51],
+    ["lag/mail", "sender", 6],
+  ]) {
+    await cluster.call("wpd.log.v1.CursorService/SetCursor", { log, name, to: { from: "READ_FROM_LSN", value } });
+  }
+  await ui.open("logs");
+  await ui.link("Consumers").click();
+  await ui.field("Search consumers").fill("lag/");
+  await expect(ui.rows("Consumers")).toHaveText([/^sender.*15 entries/, /^billing.*10 entries/, /^audit.*up to date/]);
+  await ui.inspect("consumers");
+
+  await ui.button("Reset audit of lag/orders").click();
+  await ui.fill({ To: "99" });
+  await ui.button("Reset").click();
+  await expect(ui.dialog().getByRole("alert")).toContainText("tail");
+  await ui.inspect("consumers-reset");
+  await ui.fill({ To: "earliest" });
+  await ui.submit("Reset");
+  await expect(ui.rows("Consumers")).toHaveText([/^audit.*50 entries/, /^sender/, /^billing/]);
+});

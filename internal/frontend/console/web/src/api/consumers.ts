@@ -1,0 +1,20 @@
+// Calls about the cursors of all logs.
+
+import type { Start } from "./entries";
+import type { Cursor } from "./logs";
+import { call } from "./transport";
+
+export interface Consumer {
+  log: string;
+  logId: string;
+  cursor: Cursor;
+  /** False if the log did not tell its tail. */
+  lagKnown: boolean;
+  canReset: boolean;
+}
+
+export const listConsumers = (request: { query: string; offset: number; limit: number }, signal: AbortSignal) =>
+  call<{ total: number; consumers: Consumer[] }>("console/Consumers", request, { signal });
+
+export const setCursor = (logId: string, name: string, to: Start | { from: "READ_FROM_TAIL" }) =>
+  call("wpd.log.v1.CursorService/SetCursor", { logId, name, to });

@@ -1,0 +1,77 @@
+import { useCallback } from "preact/hooks";
+import { listConsumers, type Consumer } from "../../api/consumers";
+import { Command } from "../../components/command";
+import { DialogButton } from "../../components/dialog";
+import { Lag } from "../../components/lag";
+import { Badge, PageHeader } from "../../components/layout";
+import { offsetOf, Pager, pageSize } from "../../components/pager";
+import { Search } from "../../components/search";
+import { Empty, Loaded } from "../../components/states";
+import { Table } from "../../components/table";
+import { useQuery } from "../../hooks/use-query";
+import { moment } from "../../lib/format";
+import { logHref, type Params } from "../../lib/route";
+import { useCli } from "../../session";
+import { ResetDialog } from "./reset-dialog";
+
+export function ConsumersPage({ params }: { params: Params }) {
+  const cli = useCli();
+  const { q = "" } = params;
+  const offset = offsetOf(params);
+  const query = useQuery(useCallback((signal) => listConsumers({ query: q, offset, limit: pageSize }, signal), [q, offset]));
+  return (
+    <>
+      <PageHeader title="Consumers">The cursors of all logs that you may read, the furthest behind first</PageHeader>
+      <div class="card">
+        <div class="toolbar" role="search">
+          <Search label="Search consumers" route="consumers" params={params} />
+        </div>
+        <Loaded query={query}>
+          {({ total, consumers }) => (
+            <>
+              {consumers.length > 0 ? (
+                <ConsumerTable consumers={consumers} reload={query.reload} />
+              ) : total > 0 || q ? (
+                <Empty title={total > 0 ? "This page is past the end of the list" : "No consumer matches"} />
+              ) : (
+                <Empty title="No consumers">A consumer keeps its position with wpd read --cursor NAME.</Empty>
+              )}
+              <Pager route="consumers" params={params} noun="consumer" shown={consumers.length} total={total} />
+            </>
+          )}
+        </Loaded>
+        <Command text={cli("cursor list", ["LOG"])} />
+      </div>
+    </>
+  );
+}
+
+function ConsumerTable({ consumers, reload }: { consumers: Consumer[]; reload: () => void }) {
+  const reset = (c: Consumer) =>
+    c.canReset && (
+      <DialogButton class="small" label="Reset" name={`Reset ${c.cursor.name} of ${c.log}`}>
+        {(close) => <ResetDialog consumer={c} reload={reload} onClose={close} />}
+      </DialogButton>
+    );
+  return (
+    <Table
+      label="Consumers"
+      rows={consumers}
+      rowKey={(c) => `${c.logId} ${c.cursor.name}`}
+      columns={[
+        { title: "Cursor", cell: (c) => <strong>{c.cursor.name}</strong> },
+        { title: "Log", cell: (c) => <a href={logHref(c.log, { tab: "clients" })}>{c.log}</a> },
+        {
+          title: "Lag",
+          right: true,
+          cell: (c) =>
+            c.lagKnown || c.cursor.trimmed ? <Lag cursor={c.cursor} /> : <Badge tone="warn">its log does not answer</Badge>,
+        },
+        { title: "Next LSN", right: true, cell: (c) => c.cursor.nextLsn },
+        { title: "Holds entries", right: true, cell: (c) => (c.cursor.hold ? "yes" : "no") },
+        { title: "Last moved", right: true, cell: (c) => moment(c.cursor.updatedMicros) },
+        { title: "Actions", right: true, cell: reset },
+      ]}
+    />
+  );
+}
