@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 // A decoder takes an input apart into entries. It holds at most one of them,
@@ -59,23 +60,6 @@ func tooLong(limit int) error {
 // malformed is an input that is not in its format.
 func malformed(format string, args ...any) error {
 	return exit.WithCode(exit.Usage, fmt.Errorf(format, args...))
-}
-
-const convertUTF16 = "iconv -f UTF-16 -t UTF-8 converts it"
-
-// looksLikeUTF16 reports whether a line starts with a UTF-16 byte order mark, or with
-// characters of which every other byte is zero.
-func looksLikeUTF16(line []byte) bool {
-	if bytes.HasPrefix(line, []byte("\xff\xfe")) || bytes.HasPrefix(line, []byte("\xfe\xff")) {
-		return true
-	}
-	line = line[:min(len(line), 16)]
-	for i := 1; i < len(line); i++ {
-		if (line[i] == 0) == (line[i-1] == 0) {
-			return false
-		}
-	}
-	return len(line) >= 2
 }
 
 // lineDecoder makes an entry of each line, without its newline. What follows
@@ -135,18 +119,18 @@ func (d *lineDecoder) line() (line []byte, ended bool, err error) {
 }
 
 // jsonDecoder makes an entry of each line of read --format json. Blank lines
-// are none. Any line may start with a byte order mark, as files get concatenated.
+// are none.
 type jsonDecoder struct{ lines lineDecoder }
 
 func (d *jsonDecoder) next() (wpd.Entry, uint64, error) {
 	for {
 		line, _, err := d.lines.line()
-		if line = bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))); err == nil && len(line) == 0 {
+		if line = jsonlines.Trim(line); err == nil && len(line) == 0 {
 			continue
 		}
 		var e wpd.Entry
 		if err == nil {
-			if e, err = parseEntryJSON(line); err != nil {
+			if e, err = jsonlines.Parse(line); err != nil {
 				err = malformed("it is no entry: %w", err)
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 const (
@@ -114,8 +115,8 @@ func (a *appending) handOver(feeding, waiting context.Context, f *feeder) error 
 				}
 				return err
 			}
-			if a.format == "lines" && c.numbers[0] == 1 && looksLikeUTF16(c.entries[0].Data) {
-				fmt.Fprintln(a.cmd.ErrOrStderr(), "warning: the input looks like UTF-16; it is split at each byte 0x0A and stored as it is; "+convertUTF16)
+			if a.format == "lines" && c.numbers[0] == 1 && jsonlines.LooksLikeUTF16(c.entries[0].Data) {
+				fmt.Fprintln(a.cmd.ErrOrStderr(), "warning: the input looks like UTF-16; it is split at each byte 0x0A and stored as it is; "+jsonlines.ConvertUTF16)
 			}
 			rest, err := a.pass(c)
 			switch {

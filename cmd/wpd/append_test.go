@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 // What is appended is read back, byte for byte, in any format that can hold
@@ -64,7 +65,7 @@ func TestAppendJSONRoundTrip(t *testing.T) {
 	worlds(t, func(t *testing.T, w *clitest.World) {
 		var in strings.Builder
 		for _, e := range strange {
-			b, err := json.Marshal(makeEntryJSON(e))
+			b, err := json.Marshal(jsonlines.EntryOf(e))
 			require.NoError(t, err)
 			in.Write(append(b, '\n'))
 		}
@@ -74,10 +75,10 @@ func TestAppendJSONRoundTrip(t *testing.T) {
 		second := strings.Split(strings.TrimSpace(w.OK("read", "b", "--format", "json")), "\n")
 		require.Len(t, second, len(strange))
 		for i, line := range second {
-			got, err := parseEntryJSON([]byte(line))
+			got, err := jsonlines.Parse([]byte(line))
 			require.NoError(t, err)
 			requireSameEntry(t, strange[i], got)
-			var x entryJSON
+			var x jsonlines.Entry
 			require.NoError(t, json.Unmarshal([]byte(line), &x))
 			require.EqualValues(t, i+1, x.LSN)
 			require.False(t, x.Time.IsZero())
@@ -91,7 +92,7 @@ func TestAppendHeaders(t *testing.T) {
 	w.OK("append", "a", clitest.InputFile(t, `{"headers":[{"key":"own","value":"o"}],"data":"z"}`), "--format", "json", "-H", "k=2")
 	var got []string
 	for line := range strings.Lines(w.OK("read", "a", "-o", "json")) {
-		e, err := parseEntryJSON([]byte(line))
+		e, err := jsonlines.Parse([]byte(line))
 		require.NoError(t, err)
 		text := string(e.Data)
 		for _, h := range e.Headers {

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/export"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -26,7 +27,8 @@ const inferColumns = "*"
 // exportCommand is what the flags of wpd export say.
 type exportCommand struct {
 	to, format, columns string
-	from                uint64
+	from, where         string
+	start               place // what from says
 	follow, skipLost    bool
 	interval            time.Duration
 }
@@ -52,6 +54,9 @@ time or json, and is inferred if left out. A value of another type becomes null.
 Such values, inexact ones and fields that no entry has give warnings, and the counts cover
 all runs; data always has the whole entry. The first run fixes a destination's columns.
 
+--where exports only the entries that match, as in wpd read. Every run for a destination
+must give the same expression.
+
 Entries that were trimmed or lost before they were exported are reported on stderr and in
 the result. Lost entries give exit code 7, and are added after a repair. If an interrupted
 run had begun their file, the export stops there, unless --skip-lost is given.
@@ -59,6 +64,7 @@ run had begun their file, the export stops there, unless --skip-lost is given.
 With --bucket and without --data-dir, the command reads the bucket directly, as wpd read does.`,
 		Example: `  wpd export orders --to orders-export --json-columns
   duckdb -c "SELECT day, count(*) FROM 'orders-export/*/*.parquet' GROUP BY day"
+  wpd export orders --to errors --where 'json.status >= 500' --from -7d
   wpd export orders --to typed --json-columns=status:int,amount:float,user=user.id
   wpd export orders --to 's3://our-lake?prefix=orders/' --follow --flush-interval 5m
   wpd export orders --to orders-export --bucket file:///var/lib/wpd/objects`,
@@ -78,7 +84,8 @@ With --bucket and without --data-dir, the command reads the bucket directly, as 
 	f.StringVar(&c.format, "format", "parquet", "file format: parquet")
 	f.StringVar(&c.columns, "json-columns", "", "add typed columns from JSON entries: all fields, or a list of [NAME=]FIELD[:TYPE]")
 	f.Lookup("json-columns").NoOptDefVal = inferColumns
-	f.Uint64Var(&c.from, "from", 1, "leave out the entries before this LSN")
+	f.StringVar(&c.from, "from", "1", "leave out the entries before this LSN, or before a time such as 2026-01-31 or -7d")
+	f.StringVar(&c.where, "where", "", `only entries for which this CEL expression is true, such as 'json.status >= 500'`)
 	f.BoolVarP(&c.follow, "follow", "f", false, "keep exporting new entries")
 	f.BoolVar(&c.skipLost, "skip-lost", false, "finish the file of an interrupted run without its lost entries; no later run adds them")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
@@ -108,8 +115,6 @@ func (c *exportCommand) parse(cmd *cobra.Command) (cfg export.Config, err error)
 		return cfg, errors.New("--to is missing; want an empty directory or bucket URL, or an earlier export of this log")
 	case c.format != "parquet":
 		return cfg, fmt.Errorf("--format is %q; want parquet. wpd read writes lines and JSON", c.format)
-	case c.from == 0:
-		return cfg, errors.New("--from is 0; the first LSN is 1")
 	case c.interval <= 0:
 		return cfg, fmt.Errorf("--flush-interval is %v; want a positive time, such as 1m", c.interval)
 	case f.Changed("flush-interval") && !c.follow:
@@ -121,7 +126,16 @@ func (c *exportCommand) parse(cmd *cobra.Command) (cfg export.Config, err error)
 			return cfg, fmt.Errorf("--json-columns: %w", err)
 		}
 	}
-	cfg.From, cfg.SkipLost = wpd.LSN(c.from), c.skipLost
+	if c.start, err = parseLSNOrTime("from", c.from, time.Now()); err != nil {
+		return cfg, err
+	}
+	if cfg.Filter, err = (&filterFlags{where: c.where}).compile(cmd); err != nil {
+		return cfg, err
+	}
+	if cfg.Filter != nil && cfg.Filter.UsesClock() {
+		return cfg, errors.New("--where uses now(), but every run must select the same entries; --from takes a time")
+	}
+	cfg.Where, cfg.SkipLost = c.where, c.skipLost
 	c.to, err = export.URL(c.to)
 	return cfg, err
 }
@@ -131,6 +145,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
+	cmdline.SayZone(cmd, "from")
 	say := output.NewProgress(cmd)
 	if bucket := offlineBucket(cmd); bucket != "" {
 		return withOfflineBucket(cmd, bucket, say, func(ctx context.Context, b *offline.Bucket) error {
@@ -141,6 +156,9 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 			if b.Cluster() == "" {
 				return exit.Advise(exit.WithCode(exit.DataLoss, errors.New("no object in the bucket names its cluster, which an export must record")),
 					"restore cluster.json from a copy; wpd read --bucket works without it")
+			}
+			if cfg.From, err = c.startInBucket(ctx, b, log); err != nil {
+				return err
 			}
 			store, err := connect.OpenExistingBucket(ctx, bucket)
 			if err != nil {
@@ -162,8 +180,32 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 	if err != nil {
 		return err
 	}
+	if cfg.From, err = c.start.lsnIn(ctx, log); err != nil {
+		return err
+	}
 	cfg.Identity, cfg.Source = export.Identity{Cluster: cluster, Log: name, ID: log.ID()}, export.FromLog(log)
 	return c.export(ctx, cmd, cfg, say)
+}
+
+// startInBucket is place.lsnIn without a node. Lost entries that may be from the time or later
+// come after the start, so that the export reports them.
+func (c *exportCommand) startInBucket(ctx context.Context, b *offline.Bucket, log *offline.Log) (wpd.LSN, error) {
+	if c.start.kind != placeTime {
+		return wpd.LSN(c.start.n), nil
+	}
+	start := log.First
+	for e, err := range b.Read(ctx, log, offline.ReadOptions{}) {
+		switch {
+		case errs.Has[*wpd.DataLossError](err):
+		case err != nil:
+			return 0, err
+		case !e.Time.Before(c.start.time):
+			return start, nil
+		default:
+			start = e.LSN + 1
+		}
+	}
+	return start, nil
 }
 
 func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg export.Config, say *output.Progress) (err error) {
@@ -216,6 +258,10 @@ func printExport(w io.Writer, ink output.Ink, r export.Report) error {
 		{"exported", fmt.Sprintf("%s, %s", output.Entries(r.Entries), output.Size(r.EntryBytes))},
 		{"wrote", fmt.Sprintf("%s, %s", output.Plural(r.Files, "file"), output.Size(r.FileBytes))},
 		{"to", r.To},
+	}
+	if m := r.Filter; m != nil {
+		fields = append(fields, [2]string{"filter", fmt.Sprintf("matched %s of %s; skipped %s without a needed field, %s not JSON, %s with a value of the wrong type or range",
+			output.Count(m.Matched), output.Entries(m.Scanned), output.Count(m.MissingField), output.Count(m.NotJSON), output.Count(m.Failed))})
 	}
 	if r.Tail > 1 {
 		fields = append(fields, [2]string{"up to", fmt.Sprintf("LSN %d", r.Tail-1)})

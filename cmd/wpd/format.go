@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 // The formats of entries, as append takes them and read gives them.
@@ -43,18 +44,16 @@ type entryWriter struct {
 // newEntryWriter writes to w. With settle, a last line that had no newline
 // when it was appended gets none.
 func newEntryWriter(w *bufio.Writer, format string, settle bool) *entryWriter {
-	x := &entryWriter{w: w, format: format, settle: settle, json: json.NewEncoder(w)}
-	x.json.SetEscapeHTML(false)
-	return x
+	return &entryWriter{w: w, format: format, settle: settle, json: jsonlines.NewEncoder(w)}
 }
 
 // write writes one entry. Its errors are those of the writer below.
 func (x *entryWriter) write(e wpd.Entry) error {
 	switch x.format {
 	case "json":
-		return x.json.Encode(makeEntryJSON(e))
+		return x.json.Encode(jsonlines.EntryOf(e))
 	case "yaml":
-		return output.YAML(x.w, makeEntryJSON(e))
+		return output.YAML(x.w, jsonlines.EntryOf(e))
 	case "length":
 		var n [4]byte
 		binary.BigEndian.PutUint32(n[:], uint32(len(e.Data)))

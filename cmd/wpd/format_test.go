@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 func header(key, value string) wpd.Header { return wpd.Header{Key: key, Value: []byte(value)} }
@@ -52,7 +53,7 @@ func TestEntryJSONRoundTrip(t *testing.T) {
 		line := out.String()
 		require.Equal(t, 1, strings.Count(line, "\n"), line)
 		require.True(t, strings.HasSuffix(line, "\n"))
-		got, err := parseEntryJSON([]byte(strings.TrimSuffix(line, "\n")))
+		got, err := jsonlines.Parse([]byte(strings.TrimSuffix(line, "\n")))
 		require.NoError(t, err, line)
 		requireSameEntry(t, e, got)
 		require.Zero(t, got.LSN, "where it was is not taken over")
@@ -70,12 +71,12 @@ func TestEntryJSONRoundTrip(t *testing.T) {
 }
 
 func TestEntryJSONText(t *testing.T) {
-	b, err := json.Marshal(makeEntryJSON(wpd.Entry{
+	b, err := json.Marshal(jsonlines.EntryOf(wpd.Entry{
 		LSN: 5, Time: time.UnixMicro(1_790_000_000_000_001).UTC(), Headers: []wpd.Header{header("k", "v"), header("b", "\xff")}, Data: []byte("hé"),
 	}))
 	require.NoError(t, err)
 	require.Equal(t, `{"lsn":5,"time":"2026-09-21T14:13:20.000001Z","headers":[{"key":"k","value":"v"},{"key":"b","value_b64":"/w=="}],"data":"hé"}`, string(b))
-	b, err = json.Marshal(makeEntryJSON(wpd.Entry{LSN: 6, Data: []byte{0xff}}))
+	b, err = json.Marshal(jsonlines.EntryOf(wpd.Entry{LSN: 6, Data: []byte{0xff}}))
 	require.NoError(t, err)
 	require.Equal(t, `{"lsn":6,"time":"0001-01-01T00:00:00Z","data_b64":"/w=="}`, string(b))
 }
@@ -99,7 +100,7 @@ func TestParseEntryJSONTakes(t *testing.T) {
 		`{"data":"x","headers":[{"key":"a"},{"key_b64":"/w==","value_b64":""}]}`: {
 			Data: []byte("x"), Headers: []wpd.Header{header("a", ""), header("\xff", "")}},
 	} {
-		got, err := parseEntryJSON([]byte(in))
+		got, err := jsonlines.Parse([]byte(in))
 		require.NoError(t, err, in)
 		requireSameEntry(t, want, got)
 	}
@@ -129,7 +130,7 @@ func TestParseEntryJSONRefuses(t *testing.T) {
 		`{"data":"a","headers":[{}]}`:    "header 1: want one of key and key_b64",
 		`{"data":"a","headers":[{"key":"a"},{"key":"b","value":"","value_b64":""}]}`: "header 2: want one of value",
 	} {
-		_, err := parseEntryJSON([]byte(in))
+		_, err := jsonlines.Parse([]byte(in))
 		require.ErrorContains(t, err, want, in)
 	}
 }
@@ -173,7 +174,7 @@ func TestLacksNewline(t *testing.T) {
 
 func FuzzEntryJSON(f *testing.F) {
 	for _, e := range strange {
-		b, err := json.Marshal(makeEntryJSON(e))
+		b, err := json.Marshal(jsonlines.EntryOf(e))
 		require.NoError(f, err)
 		f.Add(b)
 	}
@@ -181,13 +182,13 @@ func FuzzEntryJSON(f *testing.F) {
 	f.Add([]byte(`{"data":"\`))
 	f.Add([]byte(`{"data":"\u12`))
 	f.Fuzz(func(t *testing.T, line []byte) {
-		e, err := parseEntryJSON(line)
+		e, err := jsonlines.Parse(line)
 		if err != nil {
 			return
 		}
-		b, err := json.Marshal(makeEntryJSON(e))
+		b, err := json.Marshal(jsonlines.EntryOf(e))
 		require.NoError(t, err)
-		again, err := parseEntryJSON(b)
+		again, err := jsonlines.Parse(b)
 		require.NoError(t, err, "%q", b)
 		requireSameEntry(t, e, again)
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 // inspectionJSON is an inspection as JSON. Names of fields are those of
@@ -57,9 +58,9 @@ type batchJSON struct {
 }
 
 type batchEntryJSON struct {
-	LSN     fragment.LSN `json:"lsn"`
-	Headers []headerJSON `json:"headers,omitempty"`
-	dataJSON
+	LSN     fragment.LSN       `json:"lsn"`
+	Headers []jsonlines.Header `json:"headers,omitempty"`
+	jsonlines.Payload
 }
 
 func (in *inspection) json() inspectionJSON {
@@ -104,7 +105,7 @@ func batchAsJSON(s inspectedSlice, x fragment.ExaminedBatch) batchJSON {
 	j.Codec, j.RawLength = b.Codec().String(), b.RawLen()
 	if s.entries {
 		for lsn, e := range entriesOf(b) {
-			j.Entries = append(j.Entries, batchEntryJSON{lsn, makeHeadersJSON(e.Headers), makeDataJSON(e.Data)})
+			j.Entries = append(j.Entries, batchEntryJSON{lsn, jsonlines.HeadersOf(e.Headers), jsonlines.DataOf(e.Data)})
 		}
 	}
 	return j

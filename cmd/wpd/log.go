@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 func newLogCommand() *cobra.Command {
@@ -72,67 +72,9 @@ func withClient(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client)
 }
 
 // logJSON tells about a log.
-type logJSON struct {
-	Name          string              `json:"name"`
-	ID            wpd.LogID           `json:"id"`
-	FirstLSN      wpd.LSN             `json:"first_lsn"`
-	TailLSN       wpd.LSN             `json:"tail_lsn"`
-	Bytes         uint64              `json:"bytes"`         // stored, trimmed ones included
-	TrimmedBytes  uint64              `json:"trimmed_bytes"` // of these, trimmed and not yet freed
-	EntryBytesMax uint32              `json:"entry_bytes_max"`
-	ConfigVersion uint64              `json:"config_version"`
-	Generation    fragment.Generation `json:"generation"` // counts the exclusive writers and releases
-	Term          uint32              `json:"term"`       // the highest of an exclusive writer
-	Exclusive     bool                `json:"exclusive"`  // ordinary writers are refused
-	Created       time.Time           `json:"created"`
-	Dedicated     bool                `json:"dedicated"` // has a chain of its own
-	Zone          string              `json:"zone"`      // where its writer had better be; "": anywhere
-	Writer        string              `json:"writer"`    // name of the node that writes it; "": nobody does now
-	Epoch         fragment.Epoch      `json:"epoch"`     // of the chain that it is attached to; 0: none
-	Extents       []extentJSON        `json:"extents"`
+type logJSON = jsonlines.Log
 
-	Durability  string  `json:"durability"`
-	Fallback    bool    `json:"fallback"`          // it has durability journal, and is acknowledged from the bucket for now
-	UploadedLSN wpd.LSN `json:"uploaded_tail_lsn"` // the entries from here on rest on journals alone
-
-	RetentionAgeSeconds float64    `json:"retention_age_seconds"` // 0: no limit
-	RetentionBytes      uint64     `json:"retention_bytes"`       // 0: no limit
-	Holds               []holdJSON `json:"holds"`
-	Expired             time.Time  `json:"expired,omitzero"` // when retention last trimmed the log
-
-	Fork forkJSON `json:"fork,omitzero"`
-}
-
-type holdJSON struct {
-	Name    string  `json:"name"`
-	FromLSN wpd.LSN `json:"from_lsn"`
-}
-
-// extentJSON is the range of LSNs that one chain of objects holds.
-type extentJSON struct {
-	ChainEpoch fragment.Epoch      `json:"chain_epoch"`
-	Attachment fragment.Attachment `json:"attachment"`
-	FromLSN    wpd.LSN             `json:"from_lsn"`
-	ToLSN      wpd.LSN             `json:"to_lsn"`
-}
-
-func makeLogJSON(info wpd.LogInfo) logJSON {
-	j := logJSON{
-		Name: info.Name, ID: info.ID, FirstLSN: info.First, TailLSN: info.Tail, Bytes: info.Bytes, TrimmedBytes: info.TrimmedBytes,
-		EntryBytesMax: entryBytesMax(info), ConfigVersion: info.ConfigVersion, Generation: info.Generation, Created: info.Created.UTC(),
-		Term: info.Generation.Term(), Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []extentJSON{},
-		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []holdJSON{}, Expired: info.Expired.UTC(),
-		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
-		Fork: makeForkJSON(info.Fork),
-	}
-	for _, h := range info.Holds {
-		j.Holds = append(j.Holds, holdJSON{h.Name, h.From})
-	}
-	for _, x := range info.Extents {
-		j.Extents = append(j.Extents, extentJSON{x.Chain, x.Attachment, x.From, x.To})
-	}
-	return j
-}
+func makeLogJSON(info wpd.LogInfo) logJSON { return jsonlines.LogOf(info) }
 
 func entryBytesMax(info wpd.LogInfo) uint32 {
 	if info.Config.EntryBytesMax == 0 {

@@ -12,7 +12,9 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/streams"
 )
 
 // logConfigFlags are the flags for what can be set per log.
@@ -20,6 +22,7 @@ type logConfigFlags struct {
 	entryBytesMax  cmdline.ByteSize
 	dedicated      bool
 	zone           string
+	contentType    string
 	retentionAge   cmdline.Duration
 	retentionBytes cmdline.ByteSize
 	durability     durabilityFlag
@@ -31,6 +34,7 @@ func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 	flags.Var(&f.entryBytesMax, "entry-bytes-max", "maximum size of an entry including its headers, up to 8MiB (0: 1MiB)")
 	flags.BoolVar(&f.dedicated, "dedicated", false, "give a busy log its own chain, so that it shares no objects with other logs and never waits for them")
 	flags.StringVar(&f.zone, "zone", "", "preferred zone of the log's writer (\"\": any)")
+	flags.StringVar(&f.contentType, "content-type", "", "media type under which /v1/stream serves the log, such as application/json")
 	flags.Var(&f.retentionAge, "retention-age", "trim entries older than this, for example 12h, 7d or 2w (0: no limit)")
 	flags.Var(&f.retentionBytes, "retention-bytes", "trim the oldest entries beyond this stored size, for example 10GiB (0: no limit)")
 	flags.Var(&f.durability, "durability", "acknowledge appends from the bucket, or sooner from the nodes' journals: bucket or journal")
@@ -40,11 +44,19 @@ func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 
 // given says whether any of the flags was.
 func (f *logConfigFlags) given(cmd *cobra.Command) bool {
-	return slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "retention-age", "retention-bytes", "durability"}, cmd.Flags().Changed)
+	return slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "content-type", "retention-age", "retention-bytes", "durability"}, cmd.Flags().Changed)
 }
 
 // check refuses what no log can have.
-func (f *logConfigFlags) check() error {
+func (f *logConfigFlags) check(cmd *cobra.Command) error {
+	if cmd.Flags().Changed("content-type") {
+		if f.contentType == "" {
+			return exit.Usagef(cmd, "--content-type is empty, and a content type cannot be removed; application/octet-stream stands for any bytes")
+		}
+		if err := streams.CheckContentType(f.contentType); err != nil {
+			return exit.UsageError(cmd, err)
+		}
+	}
 	if f.entryBytesMax > fragment.EntryBytesMax {
 		return &wpd.LimitError{What: "--entry-bytes-max", Limit: fragment.EntryBytesMax, Value: uint64(f.entryBytesMax)}
 	}
@@ -61,6 +73,9 @@ func (f *logConfigFlags) apply(cmd *cobra.Command, c *wpd.LogConfig) {
 	}
 	if cmd.Flags().Changed("zone") {
 		c.Zone = f.zone
+	}
+	if cmd.Flags().Changed("content-type") {
+		c.ContentType = f.contentType
 	}
 	if cmd.Flags().Changed("retention-age") {
 		c.RetentionAge = time.Duration(f.retentionAge)

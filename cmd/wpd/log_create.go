@@ -20,13 +20,14 @@ unless --if-not-exists is given. Without a retention limit the log keeps every e
 -o json prints the log.`,
 		Example: `  wpd log create orders
   wpd log create commits --durability journal
+  wpd log create events --content-type application/json
   wpd log create photos --entry-bytes-max 8MiB -o json
   wpd log create clicks --dedicated --retention-age 7d --retention-bytes 10GiB`,
 	}
 	flags := addLogConfigFlags(cmd)
 	ifNotExists := cmd.Flags().Bool("if-not-exists", false, "succeed if the log exists; it is not changed")
 	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
-		if err := flags.check(); err != nil {
+		if err := flags.check(cmd); err != nil {
 			return err
 		}
 		var config wpd.LogConfig
@@ -81,9 +82,9 @@ garbage collection cycle, and 0 removes it. -o json prints the changed log.`,
 	flags := addLogConfigFlags(cmd)
 	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		if !flags.given(cmd) {
-			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated, --zone, --durability, --retention-age or --retention-bytes")
+			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated, --zone, --content-type, --durability, --retention-age or --retention-bytes")
 		}
-		if err := flags.check(); err != nil {
+		if err := flags.check(cmd); err != nil {
 			return err
 		}
 		log, err := findLog(ctx, c, name)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -22,7 +24,8 @@ No entry is copied. From then on, appending to, trimming or deleting one log doe
 change the other. DST gets the configuration of SRC, with its retention limits, except
 where flags say otherwise. -o json prints the new log.`,
 		Example: `  wpd log fork orders orders-test
-  wpd log fork orders before-the-bug --at 1200 --retention-age 0`,
+  wpd log fork orders before-the-bug --at 1200 --retention-age 0
+  wpd log fork orders this-morning --at 2026-01-31T08:00:00Z`,
 		Args: cobra.ExactArgs(2),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			if len(args) > 0 {
@@ -32,12 +35,17 @@ where flags say otherwise. -o json prints the new log.`,
 		},
 	}
 	flags := addLogConfigFlags(cmd)
-	at := cmd.Flags().Uint64("at", 0, "the `LSN` of the fork's first own entry (default: the tail of SRC)")
+	atFlag := cmd.Flags().String("at", "", "the LSN of the fork's first own entry, or a time such as -5m: it gets the entries appended before (default: the tail of SRC)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if cmd.Flags().Changed("at") && *at == 0 {
-			return exit.Usagef(cmd, "--at 0: LSNs start at 1; leave --at out to fork at the tail")
+		var at place
+		if cmd.Flags().Changed("at") {
+			var err error
+			if at, err = parseLSNOrTime("at", *atFlag, time.Now()); err != nil {
+				return exit.Usagef(cmd, "%v; leave --at out to fork at the tail", err)
+			}
+			cmdline.SayZone(cmd, "at")
 		}
-		if err := flags.check(); err != nil {
+		if err := flags.check(cmd); err != nil {
 			return err
 		}
 		return withClient(cmd, func(ctx context.Context, c *wpd.Client) error {
@@ -45,7 +53,10 @@ where flags say otherwise. -o json prints the new log.`,
 			if err != nil {
 				return err
 			}
-			o := wpd.ForkOptions{At: wpd.LSN(*at)}
+			var o wpd.ForkOptions
+			if o.At, err = at.lsnIn(ctx, source); err != nil {
+				return err
+			}
 			if flags.given(cmd) {
 				info, err := source.Info(ctx)
 				if err != nil {
@@ -64,23 +75,15 @@ where flags say otherwise. -o json prints the new log.`,
 				return err
 			}
 			flags.echoRetention(cmd, args[1])
-			return tellLog(ctx, cmd, log, fmt.Sprintf("forked log %s as %s, id %d", source.Name(), log.Name(), log.ID()))
+			said := fmt.Sprintf("forked log %s as %s, id %d", source.Name(), log.Name(), log.ID())
+			if at.kind == placeTime {
+				said += fmt.Sprintf(", at LSN %d", o.At)
+			}
+			return tellLog(ctx, cmd, log, said)
 		})
 	}
 	connect.AddFlags(cmd)
 	return cmd
-}
-
-// forkJSON says where a log was forked.
-type forkJSON struct {
-	Source      string    `json:"source"` // "": the token has no permission on it
-	SourceID    wpd.LogID `json:"source_id"`
-	AtLSN       wpd.LSN   `json:"at_lsn"`
-	SharedBytes uint64    `json:"shared_bytes"`
-}
-
-func makeForkJSON(f wpd.ForkInfo) forkJSON {
-	return forkJSON{f.Source, f.SourceID, f.At, f.SharedBytes}
 }
 
 // forkFields are the lines of wpd log show about a fork.

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -27,6 +28,7 @@ type offlineLogJSON struct {
 	TrimmedBytes any `json:"trimmed_bytes,omitempty"`
 	Writer       any `json:"writer,omitempty"`
 	Epoch        any `json:"epoch,omitempty"`
+	Closed       any `json:"closed,omitempty"`
 }
 
 // listLogsOffline lists the logs of a bucket without a node.
@@ -78,6 +80,7 @@ func offlineLogInfo(l *offline.Log) wpd.LogInfo {
 			Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
 			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
 		}
+		streams.Describe(m.Config.Attributes, &info)
 		if m.Config.Journal {
 			info.Config.Durability = wpd.DurabilityJournal
 		}

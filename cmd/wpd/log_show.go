@@ -161,8 +161,9 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"generation", generationText(info.Generation)},
 		{"exclusive", map[bool]string{false: "no", true: "yes"}[info.Exclusive]},
 		{"created", momentText(info.Created)},
+		{"last append", momentText(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, forkFields(info.Fork), durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -173,6 +174,20 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		return err
 	}
 	return output.Table(w, ink, []output.Column{{Title: "chain"}, {Title: "attachment"}, {Title: "from"}, {Title: "to"}}, rows)
+}
+
+// streamFields are the lines of wpd log show about what the HTTP API sets.
+func streamFields(info wpd.LogInfo) [][2]string {
+	closed, expires := "no", "never"
+	if info.Closed {
+		closed = "yes; it takes no more entries"
+	}
+	if ttl := cmdline.Duration(info.TTL); ttl > 0 {
+		expires = "after " + ttl.String() + " without use"
+	} else if !info.ExpiresAt.IsZero() {
+		expires = momentText(info.ExpiresAt)
+	}
+	return [][2]string{{"content type", cmp.Or(info.Config.ContentType, "none")}, {"closed", closed}, {"expires", expires}}
 }
 
 // durabilityFields are the lines of wpd log show about what acknowledgements rest on.

@@ -1,62 +1,77 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // place says where a read starts.
 type place struct {
-	kind placeKind
+	kind api.From
 	n    uint64 // the LSN, or the number of entries
 	time time.Time
 }
 
-type placeKind int
-
 const (
-	placeEarliest placeKind = iota
-	placeTail
-	placeLSN  // n, at least 1
-	placeLast // n entries before the tail, n at least 1
-	placeTime
+	placeEarliest = api.FromEarliest
+	placeTail     = api.FromTail
+	placeLSN      = api.FromLSN  // n, at least 1
+	placeLast     = api.FromLast // n entries before the tail, n at least 1
+	placeTime     = api.FromTime
 )
 
-const placeWanted = "want earliest, tail, an LSN (the first is 1), -N for the last N entries, or " + cmdline.TimeForms
+var placeWanted = syntax.ErrStartSyntax.Error()
 
 // parsePlace reads the value of --from.
 func parsePlace(s string, now time.Time) (place, error) {
-	wrong := fmt.Errorf("--from is %q; %s", s, placeWanted)
-	switch strings.ToLower(s) {
-	case "earliest":
-		return place{kind: placeEarliest}, nil
-	case "tail", "latest":
-		return place{kind: placeTail}, nil
+	start, err := syntax.ParseStart(s, now)
+	if err != nil {
+		return place{}, fmt.Errorf("--from is %q; %w", s, err)
 	}
-	digits, last := strings.CutPrefix(s, "-")
-	if strings.Trim(digits, "0123456789") == "" {
+	return place{start.From, start.N, start.Time}, nil
+}
+
+// parseLSNOrTime reads a flag that takes an LSN, written like any other number, or a time that has passed.
+func parseLSNOrTime(flag, s string, now time.Time) (place, error) {
+	const wanted = "want an LSN (the first LSN is 1), or " + syntax.TimeForms
+	if digits, err := cmdline.WholeNumber(s); err == nil {
 		n, err := strconv.ParseUint(digits, 10, 64)
-		switch {
-		case err != nil || n == 0:
-			return place{}, wrong
-		case last:
-			return place{kind: placeLast, n: n}, nil
+		if err != nil || n == 0 {
+			return place{}, fmt.Errorf("--%s is %s; %s", flag, s, wanted)
 		}
 		return place{kind: placeLSN, n: n}, nil
 	}
-	t, err := parseTime(s, now)
-	if errors.Is(err, cmdline.ErrTimeSyntax) {
-		return place{}, wrong
-	} else if err != nil {
-		return place{}, fmt.Errorf("--from is %q; %w", s, err)
+	switch t, err := parseTime(s, now); {
+	case errors.Is(err, syntax.ErrTimeSyntax):
+		return place{}, fmt.Errorf("--%s is %q; %s", flag, s, wanted)
+	case err != nil:
+		return place{}, fmt.Errorf("--%s is %q; %w", flag, s, err)
+	case t.After(now):
+		return place{}, fmt.Errorf("--%s %s lies in the future; want a time that has passed", flag, s)
+	default:
+		return place{kind: placeTime, time: t}, nil
 	}
-	return place{kind: placeTime, time: t}, nil
+}
+
+// lsnIn returns the LSN of what parseLSNOrTime has read. A time stands for the first entry left
+// that was appended then or later, or for the tail.
+func (p place) lsnIn(ctx context.Context, log *wpd.Log) (wpd.LSN, error) {
+	if p.kind != placeTime {
+		return wpd.LSN(p.n), nil
+	}
+	r, err := log.Reader(ctx, p.position(), wpd.Linearizable())
+	if err != nil {
+		return 0, err
+	}
+	return r.Position(), r.Close()
 }
 
 // parseTime reads the value of any flag that takes a time. The command then calls cmdline.SayZone.

@@ -49,7 +49,7 @@ func newReadCommand() *cobra.Command {
 		Use:   "read LOG",
 		Short: "Read the entries of a log",
 		Long: `Write the entries of a log to stdout, in order, up to its current end. With --follow,
-keep writing new entries as they arrive.
+keep writing new entries as they arrive, until the log is closed over HTTP.
 
 --from sets the start: earliest, tail or latest (new entries only), an LSN, -N (the
 last N entries), a time (2026-01-31T15:04:05Z; "2026-01-31 15:04" and 2026-01-31 are
@@ -83,7 +83,6 @@ return entries that were removed since.
 	f := cmd.Flags()
 	f.StringVar(&c.from, "from", "earliest", "where to start: earliest, tail, LSN, -N, a time, or -5m")
 	f.BoolVarP(&c.follow, "follow", "f", false, "wait for new entries at the end of the log")
-	c.cursor.add(cmd)
 	return cmd
 }
 
@@ -95,11 +94,12 @@ func newTailCommand() *cobra.Command {
 		Short: "Follow a log from its end",
 		Long: `Write new entries of a log to stdout as soon as they are durable. This is wpd read
 --follow, starting at the tail or, with -n, that many entries before it. The command
-runs until it is interrupted, and continues across server restarts.
+runs until it is interrupted or the log is closed, and continues across server restarts.
 
-` + readFilterLong + readFormatsLong,
+` + readFilterLong + readCursorLong + readFormatsLong,
 		Example: `  wpd tail orders
   wpd tail orders -n 10 --format json
+  wpd tail orders --cursor alerts --exec ./alert.sh
   wpd tail orders --where 'json.status >= 500'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeLogs,
@@ -124,6 +124,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&c.linearizable, "linearizable", false, "include every entry acknowledged to any client before the read started")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(readFormats))
 	c.filter.add(cmd)
+	c.cursor.add(cmd)
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", readFormats...)
 }
@@ -275,6 +276,8 @@ func (s *selection) copy(ctx context.Context, r *wpd.Reader, out *readOutput) er
 		case err == nil:
 		case errors.Is(err, io.EOF):
 			return nil
+		case errors.Is(err, wpd.ErrLogClosed):
+			return out.closed()
 		case errs.Has[*wpd.DataLossError](err):
 			if err := out.lost(err); err != nil {
 				return err

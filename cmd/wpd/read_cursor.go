@@ -24,7 +24,7 @@ import (
 )
 
 const readCursorLong = `With --cursor, the read starts where that cursor stands, and moves it behind the entries
-that were written to stdout. --from applies only if the cursor does not exist yet. A newer
+that were written to stdout. A start is used only if the cursor does not exist yet. A newer
 read of the cursor fences this one (exit code 4). After a crash, entries may come again.
 With --where, the cursor also moves past the entries that do not match. At lost entries,
 the read ends with exit code 7 and the cursor stays before them, unless --skip-lost is given.
@@ -32,7 +32,8 @@ the read ends with exit code 7 and the cursor stays before them, unless --skip-l
 With --exec, entries go to the stdin of a shell command instead, up to --batch at a time.
 The cursor moves only after the command has succeeded. If it fails, wpd ends with exit
 code 1. The command finds CURSOR_LOG, CURSOR_NAME, CURSOR_FROM (the first entry's LSN) and
-CURSOR_TO (the LSN after the last) in its environment.
+CURSOR_TO (the LSN after the last) in its environment. An entry with a newline would
+reach it as several lines, which gives a warning; --format json or length keeps entries apart.
 
 `
 
@@ -184,6 +185,9 @@ func (c *cursorRead) copy(ctx context.Context) error {
 		case errors.Is(err, io.EOF):
 			c.done.Store(uint64(c.r.Position()))
 			return nil
+		case errors.Is(err, wpd.ErrLogClosed):
+			c.done.Store(uint64(c.r.Position()))
+			return c.out.closed()
 		case c.skipLost && errs.Has[*wpd.DataLossError](err):
 			if err := c.out.lost(err); err != nil {
 				return err
@@ -238,6 +242,7 @@ func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err err
 
 // runCommand runs the command of --exec to its end, also after an interrupt: a success must be committed.
 func (c *cursorRead) runCommand(entries []wpd.Entry) error {
+	c.warnOfNewlines(entries)
 	var input bytes.Buffer
 	w := bufio.NewWriter(&input)
 	encoder := newEntryWriter(w, c.format, false)
@@ -259,6 +264,23 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 	}
 	c.out.count, c.out.away = c.out.count+uint64(len(entries)), false
 	return nil
+}
+
+// warnOfNewlines says before each run of the command that it will see more lines than entries.
+func (c *cursorRead) warnOfNewlines(entries []wpd.Entry) {
+	if c.format != "lines" {
+		return
+	}
+	split := slices.DeleteFunc(slices.Clone(entries), func(e wpd.Entry) bool { return bytes.IndexByte(e.Data, '\n') < 0 })
+	if len(split) == 0 {
+		return
+	}
+	which := fmt.Sprintf("the entry at LSN %d", split[0].LSN)
+	if len(split) > 1 {
+		which += fmt.Sprintf(" and %d more", len(split)-1)
+	}
+	c.out.progress.Clear()
+	fmt.Fprintf(c.cmd.ErrOrStderr(), "warning: the command gets %s as several lines; --format json or --format length keeps entries apart\n", which)
 }
 
 func (c *cursorRead) advise(err error) error {

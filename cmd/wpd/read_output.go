@@ -76,6 +76,16 @@ func (o *readOutput) lost(err error) error {
 	return err
 }
 
+// closed tells why a follower ends.
+func (o *readOutput) closed() error {
+	if err := o.w.Flush(); err != nil {
+		return err
+	}
+	o.progress.Clear()
+	_, err := fmt.Fprintf(o.cmd.ErrOrStderr(), "%s: the log is closed, so no more entries will come\n", o.cmd.CommandPath())
+	return err
+}
+
 // unavailable waits a moment before it is tried again.
 func (o *readOutput) unavailable(ctx context.Context, err error) error {
 	if !o.away {

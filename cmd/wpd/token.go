@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
 )
 
 func newTokenCommand() *cobra.Command {
@@ -81,17 +83,24 @@ What no grant allows is denied. The permissions are:
 	}
 	f := cmd.Flags()
 	f.StringArrayVar(&config.Allow, "allow", nil, "a `grant`, such as 'read,append:orders/*'; repeat the flag for more")
-	f.Var((*cmdline.Duration)(&config.Lifetime), "expires", "how long the token is valid, such as 12h or 30d (default: for ever)")
+	expires := f.String("expires", "", "how long the token is valid, such as 12h or 30d, or until when, such as 2030-01-31 (default: for ever)")
 	f.BoolVar(&config.ClientCertificate, "client-cert", false, "make no secret; give the permissions to client certificates named NAME")
 	f.Var(&appendRate, "append-rate", "bytes per second that each node takes from the token (0: no limit)")
 	f.Uint64Var(&config.LogsMax, "max-logs", 0, "how many logs created by the token may exist (0: no limit)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		switch {
-		case len(config.Allow) == 0:
+		if len(config.Allow) == 0 {
 			return exit.Usagef(cmd, "no --allow: a token needs a grant, for example --allow 'read,append:orders/*'")
-		case f.Changed("expires") && config.Lifetime == 0:
-			return exit.Usagef(cmd, "--expires is 0; leave it out for a token that never expires")
 		}
+		lifetime := func() (err error) {
+			if f.Changed("expires") {
+				config.Lifetime, err = parseExpires(*expires, time.Now())
+			}
+			return err
+		}
+		if err := lifetime(); err != nil {
+			return exit.UsageError(cmd, err)
+		}
+		cmdline.SayZone(cmd, "expires")
 		for _, grant := range config.Allow {
 			if _, err := auth.ParseGrant(grant); err != nil {
 				return exit.UsageError(cmd, err)
@@ -99,6 +108,9 @@ What no grant allows is denied. The permissions are:
 		}
 		config.AppendBytesPerSec = uint64(appendRate)
 		return withClient(cmd, func(ctx context.Context, c *wpd.Client) error {
+			if err := lifetime(); err != nil { // again, because connecting has taken time
+				return exit.UsageError(cmd, err)
+			}
 			t, secret, err := c.CreateToken(ctx, args[0], config)
 			if err == nil {
 				err = printNewToken(cmd, t, secret)
@@ -110,6 +122,29 @@ What no grant allows is denied. The permissions are:
 		})
 	}
 	return cmd
+}
+
+// parseExpires returns the lifetime that --expires asks for. A date alone is the start of that day.
+func parseExpires(s string, now time.Time) (time.Duration, error) {
+	d, err := cmdline.ParseDuration(s)
+	if err != nil {
+		t, err := parseTime(s, now)
+		if errors.Is(err, syntax.ErrTimeSyntax) {
+			err = errors.New("want a duration such as 12h or 30d, or a time such as 2030-01-31 or 2030-01-31T15:04:05Z")
+		}
+		if err != nil {
+			return 0, fmt.Errorf("--expires is %q; %w", s, err)
+		}
+		if d = t.Sub(now); d == math.MaxInt64 {
+			return 0, fmt.Errorf("--expires %s is more than 292 years away; leave it out for a token that never expires", s)
+		}
+	} else if d == 0 {
+		return 0, errors.New("--expires is 0; leave it out for a token that never expires")
+	}
+	if d <= 0 {
+		return 0, fmt.Errorf("--expires %s lies in the past", s)
+	}
+	return d, nil
 }
 
 func printNewToken(cmd *cobra.Command, t wpd.Token, secret string) error {

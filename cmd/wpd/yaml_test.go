@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 )
 
 func TestYAML(t *testing.T) {
@@ -61,7 +62,7 @@ func TestReadAsYAML(t *testing.T) {
 	texts := []string{"plain", "", "\n", "\nfirst", "\ta\nb", " a\n b\n\n", "a\r\nb", "a\n---\nb", "\u2028a\n", "\ufeff", "<<", "no", "~", "0x1"}
 	var input bytes.Buffer
 	for _, text := range texts {
-		require.NoError(t, output.JSON(&input, makeDataJSON([]byte(text))))
+		require.NoError(t, output.JSON(&input, jsonlines.DataOf([]byte(text))))
 	}
 	d := newDevServer(t)
 	d.OK("append", "a", clitest.InputFile(t, input.String()), "--create", "--format", "json")

@@ -24,7 +24,10 @@ const (
 	filesPrefix  = "day="
 
 	manifestVersion = 1
-	recordBytesMax  = 1 << 20
+	// manifestVersionWhere keeps a wpd that knows no filter from adding all entries.
+	manifestVersionWhere = 2
+
+	recordBytesMax = 1 << 20
 
 	// A create retries every failure, also denied access, until its context ends.
 	recordTimeout = 30 * time.Second
@@ -57,10 +60,11 @@ type manifest struct {
 	Version int `json:"version"`
 	Identity
 	Columns []Column `json:"json_columns,omitempty"`
+	Where   string   `json:"where,omitempty"`
 }
 
-// file is a Parquet file. Its LSNs have no gap, unless it was written for an earlier claim after
-// some of them had been trimmed or lost.
+// file is a Parquet file. Its LSNs have no gap, unless a filter left entries out, or it was
+// written for an earlier claim after some of them had been trimmed or lost.
 type file struct {
 	day string
 	Range
@@ -128,8 +132,8 @@ func (d *destination) readManifest(ctx context.Context) (*manifest, error) {
 	if err := json.Unmarshal(data, &m); err != nil {
 		return nil, conflictf("%s is damaged: %v", manifestKey, err)
 	}
-	if m.Version != manifestVersion {
-		return nil, conflictf("%s has version %d; this wpd knows version %d", manifestKey, m.Version, manifestVersion)
+	if m.Version != manifestVersion && m.Version != manifestVersionWhere {
+		return nil, conflictf("%s has version %d; this wpd knows versions %d and %d", manifestKey, m.Version, manifestVersion, manifestVersionWhere)
 	}
 	taken := newNames()
 	for _, c := range m.Columns {

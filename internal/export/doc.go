@@ -2,7 +2,7 @@
 //
 // A destination holds one log:
 //
-//	_wpd/export.json                        the cluster, the log and the columns; written first, once
+//	_wpd/export.json                        the cluster, the log, the filter and the columns; written first, once
 //	_wpd/claims/N                           the name of the Nth file that was begun
 //	_wpd/counts/FIRST-LAST_…                what the typed columns of that file lack; see tally.go
 //	day=YYYY-MM-DD/FIRST-LAST.parquet       the entries FIRST to LAST, all of that day in UTC

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/filter"
 )
 
 // progressBytes is how much is encoded between two calls of Config.Progress.
@@ -21,6 +22,10 @@ type Config struct {
 	Source   Source
 	To       *blobstore.Bucket
 	From     wpd.LSN // earlier entries are neither exported nor reported
+
+	// Filter selects the entries; nil: all. Where is its expression, which must not use the clock.
+	Filter *filter.Filter
+	Where  string
 
 	// Columns are the typed columns, and Infer asks for one per field instead. With neither,
 	// a run keeps the columns of its destination.
@@ -40,11 +45,12 @@ type Config struct {
 type Exporter struct {
 	cfg         Config
 	dest        destination
-	listed      bool            // dest is current, unless another run has written since
-	encoder     *encoder        // nil until the destination has a manifest
-	trimmed     ranges          // reported
-	lost        ranges          // reported, and tried again in each pass
-	givenUp     ranges          // lost, and covered by the name of a file
+	listed      bool     // dest is current, unless another run has written since
+	encoder     *encoder // nil until the destination has a manifest
+	trimmed     ranges   // reported
+	lost        ranges   // reported, and tried again in each pass
+	givenUp     ranges   // lost, and covered by the name of a file
+	unmatched   unmatched
 	tally       *tally          // of the files that this run stored
 	warned      map[string]bool // by warnOfValues
 	report      Report
@@ -86,6 +92,7 @@ func (x *Exporter) Report() Report {
 		}
 	}
 	r.Trimmed, r.Lost, r.Values = slices.Clone(x.trimmed), lost, x.tally.values(r.Columns)
+	r.Filter = x.filterCounts()
 	if t := x.dest.tally; t != nil {
 		r.Total = &Total{t.values(r.Columns), x.dest.fileCount - t.files}
 	}
@@ -113,6 +120,7 @@ func (x *Exporter) Pass(ctx context.Context) error {
 			x.report.Tail, x.progress.Left = uint64(bounds.To), 0
 			x.tellProgress()
 			x.warnOfValues()
+			x.warnOfFilter()
 			return nil
 		}
 		x.listed = false // a claim may lack its file
@@ -169,14 +177,18 @@ func (x *Exporter) settleColumns(ctx context.Context, bounds Range) error {
 		case (x.cfg.Infer || untyped) && entries.empty():
 			return x.skip(ctx, &x.trimmed, Range{x.cfg.From, bounds.From}, errTrimmed)
 		case x.cfg.Infer:
-			columns, err = inferColumns(ctx, x.cfg.Source, entries)
+			columns, err = inferColumns(ctx, x.sampled(), entries)
 		case untyped:
-			columns, err = inferTypes(ctx, x.cfg.Source, entries, columns)
+			columns, err = inferTypes(ctx, x.sampled(), entries, columns)
 		}
 		if err != nil {
 			return err
 		}
-		if m, err = x.dest.createManifest(ctx, manifest{manifestVersion, x.cfg.Identity, columns}); err != nil {
+		m = &manifest{Version: manifestVersion, Identity: x.cfg.Identity, Columns: columns, Where: x.cfg.Where}
+		if m.Where != "" {
+			m.Version = manifestVersionWhere
+		}
+		if m, err = x.dest.createManifest(ctx, *m); err != nil {
 			return err
 		}
 	}
@@ -187,6 +199,10 @@ func (x *Exporter) settleColumns(ctx context.Context, bounds Range) error {
 		return conflictf("it holds another log that had the name %q, with id %d; this one has id %d", m.Log, m.ID, want.ID)
 	case m.ID != want.ID:
 		return conflictf("it holds another log, %q", m.Log)
+	case m.Where == "" && x.cfg.Where != "":
+		return conflictf("it holds all entries, and all runs must select the same ones")
+	case m.Where != x.cfg.Where:
+		return conflictf("it holds the entries that match %q, and all runs must give that as --where", m.Where)
 	case len(m.Columns) == 0 && (x.cfg.Infer || len(x.cfg.Columns) > 0):
 		return conflictf("its files have no JSON columns, and all files must have the same columns")
 	case len(x.cfg.Columns) > 0 && !satisfies(m.Columns, x.cfg.Columns):
@@ -255,15 +271,19 @@ func (x *Exporter) fill(ctx context.Context, gap Range, first wpd.LSN) error {
 		}
 		return x.store(ctx, f)
 	}
-	err := x.read(ctx, gap, first, func(e wpd.Entry) error {
+	err := x.read(ctx, x.unscanned(ctx, gap), first, func(e wpd.Entry) error {
+		from := e.LSN // a file also covers the entries before its rows that do not match
+		if x.unmatched.To == from {
+			from = max(x.unmatched.From, gap.From)
+		}
 		today := e.Time.Truncate(24 * time.Hour) // in UTC, whatever the time's location
-		if x.encoder.open() && (e.LSN != f.To || !today.Equal(day) || !x.encoder.fits(x.cfg.fileBytes)) {
+		if x.encoder.open() && (from != f.To || !today.Equal(day) || !x.encoder.fits(x.cfg.fileBytes)) {
 			if err := flush(); err != nil {
 				return err
 			}
 		}
 		if !x.encoder.open() {
-			day, f = today, file{today.UTC().Format(time.DateOnly), Range{From: e.LSN}}
+			day, f = today, file{today.UTC().Format(time.DateOnly), Range{From: from}}
 		}
 		f.To, x.progress.Left = e.LSN+1, x.progress.Left-min(x.progress.Left, 1)
 		return x.encoder.write()
@@ -288,6 +308,17 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 			continue
 		}
 		for e, err := range x.cfg.Source.Read(ctx, r) {
+			matched := false
+			if err == nil {
+				matched, err = x.match(e)
+			}
+			if err == nil && !matched {
+				r.From, x.progress.Left = e.LSN+1, x.progress.Left-min(x.progress.Left, 1)
+				if x.untold += int64(len(e.Data)); x.untold >= progressBytes {
+					x.tellProgress()
+				}
+				continue
+			}
 			if err == nil {
 				x.encoder.prepare(e)
 				x.progress.Entries++

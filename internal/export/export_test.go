@@ -91,8 +91,8 @@ func TestRefusedDestinations(t *testing.T) {
 		w.fails(Config{}, ErrConflict, want)
 		remove()
 	}
-	remove := put(manifestKey, `{"version":2}`)
-	w.fails(Config{}, ErrConflict, "has version 2")
+	remove := put(manifestKey, `{"version":3}`)
+	w.fails(Config{}, ErrConflict, "has version 3")
 	remove()
 
 	w.run(Config{})

@@ -155,7 +155,11 @@ func inferTypes(ctx context.Context, log Source, s Range, columns []Column) ([]C
 // sample visits the oldest and the newest entries of a range that is not empty.
 func sample(ctx context.Context, log Source, s Range, visit func(data []byte)) error {
 	n := min(sampleEntries, s.To-s.From)
-	for _, part := range []Range{{s.From, s.From + n}, {max(s.From+n, s.To-n), s.To}} {
+	parts := []Range{{s.From, s.From + n}, {max(s.From+n, s.To-n), s.To}}
+	if _, filtered := log.(firstMatches); filtered { // there may be none at either end
+		parts = []Range{s}
+	}
+	for _, part := range parts {
 		if part.empty() {
 			continue
 		}

@@ -39,11 +39,12 @@ type Report struct {
 	Identity
 	To string `json:"to"`
 	// Tail is the end of the log at the last complete pass. Every LSN from Config.From up to it
-	// is in a file, in Trimmed or in Lost. It is 0 if no pass was complete.
+	// is in a file, in Trimmed or in Lost, or does not match. It is 0 if no pass was complete.
 	Tail uint64 `json:"tail_lsn"`
 	Counts
-	Columns []Column `json:"json_columns,omitempty"`
-	Total   *Total   `json:"total,omitempty"` // nil without typed columns
+	Filter  *FilterCounts `json:"filter,omitempty"` // nil without one
+	Columns []Column      `json:"json_columns,omitempty"`
+	Total   *Total        `json:"total,omitempty"` // nil without typed columns
 	// Trimmed and Lost are the LSNs that no file has, and that the log cannot supply.
 	Trimmed []Range `json:"trimmed,omitempty"`
 	Lost    []Range `json:"lost,omitempty"`

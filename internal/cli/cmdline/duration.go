@@ -2,33 +2,17 @@ package cmdline
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
 )
 
 const day = 24 * time.Hour
 
-var daysOrWeeks = regexp.MustCompile(`[0-9.]+[dw]`)
-
-// ParseDuration is time.ParseDuration with two more units: d (24 hours) and w (7 days).
-func ParseDuration(s string) (time.Duration, error) {
-	d, err := time.ParseDuration(daysOrWeeks.ReplaceAllStringFunc(s, func(part string) string {
-		n, err := strconv.ParseFloat(part[:len(part)-1], 64)
-		if err != nil {
-			return part // time.ParseDuration refuses it
-		}
-		if strings.HasSuffix(part, "w") {
-			n *= 7
-		}
-		return strconv.FormatFloat(n*24, 'f', -1, 64) + "h"
-	}))
-	if err != nil {
-		return 0, fmt.Errorf("%q is no duration of up to 292 years; want for example 90s, 12h, 7d or 2w", s)
-	}
-	return d, nil
-}
+// ParseDuration is syntax.ParseDuration.
+func ParseDuration(s string) (time.Duration, error) { return syntax.ParseDuration(s) }
 
 // Duration is a flag's duration, in the syntax of ParseDuration. It is not negative.
 type Duration time.Duration

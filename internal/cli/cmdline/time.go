@@ -1,87 +1,25 @@
 package cmdline
 
 import (
-	"errors"
 	"fmt"
-	"regexp"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
 )
 
-// TimeForms lists what ParseTime takes, for help and errors.
-const TimeForms = "a time such as 2026-01-31T15:04:05Z, 2026-01-31 15:04 or 2026-01-31 (local time), now, or -30d for thirty days ago"
+// TimeForms lists what ParseTime takes, for help.
+const TimeForms = syntax.TimeForms
 
-// ErrTimeSyntax is the error of ParseTime for a text that has none of TimeForms.
-var ErrTimeSyntax = errors.New("want " + TimeForms)
-
-// timestamp captures the date, hours and minutes, seconds, and zone.
-var timestamp = regexp.MustCompile(`(?i)^(\d{4}-\d\d-\d\d)(?:[T ](\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)?(?: ?([+-]\d\d(?::?\d\d)?))?)?(Z| ?UTC)?$`)
-
-// ParseTime reads a point in time. A time without a zone is in the zone of now. "latest"
-// means now, because that is where every log ends.
-func ParseTime(s string, now time.Time) (time.Time, error) {
-	if strings.EqualFold(s, "now") || strings.EqualFold(s, "latest") {
-		return now, nil
-	}
-	if ago, ok := strings.CutPrefix(s, "-"); ok {
-		d, err := ParseDuration(ago)
-		if err != nil || d < 0 {
-			return time.Time{}, ErrTimeSyntax
-		}
-		return now.Add(-d), nil
-	}
-	m := timestamp.FindStringSubmatch(s)
-	if m == nil || m[4] != "" && m[5] != "" {
-		return time.Time{}, ErrTimeSyntax
-	}
-	date, minutes, seconds, offset := m[1], m[2], m[3], "Z"
-	if minutes == "" {
-		minutes = "00:00"
-	}
-	if seconds == "" {
-		seconds = ":00"
-	}
-	if m[4] != "" {
-		offset = (strings.ReplaceAll(m[4], ":", "") + "00")[:5]
-	}
-	t, err := time.Parse("2006-01-02 15:04:05Z0700", date+" "+minutes+seconds+offset)
-	switch {
-	case err != nil:
-		return time.Time{}, errors.New("there is no such date or time; the order is year-month-day hour:minute:second")
-	case m[4] != "" || m[5] != "":
-		return t, nil
-	}
-	return inZone(t, now.Location(), m[2] == "")
-}
-
-// inZone returns the instant at which the clocks of a zone show what wall shows in UTC. When
-// the zone's offset changes there may be none or two. A day begins at its first instant.
-func inZone(wall time.Time, zone *time.Location, wholeDay bool) (time.Time, error) {
-	offsetAt := func(t time.Time) time.Duration {
-		_, seconds := t.In(zone).Zone()
-		return time.Duration(seconds) * time.Second
-	}
-	before, after := offsetAt(wall.Add(-day)), offsetAt(wall.Add(day))
-	first, second := wall.Add(-before).In(zone), wall.Add(-after).In(zone)
-	firstFits, secondFits := offsetAt(first) == before, offsetAt(second) == after
-	switch {
-	case secondFits && !firstFits:
-		return second, nil
-	case before == after, firstFits && !secondFits, wholeDay:
-		return first, nil
-	case firstFits:
-		return time.Time{}, fmt.Errorf("the local clocks show that time twice; write %s or %s", first.Format(time.RFC3339), second.Format(time.RFC3339))
-	}
-	return time.Time{}, errors.New("the local clocks skip that time; add a zone, such as Z or +01:00")
-}
+// ParseTime reads the value of a flag that takes a time. The command then calls SayZone.
+func ParseTime(s string, now time.Time) (time.Time, error) { return syntax.ParseTime(s, now) }
 
 // SayZone tells on stderr how the flags were read that hold a time without a zone.
 func SayZone(cmd *cobra.Command, flags ...string) {
 	for _, flag := range flags {
 		s, _ := cmd.Flags().GetString(flag) // empty if cmd lacks the flag
-		if m := timestamp.FindStringSubmatch(s); m == nil || m[4] != "" || m[5] != "" {
+		if !syntax.LacksZone(s) {
 			continue
 		}
 		if t, err := ParseTime(s, time.Now()); err == nil {

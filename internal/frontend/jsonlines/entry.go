@@ -1,4 +1,6 @@
-package main
+// Package jsonlines has the JSON Lines that the commands and the HTTP API share: an entry as
+// wpd read prints it and wpd append takes it, and a log as wpd log list prints it.
+package jsonlines
 
 import (
 	"bytes"
@@ -15,23 +17,25 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
-// entryJSON is an entry as JSON. Text stands as it is; what is no UTF-8 stands
+// Entry is an entry as JSON. Text stands as it is; what is no UTF-8 stands
 // in base64, in the field whose name ends in _b64.
-type entryJSON struct {
-	LSN     wpd.LSN      `json:"lsn"`
-	Time    time.Time    `json:"time"`
-	Headers []headerJSON `json:"headers,omitempty"`
-	dataJSON
+type Entry struct {
+	LSN     wpd.LSN   `json:"lsn"`
+	Time    time.Time `json:"time"`
+	Headers []Header  `json:"headers,omitempty"`
+	Payload
 }
 
-type headerJSON struct {
+// Header is one header of an Entry.
+type Header struct {
 	Key      *string `json:"key,omitempty"`
 	KeyB64   *[]byte `json:"key_b64,omitempty"`
 	Value    *string `json:"value,omitempty"`
 	ValueB64 *[]byte `json:"value_b64,omitempty"`
 }
 
-type dataJSON struct {
+// Payload is the data of an Entry.
+type Payload struct {
 	Data    *string `json:"data,omitempty"`
 	DataB64 *[]byte `json:"data_b64,omitempty"`
 }
@@ -46,13 +50,22 @@ func textOrB64(b []byte) (text *string, b64 *[]byte) {
 	return nil, &b
 }
 
-func makeEntryJSON(e wpd.Entry) entryJSON {
-	return entryJSON{LSN: e.LSN, Time: e.Time, Headers: makeHeadersJSON(e.Headers), dataJSON: makeDataJSON(e.Data)}
+// NewEncoder returns an encoder that writes each value as a line, and leaves <, > and & as they are.
+func NewEncoder(w io.Writer) *json.Encoder {
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	return e
 }
 
-func makeHeadersJSON(headers []wpd.Header) (all []headerJSON) {
+// EntryOf returns what to encode for an entry.
+func EntryOf(e wpd.Entry) Entry {
+	return Entry{LSN: e.LSN, Time: e.Time, Headers: HeadersOf(e.Headers), Payload: DataOf(e.Data)}
+}
+
+// HeadersOf is EntryOf for headers alone.
+func HeadersOf(headers []wpd.Header) (all []Header) {
 	for _, h := range headers {
-		var j headerJSON
+		var j Header
 		j.Key, j.KeyB64 = textOrB64([]byte(h.Key))
 		j.Value, j.ValueB64 = textOrB64(h.Value)
 		all = append(all, j)
@@ -60,12 +73,13 @@ func makeHeadersJSON(headers []wpd.Header) (all []headerJSON) {
 	return all
 }
 
-func makeDataJSON(data []byte) (d dataJSON) {
+// DataOf is EntryOf for data alone.
+func DataOf(data []byte) (d Payload) {
 	d.Data, d.DataB64 = textOrB64(data)
 	return d
 }
 
-// entryInput is entryJSON as people write it too: data may be any JSON value, and
+// entryInput is Entry as people write it too: data may be any JSON value, and
 // headers may be an object.
 type entryInput struct {
 	LSN     json.RawMessage `json:"lsn"`  // ignored, in whatever form
@@ -88,7 +102,7 @@ func (v *valueInput) UnmarshalJSON(b []byte) error {
 }
 
 // headersInput is a list of headers, or an object with one header per member.
-type headersInput []headerJSON
+type headersInput []Header
 
 // UnmarshalJSON implements json.Unmarshaler. It keeps the order of an object's members,
 // and repeated keys.
@@ -96,7 +110,7 @@ func (h *headersInput) UnmarshalJSON(b []byte) error {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
 	if b[0] != '{' {
-		return d.Decode((*[]headerJSON)(h))
+		return d.Decode((*[]Header)(h))
 	}
 	_, err := d.Token()
 	for err == nil && d.More() {
@@ -106,18 +120,22 @@ func (h *headersInput) UnmarshalJSON(b []byte) error {
 			err = d.Decode(&value)
 		}
 		key, _ := token.(string)
-		*h = append(*h, headerJSON{Key: &key, Value: (*string)(value)})
+		*h = append(*h, Header{Key: &key, Value: (*string)(value)})
 	}
 	return err
 }
 
-// parseEntryJSON reads one line of makeEntryJSON's. Where the entry was, its lsn and
+// Trim returns a line without the space around it. Any line may start with a byte order mark, as
+// files get concatenated. A line of which nothing is left is no entry.
+func Trim(line []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(line, []byte("\ufeff"))) }
+
+// Parse reads one line of EntryOf's. Where the entry was, its lsn and
 // time, is not part of the entry that is returned. What can't be taken over as
 // it is written is an error.
-func parseEntryJSON(line []byte) (wpd.Entry, error) {
+func Parse(line []byte) (wpd.Entry, error) {
 	var x entryInput
-	if looksLikeUTF16(line) {
-		return wpd.Entry{}, errors.New("it looks like UTF-16; " + convertUTF16)
+	if LooksLikeUTF16(line) {
+		return wpd.Entry{}, errors.New("it looks like UTF-16; " + ConvertUTF16)
 	}
 	if bytes.HasPrefix(line, []byte("[")) {
 		return wpd.Entry{}, errors.New(`unexpected array; want {"data":…} on each line, as jq -c '.[]' makes of an array`)
@@ -171,7 +189,7 @@ func entryJSONError(err error) error {
 	return fmt.Errorf(`%s; want {"headers":[{"key":"k","value":"v"}],"data":"text"}`, what)
 }
 
-func (j headerJSON) header() (wpd.Header, error) {
+func (j Header) header() (wpd.Header, error) {
 	var h wpd.Header
 	switch {
 	case (j.Key == nil) == (j.KeyB64 == nil):
@@ -226,4 +244,22 @@ func unicodeEscape(b []byte) (rune, bool) {
 	}
 	n, err := strconv.ParseUint(string(b[2:6]), 16, 32)
 	return rune(n), err == nil
+}
+
+// ConvertUTF16 is the advice for input in UTF-16.
+const ConvertUTF16 = "iconv -f UTF-16 -t UTF-8 converts it"
+
+// LooksLikeUTF16 reports whether a line starts with a UTF-16 byte order mark, or with
+// characters of which every other byte is zero.
+func LooksLikeUTF16(line []byte) bool {
+	if bytes.HasPrefix(line, []byte("\xff\xfe")) || bytes.HasPrefix(line, []byte("\xfe\xff")) {
+		return true
+	}
+	line = line[:min(len(line), 16)]
+	for i := 1; i < len(line); i++ {
+		if (line[i] == 0) == (line[i-1] == 0) {
+			return false
+		}
+	}
+	return len(line) >= 2
 }

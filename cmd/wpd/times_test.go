@@ -1,0 +1,57 @@
+package main
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+func TestForkAndExportFromATime(t *testing.T) {
+	t.Parallel()
+	w := serverWorld(t)
+	w.OK("append", "a", clitest.InputFile(t, "1\n2\n"), "--create")
+	between := time.Now().Add(time.Millisecond)
+	time.Sleep(time.Until(between))
+	w.OK("append", "a", clitest.InputFile(t, "3\n4\n5\n"))
+	at := between.Format(time.RFC3339Nano)
+
+	w.OK("log", "fork", "a", "b", "--at", at)
+	require.Equal(t, "1\n2\n", w.OK("read", "b"))
+	w.OK("log", "fork", "a", "c", "--at", "-1h")
+	require.Empty(t, w.OK("read", "c"))
+	require.Contains(t, w.Fails(exit.Usage, "log", "fork", "a", "d", "--at", "2200-01-01"), "lies in the future")
+	require.Contains(t, w.Fails(exit.Usage, "log", "fork", "a", "d", "--at", "soon"), "want an LSN")
+
+	offline := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket}}
+	for _, w := range []*clitest.World{w, offline} {
+		dir := t.TempDir()
+		out := w.OK("export", "a", "--to", dir, "--from", at, "--where", `text != "4"`)
+		require.Contains(t, out, "matched 2 of 3 entries")
+		files, err := filepath.Glob(filepath.Join(dir, "day=*", "*"))
+		require.NoError(t, err)
+		require.Len(t, files, 1)
+		require.Regexp(t, `/0+3-0+5\.parquet$`, files[0])
+		require.Contains(t, w.Fails(exit.Conflict, "export", "a", "--to", dir), "--where")
+	}
+	require.Contains(t, w.Fails(exit.Usage, "export", "a", "--to", t.TempDir(), "--where", "time < now()"), "--from takes a time")
+}
+
+func TestParseExpires(t *testing.T) {
+	now := time.Date(2030, 1, 30, 12, 0, 0, 0, time.UTC)
+	for s, want := range map[string]time.Duration{"30d": 720 * time.Hour, "2030-01-31": 12 * time.Hour, "2030-01-30T14:00:00+01:00": time.Hour} {
+		got, err := parseExpires(s, now)
+		require.NoError(t, err, s)
+		require.Equal(t, want, got, s)
+	}
+	for s, says := range map[string]string{
+		"0": "leave it out", "-1d": "in the past", "2030-01-30": "in the past", "2030-02-30": "no such date", "soon": "want a duration", "9999-01-01": "292 years",
+	} {
+		_, err := parseExpires(s, now)
+		require.ErrorContains(t, err, says, s)
+	}
+}

@@ -1,0 +1,120 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// A file ends at a match, and begins behind the file before it. So the entries after the last
+// match are in no file's name, and the next run scans them again.
+
+// FilterCounts says what became of the entries that a run has scanned.
+type FilterCounts struct {
+	Scanned      uint64 `json:"scanned"`
+	Matched      uint64 `json:"matched"`
+	MissingField uint64 `json:"missing_field"`
+	NotJSON      uint64 `json:"not_json"`
+	Failed       uint64 `json:"failed"`
+}
+
+func (x *Exporter) filterCounts() *FilterCounts {
+	if x.cfg.Filter == nil {
+		return nil
+	}
+	c := x.cfg.Filter.Counts()
+	return &FilterCounts{c.Scanned, c.Matched, c.MissingField, c.NotJSON, c.Failed}
+}
+
+// unmatched is the newest run of consecutive entries that do not match.
+type unmatched struct {
+	Range
+	last time.Time // of the entry before To
+}
+
+func matches(f *filter.Filter, e wpd.Entry) (bool, error) {
+	return f.Match(api.Match{Entry: fragment.Entry{Headers: e.Headers, Data: e.Data}, LSN: e.LSN, Time: fragment.Micros(e.Time.UnixMicro())})
+}
+
+// match reports whether an entry belongs in the export.
+func (x *Exporter) match(e wpd.Entry) (bool, error) {
+	if x.cfg.Filter == nil {
+		return true, nil
+	}
+	matched, err := matches(x.cfg.Filter, e)
+	if u := &x.unmatched; err == nil && !matched {
+		if u.To != e.LSN {
+			u.From = e.LSN
+		}
+		u.To, u.last = e.LSN+1, e.Time
+	}
+	return matched, err
+}
+
+// unscanned returns a gap without the entries at its start that an earlier pass has found not to
+// match. It first compares the last of them, because a recovery gives LSNs to other entries.
+func (x *Exporter) unscanned(ctx context.Context, gap Range) Range {
+	u := x.unmatched
+	if gap.From < u.From || gap.From >= u.To || u.To > gap.To {
+		return gap
+	}
+	for e, err := range x.cfg.Source.Read(ctx, Range{u.To - 1, u.To}) {
+		if _, trimmed := errors.AsType[*wpd.TrimmedError](err); trimmed || err == nil && e.Time.Equal(u.last) {
+			x.progress.Left -= min(x.progress.Left, uint64(u.To-gap.From))
+			return Range{u.To, gap.To}
+		}
+	}
+	return gap // whose read meets the error too
+}
+
+// warnOfFilter tells once in a run of each likely mistake in the expression.
+func (x *Exporter) warnOfFilter() {
+	if x.cfg.Filter == nil {
+		return
+	}
+	for _, warning := range x.cfg.Filter.Warnings() {
+		if !x.warned[warning] {
+			x.warned[warning] = true
+			x.cfg.Warn(errors.New(warning))
+		}
+	}
+}
+
+// sampled is the log as inference sees it.
+func (x *Exporter) sampled() Source {
+	if x.cfg.Filter == nil {
+		return x.cfg.Source
+	}
+	return firstMatches{x.cfg.Source, x.cfg.Where}
+}
+
+// firstMatches is a Source that yields only the first matches of a range. They are not counted.
+type firstMatches struct {
+	Source
+	where string
+}
+
+func (s firstMatches) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
+	return func(yield func(wpd.Entry, error) bool) {
+		f, err := filter.Compile(s.where)
+		if err != nil {
+			yield(wpd.Entry{}, err)
+			return
+		}
+		for e, err := range s.Source.Read(ctx, r) {
+			matched := false
+			if err == nil {
+				matched, err = matches(f, e)
+			}
+			if (matched || err != nil) && !yield(e, err) || f.Counts().Matched == 2*sampleEntries {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package jsonlines
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Log tells about a log.
+type Log struct {
+	Name          string              `json:"name"`
+	ID            wpd.LogID           `json:"id"`
+	FirstLSN      wpd.LSN             `json:"first_lsn"`
+	TailLSN       wpd.LSN             `json:"tail_lsn"`
+	Bytes         uint64              `json:"bytes"`         // stored, trimmed ones included
+	TrimmedBytes  uint64              `json:"trimmed_bytes"` // of these, trimmed and not yet freed
+	EntryBytesMax uint32              `json:"entry_bytes_max"`
+	ConfigVersion uint64              `json:"config_version"`
+	Generation    fragment.Generation `json:"generation"` // counts the exclusive writers and releases
+	Term          uint32              `json:"term"`       // the highest of an exclusive writer
+	Exclusive     bool                `json:"exclusive"`  // ordinary writers are refused
+	Created       time.Time           `json:"created"`
+	Dedicated     bool                `json:"dedicated"` // has a chain of its own
+	Zone          string              `json:"zone"`      // where its writer had better be; "": anywhere
+	Writer        string              `json:"writer"`    // name of the node that writes it; "": nobody does now
+	Epoch         fragment.Epoch      `json:"epoch"`     // of the chain that it is attached to; 0: none
+	Extents       []Extent            `json:"extents"`
+
+	Durability  string  `json:"durability"`
+	Fallback    bool    `json:"fallback"`          // it has durability journal, and is acknowledged from the bucket for now
+	UploadedLSN wpd.LSN `json:"uploaded_tail_lsn"` // the entries from here on rest on journals alone
+
+	RetentionAgeSeconds float64   `json:"retention_age_seconds"` // 0: no limit
+	RetentionBytes      uint64    `json:"retention_bytes"`       // 0: no limit
+	Holds               []Hold    `json:"holds"`
+	Expired             time.Time `json:"expired,omitzero"` // when retention last trimmed the log
+
+	Fork Fork `json:"fork,omitzero"`
+
+	LastAppend  time.Time `json:"last_append,omitzero"`
+	ContentType string    `json:"content_type"` // "": none
+	Closed      bool      `json:"closed"`
+	TTLSeconds  float64   `json:"ttl_seconds,omitzero"` // it is deleted after so long without use
+	ExpiresAt   time.Time `json:"expires_at,omitzero"`
+}
+
+// Fork says where a log was forked.
+type Fork struct {
+	Source      string    `json:"source"` // "": the token has no permission on it
+	SourceID    wpd.LogID `json:"source_id"`
+	AtLSN       wpd.LSN   `json:"at_lsn"`
+	SharedBytes uint64    `json:"shared_bytes"`
+}
+
+// Hold is a hold of a Log.
+type Hold struct {
+	Name    string  `json:"name"`
+	FromLSN wpd.LSN `json:"from_lsn"`
+}
+
+// Extent is the range of LSNs that one chain of objects holds.
+type Extent struct {
+	ChainEpoch fragment.Epoch      `json:"chain_epoch"`
+	Attachment fragment.Attachment `json:"attachment"`
+	FromLSN    wpd.LSN             `json:"from_lsn"`
+	ToLSN      wpd.LSN             `json:"to_lsn"`
+}
+
+// LogOf returns what to encode for a log.
+func LogOf(info wpd.LogInfo) Log {
+	j := Log{
+		Name: info.Name, ID: info.ID, FirstLSN: info.First, TailLSN: info.Tail, Bytes: info.Bytes, TrimmedBytes: info.TrimmedBytes,
+		EntryBytesMax: cmp.Or(info.Config.EntryBytesMax, fragment.EntryBytesDefault), ConfigVersion: info.ConfigVersion, Generation: info.Generation, Created: info.Created.UTC(),
+		Term: info.Generation.Term(), Exclusive: info.Exclusive, Dedicated: info.Config.Dedicated, Zone: info.Config.Zone, Writer: info.Writer, Epoch: info.Epoch, Extents: []Extent{},
+		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []Hold{}, Expired: info.Expired.UTC(),
+		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
+		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
+		Fork: Fork{info.Fork.Source, info.Fork.SourceID, info.Fork.At, info.Fork.SharedBytes},
+	}
+	for _, h := range info.Holds {
+		j.Holds = append(j.Holds, Hold{h.Name, h.From})
+	}
+	for _, x := range info.Extents {
+		j.Extents = append(j.Extents, Extent{x.Chain, x.Attachment, x.From, x.To})
+	}
+	return j
+}
