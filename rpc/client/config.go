@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/experimental"
+	"google.golang.org/grpc/mem"
 
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/internal/frames"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -26,16 +29,20 @@ const (
 	// connectTimeout bounds one try: a peer that takes the connection and says
 	// nothing is none.
 	connectTimeout = 5 * time.Second
-	// streamWindowBytes is what a node may send of a read before it is taken:
-	// what a reader that does not read holds at most, beside two chunks. At a
-	// round trip of 1 ms it allows 1 GB/s. gRPC would let it grow to 16 MiB.
-	streamWindowBytes = 1 << 20
+	// streamWindowBytes is what a node may send of a read before it is taken: what a reader
+	// that does not read holds in its own process, beside two chunks. With less, client and
+	// node wait for each other whenever one is not scheduled. gRPC would let it grow to 16 MiB.
+	streamWindowBytes = 4 << 20
+	// relayWindowBytes replaces it in a node, which holds that much for each reader that it relays.
+	relayWindowBytes = 1 << 20
 	// connWindowBytes is that of a connection, for streams that are read; those
 	// that are not do not hold it back.
 	connWindowBytes = 16 << 20
 	// writeBufferBytes is what is sent at once where there is much to send. Only
 	// connections that are sending have such a buffer.
 	writeBufferBytes = 128 << 10
+	// readBufferBytes is what is received at once. Without TLS, an idle connection has no buffer.
+	readBufferBytes = 128 << 10
 )
 
 // Config says whom to dial. Only Addrs is required.
@@ -99,12 +106,20 @@ func isAddr(addr string) bool {
 	return err == nil && len(addr) <= addrBytesMax
 }
 
+var framePool = &frames.Pool{BufferPool: mem.DefaultBufferPool()}
+
 // connect makes a connection to a node, which connects when it is used.
-func connect(addr string, dial rpc.Dialer) (*grpc.ClientConn, error) {
+func (c *Config) connect(addr string, dial rpc.Dialer) (*grpc.ClientConn, error) {
+	window := int32(streamWindowBytes)
+	if c.Forwarded {
+		window = relayWindowBytes
+	}
 	return rpc.Connect(addr, dial, rpc.Tries{PauseMin: connectBackoffMin, PauseMax: connectBackoffMax, Timeout: connectTimeout},
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MessageBytesMax)),
-		grpc.WithStaticStreamWindowSize(streamWindowBytes),
+		grpc.WithStaticStreamWindowSize(window),
 		grpc.WithStaticConnWindowSize(connWindowBytes),
 		grpc.WithWriteBufferSize(writeBufferBytes),
+		grpc.WithReadBufferSize(readBufferBytes),
+		experimental.WithBufferPool(framePool),
 	)
 }

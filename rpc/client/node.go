@@ -85,7 +85,7 @@ func (n *node) acquire() (*conn, error) {
 			return c, nil
 		}
 	}
-	cc, err := connect(n.addr, n.dial)
+	cc, err := p.cfg.connect(n.addr, n.dial)
 	if err != nil {
 		return nil, fmt.Errorf("%w: make a connection: %w", api.ErrUnavailable, err)
 	}

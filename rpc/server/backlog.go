@@ -4,6 +4,8 @@ import (
 	"container/list"
 	"sync"
 	"time"
+
+	"github.com/wpd-io/wpd/rpc/internal/frames"
 )
 
 const (
@@ -59,8 +61,8 @@ func (b *backlog) add(c *call, n int) (w hold, late []*call) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	buffer := n
-	if n > frameBytes/4 {
-		buffer = frameBytes // see frames
+	if n > frames.Bytes/4 {
+		buffer = frames.Bytes // see frames.Pool
 	}
 	b.setLocked(c, c.buffered.bytes+n, c.buffered.cost+frameCost+buffer)
 	p := b.accountLocked(c)

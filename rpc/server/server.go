@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/internal/frames"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -72,6 +73,10 @@ const (
 	connectionWindowBytes = 1 << 20
 )
 
+// writeBufferBytes lets a message of a Read stream go out in one system call instead of three.
+// Only a connection that is sending has such a buffer.
+const writeBufferBytes = rpc.ReadFrameBytes + 1<<10
+
 // New makes a server, which serves nobody yet.
 func New(c Config) (*Server, error) {
 	if err := c.validate(); err != nil {
@@ -101,7 +106,8 @@ func New(c Config) (*Server, error) {
 		grpc.Creds(connCredentials{}),
 		grpc.InTapHandle(s.tap),
 		grpc.ReadBufferSize(0), // see conn
-		experimental.BufferPool(&frames{BufferPool: mem.DefaultBufferPool()}),
+		grpc.WriteBufferSize(writeBufferBytes),
+		experimental.BufferPool(&frames.Pool{BufferPool: mem.DefaultBufferPool()}),
 		grpc.WaitForHandlers(true),
 		grpc.MaxConcurrentStreams(uint32(l.Streams)),
 		grpc.MaxHeaderListSize(rpc.HeaderBytesMax),
