@@ -17,6 +17,7 @@ type Result struct {
 	Attachment fragment.Attachment
 	Generation fragment.Generation
 	Job        fragment.Job
+	Deleted    *[]*Log // read-only; a pointer keeps Result comparable
 }
 
 // Apply runs the command of raft index on the state. A refused command leaves
@@ -80,6 +81,14 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.deleteLog(k.DeleteLog)
 	case *fsmpb.Command_ConfigureLog:
 		return s.configureLog(k.ConfigureLog)
+	case *fsmpb.Command_CreateTopic:
+		return s.putTopic(s.planNewTopic(k.CreateTopic))
+	case *fsmpb.Command_ConfigureTopic:
+		return s.putTopic(s.planTopicChange(k.ConfigureTopic))
+	case *fsmpb.Command_DeleteTopic:
+		return s.deleteTopic(k.DeleteTopic)
+	case *fsmpb.Command_RegisterBroker:
+		return Result{}, s.registerBroker(k.RegisterBroker)
 	case *fsmpb.Command_Attach:
 		return s.attach(k.Attach)
 	case *fsmpb.Command_Detach:

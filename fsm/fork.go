@@ -167,7 +167,7 @@ func (s *State) checkFork(l *Log) error {
 		return fmt.Errorf("its first extent begins before its fork point %d", f.At)
 	}
 	for _, a := range f.Ancestors {
-		if err := CheckName(a.Name); err != nil {
+		if err := CheckLogName(a.Name); err != nil {
 			return fmt.Errorf("its ancestor %d: %w", a.Log, err)
 		}
 	}

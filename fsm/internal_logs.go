@@ -30,14 +30,17 @@ func (s *State) UserLogCount() int {
 	return n
 }
 
-// checkStoredName is CheckName for a log that may be internal.
+// checkStoredName is CheckName for a log that may be internal, or a partition.
 func checkStoredName(name string) error {
-	return CheckName(strings.TrimPrefix(name, InternalPrefix))
+	if Internal(name) {
+		return CheckName(strings.TrimPrefix(name, InternalPrefix))
+	}
+	return CheckLogName(name)
 }
 
 func checkNewName(c *fsmpb.CreateLog) error {
 	if c.GetInternal() {
-		return checkStoredName(c.GetName())
+		return CheckName(strings.TrimPrefix(c.GetName(), InternalPrefix))
 	}
 	return CheckName(c.GetName())
 }

@@ -34,7 +34,7 @@ func (s *State) Check() error {
 	}
 	seen := make(map[fragment.Attachment]fragment.LogID)
 	for l := range ascend(s.logs) {
-		if err := s.checkLog(l, seen); err != nil {
+		if err := cmp.Or(s.checkLog(l, seen), s.checkPartition(l)); err != nil {
 			return fmt.Errorf("log %d: %w", l.ID, err)
 		}
 	}

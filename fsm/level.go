@@ -67,6 +67,13 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.fork_log":   LevelForks,
 	"wpd.fsm.v1.CreateLog.internal": LevelCursors,
 
+	"wpd.fsm.v1.Command.create_topic":    LevelTopics,
+	"wpd.fsm.v1.Command.configure_topic": LevelTopics,
+	"wpd.fsm.v1.Command.delete_topic":    LevelTopics,
+	"wpd.fsm.v1.Command.register_broker": LevelTopics,
+	"wpd.fsm.v1.DeleteLog.partition":     LevelTopics,
+	"wpd.fsm.v1.LogConfig.topic":         LevelTopics,
+
 	"wpd.fsm.v1.Command.create_token": LevelTokens,
 	"wpd.fsm.v1.Command.revoke_token": LevelTokens,
 	"wpd.fsm.v1.Command.resume_token": LevelTokens,

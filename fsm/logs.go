@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -12,13 +13,14 @@ func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 		return Result{}, err
 	}
 	config := configOf(c.GetConfig())
+	config.Topic = fragment.Topic{} // a fork of a partition is a plain log
 	if err := checkConfig(config); err != nil {
 		return Result{}, err
 	}
 	if l, ok := s.LogByName(c.GetName()); ok {
 		return Result{}, &ExistsError{Name: l.Name, ID: l.ID, Created: l.Created}
 	}
-	if err := s.checkLogQuota(c.GetCreator()); err != nil {
+	if err := cmp.Or(s.refuseTopicName(c.GetName()), s.checkLogQuota(c.GetCreator(), 1)); err != nil {
 		return Result{}, err
 	}
 	if s.highestLog >= highestMax {
@@ -43,6 +45,9 @@ func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if err := refusePartition(l, "delete"); err != nil && !c.GetPartition() {
+		return Result{}, err
+	}
 	if h, held := l.LowestHold(); held {
 		return Result{}, &HeldError{Log: l.Name, Hold: h}
 	}
@@ -62,6 +67,10 @@ func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
 	if !c.GetReplaceAttributes() {
 		config.Attributes = old.Config.Attributes
 	}
+	if err := refusePartition(old, "set"); err != nil {
+		return Result{}, err
+	}
+	config.Topic = old.Config.Topic
 	if c.GetVersion() != old.ConfigVersion {
 		if c.GetVersion() == old.ConfigVersion-1 && config == old.Config {
 			return Result{Log: old}, nil

@@ -103,6 +103,9 @@ func checkConfig(c LogConfig) error {
 	if err := checkText("attributes", c.Attributes, attributesBytesMax, ' '); err != nil {
 		return err
 	}
+	if err := checkTopicConfig(c.Topic); err != nil {
+		return err
+	}
 	return checkLabel("zone", c.Zone)
 }
 

@@ -13,6 +13,11 @@ func (s *State) registerBoot(c *fsmpb.RegisterBoot) (Result, error) {
 		return Result{}, err
 	}
 	old, known := s.Node(n.Identity)
+	if known {
+		if n.Broker = old.Broker; n.Boot == old.Boot {
+			n.Kafka = old.Kafka
+		}
+	}
 	switch {
 	case known && old.Removed:
 		return Result{}, &RemovedError{Identity: old.Identity, Name: old.Name}
@@ -58,6 +63,7 @@ func (n *Node) check() error {
 		checkAddress("http address", n.HTTP),
 		checkAddress("raft address", n.Raft),
 		checkAddress("gossip address", n.Gossip),
+		checkAddress("kafka address", n.Kafka),
 		checkLabel("zone", n.Zone),
 		checkLabel("version", n.Version),
 	} {

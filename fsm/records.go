@@ -33,6 +33,7 @@ func (n *Node) proto() *fsmpb.Node {
 		Identity: n.Identity, Name: n.Name, Boot: n.Boot, Nonce: n.Nonce[:],
 		Grpc: n.GRPC, Http: n.HTTP, Raft: n.Raft, Gossip: n.Gossip,
 		Zone: n.Zone, Version: n.Version, Feature: n.Feature, Removed: n.Removed,
+		Broker: n.Broker, Kafka: n.Kafka,
 	}
 }
 
@@ -131,7 +132,7 @@ func (c LogConfig) proto() *fsmpb.LogConfig {
 	return &fsmpb.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
 		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes, Journal: c.Journal,
-		Attributes: c.Attributes,
+		Attributes: c.Attributes, Topic: topicProto(c.Topic),
 	}
 }
 
@@ -139,7 +140,7 @@ func configOf(c *fsmpb.LogConfig) LogConfig {
 	return LogConfig{
 		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
 		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(), Journal: c.GetJournal(),
-		Attributes: c.GetAttributes(),
+		Attributes: c.GetAttributes(), Topic: topicOf(c.GetTopic()),
 	}
 }
 

@@ -102,6 +102,7 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 	ref := Ref{Key: str("key"), Size: 9, Checksum: 0xc0ffee}
 	config := LogConfig{EntryBytesMax: uint32(num("max")), Dedicated: num("dedicated") == 1, Zone: str("zone"), Journal: num("journal") == 1, Attributes: str("attributes")}
 	config.RetentionAge, config.RetentionBytes = fragment.Micros(num("age")), num("bytes")
+	config.Topic = fragment.Topic{Partitions: uint32(num("partitions")), Settings: str("settings")}
 	extents := scriptedExtents(t, d)
 	switch d.Cmd {
 	case "init":
@@ -145,6 +146,14 @@ func built(t *testing.T, d *datadriven.TestData) *fsmpb.Command {
 			x.Hash = string(bytes.Repeat([]byte{byte(n)}, 32))
 		}
 		return NewCreateToken(x)
+	case "create-topic":
+		return NewCreateTopic(str("name"), config, 0, str("by"))
+	case "configure-topic":
+		return NewConfigureTopic(log, num("version"), config, 0, str("by"))
+	case "delete-topic":
+		return NewDeleteTopic(log)
+	case "broker":
+		return NewRegisterBroker(str("id"), num("boot"), str("address"))
 	case "revoke":
 		return NewRevokeToken(str("name"))
 	case "resume":
@@ -250,6 +259,9 @@ func dump(s *State) string {
 				fmt.Fprintf(&b, " %s=%s", x[0], x[1])
 			}
 		}
+		if n.Broker != 0 {
+			fmt.Fprintf(&b, " broker=%d kafka=%s", n.Broker, n.Kafka)
+		}
 		if n.Removed {
 			b.WriteString(" removed")
 		}
@@ -291,6 +303,9 @@ func dump(s *State) string {
 		}
 		if l.Config.Attributes != "" {
 			fmt.Fprintf(&b, " attributes=%s", l.Config.Attributes)
+		}
+		if l.Config.Topic.ID != 0 {
+			fmt.Fprintf(&b, " topic=%+v", l.Config.Topic)
 		}
 		if l.Config.Zone != "" {
 			fmt.Fprintf(&b, " zone=%s", l.Config.Zone)

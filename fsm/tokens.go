@@ -164,7 +164,7 @@ func (s *State) countCreated(creator string, n int) {
 	}
 }
 
-func (s *State) checkLogQuota(creator string) error {
+func (s *State) checkLogQuota(creator string, added uint64) error {
 	if creator == "" {
 		return nil
 	}
@@ -172,8 +172,8 @@ func (s *State) checkLogQuota(creator string) error {
 	if !ok {
 		return &NotFoundError{What: "token", Key: fmt.Sprintf("%.300q", creator)}
 	}
-	if most, have := s.tokens[i].LogsMax, s.LogsCreatedBy(creator); most != 0 && have >= most {
-		return &QuotaError{What: fmt.Sprintf("logs created by token %q (retry after deleting one)", creator), Limit: most, Value: have + 1}
+	if most, have := s.tokens[i].LogsMax, s.LogsCreatedBy(creator); most != 0 && have+added > most {
+		return &QuotaError{What: fmt.Sprintf("logs created by token %q (retry after deleting one)", creator), Limit: most, Value: have + added}
 	}
 	return nil
 }

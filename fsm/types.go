@@ -30,6 +30,9 @@ type Node struct {
 	Version string // of its binary, for people; may be empty
 	Feature uint64 // highest feature level that its binary knows, at least 1
 	Removed bool   // for ever: it registers no boot and is granted no chain
+
+	Broker uint32 // its number for Kafka clients, from 1; 0: it never served any
+	Kafka  string // where this boot serves them; empty: nowhere
 }
 
 // ChainState is how far a chain is on its way. It only moves forward.
@@ -126,6 +129,8 @@ type LogConfig struct {
 	// Attributes are what a log was created with over HTTP, such as its content type: at most
 	// 1 KiB of printable ASCII. ConfigureLog keeps them unless it says otherwise. They need feature level 3.
 	Attributes string
+	// Topic is changed only by the commands for topics. It needs feature level 4.
+	Topic fragment.Topic
 }
 
 // Log is a named sequence of entries.

@@ -70,6 +70,10 @@ type Command struct {
 	//	*Command_ResumeToken
 	//	*Command_ReleaseExclusive
 	//	*Command_ForkLog
+	//	*Command_CreateTopic
+	//	*Command_ConfigureTopic
+	//	*Command_DeleteTopic
+	//	*Command_RegisterBroker
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -445,6 +449,42 @@ func (x *Command) GetForkLog() *ForkLog {
 	return nil
 }
 
+func (x *Command) GetCreateTopic() *CreateLog {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CreateTopic); ok {
+			return x.CreateTopic
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetConfigureTopic() *ConfigureTopic {
+	if x != nil {
+		if x, ok := x.Command.(*Command_ConfigureTopic); ok {
+			return x.ConfigureTopic
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteTopic() *DeleteLog {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DeleteTopic); ok {
+			return x.DeleteTopic
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRegisterBroker() *RegisterBroker {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RegisterBroker); ok {
+			return x.RegisterBroker
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -602,6 +642,23 @@ type Command_ForkLog struct {
 	ForkLog *ForkLog `protobuf:"bytes,65,opt,name=fork_log,json=forkLog,proto3,oneof"`
 }
 
+type Command_CreateTopic struct {
+	// Feature level 4: topics.
+	CreateTopic *CreateLog `protobuf:"bytes,90,opt,name=create_topic,json=createTopic,proto3,oneof"`
+}
+
+type Command_ConfigureTopic struct {
+	ConfigureTopic *ConfigureTopic `protobuf:"bytes,91,opt,name=configure_topic,json=configureTopic,proto3,oneof"`
+}
+
+type Command_DeleteTopic struct {
+	DeleteTopic *DeleteLog `protobuf:"bytes,92,opt,name=delete_topic,json=deleteTopic,proto3,oneof"` // by its partition 0
+}
+
+type Command_RegisterBroker struct {
+	RegisterBroker *RegisterBroker `protobuf:"bytes,93,opt,name=register_broker,json=registerBroker,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -675,6 +732,14 @@ func (*Command_ResumeToken) isCommand_Command() {}
 func (*Command_ReleaseExclusive) isCommand_Command() {}
 
 func (*Command_ForkLog) isCommand_Command() {}
+
+func (*Command_CreateTopic) isCommand_Command() {}
+
+func (*Command_ConfigureTopic) isCommand_Command() {}
+
+func (*Command_DeleteTopic) isCommand_Command() {}
+
+func (*Command_RegisterBroker) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -1415,6 +1480,7 @@ type LogConfig struct {
 	RetentionBytes     uint64                 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`               // feature level 2; 0: no limit
 	Journal            bool                   `protobuf:"varint,6,opt,name=journal,proto3" json:"journal,omitempty"`                                                   // feature level 3; acknowledge from journals
 	Attributes         string                 `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`                                              // feature level 3; set at creation, and kept by ConfigureLog
+	Topic              *Topic                 `protobuf:"bytes,90,opt,name=topic,proto3" json:"topic,omitempty"`                                                       // feature level 4; changed only by the commands for topics
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1498,6 +1564,214 @@ func (x *LogConfig) GetAttributes() string {
 	return ""
 }
 
+func (x *LogConfig) GetTopic() *Topic {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+// Topic is what each partition knows of its topic.
+type Topic struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // of the log of partition 0
+	Partitions    uint32                 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Settings      string                 `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Topic) Reset() {
+	*x = Topic{}
+	mi := &file_fsm_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Topic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Topic) ProtoMessage() {}
+
+func (x *Topic) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Topic.ProtoReflect.Descriptor instead.
+func (*Topic) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Topic) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Topic) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *Topic) GetSettings() string {
+	if x != nil {
+		return x.Settings
+	}
+	return ""
+}
+
+// ConfigureTopic configures all partitions, and creates the missing ones, decided on the
+// "version" of partition 0.
+type ConfigureTopic struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Log     uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"` // partition 0
+	Version uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Config  *LogConfig             `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
+	// Of new partitions.
+	CreatedMicros int64  `protobuf:"varint,4,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
+	Creator       string `protobuf:"bytes,5,opt,name=creator,proto3" json:"creator,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfigureTopic) Reset() {
+	*x = ConfigureTopic{}
+	mi := &file_fsm_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfigureTopic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfigureTopic) ProtoMessage() {}
+
+func (x *ConfigureTopic) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfigureTopic.ProtoReflect.Descriptor instead.
+func (*ConfigureTopic) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ConfigureTopic) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *ConfigureTopic) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ConfigureTopic) GetConfig() *LogConfig {
+	if x != nil {
+		return x.Config
+	}
+	return nil
+}
+
+func (x *ConfigureTopic) GetCreatedMicros() int64 {
+	if x != nil {
+		return x.CreatedMicros
+	}
+	return 0
+}
+
+func (x *ConfigureTopic) GetCreator() string {
+	if x != nil {
+		return x.Creator
+	}
+	return ""
+}
+
+// RegisterBroker says where a boot of a node serves Kafka clients.
+type RegisterBroker struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	Boot          uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
+	Address       string                 `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegisterBroker) Reset() {
+	*x = RegisterBroker{}
+	mi := &file_fsm_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterBroker) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterBroker) ProtoMessage() {}
+
+func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
+func (*RegisterBroker) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RegisterBroker) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *RegisterBroker) GetBoot() uint64 {
+	if x != nil {
+		return x.Boot
+	}
+	return 0
+}
+
+func (x *RegisterBroker) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 type CreateLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1511,7 +1785,7 @@ type CreateLog struct {
 
 func (x *CreateLog) Reset() {
 	*x = CreateLog{}
-	mi := &file_fsm_proto_msgTypes[13]
+	mi := &file_fsm_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1523,7 +1797,7 @@ func (x *CreateLog) String() string {
 func (*CreateLog) ProtoMessage() {}
 
 func (x *CreateLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[13]
+	mi := &file_fsm_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1536,7 +1810,7 @@ func (x *CreateLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLog.ProtoReflect.Descriptor instead.
 func (*CreateLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{13}
+	return file_fsm_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CreateLog) GetName() string {
@@ -1587,7 +1861,7 @@ type ForkLog struct {
 
 func (x *ForkLog) Reset() {
 	*x = ForkLog{}
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1873,7 @@ func (x *ForkLog) String() string {
 func (*ForkLog) ProtoMessage() {}
 
 func (x *ForkLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[14]
+	mi := &file_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1886,7 @@ func (x *ForkLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForkLog.ProtoReflect.Descriptor instead.
 func (*ForkLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{14}
+	return file_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ForkLog) GetCreate() *CreateLog {
@@ -1646,13 +1920,14 @@ func (x *ForkLog) GetTimeMicros() int64 {
 type DeleteLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Partition     bool                   `protobuf:"varint,90,opt,name=partition,proto3" json:"partition,omitempty"` // feature level 4; it may be one of several partitions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteLog) Reset() {
 	*x = DeleteLog{}
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +1939,7 @@ func (x *DeleteLog) String() string {
 func (*DeleteLog) ProtoMessage() {}
 
 func (x *DeleteLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[15]
+	mi := &file_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +1952,7 @@ func (x *DeleteLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLog.ProtoReflect.Descriptor instead.
 func (*DeleteLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{15}
+	return file_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteLog) GetLog() uint64 {
@@ -1685,6 +1960,13 @@ func (x *DeleteLog) GetLog() uint64 {
 		return x.Log
 	}
 	return 0
+}
+
+func (x *DeleteLog) GetPartition() bool {
+	if x != nil {
+		return x.Partition
+	}
+	return false
 }
 
 // ConfigureLog replaces a configuration, decided on "version".
@@ -1701,7 +1983,7 @@ type ConfigureLog struct {
 
 func (x *ConfigureLog) Reset() {
 	*x = ConfigureLog{}
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1995,7 @@ func (x *ConfigureLog) String() string {
 func (*ConfigureLog) ProtoMessage() {}
 
 func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +2008,7 @@ func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLog.ProtoReflect.Descriptor instead.
 func (*ConfigureLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{16}
+	return file_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ConfigureLog) GetLog() uint64 {
@@ -1773,7 +2055,7 @@ type Attach struct {
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1785,7 +2067,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1798,7 +2080,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{17}
+	return file_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Attach) GetLog() uint64 {
@@ -1848,7 +2130,7 @@ type Detach struct {
 
 func (x *Detach) Reset() {
 	*x = Detach{}
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1860,7 +2142,7 @@ func (x *Detach) String() string {
 func (*Detach) ProtoMessage() {}
 
 func (x *Detach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1873,7 +2155,7 @@ func (x *Detach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detach.ProtoReflect.Descriptor instead.
 func (*Detach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{18}
+	return file_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Detach) GetLog() uint64 {
@@ -1910,7 +2192,7 @@ type OpenExclusive struct {
 
 func (x *OpenExclusive) Reset() {
 	*x = OpenExclusive{}
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2204,7 @@ func (x *OpenExclusive) String() string {
 func (*OpenExclusive) ProtoMessage() {}
 
 func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2217,7 @@ func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExclusive.ProtoReflect.Descriptor instead.
 func (*OpenExclusive) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{19}
+	return file_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *OpenExclusive) GetLog() uint64 {
@@ -1978,7 +2260,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1990,7 +2272,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2003,7 +2285,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{20}
+	return file_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Trim) GetLog() uint64 {
@@ -2044,7 +2326,7 @@ type NextIncarnation struct {
 
 func (x *NextIncarnation) Reset() {
 	*x = NextIncarnation{}
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2056,7 +2338,7 @@ func (x *NextIncarnation) String() string {
 func (*NextIncarnation) ProtoMessage() {}
 
 func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2069,7 +2351,7 @@ func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextIncarnation.ProtoReflect.Descriptor instead.
 func (*NextIncarnation) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NextIncarnation) GetFrom() uint64 {
@@ -2132,7 +2414,7 @@ type AdoptChain struct {
 
 func (x *AdoptChain) Reset() {
 	*x = AdoptChain{}
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2426,7 @@ func (x *AdoptChain) String() string {
 func (*AdoptChain) ProtoMessage() {}
 
 func (x *AdoptChain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2439,7 @@ func (x *AdoptChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptChain.ProtoReflect.Descriptor instead.
 func (*AdoptChain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AdoptChain) GetEpoch() uint64 {
@@ -2243,7 +2525,7 @@ type AdoptLog struct {
 
 func (x *AdoptLog) Reset() {
 	*x = AdoptLog{}
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2537,7 @@ func (x *AdoptLog) String() string {
 func (*AdoptLog) ProtoMessage() {}
 
 func (x *AdoptLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2550,7 @@ func (x *AdoptLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptLog.ProtoReflect.Descriptor instead.
 func (*AdoptLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdoptLog) GetLog() uint64 {
@@ -2358,7 +2640,7 @@ type AdoptExtents struct {
 
 func (x *AdoptExtents) Reset() {
 	*x = AdoptExtents{}
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +2652,7 @@ func (x *AdoptExtents) String() string {
 func (*AdoptExtents) ProtoMessage() {}
 
 func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +2665,7 @@ func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptExtents.ProtoReflect.Descriptor instead.
 func (*AdoptExtents) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdoptExtents) GetLog() uint64 {
@@ -2440,7 +2722,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2734,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2747,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetHold) GetLog() uint64 {
@@ -2500,7 +2782,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2512,7 +2794,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2525,7 +2807,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReleaseHold) GetLog() uint64 {
@@ -2553,7 +2835,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2847,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2860,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Expire) GetLogs() []*Expiry {
@@ -2607,7 +2889,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2901,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2914,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Expiry) GetLog() uint64 {
@@ -2667,7 +2949,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2961,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2974,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Job) GetIncarnation() uint64 {
@@ -2722,7 +3004,7 @@ type BeginCompaction struct {
 
 func (x *BeginCompaction) Reset() {
 	*x = BeginCompaction{}
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +3016,7 @@ func (x *BeginCompaction) String() string {
 func (*BeginCompaction) ProtoMessage() {}
 
 func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +3029,7 @@ func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
 func (*BeginCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BeginCompaction) GetEpoch() uint64 {
@@ -2790,7 +3072,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2802,7 +3084,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2815,7 +3097,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Compact) GetEpoch() uint64 {
@@ -2849,7 +3131,7 @@ type RetireChains struct {
 
 func (x *RetireChains) Reset() {
 	*x = RetireChains{}
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2861,7 +3143,7 @@ func (x *RetireChains) String() string {
 func (*RetireChains) ProtoMessage() {}
 
 func (x *RetireChains) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2874,7 +3156,7 @@ func (x *RetireChains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
 func (*RetireChains) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RetireChains) GetEpochs() []uint64 {
@@ -2893,7 +3175,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2905,7 +3187,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2918,7 +3200,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -2932,7 +3214,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2944,7 +3226,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2957,7 +3239,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{34}
+	return file_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -2984,7 +3266,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2996,7 +3278,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3009,7 +3291,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{35}
+	return file_fsm_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -3028,7 +3310,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3040,7 +3322,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3053,7 +3335,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{36}
+	return file_fsm_proto_rawDescGZIP(), []int{39}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -3069,7 +3351,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3081,7 +3363,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3094,7 +3376,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{37}
+	return file_fsm_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -3135,7 +3417,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +3429,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +3442,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{38}
+	return file_fsm_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -3180,7 +3462,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3192,7 +3474,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3205,7 +3487,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{39}
+	return file_fsm_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -3225,7 +3507,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3519,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3532,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{40}
+	return file_fsm_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -3276,7 +3558,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3570,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3583,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{41}
+	return file_fsm_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Token) GetName() string {
@@ -3386,7 +3668,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3398,7 +3680,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3411,7 +3693,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{42}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -3606,7 +3888,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3618,7 +3900,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3631,7 +3913,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{43}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -3705,7 +3987,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3717,7 +3999,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3730,7 +4012,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -3796,13 +4078,15 @@ type Node struct {
 	Version       string                 `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
 	Feature       uint64                 `protobuf:"varint,11,opt,name=feature,proto3" json:"feature,omitempty"`
 	Removed       bool                   `protobuf:"varint,12,opt,name=removed,proto3" json:"removed,omitempty"`
+	Broker        uint32                 `protobuf:"varint,90,opt,name=broker,proto3" json:"broker,omitempty"`
+	Kafka         string                 `protobuf:"bytes,91,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +4098,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +4111,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Node) GetIdentity() string {
@@ -3914,6 +4198,20 @@ func (x *Node) GetRemoved() bool {
 	return false
 }
 
+func (x *Node) GetBroker() uint32 {
+	if x != nil {
+		return x.Broker
+	}
+	return 0
+}
+
+func (x *Node) GetKafka() string {
+	if x != nil {
+		return x.Kafka
+	}
+	return ""
+}
+
 type Chain struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
@@ -3939,7 +4237,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4249,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4262,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -4098,7 +4396,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4110,7 +4408,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4123,7 +4421,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -4165,7 +4463,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4177,7 +4475,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4190,7 +4488,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{48}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -4234,7 +4532,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4246,7 +4544,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4259,7 +4557,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{49}
+	return file_fsm_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Log) GetId() uint64 {
@@ -4356,7 +4654,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4368,7 +4666,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4381,7 +4679,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -4409,7 +4707,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4421,7 +4719,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4434,7 +4732,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -4465,7 +4763,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4477,7 +4775,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4490,7 +4788,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{52}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -4538,7 +4836,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4550,7 +4848,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4563,7 +4861,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{53}
+	return file_fsm_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Hold) GetName() string {
@@ -4593,7 +4891,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4605,7 +4903,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4618,7 +4916,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{54}
+	return file_fsm_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -4666,7 +4964,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4678,7 +4976,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4691,7 +4989,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{55}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -4706,7 +5004,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\x9e\x11\n" +
+	"wpd.fsm.v1\"\xa4\x13\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -4753,7 +5051,11 @@ const file_fsm_proto_rawDesc = "" +
 	"\frevoke_token\x18! \x01(\v2\x17.wpd.fsm.v1.RevokeTokenH\x00R\vrevokeToken\x12<\n" +
 	"\fresume_token\x18\" \x01(\v2\x17.wpd.fsm.v1.ResumeTokenH\x00R\vresumeToken\x12H\n" +
 	"\x11release_exclusive\x185 \x01(\v2\x19.wpd.fsm.v1.OpenExclusiveH\x00R\x10releaseExclusive\x120\n" +
-	"\bfork_log\x18A \x01(\v2\x13.wpd.fsm.v1.ForkLogH\x00R\aforkLogB\t\n" +
+	"\bfork_log\x18A \x01(\v2\x13.wpd.fsm.v1.ForkLogH\x00R\aforkLog\x12:\n" +
+	"\fcreate_topic\x18Z \x01(\v2\x15.wpd.fsm.v1.CreateLogH\x00R\vcreateTopic\x12E\n" +
+	"\x0fconfigure_topic\x18[ \x01(\v2\x1a.wpd.fsm.v1.ConfigureTopicH\x00R\x0econfigureTopic\x12:\n" +
+	"\fdelete_topic\x18\\ \x01(\v2\x15.wpd.fsm.v1.DeleteLogH\x00R\vdeleteTopic\x12E\n" +
+	"\x0fregister_broker\x18] \x01(\v2\x1a.wpd.fsm.v1.RegisterBrokerH\x00R\x0eregisterBrokerB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -4809,7 +5111,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Ref\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xfa\x01\n" +
+	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xa3\x02\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -4819,7 +5121,24 @@ const file_fsm_proto_rawDesc = "" +
 	"\ajournal\x18\x06 \x01(\bR\ajournal\x12\x1e\n" +
 	"\n" +
 	"attributes\x18\a \x01(\tR\n" +
-	"attributes\"\xab\x01\n" +
+	"attributes\x12'\n" +
+	"\x05topic\x18Z \x01(\v2\x11.wpd.fsm.v1.TopicR\x05topic\"S\n" +
+	"\x05Topic\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x01(\rR\n" +
+	"partitions\x12\x1a\n" +
+	"\bsettings\x18\x03 \x01(\tR\bsettings\"\xac\x01\n" +
+	"\x0eConfigureTopic\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12-\n" +
+	"\x06config\x18\x03 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
+	"\x0ecreated_micros\x18\x04 \x01(\x03R\rcreatedMicros\x12\x18\n" +
+	"\acreator\x18\x05 \x01(\tR\acreator\"Z\n" +
+	"\x0eRegisterBroker\x12\x1a\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
+	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x18\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xab\x01\n" +
 	"\tCreateLog\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12-\n" +
 	"\x06config\x18\x02 \x01(\v2\x15.wpd.fsm.v1.LogConfigR\x06config\x12%\n" +
@@ -4831,9 +5150,10 @@ const file_fsm_proto_rawDesc = "" +
 	"\x06source\x18\x02 \x01(\x04R\x06source\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
 	"\vtime_micros\x18\x04 \x01(\x03R\n" +
-	"timeMicros\"\x1d\n" +
+	"timeMicros\";\n" +
 	"\tDeleteLog\x12\x10\n" +
-	"\x03log\x18\x01 \x01(\x04R\x03log\"\x98\x01\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1c\n" +
+	"\tpartition\x18Z \x01(\bR\tpartition\"\x98\x01\n" +
 	"\fConfigureLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12-\n" +
@@ -4996,7 +5316,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\vtime_micros\x18\x05 \x01(\x03R\n" +
 	"timeMicros\x12\x18\n" +
 	"\aobjects\x18\x06 \x01(\x04R\aobjects\x12\x14\n" +
-	"\x05bytes\x18\a \x01(\x04R\x05bytes\"\x96\x02\n" +
+	"\x05bytes\x18\a \x01(\x04R\x05bytes\"\xc4\x02\n" +
 	"\x04Node\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -5010,7 +5330,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\aversion\x18\n" +
 	" \x01(\tR\aversion\x12\x18\n" +
 	"\afeature\x18\v \x01(\x04R\afeature\x12\x18\n" +
-	"\aremoved\x18\f \x01(\bR\aremoved\"\xef\x03\n" +
+	"\aremoved\x18\f \x01(\bR\aremoved\x12\x16\n" +
+	"\x06broker\x18Z \x01(\rR\x06broker\x12\x14\n" +
+	"\x05kafka\x18[ \x01(\tR\x05kafka\"\xef\x03\n" +
 	"\x05Chain\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -5101,7 +5423,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -5116,49 +5438,52 @@ var file_fsm_proto_goTypes = []any{
 	(*Seal)(nil),              // 10: wpd.fsm.v1.Seal
 	(*Ref)(nil),               // 11: wpd.fsm.v1.Ref
 	(*LogConfig)(nil),         // 12: wpd.fsm.v1.LogConfig
-	(*CreateLog)(nil),         // 13: wpd.fsm.v1.CreateLog
-	(*ForkLog)(nil),           // 14: wpd.fsm.v1.ForkLog
-	(*DeleteLog)(nil),         // 15: wpd.fsm.v1.DeleteLog
-	(*ConfigureLog)(nil),      // 16: wpd.fsm.v1.ConfigureLog
-	(*Attach)(nil),            // 17: wpd.fsm.v1.Attach
-	(*Detach)(nil),            // 18: wpd.fsm.v1.Detach
-	(*OpenExclusive)(nil),     // 19: wpd.fsm.v1.OpenExclusive
-	(*Trim)(nil),              // 20: wpd.fsm.v1.Trim
-	(*NextIncarnation)(nil),   // 21: wpd.fsm.v1.NextIncarnation
-	(*AdoptChain)(nil),        // 22: wpd.fsm.v1.AdoptChain
-	(*AdoptLog)(nil),          // 23: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),      // 24: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),           // 25: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),       // 26: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),            // 27: wpd.fsm.v1.Expire
-	(*Expiry)(nil),            // 28: wpd.fsm.v1.Expiry
-	(*Job)(nil),               // 29: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil),   // 30: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),           // 31: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),      // 32: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),       // 33: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),          // 34: wpd.fsm.v1.CutsDone
-	(*PauseCollection)(nil),   // 35: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),   // 36: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),         // 37: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),       // 38: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),       // 39: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),       // 40: wpd.fsm.v1.ResumeToken
-	(*Token)(nil),             // 41: wpd.fsm.v1.Token
-	(*Record)(nil),            // 42: wpd.fsm.v1.Record
-	(*Head)(nil),              // 43: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 44: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 45: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 46: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 47: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 48: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 49: wpd.fsm.v1.Log
-	(*Fork)(nil),              // 50: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),          // 51: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),      // 52: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),              // 53: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 54: wpd.fsm.v1.Extent
-	(*End)(nil),               // 55: wpd.fsm.v1.End
+	(*Topic)(nil),             // 13: wpd.fsm.v1.Topic
+	(*ConfigureTopic)(nil),    // 14: wpd.fsm.v1.ConfigureTopic
+	(*RegisterBroker)(nil),    // 15: wpd.fsm.v1.RegisterBroker
+	(*CreateLog)(nil),         // 16: wpd.fsm.v1.CreateLog
+	(*ForkLog)(nil),           // 17: wpd.fsm.v1.ForkLog
+	(*DeleteLog)(nil),         // 18: wpd.fsm.v1.DeleteLog
+	(*ConfigureLog)(nil),      // 19: wpd.fsm.v1.ConfigureLog
+	(*Attach)(nil),            // 20: wpd.fsm.v1.Attach
+	(*Detach)(nil),            // 21: wpd.fsm.v1.Detach
+	(*OpenExclusive)(nil),     // 22: wpd.fsm.v1.OpenExclusive
+	(*Trim)(nil),              // 23: wpd.fsm.v1.Trim
+	(*NextIncarnation)(nil),   // 24: wpd.fsm.v1.NextIncarnation
+	(*AdoptChain)(nil),        // 25: wpd.fsm.v1.AdoptChain
+	(*AdoptLog)(nil),          // 26: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),      // 27: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),           // 28: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),       // 29: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),            // 30: wpd.fsm.v1.Expire
+	(*Expiry)(nil),            // 31: wpd.fsm.v1.Expiry
+	(*Job)(nil),               // 32: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),   // 33: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),           // 34: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),      // 35: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),       // 36: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),          // 37: wpd.fsm.v1.CutsDone
+	(*PauseCollection)(nil),   // 38: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),   // 39: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),         // 40: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),       // 41: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),       // 42: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),       // 43: wpd.fsm.v1.ResumeToken
+	(*Token)(nil),             // 44: wpd.fsm.v1.Token
+	(*Record)(nil),            // 45: wpd.fsm.v1.Record
+	(*Head)(nil),              // 46: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 47: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 48: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 49: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 50: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 51: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 52: wpd.fsm.v1.Log
+	(*Fork)(nil),              // 53: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),          // 54: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),      // 55: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),              // 56: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 57: wpd.fsm.v1.Extent
+	(*End)(nil),               // 58: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -5167,77 +5492,83 @@ var file_fsm_proto_depIdxs = []int32{
 	7,  // 3: wpd.fsm.v1.Command.begin_seal:type_name -> wpd.fsm.v1.BeginSeal
 	8,  // 4: wpd.fsm.v1.Command.add_cut:type_name -> wpd.fsm.v1.AddCut
 	10, // 5: wpd.fsm.v1.Command.seal:type_name -> wpd.fsm.v1.Seal
-	13, // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
-	15, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
-	16, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
-	17, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
-	18, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
-	19, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	20, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
+	16, // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
+	18, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
+	19, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
+	20, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
+	21, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
+	22, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	23, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
 	2,  // 13: wpd.fsm.v1.Command.set_feature:type_name -> wpd.fsm.v1.SetFeature
 	4,  // 14: wpd.fsm.v1.Command.remove_node:type_name -> wpd.fsm.v1.RemoveNode
 	9,  // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
-	21, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
-	22, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
-	23, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
-	24, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	25, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
-	26, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
-	27, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
-	30, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
-	31, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
-	32, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	33, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	34, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	35, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	36, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	37, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	24, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
+	25, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
+	26, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
+	27, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
+	28, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	29, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	30, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	33, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	34, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	35, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	36, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	37, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	38, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	39, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	40, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,  // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	38, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	39, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	40, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	19, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	14, // 36: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
-	11, // 37: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 38: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11, // 39: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	12, // 40: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	13, // 41: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	12, // 42: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	48, // 43: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12, // 44: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	54, // 45: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	50, // 46: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	51, // 47: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	52, // 48: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	54, // 49: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	28, // 50: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	29, // 51: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11, // 52: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	41, // 53: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	43, // 54: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	45, // 55: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	46, // 56: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	48, // 57: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	49, // 58: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	54, // 59: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	55, // 60: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	53, // 61: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	41, // 62: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	51, // 63: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	52, // 64: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	44, // 65: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	11, // 66: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	47, // 67: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	29, // 68: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11, // 69: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12, // 70: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	50, // 71: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	72, // [72:72] is the sub-list for method output_type
-	72, // [72:72] is the sub-list for method input_type
-	72, // [72:72] is the sub-list for extension type_name
-	72, // [72:72] is the sub-list for extension extendee
-	0,  // [0:72] is the sub-list for field type_name
+	41, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	42, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	43, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	22, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	17, // 36: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
+	16, // 37: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
+	14, // 38: wpd.fsm.v1.Command.configure_topic:type_name -> wpd.fsm.v1.ConfigureTopic
+	18, // 39: wpd.fsm.v1.Command.delete_topic:type_name -> wpd.fsm.v1.DeleteLog
+	15, // 40: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
+	11, // 41: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 42: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11, // 43: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	13, // 44: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	12, // 45: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	12, // 46: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	16, // 47: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	12, // 48: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	51, // 49: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12, // 50: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	57, // 51: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	53, // 52: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	54, // 53: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	55, // 54: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	57, // 55: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	31, // 56: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	32, // 57: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11, // 58: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	44, // 59: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	46, // 60: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	48, // 61: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	49, // 62: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	51, // 63: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	52, // 64: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	57, // 65: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	58, // 66: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	56, // 67: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	44, // 68: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	54, // 69: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	55, // 70: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	47, // 71: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	11, // 72: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	50, // 73: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	32, // 74: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 75: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 76: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	53, // 77: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	78, // [78:78] is the sub-list for method output_type
+	78, // [78:78] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -5283,8 +5614,12 @@ func file_fsm_proto_init() {
 		(*Command_ResumeToken)(nil),
 		(*Command_ReleaseExclusive)(nil),
 		(*Command_ForkLog)(nil),
+		(*Command_CreateTopic)(nil),
+		(*Command_ConfigureTopic)(nil),
+		(*Command_DeleteTopic)(nil),
+		(*Command_RegisterBroker)(nil),
 	}
-	file_fsm_proto_msgTypes[42].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[45].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -5303,7 +5638,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   56,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
