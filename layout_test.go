@@ -76,6 +76,10 @@ var bans = map[string]map[string]string{
 		module + "/fsm":             "front ends link it, and decide nothing",
 		module + "/internal/router": "it is below the router",
 	},
+	"internal/router/topics": {
+		module + "/wal": "the Kafka front end links it, and sees logs through the contract",
+		module + "/fsm": "the Kafka front end links it, and decides nothing",
+	},
 	"internal/frontend/httpapi": {
 		module + "/wal":     "a front end reaches logs through the router",
 		module + "/cluster": "a front end reaches logs through the router",

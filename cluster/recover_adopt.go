@@ -102,7 +102,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*adoption,
 	}
 	a.sort()
 	for _, step := range []func() error{
-		a.cuts, a.begin, func() error { return a.bury(nodes) }, a.chains, a.logs, a.pause, a.Check,
+		a.cuts, a.begin, func() error { return a.bury(nodes) }, a.chains, a.logs, a.topics, a.pause, a.Check,
 		func() error { return a.losses(ctx) }, func() error { return a.setBack(ctx) },
 	} {
 		if err := step(); err != nil {
@@ -198,6 +198,9 @@ func (a *adoption) begin() error {
 		}
 		if c.StreamFloors {
 			level = max(level, streams.LevelManyProducers)
+		}
+		if c.Kafka {
+			level = max(level, fsm.LevelTopics)
 		}
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && s.Attached.Fork != nil }) {
 			level = max(level, fsm.LevelForks)

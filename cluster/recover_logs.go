@@ -119,7 +119,7 @@ func (a *adoption) remove(l *fsm.Log) error {
 			return err
 		}
 	}
-	return a.do(fsm.NewDeleteLog(l.ID))
+	return a.do(fsm.NewDeletePartition(l.ID))
 }
 
 // put adopts a log with its holds.
@@ -158,6 +158,7 @@ func factsOf(id fragment.LogID, stays []offline.FoundStay) facts {
 			f.Name, f.First = at.Name, max(f.First, at.Trim)
 			f.Fork = cmp.Or(at.Fork, f.Fork)
 			f.Config.Attributes = at.Attributes
+			f.Config.Topic = at.Topic
 			if at.EntryBytesMax > 0 {
 				f.Config.EntryBytesMax = min(at.EntryBytesMax, fsm.EntryBytesMaxLimit)
 			}

@@ -172,11 +172,11 @@ func (l *log) enter(c *chains.Chain, r fsm.Result) {
 	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
 		Generation: l.generation, First: tail, Trim: r.Log.First, Fork: attachedFork(r.Log),
-		Attributes: r.Log.Config.Attributes,
+		Attributes: r.Log.Config.Attributes, Topic: r.Log.Config.Topic,
 	}, fragment.LogState{
 		Log: l.id, Attachment: r.Attachment, End: tail, Time: l.time,
 		Dropped: l.producers.Dropped(), Producers: l.producers.States(),
-		Stream: l.stream.state,
+		Stream: l.stream.state, Kafka: l.kafka.State(),
 	})
 	if err != nil {
 		return // load and attach again

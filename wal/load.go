@@ -51,6 +51,7 @@ func (s *Service) loadGated(ctx context.Context, l *log, m *fsm.Log) error {
 	l.generation, l.released = m.Generation, m.Released
 	l.assigned, l.time = state.End, max(l.time, state.Time)
 	l.producers = producers.New(state, s.cfg.AnonymousProducersMax)
+	l.kafka = producers.NewKafka(state)
 	l.stream.state = state.Stream
 	l.read.PublishUploaded(state.End) // it may have been attached elsewhere since, and be known to be longer
 	l.read.PublishState(state)

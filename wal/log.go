@@ -50,6 +50,7 @@ type log struct {
 	// from the bucket alone then knows every log that may have lost entries.
 	entering  bool
 	producers producers.Table
+	kafka     producers.Kafka
 	stream    streamLog
 	shut      chan struct{} // while not nil, appends wait for its close
 	turn      uint64        // counts how often the log was handed over to another node

@@ -19,6 +19,7 @@ type metrics struct {
 
 	batches, entries, bytes atomic.Uint64 // acknowledged, each once
 	repeats                 atomic.Uint64 // batches acknowledged again
+	evicted                 atomic.Uint64 // Kafka producers forgotten before their expiry
 	inFlight                atomic.Int64  // bytes of batches that were taken and not answered
 
 	waiting  atomic.Int64 // appends that were not answered, taken or not
@@ -49,6 +50,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 	m.CounterFunc("appended_entries_total", "Entries of acknowledged batches.", m.entries.Load)
 	m.CounterFunc("appended_bytes_total", "Bytes of acknowledged batches, as they are stored.", m.bytes.Load)
 	m.CounterFunc("repeated_batches_total", "Batches that were stored already and were sent again. A rise means that clients lose their connections, or that their answers come too late.", m.repeats.Load)
+	m.CounterFunc("evicted_kafka_producers_total", "Idempotent Kafka producers that a log forgot early, because it had 4,096. A retry of such a producer may be stored twice. A rise means many short-lived producers.", m.evicted.Load)
 	m.CounterFunc("read_batches_total", "Batches given to readers.", s.reads.Batches.Load)
 	m.CounterFunc("read_bytes_total", "Bytes of batches given to readers.", s.reads.Bytes.Load)
 	m.GaugeFunc("in_flight_bytes", "Bytes of batches that were taken and not answered yet. Near the buffer's size, appenders wait: the store is slower than they are.",

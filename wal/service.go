@@ -38,6 +38,7 @@ type Service struct {
 	cache    *segment.Cache
 	segments *segment.Metrics
 	metrics  *metrics
+	topics   *localTopics
 	draining atomic.Bool
 	reports  reports
 	fellBack chan struct{} // wakes watchFallback
@@ -71,6 +72,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		Peers: cfg.Peers, Cache: s.cache, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
 	})
 	s.scrub = newScrubber(s)
+	s.topics = newLocalTopics(s)
 	err := s.metrics.register(cfg.Registerer, s)
 	if err == nil {
 		err = s.chains.Open(ctx)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/router/topics"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -19,6 +20,7 @@ import (
 type write struct {
 	batches []fragment.Batch
 	change  *fragment.StreamState // nil: none
+	kafka   *topics.Producer      // whose state changes; nil: none
 	ready   int                   // see api.AppendRequest.ReadyBytes
 	done    func(api.Ack, error)
 
@@ -123,6 +125,26 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 	}
 }
 
+// offerNow is offer, but returns errWouldWait if the log is not ready.
+func (s *Service) offerNow(ctx context.Context, id fragment.LogID, w *write) (err error) {
+	if w.log, err = s.logHere(id); err != nil {
+		return errWouldWait // Append finds out
+	}
+	c := w.log.home()
+	if c == nil || !c.Alive() || w.log.isShut() {
+		return errWouldWait
+	}
+	if err := s.chains.Reserve(ctx, c, w.bytes); errs.Has[*api.BusyError](err) {
+		return err
+	} else if err != nil {
+		return errWouldWait
+	}
+	if d, err := w.decide(c, false); d == decidedTaken || d == decidedAnswered {
+		return err
+	}
+	return errWouldWait
+}
+
 // decide commits a write, or decides what else becomes of it. The write has its bytes reserved on c,
 // and keeps them only if it is taken. sure says that the chain was open, and the log on it, at some
 // moment since the write came.
@@ -174,12 +196,15 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 	if c.Journaled() {
 		w.journal, w.ack.Durability = c, api.DurabilityJournal
 	}
+	if w.kafka != nil {
+		state.Kafka = l.kafka.Change(*w.kafka, w.ack)
+	}
 	var n uint64
 	var err error
-	if waiter := w.trace.waiter(c, w); len(w.batches) == 1 && w.change == nil {
+	if waiter := w.trace.waiter(c, w); len(w.batches) == 1 && w.change == nil && w.kafka == nil {
 		n, err = c.Writer.Append(l.id, w.batches[0], w.ready, waiter) // its journal record is smaller
 	} else {
-		n, err = c.Writer.AppendAtomic(state, w.batches, waiter)
+		n, err = c.Writer.AppendAtomicReady(state, w.batches, w.ready, waiter)
 	}
 	if err != nil {
 		for _, b := range w.batches {
@@ -195,6 +220,9 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 		if l.stream.state = l.stream.state.Merge(w.change); l.stream.closed() {
 			l.read.Wake() // the tail may never move again
 		}
+	}
+	if w.kafka != nil && l.kafka.Apply(state.Kafka) {
+		w.metrics.evicted.Add(1)
 	}
 	if w.stored != nil {
 		w.stored(w)

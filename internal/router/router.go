@@ -49,6 +49,7 @@ type Router struct {
 	started chan struct{} // closed once logs is set
 
 	streams *Streams
+	topics  *Topics
 	remotes remotes
 	routes  routes
 	queues  queues
@@ -59,6 +60,8 @@ type Router struct {
 func New(c Config) *Router {
 	s := &Router{cfg: c, started: make(chan struct{})}
 	s.streams = &Streams{router: s, calls: make(chan struct{}, forwardedCallsMax), waits: make(chan struct{}, forwardedWaitsMax)}
+	s.topics = &Topics{router: s}
+	s.topics.queues.init()
 	return s
 }
 
@@ -76,13 +79,14 @@ func (s *Router) SetMeta(m Meta) { s.meta = m }
 // Start lets calls through to the node's logs.
 func (s *Router) Start(logs *wal.Service) {
 	s.logs = logs
-	close(s.started)
+	s.topics.start(func() { close(s.started) })
 }
 
 // Close ends the calls to other nodes. No new call may arrive.
 func (s *Router) Close() error {
 	err := s.remotes.close()
 	s.queues.wait()
+	s.topics.queues.wait()
 	return err
 }
 

@@ -41,6 +41,7 @@ type FoundChain struct {
 	Damaged          bool        // an object that was looked at is missing, damaged or a gap
 	Durable          uint64      // objects up to this one were durable, an index or the base says; 0: none does
 	Stays            []FoundStay // by attachment
+	Kafka            bool        // a fragment has a topic or Kafka producers
 
 	indexes []indexKey
 }
@@ -138,6 +139,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 			x.Applied = max(x.Applied, h.Applied)
 		}
 		if !o.Beyond && o.Kind == fragment.KindFragment {
+			x.Kafka = x.Kafka || o.Directory.HasKafka()
 			for _, s := range o.Directory.Slices {
 				latest[s.Attachment] = o.N
 			}

@@ -22,7 +22,7 @@ const (
 )
 
 func checkName(name string) error {
-	if err := fsm.CheckName(name); err != nil {
+	if err := fsm.CheckLogName(name); err != nil {
 		return badRequest("%.600v", err)
 	}
 	if first, _, _ := strings.Cut(name, "/"); first == "__ds" {

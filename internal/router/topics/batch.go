@@ -33,3 +33,21 @@ type Producer struct {
 	Epoch    int16
 	Sequence int32 // of the first record
 }
+
+// Size returns the bytes of a batch, or why no log could take it.
+func (b Batch) Size() (size int, _ error) {
+	for _, x := range b.Batches {
+		if size += x.Len(); x.Len() == 0 || x.Producer() != 0 {
+			return 0, fmt.Errorf("%w: a part of the batch has no entries, or has a producer of its own", api.ErrInvalid)
+		}
+	}
+	switch p := b.Producer; {
+	case size == 0:
+		return 0, fmt.Errorf("%w: a batch without records", api.ErrInvalid)
+	case size > BatchBytesMax:
+		return 0, &api.LimitError{What: "batch bytes", Limit: BatchBytesMax, Value: uint64(size)}
+	case p.ID >= 0 && (p.Epoch < 0 || p.Sequence < 0):
+		return 0, fmt.Errorf("%w: producer %d has epoch %d and sequence %d, want neither below 0", api.ErrInvalid, p.ID, p.Epoch, p.Sequence)
+	}
+	return size, nil
+}

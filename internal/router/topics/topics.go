@@ -85,6 +85,7 @@ type Topic struct {
 	ID         ID
 	Partitions []Partition // by number
 	Config     Config
+	Version    uint64 // counts the changes of Config and Partitions
 	Created    time.Time
 }
 

@@ -43,8 +43,9 @@ type Log struct {
 	end     fragment.LSN     // the tail at which the log was closed; 0: no close is known
 	recent  []fragment.Batch // committed and not uploaded; they end at durable
 	moved   chan struct{}    // closed and replaced whenever a follower may go on
-	heard   heard            // where durable comes from while chain is nil
-	current time.Time        // when durable was all there was, at the latest that is sure
+	wakers  map[Waker]struct{}
+	heard   heard     // where durable comes from while chain is nil
+	current time.Time // when durable was all there was, at the latest that is sure
 }
 
 // NewLog returns a log whose tail is not known yet.
@@ -133,6 +134,7 @@ func (l *Log) Wake() {
 }
 
 func (l *Log) wakeLocked() {
+	l.notifyLocked()
 	close(l.moved)
 	l.moved = make(chan struct{})
 }

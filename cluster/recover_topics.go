@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+// topics makes each topic whole after its partitions were adopted one by one. The bucket lacks
+// those that were never written, and may have some of an earlier topic of the same name.
+func (a *adoption) topics() error {
+	byName := make(map[string][]*fsm.Log)
+	for l := range a.Logs("") {
+		name, _ := fsm.SplitPartition(l.Name)
+		byName[name] = append(byName[name], l)
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		if err := a.topic(name, byName[name]); err != nil {
+			return fmt.Errorf("topic %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// topicID tells the lives of a topic apart. A later one has a higher id.
+func topicID(l *fsm.Log) fragment.LogID { return cmp.Or(l.Config.Topic.ID, l.ID) }
+
+func (a *adoption) topic(name string, logs []*fsm.Log) error {
+	id := topicID(slices.MaxFunc(logs, func(x, y *fsm.Log) int { return cmp.Compare(topicID(x), topicID(y)) }))
+	var model *fsm.Log // the oldest partition, which the metadata have if they have any
+	var stored fragment.Topic
+	var newest fragment.Attachment
+	var kept []*fsm.Log
+	partitions := 0
+	for _, l := range logs {
+		if topicID(l) != id {
+			if err := a.remove(l); err != nil {
+				return err
+			}
+			a.report.Logs = slices.DeleteFunc(a.report.Logs, func(r RecoveredLog) bool { return r.ID == l.ID })
+			a.report.drop(facts{Log: *l}, fmt.Sprintf("was deleted: a newer topic or log is called %s", name))
+			continue
+		}
+		if kept = append(kept, l); model == nil || l.ID < model.ID {
+			model = l
+		}
+		partitions = max(partitions, int(l.Config.Topic.Partitions))
+		for _, s := range a.stays[l.ID] {
+			if at := s.Attached; at != nil && at.Topic.ID == id {
+				partitions = max(partitions, int(at.Topic.Partitions))
+				if s.Attachment > newest {
+					stored, newest = at.Topic, s.Attachment
+				}
+			}
+		}
+	}
+	if partitions == 0 {
+		return nil // a plain log
+	}
+	config := model.Config
+	config.Topic.ID, config.Topic.Partitions = id, uint32(partitions)
+	if newest > a.r.state.HighestAttachment() { // it was attached after the metadata were saved
+		config.Topic.Settings = stored.Settings
+	}
+	if len(kept) == partitions && !slices.ContainsFunc(kept, func(l *fsm.Log) bool { return l.Config.Topic != config.Topic }) {
+		return nil
+	}
+	config.Attributes = ""
+	if _, ok := a.Partition(name, 0); !ok {
+		if err := a.do(fsm.NewAdoptLog(fsm.Log{ID: id, Name: fsm.PartitionName(name, 0), Config: config, First: 1, Created: model.Created})); err != nil {
+			return err
+		}
+	}
+	first, _ := a.Partition(name, 0)
+	return a.do(fsm.NewConfigureTopic(first.ID, first.ConfigVersion, config, model.Created, ""))
+}

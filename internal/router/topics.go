@@ -1,0 +1,255 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// queuedTimeout bounds a Kafka batch's wait for its log. It outlasts a take-over, and ends
+	// before the clients' own timeouts.
+	queuedTimeout = 8 * time.Second
+	// deletesAtOnce is how many partitions' writers are told of a deletion at a time.
+	deletesAtOnce = 16
+)
+
+// Topics implements topics.Service. Kafka clients find a partition's writer themselves, so it
+// forwards no batch.
+type Topics struct {
+	router  *Router
+	queues  queues
+	refused refusedBatches
+	atLevel atomic.Bool // the feature level never falls
+
+	mu      sync.Mutex
+	address string // guarded by mu; empty until Advertise
+}
+
+var _ topics.Service = (*Topics)(nil)
+
+// Topics returns the calls of the Kafka front end.
+func (s *Router) Topics() *Topics { return s.topics }
+
+// Advertise makes this node a broker at an address, as soon as the cluster's feature level allows
+// it. It does not wait. Call it at most once.
+func (t *Topics) Advertise(address string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.address = address
+	if logs := t.router.Local(); logs != nil {
+		logs.Topics().Advertise(address)
+	}
+}
+
+// start opens the router, so that exactly one of it and Advertise passes the address on.
+func (t *Topics) start(open func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if open(); t.address != "" {
+		t.router.logs.Topics().Advertise(t.address)
+	}
+}
+
+// local returns this node's topics, once it has started and the cluster has them.
+func (t *Topics) local() (topics.Local, error) {
+	logs := t.router.Local()
+	if logs == nil {
+		return nil, fmt.Errorf("%w: %s", api.ErrUnavailable, Starting)
+	}
+	if !t.atLevel.Load() {
+		if err := logs.Topics().CheckLevel(); err != nil {
+			return nil, err
+		}
+		t.atLevel.Store(true)
+	}
+	return logs.Topics(), nil
+}
+
+// Ready implements topics.Service.
+func (t *Topics) Ready() error {
+	l, err := t.local()
+	if err != nil {
+		return err
+	}
+	return l.Advertised()
+}
+
+// Create implements topics.Admin.
+func (t *Topics) Create(ctx context.Context, name string, partitions int, c topics.Config, checkOnly bool) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
+		return l.Topics().Create(ctx, name, partitions, c, checkOnly)
+	})
+}
+
+// Grow implements topics.Admin.
+func (t *Topics) Grow(ctx context.Context, name string, partitions int, checkOnly bool) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Grow(ctx, name, partitions, checkOnly) })
+}
+
+// Configure implements topics.Admin.
+func (t *Topics) Configure(ctx context.Context, name string, change func(*topics.Config) error, checkOnly bool) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Configure(ctx, name, change, checkOnly) })
+}
+
+// Describe implements topics.Admin.
+func (t *Topics) Describe(ctx context.Context, name string) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Describe(ctx, name) })
+}
+
+// List implements topics.Admin.
+func (t *Topics) List(ctx context.Context) ([]*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) ([]*topics.Topic, error) { return l.Topics().List(ctx) })
+}
+
+// Find implements topics.Service.
+func (t *Topics) Find(ctx context.Context, name string) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().Find(ctx, name) })
+}
+
+// FindID implements topics.Service.
+func (t *Topics) FindID(ctx context.Context, id topics.ID) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) { return l.Topics().FindID(ctx, id) })
+}
+
+// Layout implements topics.Service.
+func (t *Topics) Layout(logs []fragment.LogID) topics.Layout {
+	if l := t.router.Local(); l != nil {
+		return l.Topics().Layout(logs)
+	}
+	layout := topics.Layout{Self: topics.NoBroker}
+	for range logs {
+		layout.Leaders = append(layout.Leaders, topics.NoBroker)
+	}
+	return layout
+}
+
+// Watch implements topics.Service. It may be called only after Start.
+func (t *Topics) Watch() topics.Watcher { return t.router.logs.Topics().Watch() }
+
+// Delete implements topics.Admin. Once it has returned nil, no node acknowledges a later append.
+func (t *Topics) Delete(ctx context.Context, name string) error {
+	s := t.router
+	writers, err := locally(ctx, s, func(l *wal.Service) (map[fragment.LogID]*api.ElsewhereError, error) {
+		return l.Topics().Drop(ctx, name)
+	})
+	if err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(deletesAtOnce)
+	for log, writer := range writers {
+		g.Go(func() error {
+			if len(s.unsealedAt(writer.Addr)) == 0 {
+				return nil // it was taken over meanwhile
+			}
+			err := s.untilTakeover(ctx, writer.Addr, true, func(ctx context.Context) error {
+				at, err := s.remotes.at(ctx, writer.Addr)
+				if err != nil {
+					return fmt.Errorf("%w: %v", api.ErrUncertain, err) // so that a take-over is waited for
+				}
+				return at.Delete(ctx, log)
+			})
+			if errors.Is(err, api.ErrNotFound) || errors.Is(err, api.ErrMoved) {
+				return nil
+			}
+			return fmt.Errorf("%w: topic %q is deleted, but node %s, which wrote to it, may not know that yet: %v", api.ErrUncertain, name, writer.Node, err)
+		})
+	}
+	return g.Wait()
+}
+
+// Append implements topics.Service.
+func (t *Topics) Append(ctx context.Context, b topics.Batch, done func(api.Ack, error)) {
+	resumes := func() bool { return t.refused.isOldest(b.Log, b.Producer) }
+	answer := func(ack api.Ack, err error) {
+		if err != nil {
+			t.refused.note(b.Log, b.Producer)
+		}
+		done(ack, err)
+	}
+	if err := t.append(ctx, b, resumes, answer); err != nil {
+		answer(api.Ack{}, notStored(err))
+	}
+}
+
+func (t *Topics) append(ctx context.Context, b topics.Batch, resumes func() bool, done func(api.Ack, error)) error {
+	l, err := t.local()
+	if err != nil {
+		return err
+	}
+	size, err := b.Size()
+	if err != nil {
+		return err
+	}
+	if !t.queues.has(b.Log) {
+		if tried, err := l.AppendNow(ctx, b, resumes, done); tried {
+			return err
+		}
+	}
+	deadline := time.Now().Add(queuedTimeout)
+	return t.queues.put(ctx, b.Log, size, func() {
+		ctx, cancel := context.WithDeadline(ctx, deadline)
+		defer cancel()
+		err := t.place(ctx, l, b.Log)
+		if err == nil {
+			err = l.Append(ctx, b, resumes, done)
+		}
+		if err != nil {
+			done(api.Ack{}, notStored(err))
+		}
+	})
+}
+
+// notStored returns the error for a batch that no chain has taken.
+func notStored(err error) error {
+	if errors.Is(err, api.ErrUncertain) || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+	}
+	return err
+}
+
+// place lets this node attach a log that has no writer, unless it takes no logs or has just
+// handed that one over. Then the leader's choice attaches it, so that clients are told of that node.
+func (t *Topics) place(ctx context.Context, l topics.Local, log fragment.LogID) error {
+	s := t.router
+	if s.single() {
+		return nil
+	}
+	free, handedOver := false, false
+	s.meta.View(func(m *fsm.State) {
+		x, exists := m.Log(log)
+		if _, owned := m.Owner(log); exists && !owned {
+			last, _ := x.Last()
+			c, ok := m.Chain(last.Epoch)
+			free, handedOver = true, ok && c.State == fsm.ChainOpen && c.Node == s.meta.Identity()
+		}
+	})
+	if !free || !handedOver && l.MayAttach() {
+		return nil
+	}
+	identity, err := s.meta.Place(ctx, log)
+	if err != nil {
+		return fmt.Errorf("%w: choose a node to write log %d: %v", api.ErrUnavailable, log, err)
+	}
+	if identity == s.meta.Identity() {
+		return nil
+	}
+	addr := s.AddressOf(identity)
+	if _, err := s.peers.Take(ctx, addr, &peerv1.TakeRequest{LogId: uint64(log)}); err != nil && !errors.Is(err, api.ErrMoved) {
+		return fmt.Errorf("%w: have node %s write log %d: %v", api.ErrUnavailable, identity, log, err)
+	}
+	return &api.ElsewhereError{Node: identity, Addr: addr}
+}

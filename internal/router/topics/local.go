@@ -1,0 +1,39 @@
+package topics
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Local is the part of Service that one node's logs provide to the router. Methods without a
+// comment are those of Service.
+type Local interface {
+	Create(ctx context.Context, name string, partitions int, c Config, checkOnly bool) (*Topic, error)
+	Grow(ctx context.Context, name string, partitions int, checkOnly bool) (*Topic, error)
+	Configure(ctx context.Context, name string, change func(*Config) error, checkOnly bool) (*Topic, error)
+	Describe(ctx context.Context, name string) (*Topic, error)
+	List(ctx context.Context) ([]*Topic, error)
+	Find(ctx context.Context, name string) (*Topic, error)
+	FindID(ctx context.Context, id ID) (*Topic, error)
+	Layout(logs []fragment.LogID) Layout
+	Watch() Watcher
+
+	// Drop deletes a topic. It returns the partitions that other nodes write. Those nodes may
+	// acknowledge appends until they hear of it.
+	Drop(ctx context.Context, name string) (map[fragment.LogID]*api.ElsewhereError, error)
+	// CheckLevel returns an *api.LevelError if the cluster has no topics yet.
+	CheckLevel() error
+	// Advertise begins to make this node a broker at an address.
+	Advertise(address string)
+	// Advertised returns an error between Advertise and its success.
+	Advertised() error
+	// MayAttach reports whether this node takes logs that have no writer.
+	MayAttach() bool
+	// Append may wait for the log. After an error nothing was stored, and done is not called.
+	// resumes says whether the batch is its producer's oldest, if the log does not know that producer.
+	Append(ctx context.Context, b Batch, resumes func() bool, done func(api.Ack, error)) error
+	// AppendNow is Append, but does nothing and returns false if it would wait for the log.
+	AppendNow(ctx context.Context, b Batch, resumes func() bool, done func(api.Ack, error)) (bool, error)
+}

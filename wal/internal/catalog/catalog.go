@@ -1,0 +1,160 @@
+// Package catalog finds, lists and changes topics in the metadata, and names their leaders.
+package catalog
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// cachedMax bounds the cache, which would otherwise keep deleted topics for ever.
+const cachedMax = 1 << 16
+
+// Catalog is the topics of a cluster. Its methods are those of topics.Service. Safe for concurrent use.
+type Catalog struct {
+	Meta *metadata.Client
+	// ConfigOf and InfoOf convert a log's configuration, as for any other log.
+	ConfigOf func(api.LogConfig) (fsm.LogConfig, error)
+	InfoOf   func(*fsm.Log) api.LogInfo
+
+	advertising atomic.Bool
+
+	mu    sync.RWMutex
+	cache map[fragment.LogID]*topics.Topic // by partition 0, whose version every change raises
+}
+
+// Find returns a topic by name.
+func (c *Catalog) Find(ctx context.Context, name string) (*topics.Topic, error) {
+	t, _, err := c.named(ctx, name)
+	return t, err
+}
+
+// Describe is Find with current metadata.
+func (c *Catalog) Describe(ctx context.Context, name string) (*topics.Topic, error) {
+	c.Meta.CatchUp(ctx)
+	return c.Find(ctx, name)
+}
+
+func (c *Catalog) named(ctx context.Context, name string) (*topics.Topic, *fsm.Log, error) {
+	log, err := topics.LogName(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	t, first, err := c.find(ctx, func(s *fsm.State) (*fsm.Log, bool) { return s.Partition(log, 0) })
+	if t == nil && err == nil {
+		err = fmt.Errorf("topic %q: %w", name, api.ErrNotFound)
+	}
+	return t, first, err
+}
+
+// FindID returns a topic by id.
+func (c *Catalog) FindID(ctx context.Context, id topics.ID) (*topics.Topic, error) {
+	log := fragment.LogID(binary.BigEndian.Uint64(id[8:]))
+	t, _, err := c.find(ctx, func(s *fsm.State) (*fsm.Log, bool) { return s.Log(log) })
+	if err == nil && (t == nil || t.ID != id) {
+		return nil, fmt.Errorf("topic with id %x: %w", id, api.ErrNotFound)
+	}
+	return t, err
+}
+
+// find returns the topic of the log that look finds; nil if the leader confirms that there is none.
+func (c *Catalog) find(ctx context.Context, look func(*fsm.State) (*fsm.Log, bool)) (t *topics.Topic, first *fsm.Log, err error) {
+	for sure := false; ; sure = true {
+		c.Meta.View(func(s *fsm.State) {
+			if l, ok := look(s); ok {
+				first = l
+				t, err = c.topicOf(s, l)
+			}
+		})
+		if t != nil || err != nil || sure {
+			return t, first, err
+		}
+		if err := c.Meta.Confirm(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// List returns all topics.
+func (c *Catalog) List(ctx context.Context) (all []*topics.Topic, err error) {
+	c.Meta.CatchUp(ctx)
+	c.Meta.View(func(s *fsm.State) {
+		for l := range s.Logs("") {
+			var t *topics.Topic
+			if t, err = c.topicOf(s, l); err != nil {
+				return
+			} else if t != nil {
+				all = append(all, t)
+			}
+		}
+	})
+	slices.SortFunc(all, func(a, b *topics.Topic) int { return strings.Compare(a.Log, b.Log) })
+	return all, err
+}
+
+// topicOf returns the topic whose partition 0 a log is; nil if it is none, or Kafka has no name for it.
+func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
+	c.mu.RLock()
+	have := c.cache[first.ID]
+	c.mu.RUnlock()
+	if have != nil && have.Version == first.ConfigVersion {
+		return have, nil
+	}
+	log, partition := fsm.SplitPartition(first.Name)
+	if partition != 0 {
+		return nil, nil
+	}
+	name, ok := topics.NameOf(log)
+	if !ok {
+		return nil, nil
+	}
+	t, err := c.describe(name, log, first.Config, first.Created)
+	if err != nil {
+		return nil, err
+	}
+	t.Version = first.ConfigVersion
+	cluster := s.Cluster().ID
+	copy(t.ID[:8], cluster[:])
+	binary.BigEndian.PutUint64(t.ID[8:], uint64(first.ID))
+	for p := range t.Partitions {
+		l, ok := s.Partition(log, p)
+		if !ok {
+			return nil, fmt.Errorf("the metadata lack partition %d of topic %q", p, name)
+		}
+		t.Partitions[p] = topics.Partition{Log: l.ID, Name: l.Name}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cache == nil || len(c.cache) >= cachedMax {
+		c.cache = make(map[fragment.LogID]*topics.Topic)
+	}
+	c.cache[first.ID] = t
+	return t, nil
+}
+
+// describe returns a topic without its id and its partitions' logs.
+func (c *Catalog) describe(name, log string, config fsm.LogConfig, created fragment.Micros) (*topics.Topic, error) {
+	l := &fsm.Log{Config: config, Created: created}
+	t := &topics.Topic{
+		Name: name, Log: log, Partitions: make([]topics.Partition, l.Partitions()),
+		Config: topics.Config{LogConfig: c.InfoOf(l).Config}, Created: time.UnixMicro(int64(created)),
+	}
+	if text := config.Topic.Settings; text != "" {
+		if err := json.Unmarshal([]byte(text), &t.Config.Settings); err != nil {
+			return nil, fmt.Errorf("the stored settings of topic %q: %w", name, err)
+		}
+	}
+	return t, nil
+}

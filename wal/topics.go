@@ -1,0 +1,139 @@
+package wal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/catalog"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// localTopics implements topics.Local.
+type localTopics struct {
+	*catalog.Catalog
+	s        *Service
+	watching sync.Once // starts watchWaited
+}
+
+func newLocalTopics(s *Service) *localTopics {
+	return &localTopics{Catalog: &catalog.Catalog{Meta: s.meta, ConfigOf: configOf, InfoOf: infoOf}, s: s}
+}
+
+// Topics returns the service's side of the Kafka protocol. It is for the router.
+func (s *Service) Topics() topics.Local { return s.topics }
+
+// MayAttach implements topics.Local.
+func (t *localTopics) MayAttach() bool { return t.s.mayAttach() == nil }
+
+// Drop implements topics.Local.
+func (t *localTopics) Drop(ctx context.Context, name string) (elsewhere map[fragment.LogID]*api.ElsewhereError, _ error) {
+	was, err := t.Catalog.Drop(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range was {
+		t.s.mu.RLock()
+		l := t.s.logs[m.ID]
+		t.s.mu.RUnlock()
+		if l != nil {
+			t.s.forget(l)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, metadata.ProposeTimeout)
+	defer cancel()
+	elsewhere = make(map[fragment.LogID]*api.ElsewhereError)
+	for _, m := range was {
+		err := t.s.deletedFrom(ctx, &log{name: m.Name}, m)
+		if writer, ok := errors.AsType[*api.ElsewhereError](err); ok {
+			elsewhere[m.ID] = writer
+		} else if err != nil {
+			return nil, fmt.Errorf("%w: %v", api.ErrUncertain, err)
+		}
+	}
+	return elsewhere, nil
+}
+
+// Append implements topics.Local.
+func (t *localTopics) Append(ctx context.Context, b topics.Batch, resumes func() bool, done func(api.Ack, error)) error {
+	s, w := t.s, t.write(b, resumes, done)
+	return s.submit(ctx, w, func() (err error) {
+		if w.log, err = s.log(ctx, b.Log); err != nil {
+			return err
+		}
+		return s.offer(ctx, w)
+	})
+}
+
+// AppendNow implements topics.Local.
+func (t *localTopics) AppendNow(ctx context.Context, b topics.Batch, resumes func() bool, done func(api.Ack, error)) (bool, error) {
+	w := t.write(b, resumes, done)
+	err := t.s.submit(ctx, w, func() error { return t.s.offerNow(ctx, b.Log, w) })
+	if err == errWouldWait {
+		return false, nil
+	}
+	return true, err
+}
+
+// kafkaWrite is a write by the rules of Kafka's producers.
+type kafkaWrite struct {
+	write
+	producer topics.Producer
+	resumes  func() bool
+	answer   func(api.Ack, error)
+}
+
+func (t *localTopics) write(b topics.Batch, resumes func() bool, done func(api.Ack, error)) *write {
+	k := &kafkaWrite{write: write{batches: b.Batches, ready: b.ReadyBytes}, producer: b.Producer, resumes: resumes, answer: done}
+	k.check, k.done = k.checkBatch, k.settled
+	if b.Producer.ID >= 0 {
+		k.kafka = &k.producer
+	}
+	return &k.write
+}
+
+func (k *kafkaWrite) checkBatch(w *write) verdict {
+	l := w.log
+	if w.kafka != nil {
+		w.ack, w.err = l.kafka.Check(k.producer, w.entries)
+		if w.err == topics.ErrUnknownProducer && k.resumes() {
+			w.err = nil
+		}
+		if w.err != nil || w.ack.To != 0 {
+			return verdictAnswer
+		}
+	}
+	switch {
+	case l.stream.closed():
+		w.err = errLogClosed
+		return verdictAnswer
+	case l.exclusive():
+		w.err = &api.FencedError{What: "generation", Want: uint64(l.generation)}
+		return verdictRefuse
+	}
+	for _, b := range w.batches {
+		if most := l.limits.BatchBytesMax(); b.Len() > most {
+			w.err = &api.LimitError{What: "batch bytes", Limit: uint64(most), Value: uint64(b.Len())}
+			return verdictRefuse
+		}
+		b.SetGeneration(l.generation)
+	}
+	return verdictStore
+}
+
+// settled tells a chain that ended over a stored batch from one that ended over a refusal.
+// api.ErrMoved must not get out: Kafka clients take it for "not stored".
+func (k *kafkaWrite) settled(ack api.Ack, err error) {
+	switch {
+	case err == k.err:
+	case k.err == nil:
+		err = fmt.Errorf("%w: the batch was not acknowledged: %v", api.ErrUncertain, err)
+	default:
+		err = fmt.Errorf("%w: the answer is not durable: %v", api.ErrUnavailable, err)
+	}
+	k.answer(ack, err)
+}

@@ -1,0 +1,169 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+// leaseCheckEvery is how soon waiting consumers are sent away from a node that is cut off.
+const leaseCheckEvery = time.Second
+
+// Watch implements topics.Local.
+func (t *localTopics) Watch() topics.Watcher {
+	t.watching.Do(func() { t.s.tasks.Go(t.s.watchWaited) })
+	return &watcher{s: t.s, changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*watched)}
+}
+
+// watcher implements topics.Watcher.
+type watcher struct {
+	s       *Service
+	changed chan struct{}
+
+	mu   sync.Mutex
+	logs map[fragment.LogID]*watched // nil once it is closed
+}
+
+// watched is one look at a log. It is registered before the look, so no change is missed.
+type watched struct {
+	log     *log
+	changed chan<- struct{}
+	woken   atomic.Bool
+	bounds  topics.Bounds // guarded by watcher.mu; zero until the look has succeeded
+}
+
+// Wake implements reading.Waker.
+func (x *watched) Wake() {
+	x.woken.Store(true)
+	select {
+	case x.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (w *watcher) Changed() <-chan struct{} { return w.changed }
+
+func (w *watcher) Bounds(ctx context.Context, id fragment.LogID) (topics.Bounds, error) {
+	w.mu.Lock()
+	if x := w.logs[id]; x != nil && x.bounds.Tail != 0 && !x.woken.Load() {
+		defer w.mu.Unlock()
+		return x.bounds, nil
+	}
+	w.mu.Unlock()
+	l, err := w.s.log(ctx, id)
+	x := w.replace(id, l)
+	switch {
+	case err != nil:
+		return topics.Bounds{}, err
+	case x == nil:
+		return topics.Bounds{}, api.ErrClosed
+	}
+	b, err := w.s.bounds(ctx, l)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	x.bounds = b
+	return b, err
+}
+
+// replace drops the last look at a log, and registers a new one unless l is nil.
+func (w *watcher) replace(id fragment.LogID, l *log) *watched {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if old := w.logs[id]; old != nil {
+		old.log.read.StopNotify(old)
+	}
+	if l == nil || w.logs == nil {
+		delete(w.logs, id)
+		return nil
+	}
+	x := &watched{log: l, changed: w.changed}
+	w.logs[id] = x
+	l.read.Notify(x)
+	return x
+}
+
+func (w *watcher) Close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, x := range w.logs {
+		x.log.read.StopNotify(x)
+	}
+	w.logs = nil
+}
+
+// bounds returns the bounds of a log that this node writes, or that no node does.
+func (s *Service) bounds(ctx context.Context, l *log) (topics.Bounds, error) {
+	at, err := s.chains.Locate(l.id)
+	switch {
+	case err != nil:
+		return topics.Bounds{}, err
+	case s.chains.Elsewhere(at) != nil:
+		return topics.Bounds{}, s.chains.Elsewhere(at)
+	case at.Chain != nil && at.Chain.Node != s.meta.Self.Node:
+		return topics.Bounds{}, errChangingHands
+	case s.leaseLapsed():
+		return topics.Bounds{}, fmt.Errorf("%w: this node's lease has expired, so another may write the log", api.ErrUnavailable)
+	}
+	ctx, cancel := context.WithTimeout(ctx, metadata.Timeout)
+	defer cancel()
+	tail, _, err := s.reads.Tail(ctx, l.read, api.Level{})
+	if err != nil {
+		return topics.Bounds{}, err
+	}
+	return topics.Bounds{First: at.Log.First, Tail: tail}, nil
+}
+
+func (s *Service) leaseLapsed() bool {
+	c := s.chains.Shared()
+	return c != nil && !s.meta.LeaseHeld(c.Epoch)
+}
+
+// waitedFacts is what Service.bounds depends on beside the tail. The metadata replace a record when it changes.
+type waitedFacts struct {
+	log    *fsm.Log
+	state  fsm.ChainState
+	lapsed bool
+}
+
+// watchWaited wakes the watchers of the logs that were trimmed, moved or deleted.
+func (s *Service) watchWaited() {
+	tick := time.NewTicker(leaseCheckEvery)
+	defer tick.Stop()
+	var seen map[*log]waitedFacts
+	var lastApplied uint64
+	var lastLapsed bool
+	s.meta.Watch(tick.C, watchLogsPause, metadata.WatchShare, func() {
+		var applied uint64
+		s.meta.View(func(m *fsm.State) { applied = m.AppliedIndex() })
+		lapsed := s.leaseLapsed()
+		if applied == lastApplied && lapsed == lastLapsed {
+			return
+		}
+		lastApplied, lastLapsed = applied, lapsed
+		next := make(map[*log]waitedFacts, len(seen))
+		for _, l := range s.allLogs() {
+			if !l.read.Notifies() {
+				continue
+			}
+			facts := waitedFacts{lapsed: lapsed}
+			if at, err := s.chains.Locate(l.id); err != nil {
+				s.forget(l)
+				continue
+			} else if facts.log = at.Log; at.Chain != nil {
+				facts.state = at.Chain.State
+			}
+			if next[l] = facts; facts != seen[l] {
+				l.read.Wake()
+			}
+		}
+		seen = next
+	})
+}
