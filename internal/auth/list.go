@@ -14,7 +14,7 @@ func (c *Call) List(ctx context.Context, logs api.Service, prefix, after string,
 		return logs.List(ctx, prefix, after, limit)
 	}
 	var all []api.LogInfo
-	for _, scope := range c.who.grants.visible(prefix) {
+	for _, scope := range c.who.grants.withPartitions().visible(prefix) {
 		for len(all) < limit {
 			page, err := listScope(ctx, logs, scope, after, limit-len(all))
 			if err != nil {

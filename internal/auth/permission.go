@@ -105,8 +105,23 @@ type grants []Grant
 
 var everything = grants{{permissions: Admin, prefix: true}}
 
+// partitionSeparator follows a topic's name in the names of its partitions, and is in no grant.
+const partitionSeparator = "~"
+
+// withPartitions adds a prefix for the partitions of each name.
+func (all grants) withPartitions() grants {
+	more := slices.Clone(all)
+	for _, g := range all {
+		if !g.prefix {
+			more = append(more, Grant{permissions: g.permissions, name: g.name + partitionSeparator, prefix: true})
+		}
+	}
+	return more
+}
+
 func (all grants) allow(need Permission, name string) bool {
-	return slices.ContainsFunc(all, func(g Grant) bool { return g.has(need) && g.covers(name) })
+	topic, _, _ := strings.Cut(name, partitionSeparator)
+	return slices.ContainsFunc(all, func(g Grant) bool { return g.has(need) && g.covers(topic) })
 }
 
 func (all grants) allowEverywhere(need Permission) bool {
