@@ -78,6 +78,9 @@ func infoOf(m *fsm.Log) api.LogInfo {
 		info.Config.Durability = api.DurabilityJournal
 	}
 	streams.Describe(m.Config.Attributes, &info)
+	if m.Partitions() > 1 {
+		info.Partitions = m.Partitions()
+	}
 	if f := m.Fork; f != nil {
 		info.Fork = api.ForkInfo{Source: f.Ancestors[0].Name, SourceID: f.Ancestors[0].Log, At: f.At}
 	}
@@ -93,11 +96,17 @@ func infoOf(m *fsm.Log) api.LogInfo {
 // Lookup implements api.Service.
 func (s *Service) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
 	for sure := false; ; sure = true {
-		var m *fsm.Log
-		s.meta.View(func(st *fsm.State) { m, _ = st.LogByName(name) })
+		var m, first *fsm.Log
+		s.meta.View(func(st *fsm.State) {
+			if m, _ = st.LogByName(name); m == nil {
+				first, _ = st.Partition(name, 0)
+			}
+		})
 		switch {
 		case m != nil && !fsm.Internal(name):
 			return m.ID, nil
+		case sure && first != nil:
+			return 0, fmt.Errorf("log %q: %w: it is a topic, whose logs are %s to %s", name, api.ErrNotFound, first.Name, fsm.PartitionName(name, first.Partitions()-1))
 		case sure:
 			return 0, fmt.Errorf("log %q: %w", name, api.ErrNotFound)
 		}

@@ -113,6 +113,8 @@ type LogInfo struct {
 	// Fallback says that the log has DurabilityJournal, and is acknowledged from the bucket for now.
 	Fallback bool
 	Fork     ForkInfo
+	// Partitions is how many partitions the log's topic has; 0 unless it has several.
+	Partitions int
 	// LastAppend is the time of the newest entry; zero if the log has stored none of its own,
 	// or all are trimmed and collected.
 	LastAppend time.Time

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,6 +30,7 @@ const (
 type searchRequest struct {
 	Query  string `json:"query"`  // part of the name, in any case
 	Writer string `json:"writer"` // only the logs that this node writes
+	Topic  string `json:"topic"`  // only its partitions; without Topic and Writer, a topic is one row
 	Sort   string `json:"sort"`   // see sortLogs
 	paging
 }
@@ -58,6 +60,7 @@ type searchResult struct {
 type foundLog struct {
 	Log   message `json:"log"`
 	Error string  `json:"error,omitempty"` // then Log has only its name and id
+	Topic bool    `json:"topic,omitempty"` // Log stands for all partitions of a topic
 }
 
 // searchLogs matches names in the metadata, which costs no request to the bucket, and gets the
@@ -68,14 +71,22 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 	}
 	query := strings.ToLower(q.Query)
 	var matches []*fsm.Log
+	var grouped partitions
 	c.Node.View(func(s *fsm.State) {
-		for l := range s.Logs("") {
+		logs := s.Logs("")
+		if q.Topic != "" {
+			logs = slices.Values(partitionsOf(s, q.Topic))
+		}
+		for l := range logs {
 			if !fsm.Internal(l.Name) && strings.Contains(strings.ToLower(l.Name), query) && who.Sees(l.Name) && (q.Writer == "" || writerOf(s, l) == q.Writer) {
 				matches = append(matches, l)
 			}
 		}
+		if q.Topic == "" && q.Writer == "" {
+			matches, grouped = groupTopics(s, matches)
+		}
 	})
-	if err := c.sortLogs(ctx, matches, q.Sort); err != nil {
+	if err := c.sortLogs(ctx, matches, grouped, q.Sort); err != nil {
 		return searchResult{}, err
 	}
 	page := pageOf(matches, q.paging)
@@ -87,14 +98,18 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 	for i, m := range page {
 		l := &logv1.Log{Name: m.Name, Id: uint64(m.ID)}
 		g.Go(func() error {
+			if grouped[m.ID] != nil {
+				found[i] = c.topicRow(ctx, m)
+				return nil
+			}
 			r, err := invoke[*logv1.GetLogResponse](ctx, c.Node, who, getLog, &logv1.GetLogRequest{Log: &logv1.GetLogRequest_Id{Id: l.GetId()}})
 			switch {
 			case err == nil:
 				found[i] = foundLog{Log: message{r.GetLog()}}
 			case ctx.Err() != nil:
-				found[i] = foundLog{message{l}, fmt.Sprintf("its details did not come within %v", detailsTimeout)}
+				found[i] = foundLog{Log: message{l}, Error: fmt.Sprintf("its details did not come within %v", detailsTimeout)}
 			default:
-				found[i] = foundLog{message{l}, err.Error()}
+				found[i] = foundLog{Log: message{l}, Error: err.Error()}
 			}
 			return nil
 		})

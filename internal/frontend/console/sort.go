@@ -30,7 +30,7 @@ var sortKeys = map[string]func(*fsm.Log, logSize) int64{
 
 // sortLogs sorts logs that are in the order of their names. by is a column, with "-" before it
 // for descending order.
-func (c *console) sortLogs(ctx context.Context, logs []*fsm.Log, by string) (err error) {
+func (c *console) sortLogs(ctx context.Context, logs []*fsm.Log, grouped partitions, by string) (err error) {
 	column, descending := strings.CutPrefix(cmp.Or(by, "name"), "-")
 	key := sortKeys[column]
 	var sizes map[fragment.LogID]logSize
@@ -47,6 +47,7 @@ func (c *console) sortLogs(ctx context.Context, logs []*fsm.Log, by string) (err
 			return fmt.Errorf("only names and creation times can be sorted now, because some log does not answer: %w", err)
 		}
 	}
+	sizes = grouped.sum(sizes)
 	slices.SortStableFunc(logs, func(a, b *fsm.Log) int {
 		if descending {
 			a, b = b, a

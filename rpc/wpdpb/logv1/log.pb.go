@@ -557,8 +557,10 @@ type Log struct {
 	// The log is deleted at that time, or after so long without use; 0: never.
 	ExpiresAtMicros int64  `protobuf:"varint,72,opt,name=expires_at_micros,json=expiresAtMicros,proto3" json:"expires_at_micros,omitempty"`
 	TtlMicros       uint64 `protobuf:"varint,73,opt,name=ttl_micros,json=ttlMicros,proto3" json:"ttl_micros,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How many partitions its topic has; 0 unless that has several.
+	Partitions    uint32 `protobuf:"varint,90,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Log) Reset() {
@@ -755,6 +757,13 @@ func (x *Log) GetExpiresAtMicros() int64 {
 func (x *Log) GetTtlMicros() uint64 {
 	if x != nil {
 		return x.TtlMicros
+	}
+	return 0
+}
+
+func (x *Log) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
 	}
 	return 0
 }
@@ -3182,7 +3191,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xa2\x06\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xc2\x06\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -3213,7 +3222,10 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x06closed\x18G \x01(\bR\x06closed\x12*\n" +
 	"\x11expires_at_micros\x18H \x01(\x03R\x0fexpiresAtMicros\x12\x1d\n" +
 	"\n" +
-	"ttl_micros\x18I \x01(\x04R\tttlMicros\"u\n" +
+	"ttl_micros\x18I \x01(\x04R\tttlMicros\x12\x1e\n" +
+	"\n" +
+	"partitions\x18Z \x01(\rR\n" +
+	"partitions\"u\n" +
 	"\x04Fork\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\x04R\bsourceId\x12\x15\n" +

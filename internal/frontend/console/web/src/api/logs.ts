@@ -37,6 +37,8 @@ export interface Log {
   closed: boolean;
   expiresAtMicros: string;
   ttlMicros: string;
+  /** Of its topic; 0 unless that has several. */
+  partitions: number;
   fork?: { source: string; sourceId: string; atLsn: string };
 }
 
@@ -68,9 +70,12 @@ export interface FoundLog {
   log: Log;
   /** If it is set, the log has only a name and an id. */
   error?: string;
+  /** The log stands for all partitions of a topic. */
+  topic?: boolean;
 }
 
 export const entryCount = (log: Log) => BigInt(log.tailLsn) - BigInt(log.firstLsn);
+export const topicOf = (log: Log) => log.name.replace(/~\d+$/, "");
 export const usesJournal = (config?: LogConfig) => config?.durability === "DURABILITY_JOURNAL";
 export const takesJson = (log: Log) => /^application\/json\s*(;|$)/i.test(log.config?.contentType ?? "");
 
@@ -81,7 +86,7 @@ const logs = "wpd.log.v1.LogService/";
 const retention = "wpd.log.v1.RetentionService/";
 
 export const searchLogs = (
-  request: { query: string; writer: string; sort: string; offset: number; limit: number },
+  request: { query: string; writer: string; topic: string; sort: string; offset: number; limit: number },
   signal: AbortSignal,
 ) => call<{ total: number; logs: FoundLog[] }>("console/SearchLogs", request, { signal });
 

@@ -91,7 +91,7 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
       {can("trim") && (
         <DialogButton label="Trim">{(close) => <TrimDialog {...view} reload={entriesChanged} onClose={close} />}</DialogButton>
       )}
-      {can("delete") && (
+      {can("delete") && log.partitions === 0 && (
         <DialogButton class="destructive" label="Delete">
           {(close) => <DeleteDialog {...view} onClose={close} />}
         </DialogButton>

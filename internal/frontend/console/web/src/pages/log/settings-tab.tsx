@@ -1,10 +1,10 @@
 import { useState } from "preact/hooks";
-import { configureLog, type Log } from "../../api/logs";
+import { configureLog, topicOf, type Log } from "../../api/logs";
 import { Dialog, DialogButton } from "../../components/dialog";
 import { Card, Facts } from "../../components/layout";
 import { Notice } from "../../components/states";
 import { moment, size } from "../../lib/format";
-import { logHref } from "../../lib/route";
+import { href, logHref } from "../../lib/route";
 import { useCli } from "../../session";
 import { changedFlags, expiryText, formOf, parseForm } from "./config";
 import { ConfigFields } from "./config-fields";
@@ -15,7 +15,7 @@ export function SettingsTab(view: LogView) {
   const { log, can } = view;
   const cli = useCli();
   const form = formOf(log.config);
-  const edit = can("admin") && (
+  const edit = can("admin") && log.partitions === 0 && (
     <DialogButton class="small" label="Edit" name="Edit settings">
       {(close) => <SettingsDialog {...view} onClose={close} />}
     </DialogButton>
@@ -23,7 +23,7 @@ export function SettingsTab(view: LogView) {
   return (
     <>
       <div class="columns">
-        <Card title="Settings" actions={edit}>
+        <Card title="Settings" actions={edit} command={log.partitions > 0 ? cli("topic set", [topicOf(log)]) : undefined}>
           <Facts
             items={{
               "Retention age": form["retention-age"] || "no limit",
@@ -40,6 +40,7 @@ export function SettingsTab(view: LogView) {
           <Facts
             items={{
               ID: log.id,
+              "Partition of": log.partitions > 0 && <a href={href("logs", { topic: topicOf(log) })}>{topicOf(log)}</a>,
               Created: moment(log.createdMicros),
               "Last append": log.lastAppendMicros !== "0" && moment(log.lastAppendMicros),
               Closed: log.closed && "yes, it takes no more entries",

@@ -9,7 +9,7 @@ import { Search } from "../../components/search";
 import { Empty, Loaded } from "../../components/states";
 import { Table, type Column } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
-import { count, moment, size } from "../../lib/format";
+import { count, moment, plural, size } from "../../lib/format";
 import { href, logHref, navigate, type Params } from "../../lib/route";
 import { sentence } from "../../lib/sentence";
 import { quote } from "../../lib/shell";
@@ -20,13 +20,16 @@ import { CreateDialog } from "./create-dialog";
 export function LogsPage({ params }: { params: Params }) {
   const identity = useIdentity();
   const cli = useCli();
-  const { q = "", writer = "", sort = "name" } = params;
+  const { q = "", writer = "", topic = "", sort = "name" } = params;
   const offset = offsetOf(params);
   const query = useQuery(
-    useCallback((signal) => searchLogs({ query: q, writer, sort, offset, limit: pageSize }, signal), [q, writer, sort, offset]),
+    useCallback(
+      (signal) => searchLogs({ query: q, writer, topic, sort, offset, limit: pageSize }, signal),
+      [q, writer, topic, sort, offset],
+    ),
     5000,
   );
-  const onSort = (by: string) => navigate(href("logs", { q, writer, sort: by === "name" ? "" : by }));
+  const onSort = (by: string) => navigate(href("logs", { q, writer, topic, sort: by === "name" ? "" : by }));
 
   const create = identity.create && (
     <DialogButton class="primary" label={[<Icon key="icon" name="plus" />, "Create log"]}>
@@ -44,13 +47,18 @@ export function LogsPage({ params }: { params: Params }) {
               Written by {writer} <span aria-hidden="true">×</span>
             </button>
           )}
+          {topic && (
+            <button type="button" aria-pressed title="Show all logs" onClick={() => navigate(href("logs"))}>
+              Partitions of {topic} <span aria-hidden="true">×</span>
+            </button>
+          )}
         </div>
         <Loaded query={query}>
           {({ total, logs }) => (
             <>
               {logs.length > 0 ? (
                 <LogTable logs={logs} sort={sort} onSort={onSort} />
-              ) : total > 0 || q || writer ? (
+              ) : total > 0 || q || writer || topic ? (
                 <Empty title={total > 0 ? "This page is past the end of the list" : "No log matches"} />
               ) : (
                 <Empty title="No logs yet">
@@ -63,7 +71,7 @@ export function LogsPage({ params }: { params: Params }) {
             </>
           )}
         </Loaded>
-        <Command text={cli("log list") + (q && ` | grep -iF -e ${quote(q)}`)} />
+        <Command text={topic ? cli("topic show", [topic]) : cli("log list") + (q && ` | grep -iF -e ${quote(q)}`)} />
       </div>
     </>
   );
@@ -77,9 +85,10 @@ function LogTable({ logs, sort, onSort }: { logs: FoundLog[]; sort: string; onSo
     return { order, onClick: () => onSort(sort === first ? second : first) };
   }
   const ifKnown = (cell: (log: Log) => string) => (found: FoundLog) => (found.error ? "–" : cell(found.log));
-  const name = ({ log, error }: FoundLog) => (
+  const name = ({ log, error, topic }: FoundLog) => (
     <span class="wrap">
-      <a href={logHref(log.name)}>{log.name}</a>
+      <a href={topic ? href("logs", { topic: log.name }) : logHref(log.name)}>{log.name}</a>
+      {topic && <Badge>{plural(log.partitions, "partition")}</Badge>}
       {log.fork && <Badge>fork</Badge>}
       {log.holds.length > 0 && <Badge>held</Badge>}
       {log.closed && <Badge>closed</Badge>}

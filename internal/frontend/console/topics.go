@@ -1,0 +1,93 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// partitions are the logs that rows of a list stand for, by the id of the row's own log.
+type partitions map[fragment.LogID][]*fsm.Log
+
+// groupTopics returns the logs with one row for each topic that has several partitions.
+func groupTopics(s *fsm.State, logs []*fsm.Log) (rows []*fsm.Log, _ partitions) {
+	grouped := make(partitions)
+	for _, l := range logs {
+		switch id := l.Config.Topic.ID; {
+		case l.Partitions() == 1:
+			rows = append(rows, l)
+		case grouped[id] == nil:
+			topic, _ := fsm.SplitPartition(l.Name)
+			grouped[id] = partitionsOf(s, topic)
+			rows = append(rows, grouped[id][0])
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b *fsm.Log) int { return cmp.Compare(topicOf(a), topicOf(b)) })
+	return rows, grouped
+}
+
+func topicOf(l *fsm.Log) string {
+	topic, _ := fsm.SplitPartition(l.Name)
+	return topic
+}
+
+// partitionsOf returns a topic's logs by their numbers.
+func partitionsOf(s *fsm.State, topic string) (logs []*fsm.Log) {
+	for l, ok := s.Partition(topic, 0); ok; l, ok = s.Partition(topic, len(logs)) {
+		logs = append(logs, l)
+	}
+	return logs
+}
+
+// sum returns the sizes with those of whole topics in place of their rows'.
+func (p partitions) sum(sizes map[fragment.LogID]logSize) map[fragment.LogID]logSize {
+	if len(p) == 0 || sizes == nil {
+		return sizes
+	}
+	summed := maps.Clone(sizes)
+	for row, logs := range p {
+		var sum logSize
+		for _, l := range logs {
+			s := sizes[l.ID]
+			sum = logSize{sum.entries + s.entries, sum.bytes + s.bytes, max(sum.lastAppend, s.lastAppend)}
+		}
+		summed[row] = sum
+	}
+	return summed
+}
+
+// topicRow describes a topic as one log that has the entries of all partitions. A permission on
+// one partition is one on all, so it checks none.
+func (c *console) topicRow(ctx context.Context, first *fsm.Log) foundLog {
+	topic := topicOf(first)
+	prefix := fsm.PartitionName(topic, 0)
+	infos, err := c.Node.List(ctx, prefix[:len(prefix)-1], "", fsm.PartitionsMax)
+	if err == nil && first.Name == topic {
+		var plain []api.LogInfo
+		plain, err = c.Node.List(ctx, topic, "", 1)
+		infos = append(infos, slices.DeleteFunc(plain, func(l api.LogInfo) bool { return l.ID != first.ID })...)
+	}
+	sum := api.LogInfo{Name: topic, ID: first.ID, First: 1, Tail: 1, Partitions: first.Partitions()}
+	for _, l := range infos {
+		sum.Config, sum.Tail, sum.Bytes, sum.Holds = l.Config, sum.Tail+l.Tail-l.First, sum.Bytes+l.Bytes, append(l.Holds, sum.Holds...)
+		sum.Holds = sum.Holds[:min(1, len(sum.Holds))]
+		if l.ID == first.ID {
+			sum.Created = l.Created
+		}
+		if l.LastAppend.After(sum.LastAppend) {
+			sum.LastAppend = l.LastAppend
+		}
+	}
+	row := foundLog{Log: message{rpc.LogTo(sum)}, Topic: true}
+	if err != nil {
+		row.Error = fmt.Sprintf("the details of its partitions are not known: %v", err)
+	}
+	return row
+}
