@@ -97,15 +97,15 @@ func TestGateway(t *testing.T) {
 		{400, logService + "GetLog", `{`, "the request"},
 		{400, "console/SearchLogs", `{"qurey":"a"}`, "qurey"},
 		{400, "console/SearchLogs", `{"limit":201}`, "200"},
-		{429, "console/SearchLogs", `{"query":"` + strings.Repeat("x", 5000) + `"}`, "bytes of a request"},
-		{429, appendEntries, `{"log":"a","entries":[{"data":"` + strings.Repeat("x", 3<<19) + `"}]}`, "bytes of a request"},
+		{422, "console/SearchLogs", `{"query":"` + strings.Repeat("x", 5000) + `"}`, "bytes of a request"},
+		{422, appendEntries, `{"log":"a","entries":[{"data":"` + strings.Repeat("x", 3<<19) + `"}]}`, "bytes of a request"},
 		{404, "wpd.admin.v1.AdminService/ReadObject", `{"key":"cluster.json"}`, "ReadObject"},
 		{404, "wpd.admin.v1.TokenService/ListTokens", `{}`, "ListTokens"},
 	} {
 		require.Contains(t, w.call(c.code, "", c.name, c.body).at("error", "message"), c.says, c.name)
 	}
 	endless := io.MultiReader(strings.NewReader(strings.Repeat(" ", 2<<20+1))) // of unknown length
-	w.send(429, "POST", "/ui/api/"+appendEntries, endless, "Content-Type", "application/json")
+	w.send(422, "POST", "/ui/api/"+appendEntries, endless, "Content-Type", "application/json")
 
 	require.NoError(t, w.Close())
 	require.Equal(t, "ERROR_REASON_CLOSING", next().at("error", "reason"))
@@ -158,7 +158,7 @@ func TestTokens(t *testing.T) {
 
 	creator := w.token("creator", wpd.TokenConfig{LogsMax: 1}, "create:*")
 	w.call(200, creator, logService+"CreateLog", `{"name":"one"}`)
-	w.call(429, creator, logService+"CreateLog", `{"name":"two"}`)
+	w.call(422, creator, logService+"CreateLog", `{"name":"two"}`)
 
 	next := w.stream(reader, readEntries, `{"log":"shop/orders","follow":true}`)
 	next()

@@ -40,7 +40,7 @@ export function ConsumersPage({ params }: { params: Params }) {
             </>
           )}
         </Loaded>
-        <Command text={cli("cursor list", ["LOG"])} />
+        <Command text={cli("cursor list")} />
       </div>
     </>
   );

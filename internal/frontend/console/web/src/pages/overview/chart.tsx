@@ -50,7 +50,7 @@ function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => 
   return {
     width: box.clientWidth,
     height: box.clientHeight,
-    padding: [8, 8, 0, 0],
+    padding: [8, 26, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false }, points: { show: false } },
     scales: {
