@@ -55,7 +55,7 @@ func TestOfflineCommandsOnCollectedBucket(t *testing.T) {
 		var got, want map[string]any
 		require.NoError(t, json.Unmarshal([]byte(bucket.OK("log", "list", name, "-o", "json")), &got))
 		require.NoError(t, json.Unmarshal([]byte(server.OK("log", "list", name, "-o", "json")), &want))
-		for _, unknown := range []string{"bytes", "trimmed_bytes", "writer", "epoch"} {
+		for _, unknown := range []string{"bytes", "trimmed_bytes", "writer", "epoch", "closed", "last_append"} {
 			delete(want, unknown)
 		}
 		want["checkpoint"] = newest
