@@ -68,6 +68,7 @@ func (n *Node) serveAPI(s *http.Server, mux *auth.Mux) {
 	}
 	front := httpapi.New(n.draining, mux, config)
 	front.HandleCursors(func() api.Cursors { return n.cursors })
+	front.HandleLogs(n.router)
 	n.closers = append(n.closers, func(context.Context) error {
 		front.Wait()
 		return nil

@@ -210,6 +210,9 @@ func (s *Scan) Release() {
 	s.dropChunk()
 }
 
+// Warnings are those of the last page.
+func (s *Scan) Warnings() []string { return s.filter.Warnings() }
+
 // Rewind takes back the matches of the last page from the ith on, and calls Release. The counts keep them.
 func (s *Scan) Rewind(i int) {
 	s.at, s.left, s.pending = s.matches[i].LSN, s.left+uint64(len(s.matches)-i), nil

@@ -14,6 +14,7 @@ var ErrGone = errors.New("the stream was deleted, and forks of it remain")
 const (
 	LevelLives         uint64 = 4 // offsets that name their log
 	LevelLentProducers uint64 = 4 // see LentPrefix
+	LevelPostHeaders   uint64 = 4 // Post.Headers, which an older writer would drop
 	LevelManyProducers uint64 = 4 // see fragment.StreamState.Floor
 )
 

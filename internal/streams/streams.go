@@ -44,12 +44,21 @@ func (r Request) Repeatable() bool {
 
 // Post is an append that takes effect as a whole or not at all.
 type Post struct {
-	Messages        [][]byte // one entry each
+	Messages        [][]byte            // one entry each
+	Headers         [][]fragment.Header // of the first messages; those after them have none
 	Close           bool
 	Seq             string // must be above the last one; empty: none
 	Producer        string // empty: none
 	Epoch, Sequence uint64
 	IfTail          fragment.LSN // 0: any
+}
+
+// HeadersOf returns the headers of message i.
+func (p *Post) HeadersOf(i int) []fragment.Header {
+	if i < len(p.Headers) {
+		return p.Headers[i]
+	}
+	return nil
 }
 
 // Verdict is what became of a Post. Only Stored changed anything.
@@ -145,10 +154,10 @@ func (p *Post) Batches(limits fragment.Limits, g fragment.Generation) ([]fragmen
 	var all []fragment.Batch
 	b := fragment.BatchBuilder{Limits: limits}
 	for i, m := range p.Messages {
-		if err := b.Add(nil, m); err != nil {
+		if err := b.Add(p.HeadersOf(i), m); err != nil {
 			return nil, err
 		}
-		if i+1 == len(p.Messages) || !b.Fits(nil, p.Messages[i+1]) {
+		if i+1 == len(p.Messages) || !b.Fits(p.HeadersOf(i+1), p.Messages[i+1]) {
 			all = append(all, b.Finish(fragment.BatchMeta{Generation: g}))
 		}
 	}

@@ -34,6 +34,11 @@ func (c *Client) Stream(ctx context.Context, addr string, r streams.Request) (_ 
 			Messages: p.Messages, Close: p.Close, Seq: []byte(p.Seq), Producer: []byte(p.Producer),
 			Epoch: p.Epoch, Sequence: p.Sequence, IfTailLsn: uint64(p.IfTail),
 		}
+		for i, headers := range p.Headers {
+			for _, h := range headers {
+				q.Post.Headers = append(q.Post.Headers, &peerv1.StreamHeader{Message: uint32(i), Key: []byte(h.Key), Value: h.Value})
+			}
+		}
 	}
 	rest, err := proto.Marshal(q)
 	if err != nil {
@@ -118,6 +123,16 @@ func (s *streamService) Do(call grpc.ClientStreamingServer[peerv1.DoRequest, pee
 		r.Post = &streams.Post{
 			Messages: p.GetMessages(), Close: p.GetClose(), Seq: string(p.GetSeq()), Producer: string(p.GetProducer()),
 			Epoch: p.GetEpoch(), Sequence: p.GetSequence(), IfTail: fragment.LSN(p.GetIfTailLsn()),
+		}
+		for _, h := range p.GetHeaders() {
+			i := uint(h.GetMessage())
+			if i >= uint(len(p.GetMessages())) {
+				return fmt.Errorf("%w: a header belongs to message %d of %d", api.ErrInvalid, i, len(p.GetMessages()))
+			}
+			if r.Post.Headers == nil {
+				r.Post.Headers = make([][]fragment.Header, len(p.GetMessages()))
+			}
+			r.Post.Headers[i] = append(r.Post.Headers[i], fragment.Header{Key: string(h.GetKey()), Value: h.GetValue()})
 		}
 	}
 	var span *tracing.Span

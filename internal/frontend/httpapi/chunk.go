@@ -96,6 +96,8 @@ func (c *chunk) writeTo(w io.Writer) error {
 	return nil
 }
 
+var errResponsesFull = &api.BusyError{What: "too many bytes of responses are waiting for their readers"}
+
 // errChunkFull ends the filling of a chunk.
 var errChunkFull = errors.New("the response is full")
 
@@ -117,7 +119,7 @@ func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, f *
 	for err == errChunkFull && c.from == c.to {
 		c.hold.Release()
 		if c.held = c.lacks; c.hold.Take(ctx, c.lacks) != nil {
-			return nil, &api.BusyError{What: "too many bytes of responses are waiting for their readers"}
+			return nil, errResponsesFull
 		}
 		err = c.fill(ctx, s, st.ID, to)
 	}

@@ -37,7 +37,7 @@ func countsOf(f *filter.Filter) string {
 }
 
 // warningsOf returns a filter's warnings as a JSON array, or "" if it has none.
-func warningsOf(f *filter.Filter) string {
+func warningsOf(f interface{ Warnings() []string }) string {
 	warnings := f.Warnings()
 	if len(warnings) == 0 {
 		return ""

@@ -138,3 +138,9 @@ func (p *pacer) read(body io.Reader, b []byte) (n int, err error) {
 	})
 	return n, err
 }
+
+// breakOff makes the connection fail before the end of the response is sent.
+func (p *pacer) breakOff() {
+	p.broken = true
+	_ = p.control.SetWriteDeadline(time.Now().Add(-time.Second)) // fails only if the connection is closed
+}

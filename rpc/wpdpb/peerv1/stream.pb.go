@@ -155,14 +155,16 @@ func (x *StreamRequest) GetTailLsn() uint64 {
 
 // StreamPost is an atomic append.
 type StreamPost struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Messages      [][]byte               `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
-	Close         bool                   `protobuf:"varint,2,opt,name=close,proto3" json:"close,omitempty"`
-	Seq           []byte                 `protobuf:"bytes,3,opt,name=seq,proto3" json:"seq,omitempty"`
-	Producer      []byte                 `protobuf:"bytes,4,opt,name=producer,proto3" json:"producer,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	IfTailLsn     uint64                 `protobuf:"varint,7,opt,name=if_tail_lsn,json=ifTailLsn,proto3" json:"if_tail_lsn,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Messages  [][]byte               `protobuf:"bytes,1,rep,name=messages,proto3" json:"messages,omitempty"`
+	Close     bool                   `protobuf:"varint,2,opt,name=close,proto3" json:"close,omitempty"`
+	Seq       []byte                 `protobuf:"bytes,3,opt,name=seq,proto3" json:"seq,omitempty"`
+	Producer  []byte                 `protobuf:"bytes,4,opt,name=producer,proto3" json:"producer,omitempty"`
+	Epoch     uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Sequence  uint64                 `protobuf:"varint,6,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	IfTailLsn uint64                 `protobuf:"varint,7,opt,name=if_tail_lsn,json=ifTailLsn,proto3" json:"if_tail_lsn,omitempty"`
+	// In the order of their messages. They need feature level 4.
+	Headers       []*StreamHeader `protobuf:"bytes,8,rep,name=headers,proto3" json:"headers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -246,6 +248,75 @@ func (x *StreamPost) GetIfTailLsn() uint64 {
 	return 0
 }
 
+func (x *StreamPost) GetHeaders() []*StreamHeader {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+// StreamHeader is a header of one message of a StreamPost.
+type StreamHeader struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Index into messages.
+	Message       uint32 `protobuf:"varint,1,opt,name=message,proto3" json:"message,omitempty"`
+	Key           []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Value         []byte `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StreamHeader) Reset() {
+	*x = StreamHeader{}
+	mi := &file_wpd_peer_v1_stream_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StreamHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StreamHeader) ProtoMessage() {}
+
+func (x *StreamHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_peer_v1_stream_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StreamHeader.ProtoReflect.Descriptor instead.
+func (*StreamHeader) Descriptor() ([]byte, []int) {
+	return file_wpd_peer_v1_stream_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StreamHeader) GetMessage() uint32 {
+	if x != nil {
+		return x.Message
+	}
+	return 0
+}
+
+func (x *StreamHeader) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *StreamHeader) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // DoResponse is a Result of package internal/streams.
 type DoResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -261,7 +332,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_wpd_peer_v1_stream_proto_msgTypes[3]
+	mi := &file_wpd_peer_v1_stream_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -273,7 +344,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_stream_proto_msgTypes[3]
+	mi := &file_wpd_peer_v1_stream_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -286,7 +357,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_stream_proto_rawDescGZIP(), []int{3}
+	return file_wpd_peer_v1_stream_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *DoResponse) GetVerdict() uint32 {
@@ -345,7 +416,7 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\x05renew\x18\x03 \x01(\bR\x05renew\x12\x1f\n" +
 	"\vwait_micros\x18\x04 \x01(\x03R\n" +
 	"waitMicros\x12\x19\n" +
-	"\btail_lsn\x18\x05 \x01(\x04R\atailLsn\"\xbe\x01\n" +
+	"\btail_lsn\x18\x05 \x01(\x04R\atailLsn\"\xf3\x01\n" +
 	"\n" +
 	"StreamPost\x12\x1a\n" +
 	"\bmessages\x18\x01 \x03(\fR\bmessages\x12\x14\n" +
@@ -354,7 +425,12 @@ const file_wpd_peer_v1_stream_proto_rawDesc = "" +
 	"\bproducer\x18\x04 \x01(\fR\bproducer\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x06 \x01(\x04R\bsequence\x12\x1e\n" +
-	"\vif_tail_lsn\x18\a \x01(\x04R\tifTailLsn\"\xaa\x01\n" +
+	"\vif_tail_lsn\x18\a \x01(\x04R\tifTailLsn\x123\n" +
+	"\aheaders\x18\b \x03(\v2\x19.wpd.peer.v1.StreamHeaderR\aheaders\"P\n" +
+	"\fStreamHeader\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\rR\amessage\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\fR\x05value\"\xaa\x01\n" +
 	"\n" +
 	"DoResponse\x12\x18\n" +
 	"\averdict\x18\x01 \x01(\rR\averdict\x12\x19\n" +
@@ -378,22 +454,24 @@ func file_wpd_peer_v1_stream_proto_rawDescGZIP() []byte {
 	return file_wpd_peer_v1_stream_proto_rawDescData
 }
 
-var file_wpd_peer_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_wpd_peer_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_wpd_peer_v1_stream_proto_goTypes = []any{
 	(*DoRequest)(nil),     // 0: wpd.peer.v1.DoRequest
 	(*StreamRequest)(nil), // 1: wpd.peer.v1.StreamRequest
 	(*StreamPost)(nil),    // 2: wpd.peer.v1.StreamPost
-	(*DoResponse)(nil),    // 3: wpd.peer.v1.DoResponse
+	(*StreamHeader)(nil),  // 3: wpd.peer.v1.StreamHeader
+	(*DoResponse)(nil),    // 4: wpd.peer.v1.DoResponse
 }
 var file_wpd_peer_v1_stream_proto_depIdxs = []int32{
 	2, // 0: wpd.peer.v1.StreamRequest.post:type_name -> wpd.peer.v1.StreamPost
-	0, // 1: wpd.peer.v1.StreamService.Do:input_type -> wpd.peer.v1.DoRequest
-	3, // 2: wpd.peer.v1.StreamService.Do:output_type -> wpd.peer.v1.DoResponse
-	2, // [2:3] is the sub-list for method output_type
-	1, // [1:2] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 1: wpd.peer.v1.StreamPost.headers:type_name -> wpd.peer.v1.StreamHeader
+	0, // 2: wpd.peer.v1.StreamService.Do:input_type -> wpd.peer.v1.DoRequest
+	4, // 3: wpd.peer.v1.StreamService.Do:output_type -> wpd.peer.v1.DoResponse
+	3, // [3:4] is the sub-list for method output_type
+	2, // [2:3] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_wpd_peer_v1_stream_proto_init() }
@@ -407,7 +485,7 @@ func file_wpd_peer_v1_stream_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_peer_v1_stream_proto_rawDesc), len(file_wpd_peer_v1_stream_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

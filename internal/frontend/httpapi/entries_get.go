@@ -1,0 +1,311 @@
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// A read keeps its place in the log while it writes only if there is memory to spare for the
+	// slice that it is in. Otherwise it looks that up again for each part, so its parts are larger.
+	openReadBytes = 8 << 20
+	openPartBytes = 256 << 10
+	lonePartBytes = 4 << 20
+	// escapedBytes is the most that JSON makes of a byte, and lineBytes of an entry or header without any.
+	escapedBytes, lineBytes = 6, 96
+)
+
+// entriesRequest is the query of GET /v1/entries.
+type entriesRequest struct {
+	start  syntax.Start
+	life   string // of the log that start is meant for; empty: any
+	to     fragment.LSN
+	limit  uint64
+	where  string
+	follow bool
+}
+
+func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err error) {
+	query, err := parseParameters(rawQuery, "from", "life", "to", "limit", "where", "follow")
+	if err != nil {
+		return q, err
+	}
+	q.life, q.where = query.Get("life"), query.Get("where")
+	from := query.Get("from")
+	if p, err := parsePosition(from); err == nil {
+		q.start, q.life = syntax.Start{From: api.FromLSN, N: uint64(p.next)}, cmp.Or(p.life, q.life)
+	} else if query.Has("from") {
+		if q.start, err = syntax.ParseStart(from, now.UTC()); err != nil {
+			return q, badRequest("from is %.80q; %s; or a Stream-Next-Offset. In a URL, + is written %%2B", from, strings.Replace(err.Error(), "local time", "UTC", 1))
+		}
+	}
+	to, err := parseCount(query, "to", 1)
+	if err == nil {
+		q.limit, err = parseCount(query, "limit", 0)
+	}
+	if err != nil {
+		return q, err
+	}
+	if q.follow, err = strconv.ParseBool(cmp.Or(query.Get("follow"), strconv.FormatBool(query.Has("follow")))); err != nil {
+		return q, badRequest("follow is %.40q; want true or false", query.Get("follow"))
+	}
+	switch q.to = fragment.LSN(to); {
+	case query.Has("where") && q.where == "":
+		return q, badRequest("where is empty; want an expression such as json.status >= 500")
+	case to != 0 && q.start.From == api.FromLSN && to < q.start.N:
+		return q, badRequest("to is %d, which lies before from, %d", to, q.start.N)
+	}
+	return q, nil
+}
+
+// read returns the read of a log whose tail is known. It always follows, so that it waits for this
+// node to learn of that tail. Its caller asks only for entries that exist.
+func (q entriesRequest) read(st stream, tail fragment.LSN) api.FilterRequest {
+	r := api.ReadRequest{Log: st.ID, From: q.start.From, Value: q.start.N, To: q.to, Limit: q.limit, Follow: true, Level: api.Level{AtLeast: tail - 1}}
+	switch {
+	case r.From == api.FromTail:
+		r.From, r.Value = api.FromLSN, uint64(tail)
+	case r.From == api.FromLast && r.Value < uint64(tail-min(tail, st.First)): // the log may grow meanwhile
+		r.From, r.Value = api.FromLSN, uint64(tail)-r.Value
+	case r.From == api.FromLast:
+		r.From, r.Value = api.FromEarliest, 0
+	case r.From == api.FromTime:
+		r.Time = fragment.Micros(max(q.start.Time.Add(time.Microsecond-1).UnixMicro(), 0))
+	}
+	if !q.follow {
+		r.To = min(cmp.Or(q.to, tail), tail)
+	}
+	return api.FilterRequest{ReadRequest: r, Where: q.where}
+}
+
+// setLife names the log that the LSNs of a response belong to.
+func (st stream) setLife(h http.Header) { h.Set("Log-Life", st.lifeOf(st.ID)) }
+
+// entriesRead is a response of GET /v1/entries.
+type entriesRead struct {
+	s      *Server
+	st     stream
+	state  streams.Result
+	scan   *filter.Scan
+	to     fragment.LSN // where the read ends at the latest
+	left   uint64       // entries until the limit
+	follow bool
+
+	hold  *budget.Hold
+	held  int
+	lines bytes.Buffer
+}
+
+// getEntries serves a log as the JSON Lines of wpd read -o json.
+func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
+	q, err := parseEntriesRequest(r.URL.RawQuery, time.Now())
+	if err != nil {
+		return err
+	}
+	e := &entriesRead{s: s, follow: q.follow, left: cmp.Or(q.limit, math.MaxUint64), hold: s.holdResponse(r.Context())}
+	defer e.hold.Release()
+	if err := s.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error { return e.open(ctx, st, q) }); err != nil {
+		return err
+	}
+	defer e.scan.Close()
+	next := max(e.to, e.scan.Position())
+	if q.limit != 0 {
+		next = min(next, e.scan.Position()+fragment.LSN(q.limit))
+	}
+	if r.Method == http.MethodHead {
+		e.left = 0
+	}
+	// An error before the first entry gets its status.
+	if err = e.fill(r.Context(), openPartBytes); err != nil && e.lines.Len() == 0 {
+		return e.st.explain(err)
+	}
+	h := w.Header()
+	e.st.setLife(h)
+	if !q.follow && (q.limit == 0 || q.where == "") { // else the end is not known yet
+		e.st.setPosition(h, next, e.state.Closed && next >= e.state.Tail)
+	}
+	if warnings := warningsOf(e.scan); warnings != "" && e.done() { // later entries might withdraw them
+		h.Set("Filter-Warnings", warnings)
+	}
+	e.serve(r, newLinesWriter(w, r), err)
+	return nil
+}
+
+func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
+	next := fragment.LSN(math.MaxInt64) // only an LSN can be known to lie before a fork point
+	if q.start.From == api.FromLSN {
+		next = fragment.LSN(q.start.N)
+	}
+	if _, err := st.locate(position{next, q.life}); err != nil {
+		return fmt.Errorf("%w, which here is from=earliest", err)
+	}
+	if e.state, err = e.s.cfg.Logs.Do(ctx, streams.Request{Log: st.ID, Renew: st.TTL != nil}); err != nil {
+		return err
+	}
+	read := q.read(st, e.state.Tail)
+	e.st, e.to = st, cmp.Or(read.To, math.MaxInt64)
+	e.scan, err = filter.Open(ctx, e.s.cfg.Logs, read)
+	if q.start.From == api.FromLast && errs.Has[*api.TrimmedError](err) { // since the log was found
+		read.From, read.Value = api.FromEarliest, 0
+		e.scan, err = filter.Open(ctx, e.s.cfg.Logs, read)
+	}
+	if beyond, ok := errors.AsType[*api.BeyondTailError](err); ok && beyond.LSN <= e.state.Tail {
+		return fmt.Errorf("%w: this node is behind: %v", api.ErrUnavailable, err)
+	}
+	return err
+}
+
+// caughtUp reports whether the read has all entries that are known to exist.
+func (e *entriesRead) caughtUp() bool { return e.scan.Position() >= e.state.Tail }
+
+func (e *entriesRead) done() bool {
+	return e.left == 0 || e.scan.Position() >= e.to || e.state.Closed && e.caughtUp()
+}
+
+// serve sends the lines that fill has made, and all that follow. err is what fill has returned.
+func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
+	ctx := r.Context()
+	var tail *watch
+	for sent := time.Now(); ; {
+		if err == nil && e.s.ctx.Err() != nil && !e.done() {
+			err = errShutdown
+		}
+		if e.follow && !e.done() && StatusOf(err) == http.StatusServiceUnavailable && !errs.Has[*api.BusyError](err) && e.s.ctx.Err() == nil {
+			e.scan.Release()
+			err = retry.Sleep(ctx, time.Second) // a follower waits through an outage
+		}
+		if err != nil {
+			e.fail(r, out, err)
+			return
+		}
+		if e.lines.Len() == 0 && !e.done() && time.Since(sent) >= heartbeat {
+			e.lines.WriteByte(' ') // keeps proxies from closing the connection, and is still JSON before the next line
+		}
+		stayOpen := !e.done() && !e.caughtUp() && e.hold.TryTakeSpare(openReadBytes)
+		if !stayOpen {
+			e.scan.Release()
+			e.lines = *bytes.NewBuffer(bytes.Clone(e.lines.Bytes()))
+			e.hold.Give(max(e.held-e.lines.Len(), 0))
+		}
+		if out.write(e.lines.Bytes(), e.done()) != nil || e.done() {
+			return
+		}
+		if e.lines.Len() > 0 {
+			sent = time.Now()
+		}
+		e.hold.Release()
+		e.lines.Reset()
+		part := openPartBytes
+		if e.held = 0; !stayOpen {
+			e.lines, part = bytes.Buffer{}, lonePartBytes
+		}
+		if e.caughtUp() {
+			if tail == nil {
+				tail = e.s.follow(e.st, e.state)
+				defer tail.stop()
+			}
+			e.state, err = tail.next(ctx, e.state, heartbeat-time.Since(sent))
+		}
+		if err == nil {
+			err = e.fill(ctx, part)
+		}
+	}
+}
+
+// fill adds lines until there are about most bytes, or fewer if memory is short. It returns in time
+// for a heartbeat if nothing matches.
+func (e *entriesRead) fill(ctx context.Context, most int) error {
+	most, began := e.hold.Fair(most), time.Now()
+	ctx, cancel := context.WithTimeout(ctx, heartbeat+callTimeout)
+	defer cancel()
+	ctx, releaseFetch := e.s.limitFetches(ctx)
+	defer releaseFetch()
+	encoder := jsonlines.NewEncoder(&e.lines)
+	for !e.done() && !e.caughtUp() && e.lines.Len() < most && time.Since(began) < heartbeat && e.s.ctx.Err() == nil {
+		page, err := e.scan.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			return fmt.Errorf("%w: this node is behind", api.ErrUnavailable)
+		} else if err != nil {
+			return err
+		}
+		for i, m := range page.Matches {
+			if need := lineBytesMax(m.Entry); !e.reserve(need) {
+				if e.scan.Rewind(i); e.lines.Len() > 0 {
+					return nil
+				}
+				releaseFetch()
+				e.hold.Release()
+				if e.held = 0; e.hold.Take(ctx, need) != nil {
+					return errResponsesFull
+				}
+				e.held = need
+				break
+			}
+			entry := wpd.Entry{LSN: m.LSN, Time: time.UnixMicro(int64(m.Time)).UTC(), Headers: m.Headers, Data: m.Data}
+			if err := encoder.Encode(jsonlines.EntryOf(entry)); err != nil {
+				return err
+			}
+			e.left--
+		}
+	}
+	return nil
+}
+
+func lineBytesMax(e fragment.Entry) int {
+	n := lineBytes + escapedBytes*len(e.Data)
+	for _, h := range e.Headers {
+		n += lineBytes + escapedBytes*(len(h.Key)+len(h.Value))
+	}
+	return n
+}
+
+// reserve makes sure that memory is held for n more bytes of lines. It doubles, as the buffer does.
+func (e *entriesRead) reserve(n int) bool {
+	more := e.lines.Len() + n - e.held
+	if more <= 0 {
+		return true
+	}
+	if more = max(more, e.held); !e.hold.TryTake(more) {
+		return false
+	}
+	e.held += more
+	return true
+}
+
+// fail ends a response that has begun. Its last line tells why. The connection is then broken off,
+// so that no client takes the entries before it for all.
+func (e *entriesRead) fail(r *http.Request, out *linesWriter, err error) {
+	e.scan.Release()
+	code, text := e.s.describe(r, e.st.explain(err))
+	next := e.scan.Position()
+	if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {
+		next = trimmed.First
+	}
+	_ = jsonlines.NewEncoder(&e.lines).Encode(struct { // strings and numbers always encode
+		Error  string       `json:"error"`
+		Status int          `json:"status"`
+		Next   fragment.LSN `json:"next_lsn"`
+	}{text, code, next})
+	_ = out.write(e.lines.Bytes(), false) // fails only if the client has left
+	pacerOf(r.Context()).breakOff()
+}

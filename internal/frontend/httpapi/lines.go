@@ -1,0 +1,90 @@
+package httpapi
+
+import (
+	"bytes"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/klauspost/compress/gzip"
+)
+
+// What the routes share that speak JSON Lines: /v1/entries and /v1/logs.
+
+const linesType = "application/x-ndjson"
+
+// parseParameters refuses a parameter that is unknown or repeated. A misspelt where or to must not
+// give other entries than were meant.
+func parseParameters(rawQuery string, known ...string) (url.Values, error) {
+	query, err := url.ParseQuery(rawQuery)
+	if err != nil {
+		return nil, badRequest("the query is malformed: %.200v", err)
+	}
+	for key, values := range query {
+		if len(values) > 1 || !slices.Contains(known, key) {
+			return nil, badRequest("the parameter %.40q is repeated or unknown; this call takes %q", key, known)
+		}
+	}
+	return query, nil
+}
+
+// parseCount reads a parameter that is a number from least on. It is 0 if it is absent.
+func parseCount(query url.Values, key string, least uint64) (uint64, error) {
+	if !query.Has(key) {
+		return 0, nil
+	}
+	n, err := strconv.ParseUint(query.Get(key), 10, 63)
+	if err != nil || n < least {
+		return 0, badRequest("%s is %.40q; want a decimal number from %d on", key, query.Get(key), least)
+	}
+	return n, nil
+}
+
+// acceptsGzip reports whether Accept-Encoding names gzip, with a weight above 0.
+func acceptsGzip(h http.Header) bool {
+	for coding := range strings.SplitSeq(strings.ToLower(strings.Join(h.Values("Accept-Encoding"), ",")), ",") {
+		if name, weight, _ := strings.Cut(strings.ReplaceAll(coding, " ", ""), ";q="); name == "gzip" {
+			q, err := strconv.ParseFloat(weight, 64)
+			return weight == "" || err == nil && q > 0
+		}
+	}
+	return false
+}
+
+// linesWriter writes a response of JSON Lines, gzipped if the request asks for that. It keeps no
+// buffer and no compression window between two writes, so an idle follower costs no memory.
+type linesWriter struct {
+	w      http.ResponseWriter
+	gzip   *gzip.Writer // nil: none
+	packed bytes.Buffer // what gzip has made
+}
+
+// newLinesWriter sets the headers of a response that will have the status 200.
+func newLinesWriter(w http.ResponseWriter, r *http.Request) *linesWriter {
+	h, l := w.Header(), &linesWriter{w: w}
+	h.Set("Content-Type", linesType)
+	h.Set("Cache-Control", "no-store")
+	h.Set("X-Accel-Buffering", "no") // for nginx
+	if acceptsGzip(r.Header) {
+		h.Set("Content-Encoding", "gzip")
+		l.gzip, _ = gzip.NewWriterLevel(&l.packed, gzip.StatelessCompression) // the level is valid
+	}
+	return l
+}
+
+// write sends lines at once. With last, it ends the body. Its errors are those of the connection.
+func (l *linesWriter) write(lines []byte, last bool) error {
+	if l.gzip != nil {
+		_, _ = l.gzip.Write(lines) // into memory
+		if last {
+			_ = l.gzip.Close()
+		}
+		lines, l.packed = l.packed.Bytes(), bytes.Buffer{}
+	}
+	if _, err := l.w.Write(lines); err != nil || last {
+		return err
+	}
+	return http.NewResponseController(l.w).Flush()
+}

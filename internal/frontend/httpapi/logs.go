@@ -1,0 +1,71 @@
+package httpapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const logsPageMax = 1000
+
+// HandleLogs adds the routes that serve any log as JSON Lines, and the list of logs.
+func (s *Server) HandleLogs(logs api.Service) {
+	s.Handle("GET /v1/entries/{name...}", s.getEntries)
+	s.Handle("POST /v1/entries/{name...}", s.traced(s.postEntries))
+	s.Handle("GET /v1/logs", func(w http.ResponseWriter, r *http.Request) error { return s.listLogs(w, r, logs) })
+}
+
+func (s *Server) listLogs(w http.ResponseWriter, r *http.Request, logs api.Service) error {
+	query, err := parseParameters(r.URL.RawQuery, "prefix", "after", "limit")
+	if err != nil {
+		return err
+	}
+	asked, err := parseCount(query, "limit", 1)
+	if err != nil {
+		return err
+	} else if asked > logsPageMax {
+		return badRequest("limit is %d, and a page has at most %d logs; the header Link leads to the next", asked, logsPageMax)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
+	defer cancel()
+	limit, call := int(cmp.Or(asked, logsPageMax)), auth.From(ctx)
+	// A page is short if a log is deleted meanwhile, so only an empty one proves the end.
+	var found []api.LogInfo
+	for after := query.Get("after"); len(found) <= limit; after = found[len(found)-1].Name {
+		page, err := call.List(ctx, logs, query.Get("prefix"), after, limit+1-len(found))
+		if err != nil {
+			return err
+		} else if len(page) == 0 {
+			break
+		}
+		found = append(found, page...)
+	}
+	var body bytes.Buffer
+	lines := jsonlines.NewEncoder(&body)
+	for _, info := range found[:min(len(found), limit)] {
+		if info.Fork.Source != "" && !call.Sees(info.Fork.Source) {
+			info.Fork.Source = ""
+		}
+		if err := lines.Encode(jsonlines.LogOf(info)); err != nil {
+			return err
+		}
+	}
+	hold := s.holdResponse(r.Context())
+	defer hold.Release()
+	if !hold.TryTake(body.Cap()) {
+		return errResponsesFull
+	}
+	if len(found) > limit {
+		query.Set("after", found[limit-1].Name)
+		next := url.URL{Path: "logs", RawQuery: query.Encode()} // relative, so that it keeps a proxy's prefix
+		w.Header().Set("Link", "<"+next.String()+`>; rel="next"`)
+	}
+	_ = newLinesWriter(w, r).write(body.Bytes(), true) // fails only if the client has left
+	return nil
+}
