@@ -1,7 +1,10 @@
 /*
- * Leases, clocks, a change of the leader, and linearizable tails: two members
+ * Leases, clocks, a change of the leader, wrong verdicts, and reads: two members
  * that lead in turn, a node that renews its lease of a chain, and one that has
  * the log behind the seal.
+ *
+ * A verdict that the node has crashed may come at any time, and the node runs
+ * on: no property may rest on the evidence.
  *
  * Time goes by in ticks, which everybody counts alike but nobody at a given
  * moment; an age is the ticks since something, at most TTL.
@@ -92,8 +95,9 @@ proctype leader(byte me) {
 	:: CONFIRM(me, 0) :: CONFIRM(me, 1)
 	:: ANSWER(me, 0) :: ANSWER(me, 1)
 	:: atomic { leads == me && state == OPEN && !ending[me] && SILENT(me) -> ending[me] = true }
+	:: atomic { leads == me && state == OPEN -> state = SEALING } /* a verdict */
 	:: atomic { leads == me && state == OPEN && ending[me] ->
-		assert(held >= TTL); /* never early */
+		assert(held >= TTL); /* never early without a verdict */
 		state = SEALING; REACHED(2 && me == 1) }
 	:: atomic { leads < me -> leads = me; since[me] = 0 } /* elected */
 	od
@@ -104,12 +108,18 @@ active proctype entries() {
 	do
 	:: atomic { state == SEALING -> state = SEALED; tail[1] = acked }
 	:: atomic { state != SEALED && acked < ACKS -> acked++; tail[0] = acked; REACHED(3 && state == SEALING && held >= TTL) }
-	:: atomic { state == SEALED && acked < ACKS -> acked++; tail[1] = acked }
+	:: atomic { state == SEALED && acked < ACKS -> acked++; tail[1] = acked; REACHED(5 && held < TTL) }
 	od
 }
 
-/* A linearizable tail from the leased node: all that was acknowledged before
- * it was asked for. G7. */
+/* Reads at the leased node. G7.
+ *
+ * A linearizable tail has all that was acknowledged before it was asked for.
+ *
+ * A tail under MaxLag claims the same of an earlier moment: the sending of a
+ * renewal. So it takes the same steps, with the renewal as the question. The
+ * leader answers a renewal even if it no longer renews the chain. The node must
+ * first apply the metadata that the leader had, and may never get them. */
 active proctype reader() {
 	byte before;
 	do
@@ -118,9 +128,15 @@ active proctype reader() {
 		if
 		:: atomic { state == OPEN -> skip } /* asked after the request came */
 		:: atomic { state != OPEN -> before = 0; goto end }
+#ifdef BUG_LAG_UNAPPLIED
+		:: atomic { state != OPEN -> skip } /* answered, and its own metadata say OPEN */
+#endif
 		fi;
 #endif
 		atomic { assert(tail[0] >= before); REACHED(4 && state == SEALED && acked > tail[0]); before = 0 }
+#ifdef BUG_LAG_RESTS_ON_LEASE
+	:: atomic { held < TTL -> assert(tail[0] >= acked) }
+#endif
 	od;
 end:	skip
 }
