@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/producers"
 )
 
@@ -23,6 +25,11 @@ func (s *Service) Append(ctx context.Context, r api.AppendRequest, done func(api
 		}
 		return s.offer(ctx, w)
 	})
+}
+
+// AppendQueued is Append for a batch that has waited at this node since it arrived.
+func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.AppendRequest, done func(api.Ack, error)) error {
+	return s.Append(metadata.WithArrival(ctx, arrived), r, done)
 }
 
 // AppendNow is Append, but for a batch that would have to wait for something that

@@ -16,11 +16,11 @@ import (
 // client has asked. Acknowledgements need nobody's word: what is durable in a
 // chain is part of it for ever.
 
-// confirmed makes sure that, at some moment after the call, a chain of ours was
+// confirmed makes sure that, at some moment after the request arrived, a chain of ours was
 // open, and takes in what the metadata said of the log then. False: the chain
 // is over.
 func (s *Service) confirmed(ctx context.Context, l *log, c *chains.Chain) (bool, error) {
-	if err := s.meta.Confirm(ctx); err != nil {
+	if err := s.meta.ConfirmArrival(ctx); err != nil {
 		return false, err
 	}
 	var log *fsm.Log

@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"time"
 
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/wal/api"
@@ -28,8 +29,9 @@ func (s *Router) appendInOrder(ctx context.Context, r api.AppendRequest, done fu
 			return err
 		}
 	}
+	arrived := time.Now()
 	return s.queues.put(ctx, r.Log, r.Batch.Len(), func() {
-		if err := s.appendWaiting(ctx, r, done); err != nil {
+		if err := s.appendWaiting(ctx, arrived, r, done); err != nil {
 			done(api.Ack{}, err)
 		}
 	})
@@ -60,7 +62,7 @@ func (s *Router) appendNow(ctx context.Context, r api.AppendRequest, done func(a
 // appendWaiting appends or forwards a batch, and waits for the log's writer if necessary.
 // Batches of the log that are in flight to one node are answered before the next goes to
 // another, so that none overtakes another.
-func (s *Router) appendWaiting(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) error {
+func (s *Router) appendWaiting(ctx context.Context, arrived time.Time, r api.AppendRequest, done func(api.Ack, error)) error {
 	logs, err := s.AwaitLocal(ctx)
 	if err != nil {
 		return err
@@ -70,7 +72,7 @@ func (s *Router) appendWaiting(ctx context.Context, r api.AppendRequest, done fu
 			return err
 		}
 		if addr == "" {
-			return logs.Append(ctx, r, done)
+			return logs.AppendQueued(ctx, arrived, r, done)
 		}
 		return s.forward(ctx, addr, r, done)
 	})

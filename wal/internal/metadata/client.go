@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -28,6 +29,8 @@ type Client struct {
 	Store  segment.Store // has the checkpoints
 	Tasks  *tasks.Group
 	Logger *slog.Logger
+
+	confirmed atomic.Pointer[time.Time] // when a successful ConfirmArrival began
 }
 
 // Log returns what the metadata say of a log.
@@ -60,6 +63,28 @@ func (s *Client) Confirm(ctx context.Context) error {
 		return fmt.Errorf("%w: ask the metadata who writes the log: %w", api.ErrUnavailable, err)
 	}
 	return nil
+}
+
+type arrivalKey struct{}
+
+// WithArrival notes when a request that has waited in a queue reached this node.
+func WithArrival(ctx context.Context, at time.Time) context.Context {
+	return context.WithValue(ctx, arrivalKey{}, at)
+}
+
+// ConfirmArrival makes View show all that was committed before the request of ctx arrived. One
+// confirmation thus serves a whole queue, whose requests would otherwise each wait for their own.
+func (s *Client) ConfirmArrival(ctx context.Context) error {
+	arrived, queued := ctx.Value(arrivalKey{}).(time.Time)
+	if last := s.confirmed.Load(); queued && last != nil && last.After(arrived) {
+		return nil
+	}
+	began := time.Now()
+	err := s.Confirm(ctx)
+	if err == nil {
+		s.confirmed.Store(&began)
+	}
+	return err
 }
 
 // infoPatience is how long a question about a log waits for the leader before it
