@@ -161,7 +161,9 @@ func TestTailAge(t *testing.T) {
 		}
 		age, err := tailAge(here, api.Level{})
 		require.NoError(t, err)
-		require.Zero(t, age, "the writer")
+		require.Less(t, age, leaseTTL/3, "the writer, since its last renewal")
+		_, err = tailAge(here, api.Level{MaxLag: time.Nanosecond})
+		require.NoError(t, err, "it asks the leader")
 		age, err = tailAge(there, api.Level{MaxLag: 5 * time.Second})
 		require.NoError(t, err)
 		require.Positive(t, age, "a follower")

@@ -39,7 +39,8 @@ type Source interface {
 	// something else than it did at the call, or later.
 	LeaseChanged(e fragment.Epoch) <-chan struct{}
 	// Ages returns how long ago, at most, the leader of the metadata answered a
-	// node's last renewal of its lease; false: it is not known.
+	// node's last renewal of its lease; false: it is not known. From the call on,
+	// View shows all that was committed so long ago.
 	Ages(identity string) (time.Duration, bool)
 	// MayAttach says why this node must not take logs now, because of its disk or its
 	// clock; nil if it may.

@@ -10,7 +10,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// renewed returns when a node surely held its lease; false: that is not known.
+// renewed returns when a node last renewed its lease, at the earliest. Later looks at the
+// metadata show all that was committed by then. False: that is not known.
 func (s *Service) renewed(identity string, now time.Time) (time.Time, bool) {
 	age, ok := s.meta.Ages(identity)
 	return now.Add(-age), ok
@@ -33,18 +34,17 @@ func (s *Service) age(l *Log) time.Duration {
 }
 
 // sure returns when the durable tail that is known of a log was all there was,
-// if that follows from what is known now.
+// if that follows from what is known now. A lease that is still held proves nothing: a
+// node that is wrongly found to have crashed loses its logs before the lease ends.
 func (s *Service) sure(l *Log, now time.Time) (time.Time, bool) {
-	me := s.meta.Self.Node
+	current, ok := s.renewed(s.meta.Self.Node, now) // before the look at the metadata
 	st, err := s.chains.Locate(l.id)
 	home := l.home()
 	switch {
-	case err != nil:
+	case err != nil, !ok:
 		return time.Time{}, false
-	case home != nil && home == st.Mine && s.meta.LeaseHeld(home.Epoch):
-		return now, true
 	case home != nil && home == st.Mine, home == nil && st.Chain == nil && l.writer.Knows(st.Last.Attachment):
-		return s.renewed(me, now)
+		return current, true
 	case home != nil || st.Chain == nil:
 		return time.Time{}, false // only the seal tells, or another chain
 	case st.Chain.Kind == fsm.KindJournal:
@@ -58,18 +58,19 @@ func (s *Service) sure(l *Log, now time.Time) (time.Time, bool) {
 	if !l.hears(f, st.Last.Attachment) {
 		return time.Time{}, false
 	}
-	// A feed tells all that its writer knows; as long as that has its lease,
-	// there is no more. The bucket tells all there is of the chain; whether the
-	// log is still there, only the metadata tell.
-	told = s.noLaterThan(told, st.Chain.Node, now)
-	walked = s.noLaterThan(walked, me, now)
-	if walked.After(told) {
-		return walked, true
+	// A feed tells all that its writer knows, and the bucket all there is of the
+	// chain. Whether the log is still there, only the metadata tell.
+	at := s.noLaterThan(told, st.Chain.Node, now)
+	if walked.After(at) {
+		at = walked
 	}
-	return told, !told.IsZero()
+	if current.Before(at) {
+		at = current
+	}
+	return at, !at.IsZero()
 }
 
-// noLaterThan is the earlier of t and of when a node surely held its lease; zero
+// noLaterThan is the earlier of t and of when a node renewed its lease; zero
 // if that is not known.
 func (s *Service) noLaterThan(t time.Time, identity string, now time.Time) time.Time {
 	at, ok := s.renewed(identity, now)
@@ -95,8 +96,8 @@ func (l *Log) surely(at time.Time) {
 // long the bucket is then.
 const askPatience = 2 * time.Second
 
-// fresh makes sure that what is known of a log is not older than most; 0: it
-// may be as old as it likes. Errors: *api.LagError.
+// fresh makes sure that what is known of a log is not older than most, counted from
+// the call; 0: it may be as old as it likes. Errors: *api.LagError.
 func (s *Service) fresh(ctx context.Context, l *Log, most time.Duration) error {
 	if most <= 0 || s.age(l) <= most {
 		return nil
@@ -106,7 +107,7 @@ func (s *Service) fresh(ctx context.Context, l *Log, most time.Duration) error {
 	err := s.Newest(ask, l)
 	age := s.age(l)
 	switch {
-	case age <= most:
+	case err == nil, age <= most:
 		return nil
 	case errors.Is(err, api.ErrDeleted), errors.Is(err, api.ErrClosed):
 		return err
