@@ -68,6 +68,13 @@ type keeper struct {
 	came  instant // its answer
 	skew  time.Duration
 	nodes map[string]time.Duration // age by identity
+	// renewing has the ages of the nodes that renew. A new leader knows of no node at
+	// first, so those of earlier answers stay until they are too old.
+	renewing map[string]time.Duration
+
+	// The metadata here have all that was committed before this renewal was sent.
+	current     uint64 // its number; 0: none
+	currentSent instant
 }
 
 func newKeeper(c *Config, m *leaseMetrics) *keeper {
@@ -135,6 +142,7 @@ func (k *keeper) renewed(number uint64, sent instant, r Renewed) {
 	}
 	k.endLocked(number, named)
 	if number > k.heard {
+		k.renewing = stillRenewing(k.renewing, sent.since(k.sent), r.Nodes, k.ttl)
 		k.heard, k.sent, k.came = number, sent, k.clock.now()
 		k.skew = skewOf(sent, k.came, r.Clock)
 		k.nodes = make(map[string]time.Duration, len(r.Nodes))
@@ -143,6 +151,15 @@ func (k *keeper) renewed(number uint64, sent instant, r Renewed) {
 		}
 	}
 	k.publishLocked()
+}
+
+// caughtUp notes that this node has applied what the leader had when it answered a renewal.
+func (k *keeper) caughtUp(number uint64, sent instant) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if number > k.current {
+		k.current, k.currentSent = number, sent
+	}
 }
 
 // refused takes in that the leader renews nothing.

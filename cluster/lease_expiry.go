@@ -28,6 +28,8 @@ type leaseTable struct {
 	chains  map[fragment.Epoch]*chainStatus
 	heard   notify.Signal // fires at each renewal
 	places  places
+
+	wake chan struct{} // holds one when the next expiry check must not wait for its tick
 }
 
 // nodeStatus is what the leader knows of a node from its renewals.
@@ -38,7 +40,14 @@ type nodeStatus struct {
 	report   Report
 	skewed   bool // its clock is too far from the leader's, as reported or as observed
 	load     load
+
+	crashed bool // a majority found the ports of this boot closed, and it has not renewed since
+	missed  int  // pings of the leader in a row that it did not answer
+	cutOff  bool // a majority cannot reach its gRPC port
 }
+
+// renewed reports whether the node has renewed in this term. Otherwise only a verdict is known.
+func (n *nodeStatus) renewed() bool { return n.answered > 0 || !n.crashed }
 
 // chainStatus is what the leader knows of a chain that is not sealed.
 type chainStatus struct {
@@ -47,13 +56,24 @@ type chainStatus struct {
 	ending  bool          // the leader has decided to seal it and refuses renewals
 	sealer  string        // the node that was asked to seal it
 	named   time.Duration // when the leader first saw that sealer
+	instead string        // a node that reaches the chain's journals, which that sealer does not
 }
 
 // sealerTimeout is how long a node may take to seal a chain before the leader asks another
 // node too.
 const sealerTimeout = 10 * time.Second
 
-func newLeaseTable(c clock, ttl time.Duration) *leaseTable { return &leaseTable{clock: c, ttl: ttl} }
+func newLeaseTable(c clock, ttl time.Duration) *leaseTable {
+	return &leaseTable{clock: c, ttl: ttl, wake: make(chan struct{}, 1)}
+}
+
+// checkNow makes leaseExpiryLoop act on a change of the table at once.
+func (t *leaseTable) checkNow() {
+	select {
+	case t.wake <- struct{}{}:
+	default:
+	}
+}
 
 // enterLocked resets the table for a new term in which this member is the confirmed
 // leader. It returns false if a later term has begun.
@@ -102,16 +122,30 @@ func (t *leaseTable) chainLocked(c *fsm.Chain, now time.Duration) *chainStatus {
 // recordRenewal records a renewal that the leader is answering.
 func (n *nodeStatus) recordRenewal(r Renewal, now instant) {
 	n.load.hear(r.Report, now.mono-n.answered)
-	n.answered, n.applied, n.report = now.mono, r.Applied, r.Report
+	n.answered, n.applied, n.report, n.crashed = now.mono, r.Applied, r.Report, false
 	// A clock ahead of ours is seen here; one that is behind looks like a
 	// slow network, so only the node itself can tell.
 	n.skewed = r.Report.ClockSkew != 0 || r.Clock.Sub(now.wall) > ClockSkewMax
 }
 
-// aliveLocked reports whether the node's lease is certainly unexpired.
+// aliveLocked reports whether the node's lease is certainly unexpired, and it has not crashed.
 func (t *leaseTable) aliveLocked(identity string, now time.Duration) bool {
 	n := t.nodes[identity]
-	return n != nil && now-n.answered < t.ttl
+	return n != nil && !n.crashed && now-n.answered < t.ttl
+}
+
+// crashed reports whether the last that is known of a node is a verdict.
+func (t *leaseTable) crashed(identity string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.nodes[identity]
+	return n != nil && n.crashed
+}
+
+// crashedLocked reports whether there is a verdict about this boot of a node.
+func (t *leaseTable) crashedLocked(identity string, boot uint64) bool {
+	n := t.nodes[identity]
+	return n != nil && n.crashed && n.boot == boot
 }
 
 // sealOrder is a BeginSeal command that the leader must propose.
@@ -121,6 +155,7 @@ type sealOrder struct {
 	hint    uint64
 	sealer  string
 	expired bool          // false: only the sealer changes
+	crashed bool          // the lease ends early, by a verdict
 	silent  time.Duration // time since the lease's start
 }
 
@@ -139,17 +174,21 @@ func (t *leaseTable) dueSealsLocked(s *fsm.State, self string) (orders []sealOrd
 	for c := range s.Unsealed() {
 		w := t.chainLocked(c, now)
 		if w.sealer != c.Sealer {
-			w.sealer, w.named = c.Sealer, now
+			w.sealer, w.named, w.instead = c.Sealer, now, ""
 		}
 		o := sealOrder{epoch: c.Epoch, node: c.Node, hint: max(w.durable, c.DurableHint)}
 		if c.State == fsm.ChainOpen {
-			o.expired, o.silent = true, now-t.leaseStartLocked(c, w)
+			o.expired, o.crashed, o.silent = true, t.crashedLocked(c.Node, c.Boot), now-t.leaseStartLocked(c, w)
 			// A failed proposal is repeated even if the node has come back,
 			// because the leader has already refused to renew this chain.
-			if o.silent < t.ttl && !w.ending {
+			if o.silent < t.ttl && !o.crashed && !w.ending {
 				continue
 			}
 			w.ending = true
+		} else if t.aliveLocked(w.instead, now) {
+			o.sealer = w.instead
+			orders = append(orders, o)
+			continue
 		} else if !t.sealerOverdueLocked(s, c, w, now) {
 			continue
 		}
@@ -173,7 +212,7 @@ func (t *leaseTable) leaseStartLocked(c *fsm.Chain, w *chainStatus) time.Duratio
 // sealerOverdueLocked reports whether a chain's sealer is gone or takes too long.
 func (t *leaseTable) sealerOverdueLocked(s *fsm.State, c *fsm.Chain, w *chainStatus, now time.Duration) bool {
 	n, ok := s.Node(c.Sealer)
-	if !ok || n.Removed {
+	if !ok || n.Removed || t.crashedLocked(n.Identity, n.Boot) {
 		return true
 	}
 	from := max(t.since, w.named)

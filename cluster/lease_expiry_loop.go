@@ -20,11 +20,13 @@ const (
 func (m *Member) leaseExpiryLoop() {
 	tick := time.NewTicker(m.config.TTL / expiryChecksPerTTL)
 	defer tick.Stop()
+	renewals := renewalWatch{m: m}
 	for {
 		changed := m.leadership.wait()
 		select {
 		case <-tick.C:
 		case <-changed:
+		case <-m.leaseTable.wake:
 		case <-m.failed:
 			return
 		case <-m.closing:
@@ -33,6 +35,7 @@ func (m *Member) leaseExpiryLoop() {
 		if m.leads() {
 			m.expireLeases()
 		}
+		renewals.check()
 	}
 }
 
@@ -42,17 +45,12 @@ func (m *Member) expireLeases() {
 	ctx, cancel := context.WithTimeout(context.Background(), m.config.TTL)
 	defer cancel()
 	t := m.leaseTable
-	t.mu.Lock()
-	term := t.term
-	t.mu.Unlock()
-	if term != m.raft.CurrentTerm() {
-		var err error
-		if term, err = m.confirmHere(ctx); err != nil {
-			return // the next check tries again
-		}
+	term, err := m.leadingTerm(ctx)
+	if err != nil {
+		return // the next check tries again
 	}
 	var orders []sealOrder
-	err := t.inTerm(term, func() error {
+	err = t.inTerm(term, func() error {
 		m.View(func(s *fsm.State) { orders = t.dueSealsLocked(s, m.me.Identity) })
 		return nil
 	})
@@ -62,6 +60,18 @@ func (m *Member) expireLeases() {
 	for len(orders) > 0 && m.proposeSeals(term, orders[:min(len(orders), sealOrdersMax)]) {
 		orders = orders[min(len(orders), sealOrdersMax):]
 	}
+}
+
+// leadingTerm returns the current term, once this member has been confirmed to lead in it.
+func (m *Member) leadingTerm(ctx context.Context) (uint64, error) {
+	t := m.leaseTable
+	t.mu.Lock()
+	term := t.term
+	t.mu.Unlock()
+	if term == m.raft.CurrentTerm() {
+		return term, nil
+	}
+	return m.confirmHere(ctx)
 }
 
 // proposeSeals proposes the seals that were decided in a term. It never forwards them: a
@@ -109,6 +119,11 @@ func (m *Member) reportSeal(o sealOrder, err error) {
 	switch {
 	case err != nil:
 		m.logger.Warn("could not have a chain sealed, trying again", "chain", o.epoch, "node", o.node, "sealer", o.sealer, "err", err)
+	case o.crashed:
+		m.metrics.lease.takeovers.Inc()
+		m.metrics.lease.crashes.Inc()
+		m.logger.Warn("a node has crashed: a majority finds its ports closed; its chain is being sealed", "chain", o.epoch, "node", o.node,
+			"durable", o.hint, "sealer", o.sealer)
 	case o.expired:
 		m.metrics.lease.takeovers.Inc()
 		m.logger.Warn("the lease of a node has expired, its chain is being sealed", "chain", o.epoch, "node", o.node,

@@ -1,6 +1,11 @@
 package cluster
 
-import "time"
+import (
+	"maps"
+	"time"
+
+	"github.com/wpd-io/wpd/fsm"
+)
 
 // ClockSkewMax is how far a node's wall clock may be from the leader's. Further
 // away it must take no logs and drop nothing by age: both would stamp, or judge,
@@ -41,7 +46,8 @@ func skewOf(sent, came instant, remote time.Time) time.Duration {
 }
 
 // Ages returns how long ago the leader answered a node's last renewal, at most:
-// by what this node heard last, and by its own clocks since it asked. ok is
+// by what this node heard last, and by its own clocks since it asked. View has all
+// that was committed so long ago, which does not depend on any lease. ok is
 // false if the leader did not tell, which for a node that is gone is soon the
 // case.
 func (m *Member) Ages(identity string) (age time.Duration, ok bool) {
@@ -52,17 +58,38 @@ func (m *Member) Ages(identity string) (age time.Duration, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	age, ok = k.nodes[identity]
-	if !ok {
+	if !ok || k.current == 0 {
 		return 0, false
 	}
-	return age + k.clock.now().since(k.sent), true
+	now := k.clock.now()
+	return max(age+now.since(k.sent), now.since(k.currentSent)), true
 }
 
-// Renews reports whether a node was renewing its lease when the leader last answered this one.
+// Renews reports whether a node was renewing its lease when the leader last answered this one,
+// and has an open chain. A crashed node loses its chains sooner than its renewals are missed.
 func (m *Member) Renews(identity string) bool {
 	k := m.keeper
 	k.mu.Lock()
-	defer k.mu.Unlock()
-	age, ok := k.nodes[identity]
-	return ok && age < m.config.TTL*2/3
+	_, renews := k.renewing[identity]
+	k.mu.Unlock()
+	open := false
+	m.View(func(s *fsm.State) {
+		for c := range s.Unsealed() {
+			open = open || c.Node == identity && c.State == fsm.ChainOpen
+		}
+	})
+	return renews && open
+}
+
+// stillRenewing returns keeper.renewing after an answer; passed is the time since the one before.
+func stillRenewing(before map[string]time.Duration, passed time.Duration, told []NodeAge, ttl time.Duration) map[string]time.Duration {
+	ages := make(map[string]time.Duration, len(told))
+	for identity, age := range before {
+		ages[identity] = age + passed
+	}
+	for _, n := range told {
+		ages[n.Identity] = n.Age
+	}
+	maps.DeleteFunc(ages, func(_ string, age time.Duration) bool { return age >= ttl*2/3 })
+	return ages
 }

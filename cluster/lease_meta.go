@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/membership/probe"
 )
 
 // What package wal asks in its own words, so that it need not import this package.
@@ -15,11 +16,14 @@ func (m *Member) LeaseHeld(e fragment.Epoch) bool { return m.Lease(e).Held() }
 func (m *Member) LeaseChanged(e fragment.Epoch) <-chan struct{} { return m.Lease(e).Changed() }
 
 // MayAttach says why this node must not take logs that it does not write yet:
-// its disk is nearly full, or its clock must not stamp their entries; nil if it
-// may.
+// its disk is nearly full, the other nodes cannot reach it, or its clock must not
+// stamp their entries; nil if it may.
 func (m *Member) MayAttach() error {
 	if err := m.Space(); err != nil {
 		return err
+	}
+	if m.renewing.cutOff.Load() {
+		return probe.ErrCutOff
 	}
 	skew, ok := m.ClockSkew()
 	switch {

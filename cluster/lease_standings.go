@@ -11,7 +11,7 @@ import (
 type Standing struct {
 	Identity string
 	Age      time.Duration // since the leader answered its last renewal
-	Alive    bool          // that is less than a TTL
+	Alive    bool          // that is less than a TTL, and it has not crashed
 	Applied  uint64        // raft index that it had applied then
 	Report   Report
 }
@@ -23,6 +23,9 @@ func (m *Member) Standings(ctx context.Context) (all []Standing, err error) {
 	err = m.asLeader(ctx, func(t *leaseTable) error {
 		now := t.clock.now().mono
 		for identity, n := range t.nodes {
+			if !n.renewed() {
+				continue
+			}
 			all = append(all, Standing{
 				Identity: identity, Age: now - n.answered, Alive: t.aliveLocked(identity, now),
 				Applied: n.applied, Report: n.report,

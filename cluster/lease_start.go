@@ -12,6 +12,7 @@ func (m *Member) initLeases() {
 		return
 	}
 	m.machine.keepResults()
+	m.prober = newProber(m)
 }
 
 // startLeases starts what goes on as long as the member is open. Raft runs.
@@ -25,4 +26,8 @@ func (m *Member) startLeases() {
 	m.spawn(m.renewing.run)
 	m.spawn(m.leaseExpiryLoop)
 	m.spawn(m.propagateCommits)
+	if m.prober != nil {
+		m.streams.OnBreak(m.prober.suspect)
+		m.spawn(m.prober.watchReach)
+	}
 }

@@ -56,6 +56,7 @@ type Member struct {
 	keeper       *keeper
 	renewing     *renewing
 	leaseTable   *leaseTable
+	prober       *prober                             // nil unless Config.Peers is a probe.Client
 	gossiped     func(identity string) (grpc string) // where gossip says that a member serves; may be nil
 
 	// barrierTerm is a term in which a barrier of ours has passed.

@@ -90,10 +90,11 @@ func (m *Member) contact(id raft.ServerID) (answered, bool) {
 // well answers five to ten times each, one may be silent and still count as well.
 const wellHeartbeats = 2
 
-// well tells whether a member answers this one, the leader.
+// well tells whether a member answers this one, the leader. The last answer of a crashed
+// member may still be recent.
 func (m *Member) well(id raft.ServerID) bool {
 	c, ok := m.contact(id)
-	return ok && time.Since(c.at) < wellHeartbeats*m.config.Heartbeat
+	return ok && time.Since(c.at) < wellHeartbeats*m.config.Heartbeat && !m.leaseTable.crashed(string(id))
 }
 
 // Snapshot writes the metadata to w, confirmed to be as recent as the call. It

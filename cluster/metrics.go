@@ -42,7 +42,7 @@ func newMetrics() *metrics {
 		snapshotBytes:  s.Gauge("snapshot_bytes", "Size of the last metadata snapshot. A rise means more logs, chains, extents or cuts."),
 		failed:         s.Gauge("failed", "1 once this member has failed and the node must be stopped."),
 		refused:        s.Counter("raft_connections_refused_total", "Connections to raft's address that were not those of a member. A rise means a node of another cluster, a removed node, or an unknown client."),
-		abdications:    s.Counter("abdications_total", "Times that this leader gave up leadership because its disk or its state machine stalled, or its disk was nearly full. A rise means a disk that is about to fail."),
+		abdications:    s.Counter("abdications_total", "Times that this leader gave up leadership because its disk or its state machine stalled, its disk was nearly full, or a majority's renewals did not reach it. A rise means a disk that is about to fail, or a blocked gRPC port."),
 		free:           s.Gauge("disk_free_bytes", "Bytes free on the disk of the data directory. Below min_free the node takes no writes."),
 		short:          s.Gauge("disk_short", "1 while the disk of the data directory is nearly full and the node therefore refuses writes. Alert on it, and free disk space."),
 		leads:          s.Gauge("leads", "1 while this member is the leader. Its metrics about members are valid only then."),

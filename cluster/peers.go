@@ -84,6 +84,10 @@ type Renewed struct {
 	// Nodes is how old what the leader knows of each node is: when it answered
 	// its last renewal, before Clock.
 	Nodes []NodeAge
+	// Applied is the raft index that the leader had applied; 0: it is too old to say.
+	Applied uint64
+	// CutOff says that a majority of the voters cannot reach the node's gRPC port.
+	CutOff bool
 }
 
 // NodeAge says how long ago the leader answered a node's last renewal.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -18,6 +19,7 @@ type renewing struct {
 	tell   chan struct{} // something is to be told at once; holds one
 	slots  chan struct{} // one for each renewal under way
 	flying sync.WaitGroup
+	cutOff atomic.Bool // Renewed.CutOff of the latest answer
 
 	mu       sync.Mutex
 	report   func() Report // nil: nothing to tell
@@ -126,6 +128,10 @@ func (r *renewing) renew(ctx context.Context) {
 		m.metrics.lease.renewals.WithLabelValues("renewed").Inc()
 		m.metrics.lease.renewSecs.Observe((m.keeper.clock.now().mono - sent.mono).Seconds())
 		m.keeper.prune(r.over)
+		r.heedCutOff(answer.CutOff)
+		if m.await(ctx, answer.Applied) == nil {
+			m.keeper.caughtUp(number, sent)
+		}
 		return
 	case errors.Is(err, ErrRefused):
 		m.keeper.refused(number)
@@ -134,6 +140,17 @@ func (r *renewing) renew(ctx context.Context) {
 		m.logger.Debug("renew the lease", "err", err)
 	}
 	m.metrics.lease.renewals.WithLabelValues(peerOutcome(err)).Inc()
+}
+
+// heedCutOff takes in whether the other nodes can reach this one, and logs changes.
+func (r *renewing) heedCutOff(cutOff bool) {
+	switch was := r.cutOff.Swap(cutOff); {
+	case cutOff && !was:
+		r.m.logger.Error("a majority of the voters cannot reach this node's gRPC port: it hands its logs over", "addr", r.m.config.Info.GRPC)
+		r.tellNow()
+	case was && !cutOff:
+		r.m.logger.Info("this node takes logs again: it no longer counts as cut off")
+	}
 }
 
 // heedRefusal says once why the leader refuses.
@@ -169,7 +186,7 @@ func (r *renewing) renewal(sent instant) Renewal {
 	if report != nil {
 		x.Report = report()
 	}
-	x.Report.Draining = draining || m.Space() != nil
+	x.Report.Draining = draining || m.Space() != nil || r.cutOff.Load()
 	if skew, ok := m.ClockSkew(); !ok {
 		x.Report.ClockSkew = skew
 	}

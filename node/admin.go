@@ -66,7 +66,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 }
 
 // isDraining says whether Close has begun.
-func (n *Node) isDraining() bool { return n.draining.Err() != nil }
+func (n *Node) isDraining() bool { return n.stopping.Err() != nil }
 
 // Stats are the node's counters. The times of acknowledgements are those of
 // the last second, whoever asks and whenever. Before the node is open, those of

@@ -62,7 +62,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	member.Listen, member.Advertise = x.RaftListen, x.AdvertiseRaft
 	member.GossipListen, member.GossipAdvertise = x.GossipListen, x.AdvertiseGossip
 	member.Join, member.Expect, member.Bootstrap, member.Network = x.Join, x.Expect, x.Bootstrap, x.Network
-	member.Logger = slog.New(quietWhileClosing{c.Logger.Handler(), n.draining})
+	member.Logger = slog.New(quietWhileClosing{c.Logger.Handler(), n.stopping})
 	member.Heartbeat, member.Security = x.Heartbeat, n.memberSecurity()
 	member.Autopilot = cluster.Autopilot{Voters: x.Voters, RemoveDeadAfter: x.RemoveDead}
 	if n.grpcAddr, err = advertised(grpcListener, x.AdvertiseGRPC, n.Addr()); err != nil {
@@ -78,7 +78,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	client := peer.New(peer.Config{Dialer: n.dialer(), Logger: c.Logger})
 	n.closers = append(n.closers, func(context.Context) error { return client.Close() })
 	n.peers = &peers{client, n.router.AddressOf}
-	member.Peers = n.peers
+	member.Peers, n.reach = n.peers, n.newReachWatch()
 	n.router.SetPeers(client, n.dialer())
 	n.closers = append(n.closers, func(context.Context) error { return n.router.Close() })
 	member.Serve = func(m *cluster.Member) {
@@ -89,12 +89,11 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	return nil
 }
 
-// openService has the node take part in what nodes do together. On the way out,
-// all that it writes is handed over first.
+// openService has the node take part in what nodes do together.
 func (n *Node) openService() {
 	n.member.SetReport(n.trackBusiest(n.report))
 	n.server.Ready()
-	n.closers = append(n.closers, n.leave)
+	n.watchReach()
 	n.wg.Go(n.balance)
 }
 
@@ -157,19 +156,19 @@ func (n *Node) balance() {
 	for left := 0.0; ; {
 		select {
 		case <-t.C:
-		case <-n.draining.Done():
+		case <-n.stopping.Done():
 			return
 		}
 		if left = min(left+rate, max(rate, 1)); left < 1 || !n.member.Leads() {
 			continue
 		}
-		moves, err := n.member.Moves(n.draining, int(left))
+		moves, err := n.member.Moves(n.stopping, int(left))
 		if err != nil {
 			continue // this node leads no more; the next one looks
 		}
 		for _, m := range moves {
 			left--
-			if err := n.handOver(n.draining, m); err != nil {
+			if err := n.handOver(n.stopping, m); err != nil {
 				n.cfg.Logger.Info("a log was not handed over; it stays where it is", "log", uint64(m.Log), "from", m.From, "to", m.To, "err", err)
 			}
 		}

@@ -31,6 +31,7 @@ func (n *Node) serveGRPC() (err error) {
 		c.Register = both(
 			peer.Register(c.ClusterID, &handlers{member: m, here: n.router.AwaitLocal}),
 			peer.RegisterJournals(c.ClusterID, m.Identity(), n.localJournals))
+		c.Register = both(c.Register, peer.RegisterProbes(c.ClusterID, n.serveProbe))
 		c.Register = both(c.Register, peer.RegisterStreams(c.ClusterID, n.router.Streams(), tracing.New(c.TracerProvider, c.NodeID)))
 	}
 	n.server, err = server.New(c)

@@ -19,16 +19,24 @@ import (
 // leave hands over what this node writes, and its part as the leader, for at
 // most an eighth each of the time there is to close: where the logs take all of
 // theirs, the others need a leader the more. What is left, others take over.
-func (n *Node) leave(ctx context.Context) error {
+// The node serves calls meanwhile, so a log pauses only for its own hand-over.
+func (n *Node) leave(ctx context.Context) {
+	select {
+	case <-n.served:
+	default:
+		return // Open has failed
+	}
+	if n.peers == nil {
+		return
+	}
 	n.setDraining(true)
 	if n.alone() {
-		return nil
+		return
 	}
 	n.handOverLogs(ctx)
 	if n.member.Leads() {
 		n.handOverLeadership(ctx)
 	}
-	return nil
 }
 
 func (n *Node) handOverLogs(ctx context.Context) {

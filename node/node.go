@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/internal/gc/retention"
 	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/membership/probe"
 	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
@@ -51,7 +52,8 @@ type Node struct {
 	retention *retention.Service
 	cursors   *cursors.Service
 	router    *router.Router
-	peers     *peers // nil: there are none
+	peers     *peers       // nil: there are none
+	reach     *probe.Watch // nil without peers
 	client    *wpd.Client
 	server    *server.Server // nil without a listener and without the console
 	early     error          // why it could not be served before the node was open
@@ -68,7 +70,9 @@ type Node struct {
 	requests     requestHistory
 
 	closers  []func(context.Context) error // in the order of opening; ctx ends with the close timeout
-	draining context.Context               // ends when Close begins
+	stopping context.Context               // ends when Close begins
+	stop     context.CancelFunc
+	draining context.Context // ends when the node takes no new calls: after the hand-over, if there is one
 	drain    context.CancelFunc
 	closing  context.Context // ends when Close gives up, or has ended
 	giveUp   context.CancelFunc
@@ -96,6 +100,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.journalsOpen, n.served = make(chan struct{}), make(chan struct{})
 	n.fitLimits()
 	n.collector.init(n)
+	n.stopping, n.stop = context.WithCancel(context.Background())
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
 	n.router = router.New(router.Config{Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Logger: c.Logger})
@@ -225,7 +230,8 @@ func (n *Node) Err() error { return n.logs.Err() }
 
 // Close drains the node: it takes no new work from its listeners, answers what
 // it took, flushes, seals its chain, and stops, within CloseTimeout. One of
-// several hands over its logs and its part as the leader first. An error
+// several first hands over its logs and its part as the leader, while it still serves
+// calls but is no longer ready. An error
 // means that something was not flushed, or not sealed; then the next Open does
 // it. A seal that only lacks a majority is no error, so a whole cluster can stop.
 // Errors of earlier appends stay with their Writer. Idempotent.
@@ -235,11 +241,13 @@ func (n *Node) Close() error {
 }
 
 func (n *Node) close() error {
-	n.drain()
+	n.stop()
 	ctx, cancel := context.WithTimeout(context.Background(), n.cfg.CloseTimeout)
 	defer cancel()
 	defer n.giveUp()
 	defer context.AfterFunc(ctx, n.giveUp)()
+	n.leave(ctx)
+	n.drain()
 	if n.server != nil {
 		n.server.Drain()
 	}

@@ -47,7 +47,7 @@ func renewalFrom(q *peerv1.RenewRequest) cluster.Renewal {
 }
 
 func renewedTo(r cluster.Renewed) *peerv1.RenewResponse {
-	a := &peerv1.RenewResponse{ClockMicros: r.Clock.UnixMicro(), LeaseMicros: r.Lease.Microseconds()}
+	a := &peerv1.RenewResponse{ClockMicros: r.Clock.UnixMicro(), LeaseMicros: r.Lease.Microseconds(), Applied: r.Applied, CutOff: r.CutOff}
 	for _, e := range r.Epochs {
 		a.Epochs = append(a.Epochs, uint64(e))
 	}
@@ -58,7 +58,7 @@ func renewedTo(r cluster.Renewed) *peerv1.RenewResponse {
 }
 
 func renewedFrom(a *peerv1.RenewResponse) cluster.Renewed {
-	r := cluster.Renewed{Clock: time.UnixMicro(a.GetClockMicros()), Lease: micros(a.GetLeaseMicros())}
+	r := cluster.Renewed{Clock: time.UnixMicro(a.GetClockMicros()), Lease: micros(a.GetLeaseMicros()), Applied: a.GetApplied(), CutOff: a.GetCutOff()}
 	for _, e := range a.GetEpochs() {
 		r.Epochs = append(r.Epochs, fragment.Epoch(e))
 	}

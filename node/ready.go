@@ -42,6 +42,11 @@ func (n *Node) Ready(ctx context.Context) error {
 	case n.awaitsVote():
 		errs = append(errs, fmt.Errorf("%w: the cluster lacks a voter, and this node is about to become one", api.ErrUnavailable))
 	}
+	if n.peers != nil {
+		if err := n.reach.Check(); err != nil {
+			errs = append(errs, fmt.Errorf("%w: %v", api.ErrUnavailable, err))
+		}
+	}
 	if err := n.check.run(n.checkStore); err != nil {
 		errs = append(errs, fmt.Errorf("bucket: %w", err))
 	} else if err := n.reserve.Full(); err != nil {

@@ -102,12 +102,13 @@ func TestStreamCloseAcrossTakeover(t *testing.T) {
 			writer, other := c.create(name, d)
 			c.want(200, other, "POST", name, "1", producerHeaders(3, 0, "Stream-Seq", "a")...)
 			closing := producerHeaders(3, 1, "Stream-Seq", "b", "Stream-Closed", "true")
-			began, first := time.Now(), make(chan int)
+			first := make(chan int)
 			go func() { first <- c.do(other, "POST", name, "["+last+"]", closing...).Code }()
 			time.Sleep(after * time.Microsecond)
 			c.Kill(writer)
+			killed := time.Now()
 			require.Contains(t, []int{200, 204}, <-first, "the node retries a producer's request by itself")
-			if time.Since(began) > time.Second {
+			if time.Since(killed) > 5*time.Millisecond { // longer than an answer that was on its way
 				interrupted++
 			}
 			w := c.want(204, other, "POST", name, "["+last+"]", closing...)
@@ -181,7 +182,7 @@ func TestStreamPlainAppendAcrossTakeover(t *testing.T) {
 			c.Kill(writer)
 			w := <-answer
 			require.Equal(t, 204, w.Code, w.Body)
-			require.Greater(t, time.Since(began), time.Second, "it waited for the takeover")
+			require.Greater(t, time.Since(began), 120*time.Millisecond, "it waited for the seal, which takes three requests to the store")
 			require.Contains(t, nextOffset(w), httpapi.Offset(4))
 			require.Equal(t, "[0,1,2]", c.want(200, other, "GET", name, "").Body.String())
 			c.Start(writer)

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,13 +104,13 @@ func (s *Service) detach(l *log, c *chains.Chain) error {
 // stay.
 func (s *Service) SetDraining(draining bool) { s.draining.Store(draining) }
 
-// ReleaseAll hands all logs over, so many at a time, and takes none any more:
-// see SetDraining. It ends when no log is left, or, when ctx ends, with the
+// ReleaseAll hands all logs over, so many at a time and the busiest first, and takes
+// none any more: see SetDraining. It ends when no log is left, or, when ctx ends, with the
 // number of those that are, and what went wrong with one of them.
 func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 	s.SetDraining(true)
 	for n := 0; ; n++ {
-		logs := s.attachedLogs()
+		logs := slices.SortedFunc(s.Owned(), func(a, b Owned) int { return cmp.Compare(b.BytesPerSec, a.BytesPerSec) })
 		if len(logs) == 0 {
 			return nil
 		}
@@ -121,7 +122,7 @@ func (s *Service) ReleaseAll(ctx context.Context, parallel int) error {
 		g.SetLimit(max(parallel, 1))
 		for i, l := range logs {
 			g.Go(func() error {
-				if err := s.Release(ctx, l.id); err != nil && !errors.Is(err, api.ErrNotFound) {
+				if err := s.Release(ctx, l.Log); err != nil && !errors.Is(err, api.ErrNotFound) {
 					errs[i] = err
 				}
 				return nil
@@ -147,9 +148,10 @@ const (
 )
 
 // handOver lets the other nodes have the logs of this one, for at most half of
-// the time there is; with what is left then, the seal does it.
+// the time there is; with what is left then, the seal does it. A draining service has had
+// its time: it takes no calls any more, and the seal frees all logs in one step.
 func (s *Service) handOver(ctx context.Context) {
-	if s.cfg.Peers == nil || ctx.Err() != nil || s.tasks.Closed() {
+	if s.cfg.Peers == nil || ctx.Err() != nil || s.tasks.Closed() || s.draining.Load() {
 		return
 	}
 	patience := handOverMax

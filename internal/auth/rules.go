@@ -81,6 +81,7 @@ var rules = map[string]rule{
 	"wpd.peer.v1.PeerService/*":    nodesOnly,
 	"wpd.peer.v1.JournalService/*": nodesOnly,
 	"wpd.peer.v1.StreamService/*":  nodesOnly,
+	"wpd.peer.v1.ProbeService/*":   nodesOnly,
 
 	"PUT /v1/stream/{name...}":    onLog(Create, "name"), // and append for content, read for a fork's source
 	"POST /v1/stream/{name...}":   onLog(Append, "name"),

@@ -15,7 +15,9 @@ import (
 
 const (
 	// watchEvery is how often it is looked for batches that get no answer.
-	watchEvery = time.Second
+	watchEvery = 250 * time.Millisecond
+	// askTimeout bounds the question who writes a log.
+	askTimeout = time.Second
 	// stuckAfter is how long batches of a log may get no answer until other
 	// nodes are asked who writes the log now: a node that was paused, or
 	// partitioned, may keep its connections for long after another has taken over. A
@@ -93,7 +95,7 @@ func (r *routes) check(n *node, log fragment.LogID) {
 // may be as silent, and learns the first answer that is another node than n: one
 // that is partitioned, too, may still name that one.
 func (r *routes) ask(n *node, log fragment.LogID) {
-	ctx, cancel := context.WithTimeout(r.pool.ctx, watchEvery)
+	ctx, cancel := context.WithTimeout(r.pool.ctx, askTimeout)
 	defer cancel()
 	others := slices.DeleteFunc(r.pool.candidates(), func(x *node) bool { return x == n || x.isDown() })
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })

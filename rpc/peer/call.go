@@ -57,6 +57,13 @@ func (c *Client) Tail(ctx context.Context, addr string, q *peerv1.TailRequest) (
 // ask makes a call of one request and one answer. An urgent one waits for no
 // other.
 func ask[Q, A any](ctx context.Context, c *Client, addr string, urgent bool, q Q, f func(peerv1.PeerServiceClient, context.Context, Q, ...grpc.CallOption) (*A, error)) (*A, error) {
+	return askOn(ctx, c, addr, urgent, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*A, error) {
+		return f(x.rpc, ctx, q, opts...)
+	})
+}
+
+// askOn is ask for any service.
+func askOn[A any](ctx context.Context, c *Client, addr string, urgent bool, f func(context.Context, *conn, ...grpc.CallOption) (*A, error)) (*A, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, CallTimeout)
@@ -79,7 +86,7 @@ func ask[Q, A any](ctx context.Context, c *Client, addr string, urgent bool, q Q
 	var to peer.Peer // of the connection that the call was given to
 	out, err := c.outgoing(ctx)
 	if err == nil {
-		a, err = f(x.rpc, out, q, grpc.Peer(&to))
+		a, err = f(out, x, grpc.Peer(&to))
 	}
 	said := fromStatus(err)
 	c.release(x, err == nil || said != nil)

@@ -96,6 +96,9 @@ func (s *Layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 	defer cancel()
 	c, err := s.dial(ctx, a.HostPort)
 	if err != nil {
+		if Refused(err) {
+			s.broke(a.Identity)
+		}
 		return nil, fmt.Errorf("dial %s: %w", address, err)
 	}
 	x, err := s.admit(c, false)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -53,6 +54,7 @@ type Layer struct {
 	verifier Verifier
 	logger   *slog.Logger
 	onRefuse func()
+	onBreak  atomic.Pointer[func(identity string)]
 	limit    loglimit.Limiter
 
 	ctx      context.Context // ends with Close
@@ -93,6 +95,8 @@ type stream struct {
 	once  sync.Once
 	err   error
 	done  func() // called by Close
+
+	greeted, used atomic.Bool // the hellos are over; bytes have arrived since
 }
 
 // Close implements net.Conn.
@@ -229,6 +233,7 @@ func (s *Layer) known(c *stream, peer string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c.peer = peer
+	c.greeted.Store(true)
 	s.greetedLocked(c)
 }
 

@@ -632,7 +632,11 @@ type RenewResponse struct {
 	ClockMicros int64      `protobuf:"varint,2,opt,name=clock_micros,json=clockMicros,proto3" json:"clock_micros,omitempty"`
 	Nodes       []*NodeAge `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// For how long a lease is held, by the leader. All nodes must agree.
-	LeaseMicros   int64 `protobuf:"varint,4,opt,name=lease_micros,json=leaseMicros,proto3" json:"lease_micros,omitempty"`
+	LeaseMicros int64 `protobuf:"varint,4,opt,name=lease_micros,json=leaseMicros,proto3" json:"lease_micros,omitempty"`
+	// Raft index that the leader had applied.
+	Applied uint64 `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`
+	// A majority of the voters cannot reach the node's gRPC port.
+	CutOff        bool `protobuf:"varint,6,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -693,6 +697,20 @@ func (x *RenewResponse) GetLeaseMicros() int64 {
 		return x.LeaseMicros
 	}
 	return 0
+}
+
+func (x *RenewResponse) GetApplied() uint64 {
+	if x != nil {
+		return x.Applied
+	}
+	return 0
+}
+
+func (x *RenewResponse) GetCutOff() bool {
+	if x != nil {
+		return x.CutOff
+	}
+	return false
 }
 
 // NodeAge says how long ago the leader answered a node's last renewal.
@@ -1347,12 +1365,14 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\rbytes_per_sec\x18\x02 \x01(\x04R\vbytesPerSec\"=\n" +
 	"\vChainReport\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\adurable\x18\x02 \x01(\x04R\adurable\"\x99\x01\n" +
+	"\adurable\x18\x02 \x01(\x04R\adurable\"\xcc\x01\n" +
 	"\rRenewResponse\x12\x16\n" +
 	"\x06epochs\x18\x01 \x03(\x04R\x06epochs\x12!\n" +
 	"\fclock_micros\x18\x02 \x01(\x03R\vclockMicros\x12*\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x14.wpd.peer.v1.NodeAgeR\x05nodes\x12!\n" +
-	"\flease_micros\x18\x04 \x01(\x03R\vleaseMicros\"D\n" +
+	"\flease_micros\x18\x04 \x01(\x03R\vleaseMicros\x12\x18\n" +
+	"\aapplied\x18\x05 \x01(\x04R\aapplied\x12\x17\n" +
+	"\acut_off\x18\x06 \x01(\bR\x06cutOff\"D\n" +
 	"\aNodeAge\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x1d\n" +
 	"\n" +

@@ -1,0 +1,133 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/probe"
+)
+
+// prober tries other nodes, and asks the voters to do the same. It finds nodes that have
+// crashed (probe_crash.go), and nodes that run but cannot be reached (probe_reach.go).
+type prober struct {
+	m      *Member
+	client probe.Client
+
+	mu sync.Mutex
+	// suspects has the nodes that are being probed for a crash. True: there was another hint meanwhile.
+	suspects map[string]bool
+}
+
+func newProber(m *Member) *prober {
+	client, ok := m.config.Peers.(probe.Client)
+	if !ok {
+		return nil
+	}
+	return &prober{m: m, client: client, suspects: make(map[string]bool)}
+}
+
+// ServeProbe answers another node's probe.Request. It is for package node.
+func ServeProbe(ctx context.Context, m *Member, r probe.Request) probe.Finding {
+	if m.prober == nil {
+		return probe.Finding{}
+	}
+	f := m.prober.try(ctx, r)
+	if f.Refused {
+		m.prober.suspect(r.Identity) // this member may be the one that must campaign
+	}
+	return f
+}
+
+// try carries out a request here.
+func (p *prober) try(ctx context.Context, r probe.Request) (f probe.Finding) {
+	m := p.m
+	switch n := m.roster.node(r.Identity); {
+	case n == nil || n.Removed || n.Boot != r.Boot:
+	case n.Identity == m.me.Identity:
+		f.Reached = true
+	case r.Ping:
+		f.Reached = p.ping(ctx, n)
+	default:
+		f.Refused = p.portsRefuse(ctx, n)
+	}
+	f.LastIndex = m.raft.LastIndex()
+	return f
+}
+
+// portsRefuse reports whether a node's Raft and gRPC ports both refuse a connection.
+func (p *prober) portsRefuse(ctx context.Context, n *fsm.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, p.m.config.Heartbeat/2)
+	defer cancel()
+	if n.Raft == "" || n.GRPC == "" || !p.m.streams.Refuses(ctx, raftstream.Addr{Identity: n.Identity, HostPort: n.Raft}) {
+		return false
+	}
+	c, err := p.m.config.Network.Dial(ctx, n.GRPC)
+	if err == nil {
+		_ = c.Close() // nothing was sent
+	}
+	return raftstream.Refused(err)
+}
+
+// ping reports whether a node answers a call. Every version answers Confirm, and a follower
+// does so at once.
+func (p *prober) ping(ctx context.Context, n *fsm.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, p.pingTimeout())
+	defer cancel()
+	_, err := p.m.config.Peers.Confirm(ctx, n.GRPC)
+	return err == nil || errors.Is(err, ErrNotLeader) || errors.Is(err, ErrBusy) || errors.Is(err, ErrClosed) || errors.Is(err, ErrRefused)
+}
+
+// ask has a node carry out a request. False: it gave no answer.
+func (p *prober) ask(ctx context.Context, identity string, r probe.Request) (probe.Finding, bool) {
+	if identity == p.m.me.Identity {
+		return p.try(ctx, r), true
+	}
+	n := p.m.roster.node(identity)
+	if n == nil || n.GRPC == "" {
+		return probe.Finding{}, false
+	}
+	f, err := p.client.Probe(ctx, n.GRPC, r)
+	return f, err == nil
+}
+
+// poll asks all voters except the node in question, and returns the findings that agree. It
+// returns nil unless they are a majority of all voters. With early, it waits for no more than that.
+func (p *prober) poll(ctx context.Context, r probe.Request, agrees func(probe.Finding) bool, early bool) map[string]probe.Finding {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var voters []string
+	for _, s := range p.m.servers() {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, string(s.ID))
+		}
+	}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	found := make(map[string]probe.Finding)
+	for _, identity := range voters {
+		if identity == r.Identity {
+			continue
+		}
+		wg.Go(func() {
+			f, ok := p.ask(ctx, identity, r)
+			mu.Lock()
+			defer mu.Unlock()
+			if ok && agrees(f) {
+				found[identity] = f
+			}
+			if early && len(found) > len(voters)/2 {
+				cancel()
+			}
+		})
+	}
+	wg.Wait()
+	if len(found) <= len(voters)/2 {
+		return nil
+	}
+	return found
+}

@@ -1,0 +1,164 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// A boot has crashed if a majority of the voters is refused at its Raft and gRPC ports. The
+// leader then ends its lease at once. If it was the leader, the followers hold an election at once.
+//
+// A firewall that rejects connections leads to the same verdict about a node that runs. So
+// nothing but time may rest on a verdict: the seal protects entries, and reads ask the leader.
+
+const (
+	// verdictLevel is the first feature level whose nodes do not take a held lease for proof
+	// that their reads are current. There is no verdict while the cluster has an older node.
+	verdictLevel = 4
+	// probeTries is how often one hint leads to a probe. A dying process closes its
+	// connections and its listeners in any order.
+	probeTries = 5
+)
+
+var probePause = retry.Backoff{Min: 10 * time.Millisecond, Max: 100 * time.Millisecond}
+
+// suspect takes a hint that a node may have crashed. It does not block.
+func (p *prober) suspect(identity string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, running := p.suspects[identity]; running {
+		p.suspects[identity] = true
+	} else if p.m.spawn(func() { p.investigate(identity) }) {
+		p.suspects[identity] = false
+	}
+}
+
+// investigate probes a node until all hints about it are dealt with.
+func (p *prober) investigate(identity string) {
+	for again := true; again; {
+		for try := 0; try < probeTries && !p.decide(identity); try++ {
+			_ = retry.Sleep(p.m.life, probePause.Delay(try)) // decide notices the end
+		}
+		p.mu.Lock()
+		if again = p.suspects[identity]; again {
+			p.suspects[identity] = false
+		} else {
+			delete(p.suspects, identity)
+		}
+		p.mu.Unlock()
+	}
+}
+
+// decide makes one probe, if it is this member's business. False: another one may find more.
+func (p *prober) decide(identity string) (done bool) {
+	m := p.m
+	n := m.roster.node(identity)
+	if n == nil || n.Removed || m.usableNow() != nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(m.life, m.config.Heartbeat)
+	defer cancel()
+	if m.leads() {
+		return p.replaceWriter(ctx, n)
+	}
+	return p.replaceLeader(ctx, n)
+}
+
+// crashed returns the findings of the voters if they show that a boot has crashed, else nil.
+func (p *prober) crashed(ctx context.Context, n *fsm.Node, early bool) map[string]probe.Finding {
+	if !p.portsRefuse(ctx, n) {
+		return nil
+	}
+	return p.poll(ctx, probe.Request{Identity: n.Identity, Boot: n.Boot}, func(f probe.Finding) bool { return f.Refused }, early)
+}
+
+// replaceWriter ends the lease of a crashed boot. This member leads.
+func (p *prober) replaceWriter(ctx context.Context, n *fsm.Node) (done bool) {
+	m, t := p.m, p.m.leaseTable
+	for _, x := range m.roster.all() {
+		if !x.Removed && x.Feature < verdictLevel {
+			return true
+		}
+	}
+	term, err := m.leadingTerm(ctx)
+	if err != nil {
+		return false
+	}
+	began, leased := t.clock.now().mono, false
+	if t.inTerm(term, func() error {
+		leased = t.mayHoldLeaseLocked(n, began)
+		return nil
+	}) != nil || !leased {
+		return true
+	}
+	if p.crashed(ctx, n, true) == nil {
+		return false
+	}
+	_ = t.inTerm(term, func() error { // in a later term, the next probe counts
+		m.View(func(s *fsm.State) { done = t.noteCrashLocked(s, n.Identity, n.Boot, began) })
+		return nil
+	})
+	return done
+}
+
+// mayHoldLeaseLocked reports whether a verdict about a boot would still save time.
+func (t *leaseTable) mayHoldLeaseLocked(n *fsm.Node, now time.Duration) bool {
+	return !t.crashedLocked(n.Identity, n.Boot) && (now-t.since < t.ttl || t.aliveLocked(n.Identity, now))
+}
+
+// noteCrashLocked records the verdict of a probe that began at some moment. It returns false,
+// and records nothing, if the node has renewed or registered another boot since.
+func (t *leaseTable) noteCrashLocked(s *fsm.State, identity string, boot uint64, began time.Duration) bool {
+	status := t.nodes[identity]
+	if n, ok := s.Node(identity); !ok || n.Boot != boot || status != nil && status.answered > began {
+		return false
+	}
+	if status == nil || status.boot != boot {
+		status = &nodeStatus{boot: boot}
+		t.nodes[identity] = status
+	}
+	status.crashed = true
+	t.heard.Fire() // placement waits for this node no longer
+	t.checkNow()
+	return true
+}
+
+// replaceLeader starts an election if this member's leader has crashed, and this member is the
+// best candidate. The election skips the pre-vote, which followers refuse until their own
+// timeouts. It raises the term, so there is at most one such campaign per member and term.
+func (p *prober) replaceLeader(ctx context.Context, n *fsm.Node) (done bool) {
+	m := p.m
+	term := m.raft.CurrentTerm()
+	follows := func() bool {
+		leader, _ := m.leader()
+		return leader == n.Identity && m.raft.State() == raft.Follower && m.raft.CurrentTerm() == term
+	}
+	if !follows() {
+		return true
+	}
+	if bestCandidate(p.crashed(ctx, n, false)) != m.me.Identity || !follows() {
+		return false
+	}
+	m.logger.Info("the leader has crashed: a majority finds its ports closed; starting an election", "leader", n.Identity)
+	header := m.rpcHeader()
+	err := m.transport.TimeoutNow(raft.ServerID(m.me.Identity), m.streams.Self().Server(),
+		&raft.TimeoutNowRequest{RPCHeader: header}, &raft.TimeoutNowResponse{RPCHeader: header})
+	return err == nil
+}
+
+// bestCandidate returns the voter with the longest Raft log, and of those the lowest identity.
+// All followers arrive at the same one, so that the votes do not split.
+func bestCandidate(found map[string]probe.Finding) (best string) {
+	for identity, f := range found {
+		if most := found[best].LastIndex; best == "" || f.LastIndex > most || f.LastIndex == most && identity < best {
+			best = identity
+		}
+	}
+	return best
+}

@@ -1,0 +1,163 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// A renewal shows only that a node reaches the leader. The leader also checks the other
+// direction, and whether sealers reach the journals. No lease ends because of these checks.
+
+// missedMax is after how many unanswered pings in a row the leader asks the voters. One is not
+// enough: a connection to a node that has restarted is made again only after a pause.
+const missedMax = 2
+
+// reachEvery is the pause between checks. It outlasts that of a connection.
+func (p *prober) reachEvery() time.Duration { return max(p.m.config.TTL/2, time.Second) }
+
+func (p *prober) pingTimeout() time.Duration { return p.reachEvery() / 2 }
+
+// watchReach makes the checks whenever this member leads. It runs until the member closes.
+func (p *prober) watchReach() {
+	m, t := p.m, p.m.leaseTable
+	for retry.Sleep(m.life, p.reachEvery()) == nil && m.Err() == nil {
+		if !m.leads() {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(m.life, 4*p.pingTimeout())
+		if term, err := m.leadingTerm(ctx); err == nil {
+			var alive []*fsm.Node
+			var waiting []*fsm.Chain
+			_ = t.inTerm(term, func() error { // after the term there is nothing to check
+				m.View(func(s *fsm.State) { alive, waiting = t.toCheckLocked(s) })
+				return nil
+			})
+			var wg sync.WaitGroup
+			for _, n := range alive {
+				wg.Go(func() { p.checkNode(ctx, term, n) })
+			}
+			p.checkSealers(ctx, term, alive, waiting)
+			wg.Wait()
+		}
+		cancel()
+	}
+}
+
+// toCheckLocked returns the live nodes, and the journal chains whose sealers take long. A
+// chain's own writer needs no journals.
+func (t *leaseTable) toCheckLocked(s *fsm.State) (alive []*fsm.Node, waiting []*fsm.Chain) {
+	now := t.clock.now().mono
+	for n := range s.Nodes() {
+		if !n.Removed && t.aliveLocked(n.Identity, now) {
+			alive = append(alive, n)
+		} else if status := t.nodes[n.Identity]; status != nil {
+			status.missed, status.cutOff = 0, false
+		}
+	}
+	for c := range s.Unsealed() {
+		w := t.chains[c.Epoch]
+		if w != nil && c.Kind == fsm.KindJournal && c.State == fsm.ChainSealing && c.Sealer != c.Node && now-w.named >= t.ttl/6 {
+			waiting = append(waiting, c)
+		}
+	}
+	return alive, waiting
+}
+
+// checkNode finds out whether a node renews although a majority cannot reach it. The answers to
+// its renewals then tell it to hand its logs over, because nobody can forward calls to it.
+func (p *prober) checkNode(ctx context.Context, term uint64, n *fsm.Node) {
+	t := p.m.leaseTable
+	update := func(f func(*nodeStatus)) {
+		_ = t.inTerm(term, func() error { // the next leader checks for itself
+			if status := t.nodes[n.Identity]; status != nil && status.boot == n.Boot {
+				f(status)
+			}
+			return nil
+		})
+	}
+	r := probe.Request{Identity: n.Identity, Boot: n.Boot, Ping: true}
+	reached, doubt := p.try(ctx, r).Reached, false
+	update(func(status *nodeStatus) {
+		if status.missed++; reached {
+			status.missed, status.cutOff = 0, false
+		}
+		doubt = status.missed >= missedMax
+	})
+	if !doubt {
+		return
+	}
+	began := t.clock.now().mono
+	cutOff := p.poll(ctx, r, func(f probe.Finding) bool { return !f.Reached }, true) != nil
+	// A node that is paused or partitioned fails the pings too, but it does not renew.
+	update(func(status *nodeStatus) { status.cutOff = cutOff && began-status.answered < t.ttl/3 })
+}
+
+// checkSealers replaces sealers that reach too few journals with live nodes that reach enough.
+func (p *prober) checkSealers(ctx context.Context, term uint64, alive []*fsm.Node, waiting []*fsm.Chain) {
+	t := p.m.leaseTable
+	reached := p.pingJournals(ctx, alive, waiting)
+	for _, c := range waiting {
+		// enough reports whether a node can fence the chain, and whether it has said so.
+		enough := func(node string) (yes, known bool) {
+			have := 0
+			for _, member := range c.Journals {
+				ok, answered := reached[[2]string{node, member}]
+				if known = known || answered; ok {
+					have++
+				}
+			}
+			return have > len(c.Journals)-journal.Quorum(len(c.Journals)), known
+		}
+		if yes, known := enough(c.Sealer); yes || !known {
+			continue
+		}
+		i := slices.IndexFunc(alive, func(n *fsm.Node) bool {
+			yes, _ := enough(n.Identity)
+			return yes
+		})
+		_ = t.inTerm(term, func() error { // the next leader checks for itself
+			if w := t.chains[c.Epoch]; i >= 0 && w != nil && w.sealer == c.Sealer {
+				w.instead = alive[i].Identity
+				t.checkNow()
+			}
+			return nil
+		})
+	}
+}
+
+// pingJournals has each node ping each journal member of some chains. The result has an entry,
+// by node and member, for each answer.
+func (p *prober) pingJournals(ctx context.Context, nodes []*fsm.Node, chains []*fsm.Chain) map[[2]string]bool {
+	var members []string
+	for _, c := range chains {
+		members = append(members, c.Journals...)
+	}
+	slices.Sort(members)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	reached := make(map[[2]string]bool)
+	for _, identity := range slices.Compact(members) {
+		member := p.m.roster.node(identity)
+		if member == nil {
+			continue
+		}
+		for _, n := range nodes {
+			wg.Go(func() {
+				if f, ok := p.ask(ctx, n.Identity, probe.Request{Identity: identity, Boot: member.Boot, Ping: true}); ok {
+					mu.Lock()
+					defer mu.Unlock()
+					reached[[2]string{n.Identity, identity}] = f.Reached
+				}
+			})
+		}
+	}
+	wg.Wait()
+	return reached
+}

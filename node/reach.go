@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/membership/probe"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/rpc/peer"
+)
+
+// reachLeases is for how many leases a writer must be out of reach before this node is not
+// ready. By then a writer that a majority cannot reach has lost its logs.
+const reachLeases = 3
+
+var _ probe.Client = (*peers)(nil)
+
+// Probe implements probe.Client.
+func (p *peers) Probe(ctx context.Context, addr string, r probe.Request) (probe.Finding, error) {
+	return p.client.Probe(ctx, addr, r)
+}
+
+func (n *Node) serveProbe(ctx context.Context, r probe.Request) probe.Finding {
+	return cluster.ServeProbe(ctx, n.member, r)
+}
+
+func (n *Node) newReachWatch() *probe.Watch {
+	ttl := n.cfg.Cluster.LeaseTTL
+	return probe.NewWatch(probe.WatchConfig{Writers: n.otherWriters, Ping: n.ping, Every: ttl / 3, Patience: reachLeases * ttl})
+}
+
+// watchReach starts what a node does about partial partitions.
+func (n *Node) watchReach() {
+	n.wg.Go(func() { n.reach.Run(n.stopping) })
+	n.wg.Go(func() {
+		for retry.Sleep(n.stopping, n.cfg.Cluster.LeaseTTL/3) == nil {
+			if errors.Is(n.member.MayAttach(), probe.ErrCutOff) {
+				n.releaseCutOff()
+			}
+		}
+	})
+}
+
+// releaseCutOff hands over the logs of a node to which the others cannot forward calls. The
+// leader cannot ask for that. Unlike a drain, it ends with the fault.
+func (n *Node) releaseCutOff() {
+	var g errgroup.Group
+	g.SetLimit(drainAtOnce)
+	for l := range n.logs.Owned() {
+		g.Go(func() error { return n.logs.Release(n.stopping, l.Log) })
+	}
+	if err := g.Wait(); err != nil {
+		n.cfg.Logger.Info("a log of this cut-off node was not handed over; trying again", "err", err)
+	}
+}
+
+// otherWriters lists the other nodes that write logs and renew their leases.
+func (n *Node) otherWriters() []string {
+	writers := make(map[string]bool)
+	n.member.View(func(s *fsm.State) {
+		others := make(map[string]bool)
+		for c := range s.Unsealed() {
+			others[c.Node] = true
+		}
+		delete(others, n.member.Identity())
+		for l := range s.Logs("") {
+			if _, c, ok := s.Attached(l); ok && others[c.Node] {
+				writers[c.Node] = true
+			}
+			if len(writers) == len(others) {
+				return
+			}
+		}
+	})
+	return slices.DeleteFunc(slices.Collect(maps.Keys(writers)), func(identity string) bool { return !n.member.Renews(identity) })
+}
+
+// ping returns an error if a node does not answer. A refusal is an answer.
+func (n *Node) ping(ctx context.Context, identity string) error {
+	addr, err := n.peers.find(identity)
+	if err != nil {
+		return err
+	}
+	if _, err := n.peers.client.Confirm(ctx, addr); errs.Has[*peer.BrokenError](err) {
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,41 @@
+package peer
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/wpd-io/wpd/internal/membership/probe"
+	peerv1 "github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+)
+
+// Probe asks the node at addr about another node. It waits for no other call. It is for package node.
+func (c *Client) Probe(ctx context.Context, addr string, r probe.Request) (probe.Finding, error) {
+	q := &peerv1.ProbeRequest{Identity: r.Identity, Boot: r.Boot, Ping: r.Ping}
+	a, err := askOn(ctx, c, addr, true, func(ctx context.Context, x *conn, opts ...grpc.CallOption) (*peerv1.ProbeResponse, error) {
+		return peerv1.NewProbeServiceClient(x).Probe(ctx, q, opts...)
+	})
+	return probe.Finding{Refused: a.GetRefused(), Reached: a.GetReached(), LastIndex: a.GetLastIndex()}, err
+}
+
+// RegisterProbes returns what registers wpd.peer.v1.ProbeService. It is for package node.
+func RegisterProbes(cluster string, try func(context.Context, probe.Request) probe.Finding) func(grpc.ServiceRegistrar) {
+	return func(r grpc.ServiceRegistrar) {
+		peerv1.RegisterProbeServiceServer(r, &probeService{peers: service{cluster: cluster}, try: try})
+	}
+}
+
+type probeService struct {
+	peerv1.UnimplementedProbeServiceServer
+	peers service // checks the caller
+	try   func(context.Context, probe.Request) probe.Finding
+}
+
+func (s *probeService) Probe(ctx context.Context, q *peerv1.ProbeRequest) (*peerv1.ProbeResponse, error) {
+	ctx, err := s.peers.enter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	f := s.try(ctx, probe.Request{Identity: q.GetIdentity(), Boot: q.GetBoot(), Ping: q.GetPing()})
+	return &peerv1.ProbeResponse{Refused: f.Refused, Reached: f.Reached, LastIndex: f.LastIndex}, nil
+}
