@@ -18,7 +18,8 @@ type cable struct {
 	net  *Switch
 	mu   sync.Mutex // guards all of both ends that changes; taken before that of a link
 	cond *sync.Cond // of all that
-	ends [2]*end
+	ends [2]*end    // the first has dialed
+	held bool       // nothing arrives, because the port that it was dialed to is stalled
 }
 
 // end is one end of a cable. It implements net.Conn.
@@ -215,7 +216,7 @@ func (e *end) takeLocked(b []byte) (n int) {
 	now := time.Now()
 	in := e.other.out
 	stalled, frozen := in.stalled(), in.isFrozen()
-	for len(f.chunks) > 0 && n < len(b) {
+	for len(f.chunks) > 0 && n < len(b) && !e.cable.held {
 		c := &f.chunks[0]
 		if c.at.After(now) || stalled && (frozen || !c.arrived) {
 			break
@@ -237,13 +238,13 @@ func (e *end) takeLocked(b []byte) (n int) {
 // finishedLocked says whether this end has heard that nothing more comes. A
 // reader that has not read all does so first.
 func (e *end) finishedLocked() bool {
-	return e.in.fin != nil && !e.other.out.stalled() && !e.in.finAt.After(time.Now())
+	return e.in.fin != nil && !e.cable.held && !e.other.out.stalled() && !e.in.finAt.After(time.Now())
 }
 
 // nextLocked is when the next thing arrives, if that is known.
 func (e *end) nextLocked() time.Time {
 	switch {
-	case e.other.out.stalled():
+	case e.cable.held, e.other.out.stalled():
 		return time.Time{}
 	case len(e.in.chunks) > 0:
 		return e.in.chunks[0].at
@@ -286,7 +287,7 @@ func (e *end) Write(b []byte) (n int, err error) {
 			return n, nil
 		}
 		var fin time.Time
-		if e.in.fin != nil && !e.other.out.stalled() {
+		if e.in.fin != nil && !c.held && !e.other.out.stalled() {
 			fin = e.in.finAt
 		}
 		c.waitLocked(e.writeBy, fin)
@@ -298,7 +299,7 @@ func (e *end) sendLocked(b []byte) {
 	f := &e.other.in
 	f.chunks = append(f.chunks, chunk{data: append([]byte(nil), b...), at: e.arrivalLocked()})
 	f.bytes += len(b)
-	stalled := e.out.stalled()
+	stalled := e.cable.held || e.out.stalled()
 	e.out.count(func(n *Counts) {
 		n.Bytes += len(b)
 		if stalled {

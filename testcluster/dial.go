@@ -74,6 +74,7 @@ func (d *dial) tryLocked(ctx context.Context) (*end, error) {
 	s, now := d.host.net, time.Now()
 	there, _ := d.there.state()
 	back, _ := d.back.state()
+	port := s.ports[portRoute{d.there.route, d.to.port}]
 	switch {
 	case d.host.gone:
 		return nil, errUnplugged
@@ -84,7 +85,7 @@ func (d *dial) tryLocked(ctx context.Context) (*end, error) {
 	case there.Cut == Broken || back.Cut == Broken:
 		d.there.count(func(n *Counts) { n.DialsRefused++ })
 		return nil, os.NewSyscallError("connect", syscall.EHOSTUNREACH)
-	case there.Cut == Stalled || back.Cut == Stalled || s.paused[d.host.name]:
+	case there.Cut == Stalled || back.Cut == Stalled || port == Stalled || s.paused[d.host.name]:
 		if !d.stalled {
 			d.stalled = true
 			d.there.count(func(n *Counts) { n.DialsStalled++ })
@@ -92,6 +93,9 @@ func (d *dial) tryLocked(ctx context.Context) (*end, error) {
 		return nil, nil
 	case d.at.After(now):
 		return nil, nil
+	case port == Broken:
+		d.there.count(func(n *Counts) { n.DialsRefused++ })
+		return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
 	h := s.hosts[d.to.host]
 	if h == nil || h.listeners[d.to.port] == nil {

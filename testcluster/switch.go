@@ -31,6 +31,7 @@ type Switch struct {
 	normal []normal // rules, of which the last one counts
 	paused map[string]bool
 	cables map[*cable]struct{}
+	ports  map[portRoute]Cutting // those that are not whole
 }
 
 // NewSwitch makes a network without hosts. rnd is the network's own from then
@@ -40,6 +41,7 @@ func NewSwitch(rnd *rand.Rand) *Switch {
 		rnd:   rnd,
 		hosts: make(map[string]*Host), ips: make(map[string]net.IP), names: make(map[string]string),
 		links: make(map[route]*link), paused: make(map[string]bool), cables: make(map[*cable]struct{}),
+		ports: make(map[portRoute]Cutting),
 	}
 	s.change = sync.NewCond(&s.mu)
 	return s
@@ -119,6 +121,9 @@ func (s *Switch) Heal() {
 	defer s.mu.Unlock()
 	for r, l := range s.links {
 		s.ruleLocked(l, s.normalLocked(r))
+	}
+	for r := range s.ports {
+		s.cutPortLocked(Whole, r)
 	}
 	s.change.Broadcast()
 }

@@ -5,10 +5,13 @@
 //   - Nodes are killed, paused, stopped or removed, and lose their disks or unsynced data. All lose power at once.
 //   - A node's journals are deleted, truncated or corrupted. No storm takes more than one disk, and the
 //     chains that have lost a journal must be replaced before the next.
-//   - The network partitions, delays, drops and reorders.
+//   - The network partitions, delays, drops and reorders. Single ports are cut off in one direction, and
+//     live nodes refuse connections, so that they are taken for crashed.
 //   - The store refuses, throttles, hangs, loses responses, and applies requests long after they
 //     were abandoned.
 //   - Disks fill up, clocks jump, and leadership moves to slow nodes.
+//
+// Before all that, one port is cut off with no other fault, and every ready node must append while it lasts.
 //
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
 // A consumer commits a cursor that holds back retention.

@@ -103,7 +103,7 @@ func (d dice) fault() fault {
 		dice.badDisk, dice.slowDisk, dice.handOver, dice.fullDisk, dice.clockStep,
 		dice.partition, dice.partition, dice.partition, dice.oneWay, dice.triangle, dice.noStore, dice.noClients, dice.badLinks,
 		dice.store, dice.store, dice.store, dice.store, dice.denial, dice.noBucket, dice.lateCreates,
-		dice.latePacks, dice.stalledCycle,
+		dice.latePacks, dice.stalledCycle, dice.portCut, dice.refusing,
 	}
 	return kinds[d.IntN(len(kinds))](d)
 }

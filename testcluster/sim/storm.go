@@ -15,7 +15,7 @@ func (w *world) storm(events []event) {
 		do func()
 	}
 	var all []moment
-	var late time.Duration // by how much repairs have delayed the plan
+	late := time.Since(w.start) // by how much the plan is delayed: by what came before it, and by repairs
 	for storm := 1; storm < storms; storm++ {
 		at := time.Duration(storm) * (stormSpan + calmSpan)
 		all = append(all, moment{at, func() {

@@ -45,6 +45,8 @@ const (
 	holdsReached = "holds that stopped retention"
 	retired      = "retired chains"
 	wholeReads   = "reads of a whole log"
+	boundedReads = "tails under MaxLag at a node that refuses"
+	verdicts     = "takeovers before the lease ended"
 	switches     = "changes of durability"
 	journaled    = "entries acknowledged from journals"
 	fromJournals = "chains sealed from journals"
@@ -118,6 +120,7 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 // tally checks that the run has compacted, deleted and used journals, and that no reader was told of a loss.
 func (w *world) tally() {
 	w.did(compactions, w.count("wpd_gc_compactions_total"))
+	w.did(verdicts, w.count("wpd_cluster_lease_crash_takeovers_total"))
 	w.did(deletions, w.count("wpd_gc_deleted_objects_total"))
 	nodestate.View(w.keepers[0].node.Node(), func(s *fsm.State) {
 		for c := range s.Chains() {
@@ -236,6 +239,7 @@ func (w *world) live(events []event) {
 	for _, k := range w.keepers {
 		all.Go(func() { k.run(ctx) })
 	}
+	w.survivePartial(ctx, dice{rand.New(rand.NewPCG(w.seed, 1<<62)), len(w.keepers)})
 	w.storm(events)
 	w.logf("all faults have ended")
 	w.recover(ctx)
