@@ -25,6 +25,7 @@ type clusterBench struct {
 
 	command []string // that the nodes run in place of serve, if any
 	flags   []string // more for each node
+	binary  string   // that the nodes run; empty: this one
 }
 
 // clusterResult is what one of them has found, or another benchmark that says
@@ -88,6 +89,7 @@ func (b *clusterBench) runAndPrint(cmd *cobra.Command, k benchKey, run clusterRu
 	p.Say("starting %d nodes", b.nodes)
 	c, err := devcluster.StartWith(cmd.Context(), b.dir, b.nodes, func(x *devcluster.Node) {
 		x.Args = slices.Concat(b.command, x.Args[min(len(b.command), 1):], b.flags)
+		x.Exe = b.binary
 	})
 	var r clusterResult
 	if err == nil {

@@ -36,6 +36,8 @@ type benchKey struct {
 	Nodes     int     `json:"nodes"`
 	Leading   float64 `json:"leading"`
 	Wanted    uint64  `json:"fragments_wanted"`
+	Signal    string  `json:"signal,omitempty"`
+	Journal   bool    `json:"journal,omitempty"`
 }
 
 func (k benchKey) String() string {

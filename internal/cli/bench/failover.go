@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"os"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/devcluster"
@@ -24,14 +27,23 @@ import (
 type failoverBenchmark struct {
 	clusterBench
 	leading float64 // share of the rounds
+	signal  string  // a key of failoverSignals
+	journal bool
+	idle    int // logs that the writer has beside the measured one
 }
+
+// failoverSignals are what the writer may get. This system may lack one: nil.
+var failoverSignals = map[string]os.Signal{"KILL": os.Kill, "STOP": devcluster.PauseSignal, "TERM": syscall.SIGTERM}
 
 // failoverResult is what it found. Times are in milliseconds.
 type failoverResult struct {
 	Case         string    `json:"case"`
 	Nodes        int       `json:"nodes"`
 	Rate         float64   `json:"rate"`
-	Leading      float64   `json:"leading"` // share of the rounds in which the killed one was to lead
+	Leading      float64   `json:"leading"`          // share of the rounds in which the killed one was to lead
+	Signal       string    `json:"signal,omitempty"` // empty: KILL
+	Journal      bool      `json:"journal,omitempty"`
+	Logs         int       `json:"logs,omitempty"` // idle ones
 	Rounds       int       `json:"rounds"`
 	TTL          float64   `json:"lease_ttl_ms"`
 	Followers    int       `json:"rounds_of_followers"` // the killed one did not lead
@@ -57,8 +69,11 @@ append that began after the kill. At the end it reads everything back and checks
 
 Replacing a writer that is also the Raft leader takes longer, because an election comes
 first. --leading is the share of rounds in which the writer leads; the benchmark transfers
-leadership before the kill to arrange that. It reports both kinds of round separately.`,
-		Example: "  wpd bench failover --rounds 20\n  wpd bench failover --rounds 20 --leading 1\n  wpd bench failover --nodes 5 -o json",
+leadership before the kill to arrange that. It reports both kinds of round separately.
+
+--signal STOP pauses the writer instead, so that it keeps its lease. --signal TERM stops it
+in good order, and measures the longest append until it has exited.`,
+		Example: "  wpd bench failover --rounds 20\n  wpd bench failover --rounds 20 --leading 1\n  wpd bench failover --signal TERM --logs 3000\n  wpd bench failover --nodes 5 -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
@@ -66,8 +81,14 @@ leadership before the kill to arrange that. It reports both kinds of round separ
 				return exit.Usagef(cmd, "--leading is %v; want 0 to 1", b.leading)
 			case b.rate == 0:
 				return exit.Usagef(cmd, "--rate is 0; want up to 10,000")
+			case failoverSignals[b.signal] == nil:
+				return exit.Usagef(cmd, "--signal is %q; want KILL, TERM or, on Unix, STOP", b.signal)
+			case b.idle < 0 || b.idle > 20_000:
+				return exit.Usagef(cmd, "--logs is %d; want 0 to 20,000", b.idle)
+			case b.idle > 0:
+				b.flags = []string{"--moves-per-second", "0"}
 			}
-			return b.runAndPrint(cmd, benchKey{Case: "failover", Rate: b.rate, Leading: b.leading}, b.run)
+			return b.runAndPrint(cmd, b.key(), b.run)
 		},
 	}
 	b.addFlags(cmd)
@@ -75,11 +96,34 @@ leadership before the kill to arrange that. It reports both kinds of round separ
 	f.IntVar(&b.rounds, "rounds", 20, "number of kills")
 	f.Float64Var(&b.leading, "leading", 0.5, "share of rounds in which the writer is also the Raft leader, 0 to 1")
 	f.Float64Var(&b.rate, "rate", 500, "appends per second")
+	f.StringVar(&b.signal, "signal", "KILL", "what the writer gets: KILL, STOP or TERM")
+	f.BoolVar(&b.journal, "journal", false, "use a log with journal durability")
+	f.IntVar(&b.idle, "logs", 0, "number of idle logs that the writer has too")
+	f.StringVar(&b.binary, "binary", "", "another wpd for the nodes to run, for example an earlier version")
 	return cmd
 }
 
+// key leaves the default signal out, so that results of earlier versions can be compared.
+func (b *failoverBenchmark) key() benchKey {
+	k := benchKey{Case: "failover", Rate: b.rate, Leading: b.leading, Journal: b.journal, Logs: b.idle}
+	if b.signal != "KILL" {
+		k.Signal = b.signal
+	}
+	return k
+}
+
 func (b *failoverBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *output.Progress) (_ clusterResult, err error) {
-	log, err := c.Client.Create(ctx, "failover", wpd.LogConfig{})
+	var config wpd.LogConfig
+	if b.journal {
+		config.Durability = wpd.DurabilityJournal
+	}
+	log, err := c.Client.Create(ctx, "failover", config)
+	if err == nil {
+		err = b.eachIdle(ctx, func(ctx context.Context, name string) error {
+			_, err := c.Client.Create(ctx, name, config)
+			return err
+		})
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +132,7 @@ func (b *failoverBenchmark) run(ctx context.Context, c *devcluster.Cluster, p *o
 		return nil, err
 	}
 	r := &failoverResult{Case: "failover", Nodes: b.nodes, Rate: b.rate, Leading: b.leading, TTL: node.LeaseTTLDefault.Seconds() * 1e3}
+	r.Signal, r.Journal, r.Logs = b.key().Signal, b.journal, b.idle
 	var followers, leaders []float64
 	for r.Rounds < b.rounds {
 		p.Say("round %d of %d", r.Rounds+1, b.rounds)
@@ -130,25 +175,64 @@ func (b *failoverBenchmark) leads(round int) bool {
 	return math.Floor(float64(round+1)*b.leading) > math.Floor(float64(round)*b.leading)
 }
 
-// round kills the writer, which leads or does not, measures, and starts it again.
+// eachIdle calls f with the name of each idle log, several at a time.
+func (b *failoverBenchmark) eachIdle(ctx context.Context, f func(ctx context.Context, name string) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(64)
+	for i := range b.idle {
+		g.Go(func() error { return f(ctx, fmt.Sprint("idle-", i)) })
+	}
+	return g.Wait()
+}
+
+// round signals the writer, which leads or does not, measures, and starts it again.
 func (b *failoverBenchmark) round(ctx context.Context, c *devcluster.Cluster, log *wpd.Log, load *devcluster.Steady, leads bool) (took time.Duration, err error) {
 	i, err := b.arrange(ctx, c, log, leads)
 	if err != nil {
 		return 0, err
 	}
+	writer := c.Nodes[i]
+	if err := b.eachIdle(ctx, func(ctx context.Context, name string) error {
+		_, err := c.Admin.MoveLog(ctx, name, writer.Name)
+		return err
+	}); err != nil {
+		return 0, err
+	}
 	if err := load.Flows(ctx); err != nil {
 		return 0, err
 	}
-	killed := time.Now()
-	if err := c.Nodes[i].Cmd.Process.Kill(); err != nil {
+	load.Worst()
+	if took, err = b.pause(ctx, writer, load); err != nil {
+		_ = writer.Cmd.Process.Kill() // it may be paused
 		return 0, err
 	}
-	first, err := load.After(ctx, killed)
-	if err != nil {
-		return 0, err
-	}
-	return first.Sub(killed), c.Restart(ctx, i)
+	return took, c.Restart(ctx, i)
 }
+
+// pause signals the writer and returns for how long appends stood still. The writer ends.
+func (b *failoverBenchmark) pause(ctx context.Context, writer *devcluster.Node, load *devcluster.Steady) (time.Duration, error) {
+	sent := time.Now()
+	if err := writer.Cmd.Process.Signal(failoverSignals[b.signal]); err != nil {
+		return 0, err
+	}
+	if b.signal == "TERM" {
+		select {
+		case <-writer.Ended:
+		case <-ctx.Done():
+			return 0, ctx.Err()
+		}
+		err := load.Flows(ctx)
+		return load.Worst(), err
+	}
+	// A signal takes effect a moment after it was sent, and the writer may still acknowledge in it.
+	first, err := load.After(ctx, sent.Add(signalDelay))
+	if err == nil && b.signal == "STOP" {
+		err = writer.Cmd.Process.Kill()
+	}
+	return first.Sub(sent), err
+}
+
+const signalDelay = 10 * time.Millisecond
 
 // arrange sees to it that the writer of the log leads, or that another node does,
 // and returns the writer's number.
@@ -179,6 +263,7 @@ func (b *failoverBenchmark) arrange(ctx context.Context, c *devcluster.Cluster, 
 }
 
 func (r *failoverResult) print(w io.Writer, ink output.Ink) error {
+	verb := map[string]string{"": "killed", "STOP": "paused", "TERM": "terminated"}[r.Signal]
 	line := func(n int, p50, most float64) string {
 		if n == 0 {
 			return "never happened"
@@ -187,7 +272,7 @@ func (r *failoverResult) print(w io.Writer, ink output.Ink) error {
 	}
 	return output.Fields(w, ink, [][2]string{
 		{"nodes", fmt.Sprintf("%d, leases of %s", r.Nodes, msText(r.TTL))},
-		{"writer killed", line(r.Followers, r.P50, r.Max)},
+		{"writer " + verb, line(r.Followers, r.P50, r.Max)},
 		{"writer that also led", line(r.Leaders, r.LeaderP50, r.LeaderMax)},
 		{"acknowledged", output.Entries(uint64(r.Acknowledged))},
 		{"verified", r.text(ink)},

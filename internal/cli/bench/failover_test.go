@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/devcluster"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
@@ -22,8 +23,20 @@ func TestFailover(t *testing.T) {
 	require.Equal(t, 1, r.Followers)
 	require.Greater(t, r.Acknowledged, int64(100))
 	require.Equal(t, float64(node.LeaseTTLDefault.Milliseconds()), r.TTL)
-	for _, ms := range r.All {
-		require.Greater(t, ms, 1000.0, "nothing takes over before a lease has lapsed: was anything killed?")
+	require.Len(t, r.All, 2)
+}
+
+// TestFailoverSignals: a paused writer keeps its lease, and one that is terminated has its idle logs too.
+func TestFailoverSignals(t *testing.T) {
+	testlevel.FullOnly(t, "measures a cluster of real processes")
+	t.Parallel()
+	r := benchSeveral[failoverResult](t, "failover --rounds 1 --rate 200 --signal TERM --logs 20 --journal")
+	require.True(t, r.Verified)
+	require.Positive(t, r.Max)
+	if devcluster.PauseSignal != nil {
+		r = benchSeveral[failoverResult](t, "failover --rounds 1 --rate 200 --signal STOP")
+		require.True(t, r.Verified)
+		require.Greater(t, r.Max, 1000.0, "nothing takes over before the lease has expired: was anything paused?")
 	}
 }
 

@@ -61,7 +61,7 @@ func newBenchTakeoverCommand() *cobra.Command {
 		Long: `Start a cluster with one process per node, on a store that delays every request. One node
 writes all logs, on a chain with --fragments fragments in one segment. Then kill -9 it.
 
-The benchmark measures from the moment the leader expires that node's lease: until another
+The benchmark measures from the moment the leader ends that node's lease: until another
 node acknowledges an append to one log, and until appends to all logs are acknowledged. It
 starts those appends together, once the first has succeeded.`,
 		Example: "  wpd bench takeover\n  wpd bench takeover --logs 1000 --fragments 1000 --rounds 1",
@@ -285,7 +285,7 @@ func awaitTakeover(ctx context.Context, leader *client.Admin) (lapsed, sealed ti
 func (r *takeoverResult) print(w io.Writer, ink output.Ink) error {
 	return output.Fields(w, ink, [][2]string{
 		{"taken over", fmt.Sprintf("%s logs, %s fragments, a store that answers after %s  (%s)", output.Count(r.Logs), output.Count(r.Fragments), msText(r.DelayMs), output.Plural(r.Rounds, "round"))},
-		{"lease expired", fmt.Sprintf("%s after the kill", msText(r.Lapse))},
+		{"lease ended", fmt.Sprintf("%s after the kill", msText(r.Lapse))},
 		{"sealed", fmt.Sprintf("%s after that", msText(r.Sealed))},
 		{"first append", fmt.Sprintf("p50 %s  worst %s", ink.Bold(msText(r.P50)), msText(r.Max))},
 		{"one to each log", fmt.Sprintf("p50 %s", msText(r.AllLogs))},

@@ -2,6 +2,7 @@ package devcluster
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ type Node struct {
 	GRPC  string
 	HTTP  string
 	Args  []string // of wpd, to start it
+	Exe   string   // the wpd that it runs; empty: this one
 	Cmd   *exec.Cmd
 	stdin io.Closer
 	Ready chan struct{} // closed once it serves
@@ -41,7 +43,7 @@ type Node struct {
 
 // Again is the node once more, before it is started.
 func (x *Node) Again() *Node {
-	return &Node{Name: x.Name, GRPC: x.GRPC, HTTP: x.HTTP, Args: x.Args, Ready: make(chan struct{}), Ended: make(chan struct{})}
+	return &Node{Name: x.Name, GRPC: x.GRPC, HTTP: x.HTTP, Args: x.Args, Exe: x.Exe, Ready: make(chan struct{}), Ended: make(chan struct{})}
 }
 
 // Start starts the process. It ends when we do, however we end.
@@ -50,7 +52,7 @@ func (x *Node) Start(w *LineWriter) error {
 	if err != nil {
 		return err
 	}
-	x.Cmd = exec.Command(self, append(x.Args, "--end-with-stdin")...)
+	x.Cmd = exec.Command(cmp.Or(x.Exe, self), append(x.Args, "--end-with-stdin")...)
 	x.Cmd.Env = config.WithoutSettings(os.Environ())
 	x.Cmd.SysProcAttr = ownGroup() // a Ctrl-C is for us: we end the nodes in good order
 	if x.stdin, err = x.Cmd.StdinPipe(); err != nil {

@@ -22,6 +22,7 @@ type Steady struct {
 	mu     sync.Mutex // guards what follows
 	acked  map[uint64]wpd.LSN
 	newest time.Time     // when the youngest append that is acknowledged was begun
+	worst  time.Duration // the longest append since the last call of Worst
 	moved  chan struct{} // closed and replaced with each answer
 	err    error         // the first append that failed
 }
@@ -55,7 +56,7 @@ func (s *Steady) run(ctx context.Context, every time.Duration) {
 			defer s.mu.Unlock()
 			switch {
 			case err == nil:
-				s.acked[n] = lsn
+				s.acked[n], s.worst = lsn, max(s.worst, time.Since(begun))
 				if begun.After(s.newest) {
 					s.newest = begun
 				}
@@ -89,6 +90,15 @@ func (s *Steady) After(ctx context.Context, moment time.Time) (time.Time, error)
 			return time.Time{}, ctx.Err()
 		}
 	}
+}
+
+// Worst returns the longest time that an append took since the last call.
+func (s *Steady) Worst() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	worst := s.worst
+	s.worst = 0
+	return worst
 }
 
 // Flows waits until appends are acknowledged.
