@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +14,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/testcluster"
 )
 
 // TestPartitions cuts nodes off from each other, each in a network namespace of its
@@ -47,6 +51,32 @@ func TestPartitions(t *testing.T) {
 		leader := w.lead(w.others(writer)[0])
 		n.cut(w, writer, leader)
 		n.cut(w, leader, writer)
+		w.goesOnAndHeals(n, log)
+	})
+	s.weather(t, "the ports of a live writer refuse the others", map[string]int{"cut": 1}, func(w *storm) {
+		log := w.log("a")
+		writer := w.writer(log)
+		leader := w.lead(w.others(writer)[0])
+		old, err := w.dial(writer).Log(w.ctx, log)
+		require.NoError(w, err)
+		before := w.metric(leader, "wpd_cluster_lease_crash_takeovers_total")
+		n.refuse(w, w.others(writer), writer)
+		w.await("a wrong verdict", func() bool { return w.metric(leader, "wpd_cluster_lease_crash_takeovers_total") > before })
+		// The writer still holds its lease. The audit holds its tails against the acknowledgements.
+		const maxLag = 50 * time.Millisecond
+		ledger := w.ledgers[log]
+		w.load(log, testcluster.Load{Anonymous: 1}, w.dial(leader))
+		for range skyTTL / maxLag {
+			since := ledger.Now()
+			time.Sleep(maxLag + time.Millisecond)
+			w.loads.Go(func() {
+				ctx, cancel := context.WithTimeout(w.ctx, skyTTL)
+				defer cancel()
+				if tail, err := old.Tail(ctx, wpd.MaxLag(maxLag)); err == nil {
+					ledger.Tail(log, since, tail)
+				}
+			})
+		}
 		w.goesOnAndHeals(n, log)
 	})
 }
@@ -143,6 +173,20 @@ func (b *bridge) cut(w *storm, from, to int) {
 		timeout, ok := errors.AsType[net.Error](err)
 		require.True(w, ok && timeout.Timeout(), "it is not cut off: %v", err)
 	})
+}
+
+// refuse has some nodes find all ports of another closed. Its address becomes one of their own,
+// at which nothing listens.
+func (b *bridge) refuse(w *storm, from []int, to int) {
+	w.Helper()
+	for _, i := range from {
+		b.within(i, func() {
+			b.ip("addr add " + hostOf(to) + "/32 dev lo")
+			_, err := net.DialTimeout("tcp", w.nodes[to].grpc, time.Second)
+			require.ErrorIs(w, err, unix.ECONNREFUSED)
+		})
+		b.healed = append(b.healed, func() { b.within(i, func() { b.ip("addr del " + hostOf(to) + "/32 dev lo") }) })
+	}
 }
 
 // heal ends all cuts.

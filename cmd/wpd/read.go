@@ -25,6 +25,7 @@ type readCommand struct {
 	from, until, format  string
 	to, limit            uint64
 	follow, linearizable bool
+	maxLag               time.Duration
 	cursor               cursorFlags
 	filter               filterFlags
 }
@@ -122,6 +123,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.StringVar(&c.until, "until", "", "stop before the first entry appended at or after this time: a time, or -5m")
 	f.Uint64Var(&c.limit, "limit", 0, "stop after this many entries (0: no limit)")
 	f.BoolVar(&c.linearizable, "linearizable", false, "include every entry acknowledged to any client before the read started")
+	f.DurationVar(&c.maxLag, "max-lag", 0, "refuse to read from a node that may lack entries acknowledged longer ago than this; with --follow, warn and wait (0: no limit)")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(readFormats))
 	c.filter.add(cmd)
 	c.cursor.add(cmd)
@@ -137,6 +139,7 @@ type selection struct {
 	limit        uint64    // 0: no end
 	follow       bool
 	linearizable bool
+	maxLag       time.Duration // 0: any
 	format       string
 	filterFlags
 	filter *filter.Filter // nil without --where and --count
@@ -145,7 +148,7 @@ type selection struct {
 // parse makes sense of the flags together.
 func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error) {
 	f := cmd.Flags()
-	s := selection{to: wpd.LSN(c.to), limit: c.limit, follow: c.follow, linearizable: c.linearizable, format: c.format, filterFlags: c.filter}
+	s := selection{to: wpd.LSN(c.to), limit: c.limit, follow: c.follow, linearizable: c.linearizable, maxLag: c.maxLag, format: c.format, filterFlags: c.filter}
 	switch {
 	case !slices.Contains(readFormats, c.format):
 		return s, fmt.Errorf("--format is %q; want %s", c.format, output.OneOf(readFormats))
@@ -173,6 +176,8 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 		s.until = s.until.Add(1) // the zero time would mean no end
 	}
 	switch {
+	case c.maxLag < 0:
+		return s, fmt.Errorf("--max-lag is %v; want a time such as 500ms, or 0 for no limit", c.maxLag)
 	case f.Changed("to") && c.to == 0:
 		return s, errors.New("--to is 0; the first LSN is 1")
 	case c.to > 0 && s.from.kind == placeLSN && c.to < s.from.n:
@@ -203,7 +208,7 @@ func (c *readCommand) run(cmd *cobra.Command, log string) error {
 
 // options are those of a reader.
 func (s *selection) options() []wpd.ReadOption {
-	opts := []wpd.ReadOption{wpd.To(s.to), wpd.Until(s.until), wpd.Limit(s.limit), wpd.Where(s.where)}
+	opts := []wpd.ReadOption{wpd.To(s.to), wpd.Until(s.until), wpd.Limit(s.limit), wpd.Where(s.where), wpd.MaxLag(s.maxLag)}
 	if s.count {
 		opts = append(opts, wpd.CountOnly())
 	}

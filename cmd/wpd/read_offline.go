@@ -23,8 +23,8 @@ import (
 func (s *selection) offlineOptions() (offline.ReadOptions, error) {
 	o := offline.ReadOptions{To: s.to}
 	switch {
-	case s.follow, s.linearizable, s.from.kind == placeTail:
-		return o, errors.New("a direct read from the bucket cannot follow a log or find its tail: --follow, --linearizable and --from tail need a server, or --data-dir")
+	case s.follow, s.linearizable, s.maxLag > 0, s.from.kind == placeTail:
+		return o, errors.New("a direct read from the bucket cannot follow a log or find its tail: --follow, --linearizable, --max-lag and --from tail need a server, or --data-dir")
 	case s.from.kind == placeLSN:
 		o.From = wpd.LSN(s.from.n)
 	case s.from.kind == placeLast:

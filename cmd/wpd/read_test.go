@@ -92,7 +92,7 @@ func TestReadPositions(t *testing.T) {
 		}
 		code, _, _ := run("read", "nosuch")
 		require.Equal(t, exit.NotFound, code)
-		for _, args := range []string{"--from tail", "--linearizable"} {
+		for _, args := range []string{"--from tail", "--linearizable", "--max-lag 1s"} {
 			code, out, said := run(append([]string{"read", "a"}, strings.Fields(args)...)...)
 			if offline {
 				require.Equal(t, exit.Usage, code, said)

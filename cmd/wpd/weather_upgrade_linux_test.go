@@ -101,6 +101,35 @@ func TestWeatherReleased(t *testing.T) {
 	})
 }
 
+// TestTakeoverBesideReleased kills the writer in a cluster of released and present nodes, with each
+// version as the writer and as the leader. No lease ends early there.
+func TestTakeoverBesideReleased(t *testing.T) {
+	testlevel.FullOnly(t, "builds the released binary, and kills real processes")
+	t.Parallel()
+	released, present := compat.ReleasedBinary(t), wpdBinary(t)
+	s := newSky(t, 3, func(s *sky) { s.binary, s.enough = released, 3000 })
+	s.weather(t, "mixed", map[string]int{"kill": 3}, func(w *storm) {
+		binaries := []string{released, present, present}
+		for _, i := range []int{1, 2} {
+			w.binary = binaries[i]
+			w.stop(i)
+			w.start(i)
+			w.whole()
+		}
+		require.Equal(w, released, w.running(0))
+		log, admin := w.log("a"), &clitest.World{T: w.T, Flags: []string{"--addr", strings.Join(w.addrs(1, 2), ",")}}
+		for _, round := range []struct{ writer, leader int }{{0, 1}, {1, 0}, {2, 2}} {
+			w.lead(round.leader)
+			admin.OK("cluster", "move", log, w.nodes[round.writer].name)
+			w.binary = binaries[round.writer]
+			w.killAndGoOn(log, round.writer)
+			for _, i := range []int{1, 2} {
+				require.Zero(w, w.metric(i, "wpd_cluster_lease_crash_takeovers_total"))
+			}
+		}
+	})
+}
+
 // running is the path of the binary that a node runs.
 func (s *sky) running(i int) string {
 	s.t.Helper()
