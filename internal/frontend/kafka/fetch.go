@@ -33,6 +33,7 @@ type fetching struct {
 	parts   []fetchPart // in the request's order, which is their priority
 	room    int         // bytes that may still be added
 	bytes   int
+	lacks   int  // of the response budget, for the first batch
 	urgent  bool // an error or a limit makes waiting pointless
 }
 
@@ -147,11 +148,20 @@ func (f *fetching) collect(ctx context.Context) {
 		for range n {
 			f.s.reads.leave()
 		}
-		ready = ready[n:]
+		if f.lacks == 0 {
+			ready = ready[n:]
+			continue
+		}
+		f.r.response.release()
+		if f.r.response.take(ctx, f.lacks) != nil {
+			f.urgent = true
+			return
+		}
+		f.lacks = 0
 	}
 }
 
-func (f *fetching) exhausted() bool { return f.bytes > 0 && f.room <= 0 }
+func (f *fetching) exhausted() bool { return f.bytes > 0 && f.room <= 0 || f.lacks > 0 }
 
 // fail keeps the error back if the partition has records: the next request meets it again.
 func (f *fetching) fail(p *fetchPart, err error) {
@@ -197,12 +207,12 @@ func (f *fetching) drain(ctx context.Context, p *fetchPart, from *partitionReade
 			return
 		}
 	}
-	f.urgent = true
+	f.urgent = f.urgent || f.lacks == 0
 }
 
 // add converts as much of a range as the limits allow. Only the first record of a response may
 // exceed them, so that a consumer always makes progress.
-func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) (err error) {
+func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error {
 	codec := g.Codec()
 	if codec == records.Zstd && f.version < zstdVersion {
 		codec = records.None
@@ -215,14 +225,8 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) (err 
 	if !first {
 		size = min(size, room)
 	}
-	if first {
-		err = f.r.response.take(ctx, 2*size)
-	} else if !f.r.response.tryTake(2 * size) {
-		f.room = 0
+	if !f.reserve(2 * size) {
 		return nil
-	}
-	if err != nil {
-		return err
 	}
 	if cap(p.data)-len(p.data) < size {
 		grown := append(buffer(max(len(p.data)+size, min(4*len(p.data), len(p.data)+room))), p.data...)
@@ -240,6 +244,20 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) (err 
 	p.data, p.next, p.room = data, next, p.room-added
 	f.bytes, f.room = f.bytes+added, f.room-added
 	return nil
+}
+
+// reserve does not wait, because the caller has slots that others need. If the response is still
+// empty, collect waits after it has left them.
+func (f *fetching) reserve(n int) bool {
+	switch {
+	case f.bytes == 0 && f.r.response.counted >= int64(n), f.r.response.tryTake(n):
+		return true
+	case f.bytes == 0:
+		f.lacks = n
+	default:
+		f.room = 0
+	}
+	return false
 }
 
 // convert appends a range as a record batch, cut to room bytes if it has several records.

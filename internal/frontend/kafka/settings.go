@@ -65,8 +65,10 @@ var settings = []setting{
 		}},
 	{name: "max.message.bytes", standard: strconv.Itoa(fragment.EntryBytesDefault), kind: kmsg.ConfigTypeInt, check: between(1, fragment.EntryBytesMax),
 		help: "The limit of a record batch as it is sent, and of one record after decompression.",
-		get:  func(c *api.LogConfig) string { return textIf(c.EntryBytesMax > 0, int64(c.EntryBytesMax)) },
-		set:  func(c *api.LogConfig, v string) { c.EntryBytesMax = uint32(number(v)) }},
+		get: func(c *api.LogConfig) string {
+			return textIf(c.EntryBytesMax != 0 && c.EntryBytesMax != fragment.EntryBytesDefault, int64(c.EntryBytesMax))
+		},
+		set: func(c *api.LogConfig, v string) { c.EntryBytesMax = uint32(number(v)) }},
 	{name: "wpd.durability", standard: "bucket", kind: kmsg.ConfigTypeString, check: oneOf("bucket", "journal"),
 		help: "Where a record is when it is acknowledged, whatever acks is.",
 		get: func(c *api.LogConfig) string {
