@@ -14,6 +14,7 @@ func (c *Config) wants() budget.Wants {
 		Memory: c.MemoryLimit, Files: budget.OpenFilesMax(),
 		Buffer: log.BufferBytes, Cache: max(log.CacheBytes, 0), Prefetch: log.PrefetchNodeBytes,
 		GRPCClients: limits.Connections, GRPCPeers: limits.PeerConnections, GRPCTrials: rpc.TrialConnectionsMax,
+		KafkaConnections: c.Kafka.connections(),
 	}
 	if c.HTTPAPI.Enabled {
 		w.HTTPRequests = cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault)

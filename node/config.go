@@ -112,6 +112,8 @@ type Config struct {
 	HTTPListen string
 	// HTTPAPI serves the logs at that address too.
 	HTTPAPI HTTPAPIConfig
+	// Kafka serves the logs to Kafka clients.
+	Kafka KafkaConfig
 	// TLS protects the listeners and the connections to other nodes.
 	TLS TLSConfig
 	// Auth configures tokens and the audit log.
@@ -194,6 +196,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.validateHTTPAPI(); err != nil {
+		return err
+	}
+	if err := c.Kafka.validate(); err != nil {
 		return err
 	}
 	if err := c.validateLogMetrics(); err != nil {

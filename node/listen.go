@@ -11,7 +11,7 @@ import (
 // InsecureError: a listener would be open to others than this machine's own
 // programs. Nothing was opened.
 type InsecureError struct {
-	Listener string // "grpc", "http", "raft" or "gossip"
+	Listener string // "grpc", "http", "kafka", "raft" or "gossip"
 	Addr     string
 }
 
@@ -77,14 +77,19 @@ func (n *Node) takeAddresses() (err error) {
 			}
 		}
 		*x.listener = l
-		n.closers = append(n.closers, func(context.Context) error {
-			if err := l.Close(); !errors.Is(err, net.ErrClosed) {
-				return err
-			}
-			return nil // whoever served it has closed it
-		})
+		n.closeListener(l)
 	}
-	return nil
+	return n.takeKafkaAddress()
+}
+
+// closeListener has l closed with the node.
+func (n *Node) closeListener(l net.Listener) {
+	n.closers = append(n.closers, func(context.Context) error {
+		if err := l.Close(); !errors.Is(err, net.ErrClosed) {
+			return err
+		}
+		return nil // its server has closed it
+	})
 }
 
 // Addr is where the node serves gRPC; nil if nowhere.

@@ -19,7 +19,7 @@ func (n *Node) registerMetrics() error {
 			return err
 		}
 	}
-	if err := errors.Join(n.register(n.httpMetrics...), n.registerLogMetrics()); err != nil {
+	if err := errors.Join(n.register(n.httpMetrics...), n.registerLogMetrics(), n.serveKafka()); err != nil {
 		return err
 	}
 	set.GaugeFunc("wpd_cluster_sealing_chains", "Chains of the whole cluster that wait for their seal. Their logs take no appends meanwhile; it normally takes seconds.", n.sealingChains)

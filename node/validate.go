@@ -40,6 +40,7 @@ func (c *Config) validateListeners() error {
 	}{
 		{grpcListener, c.Listen, x.AdvertiseGRPC, c.Listener != nil},
 		{httpListener, c.HTTPListen, x.AdvertiseHTTP, false},
+		{kafkaListener, c.Kafka.Listen, c.Kafka.Advertise, c.Kafka.Listener != nil},
 		{raftListener, x.RaftListen, x.AdvertiseRaft, x.Network != nil},
 		{gossipListener, x.GossipListen, x.AdvertiseGossip, x.Network != nil},
 	} {
@@ -50,7 +51,7 @@ func (c *Config) validateListeners() error {
 		if err != nil {
 			return err
 		}
-		if x.on() {
+		if x.on() || l.name == kafkaListener {
 			if _, err := advertised(l.name, l.advertise, at); err != nil {
 				return err
 			}

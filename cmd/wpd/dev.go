@@ -23,6 +23,7 @@ import (
 func newDevCommand() *cobra.Command {
 	d := &dev{Settings: config.New()}
 	d.LogLevel, d.Node.HTTPAPI.Enabled = "warn", true
+	d.Node.Kafka.Listen, d.Node.Kafka.AutoCreate = devKafkaAddr, true
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a development server",
@@ -36,7 +37,8 @@ their pids. Kill one to watch the others take over.
 The server logs only warnings and errors. It prints its addresses on stderr, then
 "ready". Clients may benchmark its bucket (wpd bench --addr). A single node also
 offers gRPC reflection. The HTTP API is on, at /v1/stream/NAME, and the web console is
-at /ui/.
+at /ui/. Kafka clients can connect to port 9092, unless another program has it, and
+create topics by using them.
 An interrupt, SIGTERM or the closing of its terminal shuts it down gracefully.`,
 		Example: `  wpd dev
   wpd dev --dir ./wpd-data
@@ -47,7 +49,7 @@ An interrupt, SIGTERM or the closing of its terminal shuts it down gracefully.`,
 	}
 	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "number of nodes, 1 to 9; several nodes run in separate processes, on ports 10 apart")
 	cmd.Flags().StringVar(&d.dir, "dir", "", "directory for all data; created if missing (default: a temporary directory)")
-	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "insecure", config.UnsafeKey, "log_level", "log_format")
+	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "kafka_listen", "advertise_kafka_listen", "kafka_auto_create", "kafka_partitions", "insecure", config.UnsafeKey, "log_level", "log_format")
 	return cmd
 }
 
@@ -63,7 +65,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	if d.nodes < 1 || d.nodes > devcluster.NodesMax {
 		return exit.Usagef(cmd, "--nodes %d; want 1 to %d", d.nodes, devcluster.NodesMax)
 	}
-	for _, flag := range []string{"http-listen", "insecure", "log-format"} {
+	for _, flag := range []string{"http-listen", "advertise-kafka-listen", "insecure", "log-format"} {
 		if d.nodes > 1 && cmd.Flags().Changed(flag) {
 			return exit.Usagef(cmd, "--%s is for one node, not for --nodes %d", flag, d.nodes)
 		}
@@ -91,6 +93,7 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	n.Bucket, n.DataDir = connect.FileURL(d.objects), filepath.Join(d.dir, "node")
 	n.AllowBench, n.Reflection, n.JournalCopies = true, true, 1
 	n.HTTPAPI.Enabled = n.HTTPAPI.Enabled && d.Config().HTTPListen != ""
+	kafkaNote := d.takeKafka(cmd)
 	d.Derive()
 	d.NoteFlags(cmd)
 	w := cmd.ErrOrStderr()
@@ -106,6 +109,12 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 			if d.Node.HTTPAPI.Enabled {
 				fmt.Fprintf(w, "  %s    http://%s/ui/\n", ink.Dim("UI"), a)
 			}
+		}
+		if a := n.KafkaAddr(); a != nil {
+			kafkaNote = a.String()
+		}
+		if kafkaNote != "" {
+			fmt.Fprintf(w, "  %s %s\n", ink.Dim("Kafka"), kafkaNote)
 		}
 		fmt.Fprintf(w, "  %s  %s%s\n", ink.Dim("data"), d.dir, keptText(lost))
 	}
@@ -143,6 +152,10 @@ func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
 	if err != nil {
 		return err
 	}
+	kafkaNote, err := d.addKafka(cmd, nodes)
+	if err != nil {
+		return err
+	}
 	w := &devcluster.LineWriter{W: cmd.ErrOrStderr(), Ink: output.InkFor(cmd, cmd.ErrOrStderr())}
 	defer devcluster.StopNodes(nodes)
 	for _, x := range nodes {
@@ -168,7 +181,7 @@ func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
 		select {
 		case <-ready:
 			if !serving {
-				w.Banner(d.dir+keptText(lost), nodes, d.Node.HTTPAPI.Enabled)
+				w.Banner(d.dir+keptText(lost), kafkaNote, nodes, d.Node.HTTPAPI.Enabled)
 			}
 			serving, ready = true, nil
 		case x := <-gone:

@@ -71,7 +71,7 @@ func New() *Settings {
 	n.Log.BufferBytes = 0 // until the others are known
 	n.Limits = n.Limits.WithDefaults()
 	n.GC = n.GC.WithDefaults()
-	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.tlsGroup(), s.authGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.journalGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
+	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.kafkaGroup(), s.tlsGroup(), s.authGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.journalGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
 	for _, r := range s.groups {
 		for _, k := range r.settings {
 			k.def = k.value.String()
@@ -206,6 +206,9 @@ func (s *Settings) Config() node.Config {
 	c := s.Node
 	if c.HTTPListen == None {
 		c.HTTPListen = ""
+	}
+	if c.Kafka.Listen == None {
+		c.Kafka.Listen = ""
 	}
 	c.Cluster = s.cluster()
 	c.Settings = s.effective()

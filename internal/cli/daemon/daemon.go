@@ -99,7 +99,7 @@ func (s *Service) Run(ctx context.Context) error {
 		return errors.Join(err, n.Close())
 	}
 	log.Info("wpd is open", "node", status.GetNodeId(), "identity", status.GetIdentity(), "cluster", status.GetClusterId(),
-		"boot", status.GetBoot(), "bucket", status.GetBucket(), "listen", AddrText(n.Addr()), "http_listen", AddrText(n.HTTPAddr()),
+		"boot", status.GetBoot(), "bucket", status.GetBucket(), "listen", AddrText(n.Addr()), "http_listen", AddrText(n.HTTPAddr()), "kafka_listen", AddrText(n.KafkaAddr()),
 		"took", time.Since(start).Round(time.Millisecond))
 	if s.Opened != nil {
 		s.Opened(n)
@@ -135,7 +135,7 @@ func (s *Service) handler(level slog.Leveler) slog.Handler {
 func (s *Service) sayReady(n *node.Node) {
 	grpc, http := AddrText(n.Addr()), AddrText(n.HTTPAddr())
 	if s.LogFormat == "json" {
-		slog.New(s.handler(slog.LevelInfo)).Info("ready", "grpc", grpc, "http", http)
+		slog.New(s.handler(slog.LevelInfo)).Info("ready", "grpc", grpc, "http", http, "kafka", AddrText(n.KafkaAddr()))
 		return
 	}
 	fmt.Fprintf(s.Out, "ready grpc=%s http=%s\n", grpc, http)
@@ -180,9 +180,9 @@ func OpenAdvice(err error) error {
 	}
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop what listens there, or choose another port: --listen, --http-listen; in a cluster also --raft-listen, --gossip-listen")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop what listens there, or choose another port: --listen, --http-listen, --kafka-listen; in a cluster also --raft-listen, --gossip-listen")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return exit.Advise(exit.WithCode(exit.Usage, err), "an address of this machine: --listen, --http-listen; in a cluster also --raft-listen, --gossip-listen")
+		return exit.Advise(exit.WithCode(exit.Usage, err), "an address of this machine: --listen, --http-listen, --kafka-listen; in a cluster also --raft-listen, --gossip-listen")
 	}
 	return err
 }

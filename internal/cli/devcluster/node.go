@@ -32,6 +32,7 @@ type Node struct {
 	Name  string
 	GRPC  string
 	HTTP  string
+	Kafka string   // empty: no such listener
 	Args  []string // of wpd, to start it
 	Exe   string   // the wpd that it runs; empty: this one
 	Cmd   *exec.Cmd
@@ -43,7 +44,7 @@ type Node struct {
 
 // Again is the node once more, before it is started.
 func (x *Node) Again() *Node {
-	return &Node{Name: x.Name, GRPC: x.GRPC, HTTP: x.HTTP, Args: x.Args, Exe: x.Exe, Ready: make(chan struct{}), Ended: make(chan struct{})}
+	return &Node{Name: x.Name, GRPC: x.GRPC, HTTP: x.HTTP, Kafka: x.Kafka, Args: x.Args, Exe: x.Exe, Ready: make(chan struct{}), Ended: make(chan struct{})}
 }
 
 // Start starts the process. It ends when we do, however we end.
@@ -121,15 +122,20 @@ func (w *LineWriter) Say(format string, args ...any) {
 }
 
 // Banner says where everything is, and then that it is ready.
-func (w *LineWriter) Banner(data string, nodes []*Node, console bool) {
+func (w *LineWriter) Banner(data, kafkaNote string, nodes []*Node, console bool) {
 	w.Say("%s %s", w.Ink.Bold("wpd dev"), buildinfo.Read().Version)
 	if console {
 		w.Say("  %s  http://%s/ui/", w.Ink.Dim("UI"), nodes[0].HTTP)
 	}
-	var addrs []string
+	var addrs, brokers []string
 	for _, x := range nodes {
 		w.Say("  %s  pid %d  gRPC %s  HTTP http://%s/", w.Ink.Bold(x.Name), x.Cmd.Process.Pid, x.GRPC, x.HTTP)
-		addrs = append(addrs, x.GRPC)
+		if addrs = append(addrs, x.GRPC); x.Kafka != "" {
+			brokers = append(brokers, x.Kafka)
+		}
+	}
+	if kafka := strings.Join(brokers, ",") + kafkaNote; kafka != "" {
+		w.Say("  %s %s", w.Ink.Dim("Kafka"), kafka)
 	}
 	w.Say("  %s  %s", w.Ink.Dim("data"), data)
 	w.Say("ready grpc=%s", strings.Join(addrs, ","))

@@ -1,0 +1,18 @@
+package config
+
+import (
+	"github.com/wpd-io/wpd/internal/frontend/kafka"
+	"github.com/wpd-io/wpd/internal/router/topics"
+)
+
+func (s *Settings) kafkaGroup() group {
+	k := &s.Node.Kafka
+	k.Listen, k.Partitions, k.Connections = None, 1, kafka.ConnectionsDefault
+	return group{"Kafka clients", "See [kafka.md](kafka.md).", []*setting{
+		{key: "kafka_listen", value: address(&k.Listen, true), help: "Address of the listener for Kafka clients. `wpd dev` takes 127.0.0.1:9092 if that is free."},
+		{key: "advertise_kafka_listen", value: advertised(&k.Advertise), unset: "the listen address", help: "Address at which Kafka clients reach this node. They connect to it after their first request."},
+		{key: "kafka_auto_create", value: boolValue{&k.AutoCreate}, help: "Create a topic when a Kafka client first asks for it. `wpd dev` has it on."},
+		{key: "kafka_partitions", value: count(&k.Partitions, 1, topics.PartitionsMax), help: "Number of partitions of a topic that a Kafka client creates without a number."},
+		{key: "kafka_connections", value: count(&k.Connections, 1, 1_000_000), help: "Maximum number of connections of Kafka clients. Further ones are closed at once."},
+	}}
+}

@@ -1,0 +1,119 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+
+	"github.com/wpd-io/wpd/internal/auth/certs"
+	"github.com/wpd-io/wpd/internal/frontend/kafka"
+	"github.com/wpd-io/wpd/internal/router/topics"
+)
+
+const kafkaListener = "kafka"
+
+// KafkaConfig configures the listener for Kafka clients. They are served from feature level 4.
+type KafkaConfig struct {
+	// Listen is its address, HOST:PORT; port 0 takes a free one. Empty: there is none.
+	Listen string
+	// Listener is used in place of Listen; the node closes it.
+	Listener net.Listener
+	// Advertise is the address that clients are told to use for this node. Empty: where it listens.
+	Advertise string
+	// AutoCreate creates a topic when a client first asks for it.
+	AutoCreate bool
+	// Partitions is for topics that are created without a number, 1 to 1,024; default 1.
+	Partitions int
+	// Connections bounds the open connections; default 4,096.
+	Connections int
+}
+
+// connections is 0 if the listener is off.
+func (k *KafkaConfig) connections() int {
+	if k.Listen == "" && k.Listener == nil {
+		return 0
+	}
+	return cmp.Or(k.Connections, kafka.ConnectionsDefault)
+}
+
+func (k *KafkaConfig) validate() error {
+	switch {
+	case k.Partitions < 0 || k.Partitions > topics.PartitionsMax:
+		return fmt.Errorf("new Kafka topics are to have %d partitions; want 1 to %d", k.Partitions, topics.PartitionsMax)
+	case k.Connections < 0:
+		return errors.New("the limit of Kafka connections is negative")
+	case k.Advertise == "":
+		return nil
+	case k.connections() == 0:
+		return errors.New("a Kafka address is advertised, but there is no Kafka listener: give it an address")
+	}
+	host, text, _ := net.SplitHostPort(k.Advertise)
+	if port, err := strconv.ParseUint(text, 10, 16); err != nil || port == 0 || host == "" || net.ParseIP(host).IsUnspecified() {
+		return fmt.Errorf("the advertised Kafka address is %q; want the HOST:PORT at which clients reach this node", k.Advertise)
+	}
+	return nil
+}
+
+// KafkaAddr is where the node serves Kafka clients; nil if nowhere.
+func (n *Node) KafkaAddr() net.Addr { return addrOf(n.cfg.Kafka.Listener) }
+
+// takeKafkaAddress is a part of takeAddresses. Kafka clients connect to the address that a node
+// tells them, so even a single node needs one.
+func (n *Node) takeKafkaAddress() (err error) {
+	k := &n.cfg.Kafka
+	l := k.Listener
+	if l == nil && k.Listen != "" {
+		l, err = n.cfg.listen(kafkaListener, k.Listen)
+	}
+	if l == nil {
+		return err
+	}
+	k.Listener = l
+	n.closeListener(l)
+	k.Advertise, err = advertised(kafkaListener, k.Advertise, l.Addr())
+	return err
+}
+
+func (n *Node) serveKafka() error {
+	c, l := &n.cfg, n.cfg.Kafka.Listener
+	if l == nil {
+		return nil
+	}
+	s := kafka.New(kafka.Config{
+		Topics: n.router.Topics(), Logs: n.router, Auth: n.auth, Logger: c.Logger,
+		AutoCreate: c.Kafka.AutoCreate, Partitions: c.Kafka.Partitions,
+		Connections: n.plan.KafkaConnections, BufferBytes: n.plan.KafkaBytes,
+	})
+	n.closers = append(n.closers, func(ctx context.Context) error {
+		n.closeKafka(ctx, s)
+		return nil
+	})
+	if err := n.register(s.Collectors()...); err != nil {
+		return err
+	}
+	if n.certs != nil {
+		l = certs.Listen(l, n.certs.ServerConfig, c.TLS.transitional())
+		host, _, _ := net.SplitHostPort(c.Kafka.Advertise)
+		if err := n.certs.Leaf().VerifyHostname(host); err != nil {
+			c.Logger.Warn("Kafka clients will refuse this node's certificate at its advertised address", "addr", c.Kafka.Advertise, "err", err)
+		}
+	}
+	n.router.Topics().Advertise(c.Kafka.Advertise)
+	n.serve(kafkaListener, func() error { return s.Serve(l) })
+	return nil
+}
+
+// closeKafka answers the batches that were taken, whatever the flush interval is. It follows the
+// hand-over of the logs, so that clients hear of the new leaders from this node.
+func (n *Node) closeKafka(ctx context.Context, s *kafka.Server) {
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)
+	var flushing sync.WaitGroup
+	defer flushing.Wait()
+	defer cancel()
+	flushing.Go(func() { n.flushUntil(ctx, ctx.Done()) })
+	s.Close(ctx)
+}
