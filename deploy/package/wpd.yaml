@@ -26,6 +26,10 @@ http_listen: 127.0.0.1:7073
 # Serve the logs at the HTTP port too, below /v1/, and the web console at /ui/.
 #http_api: true
 
+# Serve Kafka clients. They connect to the advertised address after their first request.
+#kafka_listen: 127.0.0.1:9092
+#advertise_kafka_listen: 127.0.0.1:9092
+
 # By default a node writes to the bucket as soon as it can. On cloud storage, a minimum
 # interval lowers the cost of requests and adds up to that much latency.
 #flush_interval: 250ms

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/auth/certs"
@@ -25,6 +27,7 @@ type cluster struct {
 	*testcluster.Cluster
 	http                    *http.Client
 	rootToken, metricsToken string
+	kafka                   *kgo.Client
 	logs                    []*wpd.Log
 }
 
@@ -33,6 +36,7 @@ func startCluster(t *testing.T) *cluster {
 	c := &cluster{Cluster: testcluster.New(t, 3, testcluster.WithSecurity(), testcluster.WithConfig(func(_ int, conf *node.Config) {
 		conf.Store, conf.Bucket = nil, "file://"+filepath.Join(dir, "bucket") // the harness's store exports no metrics
 		conf.HTTPListen, conf.HTTPAPI.Enabled, conf.LogMetrics = "127.0.0.1:0", true, 10
+		conf.Kafka = node.KafkaConfig{Listen: "127.0.0.1:0", AutoCreate: true}
 		conf.CacheDir, conf.Log.CacheBytes = filepath.Join(dir, conf.Name+"-cache"), -1 // so that reads get to the disk cache
 		conf.GC.Interval, conf.Log.ScrubInterval = 2*time.Second, 2*time.Second
 
@@ -50,6 +54,10 @@ func startCluster(t *testing.T) *cluster {
 
 	var err error
 	c.rootToken = strings.TrimSpace(string(read(t, c.Credential("root.token"))))
+	c.kafka, err = kgo.NewClient(kgo.SeedBrokers(c.Node(0).Node().KafkaAddr().String()), kgo.AllowAutoTopicCreation(),
+		kgo.DialTLSConfig(&tls.Config{RootCAs: roots}), kgo.SASL(plain.Auth{User: "root", Pass: c.rootToken}.AsMechanism()))
+	require.NoError(t, err)
+	t.Cleanup(c.kafka.Close)
 	_, c.metricsToken, err = c.Client().CreateToken(t.Context(), "prometheus", wpd.TokenConfig{Allow: []string{"metrics"}})
 	require.NoError(t, err)
 	for i, durability := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
@@ -78,7 +86,7 @@ func (c *cluster) request(t *testing.T, i int, method, path, body string) string
 	return string(text)
 }
 
-// load appends to each log and reads it, and makes a new log over HTTP.
+// load appends to each log and reads it, makes a new log over HTTP, and produces a Kafka record.
 func (c *cluster) load(t *testing.T, round int) {
 	for _, log := range c.logs {
 		w, err := log.Writer(t.Context())
@@ -93,6 +101,7 @@ func (c *cluster) load(t *testing.T, round int) {
 		}
 	}
 	c.request(t, round%3, http.MethodPut, fmt.Sprint("/v1/stream/web", round), "hello")
+	require.NoError(t, c.kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "events", Value: []byte("hello")}).FirstErr())
 }
 
 // exported returns the label names of each metric that some node has.

@@ -28,6 +28,10 @@ tls:
 # Run without required TLS. Whoever reaches a pod can then read, write and delete everything.
 insecure: false
 
+# Serve Kafka clients at port 9092. They must be able to reach each pod by its DNS name.
+kafka:
+  enabled: false
+
 # Further settings from docs/configuration.md, for example "cache: 512MiB". The chart itself
 # sets the node's name, directories, addresses, TLS files and how it joins, and refuses those keys.
 config:

@@ -48,6 +48,9 @@ listen: 0.0.0.0:7070
 raft_listen: 0.0.0.0:7071
 gossip_listen: 0.0.0.0:7072
 http_listen: 0.0.0.0:7073
+{{- if (.Values.kafka).enabled }}
+kafka_listen: 0.0.0.0:9092
+{{- end }}
 join: {{ include "wpd.addresses" (list . 7072) }}
 bootstrap_expect: 3
 close_timeout: {{ int .Values.closeTimeoutSeconds }}s

@@ -18,6 +18,9 @@ spec:
     - {name: gossip, port: 7072, targetPort: gossip}
     - {name: gossip-udp, port: 7072, targetPort: gossip-udp, protocol: UDP}
     - {name: http, port: 7073, targetPort: http, appProtocol: {{ if .Values.tls.secret }}https{{ else }}http{{ end }}}
+    {{- if (.Values.kafka).enabled }}
+    - {name: kafka, port: 9092, targetPort: kafka}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -32,3 +35,6 @@ spec:
   ports:
     - {name: grpc, port: 7070, targetPort: grpc}
     - {name: http, port: 7073, targetPort: http, appProtocol: {{ if .Values.tls.secret }}https{{ else }}http{{ end }}}
+    {{- if (.Values.kafka).enabled }}
+    - {name: kafka, port: 9092, targetPort: kafka}
+    {{- end }}

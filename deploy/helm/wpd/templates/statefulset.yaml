@@ -89,6 +89,10 @@ spec:
               value: "[$(POD_IP)]:7072"
             - name: WPD_ADVERTISE_HTTP_LISTEN
               value: {{ $host }}:7073
+            {{- if (.Values.kafka).enabled }}
+            - name: WPD_ADVERTISE_KAFKA_LISTEN
+              value: {{ $host }}:9092
+            {{- end }}
             # With this and the TLS variables, a command in kubectl exec needs no flags.
             - name: WPD_ADDR
               value: {{ $host }}:7070
@@ -114,6 +118,9 @@ spec:
             - {name: gossip, containerPort: 7072}
             - {name: gossip-udp, containerPort: 7072, protocol: UDP}
             - {name: http, containerPort: 7073}
+            {{- if (.Values.kafka).enabled }}
+            - {name: kafka, containerPort: 9092}
+            {{- end }}
           # /healthz answers while the node waits for the others, so no startup probe is needed.
           livenessProbe:
             httpGet: {path: /healthz, port: http, scheme: {{ $scheme }}}
