@@ -12,13 +12,14 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // offlineLogJSON is a logJSON from a bucket alone.
 type offlineLogJSON struct {
-	logJSON
+	jsonlines.Log
 	// Checkpoint is the key of the checkpoint that has the log. If it is empty, the log's
 	// settings, holds and time of creation are not known.
 	Checkpoint string `json:"checkpoint"`
@@ -53,7 +54,7 @@ func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 				rows = append(rows, logRow(info, "-"))
 				continue
 			}
-			j := offlineLogJSON{logJSON: makeLogJSON(info)}
+			j := offlineLogJSON{Log: makeLogJSON(info)}
 			if l.Metadata != nil {
 				j.Checkpoint = b.Checkpoint().Key
 			}

@@ -88,6 +88,10 @@ var rules = map[string]rule{
 	"GET /v1/stream/{name...}":    onLog(Read, "name"),
 	"DELETE /v1/stream/{name...}": onLog(Delete, "name"),
 
+	"GET /v1/entries/{name...}":  onLog(Read, "name"),
+	"POST /v1/entries/{name...}": onLog(Append, "name"),
+	"GET /v1/logs":               inHandler,
+
 	"GET /v1/cursors/{name...}":            onLog(Read, "name"),
 	"GET /v1/cursor/{cursor}/{name...}":    onLog(Read, "name"),
 	"POST /v1/cursor/{cursor}/{name...}":   onLog(Read, "name"),
@@ -97,6 +101,7 @@ var rules = map[string]rule{
 	// The console's own calls. Its other calls are RPCs, and have the rules above.
 	"console/WhoAmI":     authenticated,
 	"console/SearchLogs": inHandler,
+	"console/Consumers":  inHandler,
 	"console/GetStorage": inHandler, // calls GetLog
 	"console/Usage":      inHandler, // calls GetUsage
 	"console/Overview":   onCluster(Metrics),
