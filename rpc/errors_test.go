@@ -227,7 +227,7 @@ func TestConvert(t *testing.T) {
 	producer := api.ProducerInfo{Name: "p", ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Time: when}
 	filled(t, producer)
 	require.Equal(t, producer, ProducerFrom(ProducerTo(producer)))
-	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true}
+	open := api.OpenRequest{Log: 1, Name: "p", ID: 2, Epoch: 3, Exclusive: true, Generation: 4, Reuse: true, Term: 5}
 	filled(t, open)
 	require.Equal(t, open, OpenFrom(OpenTo(open)))
 	opened := api.Opened{ID: 1, Epoch: 2, Last: 3, LastLSN: 4, Generation: 5, Tail: 6, EntryBytesMax: 7, Closable: true}
