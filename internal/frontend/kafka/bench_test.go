@@ -154,7 +154,7 @@ func inTurns(b *testing.B, unit string, kafka, other func(round int) float64) {
 }
 
 func BenchmarkThroughput(b *testing.B) {
-	const records, megabytes = 256 << 10, 256 << 20 / 1e6
+	const records, megabytes = 128 << 10, 128 << 20 / 1e6
 	for _, partitions := range []int{1, 64} {
 		b.Run(fmt.Sprint(partitions), func(b *testing.B) {
 			d, ctx := startDaemon(b), b.Context()
@@ -270,7 +270,7 @@ func BenchmarkIdle(b *testing.B) {
 			}
 			time.Sleep(2 * time.Second)
 			const window = 5 * time.Second
-			const fetches, store, cpu = `wpd_kafka_requests_total\{api="Fetch"\}`, "wpd_store_requests_total", "process_cpu_seconds_total"
+			const fetches, store, cpu = `wpd_kafka_requests_total\{api="Fetch"\}`, "wpd_blobstore_requests_total", "process_cpu_seconds_total"
 			f, s, c := d.metric(fetches), d.metric(store), d.metric(cpu)
 			time.Sleep(window)
 			b.ReportMetric(100*(d.metric(cpu)-c)/window.Seconds(), "%-of-a-core")

@@ -64,8 +64,9 @@ type conn struct {
 	bareToken bool // the next frame is a SASL message without a header
 	unwatch   func()
 
-	watcher topics.Watcher // of the writer; nil before the first fetch
-	readers keptReaders
+	watcher    topics.Watcher // of the writer; nil before the first fetch
+	readers    keptReaders
+	chunkBytes int // of the largest chunk that was read last; 0: none yet
 }
 
 // exchange is a request that waits for its response.

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync"
@@ -38,13 +39,14 @@ type fetching struct {
 }
 
 type fetchPart struct {
-	log    fragment.LogID
-	next   fragment.LSN
-	bounds topics.Bounds
-	room   int
-	data   []byte
-	err    error
-	full   bool
+	log      fragment.LogID
+	next     fragment.LSN
+	bounds   topics.Bounds
+	room     int
+	data     []byte
+	err      error
+	full     bool
+	buffered bool // the connection has kept batches of it
 }
 
 // fetch declines fetch sessions, so each request names all its partitions.
@@ -132,12 +134,13 @@ func (f *fetching) collect(ctx context.Context) {
 			ready = append(ready, p)
 		}
 	}
+	ready = f.r.conn.readers.bufferedFirst(ready)
 	for len(ready) > 0 && !f.exhausted() {
-		n := 0
+		n, want := 0, f.window(ready)
 		if f.bytes == 0 && f.s.reads.enter(ctx) == nil { // with records in hand it never waits for others
 			n++
 		}
-		for n < min(len(ready), readsAtOnce) && f.s.reads.tryEnter() {
+		for n < want && f.s.reads.tryEnter() {
 			n++
 		}
 		if n == 0 {
@@ -161,6 +164,21 @@ func (f *fetching) collect(ctx context.Context) {
 	}
 }
 
+// window returns how many of the ready parts to read at once. A log is read in chunks of up to
+// 8 MiB, and what of a chunk is neither sent nor kept must be read from the bucket again.
+func (f *fetching) window(ready []*fetchPart) int {
+	room, keepable, chunk := f.room, int(f.s.kept.size-f.s.kept.used.Load()), cmp.Or(f.r.conn.chunkBytes, 1<<20)
+	for n, p := range ready {
+		if !p.buffered && chunk > p.room {
+			keepable -= chunk
+		}
+		if room -= min(chunk, p.room); n == readsAtOnce || keepable < 0 || room < 0 && n > 0 {
+			return n
+		}
+	}
+	return len(ready)
+}
+
 func (f *fetching) exhausted() bool { return f.bytes > 0 && f.room <= 0 || f.lacks > 0 }
 
 // fail keeps the error back if the partition has records: the next request meets it again.
@@ -182,7 +200,9 @@ func (f *fetching) read(ctx context.Context, parts []*fetchPart) {
 	}
 	readers[0].peek(ctx)
 	wg.Wait()
+	f.r.conn.chunkBytes = 1
 	for i, p := range parts {
+		f.r.conn.chunkBytes = max(f.r.conn.chunkBytes, readers[i].bytes)
 		f.drain(ctx, p, readers[i])
 		f.r.conn.readers.keep(readers[i])
 	}
@@ -206,6 +226,10 @@ func (f *fetching) drain(ctx context.Context, p *fetchPart, from *partitionReade
 		if from.advance(p.next); p.next >= from.tail {
 			return
 		}
+		// Do not read another chunk whose first batch will probably not fit.
+		if len(from.batches) == 0 && min(p.room, f.room) < g.Batch.Len() {
+			p.full = true
+		}
 	}
 	f.urgent = f.urgent || f.lacks == 0
 }
@@ -218,8 +242,11 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 		codec = records.None
 	}
 	room, size, first := min(p.room, f.room), g.SizeHint(codec), f.bytes == 0
-	if size > room && len(p.data) > 0 || room <= 0 && !first {
-		p.full = true // a batch is cut only if nothing else would come: the rest is decoded again
+	if size > room && len(p.data) > 0 || !first && (room <= 0 || size > room && size <= p.room) {
+		if len(p.data) == 0 && size <= p.room {
+			f.room = 0
+		}
+		p.full = true // a batch is cut only if it would never fit: the rest is decoded again
 		return nil
 	}
 	if !first {

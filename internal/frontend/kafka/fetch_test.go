@@ -1,9 +1,11 @@
 package kafka_test
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -199,4 +201,35 @@ func testPositionIsNeverReset(t *testing.T, durability string) {
 		return false
 	})
 	require.NotZero(t, refused)
+}
+
+// TestCatchingUpReadsOnce has far more data than the node may keep for its readers.
+func TestCatchingUpReadsOnce(t *testing.T) {
+	const partitions, batches, size = 24, 4, 500_000
+	onOneNode(t, partitions, func(c *node.Config) { c.MemoryLimit = 256 << 20 }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		batch := batchOf(string(make([]byte, size)))
+		for p := range int32(partitions) {
+			for range batches {
+				require.NoError(t, conn.Send(kafkatest.ProduceRequest("t", p, batch)))
+			}
+			for range batches {
+				kafkatest.Ask[*kmsg.ProduceResponse](conn, nil)
+			}
+		}
+		var read atomic.Int64
+		c.Node(0).Faults.Hook(func(_ context.Context, op blobtest.Op) error {
+			read.Add(op.Length)
+			return nil
+		})
+		req := kafkatest.FetchRequest("t", 0, make([]int64, partitions)...)
+		for left := partitions * batches; left > 0; {
+			asked := req.Topics[0].Partitions
+			for i, p := range kafkatest.Ask[*kmsg.FetchResponse](conn, req).Topics[0].Partitions {
+				n := len(recordsOf(t, p))
+				asked[i].FetchOffset, left = asked[i].FetchOffset+int64(n), left-n
+			}
+			req.Topics[0].Partitions = append(asked[5:], asked[:5]...) // clients rotate them
+		}
+		require.Less(t, read.Load(), int64(partitions*batches*size*3/2))
+	})
 }

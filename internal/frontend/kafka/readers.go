@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -99,6 +100,22 @@ func (k *keptReaders) take(s *Server, log fragment.LogID, next, first fragment.L
 		r.close()
 	}
 	return &partitionReader{s: s, log: log, next: next}
+}
+
+// bufferedFirst moves the parts whose batches are in memory to the front, so that those are sent
+// before further ones are read.
+func (k *keptReaders) bufferedFirst(parts []*fetchPart) []*fetchPart {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var first []*fetchPart
+	rest := slices.DeleteFunc(parts, func(p *fetchPart) bool {
+		r := k.byLog[p.log]
+		if p.buffered = r != nil && r.next == p.next && len(r.batches) > 0; p.buffered {
+			first = append(first, p)
+		}
+		return p.buffered
+	})
+	return append(first, rest...)
 }
 
 // keep closes a reader unless it has more to read and there is memory for it.
