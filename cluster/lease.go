@@ -68,6 +68,7 @@ type keeper struct {
 	came  instant // its answer
 	skew  time.Duration
 	nodes map[string]time.Duration // age by identity
+	takes map[string]bool          // NodeAge.Takes by identity
 	// renewing has the ages of the nodes that renew. A new leader knows of no node at
 	// first, so those of earlier answers stay until they are too old.
 	renewing map[string]time.Duration
@@ -146,8 +147,9 @@ func (k *keeper) renewed(number uint64, sent instant, r Renewed) {
 		k.heard, k.sent, k.came = number, sent, k.clock.now()
 		k.skew = skewOf(sent, k.came, r.Clock)
 		k.nodes = make(map[string]time.Duration, len(r.Nodes))
+		k.takes = make(map[string]bool, len(r.Nodes))
 		for _, n := range r.Nodes {
-			k.nodes[n.Identity] = n.Age
+			k.nodes[n.Identity], k.takes[n.Identity] = n.Age, n.Takes
 		}
 	}
 	k.publishLocked()

@@ -81,6 +81,13 @@ func (m *Member) Renews(identity string) bool {
 	return renews && open
 }
 
+// TakesLogs reports whether the leader last said that it may place logs on a node. It is for package node.
+func TakesLogs(m *Member, identity string) bool {
+	m.keeper.mu.Lock()
+	defer m.keeper.mu.Unlock()
+	return m.keeper.takes[identity]
+}
+
 // stillRenewing returns keeper.renewing after an answer; passed is the time since the one before.
 func stillRenewing(before map[string]time.Duration, passed time.Duration, told []NodeAge, ttl time.Duration) map[string]time.Duration {
 	ages := make(map[string]time.Duration, len(told))

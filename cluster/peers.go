@@ -94,6 +94,7 @@ type Renewed struct {
 type NodeAge struct {
 	Identity string
 	Age      time.Duration
+	Takes    bool // the leader may place logs on it; false also if the leader is too old to say
 }
 
 // JoinRequest is what a node that is no member asks with. Boot and Nonce are

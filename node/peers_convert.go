@@ -52,7 +52,7 @@ func renewedTo(r cluster.Renewed) *peerv1.RenewResponse {
 		a.Epochs = append(a.Epochs, uint64(e))
 	}
 	for _, n := range r.Nodes {
-		a.Nodes = append(a.Nodes, &peerv1.NodeAge{Identity: n.Identity, AgeMicros: uint64(max(n.Age, 0).Microseconds())})
+		a.Nodes = append(a.Nodes, &peerv1.NodeAge{Identity: n.Identity, AgeMicros: uint64(max(n.Age, 0).Microseconds()), Takes: n.Takes})
 	}
 	return a
 }
@@ -64,7 +64,7 @@ func renewedFrom(a *peerv1.RenewResponse) cluster.Renewed {
 	}
 	for _, n := range a.GetNodes() {
 		age := int64(min(n.GetAgeMicros(), math.MaxInt64))
-		r.Nodes = append(r.Nodes, cluster.NodeAge{Identity: n.GetIdentity(), Age: micros(age)})
+		r.Nodes = append(r.Nodes, cluster.NodeAge{Identity: n.GetIdentity(), Age: micros(age), Takes: n.GetTakes()})
 	}
 	return r
 }

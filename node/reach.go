@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -61,25 +60,31 @@ func (n *Node) releaseCutOff() {
 	}
 }
 
-// otherWriters lists the other nodes that write logs and renew their leases.
+// otherWriters lists the other nodes that renew their leases, and that write logs or may get
+// some. A log that the leader places on a node is attached only once a call gets there.
 func (n *Node) otherWriters() []string {
-	writers := make(map[string]bool)
-	n.member.View(func(s *fsm.State) {
-		others := make(map[string]bool)
-		for c := range s.Unsealed() {
-			others[c.Node] = true
+	var others []*fsm.Node
+	n.member.View(func(s *fsm.State) { others = slices.Collect(s.Nodes()) })
+	var writers []string
+	for _, x := range others {
+		if id := x.Identity; id != n.member.Identity() && n.member.Renews(id) && (cluster.TakesLogs(n.member, id) || n.writesLogs(id)) {
+			writers = append(writers, id)
 		}
-		delete(others, n.member.Identity())
+	}
+	return writers
+}
+
+// writesLogs looks at every log.
+func (n *Node) writesLogs(identity string) (yes bool) {
+	n.member.View(func(s *fsm.State) {
 		for l := range s.Logs("") {
-			if _, c, ok := s.Attached(l); ok && others[c.Node] {
-				writers[c.Node] = true
-			}
-			if len(writers) == len(others) {
+			if _, c, ok := s.Attached(l); ok && c.Node == identity {
+				yes = true
 				return
 			}
 		}
 	})
-	return slices.DeleteFunc(slices.Collect(maps.Keys(writers)), func(identity string) bool { return !n.member.Renews(identity) })
+	return yes
 }
 
 // ping returns an error if a node does not answer. A refusal is an answer.

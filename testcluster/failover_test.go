@@ -418,7 +418,7 @@ func BenchmarkLeaderPortCut(b *testing.B) {
 		end := time.Now().Add(4 * leaseTTL)
 		for _, i := range c.All() {
 			for _, d := range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
-				log, err := c.Client().Create(ctx, fmt.Sprint(d, i), wpd.LogConfig{Durability: d})
+				log, err := c.Client().Create(ctx, fmt.Sprintf("%v-%d", d, i), wpd.LogConfig{Durability: d})
 				require.NoError(b, err)
 				_, err = c.Node(i).Node().MoveLog(ctx, log.Name(), c.Node(i).Name)
 				require.NoError(b, err)

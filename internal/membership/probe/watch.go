@@ -13,7 +13,7 @@ import (
 
 // WatchConfig configures a Watch.
 type WatchConfig struct {
-	// Writers lists the other nodes that write logs and renew their leases.
+	// Writers lists the other nodes that renew their leases, and write logs or may get some.
 	Writers func() []string
 	// Ping returns an error if a node does not answer.
 	Ping func(ctx context.Context, identity string) error
@@ -53,7 +53,7 @@ func (w *Watch) Check() error {
 	defer w.mu.Unlock()
 	for _, identity := range slices.Sorted(maps.Keys(w.failing)) {
 		if f := w.failing[identity]; f.last.Sub(f.since) >= w.Patience {
-			return fmt.Errorf("this node has not reached %s, which writes logs, for %v: %w", identity, f.last.Sub(f.since).Round(time.Second), f.err)
+			return fmt.Errorf("this node has not reached %s, to which it must forward calls, for %v: %w", identity, f.last.Sub(f.since).Round(time.Second), f.err)
 		}
 	}
 	return nil

@@ -715,9 +715,11 @@ func (x *RenewResponse) GetCutOff() bool {
 
 // NodeAge says how long ago the leader answered a node's last renewal.
 type NodeAge struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
-	AgeMicros     uint64                 `protobuf:"varint,2,opt,name=age_micros,json=ageMicros,proto3" json:"age_micros,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Identity  string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	AgeMicros uint64                 `protobuf:"varint,2,opt,name=age_micros,json=ageMicros,proto3" json:"age_micros,omitempty"`
+	// The leader may place logs on it.
+	Takes         bool `protobuf:"varint,3,opt,name=takes,proto3" json:"takes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -764,6 +766,13 @@ func (x *NodeAge) GetAgeMicros() uint64 {
 		return x.AgeMicros
 	}
 	return 0
+}
+
+func (x *NodeAge) GetTakes() bool {
+	if x != nil {
+		return x.Takes
+	}
+	return false
 }
 
 type PlaceRequest struct {
@@ -1372,11 +1381,12 @@ const file_wpd_peer_v1_peer_proto_rawDesc = "" +
 	"\x05nodes\x18\x03 \x03(\v2\x14.wpd.peer.v1.NodeAgeR\x05nodes\x12!\n" +
 	"\flease_micros\x18\x04 \x01(\x03R\vleaseMicros\x12\x18\n" +
 	"\aapplied\x18\x05 \x01(\x04R\aapplied\x12\x17\n" +
-	"\acut_off\x18\x06 \x01(\bR\x06cutOff\"D\n" +
+	"\acut_off\x18\x06 \x01(\bR\x06cutOff\"Z\n" +
 	"\aNodeAge\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12\x1d\n" +
 	"\n" +
-	"age_micros\x18\x02 \x01(\x04R\tageMicros\"%\n" +
+	"age_micros\x18\x02 \x01(\x04R\tageMicros\x12\x14\n" +
+	"\x05takes\x18\x03 \x01(\bR\x05takes\"%\n" +
 	"\fPlaceRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"+\n" +
 	"\rPlaceResponse\x12\x1a\n" +
