@@ -110,7 +110,7 @@ func (s *Server) seek(ctx context.Context, log fragment.LogID, t int64) (_ fragm
 		}
 		for _, b := range chunk.Batches {
 			g := records.Range{Batch: b, From: max(b.From(), chunk.From), To: min(b.To(), chunk.To)}
-			lsn, timestamp, err := g.Seek(t)
+			lsn, timestamp, err := g.FirstAt(t)
 			if err != nil || lsn < g.To {
 				return lsn, timestamp, err
 			}

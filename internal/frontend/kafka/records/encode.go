@@ -135,9 +135,9 @@ func (g Range) each(f func(fragment.LSN, record) bool) error {
 	return nil
 }
 
-// Seek returns the first record whose timestamp is at least t. If there is none, it returns g.To
+// FirstAt returns the first record whose timestamp is at least t. If there is none, it returns g.To
 // and the timestamp of the last record.
-func (g Range) Seek(t int64) (at fragment.LSN, timestamp int64, err error) {
+func (g Range) FirstAt(t int64) (at fragment.LSN, timestamp int64, err error) {
 	at = g.To
 	err = g.each(func(lsn fragment.LSN, r record) bool {
 		if timestamp = r.time; timestamp >= t {
