@@ -1,0 +1,131 @@
+// Package keys is what the data path knows of encryption keys: their ids, the Store that
+// holds them, and its errors. It depends on the standard library only. The Store of a
+// node is in the packages below.
+package keys
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+)
+
+// Size is the length of every key, in bytes.
+const Size = 32
+
+// None of these errors says anything about stored entries: they are readable again once
+// the key is back. Only ErrErased is final.
+var (
+	// ErrNoStore: the node or command was given no key store.
+	ErrNoStore = errors.New("no key store is configured")
+	// ErrUnreachable: the key store or the key service did not answer, or refused the request.
+	ErrUnreachable = errors.New("the key store is unreachable")
+	// ErrWrongMaster: the master key does not unwrap the cluster key.
+	ErrWrongMaster = errors.New("wrong master key")
+	// ErrMissing: the key store answered, and has no usable key of that id.
+	ErrMissing = errors.New("the key is missing")
+	// ErrErased: the key was destroyed on purpose. It is ErrMissing too.
+	ErrErased error = erased{}
+)
+
+type erased struct{}
+
+func (erased) Error() string { return "the key was erased" }
+func (erased) Unwrap() error { return ErrMissing }
+
+// Store holds the keys of logs. Its methods may be called concurrently.
+type Store interface {
+	// Create stores a new key durably. The name of the log only labels it for operators.
+	Create(ctx context.Context, log string) (ID, error)
+	// Cached returns the key if that takes no waiting, and otherwise nil.
+	Cached(id ID) *Key
+	// Key returns the key. It may wait for the key store.
+	Key(ctx context.Context, id ID) (*Key, error)
+	// Destroy erases the key for good. It succeeds if the key is gone already.
+	Destroy(ctx context.Context, id ID) error
+}
+
+// ID names a key. It is random, because a key is stored before its log has an id. The zero ID means no key.
+type ID [16]byte
+
+// NewID returns a random ID.
+func NewID() (id ID) {
+	rand.Read(id[:])
+	return id
+}
+
+// IsZero reports whether the id names no key.
+func (id ID) IsZero() bool { return id == ID{} }
+
+// String returns the id as 32 hexadecimal digits.
+func (id ID) String() string { return hex.EncodeToString(id[:]) }
+
+// MarshalText implements encoding.TextMarshaler.
+func (id ID) MarshalText() ([]byte, error) { return []byte(id.String()), nil }
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (id *ID) UnmarshalText(text []byte) (err error) {
+	*id, err = ParseID(string(text))
+	return err
+}
+
+// ParseID parses what ID.String returns.
+func ParseID(s string) (ID, error) {
+	b, err := hex.DecodeString(s)
+	if err != nil || len(b) != len(ID{}) {
+		return ID{}, errors.New("a key id has 32 hexadecimal digits")
+	}
+	return ID(b), nil
+}
+
+// Key is the key of one log. A Store returns the same Key until it drops it.
+type Key struct {
+	id      ID
+	secret  *[Size]byte // a pointer, so that printing a struct that holds a Key shows an address
+	dropped atomic.Bool
+
+	once    sync.Once
+	derived any
+}
+
+// NewKey is for implementations of Store, and for tests that need a fixed key.
+func NewKey(id ID, secret [Size]byte) *Key { return &Key{id: id, secret: &secret} }
+
+// ID returns the key's id.
+func (k *Key) ID() ID { return k.id }
+
+// Secret returns the key's bytes. The caller must not change them.
+func (k *Key) Secret() []byte { return k.secret[:] }
+
+// Dropped reports whether the Store has let go of the key, which may have been erased. A caller that
+// keeps a Key checks this before each use, and asks the Store again.
+func (k *Key) Dropped() bool { return k.dropped.Load() }
+
+// Drop is for implementations of Store.
+func (k *Key) Drop() { k.dropped.Store(true) }
+
+// Format keeps the secret out of messages, whatever the verb.
+func (k *Key) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "key "+k.id.String()) }
+
+// Derived returns what derive made of k at the first call, for example its ciphers. Keeping
+// them in the Key lets them go with it. All callers must use one type T.
+func Derived[T any](k *Key, derive func(*Key) T) T {
+	k.once.Do(func() { k.derived = derive(k) })
+	return k.derived.(T)
+}
+
+// None is the Store of a node without a key store. Every call fails with ErrNoStore.
+var None Store = none{}
+
+type none struct{}
+
+var errNone = fmt.Errorf("%w: encrypted logs need --key-store, and --master-key-file or --master-key-url", ErrNoStore)
+
+func (none) Create(context.Context, string) (ID, error) { return ID{}, errNone }
+func (none) Cached(ID) *Key                             { return nil }
+func (none) Key(context.Context, ID) (*Key, error)      { return nil, errNone }
+func (none) Destroy(context.Context, ID) error          { return errNone }
