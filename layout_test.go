@@ -223,7 +223,7 @@ func TestLayout(t *testing.T) {
 var known = map[string]struct{ room, except string }{
 	"google.golang.org/grpc":    {"rpc", "testcluster"}, // its network is gRPC's own, in memory
 	"github.com/hashicorp/raft": {"cluster", ""},
-	"gocloud.dev":               {"blobstore", ""},
+	"gocloud.dev":               {"blobstore", "internal/keys"}, // for gocloud.dev/secrets
 	"cel.dev/cel-go":            {"internal/filter", ""},
 }
 
@@ -291,6 +291,19 @@ func TestOnlyTheCommandLinksParquet(t *testing.T) {
 		}
 	}
 	require.ElementsMatch(t, []string{module + "/cmd/wpd", module + "/internal/export"}, linkers)
+}
+
+// TestOnlyTheCommandLinksKeyServices: a program that embeds wpd chooses its own key service.
+func TestOnlyTheCommandLinksKeyServices(t *testing.T) {
+	var linkers []string
+	for pkg, deps := range listAll(t, "Deps") {
+		if slices.ContainsFunc(deps, func(dep string) bool {
+			return strings.HasPrefix(dep, "gocloud.dev/secrets/") && dep != "gocloud.dev/secrets/driver"
+		}) {
+			linkers = append(linkers, pkg)
+		}
+	}
+	require.Subset(t, []string{module + "/cmd/wpd", module + "/internal/keys/services"}, linkers)
 }
 
 // TestInternalIsGrouped: a newcomer can read the architecture from the folders of internal.
