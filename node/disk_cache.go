@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/disk/diskcache"
 	"github.com/wpd-io/wpd/internal/disk/diskspace"
+	"github.com/wpd-io/wpd/internal/disk/paths"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -21,7 +22,7 @@ func (c *Config) validateDiskCache() error {
 		return errors.New("CacheDirBytes is set, but the disk cache has no directory: set CacheDir too")
 	case size != 0 && (size < diskcache.BytesMin || size > diskcache.BytesMax):
 		return fmt.Errorf("CacheDirBytes is %d, want 1 MiB to 2 TiB, or 0 for the default", size)
-	case isInside(c.CacheDir, c.bucketDir()):
+	case paths.Inside(c.CacheDir, c.bucketDir()):
 		return fmt.Errorf("cache directory %s is inside the bucket %s, where its files would be taken for objects: choose one outside", c.CacheDir, c.bucketDir())
 	}
 	return nil
@@ -35,29 +36,6 @@ func (c *Config) bucketDir() string {
 	return ""
 }
 
-// isInside reports whether path is dir or lies below it. Neither needs to exist yet.
-func isInside(path, dir string) bool {
-	if path == "" || dir == "" {
-		return false
-	}
-	rel, err := filepath.Rel(resolvePath(dir), resolvePath(path))
-	return err == nil && filepath.IsLocal(rel)
-}
-
-// resolvePath makes a path absolute, and follows the symbolic links in the part that exists.
-func resolvePath(path string) string {
-	if abs, err := filepath.Abs(path); err == nil {
-		path = abs
-	}
-	if resolved, err := filepath.EvalSymlinks(path); err == nil {
-		return resolved
-	}
-	if parent := filepath.Dir(path); parent != path {
-		return filepath.Join(resolvePath(parent), filepath.Base(path))
-	}
-	return path
-}
-
 // openMemberAndDiskCache opens the metadata, and the disk cache if there is one. The cache
 // comes first, so that a node with a bad cache directory fails before it joins a cluster.
 // Inside the data directory it comes second, because a new data directory must be empty.
@@ -66,7 +44,7 @@ func (n *Node) openMemberAndDiskCache(ctx context.Context) (segment.DiskCache, e
 	if c.CacheDir == "" {
 		return nil, n.openMember(ctx)
 	}
-	inDataDir := isInside(c.CacheDir, c.DataDir)
+	inDataDir := paths.Inside(c.CacheDir, c.DataDir)
 	if inDataDir {
 		if err := n.openMember(ctx); err != nil {
 			return nil, err

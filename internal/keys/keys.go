@@ -17,6 +17,9 @@ import (
 // Size is the length of every key, in bytes.
 const Size = 32
 
+// StoreObject is the object that identifies a key store. The bucket that uses the store has a copy.
+const StoreObject = "key-store.json"
+
 // None of these errors says anything about stored entries: they are readable again once
 // the key is back. Only ErrErased is final.
 var (

@@ -1,0 +1,27 @@
+// Package paths compares paths that may not exist yet.
+package paths
+
+import "path/filepath"
+
+// Inside reports whether path is dir or lies below it. Neither needs to exist yet.
+func Inside(path, dir string) bool {
+	if path == "" || dir == "" {
+		return false
+	}
+	rel, err := filepath.Rel(resolve(dir), resolve(path))
+	return err == nil && filepath.IsLocal(rel)
+}
+
+// resolve makes a path absolute, and follows the symbolic links in the part that exists.
+func resolve(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		path = abs
+	}
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	if parent := filepath.Dir(path); parent != path {
+		return filepath.Join(resolve(parent), filepath.Base(path))
+	}
+	return path
+}

@@ -1,0 +1,265 @@
+package keystore
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+const (
+	// DropWithin is the longest time for which a node still uses a key after its erasure.
+	DropWithin = time.Minute
+
+	// A key is dropped at the first check at which it has been unconfirmed for unconfirmedMax. A check
+	// takes at most 2 × checkTimeout, and begins checkEvery after the last. The sum is below DropWithin.
+	checkEvery     = 5 * time.Second
+	checkTimeout   = 5 * time.Second
+	unconfirmedMax = 40 * time.Second
+
+	prefetchEvery = time.Second
+	// missingRetry keeps the prefetch from asking for lost keys all the time. A use asks at once.
+	missingRetry = 5 * time.Minute
+)
+
+// Metadata is what a Cache asks of the cluster.
+type Metadata interface {
+	// Confirm returns once this node has applied all that was committed before the call.
+	Confirm(ctx context.Context) error
+	// Applied changes whenever Used may have.
+	Applied() uint64
+	// Used returns the keys that some log needs.
+	Used() map[keys.ID]bool
+}
+
+// Cache is the keys.Store of a node. It holds the keys of all logs, so that neither a takeover
+// nor an outage of the key store delays a log.
+//
+// An erasure deletes the log first, and then its key. So either of two things confirms that a key
+// is not erased: current metadata in which a log uses it, or a key store without a record of
+// its erasure. A node that gets neither drops its keys.
+type Cache struct {
+	store *Store
+	log   *slog.Logger
+
+	mu      sync.RWMutex
+	cached  map[keys.ID]*cached
+	missing map[keys.ID]time.Time // keys that logs use and the store lacks, and when it said so
+	lacking int                   // keys that logs use, and that the last prefetch could not load
+	drops   uint64                // counts dropped keys
+}
+
+type cached struct {
+	key       *keys.Key
+	confirmed time.Time // no erasure had finished by then
+}
+
+// NewCache returns an empty cache. Without Run it keeps its keys for ever, which suits a command.
+func NewCache(store *Store, log *slog.Logger) *Cache {
+	return &Cache{store: store, log: log, cached: make(map[keys.ID]*cached), missing: make(map[keys.ID]time.Time)}
+}
+
+// Create implements keys.Store.
+func (c *Cache) Create(ctx context.Context, log string) (keys.ID, error) {
+	began := time.Now()
+	key, err := c.store.Create(ctx, log)
+	if err != nil {
+		return keys.ID{}, err
+	}
+	return c.add(key, began).ID(), nil
+}
+
+// Cached implements keys.Store.
+func (c *Cache) Cached(id keys.ID) *keys.Key {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if e := c.cached[id]; e != nil {
+		return e.key
+	}
+	return nil
+}
+
+// Key implements keys.Store.
+func (c *Cache) Key(ctx context.Context, id keys.ID) (*keys.Key, error) {
+	return c.load(ctx, c.store, id)
+}
+
+func (c *Cache) load(ctx context.Context, from *Store, id keys.ID) (*keys.Key, error) {
+	if key := c.Cached(id); key != nil {
+		return key, nil
+	}
+	began := time.Now()
+	key, err := from.Get(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	return c.add(key, began), nil
+}
+
+func (c *Cache) add(key *keys.Key, confirmed time.Time) *keys.Key {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.cached[key.ID()]; e != nil {
+		return e.key
+	}
+	c.cached[key.ID()] = &cached{key, confirmed}
+	delete(c.missing, key.ID())
+	return key
+}
+
+// Destroy implements keys.Store.
+func (c *Cache) Destroy(ctx context.Context, id keys.ID) error {
+	err := c.store.Destroy(ctx, id)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.dropLocked(id)
+	return err
+}
+
+func (c *Cache) dropLocked(id keys.ID) {
+	if e := c.cached[id]; e != nil {
+		e.key.Drop()
+		delete(c.cached, id)
+		c.drops++
+	}
+}
+
+// Counts returns how many keys the cache holds, and how many that logs use it could not load.
+func (c *Cache) Counts() (held, lacking int) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return len(c.cached), c.lacking
+}
+
+// Run loads the keys that logs use, and drops erased ones, until ctx ends. While the metadata
+// are current and all keys are loaded, it sends no request to the key store.
+func (c *Cache) Run(ctx context.Context, m Metadata) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { c.keepLoaded(ctx, m) })
+	for retry.Sleep(ctx, checkEvery) == nil {
+		if held, _ := c.Counts(); held > 0 {
+			c.check(ctx, m)
+		}
+	}
+}
+
+// check confirms the cached keys, and drops the others.
+func (c *Cache) check(ctx context.Context, m Metadata) {
+	began := time.Now()
+	needed, err := c.confirm(ctx, m)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	expired := 0
+	for id, e := range c.cached {
+		switch {
+		case !e.confirmed.Before(began): // it may be newer than the answer
+		case err == nil && needed(id):
+			e.confirmed = began
+		case err == nil:
+			c.dropLocked(id)
+		case time.Since(e.confirmed) >= unconfirmedMax:
+			c.dropLocked(id)
+			expired++
+		}
+	}
+	if expired > 0 && ctx.Err() == nil {
+		c.log.Warn("dropped keys that may have been erased: neither the leader nor the key store answers", "keys", expired, "err", err)
+	}
+}
+
+func (c *Cache) confirm(ctx context.Context, m Metadata) (needed func(keys.ID) bool, _ error) {
+	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if m.Confirm(bounded) == nil {
+		used := m.Used()
+		return func(id keys.ID) bool { return used[id] }, nil
+	}
+	bounded, cancel = context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	erased, err := c.store.ids(bounded, erasedPrefix)
+	if err == nil {
+		err = c.store.checkPresent(bounded)
+	}
+	return func(id keys.ID) bool { return !erased[id] }, err
+}
+
+func (c *Cache) keepLoaded(ctx context.Context, m Metadata) {
+	background := *c.store
+	background.bucket = c.store.bucket.Background()
+	var seen [2]uint64
+	var failed error
+	for lacking := -1; ctx.Err() == nil; _ = retry.Sleep(ctx, prefetchEvery) {
+		c.mu.RLock()
+		drops := c.drops
+		c.mu.RUnlock()
+		state := [2]uint64{m.Applied(), drops}
+		if state == seen && lacking == 0 {
+			continue
+		}
+		before := failed
+		seen = state
+		if lacking, failed = c.prefetch(ctx, &background, m.Used()); ctx.Err() != nil {
+			return
+		}
+		if failed != nil && before == nil {
+			c.log.Warn("cannot load the keys of some logs; they are unavailable at this node until the key store answers", "keys", lacking, "err", failed)
+		}
+	}
+}
+
+// prefetch loads the used keys, and returns how many it lacks. It gives up if the store is unreachable.
+func (c *Cache) prefetch(ctx context.Context, from *Store, used map[keys.ID]bool) (lacking int, _ error) {
+	var wanted []keys.ID
+	c.mu.Lock()
+	for id, since := range c.missing {
+		if !used[id] || time.Since(since) >= missingRetry {
+			delete(c.missing, id)
+		}
+	}
+	for id := range used {
+		if _, missing := c.missing[id]; !missing && c.cached[id] == nil {
+			wanted = append(wanted, id)
+		}
+	}
+	c.mu.Unlock()
+
+	var warn sync.Once
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallel)
+	for _, id := range wanted {
+		if ctx.Err() != nil {
+			break
+		}
+		g.Go(func() error {
+			_, err := c.load(ctx, from, id)
+			if !errors.Is(err, keys.ErrMissing) {
+				return err
+			}
+			warn.Do(func() {
+				c.log.Error("a log is unavailable without its key; wpd key status lists all such logs", "err", err)
+			})
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.missing[id] = time.Now()
+			return nil
+		})
+	}
+	err := g.Wait()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lacking = len(c.missing)
+	for _, id := range wanted {
+		if _, missing := c.missing[id]; !missing && c.cached[id] == nil {
+			c.lacking++
+		}
+	}
+	return c.lacking, err
+}

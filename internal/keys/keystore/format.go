@@ -1,0 +1,106 @@
+package keystore
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/keys"
+)
+
+// The objects of a key store. docs/format.md specifies them.
+const (
+	version = 1
+
+	rootKey      = keys.StoreObject // a root
+	masterPrefix = "master/"        // + cluster key id + "/" + generation: a wrapping
+	keysPrefix   = "keys/"          // + key id: a logKey
+	erasedPrefix = "erased/"        // + key id: a line feed
+
+	objectBytesMax = 64 << 10
+)
+
+// root says which cluster key the nodes agreed on. It is never deleted.
+type root struct {
+	Version    int     `json:"version"`
+	ClusterKey keys.ID `json:"cluster_key"`
+}
+
+// wrapping is the cluster key under one master key.
+type wrapping struct {
+	Version int       `json:"version"`
+	Master  string    `json:"master"`
+	Created time.Time `json:"created"`
+	Wrapped []byte    `json:"wrapped"`
+}
+
+// logKey is a log's key under the cluster key.
+type logKey struct {
+	Version int       `json:"version"`
+	Log     string    `json:"log"`
+	Created time.Time `json:"created"`
+	Wrapped []byte    `json:"wrapped"`
+}
+
+func wrappingsPrefix(cluster keys.ID) string { return masterPrefix + cluster.String() + "/" }
+
+func wrappingKey(cluster keys.ID, generation uint64) string {
+	return fmt.Sprintf("%s%016x", wrappingsPrefix(cluster), generation)
+}
+
+func parseGeneration(cluster keys.ID, key string) (generation uint64, ok bool) {
+	generation, err := strconv.ParseUint(strings.TrimPrefix(key, wrappingsPrefix(cluster)), 16, 64)
+	return generation, err == nil && wrappingKey(cluster, generation) == key
+}
+
+func encode(object any) []byte { return append(must(json.Marshal(object)), '\n') }
+
+// errDamaged marks an object that is there, but cannot be used.
+var errDamaged = errors.New("is damaged")
+
+func decode(key string, data []byte, object any) error {
+	var head struct{ Version int }
+	if json.Unmarshal(data, &head) == nil && head.Version > version {
+		return fmt.Errorf("%s has format version %d, which needs a newer wpd", key, head.Version)
+	}
+	if head.Version != version || json.Unmarshal(data, object) != nil {
+		return fmt.Errorf("%s %w", key, errDamaged)
+	}
+	return nil
+}
+
+func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
+
+func newSecret() []byte {
+	secret := make([]byte, keys.Size)
+	rand.Read(secret)
+	return secret
+}
+
+func derive(secret []byte, purpose string, size int) []byte {
+	return must(hkdf.Key(sha256.New, secret, nil, purpose, size))
+}
+
+// fingerprint names a master or cluster key, and reveals nothing of it.
+func fingerprint(secret []byte) keys.ID { return keys.ID(derive(secret, "wpd key id", len(keys.ID{}))) }
+
+// wrapper returns the cipher with which secret wraps other keys. It puts a random nonce in front.
+func wrapper(secret []byte) cipher.AEAD {
+	return must(cipher.NewGCMWithRandomNonce(must(aes.NewCipher(derive(secret, "wpd key wrap", keys.Size)))))
+}
+
+// must is for calls that fail only on sizes or types that this package never passes.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}

@@ -1,0 +1,122 @@
+package keystore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/keys"
+)
+
+// requestTimeout bounds one operation with its retries. Without it, a create would wait for ever.
+const requestTimeout = 10 * time.Second
+
+// errAbsent stands for fs.ErrNotExist, which callers would take for a missing log or for lost entries.
+var errAbsent = errors.New("no such object")
+
+// objects is a bucket whose failures are all keys.ErrUnreachable.
+type objects struct{ bucket *blobstore.Bucket }
+
+// failure does not wrap err, for the reason given at errAbsent.
+func (o objects) failure(ctx context.Context, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("%w: %s: %w", keys.ErrUnreachable, o.bucket.URL(), context.Cause(ctx))
+	}
+	return fmt.Errorf("%w: %s: %v", keys.ErrUnreachable, o.bucket.URL(), err)
+}
+
+func (o objects) read(ctx context.Context, key string) ([]byte, error) {
+	bounded, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	data, _, err := o.bucket.ReadRange(bounded, key, 0, objectBytesMax)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", key, errAbsent)
+	}
+	return data, o.failure(ctx, err)
+}
+
+func (o objects) load(ctx context.Context, key string, object any) error {
+	data, err := o.read(ctx, key)
+	if err != nil {
+		return err
+	}
+	return decode(key, data, object)
+}
+
+// errTaken: a create found other bytes under its key.
+var errTaken = errors.New("exists with other content")
+
+func (o objects) create(ctx context.Context, key string, data []byte) error {
+	bounded, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	err := o.bucket.Create(bounded, key, data)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s %w", key, errTaken)
+	}
+	return o.failure(ctx, err)
+}
+
+func (o objects) delete(ctx context.Context, key string) error {
+	bounded, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return o.failure(ctx, o.bucket.Delete(bounded, key))
+}
+
+// ids returns the key ids below a prefix. Other names are not wpd's, such as a file manager's files.
+func (o objects) ids(ctx context.Context, prefix string) (map[keys.ID]bool, error) {
+	ids := make(map[keys.ID]bool)
+	for key, err := range o.bucket.List(ctx, prefix, "") {
+		if err != nil {
+			return nil, o.failure(ctx, err)
+		}
+		if id, err := keys.ParseID(strings.TrimPrefix(key, prefix)); err == nil && key == prefix+id.String() {
+			ids[id] = true
+		}
+	}
+	return ids, nil
+}
+
+// generations lists the wrappings of a cluster key, oldest first.
+func (o objects) generations(ctx context.Context, cluster keys.ID) (all []uint64, _ error) {
+	for key, err := range o.bucket.List(ctx, wrappingsPrefix(cluster), "") {
+		if err != nil {
+			return nil, o.failure(ctx, err)
+		}
+		if generation, ok := parseGeneration(cluster, key); ok {
+			all = append(all, generation)
+		}
+	}
+	return all, nil
+}
+
+// clusterKey returns the id that the root names, or the zero ID if there is no root.
+func (o objects) clusterKey(ctx context.Context) (keys.ID, error) {
+	var r root
+	err := o.load(ctx, rootKey, &r)
+	switch {
+	case errors.Is(err, errAbsent):
+		return keys.ID{}, nil
+	case err == nil && r.ClusterKey.IsZero():
+		err = fmt.Errorf("%s %w", rootKey, errDamaged)
+	}
+	if err != nil && !errors.Is(err, keys.ErrUnreachable) {
+		err = fmt.Errorf("%s: %w", o.bucket.URL(), err)
+	}
+	return r.ClusterKey, err
+}
+
+// erase records the erasure before it deletes the key. So a backup never copies the key
+// of an erasure that was interrupted, and a node that lists the records misses none.
+func (o objects) erase(ctx context.Context, id keys.ID) error {
+	if err := o.create(ctx, erasedPrefix+id.String(), []byte{'\n'}); err != nil && !errors.Is(err, errTaken) {
+		return err
+	}
+	return o.delete(ctx, keysPrefix+id.String())
+}
