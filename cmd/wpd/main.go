@@ -65,6 +65,7 @@ Exit codes:
 		newStatusCommand(), newHealthCommand(), newStatCommand())
 	addGroup(root, "Space and cost", newDuCommand(), newGCCommand())
 	addGroup(root, "Clusters", newClusterCommand(), newBackupCommand())
+	addGroup(root, "Databases", newPGCommand())
 	addGroup(root, "Security", newCertCommand(), newTokenCommand(), newContextCommand())
 	addGroup(root, "Trying and checking", demo.NewCommand(), bench.NewCommand(), newDoctorCommand(), newVerifyCommand(), newInspectCommand())
 	root.AddCommand(newVersionCommand(), newManCommand(), demo.NewIngestCommand(), newDoctorRacerCommand())

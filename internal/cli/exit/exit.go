@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -42,6 +43,9 @@ const (
 
 // UnsafeFlag lets a node work on an unsafe bucket. Advice names it.
 const UnsafeFlag = "--unsafe-bucket-i-accept-data-loss"
+
+// FailureCode is the annotation of a command that exits with one code for all errors, also for wrong usage.
+const FailureCode = "failure-code"
 
 // Error is an error whose exit code was chosen where it arose.
 type Error struct {
@@ -242,10 +246,14 @@ func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	code, try := Classify(err)
 	why := strings.ReplaceAll(err.Error(), "\n", "; ") // of joined errors
 	try = fitAdvice(cmd, try)
-	if (Failure{headline(code, err), code, cmd.CommandPath(), why, try}).printObject(cmd) {
+	kind := headline(code, err)
+	if fixed, err := strconv.Atoi(cmd.Annotations[FailureCode]); err == nil {
+		code = fixed
+	}
+	if (Failure{kind, code, cmd.CommandPath(), why, try}).printObject(cmd) {
 		return code
 	}
-	fmt.Fprintf(w, "%s: %s\n  why: %s\n", cmd.CommandPath(), ink.Red(headline(code, err)), why)
+	fmt.Fprintf(w, "%s: %s\n  why: %s\n", cmd.CommandPath(), ink.Red(kind), why)
 	if try != "" {
 		fmt.Fprintf(w, "  try: %s\n", try)
 	}

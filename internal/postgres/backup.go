@@ -1,0 +1,331 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+const (
+	// chunkBytes is the most data in one entry. With its header, it is below a log's default limit.
+	chunkBytes = 512 << 10
+	// backupInFlight bounds the memory of a backup.
+	backupInFlight = 32 << 20
+	// receiverWait is how long a backup waits for a receiver that stores nothing.
+	receiverWait = 30 * time.Second
+	// cleanupWait bounds the removal of a failed backup.
+	cleanupWait = 10 * time.Second
+
+	backupIDLayout = "20060102T150405.000Z"
+
+	// fileHeader says which of these two files an entry of a backup continues.
+	fileHeader   = "file"
+	archiveFile  = "base.tar"
+	manifestFile = "backup_manifest"
+)
+
+// BackupConfig configures TakeBackup.
+type BackupConfig struct {
+	Name string // of the database
+	DSN  DSN
+	Log  wpd.LogConfig
+	// Progress gets the bytes copied so far, and the server's estimate of all.
+	Progress func(done, total int64)
+	Logger   *slog.Logger
+}
+
+// TakeBackup stores a base backup. A receiver must be running, because the backup is only
+// recorded once the WAL up to its end is stored.
+func TakeBackup(ctx context.Context, client *wpd.Client, cfg BackupConfig) (*Backup, error) {
+	s, err := cfg.DSN.connect(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer s.close()
+	c, err := awaitTimeline(ctx, client, cfg.Name, s)
+	if err != nil {
+		return nil, err
+	}
+	// A temporary slot is a lock that ends with the connection. While this process has it,
+	// every unfinished backup is an interrupted one.
+	_, err = s.row(ctx, 1, "CREATE_REPLICATION_SLOT "+slotName("wpdbackup_", cfg.Name)+" TEMPORARY PHYSICAL")
+	if sqlState(err) == codeDuplicate {
+		return nil, refuse(ErrConflict, "wait until it has ended", "another backup of database %s is running", cfg.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := removeUnfinished(ctx, client, cfg.Name, func(wpd.LogInfo) bool { return true }); errors.Is(err, wpd.ErrNotAllowed) {
+		cfg.Logger.Warn("an interrupted backup remains until wpd pg expire removes it", "error", err)
+	} else if err != nil {
+		return nil, err
+	}
+
+	b := &Backup{ID: time.Now().UTC().Format(backupIDLayout)}
+	total, err := startBackup(ctx, s, cfg.DSN, b)
+	if err != nil {
+		return nil, err
+	}
+	log, err := client.Create(ctx, baseLog(cfg.Name, b.ID), cfg.Log)
+	if err != nil {
+		return nil, err
+	}
+	b.Log = log.ID()
+	if err = storeBackup(ctx, s, log, b, func() { cfg.Progress(b.Bytes, max(total, b.Bytes)) }, cfg.Logger); err == nil {
+		err = awaitWAL(ctx, client, c, b)
+	}
+	if err == nil {
+		_, err = updateCatalog(ctx, client, cfg.Name, func(c *catalog) (*record, error) { return &record{Backup: b}, c.checkBackup(ctx, *b) })
+	}
+	if err != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupWait)
+		defer cancel()
+		if _, err := removeUnfinished(ctx, client, cfg.Name, func(info wpd.LogInfo) bool { return info.ID == b.Log }); err != nil {
+			cfg.Logger.Warn("the unfinished backup remains until the next backup removes it", "log", log.Name(), "error", err)
+		}
+		return nil, err
+	}
+	return b, nil
+}
+
+// awaitTimeline returns the catalog once it has the server's timeline. The receiver may just be starting.
+func awaitTimeline(ctx context.Context, client *wpd.Client, name string, s *server) (*catalog, error) {
+	for deadline := time.Now().Add(receiverWait / 3); ; {
+		c, err := openCatalog(ctx, ClientSource(client), name)
+		if err == nil {
+			if err := c.admit(s); err != nil || c.newest().ID == s.timeline.ID {
+				return c, err
+			}
+			err = refuse(wpd.ErrUnavailable, "start wpd pg receive", "database %s does not have the server's timeline %d yet", name, s.timeline.ID)
+		} else if !errors.Is(err, wpd.ErrNotFound) {
+			return nil, err
+		}
+		if time.Now().After(deadline) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
+			return nil, err
+		}
+	}
+}
+
+// backupRows reads one result set of BASE_BACKUP, whose rows have at least n columns.
+// Package pglogrepl has such functions too, but they truncate the size of the backup to 8 bits.
+func backupRows(ctx context.Context, s *server, n int) (rows [][]string, err error) {
+	for {
+		message, err := s.conn.ReceiveMessage(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("BASE_BACKUP: %w", err)
+		}
+		switch m := message.(type) {
+		case *pgproto3.ErrorResponse:
+			return nil, fmt.Errorf("BASE_BACKUP: %w", pgconn.ErrorResponseToPgError(m))
+		case *pgproto3.DataRow:
+			row := make([]string, max(n, len(m.Values)))
+			for i, value := range m.Values {
+				row[i] = string(value)
+			}
+			rows = append(rows, row)
+		case *pgproto3.CommandComplete:
+			if len(rows) == 0 && n > 0 {
+				return nil, errors.New("BASE_BACKUP: the server returned no row")
+			}
+			return rows, nil
+		}
+	}
+}
+
+// backupPosition reads the start or the end of a backup.
+func backupPosition(ctx context.Context, s *server) (Position, uint32, error) {
+	rows, err := backupRows(ctx, s, 2)
+	if err != nil {
+		return 0, 0, err
+	}
+	p, err := ParsePosition(rows[0][0])
+	timeline, errTimeline := strconv.ParseUint(rows[0][1], 10, 32)
+	return p, uint32(timeline), errors.Join(err, errTimeline)
+}
+
+// startBackup returns the server's estimate of the size.
+func startBackup(ctx context.Context, s *server, dsn DSN, b *Backup) (total int64, err error) {
+	s.conn.Frontend().SendQuery(&pgproto3.Query{String: "BASE_BACKUP (LABEL 'wpd " + b.ID + "', PROGRESS, CHECKPOINT 'fast', WAIT false, MANIFEST 'yes')"})
+	if err := s.conn.Frontend().Flush(); err != nil {
+		return 0, err
+	}
+	if b.Start, b.Timeline, err = backupPosition(ctx, s); err != nil {
+		return 0, err
+	}
+	spaces, err := backupRows(ctx, s, 3)
+	if err != nil {
+		return 0, err
+	}
+	if n := len(spaces) - 1; n > 0 { // the data directory comes last
+		return 0, refuse(wpd.ErrInvalid, "move its tables to pg_default, and drop it", "wpd pg does not back up tablespaces, and the server has %s", describeTablespaces(ctx, dsn, spaces[:n]))
+	}
+	kib, err := strconv.ParseInt(spaces[0][2], 10, 64)
+	return kib << 10, err
+}
+
+// describeTablespaces takes rows of OID and location. It adds names if the role may also connect to a database.
+func describeTablespaces(ctx context.Context, dsn DSN, rows [][]string) string {
+	names := map[string]string{}
+	config := dsn.config.Copy()
+	config.Database = cmp.Or(config.Database, "postgres")
+	if conn, err := pgconn.ConnectConfig(ctx, config); err == nil {
+		for _, row := range conn.ExecParams(ctx, "SELECT oid, spcname FROM pg_catalog.pg_tablespace", nil, nil, nil, nil).Read().Rows {
+			names[string(row[0])] = strconv.Quote(string(row[1]))
+		}
+		_ = conn.Close(ctx) // nothing was changed
+	}
+	var all []string
+	for _, row := range rows {
+		all = append(all, fmt.Sprintf("%s in %q", cmp.Or(names[row[0]], "OID "+row[0]), row[1]))
+	}
+	return strings.Join(all, ", ")
+}
+
+// storeBackup copies the archive and the manifest to the log, and completes b.
+func storeBackup(ctx context.Context, s *server, log *wpd.Log, b *Backup, progress func(), logger *slog.Logger) (err error) {
+	w, err := log.Writer(ctx, wpd.Exclusive(), wpd.Compress(wpd.CodecZstd), wpd.InFlight(backupInFlight))
+	if err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(err, w.Close()) }()
+	file, chunk := "", make([]byte, 0, chunkBytes)
+	flush := func() error {
+		if len(chunk) == 0 {
+			return nil
+		}
+		pending := w.AppendAsync(ctx, wpd.Entry{Headers: []wpd.Header{{Key: fileHeader, Value: []byte(file)}}, Data: chunk})
+		b.Entries, b.Bytes, chunk = b.Entries+1, b.Bytes+int64(len(chunk)), chunk[:0]
+		progress()
+		select {
+		case <-pending.Done(): // the writer has ended; other errors wait for Flush
+			_, err := pending.Wait(ctx)
+			return err
+		default:
+			return nil
+		}
+	}
+	// Watching ctx once is cheaper than for each of the many small messages.
+	defer context.AfterFunc(ctx, func() { _ = s.conn.Conn().Close() })()
+	for done := false; !done && err == nil; {
+		message, errRead := s.conn.ReceiveMessage(context.Background())
+		if errRead != nil {
+			return cmp.Or(ctx.Err(), fmt.Errorf("%w: BASE_BACKUP: %w", wpd.ErrUnavailable, errRead))
+		}
+		switch m := message.(type) {
+		case *pgproto3.ErrorResponse:
+			err = fmt.Errorf("BASE_BACKUP: %w", pgconn.ErrorResponseToPgError(m))
+		case *pgproto3.NoticeResponse:
+			logger.Warn("PostgreSQL: " + m.Message)
+		case *pgproto3.CopyDone:
+			done, err = true, flush()
+		case *pgproto3.CopyData:
+			switch kind, data := string(m.Data[:min(1, len(m.Data))]), m.Data[min(1, len(m.Data)):]; kind {
+			case "n":
+				file = archiveFile
+			case "m":
+				err, file = flush(), manifestFile
+			case "d":
+				for len(data) > 0 && err == nil {
+					n := min(len(data), chunkBytes-len(chunk))
+					if chunk, data = append(chunk, data[:n]...), data[n:]; len(chunk) == chunkBytes {
+						err = flush()
+					}
+				}
+			}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	end, timeline, err := backupPosition(ctx, s)
+	if err != nil {
+		return err
+	}
+	if timeline != b.Timeline {
+		return fmt.Errorf("%w: the server went from timeline %d to %d during the backup", wpd.ErrUnavailable, b.Timeline, timeline)
+	}
+	// The server reports pages with wrong checksums only now.
+	if _, err := backupRows(ctx, s, 0); err != nil {
+		return err
+	}
+	b.End, b.Finished = end, time.Now().UTC()
+	if err := w.Flush(ctx); err != nil {
+		return err
+	}
+	info, err := log.Info(ctx)
+	b.Stored = int64(info.Bytes)
+	return err
+}
+
+// awaitWAL waits until the WAL up to the end of the backup is in the bucket.
+func awaitWAL(ctx context.Context, client *wpd.Client, c *catalog, b *Backup) error {
+	t := c.timeline(b.Timeline)
+	if t == nil {
+		return fmt.Errorf("%w: the server went to timeline %d during the backup", wpd.ErrUnavailable, b.Timeline)
+	}
+	for seen, since := Position(0), time.Now(); ; {
+		w, err := c.openWAL(ctx, t)
+		switch {
+		case err != nil:
+			return err
+		case w.end >= b.End && w.last.lsn == 0:
+			return nil
+		case w.end >= b.End:
+			log, err := client.Log(ctx, w.log.name)
+			if err != nil {
+				return err
+			}
+			return log.WaitUploaded(ctx, w.last.lsn)
+		case w.end != seen:
+			seen, since = w.end, time.Now()
+		case time.Since(since) > receiverWait:
+			return refuse(wpd.ErrUnavailable, "start wpd pg receive, and take the backup again",
+				"the backup needs the WAL up to %v, but the stored WAL has ended at %v for %v", b.End, w.end, receiverWait)
+		}
+		if err := retry.Sleep(ctx, 20*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+// checkBackup returns an error unless recovery from b can become consistent.
+func (c *catalog) checkBackup(ctx context.Context, b Backup) error {
+	t := c.timeline(b.Timeline)
+	if t == nil || slices.Contains(c.removed, b.ID) {
+		return refuse(ErrConflict, "take the backup again", "backup %s was removed before it had finished", b.ID)
+	}
+	end, _, gap, err := c.reach(ctx, b, t)
+	if err == nil && end < b.End {
+		return cmp.Or(gap, c.gapError(b.Timeline, end, nil))
+	}
+	return err
+}
+
+// openBackup opens the log of a backup. It returns an ErrGap if the backup cannot be restored.
+func (c *catalog) openBackup(ctx context.Context, b Backup) (*logView, error) {
+	log, err := c.openLog(ctx, baseLog(c.name, b.ID), b.Log)
+	if err != nil {
+		return nil, err
+	}
+	for _, err := range log.read(ctx, 1, log.tail, 1) {
+		if errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err) {
+			return nil, refuse(ErrGap, "take a new backup", "log %s is not whole: %v", log.name, err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return log, c.checkBackup(ctx, b)
+}

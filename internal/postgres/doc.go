@@ -1,0 +1,20 @@
+// Package postgres keeps the WAL and the base backups of an unmodified PostgreSQL in logs,
+// and restores a data directory from them. It is a client of wpd like any other.
+//
+// A database NAME has three kinds of logs, which docs/format.md describes:
+//
+//	NAME/control        the catalog: system identifier, timelines, gaps, backups, failovers
+//	NAME/wal/TIMELINE   the WAL of one timeline; each entry carries its position
+//	NAME/base/ID        one base backup
+//
+// In this package a Position is PostgreSQL's log sequence number, and an LSN is wpd's.
+//
+// # Guarantees
+//
+//   - A Receiver confirms a position only after wpd has acknowledged all WAL up to it.
+//   - A Receiver writes with the server's timeline as its term. A failover raises the term, so the
+//     old primary gets no more confirmations.
+//   - Fetch returns ErrNoFile only if the logs prove that the file does not exist. WAL that is
+//     lost, trimmed or unreadable is another error.
+//   - A backup enters the catalog only when it, and the WAL that makes it consistent, are in the bucket.
+package postgres

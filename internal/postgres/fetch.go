@@ -1,0 +1,194 @@
+package postgres
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/wpd-io/wpd"
+)
+
+// prefetchBytes is how much WAL one call reads ahead. PostgreSQL starts a process for each
+// segment, which would otherwise connect, read the catalog and search the log every time.
+const prefetchBytes = 256 << 20
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// FetchConfig says which file PostgreSQL wants, and where.
+type FetchConfig struct {
+	Name string // of the database
+	File string // a segment or a history file
+	Path string // where to write it
+	// PrefetchDir receives the whole segments that follow File. Empty means no prefetch.
+	PrefetchDir string
+	// AcceptGap takes a gap for the end of the WAL.
+	AcceptGap bool
+}
+
+// Fetch writes a file as the server had it. The last segment is padded with zeros.
+// It returns ErrNoFile only if the file does not exist, and leaves no file after an error.
+func Fetch(ctx context.Context, source Source, cfg FetchConfig) error {
+	file, err := parseFileName(cfg.File)
+	if err != nil {
+		return err
+	}
+	c, err := openCatalog(ctx, source, cfg.Name)
+	if err != nil {
+		return err
+	}
+	t := c.timeline(file.timeline)
+	if file.history {
+		if t == nil || t.ID == 1 {
+			return ErrNoFile
+		}
+		return writeFile(cfg.Path, func(f *os.File) error { _, err := f.Write(t.History); return err })
+	}
+	size := c.segmentSize()
+	if Position(file.low)*size >= 1<<32 {
+		return refuse(wpd.ErrInvalid, "", "%s is no name of a segment of %d bytes", cfg.File, size)
+	}
+	start := Position(file.high)<<32 + Position(file.low)*size
+	if t == nil {
+		if start < c.knownEnd(file.timeline) && !cfg.AcceptGap {
+			return c.gapError(file.timeline, start, nil)
+		}
+		return ErrNoFile
+	}
+	if start+size <= t.parent().end {
+		return ErrNoFile // the timeline begins in a later segment
+	}
+	w, err := c.openWAL(ctx, t)
+	if err != nil {
+		return err
+	}
+	if start >= w.end && !w.incomplete {
+		return ErrNoFile
+	}
+	return c.fetchSegment(ctx, w, start, cfg)
+}
+
+func (c *catalog) fetchSegment(ctx context.Context, w *storedWAL, start Position, cfg FetchConfig) error {
+	size := c.segmentSize()
+	to := min(start+size, w.end)
+	if w.incomplete {
+		to = start + size // so that the missing bytes are an error, not padding
+	}
+	if cfg.PrefetchDir != "" {
+		to = max(to, min(start+prefetchBytes, w.end).segmentStart(size))
+	}
+	return writeFile(cfg.Path, func(f *os.File) error {
+		out := &segmentWriter{wanted: f, dir: cfg.PrefetchDir, timeline: w.ID, size: size, first: start, next: start}
+		end, err := c.copyWAL(ctx, out, w, start, to)
+		switch {
+		case end >= start+size:
+			return nil // an error of the prefetch comes up again if PostgreSQL asks for that segment
+		case errors.Is(err, ErrGap) && cfg.AcceptGap && end == start:
+			return ErrNoFile
+		case err != nil && !(errors.Is(err, ErrGap) && cfg.AcceptGap):
+			return err
+		}
+		if err := out.flush(); err != nil {
+			return err
+		}
+		return f.Truncate(int64(size))
+	})
+}
+
+// writeFile creates a file, and removes it if fill fails.
+func writeFile(path string, fill func(*os.File) error) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(fill(f), f.Close()); err != nil {
+		_ = os.Remove(path) // the first error is the one to report
+		return err
+	}
+	return nil
+}
+
+// segmentWriter splits WAL into segments. The first goes to the wanted file, and the others to
+// the prefetch directory. No write crosses the end of a segment, because no entry does.
+type segmentWriter struct {
+	wanted      io.Writer
+	dir         string
+	timeline    uint32
+	size        Position
+	first, next Position
+	buffer      bytes.Buffer
+}
+
+func (s *segmentWriter) Write(data []byte) (int, error) {
+	if s.buffer.Cap() == 0 {
+		s.buffer.Grow(int(min(s.size, prefetchBytes)))
+	}
+	s.buffer.Write(data)
+	s.next += Position(len(data))
+	if s.next%s.size != 0 {
+		return len(data), nil
+	}
+	if s.next == s.first+s.size {
+		return len(data), s.flush()
+	}
+	defer s.buffer.Reset()
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+		return 0, err
+	}
+	name := prefetchName(segmentName(s.timeline, s.next-s.size, s.size), crc32.Checksum(s.buffer.Bytes(), castagnoli))
+	return len(data), writeFile(filepath.Join(s.dir, name), func(f *os.File) error { _, err := f.Write(s.buffer.Bytes()); return err })
+}
+
+func (s *segmentWriter) flush() error {
+	_, err := s.buffer.WriteTo(s.wanted)
+	return err
+}
+
+// prefetchName carries a checksum because the files are not synced. After a crash, PostgreSQL
+// would take a partly written one for the end of the WAL.
+func prefetchName(segment string, checksum uint32) string {
+	return fmt.Sprintf("%s.%08x.wpd", segment, checksum)
+}
+
+// TakePrefetched moves a segment that Fetch has read ahead into place, and reports whether it did.
+// It removes the files that recovery has passed.
+func TakePrefetched(cfg FetchConfig) (bool, error) {
+	if file, err := parseFileName(cfg.File); err != nil || file.history || cfg.PrefetchDir == "" {
+		return false, err
+	}
+	files, err := os.ReadDir(cfg.PrefetchDir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	taken := false
+	for _, file := range files {
+		segment, _, _ := strings.Cut(file.Name(), ".")
+		if !strings.HasSuffix(file.Name(), ".wpd") || !walFile.MatchString(segment) {
+			continue
+		}
+		path := filepath.Join(cfg.PrefetchDir, file.Name())
+		if segment == cfg.File && intact(path, segment) && os.Rename(path, cfg.Path) == nil {
+			taken = true
+		} else if segment == cfg.File || segment[8:] < cfg.File[8:] {
+			err = errors.Join(err, os.Remove(path))
+		}
+	}
+	return taken, err
+}
+
+func intact(path, segment string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close() //nolint:errcheck // only read
+	sum := crc32.New(castagnoli)
+	_, err = io.Copy(sum, f)
+	return err == nil && filepath.Base(path) == prefetchName(segment, sum.Sum32())
+}

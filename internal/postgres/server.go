@@ -1,0 +1,282 @@
+package postgres
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/jackc/pglogrepl"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/wpd-io/wpd"
+)
+
+const (
+	// versionMin is the first release with READ_REPLICATION_SLOT and today's BASE_BACKUP.
+	versionMin = 15
+	// connectWait applies unless connect_timeout is set.
+	connectWait = 10 * time.Second
+
+	// Restore leaves these two settings in a data directory.
+	copySetting     = "wpd.copy_of"
+	failoverSetting = "wpd.failover"
+)
+
+// The SQLSTATE codes that this package acts on.
+const (
+	codePrivilege     = "42501"
+	codeUndefined     = "42704"
+	codeDuplicate     = "42710"
+	codeInUse         = "55006"
+	codeFileMissing   = "58P01"
+	classUnauthorized = "28"
+)
+
+func sqlState(err error) string {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code
+	}
+	return ""
+}
+
+// DSN holds the settings of a connection to PostgreSQL.
+type DSN struct{ config *pgconn.Config }
+
+// ParseDSN reads a connection string or URL as libpq does, with the PG* variables, the password
+// file and the service file. Its error never quotes the text, which may hold a password.
+func ParseDSN(text string) (DSN, error) {
+	config, err := pgconn.ParseConfig(text)
+	if err != nil {
+		why := "want key=value pairs or a postgres:// URL"
+		if e, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
+			e.ConnString = ""
+			if _, detail, _ := strings.Cut(e.Error(), "`: "); !strings.Contains(detail, "parse") && !strings.Contains(detail, "port") {
+				why = detail
+			}
+		}
+		return DSN{}, refuse(wpd.ErrInvalid, "", "the connection settings are not valid: %s", why)
+	}
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, connectWait)
+	config.RuntimeParams["application_name"] = cmp.Or(config.RuntimeParams["application_name"], "wpd")
+	// For target_session_attrs=primary, pgconn runs a query, which a replication connection refuses.
+	if reflect.ValueOf(config.ValidateConnect).Pointer() == reflect.ValueOf(pgconn.ValidateConnectTargetSessionAttrsPrimary).Pointer() {
+		config.ValidateConnect = func(_ context.Context, conn *pgconn.PgConn) error {
+			if inRecovery(conn) {
+				return pgconn.ErrStandbyConnection
+			}
+			return nil
+		}
+	}
+	return DSN{config}, nil
+}
+
+func inRecovery(conn *pgconn.PgConn) bool { return conn.ParameterStatus("in_hot_standby") == "on" }
+
+// server is a replication connection, and what the server said of itself when it was made.
+type server struct {
+	conn        *pgconn.PgConn
+	system      system
+	timeline    *timeline // without a log
+	flushed     Position
+	copyOf      string
+	failover    string
+	standbyName string
+}
+
+// connect opens a replication connection. The defaults apply to settings that the DSN lacks.
+func (d DSN) connect(ctx context.Context, defaults map[string]string) (*server, error) {
+	config := d.config.Copy()
+	config.RuntimeParams["replication"] = "true"
+	for key, value := range defaults {
+		if config.RuntimeParams[key] == "" && !strings.Contains(config.RuntimeParams["options"], key) {
+			config.RuntimeParams[key] = value
+		}
+	}
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if code := sqlState(err); code == codePrivilege || strings.HasPrefix(code, classUnauthorized) {
+		return nil, refuse(wpd.ErrNotAllowed, "the role needs the attribute REPLICATION, its password, and a line for the database \"replication\" in pg_hba.conf",
+			"PostgreSQL refuses the replication connection: %s", oneLine(err))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: PostgreSQL: %s", wpd.ErrUnavailable, oneLine(err))
+	}
+	s := &server{conn: conn, standbyName: config.RuntimeParams["application_name"]}
+	if err := s.identify(ctx); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func oneLine(err error) string { return strings.Join(strings.Fields(err.Error()), " ") }
+
+func (s *server) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	_ = s.conn.Close(ctx) // the server frees everything also if the goodbye does not arrive
+}
+
+func (s *server) identify(ctx context.Context) error {
+	version := s.conn.ParameterStatus("server_version")
+	major := 0
+	if _, err := fmt.Sscanf(version, "%d", &major); err != nil || major < versionMin {
+		return refuse(wpd.ErrInvalid, "", "the server runs PostgreSQL %s; want %d or newer", version, versionMin)
+	}
+	id, err := pglogrepl.IdentifySystem(ctx, s.conn)
+	if err != nil {
+		return err
+	}
+	s.flushed = Position(id.XLogPos)
+	if s.timeline, err = s.readTimeline(ctx, uint32(id.Timeline)); err != nil {
+		return err
+	}
+	settings, err := s.show(ctx, "wal_segment_size", copySetting, failoverSetting)
+	if err != nil {
+		return err
+	}
+	s.copyOf, s.failover = settings[1], settings[2]
+	size := settings[0]
+	n, err := strconv.ParseUint(strings.TrimRight(size, "MGB"), 10, 11)
+	if err != nil {
+		return fmt.Errorf("the server's wal_segment_size is %q; want one such as 16MB", size)
+	}
+	if strings.HasSuffix(size, "GB") {
+		n <<= 10
+	}
+	s.system = system{Format: formatVersion, ID: id.SystemID, SegmentSize: uint32(n << 20)}
+	return nil
+}
+
+// row runs a command that returns one row of at least n columns. NULL is empty.
+func (s *server) row(ctx context.Context, n int, command string) ([]string, error) {
+	results, err := s.conn.Exec(ctx, command).ReadAll()
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", command, err)
+	}
+	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) < n {
+		return nil, fmt.Errorf("%s: the server did not return one row of %d columns", command, n)
+	}
+	var row []string
+	for _, value := range results[0].Rows[0] {
+		row = append(row, string(value))
+	}
+	return row, nil
+}
+
+// show returns the values of settings. One that the server does not have is empty.
+func (s *server) show(ctx context.Context, names ...string) ([]string, error) {
+	values := make([]string, len(names))
+	for i, name := range names {
+		if row, err := s.row(ctx, 1, "SHOW "+name); err == nil {
+			values[i] = row[0]
+		} else if sqlState(err) != codeUndefined {
+			return nil, err
+		}
+	}
+	return values, nil
+}
+
+func (s *server) readTimeline(ctx context.Context, id uint32) (*timeline, error) {
+	t := &timeline{ID: id}
+	if id == 1 {
+		return t, nil
+	}
+	history, err := pglogrepl.TimelineHistory(ctx, s.conn, int32(id))
+	if err != nil {
+		return nil, fmt.Errorf("read the history of timeline %d: %w", id, err)
+	}
+	t.History = bytes.Clone(history.Content)
+	t.ancestors, err = parseHistory(t.History)
+	return t, err
+}
+
+// admit returns an error unless the server's WAL may be stored under the catalog's name.
+func (c *catalog) admit(s *server) error {
+	const newName = "store this server under another name"
+	if s.copyOf == c.name {
+		return refuse(ErrConflict, newName+"; only wpd pg restore --failover makes a successor",
+			"the server is a copy of database %s, restored without --failover, and may not write to its logs", c.name)
+	}
+	if c.system.Format == 0 {
+		return nil
+	}
+	if s.system.ID != c.system.ID {
+		return refuse(ErrConflict, "check --dsn; after initdb or pg_upgrade, "+newName, "the server has the system identifier %s, but database %s has %s", s.system.ID, c.name, c.system.ID)
+	}
+	if s.system != c.system {
+		return refuse(ErrConflict, newName, "the server has WAL segments of %d bytes, but database %s has segments of %d", s.system.SegmentSize, c.name, c.system.SegmentSize)
+	}
+	if len(c.timelines) == 0 {
+		return nil
+	}
+	const deposed = "stop this server, and point --dsn at its successor"
+	if c.failover != "" && s.failover != c.failover || slices.Contains(c.superseded, s.failover) {
+		return refuse(ErrConflict, deposed, "the server is fenced: wpd pg restore --failover has made a successor for database %s", c.name)
+	}
+	newest, ours := c.newest(), s.timeline.ancestors
+	switch {
+	case inRecovery(s.conn) && (c.failover != "" || s.timeline.ID < newest.ID):
+		return fmt.Errorf("%w: the server is still in recovery, on timeline %d", wpd.ErrUnavailable, s.timeline.ID)
+	case s.timeline.ID < newest.ID || s.timeline.ID == newest.ID && c.failover != "":
+		return refuse(ErrConflict, deposed, "the server is fenced: it is on timeline %d, which database %s has left", s.timeline.ID, c.name)
+	case c.failover != "":
+		return nil // a restore to an earlier point may leave any timeline
+	case s.timeline.ID > newest.ID:
+		if i := slices.IndexFunc(ours, func(a ancestor) bool { return a.timeline == newest.ID }); i >= 0 && slices.Equal(ours[:i], newest.ancestors) {
+			return nil
+		}
+	case slices.Equal(ours, newest.ancestors):
+		return nil
+	}
+	return refuse(ErrConflict, newName, "the server's timeline %d does not continue timeline %d of database %s", s.timeline.ID, newest.ID, c.name)
+}
+
+// notSynchronous says why the server may acknowledge a commit that wpd lacks. It is empty if it will not.
+func (s *server) notSynchronous(ctx context.Context) (string, error) {
+	if inRecovery(s.conn) {
+		return "the server is a standby", nil
+	}
+	settings, err := s.show(ctx, "synchronous_standby_names", "synchronous_commit")
+	if err != nil {
+		return "", err
+	}
+	return whyNotSynchronous(s.standbyName, settings[0], settings[1]), nil
+}
+
+// whyNotSynchronous judges the server's settings for the standby of this name.
+func whyNotSynchronous(name, standbys, commit string) string {
+	if commit == "off" || commit == "local" {
+		return "synchronous_commit is " + commit
+	}
+	need, list := 1, standbys
+	if head, rest, ok := strings.Cut(standbys, "("); ok { // [FIRST | ANY] n (names)
+		if n, err := strconv.Atoi(strings.TrimLeft(strings.ToLower(strings.TrimSpace(head)), "firstany \t")); err == nil {
+			need, list = n, strings.TrimSuffix(strings.TrimSpace(rest), ")")
+		}
+	}
+	named, others := false, 0
+	for standby := range strings.SplitSeq(list, ",") {
+		switch standby = strings.Trim(strings.TrimSpace(standby), `"`); {
+		case standby == "*":
+			named, others = true, need
+		case strings.EqualFold(standby, name):
+			named = true
+		default:
+			others++
+		}
+	}
+	switch {
+	case !named:
+		return fmt.Sprintf("synchronous_standby_names is %q, which does not name %s", standbys, name)
+	case others >= need:
+		return fmt.Sprintf("synchronous_standby_names is %q, so other standbys can confirm a commit without %s", standbys, name)
+	}
+	return ""
+}
