@@ -306,6 +306,17 @@ func TestOnlyTheCommandLinksKeyServices(t *testing.T) {
 	require.Subset(t, []string{module + "/cmd/wpd", module + "/internal/keys/services"}, linkers)
 }
 
+// TestOnlyTheCommandLinksPostgreSQL keeps its driver out of the programs that import wpd.
+func TestOnlyTheCommandLinksPostgreSQL(t *testing.T) {
+	var linkers []string
+	for pkg, deps := range listAll(t, "Deps") {
+		if slices.Contains(deps, "github.com/jackc/pgx/v5/pgconn") {
+			linkers = append(linkers, pkg)
+		}
+	}
+	require.ElementsMatch(t, []string{module + "/cmd/wpd", module + "/internal/postgres"}, linkers)
+}
+
 // TestInternalIsGrouped: a newcomer can read the architecture from the folders of internal.
 func TestInternalIsGrouped(t *testing.T) {
 	folders, err := os.ReadDir("internal")
