@@ -49,9 +49,10 @@ func TestHangupReloads(t *testing.T) {
 
 func TestDevEndsWithItsTerminal(t *testing.T) {
 	t.Parallel()
-	if signal.Ignored(syscall.SIGHUP) {
-		t.Skip("the tests run under nohup, which the server would inherit")
-	}
+	// Under nohup the server would inherit an ignored SIGHUP, but not a handled one.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
 	// The terminal is its standard input, and closing the master side hangs it up.
 	master, slave := openTerminal(t)
 	temp := t.TempDir()

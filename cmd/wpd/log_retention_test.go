@@ -15,7 +15,7 @@ import (
 
 func TestLogRetentionFlags(t *testing.T) {
 	worlds(t, func(t *testing.T, w *clitest.World) {
-		require.Contains(t, w.OK("log", "create", "plain", "-o", "json"), `"retention_age_seconds":0,"retention_bytes":0,"holds":[]}`)
+		require.Contains(t, w.OK("log", "create", "plain", "-o", "json"), `"retention_age_seconds":0,"retention_bytes":0,"holds":[],`)
 		require.Regexp(t, `(?m)^retention age +no limit\nretention bytes +no limit$`, w.OK("log", "show", "plain"))
 
 		w.OK("log", "create", "a", "--retention-age", "1w", "--retention-bytes", "10GiB")

@@ -513,7 +513,7 @@ func TestDev(t *testing.T) {
 	tmp := t.TempDir()
 	s := serveBinary(t, os.Args[0], []string{"TMPDIR=" + tmp}, "dev").waitReady()
 	banner, _, _ := strings.Cut(s.said(), "ready ")
-	require.Regexp(t, `\Awpd dev \S+\n  gRPC  `+s.grpc+`\n  HTTP  http://`+s.http+`/\n  UI    http://`+s.http+`/ui/\n  data  `+tmp+`/wpd-dev-\d+  \(temporary: lost at exit; --dir keeps it\)\n\z`, banner)
+	require.Regexp(t, `\Awpd dev \S+\n  gRPC  `+s.grpc+`\n  HTTP  http://`+s.http+`/\n  UI    http://`+s.http+`/ui/\n  Kafka (127.0.0.1:9092|off: 127.0.0.1:9092 is in use.*)\n  data  `+tmp+`/wpd-dev-\d+  \(temporary: lost at exit; --dir keeps it\)\n\z`, banner)
 	code, _, stderr := clitest.Run("bench", "append", "--addr", s.grpc, "--rounds", "1", "--entries", "100", "--warmup", "0")
 	require.Zero(t, code, stderr)
 	require.NotContains(t, stderr, "no raw limit", "benches are allowed")
