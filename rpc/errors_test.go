@@ -217,7 +217,7 @@ func TestConvert(t *testing.T) {
 		Bytes: 8, TrimmedBytes: 9, Extents: []api.Extent{{Chain: 10, Attachment: 11, From: 12, To: 13}},
 		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when, Exclusive: true, NotUploaded: 1, Fallback: true,
 		Fork:       api.ForkInfo{Source: "s", SourceID: 1, At: 17, SharedBytes: 18},
-		LastAppend: when, Closed: true, ExpiresAt: when, TTL: time.Minute, Partitions: 19,
+		LastAppend: when, Closed: true, ExpiresAt: when, TTL: time.Minute, Partitions: 19, CleanupPolicy: "compact",
 	}
 	filled(t, log)
 	filled(t, log.Config)

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/catalog"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
@@ -81,6 +82,7 @@ func infoOf(m *fsm.Log) api.LogInfo {
 	if m.Partitions() > 1 {
 		info.Partitions = m.Partitions()
 	}
+	info.CleanupPolicy = catalog.CleanupPolicy(m)
 	if f := m.Fork; f != nil {
 		info.Fork = api.ForkInfo{Source: f.Ancestors[0].Name, SourceID: f.Ancestors[0].Log, At: f.At}
 	}

@@ -163,7 +163,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"created", momentText(info.Created)},
 		{"last append", momentText(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), partitionFields(info), durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string

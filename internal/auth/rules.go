@@ -47,6 +47,13 @@ var rules = map[string]rule{
 
 	"wpd.log.v1.ForkService/ForkLog": onLog(Create, "name"), // the handler checks Read on the source
 
+	"wpd.log.v1.TopicService/CreateTopic":    onLog(Create, "name"),
+	"wpd.log.v1.TopicService/GetTopic":       onLog(Any, "name"),
+	"wpd.log.v1.TopicService/ListTopics":     inHandler,
+	"wpd.log.v1.TopicService/ConfigureTopic": onLog(Admin, "name"),
+	"wpd.log.v1.TopicService/GrowTopic":      onLog(Admin, "name"),
+	"wpd.log.v1.TopicService/DeleteTopic":    onLog(Delete, "name"),
+
 	"wpd.admin.v1.AdminService/GetStatus":   onCluster(Metrics),
 	"wpd.admin.v1.AdminService/WatchStats":  onCluster(Metrics),
 	"wpd.admin.v1.AdminService/GetConfig":   onCluster(Admin),

@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/topics"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -69,6 +70,7 @@ type Config struct {
 	Collector api.Collector    // nil: there is no GCService; needs Admin
 	Tokens    api.Tokens       // nil: there is no TokenService
 	Cursors   api.Cursors      // nil: there is no CursorService
+	Topics    topics.Admin     // nil: there is no TopicService
 	Auth      *auth.Authorizer // nil: every call is allowed
 	ClusterID string           // UUID of the cluster; required
 	NodeID    string

@@ -115,6 +115,9 @@ type LogInfo struct {
 	Fork     ForkInfo
 	// Partitions is how many partitions the log's topic has; 0 unless it has several.
 	Partitions int
+	// CleanupPolicy is the Kafka setting cleanup.policy of the log's topic; empty if it is not set.
+	// Under "compact", Kafka's records need keys, but no older value is removed.
+	CleanupPolicy string
 	// LastAppend is the time of the newest entry; zero if the log has stored none of its own,
 	// or all are trimmed and collected.
 	LastAppend time.Time

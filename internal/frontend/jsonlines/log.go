@@ -40,6 +40,8 @@ type Log struct {
 	Fork       Fork `json:"fork,omitzero"`
 	Partitions int  `json:"partitions,omitzero"` // of its topic, if that has several
 
+	CleanupPolicy string `json:"cleanup_policy,omitzero"` // of its topic, if that is set
+
 	LastAppend  time.Time `json:"last_append,omitzero"`
 	ContentType string    `json:"content_type"` // "": none
 	Closed      bool      `json:"closed"`
@@ -78,7 +80,7 @@ func LogOf(info wpd.LogInfo) Log {
 		RetentionAgeSeconds: info.Config.RetentionAge.Seconds(), RetentionBytes: info.Config.RetentionBytes, Holds: []Hold{}, Expired: info.Expired.UTC(),
 		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
 		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
-		Fork: Fork{info.Fork.Source, info.Fork.SourceID, info.Fork.At, info.Fork.SharedBytes}, Partitions: info.Partitions,
+		Fork: Fork{info.Fork.Source, info.Fork.SourceID, info.Fork.At, info.Fork.SharedBytes}, Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
 	}
 	for _, h := range info.Holds {
 		j.Holds = append(j.Holds, Hold{h.Name, h.From})

@@ -59,7 +59,7 @@ func (s *Server) createTopics(ctx context.Context, r *request, req *kmsg.CreateT
 			call.Audit("partitions", partitions)
 			call.Audit("settings", v)
 			var c topics.Config
-			v.store(&c)
+			v.Store(&c)
 			t, err := s.cfg.Topics.Create(ctx, asked.Topic, partitions, c, req.ValidateOnly)
 			if err != nil {
 				return asConfigError(err)
@@ -78,7 +78,7 @@ func (s *Server) createTopics(ctx context.Context, r *request, req *kmsg.CreateT
 }
 
 // wantedTopic ignores where replicas are to be: the bucket keeps the copies.
-func (s *Server) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions int, _ values, _ error) {
+func (s *Server) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions int, _ topics.Values, _ error) {
 	switch partitions = int(asked.NumPartitions); {
 	case asked.ReplicationFactor == 0 || asked.ReplicationFactor < -1:
 		return 0, nil, refuse(kerr.InvalidReplicationFactor, "the replication factor is %d; want -1, or 1 or more", asked.ReplicationFactor)
@@ -89,9 +89,9 @@ func (s *Server) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions in
 	case partitions == -1:
 		partitions = s.cfg.Partitions
 	}
-	v := make(values)
+	v := make(topics.Values)
 	for _, c := range asked.Configs {
-		if err := v.change(kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value); err != nil {
+		if err := changeSetting(v, kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value); err != nil {
 			return 0, nil, err
 		}
 	}

@@ -1,9 +1,11 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,13 +24,46 @@ const (
 
 type describedConfig = kmsg.DescribeConfigsResponseResourceConfig
 
+var configTypes = map[topics.Kind]kmsg.ConfigType{
+	topics.KindString: kmsg.ConfigTypeString, topics.KindBoolean: kmsg.ConfigTypeBoolean, topics.KindInt: kmsg.ConfigTypeInt,
+	topics.KindLong: kmsg.ConfigTypeLong, topics.KindDouble: kmsg.ConfigTypeDouble, topics.KindList: kmsg.ConfigTypeList,
+}
+
+// changeSetting applies one operation of IncrementalAlterConfigs.
+func changeSetting(v topics.Values, op kmsg.IncrementalAlterConfigOp, name string, value *string) error {
+	s, err := topics.SettingNamed(name)
+	switch {
+	case err != nil:
+		return err
+	case op == kmsg.IncrementalAlterConfigOpDelete:
+		return v.Reset(name)
+	case op < 0 || op > kmsg.IncrementalAlterConfigOpSubtract:
+		return refuse(kerr.InvalidRequest, "%s: the operation is %d; want 0 to 3", name, op)
+	case value == nil:
+		return refuse(kerr.InvalidConfig, "%s has no value", name)
+	case op == kmsg.IncrementalAlterConfigOpSet:
+		return v.Set(name, *value)
+	case s.Kind != topics.KindList:
+		return refuse(kerr.InvalidConfig, "%s is no list: set it, or delete it", name)
+	}
+	old := cmp.Or(v[name], s.Default)
+	if op == kmsg.IncrementalAlterConfigOpAppend {
+		return v.Set(name, old+","+*value)
+	}
+	list := strings.Split(old, ",")
+	for item := range strings.SplitSeq(*value, ",") {
+		list = slices.DeleteFunc(list, func(x string) bool { return x == strings.TrimSpace(item) })
+	}
+	return v.Set(name, strings.Join(list, ","))
+}
+
 func describeTopic(c topics.Config) []describedConfig {
-	v := valuesOf(c)
-	all := make([]describedConfig, len(settings))
-	for i := range settings {
-		s := &settings[i]
-		all[i] = describedConfig{Name: s.name, Value: &s.standard, IsDefault: true, Source: kmsg.ConfigSourceDefaultConfig, ConfigType: s.kind, Documentation: &s.help}
-		if value, ok := v[s.name]; ok {
+	v := topics.ValuesOf(c)
+	all := make([]describedConfig, len(topics.Settings))
+	for i := range topics.Settings {
+		s := &topics.Settings[i]
+		all[i] = describedConfig{Name: s.Name, Value: &s.Default, IsDefault: true, Source: kmsg.ConfigSourceDefaultConfig, ConfigType: configTypes[s.Kind], Documentation: &s.Help}
+		if value, ok := v[s.Name]; ok {
 			all[i].Value, all[i].IsDefault, all[i].Source = &value, false, kmsg.ConfigSourceDynamicTopicConfig
 		}
 	}
@@ -110,10 +145,10 @@ func (s *Server) alterConfigs(ctx context.Context, r *request, req *kmsg.AlterCo
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	for _, asked := range req.Resources {
 		out := kmsg.AlterConfigsResponseResource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
-		out.ErrorCode, out.ErrorMessage = s.explain(r, s.alter(ctx, r, asked.ResourceType, asked.ResourceName, req.ValidateOnly, func(v values) error {
+		out.ErrorCode, out.ErrorMessage = s.explain(r, s.alter(ctx, r, asked.ResourceType, asked.ResourceName, req.ValidateOnly, func(v topics.Values) error {
 			clear(v)
 			for _, c := range asked.Configs {
-				if err := v.change(kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value); err != nil {
+				if err := changeSetting(v, kmsg.IncrementalAlterConfigOpSet, c.Name, c.Value); err != nil {
 					return err
 				}
 			}
@@ -130,9 +165,9 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, r *request, req *k
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	for _, asked := range req.Resources {
 		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
-		out.ErrorCode, out.ErrorMessage = s.explain(r, s.alter(ctx, r, asked.ResourceType, asked.ResourceName, req.ValidateOnly, func(v values) error {
+		out.ErrorCode, out.ErrorMessage = s.explain(r, s.alter(ctx, r, asked.ResourceType, asked.ResourceName, req.ValidateOnly, func(v topics.Values) error {
 			for _, c := range asked.Configs {
-				if err := v.change(c.Op, c.Name, c.Value); err != nil {
+				if err := changeSetting(v, c.Op, c.Name, c.Value); err != nil {
 					return err
 				}
 			}
@@ -143,18 +178,18 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, r *request, req *k
 	return resp, nil
 }
 
-func (s *Server) alter(ctx context.Context, r *request, kind kmsg.ConfigResourceType, name string, checkOnly bool, change func(values) error) error {
+func (s *Server) alter(ctx context.Context, r *request, kind kmsg.ConfigResourceType, name string, checkOnly bool, change func(topics.Values) error) error {
 	if kind != kmsg.ConfigResourceTypeTopic {
 		return refuse(kerr.InvalidRequest, "only a topic's settings can be changed; a node's are in its configuration")
 	}
 	return r.administer(ctx, auth.Admin, name, checkOnly, func(ctx context.Context, call *auth.Call) error {
 		_, err := s.cfg.Topics.Configure(ctx, name, func(c *topics.Config) error {
-			v := valuesOf(*c)
+			v := topics.ValuesOf(*c)
 			if err := change(v); err != nil {
 				return err
 			}
 			call.Audit("settings", v)
-			v.store(c)
+			v.Store(c)
 			return nil
 		}, checkOnly)
 		return asConfigError(err)

@@ -92,6 +92,8 @@ func codeOf(key kmsg.Key, err error) *kerr.Error {
 		return kerr.OffsetOutOfRange
 	case errors.Is(err, topics.ErrName):
 		return kerr.InvalidTopicException
+	case errors.Is(err, topics.ErrSetting):
+		return kerr.InvalidConfig
 	case errors.Is(err, topics.ErrPartitions):
 		return kerr.InvalidPartitions
 	case errors.Is(err, api.ErrNotFound):

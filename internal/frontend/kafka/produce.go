@@ -91,8 +91,8 @@ func (s *Server) produceTopic(in *incoming, p *production, refused error) {
 		t, refused = p.r.topic(p.r.conn.waiting, auth.Append, out.name)
 	}
 	if t != nil {
-		out.appendTime = t.Config.Settings[topics.TimestampType] == logAppendTime
-		o.AppendTime, o.NeedKeys = out.appendTime, strings.Contains(t.Config.Settings[topics.CleanupPolicy], compact)
+		out.appendTime = t.Config.Settings[topics.TimestampType] == topics.LogAppendTime
+		o.AppendTime, o.NeedKeys = out.appendTime, strings.Contains(t.Config.Settings[topics.CleanupPolicy], topics.Compact)
 		o.Limits.EntryBytesMax = int(cmp.Or(t.Config.EntryBytesMax, fragment.EntryBytesDefault))
 	}
 	for n := in.length(4); n > 0 && in.element(); n-- {

@@ -83,6 +83,8 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 	r := newMessage(t, m.Input())
 	if f := m.Input().Fields().ByName("log_id"); f != nil {
 		r.ProtoReflect().Set(f, protoreflect.ValueOfUint64(uint64(log.ID())))
+	} else if f := m.Input().Fields().ByName("name"); f != nil && m.Parent().Name() == "TopicService" {
+		r.ProtoReflect().Set(f, protoreflect.ValueOfString(log.Name()))
 	}
 	return []proto.Message{r}
 }
@@ -186,7 +188,7 @@ func TestEveryRPC(t *testing.T) {
 						}
 						require.NotErrorIs(t, err, api.ErrNotAllowed, "%s, token %d; is the call in docs/tokens.md?", m, n)
 						require.NotErrorIs(t, err, api.ErrUnavailable, m)
-						if m.Name() == "DeleteLog" {
+						if m.Name() == "DeleteLog" || m.Name() == "DeleteTopic" {
 							require.NoError(t, err)
 							log = w.log("orders/a")
 						}

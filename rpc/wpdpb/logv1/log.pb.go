@@ -558,7 +558,9 @@ type Log struct {
 	ExpiresAtMicros int64  `protobuf:"varint,72,opt,name=expires_at_micros,json=expiresAtMicros,proto3" json:"expires_at_micros,omitempty"`
 	TtlMicros       uint64 `protobuf:"varint,73,opt,name=ttl_micros,json=ttlMicros,proto3" json:"ttl_micros,omitempty"`
 	// How many partitions its topic has; 0 unless that has several.
-	Partitions    uint32 `protobuf:"varint,90,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions uint32 `protobuf:"varint,90,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// The Kafka setting cleanup.policy of its topic; empty: not set.
+	CleanupPolicy string `protobuf:"bytes,91,opt,name=cleanup_policy,json=cleanupPolicy,proto3" json:"cleanup_policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -766,6 +768,13 @@ func (x *Log) GetPartitions() uint32 {
 		return x.Partitions
 	}
 	return 0
+}
+
+func (x *Log) GetCleanupPolicy() string {
+	if x != nil {
+		return x.CleanupPolicy
+	}
+	return ""
 }
 
 // Fork says where a log was forked.
@@ -3191,7 +3200,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xc2\x06\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xe9\x06\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -3225,7 +3234,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"ttl_micros\x18I \x01(\x04R\tttlMicros\x12\x1e\n" +
 	"\n" +
 	"partitions\x18Z \x01(\rR\n" +
-	"partitions\"u\n" +
+	"partitions\x12%\n" +
+	"\x0ecleanup_policy\x18[ \x01(\tR\rcleanupPolicy\"u\n" +
 	"\x04Fork\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\x04R\bsourceId\x12\x15\n" +

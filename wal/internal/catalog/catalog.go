@@ -158,3 +158,13 @@ func (c *Catalog) describe(name, log string, config fsm.LogConfig, created fragm
 	}
 	return t, nil
 }
+
+// CleanupPolicy returns that setting of a log's topic. Settings that cannot be read have none here;
+// describe reports them.
+func CleanupPolicy(l *fsm.Log) string {
+	var settings map[string]string
+	if text := l.Config.Topic.Settings; text == "" || json.Unmarshal([]byte(text), &settings) != nil {
+		return ""
+	}
+	return settings[topics.CleanupPolicy]
+}

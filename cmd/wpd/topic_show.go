@@ -1,0 +1,197 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/client"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+)
+
+// topicJSON tells about a topic.
+type topicJSON struct {
+	Name       string          `json:"name"` // for Kafka clients
+	ID         uint64          `json:"id"`   // of partition 0's log
+	Partitions uint32          `json:"partitions"`
+	Created    time.Time       `json:"created"`
+	Settings   topics.Values   `json:"settings"`       // under Kafka's names
+	Logs       []partitionJSON `json:"logs,omitempty"` // the partitions by number; only from show
+}
+
+type partitionJSON struct {
+	Partition   int    `json:"partition"`
+	Name        string `json:"name"`
+	ID          uint64 `json:"id"`
+	FirstOffset uint64 `json:"first_offset"`
+	EndOffset   uint64 `json:"end_offset"`
+	Bytes       uint64 `json:"bytes"`
+	Writer      string `json:"writer"` // "": no node writes it now
+}
+
+func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
+	j := topicJSON{Name: t.GetKafkaName(), ID: t.GetId(), Partitions: t.GetPartitions(), Created: time.UnixMicro(t.GetCreatedMicros()).UTC(), Settings: settingsOf(t)}
+	for i, p := range partitions {
+		j.Logs = append(j.Logs, partitionJSON{i, p.GetLog(), p.GetLogId(), p.GetFirstLsn() - 1, p.GetTailLsn() - 1, p.GetBytes(), p.GetWriter()})
+	}
+	return j
+}
+
+func settingsOf(t *logv1.Topic) topics.Values {
+	v := make(topics.Values)
+	for _, s := range t.GetSettings() {
+		v[s.GetName()] = s.GetValue()
+	}
+	return v
+}
+
+// allSettingsOf is settingsOf with the defaults.
+func allSettingsOf(t *logv1.Topic) topics.Values {
+	v := settingsOf(t)
+	for _, s := range topics.Settings {
+		v[s.Name] = cmp.Or(v[s.Name], s.Default)
+	}
+	return v
+}
+
+// cleanupText says what a cleanup.policy does here, because Kafka's users expect key compaction.
+func cleanupText(policy string, c wpd.LogConfig) string {
+	switch {
+	case policy == "" || policy == "delete":
+		return "delete"
+	case policy == topics.Compact && c.RetentionAge == 0 && c.RetentionBytes == 0: // wpd log set can give a plain log limits
+		return policy + ", which keeps everything: no older value of a key is removed, and retention needs compact,delete"
+	}
+	return policy + ": no older value of a key is removed; only retention trims"
+}
+
+// partitionFields are the lines of wpd log show about the log's topic.
+func partitionFields(info wpd.LogInfo) (fields [][2]string) {
+	if topic, p := fsm.SplitPartition(info.Name); info.Partitions > 1 {
+		fields = append(fields, [2]string{"partition", fmt.Sprintf("%d of topic %s, which has %d", p, topic, info.Partitions)})
+	}
+	if info.CleanupPolicy != "" {
+		fields = append(fields, [2]string{"cleanup policy", cleanupText(info.CleanupPolicy, info.Config)})
+	}
+	return fields
+}
+
+func newTopicListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list [PREFIX]",
+		Aliases: []string{"ls"},
+		Short:   "List topics",
+		Long: `List all topics, or those whose names start with PREFIX, sorted by name. Logs for which
+Kafka has no name, such as a..b, are left out. With -o json each topic is one line.`,
+		Example: `  wpd topic list
+  wpd topic list shop/ -o json | jq .partitions`,
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: completeTopics,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			ctx, a, done, err := connect.Admin(cmd)
+			if err != nil {
+				return err
+			}
+			return connect.JoinDone(listTopics(ctx, cmd, a, asLogName(cmd.Flags().Arg(0))), done)
+		},
+	}
+	connect.AddFlags(cmd)
+	return cmd
+}
+
+func listTopics(ctx context.Context, cmd *cobra.Command, a *client.Admin, prefix string) error {
+	all, err := a.Topics(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	var rows [][]string
+	for _, t := range all {
+		j, config := makeTopicJSON(t, nil), rpc.ConfigFrom(t.GetConfig())
+		if output.WantsObjects(cmd) {
+			if err := output.Object(cmd, j); err != nil {
+				return err
+			}
+		}
+		limits := retentionFields(wpd.LogInfo{Config: config})
+		rows = append(rows, []string{j.Name, output.Count(uint64(j.Partitions)), config.Durability.String(), limits[0][1], limits[1][1], momentText(j.Created)})
+	}
+	if output.WantsObjects(cmd) {
+		return nil
+	}
+	if len(rows) == 0 {
+		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "there is no such topic; wpd topic create makes one")
+		return err
+	}
+	out := cmd.OutOrStdout()
+	return output.Table(out, output.InkFor(cmd, out), []output.Column{
+		{Title: "name", Left: true}, {Title: "partitions"}, {Title: "durability", Left: true}, {Title: "retention age"}, {Title: "retention bytes"}, {Title: "created", Left: true},
+	}, rows)
+}
+
+func newTopicShowCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show TOPIC",
+		Short: "Show a topic and its partitions",
+		Long: `Show a topic's settings, and each partition's log, offsets, stored size and writer. A
+partition has the offsets [first, end). A record's offset is its LSN minus 1.`,
+		Example: `  wpd topic show clicks
+  wpd topic show clicks --all -o json | jq .settings`,
+	}
+	all := cmd.Flags().Bool("all", false, "also show the Kafka settings that have their defaults")
+	return topicCommand(cmd, func(ctx context.Context, a *client.Admin, name string) error {
+		t, partitions, err := a.Topic(ctx, name)
+		if err != nil {
+			return err
+		}
+		j := makeTopicJSON(t, partitions)
+		if *all {
+			j.Settings = allSettingsOf(t)
+		}
+		return output.Result(cmd, j, func(w io.Writer, ink output.Ink) error { return printTopic(w, ink, j, rpc.ConfigFrom(t.GetConfig())) })
+	})
+}
+
+func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) error {
+	var rows [][]string
+	var records, bytes uint64
+	for _, l := range t.Logs {
+		records, bytes = records+l.EndOffset-l.FirstOffset, bytes+l.Bytes
+		rows = append(rows, []string{
+			strconv.Itoa(l.Partition), l.Name, fmt.Sprint(l.FirstOffset), fmt.Sprint(l.EndOffset), output.Size(int64(l.Bytes)), cmp.Or(l.Writer, "-"),
+		})
+	}
+	fields := slices.Concat([][2]string{
+		{"name", ink.Bold(t.Name)},
+		{"partitions", output.Count(uint64(t.Partitions))},
+		{"records", output.Count(records)},
+		{"bytes", output.Size(int64(bytes))},
+		{"created", momentText(t.Created)},
+		{"durability", config.Durability.String()},
+		{"cleanup policy", cleanupText(t.Settings[topics.CleanupPolicy], config)},
+	}, retentionFields(wpd.LogInfo{Config: config}))
+	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
+		fields = append(fields, [2]string{"setting", name + "=" + t.Settings[name]})
+	}
+	if err := output.Fields(w, ink, fields); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	return output.Table(w, ink, []output.Column{
+		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
+	}, rows)
+}

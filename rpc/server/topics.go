@@ -1,0 +1,177 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// partitionsAtOnce bounds the logs that one GetTopic asks about at a time.
+const partitionsAtOnce = 16
+
+// topicService is wpd.log.v1.TopicService.
+type topicService struct {
+	logv1.UnimplementedTopicServiceServer
+	logs   logcall.Logs
+	topics topics.Admin
+}
+
+// kafkaName returns the topic that a request names. The call's rule has checked the name as a
+// log's, so a name that stands for another log is refused.
+func kafkaName(log string) (string, error) {
+	name, ok := topics.NameOf(log)
+	if ok {
+		return name, nil
+	}
+	if _, err := topics.LogName(name); err != nil {
+		return "", err
+	}
+	return "", fmt.Errorf("%w %q: write a slash where Kafka has two dots, and no dot before a slash", topics.ErrName, log)
+}
+
+// topicTo returns nil for nil.
+func topicTo(t *topics.Topic) *logv1.Topic {
+	if t == nil {
+		return nil
+	}
+	m := &logv1.Topic{
+		Name: t.Log, KafkaName: t.Name, Id: uint64(t.Partitions[0].Log), Partitions: uint32(len(t.Partitions)),
+		Config: rpc.ConfigTo(t.Config.LogConfig), ConfigVersion: t.Version, CreatedMicros: t.Created.UnixMicro(),
+	}
+	v := topics.ValuesOf(t.Config)
+	for _, name := range slices.Sorted(maps.Keys(v)) {
+		m.Settings = append(m.Settings, &logv1.TopicSetting{Name: name, Value: new(v[name])})
+	}
+	return m
+}
+
+func changeTopicConfig(c *topics.Config, config *logv1.LogConfig, settings []*logv1.TopicSetting) (err error) {
+	if config != nil {
+		c.LogConfig = rpc.ConfigFrom(config)
+	}
+	if c.RetentionAge < 0 { // Store would take it for no limit
+		return fmt.Errorf("%w: the retention age is negative", api.ErrInvalid)
+	}
+	v := topics.ValuesOf(*c)
+	for _, s := range settings {
+		if s.Value == nil {
+			err = v.Reset(s.GetName())
+		} else {
+			err = v.Set(s.GetName(), s.GetValue())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	v.Store(c)
+	return nil
+}
+
+// describe returns a topic. Unless id is 0, the topic must have that id.
+func (s *topicService) describe(ctx context.Context, log string, id uint64) (*topics.Topic, error) {
+	name, err := kafkaName(log)
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.topics.Describe(ctx, name)
+	if err == nil && id != 0 && id != uint64(t.Partitions[0].Log) {
+		return nil, fmt.Errorf("topic %q with id %d: %w; another topic has its name", name, id, api.ErrNotFound)
+	}
+	return t, err
+}
+
+func (s *topicService) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequest) (*logv1.CreateTopicResponse, error) {
+	name, err := kafkaName(r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	var c topics.Config
+	if err := changeTopicConfig(&c, r.GetConfig(), r.GetSettings()); err != nil {
+		return nil, err
+	}
+	t, err := s.topics.Create(ctx, name, int(r.GetPartitions()), c, false)
+	return &logv1.CreateTopicResponse{Topic: topicTo(t)}, err
+}
+
+func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (*logv1.GetTopicResponse, error) {
+	t, err := s.describe(ctx, r.GetName(), 0)
+	if err != nil {
+		return nil, err
+	}
+	answer := &logv1.GetTopicResponse{Topic: topicTo(t), Partitions: make([]*logv1.Partition, len(t.Partitions))}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(partitionsAtOnce)
+	for i, p := range t.Partitions {
+		g.Go(func() error {
+			info, err := s.logs.Info(ctx, p.Log)
+			m := &logv1.Partition{Log: p.Name, LogId: uint64(p.Log), FirstLsn: uint64(info.First), TailLsn: uint64(info.Tail), Bytes: info.Bytes, Writer: info.Writer}
+			if len(info.Holds) > 0 {
+				m.LowestHold = rpc.HoldTo(slices.MinFunc(info.Holds, func(a, b api.Hold) int { return cmp.Compare(a.From, b.From) }))
+			}
+			answer.Partitions[i] = m
+			return err
+		})
+	}
+	return answer, g.Wait()
+}
+
+func (s *topicService) ListTopics(ctx context.Context, r *logv1.ListTopicsRequest) (*logv1.ListTopicsResponse, error) {
+	all, err := s.topics.List(ctx)
+	answer, bytes := &logv1.ListTopicsResponse{}, 0
+	for _, t := range all {
+		if bytes < pageBytes && t.Log > r.GetAfter() && strings.HasPrefix(t.Log, r.GetPrefix()) && auth.From(ctx).Sees(t.Log) {
+			m := topicTo(t)
+			answer.Topics, bytes = append(answer.Topics, m), bytes+proto.Size(m)
+		}
+	}
+	return answer, err
+}
+
+func (s *topicService) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTopicRequest) (*logv1.ConfigureTopicResponse, error) {
+	name, err := kafkaName(r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.topics.Configure(ctx, name, func(c *topics.Config) error {
+		// This is at least as new as c. If it is newer, Configure fails.
+		now, err := s.describe(ctx, r.GetName(), r.GetId())
+		if err != nil {
+			return err
+		}
+		if want := r.GetConfigVersion(); want != 0 && want != now.Version {
+			return &api.StaleError{What: "config version", Have: now.Version, Want: want}
+		}
+		return changeTopicConfig(c, r.GetConfig(), r.GetSettings())
+	}, false)
+	return &logv1.ConfigureTopicResponse{Topic: topicTo(t)}, err
+}
+
+func (s *topicService) GrowTopic(ctx context.Context, r *logv1.GrowTopicRequest) (*logv1.GrowTopicResponse, error) {
+	name, err := kafkaName(r.GetName())
+	if err != nil {
+		return nil, err
+	}
+	t, err := s.topics.Grow(ctx, name, int(r.GetPartitions()), false)
+	return &logv1.GrowTopicResponse{Topic: topicTo(t)}, err
+}
+
+func (s *topicService) DeleteTopic(ctx context.Context, r *logv1.DeleteTopicRequest) (*logv1.DeleteTopicResponse, error) {
+	t, err := s.describe(ctx, r.GetName(), r.GetId())
+	if err != nil {
+		return nil, err
+	}
+	return &logv1.DeleteTopicResponse{}, s.topics.Delete(ctx, t.Name)
+}
