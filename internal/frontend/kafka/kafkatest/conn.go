@@ -2,6 +2,7 @@ package kafkatest
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -11,6 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// ErrResponse is a response that is out of order or malformed.
+var ErrResponse = errors.New("wrong response")
 
 // Conn sends single requests to one node, in the version that each has. It repeats nothing.
 type Conn struct {
@@ -90,13 +94,16 @@ func (c *Conn) Receive() (kmsg.Response, error) {
 		return nil, err
 	}
 	if got := int32(binary.BigEndian.Uint32(b)); got != c.answered {
-		return nil, fmt.Errorf("the response is for request %d, want %d", got, c.answered)
+		return nil, fmt.Errorf("%w: it is for request %d, want %d", ErrResponse, got, c.answered)
 	}
 	c.unanswered, c.answered, b = c.unanswered[1:], c.answered+1, b[4:]
 	if resp.IsFlexible() && resp.Key() != kmsg.ApiVersions.Int16() {
 		b = b[1:]
 	}
-	return resp, resp.ReadFrom(b)
+	if err := resp.ReadFrom(b); err != nil {
+		return nil, fmt.Errorf("%w: %v", ErrResponse, err)
+	}
+	return resp, nil
 }
 
 // Do is Send and Receive.
