@@ -87,6 +87,22 @@ func (c *Client) Delete(ctx context.Context, name string) error {
 	return c.service.Delete(ctx, log.id)
 }
 
+// Erase is Delete for an encrypted log, and destroys its key too. What is left of the
+// entries in the bucket and in backups can then never be read. Further errors: ErrInvalid
+// (the log is not encrypted, or a fork needs its key); ErrKey; ErrUncertain, whose text says
+// how to finish.
+func (c *Client) Erase(ctx context.Context, name string) error {
+	eraser, err := serviceAs[api.Eraser](c)
+	if err != nil {
+		return err
+	}
+	log, err := c.Log(ctx, name)
+	if err != nil {
+		return err
+	}
+	return eraser.Erase(ctx, log.id)
+}
+
 // Close closes the writers that are still open, as Writer.Close does, and
 // then what the client stands on. It returns their errors. Idempotent.
 func (c *Client) Close() error {

@@ -35,6 +35,9 @@ var (
 	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and takes no more
 	// entries. It refuses an append, and ends a read with Follow. Is ErrInvalid too.
 	ErrLogClosed = api.ErrLogClosed
+	// ErrKey: the node cannot get the key of an encrypted log until an operator acts; the
+	// text says why. No entry is lost by this, and nothing was done. Is ErrInvalid too.
+	ErrKey = api.ErrKey
 	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
 	// done. It ends a Writer.
 	ErrNotAllowed = api.ErrNotAllowed

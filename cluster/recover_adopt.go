@@ -199,6 +199,9 @@ func (a *adoption) begin() error {
 		if c.StreamFloors {
 			level = max(level, streams.LevelManyProducers)
 		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return !s.Key.IsZero() }) {
+			level = max(level, fsm.LevelEncryption)
+		}
 		if c.Kafka {
 			level = max(level, fsm.LevelTopics)
 		}

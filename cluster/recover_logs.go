@@ -63,7 +63,7 @@ func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
 		return nil
 	case !ok:
 		return a.adoptLog(facts, stays)
-	case facts.Name != "" && facts.Name != known.Name, a.contradicted(known, stays):
+	case facts.Name != "" && facts.Name != known.Name, !facts.Config.Key.IsZero() && facts.Config.Key != known.Config.Key, a.contradicted(known, stays):
 		return a.rebuild(known, facts, stays)
 	}
 	last, _ := known.Last()
@@ -163,7 +163,7 @@ func factsOf(id fragment.LogID, stays []offline.FoundStay) facts {
 				f.Config.EntryBytesMax = min(at.EntryBytesMax, fsm.EntryBytesMaxLimit)
 			}
 		}
-		f.Generation = max(f.Generation, s.Generation)
+		f.Generation, f.Config.Key = max(f.Generation, s.Generation), cmp.Or(s.Key, f.Config.Key)
 		f.tail, f.missing = max(f.tail, s.First, s.End), s.Missing
 	}
 	return f
@@ -239,6 +239,7 @@ func (a *adoption) rebuild(known *fsm.Log, f facts, stays []offline.FoundStay) e
 	all := slices.SortedFunc(maps.Values(merged), func(x, y offline.FoundStay) int { return cmp.Compare(x.Attachment, y.Attachment) })
 	again := *known
 	again.Name = cmp.Or(f.Name, known.Name)
+	again.Config.Key = cmp.Or(f.Config.Key, known.Config.Key)
 	again.First = max(f.First, known.First)
 	again.Generation = leapt(max(f.Generation, known.Generation))
 	again.Extents = keptExtents(extentsOf(all, fsm.Extent{}), again.OwnFirst())

@@ -197,7 +197,7 @@ func believeBatch(err error, b []byte) error {
 		return err
 	}
 	length, headerLen := uint64(le.Uint32(b[offBatchLength:])), uint64(le.Uint16(b[offBatchHeaderLen:]))
-	if headerLen < batchHeaderLen || headerLen > length || length > uint64(len(b)) || length > BatchBytesMax {
+	if headerLen < batchHeaderLen || headerLen > length || length > uint64(len(b)) || length > uint64(storedBatchBytesMax) {
 		return err
 	}
 	prefix := [batchPrefixLen]byte(b)
@@ -254,16 +254,21 @@ func checkBatchHeader(b []byte) (int, error) {
 		return 0, &VersionError{What: "batch", Have: uint64(v), Know: batchVersion, Offset: offBatchVersion}
 	}
 	headerLen, length := int(le.Uint16(b[offBatchHeaderLen:])), int(le.Uint32(b[offBatchLength:]))
-	switch count, raw := le.Uint32(b[offBatchCount:]), le.Uint32(b[offBatchRawLength:]); {
-	case length > BatchBytesMax || length > len(b):
-		return 0, corrupt(offBatchLength, "batch: length %d, %d bytes left, at most %d", length, len(b), BatchBytesMax)
+	switch count := le.Uint32(b[offBatchCount:]); {
+	case length > storedBatchBytesMax || length > len(b):
+		return 0, corrupt(offBatchLength, "batch: length %d, %d bytes left, at most %d", length, len(b), storedBatchBytesMax)
 	case headerLen < batchHeaderLen || headerLen > length:
 		return 0, corrupt(offBatchHeaderLen, "batch: header of %d bytes in a batch of %d", headerLen, length)
 	case le.Uint16(b[offBatchReserved:]) != 0:
 		return 0, corrupt(offBatchReserved, "batch: reserved bytes are not zero")
 	case count == 0 || count > BatchEntriesMax:
 		return 0, corrupt(offBatchCount, "batch: %d entries, want 1 to %d", count, BatchEntriesMax)
-	case raw > BatchBytesMax || Codec(b[offBatchCodec]) == CodecNone && int(raw) != length-headerLen:
+	}
+	plainHeader, plain := plainLengths(b[:headerLen])
+	switch raw := le.Uint32(b[offBatchRawLength:]); {
+	case plain > BatchBytesMax || plainHeader < batchHeaderLen || plainHeader > plain:
+		return 0, corrupt(offBatchLength, "batch: %d bytes in plain text, at most %d, with a header of %d", plain, BatchBytesMax, plainHeader)
+	case raw > BatchBytesMax || Codec(b[offBatchCodec]) == CodecNone && int(raw) != plain-plainHeader:
 		return 0, corrupt(offBatchRawLength, "batch: %d bytes of entries in a batch of %d", raw, length)
 	}
 	return length, checkFeatures(b[:headerLen])
@@ -277,6 +282,9 @@ func checkFeatures(header []byte) error {
 	}
 	if c := Codec(header[offBatchCodec]); !c.known() {
 		return &VersionError{What: "batch codec", Have: uint64(c), Know: uint64(codecLast), Offset: offBatchCodec}
+	}
+	if isEncrypted(header) {
+		return nil
 	}
 	return checkExtensions(header)
 }

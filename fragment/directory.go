@@ -1,6 +1,9 @@
 package fragment
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // Directory says what an object holds. Which parts are there follows from the
 // object's kind; parts that are not are nil.
@@ -84,6 +87,7 @@ type Attached struct {
 	Fork          *Fork  // nil unless this is the first attachment of a fork
 	Attributes    string // of a log that was created over HTTP
 	Topic         Topic
+	Key           KeyID // zero unless the log is encrypted
 }
 
 // Tags of the directory's sections. A reader skips an unknown section, unless
@@ -102,6 +106,7 @@ const (
 	sectionStreams   = 0x8b
 	sectionKafka     = 0x8c
 	sectionFloors    = 0x8d // in place of sectionStreams
+	sectionKeys      = 0x8e
 )
 
 func (d *Directory) encode() []byte {
@@ -125,6 +130,7 @@ func (d *Directory) encode() []byte {
 	section(sectionStreams, d.hasStreams() && !floors, d.appendStreams)
 	section(sectionKafka, d.HasKafka(), d.appendKafka)
 	section(sectionFloors, floors, d.appendStreams)
+	section(sectionKeys, slices.ContainsFunc(d.Attached, hasKey), d.appendKeys)
 	return out
 }
 
@@ -144,11 +150,11 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionFloors:
+		case tag >= sectionOpening && tag <= sectionKeys:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionFloors, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionKeys, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -192,6 +198,8 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeStreams(c, tag == sectionFloors)
 	case sectionKafka:
 		d.decodeKafka(c)
+	case sectionKeys:
+		d.decodeKeys(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

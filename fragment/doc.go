@@ -2,7 +2,8 @@
 // objects that hold them. It uses no files, network, clock or goroutines.
 //
 // A producer builds a Batch once (BatchBuilder). Its bytes reach the reader
-// unchanged, except for the fields that the node stamps (Batch.Stamp). An Object is
+// unchanged, except for the fields that the node stamps (Batch.Stamp). An encrypted
+// log stores a copy that an Encrypter makes, and a Decrypter undoes that. An Object is
 // what the bucket stores under one key. It is either a fragment with slices of many
 // logs (Builder), or an opening, gap, seal or index (Encode).
 //

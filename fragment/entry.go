@@ -29,8 +29,11 @@ type Entries struct {
 }
 
 // Entries starts a walk over the entries, decompressing them if need be. The
-// error is a *CorruptError.
+// error is a *CorruptError, or ErrEncrypted.
 func (b Batch) Entries() (Entries, error) {
+	if b.Encrypted() {
+		return Entries{}, ErrEncrypted
+	}
 	raw := b.b[b.headerLen():]
 	if c := b.Codec(); c != CodecNone {
 		var err error

@@ -28,6 +28,7 @@ type SharedExtent struct {
 	Epoch      Epoch
 	Attachment Attachment
 	First, End LSN
+	Key        KeyID // of that log; zero unless it is encrypted
 }
 
 // From returns the shared extents that end after lsn. f may be nil.
@@ -70,7 +71,7 @@ func (f *Fork) Len() int {
 	if f == nil {
 		return 0
 	}
-	return 64 + len(f.Ancestors)*(nameBytesMax+12) + len(f.Shared)*45
+	return 64 + len(f.Ancestors)*(nameBytesMax+12) + len(f.Shared)*62
 }
 
 // CopyFor returns a copy of a stored batch of the log from that verifies as one of the log to.
@@ -128,7 +129,9 @@ func (d *Directory) decodeForks(c *cursor) {
 			f.Ancestors = append(f.Ancestors, Ancestor{LogID(c.uvarint()), c.string(nameBytesMax)})
 		}
 		for range c.count(sharedExtentMin) {
-			f.Shared = append(f.Shared, SharedExtent{LogID(c.uvarint()), Epoch(c.uvarint()), Attachment(c.uvarint()), LSN(c.uvarint()), LSN(c.uvarint())})
+			f.Shared = append(f.Shared, SharedExtent{
+				Log: LogID(c.uvarint()), Epoch: Epoch(c.uvarint()), Attachment: Attachment(c.uvarint()), First: LSN(c.uvarint()), End: LSN(c.uvarint()),
+			})
 		}
 		if c.err != nil {
 			return

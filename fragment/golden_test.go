@@ -143,7 +143,7 @@ func goldens(t testing.TB) map[string]Frozen {
 		"recovered": fragment(5, &Directory{States: goldenStates(t)[:1], Recovered: &Recovered{Node: "node-b-77aa", Boot: 300, Final: true}}, 1),
 		"fork": {Object: Encode(goldenHead(KindFragment, 6), &Directory{Attached: []Attached{attached[0], {
 			Log: 4, Attachment: 14, Name: "fork", First: 120, Trim: 60, Fork: &Fork{
-				At: 120, Time: 3000, Ancestors: []Ancestor{{3, "source"}, {2, "deleted"}}, Shared: []SharedExtent{{2, 0x29, 9, 50, 101}, {3, 0x2a, 13, 101, 120}},
+				At: 120, Time: 3000, Ancestors: []Ancestor{{3, "source"}, {2, "deleted"}}, Shared: []SharedExtent{{2, 0x29, 9, 50, 101, KeyID{}}, {3, 0x2a, 13, 101, 120, KeyID{}}},
 			},
 		}}})},
 		"opening": {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
@@ -249,9 +249,9 @@ func dump(t testing.TB, f Frozen) []byte {
 	for _, a := range d.Attached {
 		fork := a.Fork
 		a.Fork = nil
-		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes: Topic:{ID:0 Partitions:0 Settings:}", "", " Topic:{ID:0 Partitions:0 Settings:}", "").Replace(fmt.Sprintf("attached %+v", a)))
+		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes: Topic:{ID:0 Partitions:0 Settings:}", "", " Topic:{ID:0 Partitions:0 Settings:}", "", " Key:}", "}").Replace(fmt.Sprintf("attached %+v", a)))
 		if fork != nil {
-			fmt.Fprintf(&out, "  fork %+v\n", *fork)
+			fmt.Fprintln(&out, strings.ReplaceAll(fmt.Sprintf("  fork %+v", *fork), " Key:}", "}"))
 		}
 	}
 	dumpStates(&out, d.States)

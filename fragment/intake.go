@@ -59,6 +59,8 @@ func (i *Intake) Open(b []byte, limits Limits) (Batch, error) {
 	switch {
 	case err != nil:
 		return Batch{}, believeBatch(err, b)
+	case batch.Encrypted():
+		return Batch{}, corrupt(batchHeaderLen, "batch: it is marked as encrypted, which only a node does")
 	case len(rest) != 0:
 		return Batch{}, corrupt(batch.Len(), "batch: %d bytes follow it", len(rest))
 	case batch.RawLen() > limits.BatchBytesMax():

@@ -123,7 +123,7 @@ func (p *ProducerState) Remember(b Batch) {
 	}
 	p.Batches = p.Batches[max(0, len(p.Batches)+1-InFlightMax):]
 	p.Batches = append(p.Batches, StoredBatch{
-		First: b.FirstSeq(), Count: uint32(b.Count()), From: b.From(), Sum: b.PayloadChecksum(), Time: b.Time(),
+		First: b.FirstSeq(), Count: uint32(b.Count()), From: b.From(), Sum: b.retrySum(), Time: b.Time(),
 	})
 }
 

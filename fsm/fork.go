@@ -51,7 +51,10 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 		share(x)
 	}
 	for _, x := range source.Extents {
-		share(fragment.SharedExtent{Log: source.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at)})
+		share(fragment.SharedExtent{Log: source.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at), Key: source.Config.Key})
+	}
+	if key := keyOf(c.GetCreate().GetConfig().GetKeyId()); !source.Config.Key.IsZero() && (key.IsZero() || key == source.Config.Key) {
+		return Result{}, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %q is encrypted, so its fork needs a key of its own", source.Name)}
 	}
 	if len(f.Shared) > SharedExtentsMax {
 		return Result{}, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
@@ -200,6 +203,7 @@ func forkLists(f *fragment.Fork) (ancestors []*fsmpb.Ancestor, shared []*fsmpb.S
 	for _, x := range f.Shared {
 		shared = append(shared, &fsmpb.SharedExtent{
 			Log: uint64(x.Log), Epoch: uint64(x.Epoch), Attachment: uint64(x.Attachment), First: uint64(x.First), End: uint64(x.End),
+			KeyId: keyProto(x.Key),
 		})
 	}
 	return ancestors, shared
@@ -242,7 +246,7 @@ func ancestorOf(p *fsmpb.Ancestor) fragment.Ancestor {
 func sharedExtentOf(p *fsmpb.SharedExtent) fragment.SharedExtent {
 	return fragment.SharedExtent{
 		Log: fragment.LogID(p.GetLog()), Epoch: fragment.Epoch(p.GetEpoch()), Attachment: fragment.Attachment(p.GetAttachment()),
-		First: fragment.LSN(p.GetFirst()), End: fragment.LSN(p.GetEnd()),
+		First: fragment.LSN(p.GetFirst()), End: fragment.LSN(p.GetEnd()), Key: keyOf(p.GetKeyId()),
 	}
 }
 

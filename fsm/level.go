@@ -74,6 +74,9 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.DeleteLog.partition":     LevelTopics,
 	"wpd.fsm.v1.LogConfig.topic":         LevelTopics,
 
+	"wpd.fsm.v1.LogConfig.key_id":    LevelEncryption,
+	"wpd.fsm.v1.SharedExtent.key_id": LevelEncryption,
+
 	"wpd.fsm.v1.Command.create_token": LevelTokens,
 	"wpd.fsm.v1.Command.revoke_token": LevelTokens,
 	"wpd.fsm.v1.Command.resume_token": LevelTokens,

@@ -9,22 +9,9 @@ import (
 )
 
 func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
-	if err := checkNewName(c); err != nil {
+	config, err := s.checkNewLog(c)
+	if err != nil {
 		return Result{}, err
-	}
-	config := configOf(c.GetConfig())
-	config.Topic = fragment.Topic{} // a fork of a partition is a plain log
-	if err := checkConfig(config); err != nil {
-		return Result{}, err
-	}
-	if l, ok := s.LogByName(c.GetName()); ok {
-		return Result{}, &ExistsError{Name: l.Name, ID: l.ID, Created: l.Created}
-	}
-	if err := cmp.Or(s.refuseTopicName(c.GetName()), s.checkLogQuota(c.GetCreator(), 1)); err != nil {
-		return Result{}, err
-	}
-	if s.highestLog >= highestMax {
-		return Result{}, &InvalidError{Field: "log id", Reason: "all are given out"}
 	}
 	s.highestLog++
 	l := &Log{
@@ -38,6 +25,28 @@ func (s *State) createLog(c *fsmpb.CreateLog) (Result, error) {
 	}
 	s.putLog(l)
 	return Result{Log: l}, nil
+}
+
+// checkNewLog returns the configuration of a log that may be created.
+func (s *State) checkNewLog(c *fsmpb.CreateLog) (LogConfig, error) {
+	if err := checkNewName(c); err != nil {
+		return LogConfig{}, err
+	}
+	config := configOf(c.GetConfig())
+	config.Topic = fragment.Topic{} // a fork of a partition is a plain log
+	if err := checkConfig(config); err != nil {
+		return LogConfig{}, err
+	}
+	if l, ok := s.LogByName(c.GetName()); ok {
+		return LogConfig{}, &ExistsError{Name: l.Name, ID: l.ID, Created: l.Created}
+	}
+	if err := cmp.Or(s.refuseTopicName(c.GetName()), s.checkLogQuota(c.GetCreator(), 1)); err != nil {
+		return LogConfig{}, err
+	}
+	if s.highestLog >= highestMax {
+		return LogConfig{}, &InvalidError{Field: "log id", Reason: "all are given out"}
+	}
+	return config, nil
 }
 
 func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
@@ -70,7 +79,7 @@ func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
 	if err := refusePartition(old, "set"); err != nil {
 		return Result{}, err
 	}
-	config.Topic = old.Config.Topic
+	config.Topic, config.Key = old.Config.Topic, old.Config.Key
 	if c.GetVersion() != old.ConfigVersion {
 		if c.GetVersion() == old.ConfigVersion-1 && config == old.Config {
 			return Result{Log: old}, nil

@@ -132,7 +132,7 @@ func (c LogConfig) proto() *fsmpb.LogConfig {
 	return &fsmpb.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
 		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes, Journal: c.Journal,
-		Attributes: c.Attributes, Topic: topicProto(c.Topic),
+		Attributes: c.Attributes, Topic: topicProto(c.Topic), KeyId: keyProto(c.Key),
 	}
 }
 
@@ -140,7 +140,7 @@ func configOf(c *fsmpb.LogConfig) LogConfig {
 	return LogConfig{
 		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
 		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(), Journal: c.GetJournal(),
-		Attributes: c.GetAttributes(), Topic: topicOf(c.GetTopic()),
+		Attributes: c.GetAttributes(), Topic: topicOf(c.GetTopic()), Key: keyOf(c.GetKeyId()),
 	}
 }
 

@@ -137,7 +137,7 @@ func (s *State) planTopicChange(c *fsmpb.ConfigureTopic) ([]*Log, error) {
 		return nil, err
 	}
 	config := configOf(c.GetConfig())
-	config.Topic.ID = first.ID
+	config.Topic.ID, config.Key = first.ID, first.Config.Key
 	switch {
 	case c.GetVersion() != first.ConfigVersion:
 		return nil, &StaleError{What: "config version", Of: first.of(), Have: first.ConfigVersion, Want: c.GetVersion()}
@@ -247,7 +247,8 @@ func (s *State) checkPartition(l *Log) error {
 		return nil
 	}
 	first, ok := s.Partition(topic, 0)
-	if !ok || p == 0 && first.ID != l.ID || p >= l.Partitions() || l.Config.Topic != first.Config.Topic || l.Config.Topic.ID != first.ID {
+	if !ok || p == 0 && first.ID != l.ID || p >= l.Partitions() || l.Config.Topic != first.Config.Topic || l.Config.Topic.ID != first.ID ||
+		l.Config.Key != first.Config.Key {
 		return errors.New("it does not agree with partition 0 of its topic")
 	}
 	for q := 1; p == 0 && q < l.Partitions(); q++ {

@@ -131,6 +131,9 @@ type LogConfig struct {
 	Attributes string
 	// Topic is changed only by the commands for topics. It needs feature level 4.
 	Topic fragment.Topic
+	// Key names the key of an encrypted log, which all partitions of a topic share. It never changes,
+	// and needs feature level 4.
+	Key fragment.KeyID
 }
 
 // Log is a named sequence of entries.

@@ -24,6 +24,7 @@ func ConfigTo(c api.LogConfig) *logv1.LogConfig {
 	return &logv1.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAgeMicros: &age, RetentionBytes: &c.RetentionBytes,
 		Durability: logv1.Durability(c.Durability).Enum(), ContentType: strings.ToValidUTF8(c.ContentType, "\ufffd"),
+		Encrypt: c.Encrypt,
 	}
 }
 
@@ -33,7 +34,7 @@ func ConfigFrom(m *logv1.LogConfig) api.LogConfig {
 		EntryBytesMax: m.GetEntryBytesMax(), Dedicated: m.GetDedicated(), Zone: m.GetZone(),
 		RetentionAge: time.Duration(min(max(m.GetRetentionAgeMicros(), -ageMax), ageMax)) * time.Microsecond, RetentionBytes: m.GetRetentionBytes(),
 		Durability:  api.Durability(min(uint32(m.GetDurability()), math.MaxUint8)), // an unknown one stays unknown
-		ContentType: m.GetContentType(),
+		ContentType: m.GetContentType(), Encrypt: m.GetEncrypt(),
 	}
 }
 
@@ -55,6 +56,9 @@ func LogTo(l api.LogInfo) *logv1.Log {
 	}
 	if f := l.Fork; f.At != 0 {
 		m.Fork = &logv1.Fork{Source: f.Source, SourceId: uint64(f.SourceID), AtLsn: uint64(f.At), SharedBytes: f.SharedBytes}
+	}
+	for _, k := range l.Keys {
+		m.KeyIds = append(m.KeyIds, k[:])
 	}
 	for _, h := range l.Holds {
 		m.Holds = append(m.Holds, HoldTo(h))
@@ -79,6 +83,11 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 	}
 	f := m.GetFork()
 	l.Fork = api.ForkInfo{Source: f.GetSource(), SourceID: fragment.LogID(f.GetSourceId()), At: fragment.LSN(f.GetAtLsn()), SharedBytes: f.GetSharedBytes()}
+	for _, b := range m.GetKeyIds() {
+		var k fragment.KeyID
+		copy(k[:], b)
+		l.Keys = append(l.Keys, k)
+	}
 	for _, h := range m.GetHolds() {
 		l.Holds = append(l.Holds, HoldFrom(h))
 	}

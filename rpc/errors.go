@@ -91,6 +91,9 @@ func ToError(err error) *logv1.Error {
 	return e
 }
 
+// whatKey marks api.ErrKey among the errors with the reason INVALID.
+const whatKey = "key"
+
 // reason finds the reason of an error without facts.
 func reason(err error, e *logv1.Error) {
 	for _, r := range table {
@@ -101,6 +104,9 @@ func reason(err error, e *logv1.Error) {
 	}
 	// A closed log has no reason of its own: an older Writer would resend its batch for ever.
 	e.Conflict = e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrLogClosed)
+	if e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrKey) {
+		e.What = whatKey // likewise
+	}
 	if b, ok := errors.AsType[*api.BusyError](err); ok {
 		e.What, e.RetryMicros = b.What, uint64(max(b.RetryAfter, 0).Microseconds())
 	}
@@ -190,6 +196,9 @@ func FromError(e *logv1.Error) error {
 		if e.Conflict {
 			return &remote{e.Message, api.ErrLogClosed}
 		}
+		if e.What == whatKey {
+			return &remote{e.Message, api.ErrKey}
+		}
 	case logv1.ErrorReason_ERROR_REASON_CLOSING:
 		return &remote{e.Message, api.ErrUnavailable}
 	case logv1.ErrorReason_ERROR_REASON_UNAVAILABLE:
@@ -233,7 +242,7 @@ func Status(err error) error {
 		}
 	}
 	code := rowOf(e.Reason).code
-	if e.Conflict {
+	if e.Conflict || code == codes.InvalidArgument && e.What == whatKey {
 		code = codes.FailedPrecondition
 	}
 	s, derr := status.New(code, e.Message).WithDetails(e)

@@ -42,6 +42,7 @@ var walked = map[string]struct {
 	"ErrUnknownProducer": {api.ErrUnknownProducer, logv1.ErrorReason_ERROR_REASON_UNKNOWN_PRODUCER, codes.FailedPrecondition, api.ErrUnknownProducer},
 	"ErrStored":          {api.ErrStored, logv1.ErrorReason_ERROR_REASON_STORED, codes.FailedPrecondition, api.ErrStored},
 	"ErrInvalid":         {api.ErrInvalid, logv1.ErrorReason_ERROR_REASON_INVALID, codes.InvalidArgument, api.ErrInvalid},
+	"ErrKey":             {api.ErrKey, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrKey},
 	"ErrLogClosed":       {api.ErrLogClosed, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrLogClosed},
 	"ErrForbidden":       {api.ErrForbidden, logv1.ErrorReason_ERROR_REASON_FORBIDDEN, codes.PermissionDenied, api.ErrForbidden},
 	"FencedError":        {&api.FencedError{What: "generation", Have: 3, Want: 4}, logv1.ErrorReason_ERROR_REASON_FENCED, codes.Aborted, nil},

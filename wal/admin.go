@@ -34,6 +34,9 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 	created := fragment.Micros(time.Now().UnixMicro())
 	create := fsm.NewCreateLog(name, config, created)
 	create.GetCreateLog().Creator = auth.From(ctx).Creator()
+	if _, err := s.keys.Assign(ctx, create, c.Encrypt, false); err != nil {
+		return api.LogInfo{}, err
+	}
 	r, err := s.meta.ProposeAtLevel(ctx, create)
 	if err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
@@ -72,8 +75,10 @@ func infoOf(m *fsm.Log) api.LogInfo {
 		Config: api.LogConfig{
 			EntryBytesMax: m.Config.EntryBytesMax, Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
 			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
+			Encrypt: !m.Config.Key.IsZero(),
 		},
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.First,
+		Keys: m.Keys(),
 	}
 	if m.Config.Journal {
 		info.Config.Durability = api.DurabilityJournal
@@ -185,6 +190,9 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	config, err := configOf(c)
 	if err != nil {
 		return api.LogInfo{}, err
+	}
+	if c.Encrypt && l.keyID.IsZero() {
+		return api.LogInfo{}, fmt.Errorf("%w: log %q is not encrypted, and only a new log can be: create one and copy the entries, or fork it", api.ErrInvalid, l.name)
 	}
 	retyped := false
 	if c.ContentType != "" {

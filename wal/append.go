@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/producers"
@@ -38,26 +37,11 @@ func (s *Service) AppendQueued(ctx context.Context, arrived time.Time, r api.App
 // room, which all logs of the chain share.
 func (s *Service) AppendNow(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
 	w := batchWrite(r, done)
-	err := s.submit(ctx, w, func() (err error) {
+	err := s.submit(ctx, w, func() error {
 		if err := checkBatch(r.Batch); err != nil {
 			return err
 		}
-		if w.log, err = s.logHere(r.Log); err != nil {
-			return errWouldWait // Append finds out
-		}
-		c := w.log.home()
-		if c == nil || !c.Alive() || w.log.isShut() {
-			return errWouldWait
-		}
-		if err := s.chains.Reserve(ctx, c, w.bytes); errs.Has[*api.BusyError](err) {
-			return err
-		} else if err != nil {
-			return errWouldWait
-		}
-		if d, err := w.decide(c, false); d == decidedTaken || d == decidedAnswered {
-			return err
-		}
-		return errWouldWait
+		return s.offerNow(ctx, r.Log, w)
 	})
 	if err == errWouldWait {
 		return false, nil
@@ -79,7 +63,7 @@ func checkProducer(w *write) verdict {
 		return verdictRefuse
 	}
 	var v producers.Verdict
-	switch v, w.ack, w.err = l.producers.Check(b); {
+	switch v, w.ack, w.err = l.producers.Check(b, l.retrySum(b)); {
 	case v != producers.Next:
 	case b.Producer() > l.producers.Highest(l.attachment):
 		w.err = api.ErrUnknownProducer // it was never given out
@@ -107,6 +91,9 @@ func checkBatch(b fragment.Batch) error {
 	if b.Len() == 0 || b.Producer() == 0 || b.ProducerEpoch() == 0 || b.FirstSeq() == 0 || b.LowestSeq() > b.FirstSeq() {
 		return fmt.Errorf("%w: a batch without entries, producer, epoch or sequence", api.ErrInvalid)
 	}
+	if b.Encrypted() {
+		return fmt.Errorf("%w: a batch that is encrypted already", api.ErrInvalid)
+	}
 	return nil
 }
 
@@ -118,4 +105,5 @@ const (
 	decidedShut                     // nothing: the log takes no batches for a while
 	decidedEntering                 // nothing: see log.entering
 	decidedMisplaced                // nothing: the log is on a journal chain, and must be acknowledged from the bucket
+	decidedKeyless                  // nothing: the log is encrypted, and must get its key
 )

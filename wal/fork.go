@@ -20,11 +20,11 @@ var _ api.Forks = (*Service)(nil)
 
 // Fork implements api.Forks.
 func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, error) {
-	return s.fork(ctx, r, func(*fsm.LogConfig) {})
+	return s.fork(ctx, r, r.Config != nil && r.Config.Encrypt, func(*fsm.LogConfig) {})
 }
 
 // fork is Fork. edit has the last word on the new log's configuration.
-func (s *Service) fork(ctx context.Context, r api.ForkRequest, edit func(*fsm.LogConfig)) (api.LogInfo, error) {
+func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edit func(*fsm.LogConfig)) (api.LogInfo, error) {
 	if err := fsm.CheckName(r.Name); err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
 	}
@@ -63,13 +63,17 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, edit func(*fsm.Lo
 	edit(&config)
 	create := fsm.NewCreateLog(r.Name, config, fragment.Micros(time.Now().UnixMicro())).GetCreateLog()
 	create.Creator = auth.From(ctx).Creator()
-	done, err := s.meta.ProposeAtLevel(ctx, fsm.NewForkLog(create, l.id, at, last))
+	command := fsm.NewForkLog(create, l.id, at, last)
+	if _, err := s.keys.Assign(ctx, command, encrypt || !l.keyID.IsZero(), false); err != nil {
+		return api.LogInfo{}, err
+	}
+	done, err := s.meta.ProposeAtLevel(ctx, command)
 	if outside, ok := errors.AsType[*fsm.RangeError](err); ok {
 		switch {
 		case outside.Value >= outside.From:
 			return api.LogInfo{}, &api.BeyondTailError{LSN: at, Tail: fragment.LSN(outside.To - 1)}
 		case r.At == 0: // the source has grown and was trimmed meanwhile
-			return s.fork(ctx, r, edit)
+			return s.fork(ctx, r, encrypt, edit)
 		}
 		return api.LogInfo{}, &api.TrimmedError{LSN: at, First: fragment.LSN(outside.From)}
 	}

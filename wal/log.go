@@ -19,9 +19,10 @@ import (
 
 // log is one log as this node writes and reads it.
 type log struct {
-	id   fragment.LogID
-	name string
-	read *reading.Log // has the durable tail; while chain is set, that changes only under mu
+	id    fragment.LogID
+	name  string
+	keyID fragment.KeyID // zero unless it is encrypted
+	read  *reading.Log   // has the durable tail; while chain is set, that changes only under mu
 
 	// gate is held by whoever changes where the log stands beyond a batch:
 	// loading, attaching, detaching, opening an exclusive writer. Appends wait
@@ -52,6 +53,7 @@ type log struct {
 	producers producers.Table
 	kafka     producers.Kafka
 	stream    streamLog
+	cipher    logCipher
 	shut      chan struct{} // while not nil, appends wait for its close
 	turn      uint64        // counts how often the log was handed over to another node
 	tended    time.Time     // when upkeep last did something about it
@@ -62,7 +64,7 @@ type log struct {
 func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Config.Journal,
-		gate: make(gate, 1),
+		keyID: m.Config.Key, gate: make(gate, 1),
 	}
 	l.read = reading.NewLog(m, logWriter{s, l})
 	if m.Fork != nil {

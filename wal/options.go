@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -25,6 +26,11 @@ type Config struct {
 	// Journals are this node's and the way to those of others; nil: every log is
 	// acknowledged from the bucket.
 	Journals *journal.Cluster
+
+	// Keys holds the keys of encrypted logs; nil: this node has no key store.
+	Keys keys.Store
+	// EncryptByDefault encrypts every log and topic that is created through this node.
+	EncryptByDefault bool
 
 	// Admit says why no batch may be taken now, as an error of wal/api; its nil:
 	// any may. It is asked about each, and must not wait. Unset: any may, always.
@@ -112,6 +118,9 @@ func (c Config) WithDefaults() Config {
 	c.AnonymousProducersMax = cmp.Or(c.AnonymousProducersMax, 4096)
 	c.ScrubBytesPerSec = cmp.Or(c.ScrubBytesPerSec, 8<<20)
 	c.ScrubInterval = cmp.Or(c.ScrubInterval, 24*time.Hour)
+	if c.Keys == nil {
+		c.Keys = keys.None
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

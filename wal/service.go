@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/encryption"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/reading"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
@@ -34,6 +35,7 @@ type Service struct {
 	meta     *metadata.Client
 	chains   *chains.Set
 	reads    *reading.Service
+	keys     *encryption.Keys
 	scrub    *scrub.Scrubber
 	cache    *segment.Cache
 	segments *segment.Metrics
@@ -68,8 +70,10 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		Journals: cfg.Journals, Window: cfg.Window, UploadInterval: cfg.UploadInterval, BufferBytes: cfg.BufferBytes, ChainsMax: cfg.ChainsMax,
 		OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Sealed: s.sealed,
 	})
+	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.reads = reading.New(s.meta, s.chains, reading.Config{
 		Peers: cfg.Peers, Cache: s.cache, DiskCache: cfg.DiskCache, PrefetchBytes: cfg.PrefetchBytes, PrefetchNodeBytes: cfg.PrefetchNodeBytes,
+		Keys: s.keys,
 	})
 	s.scrub = newScrubber(s)
 	s.topics = newLocalTopics(s)

@@ -38,16 +38,24 @@ func (s *Service) Streams() streams.Local { return streamWriter{s} }
 func (w streamWriter) Create(ctx context.Context, c streams.Creation) (fragment.LogID, error) {
 	attributes := c.Attributes.String()
 	if c.Source != 0 {
-		info, err := w.s.fork(ctx, api.ForkRequest{Source: c.Source, Name: c.Name, At: c.Start}, func(config *fsm.LogConfig) { config.Attributes = attributes })
+		info, err := w.s.fork(ctx, api.ForkRequest{Source: c.Source, Name: c.Name, At: c.Start}, c.Encrypt, func(config *fsm.LogConfig) { config.Attributes = attributes })
 		return info.ID, err
 	}
 	create := fsm.NewCreateLog(c.Name, fsm.LogConfig{EntryBytesMax: c.EntryBytesMax, Attributes: attributes}, fragment.Micros(time.Now().UnixMicro()))
 	create.GetCreateLog().Creator = auth.From(ctx).Creator()
+	if _, err := w.s.keys.Assign(ctx, create, c.Encrypt, false); err != nil {
+		return 0, err
+	}
 	r, err := w.s.meta.ProposeAtLevel(ctx, create)
 	if err != nil {
 		return 0, metadata.Refusal(err)
 	}
 	return r.Log.ID, nil
+}
+
+// Digest implements streams.Local.
+func (w streamWriter) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
+	return w.s.keys.Digest(ctx, log, digest)
 }
 
 // Do implements streams.Writer. Further errors: *api.ElsewhereError.

@@ -89,7 +89,7 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 		if err != nil {
 			return err
 		}
-		if err := s.chains.Reserve(ctx, c, w.bytes); err != nil {
+		if err := s.chains.Reserve(ctx, c, w.storedBytes()); err != nil {
 			if !c.Alive() && ctx.Err() == nil {
 				continue
 			}
@@ -117,6 +117,10 @@ func (s *Service) offer(ctx context.Context, w *write) error {
 			if err := s.reopened(ctx, l); err != nil {
 				return err
 			}
+		case decidedKeyless:
+			if err := s.loadKey(ctx, l, true); err != nil {
+				return err
+			}
 		case decidedEntering, decidedMisplaced:
 			if err := s.prepare(ctx, l, c, d); err != nil {
 				return err
@@ -134,13 +138,16 @@ func (s *Service) offerNow(ctx context.Context, id fragment.LogID, w *write) (er
 	if c == nil || !c.Alive() || w.log.isShut() {
 		return errWouldWait
 	}
-	if err := s.chains.Reserve(ctx, c, w.bytes); errs.Has[*api.BusyError](err) {
+	if err := s.chains.Reserve(ctx, c, w.storedBytes()); errs.Has[*api.BusyError](err) {
 		return err
 	} else if err != nil {
 		return errWouldWait
 	}
-	if d, err := w.decide(c, false); d == decidedTaken || d == decidedAnswered {
+	switch d, err := w.decide(c, false); {
+	case d == decidedTaken, d == decidedAnswered:
 		return err
+	case d == decidedKeyless && s.loadKey(ctx, w.log, false) == nil:
+		return s.offerNow(ctx, id, w)
 	}
 	return errWouldWait
 }
@@ -152,13 +159,16 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 	l := w.log
 	defer func() {
 		if d != decidedTaken {
-			c.Writer.Unreserve(w.bytes)
+			c.Writer.Unreserve(w.storedBytes())
 		}
 	}()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if d, err := l.obstacle(c); d != decidedTaken {
 		return d, err
+	}
+	if len(w.batches) > 0 && l.lacksKeyLocked() {
+		return decidedKeyless, nil
 	}
 	w.ack, w.err = api.Ack{}, nil
 	switch v := w.check(w); {
@@ -192,6 +202,13 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 		b.Stamp(fragment.Stamp{Log: l.id, Attachment: l.attachment, Epoch: c.Epoch, From: state.End, Time: state.Time})
 		state.End = b.To()
 	}
+	plain := w.batches
+	stored, err := l.encrypt(plain)
+	if err != nil {
+		unstamp(plain)
+		return decidedAnswered, err
+	}
+	w.batches = stored // before the chain has the write, which it may settle at once
 	w.ack = api.Ack{From: l.assigned, To: state.End, Time: state.Time}
 	if c.Journaled() {
 		w.journal, w.ack.Durability = c, api.DurabilityJournal
@@ -200,17 +217,14 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 		state.Kafka = l.kafka.Change(*w.kafka, w.ack)
 	}
 	var n uint64
-	var err error
 	if waiter := w.trace.waiter(c, w); len(w.batches) == 1 && w.change == nil && w.kafka == nil {
 		n, err = c.Writer.Append(l.id, w.batches[0], w.ready, waiter) // its journal record is smaller
 	} else {
 		n, err = c.Writer.AppendAtomicReady(state, w.batches, w.ready, waiter)
 	}
 	if err != nil {
-		for _, b := range w.batches {
-			b.Unstamp()
-		}
-		w.journal = nil
+		unstamp(plain)
+		w.batches, w.journal = plain, nil
 		return decidedOver, err
 	}
 	l.assigned, l.time, l.last = state.End, state.Time, n
@@ -227,7 +241,16 @@ func (w *write) commit(c *chains.Chain) (decided, error) {
 	if w.stored != nil {
 		w.stored(w)
 	}
+	if !l.keyID.IsZero() {
+		w.single[0] = fragment.Batch{} // only the encrypted copy counts against the buffer
+	}
 	return decidedTaken, nil
+}
+
+func unstamp(batches []fragment.Batch) {
+	for _, b := range batches {
+		b.Unstamp()
+	}
 }
 
 // Settled implements segment.Waiter. Readers get the batches before the client gets its answer.

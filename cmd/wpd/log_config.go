@@ -21,6 +21,7 @@ import (
 type logConfigFlags struct {
 	entryBytesMax  cmdline.ByteSize
 	dedicated      bool
+	encrypt        bool
 	zone           string
 	contentType    string
 	retentionAge   cmdline.Duration
@@ -38,13 +39,16 @@ func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 	flags.Var(&f.retentionAge, "retention-age", "trim entries older than this, for example 12h, 7d or 2w (0: no limit)")
 	flags.Var(&f.retentionBytes, "retention-bytes", "trim the oldest entries beyond this stored size, for example 10GiB (0: no limit)")
 	flags.Var(&f.durability, "durability", "acknowledge appends from the bucket, or sooner from the nodes' journals: bucket or journal")
+	if cmd.Name() != "set" { // it is decided at creation
+		flags.BoolVar(&f.encrypt, "encrypt", false, "store the entries encrypted, with a key of their own; the nodes need --key-store")
+	}
 	_ = cmd.RegisterFlagCompletionFunc("durability", cobra.FixedCompletions([]string{"bucket", "journal"}, cobra.ShellCompDirectiveNoFileComp)) // the flag exists
 	return f
 }
 
 // given says whether any of the flags was.
 func (f *logConfigFlags) given(cmd *cobra.Command) bool {
-	return slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "content-type", "retention-age", "retention-bytes", "durability"}, cmd.Flags().Changed)
+	return slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "content-type", "retention-age", "retention-bytes", "durability", "encrypt"}, cmd.Flags().Changed)
 }
 
 // check refuses what no log can have.
@@ -86,6 +90,7 @@ func (f *logConfigFlags) apply(cmd *cobra.Command, c *wpd.LogConfig) {
 	if cmd.Flags().Changed("durability") {
 		c.Durability = f.durability.Durability
 	}
+	c.Encrypt = c.Encrypt || f.encrypt
 }
 
 // echoRetention spells out on stderr the limits that the flags have set. Trims are permanent, and

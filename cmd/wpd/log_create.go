@@ -20,6 +20,7 @@ unless --if-not-exists is given. Without a retention limit the log keeps every e
 -o json prints the log.`,
 		Example: `  wpd log create orders
   wpd log create commits --durability journal
+  wpd log create patients --encrypt
   wpd log create events --content-type application/json
   wpd log create photos --entry-bytes-max 8MiB -o json
   wpd log create clicks --dedicated --retention-age 7d --retention-bytes 10GiB`,
@@ -57,6 +58,9 @@ func tellExisting(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name s
 	info, err := log.Info(ctx)
 	if err != nil {
 		return err
+	}
+	if flags.encrypt && !info.Config.Encrypt {
+		return exit.Advise(fmt.Errorf("log %s: %w, and is not encrypted", name, wpd.ErrExists), "choose another name: only a new log can be encrypted")
 	}
 	wanted := info
 	flags.apply(cmd, &wanted.Config)

@@ -116,10 +116,16 @@ func newLogDeleteCommand() *cobra.Command {
 		Aliases: []string{"rm"},
 		Short:   "Delete a log and all its entries",
 		Long: `Permanently delete a log and all its entries. The command asks you to type the log's
-name again. Without a terminal it requires --yes. A log that has a hold can't be deleted.`,
+name again. Without a terminal it requires --yes. A log that has a hold can't be deleted.
+
+The entries stay in the bucket until they are collected, and in backups. --erase also
+destroys the key of an encrypted log, so that no copy can be read any more. It is refused
+while a fork needs the key.`,
 		Example: `  wpd log delete orders
-  wpd log delete orders --yes`,
+  wpd log delete orders --yes
+  wpd log delete patients --erase`,
 	}
+	erase := cmd.Flags().Bool("erase", false, "destroy the key of an encrypted log too")
 	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		log, err := findLog(ctx, c, name)
 		if err != nil {
@@ -133,16 +139,29 @@ name again. Without a terminal it requires --yes. A log that has a hold can't be
 			return held
 		}
 		what := fmt.Sprintf("This removes log %s with %s, for ever", name, output.Entries(uint64(info.Tail-info.First)))
+		remove, key := c.Delete, ""
+		switch {
+		case *erase && !info.Config.Encrypt:
+			return exit.Usagef(cmd, "log %s is not encrypted, so it has no key to destroy; leave --erase out to delete it", name)
+		case *erase:
+			remove, key = c.Erase, fmt.Sprintf(", and destroyed its key %s", info.Keys[0])
+			what += ", and makes it unreadable in all backups"
+		case info.Config.Encrypt:
+			key = fmt.Sprintf("; its key stays for backups and forks, until: wpd key erase %s", info.Keys[0])
+		}
 		if err := cmdline.Confirm(ctx, cmd, what, name); err != nil {
 			return err
 		}
-		if err := c.Delete(ctx, name); err != nil {
+		if err := remove(ctx, name); err != nil {
 			return err
 		}
 		if output.WantsObjects(cmd) {
 			return output.Object(cmd, makeLogJSON(info))
 		}
-		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "removed log %s, id %d\n", name, info.ID)
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "removed log %s, id %d%s\n", name, info.ID, key)
+		if *erase && info.Fork.At != 0 && err == nil {
+			_, err = fmt.Fprintf(cmd.ErrOrStderr(), "the entries before LSN %d are those of log %d, which it was forked from, and are not erased\n", info.Fork.At, info.Fork.SourceID)
+		}
 		return err
 	})
 	cmdline.AddYesFlag(cmd)

@@ -89,7 +89,8 @@ func offlineLogInfo(l *offline.Log) wpd.LogInfo {
 			info.Holds = append(info.Holds, wpd.Hold(h))
 		}
 	}
-	info.Config.EntryBytesMax = l.EntryBytesMax
+	info.Config.EntryBytesMax, info.Config.Encrypt = l.EntryBytesMax, !l.Key.IsZero()
+	info.Keys = (&fsm.Log{First: l.First, Fork: l.Fork, Config: fsm.LogConfig{Key: l.Key}}).Keys()
 	return info
 }
 

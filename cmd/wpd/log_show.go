@@ -163,7 +163,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"created", momentText(info.Created)},
 		{"last append", momentText(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), partitionFields(info), durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), partitionFields(info), encryptionFields(info), durabilityFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -188,6 +188,22 @@ func streamFields(info wpd.LogInfo) [][2]string {
 		expires = momentText(info.ExpiresAt)
 	}
 	return [][2]string{{"content type", cmp.Or(info.Config.ContentType, "none")}, {"closed", closed}, {"expires", expires}}
+}
+
+// encryptionFields are the lines of wpd log show about the log's keys.
+func encryptionFields(info wpd.LogInfo) [][2]string {
+	if len(info.Keys) == 0 {
+		return [][2]string{{"encrypted", "no"}}
+	}
+	text := "yes, with key " + info.Keys[0].String()
+	if len(info.Keys) == 1 && info.First < info.Fork.At {
+		text += fmt.Sprintf("; not the entries before LSN %d, which it shares", info.Fork.At)
+	}
+	fields := [][2]string{{"encrypted", text}}
+	for _, k := range info.Keys[1:] {
+		fields = append(fields, [2]string{"shared key", k.String()})
+	}
+	return fields
 }
 
 // durabilityFields are the lines of wpd log show about what acknowledgements rest on.

@@ -1481,6 +1481,7 @@ type LogConfig struct {
 	Journal            bool                   `protobuf:"varint,6,opt,name=journal,proto3" json:"journal,omitempty"`                                                   // feature level 3; acknowledge from journals
 	Attributes         string                 `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`                                              // feature level 3; set at creation, and kept by ConfigureLog
 	Topic              *Topic                 `protobuf:"bytes,90,opt,name=topic,proto3" json:"topic,omitempty"`                                                       // feature level 4; changed only by the commands for topics
+	KeyId              []byte                 `protobuf:"bytes,100,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                                         // feature level 4; 16 bytes, set at creation; empty: not encrypted
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1567,6 +1568,13 @@ func (x *LogConfig) GetAttributes() string {
 func (x *LogConfig) GetTopic() *Topic {
 	if x != nil {
 		return x.Topic
+	}
+	return nil
+}
+
+func (x *LogConfig) GetKeyId() []byte {
+	if x != nil {
+		return x.KeyId
 	}
 	return nil
 }
@@ -4757,6 +4765,7 @@ type SharedExtent struct {
 	Attachment    uint64                 `protobuf:"varint,3,opt,name=attachment,proto3" json:"attachment,omitempty"`
 	First         uint64                 `protobuf:"varint,4,opt,name=first,proto3" json:"first,omitempty"`
 	End           uint64                 `protobuf:"varint,5,opt,name=end,proto3" json:"end,omitempty"`
+	KeyId         []byte                 `protobuf:"bytes,6,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"` // feature level 4; of that log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4824,6 +4833,13 @@ func (x *SharedExtent) GetEnd() uint64 {
 		return x.End
 	}
 	return 0
+}
+
+func (x *SharedExtent) GetKeyId() []byte {
+	if x != nil {
+		return x.KeyId
+	}
+	return nil
 }
 
 type Hold struct {
@@ -5111,7 +5127,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Ref\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xa3\x02\n" +
+	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xba\x02\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -5122,7 +5138,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"attributes\x18\a \x01(\tR\n" +
 	"attributes\x12'\n" +
-	"\x05topic\x18Z \x01(\v2\x11.wpd.fsm.v1.TopicR\x05topic\"S\n" +
+	"\x05topic\x18Z \x01(\v2\x11.wpd.fsm.v1.TopicR\x05topic\x12\x15\n" +
+	"\x06key_id\x18d \x01(\fR\x05keyId\"S\n" +
 	"\x05Topic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -5388,7 +5405,7 @@ const file_fsm_proto_rawDesc = "" +
 	"timeMicros\"0\n" +
 	"\bAncestor\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"~\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x95\x01\n" +
 	"\fSharedExtent\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1e\n" +
@@ -5396,7 +5413,8 @@ const file_fsm_proto_rawDesc = "" +
 	"attachment\x18\x03 \x01(\x04R\n" +
 	"attachment\x12\x14\n" +
 	"\x05first\x18\x04 \x01(\x04R\x05first\x12\x10\n" +
-	"\x03end\x18\x05 \x01(\x04R\x03end\".\n" +
+	"\x03end\x18\x05 \x01(\x04R\x03end\x12\x15\n" +
+	"\x06key_id\x18\x06 \x01(\fR\x05keyId\".\n" +
 	"\x04Hold\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\"\x82\x01\n" +

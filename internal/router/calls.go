@@ -133,6 +133,14 @@ func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
 	return unknown
 }
 
+// Erase implements api.Eraser.
+func (s *Router) Erase(ctx context.Context, log fragment.LogID) error {
+	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
+		return nothing{}, l.EraseAfter(ctx, log, func() error { return s.Delete(ctx, log) })
+	})
+	return err
+}
+
 // OpenProducer implements api.Service.
 func (s *Router) OpenProducer(ctx context.Context, r api.OpenRequest) (o api.Opened, err error) {
 	err = s.atWriter(ctx, r.Log, r.Epoch == 0, func(ctx context.Context, l writer) (err error) {

@@ -50,8 +50,13 @@ func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log
 	return l, err
 }
 
+// Digest implements httpapi.Logs.
+func (s *Streams) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
+	return s.router.logs.Streams().Digest(ctx, log, digest)
+}
+
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
-	l = streams.Log{ID: m.ID, Created: m.Created, First: m.First, EntryBytesMax: int(m.Config.EntryBytesMax), Origin: m.Fork}
+	l = streams.Log{ID: m.ID, Created: m.Created, First: m.First, EntryBytesMax: int(m.Config.EntryBytesMax), Origin: m.Fork, Encrypted: !m.Config.Key.IsZero()}
 	l.Attributes, err = streams.ParseAttributes(m.Config.Attributes)
 	return l, err
 }

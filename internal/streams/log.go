@@ -25,7 +25,8 @@ type Log struct {
 	First         fragment.LSN
 	EntryBytesMax int
 	Attributes
-	Origin *fragment.Fork // nil: it is no fork
+	Origin    *fragment.Fork // nil: it is no fork
+	Encrypted bool
 
 	Cluster fragment.ClusterID
 	Level   uint64 // the cluster's feature level
@@ -38,10 +39,13 @@ type Creation struct {
 	// Source is the log to fork before Start, whose settings the new log gets; 0: none.
 	Source        fragment.LogID
 	EntryBytesMax uint32 // of a log that is no fork
+	Encrypt       bool
 }
 
 // Local is one node's logs. Its Do answers only for logs that no other node writes.
 type Local interface {
 	Writer
 	Create(ctx context.Context, c Creation) (fragment.LogID, error)
+	// Digest returns what Attributes.Content is if the log was created with that digest.
+	Digest(ctx context.Context, log fragment.LogID, digest string) (string, error)
 }

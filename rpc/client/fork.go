@@ -30,8 +30,8 @@ func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, err
 		a, err := ask(ctx, s.pool, changes, q, forksOf, logv1.ForkServiceClient.ForkLog)
 		return a.GetLog(), err
 	}
-	if r.Config != nil && r.Config.ContentType != "" {
-		return s.withContentType(ctx, *r.Config, call)
+	if r.Config != nil && (r.Config.ContentType != "" || r.Config.Encrypt) {
+		return s.withConfig(ctx, *r.Config, call)
 	}
 	return s.logOf(call())
 }

@@ -17,6 +17,7 @@ type adaptedLogs struct {
 	api.Writers
 	api.Retention
 	api.Forks
+	eraser    api.Eraser // may be nil
 	noWriters bool
 }
 
@@ -30,6 +31,7 @@ func adapt(l Logs) *adaptedLogs {
 	}
 	a.Retention, _ = l.(api.Retention)
 	a.Forks, _ = l.(api.Forks)
+	a.eraser, _ = l.(api.Eraser)
 	return a
 }
 

@@ -30,6 +30,7 @@ func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloRe
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr}
 	m.KnowsRetention, m.KnowsForks = l.s.logs.Retention != nil, l.s.logs.Forks != nil
 	m.KnowsDurability, m.KnowsContentType = true, true
+	m.KnowsEncryption = l.s.logs.eraser != nil
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()
 	}
@@ -127,7 +128,14 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 }
 
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {
-	return &logv1.DeleteLogResponse{}, l.logs().Delete(ctx, fragment.LogID(r.GetLogId()))
+	id := fragment.LogID(r.GetLogId())
+	switch {
+	case !r.GetErase():
+		return &logv1.DeleteLogResponse{}, l.logs().Delete(ctx, id)
+	case l.s.logs.eraser == nil:
+		return nil, fmt.Errorf("%w: this service has no encrypted logs to erase", api.ErrInvalid)
+	}
+	return &logv1.DeleteLogResponse{}, l.s.logs.eraser.Erase(ctx, id)
 }
 
 func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*logv1.TrimLogResponse, error) {

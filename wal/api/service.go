@@ -83,6 +83,10 @@ type LogConfig struct {
 	// application/json. It cannot be removed: if it is empty, Configure keeps the present one and
 	// a fork gets its source's. A new log needs feature level 3 for it, and a change level 4.
 	ContentType string
+	// Encrypt stores the entries encrypted, with a key of the log's own. It is decided when the log
+	// is created, and needs feature level 4 and a key store. Configure keeps it. A log is encrypted
+	// without it too if it is a fork of an encrypted log, or if the nodes encrypt all new logs.
+	Encrypt bool
 }
 
 // LogInfo tells about a log.
@@ -127,6 +131,9 @@ type LogInfo struct {
 	// Zero means never.
 	ExpiresAt time.Time
 	TTL       time.Duration
+	// Keys are the ids of the keys that reading the log takes: its own, then those of the entries
+	// that it shares as a fork. A log that is not encrypted has none.
+	Keys []fragment.KeyID
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -43,6 +44,9 @@ type Options struct {
 	// Metadata shows metadata of the bucket's cluster, such as a running node's. They are
 	// used in place of the newest checkpoint unless they are older. May be nil.
 	Metadata func(view func(*fsm.State))
+	// Keys are for the entries of encrypted logs. Without them Read fails at such entries, and Verify
+	// checks only their checksums. May be nil.
+	Keys keys.Store
 }
 
 // Progress is how far a walk over a bucket got.

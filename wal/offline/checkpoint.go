@@ -93,7 +93,7 @@ func (b *Bucket) reopen(ctx context.Context, stale *Bucket) (*Bucket, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.newer == nil || b.newer == stale {
-		newer, err := Open(ctx, b.store, Options{Metadata: b.opts.Metadata})
+		newer, err := Open(ctx, b.store, Options{Metadata: b.opts.Metadata, Keys: b.opts.Keys})
 		if err != nil {
 			return nil, err
 		}

@@ -58,7 +58,8 @@ type FoundStay struct {
 	First      fragment.LSN       // where it begins; 0 if that is lost
 	End        fragment.LSN       // after the last entry that is known
 	Generation fragment.Generation
-	Missing    bool // more of it may be lost, at the end of the chain
+	Key        fragment.KeyID // zero unless the log is encrypted
+	Missing    bool           // more of it may be lost, at the end of the chain
 }
 
 // NewFinder makes one for a bucket. Errors: whatever keeps the store from
@@ -158,14 +159,12 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 			First: at.first, End: max(at.first, at.next), Missing: at.missing,
 		}
 		if at.attached != nil {
-			s.Generation = at.attached.Generation
+			s.Generation, s.Key = at.attached.Generation, at.attached.Key
 		}
 		if n := latest[s.Attachment]; n > 0 {
-			g, err := f.generation(ctx, s, n)
-			if err != nil {
+			if err := f.lastBatches(ctx, &s, n); err != nil {
 				return nil, err
 			}
-			s.Generation = max(s.Generation, g)
 		}
 		x.Stays = append(x.Stays, s)
 	}
@@ -173,21 +172,21 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 	return x, nil
 }
 
-// generation is that of the last batch of a stay, which is in object n: it never
-// falls, and no directory tells it.
-func (f *Finder) generation(ctx context.Context, s FoundStay, n uint64) (g fragment.Generation, err error) {
+// lastBatches completes a stay from its last batches, which are in object n. The generation never
+// falls, and no directory tells it. The key keeps a log encrypted whose attach record is lost.
+func (f *Finder) lastBatches(ctx context.Context, s *FoundStay, n uint64) error {
 	o := segment.ScanOptions{Only: segment.Stay{Log: s.Log, Attachment: s.Attachment}}
 	for x, err := range segment.ScanRange(ctx, f.bucket.store, f.bucket.segment(s.Epoch), n, n+1, o) {
 		if err != nil {
-			return 0, err
+			return err
 		}
 		for _, c := range x.Contents {
 			for _, b := range c.Batches {
-				g = max(g, b.Generation())
+				s.Generation, s.Key = max(s.Generation, b.Generation()), cmp.Or(s.Key, b.KeyID())
 			}
 		}
 	}
-	return g, nil
+	return nil
 }
 
 // Cuts returns index objects of a chain that follow each other from an object

@@ -32,7 +32,7 @@ func (b *Bucket) share(l *Log, found map[fragment.Attachment]*place) {
 			p.chain = b.chains[i]
 		}
 		p.first = x.First
-		l.shared = append(l.shared, sharedPlace{&p, x.End})
+		l.shared = append(l.shared, sharedPlace{&p, x.End, x.Key})
 	}
 }
 
@@ -55,6 +55,7 @@ func (p sharedPlace) endsShort() bool { return p.next < p.end && (p.last > 0 || 
 type sharedPlace struct {
 	*place
 	end fragment.LSN
+	key fragment.KeyID
 }
 
 // shared reads on through the log's shared extents.
@@ -66,7 +67,7 @@ func (r *reading) shared() error {
 			continue
 		}
 		// r.to ends the read, because a limit would drop the batch that the fork point lies in.
-		if err := r.place(r.ctx, p.place, fsm.NoEnd); err != nil {
+		if err := r.place(r.ctx, p.place, p.key, fsm.NoEnd); err != nil {
 			return err
 		}
 	}

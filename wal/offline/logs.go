@@ -27,7 +27,8 @@ type Log struct {
 	Metadata *fsm.Log
 	// Fork is nil unless the log is one. Then Extents hold only its own entries.
 	Fork   *fragment.Fork
-	places []*place // of the extents
+	Key    fragment.KeyID // zero unless the log is encrypted
+	places []*place       // of the extents
 	shared []sharedPlace
 }
 
@@ -91,12 +92,14 @@ func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 	l := &Log{ID: id, First: 1, Metadata: b.meta.logs[id], places: places}
 	if m := l.Metadata; m != nil {
 		l.Name, l.EntryBytesMax, l.Generation, l.First = m.Name, m.Config.EntryBytesMax, m.Generation, m.First
+		l.Key = m.Config.Key
 	}
 	l.Fork = forkOf(l.Metadata, places)
 	end := l.Fork.Start()
 	for i, p := range places {
 		if a := p.attached; a != nil && a.Attachment > b.meta.highestAttachment {
 			l.Name, l.EntryBytesMax, l.Generation, l.First = a.Name, a.EntryBytesMax, a.Generation, max(l.First, a.Trim)
+			l.Key = cmp.Or(l.Key, a.Key)
 		}
 		if p.first == 0 {
 			p.first = end

@@ -49,7 +49,7 @@ func (l *Log) start(o ReadOptions) (fragment.LSN, error) {
 // yields, but for an *api.DataLossError: entries [From, To) can't be read,
 // and it goes on behind them. Where nothing tells how many were lost at the end of a
 // log, To is only known not to be exceeded. Other errors: *api.TrimmedError,
-// *api.BeyondTailError; a *fragment.VersionError; whatever keeps the store
+// *api.BeyondTailError; a *fragment.VersionError; api.ErrKey; whatever keeps the store
 // from answering.
 //
 // If a collection deletes objects meanwhile, Read goes on from a newer checkpoint. It ends
@@ -94,7 +94,7 @@ func (r *reading) run(o ReadOptions) error {
 		if x.From > r.next { // only the first extent does not begin where another ends
 			r.lose(r.next, x.From, fragment.ChainsPrefix(), errNoChain)
 		}
-		if err := r.place(r.ctx, p, x.To); err != nil {
+		if err := r.place(r.ctx, p, l.Key, x.To); err != nil {
 			return err
 		}
 	}
@@ -139,14 +139,18 @@ type reading struct {
 	yield  func(Entry, error) bool
 	ended  bool // nothing more is wanted
 	chain  *chain
-	halted error // of the staleness check; nothing is yielded until the next run
+	halted error // of the staleness check, or of a key; nothing is yielded until the next run
+
+	storedBy  fragment.LogID // the log that stored the place being read
+	key       fragment.KeyID // of that log
+	decrypter fragment.Decrypter
 }
 
 func (r *reading) over() bool { return r.ended || r.halted != nil || r.next >= r.to }
 
 // place reads what one chain holds of the log, up to to.
-func (r *reading) place(ctx context.Context, p *place, to fragment.LSN) error {
-	r.chain = p.chain
+func (r *reading) place(ctx context.Context, p *place, key fragment.KeyID, to fragment.LSN) error {
+	r.chain, r.storedBy, r.key = p.chain, p.log, key
 	g := newLedger(r)
 	g.only = p.attachment
 	st := &stand{log: p.log, attachment: p.attachment, next: p.first, limit: to}
@@ -211,7 +215,12 @@ func (r *reading) stored(key string, b fragment.Batch) {
 	if b.To() <= r.next || r.over() {
 		return
 	}
-	if lsn, err := r.batch(b); err != nil {
+	plain, err := r.bucket.decrypt(r.ctx, &r.decrypter, b, r.storedBy, r.key)
+	if errors.Is(err, fragment.ErrAuthentication) {
+		r.lose(b.From(), b.To(), key, err)
+	} else if r.halted = err; err != nil {
+		return
+	} else if lsn, err := r.batch(plain); err != nil {
 		r.lose(lsn, b.To(), key, err)
 	}
 }

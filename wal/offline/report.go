@@ -32,10 +32,11 @@ const (
 
 // The kinds of notes.
 const (
-	NoteForeign Kind = "foreign" // a key that is none of ours
-	NoteOrphan  Kind = "orphan"  // behind the seal of its chain: never acknowledged, not read
-	NotePending Kind = "pending" // behind the first hole of a chain that is not sealed: never acknowledged
-	NoteOpen    Kind = "open"    // a chain that is not sealed: in use, or its writer died
+	NoteForeign   Kind = "foreign"   // a key that is none of ours
+	NoteOrphan    Kind = "orphan"    // behind the seal of its chain: never acknowledged, not read
+	NotePending   Kind = "pending"   // behind the first hole of a chain that is not sealed: never acknowledged
+	NoteOpen      Kind = "open"      // a chain that is not sealed: in use, or its writer died
+	NoteEncrypted Kind = "encrypted" // batches whose entries were not checked, for lack of their key
 )
 
 // Problem is one thing that Verify found: what, where, and which entries.

@@ -68,6 +68,9 @@ type verifier struct {
 	noBoot   map[string]bool   // keys that were reported as missing
 	identity bool              // the bucket has objects of a cluster's own
 	progress Progress
+
+	unchecked    int // encrypted batches whose entries were not checked
+	whyUnchecked error
 }
 
 func (v *verifier) run(ctx context.Context) error {
@@ -96,6 +99,10 @@ func (v *verifier) run(ctx context.Context) error {
 	}
 	for _, key := range v.strays {
 		v.foreign(key)
+	}
+	if v.unchecked > 0 {
+		v.r.note(Problem{Kind: NoteEncrypted, Object: fragment.ChainsPrefix(), Detail: fmt.Sprintf(
+			"%d encrypted batches were checked by their checksums only; the last: %v", v.unchecked, v.whyUnchecked)})
 	}
 	v.opts.tell(v.progress)
 	return nil

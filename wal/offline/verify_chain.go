@@ -83,7 +83,7 @@ func (cc *chainCheck) walk(ctx context.Context) error {
 	if err := cc.cuts(ctx); err != nil {
 		return err
 	}
-	o := wholeObjects
+	o := cc.wholeObjects(ctx)
 	o.Durable, o.From, o.Seal = c.durable(), cc.next, c.sealAt()
 	for x, err := range segment.ScanChain(ctx, cc.store, cc.segment(c.epoch), c.listed, o) {
 		if err == nil {

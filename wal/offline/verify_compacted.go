@@ -24,7 +24,7 @@ func (cc *chainCheck) cuts(ctx context.Context) error {
 			}
 			continue
 		}
-		for x, err := range segment.ScanRange(ctx, cc.store, cc.segment(cc.c.epoch), max(cut.From, cc.next), cut.To, wholeObjects) {
+		for x, err := range segment.ScanRange(ctx, cc.store, cc.segment(cc.c.epoch), max(cut.From, cc.next), cut.To, cc.wholeObjects(ctx)) {
 			if err == nil {
 				err = cc.take(ctx, x)
 			}
@@ -102,7 +102,7 @@ func (cc *chainCheck) keptObjects(ctx context.Context, x *fragment.Index) error 
 			ids = append(ids, o.ID)
 		}
 	}
-	for o, err := range segment.ScanObjects(ctx, cc.store, cc.segment(cc.c.epoch), ids, wholeObjects) {
+	for o, err := range segment.ScanObjects(ctx, cc.store, cc.segment(cc.c.epoch), ids, cc.wholeObjects(ctx)) {
 		if err == nil {
 			err = cc.keptObject(ctx, o, rows[ids[0]])
 		}

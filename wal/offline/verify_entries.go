@@ -1,6 +1,8 @@
 package offline
 
 import (
+	"context"
+	"errors"
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -14,20 +16,39 @@ type badEntries struct {
 	err      error
 }
 
+// entryFindings is what checkEntries found in an object.
+type entryFindings struct {
+	bad       []badEntries
+	unchecked int   // batches whose key there was not
+	why       error // of the last of those
+}
+
 // wholeObjects makes a scan check every byte and every entry.
-var wholeObjects = segment.ScanOptions{Whole: true, Visit: checkEntries}
+func (b *Bucket) wholeObjects(ctx context.Context) segment.ScanOptions {
+	return segment.ScanOptions{Whole: true, Visit: func(x *segment.Scanned) { x.Note = b.checkEntries(ctx, x) }}
+}
 
 // checkEntries decodes every entry of an object. It runs in parallel.
-func checkEntries(x *segment.Scanned) {
-	var bad []badEntries
+func (b *Bucket) checkEntries(ctx context.Context, x *segment.Scanned) (f entryFindings) {
+	var d fragment.Decrypter
 	for _, c := range x.Contents {
-		for _, b := range c.Batches {
-			if n, err := countEntries(b); err != nil {
-				bad = append(bad, badEntries{c.Log, b.From() + fragment.LSN(n), b.To(), err})
+		key := b.keyOf(c.Log)
+		for i, stored := range c.Batches {
+			plain, err := b.decrypt(ctx, &d, stored, c.Log, key)
+			if err != nil && !errors.Is(err, fragment.ErrAuthentication) {
+				f.unchecked, f.why = f.unchecked+len(c.Batches)-i, err
+				break
+			}
+			n := 0
+			if err == nil {
+				n, err = countEntries(plain)
+			}
+			if err != nil {
+				f.bad = append(f.bad, badEntries{c.Log, stored.From() + fragment.LSN(n), stored.To(), err})
 			}
 		}
 	}
-	x.Note = bad
+	return f
 }
 
 // countEntries walks the entries of a batch.
@@ -46,8 +67,11 @@ func countEntries(b fragment.Batch) (n int, err error) {
 
 // entries reports what checkEntries found.
 func (cc *chainCheck) entries(x *segment.Scanned) {
-	bad, _ := x.Note.([]badEntries)
-	for _, e := range bad {
+	f, _ := x.Note.(entryFindings)
+	if f.unchecked > 0 {
+		cc.verifier.unchecked, cc.verifier.whyUnchecked = cc.verifier.unchecked+f.unchecked, f.why
+	}
+	for _, e := range f.bad {
 		cc.verifier.lost(Problem{Kind: KindCorrupt, Object: x.Key, Log: e.log, Name: cc.name(e.log),
 			From: e.from, To: e.to, Detail: fmt.Sprintf("the batch is whole, its entries are not: %v", e.err)})
 	}

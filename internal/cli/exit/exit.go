@@ -115,6 +115,7 @@ var kinds = []kind{
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
+	{anyOf(wpd.ErrKey), Unavailable, "wpd key status checks the key store and the master key"},
 	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},
 	{anyOf(wpd.ErrNotFound, wpd.ErrUnknownProducer), NotFound, ""},
 	{errs.Has[*wpd.TrimmedError], NotFound, "wpd read LOG --from earliest starts at the first LSN left"},

@@ -83,7 +83,7 @@ func (s *Server) create(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) createNew(ctx context.Context, name string, q putRequest, body []byte) (st stream, state streams.Result, err error) {
-	c := streams.Creation{Name: name, Attributes: q.Attributes, EntryBytesMax: bodyBytesMax}
+	c := streams.Creation{Name: name, Attributes: q.Attributes, EntryBytesMax: bodyBytesMax, Encrypt: q.encrypt}
 	c.Start = 1
 	var prefix [][]byte
 	if q.source == "" {
@@ -154,9 +154,16 @@ func (s *Server) repeat(ctx context.Context, st stream, state streams.Result, q 
 		differs = "the content type " + cmp.Or(st.ContentType, defaultType)
 	case !sameExpiry:
 		differs = "another Stream-TTL or Stream-Expires-At"
+	case q.encrypt && !st.Encrypted:
+		differs = "no encryption"
 	}
 	if differs != "" {
 		return state, conflict("stream %q exists with %s", st.name, differs)
+	}
+	if st.Encrypted && st.Content != "" && q.Content != "" {
+		if q.Content, err = s.cfg.Logs.Digest(ctx, st.ID, q.Content); err != nil {
+			return state, err
+		}
 	}
 	if st.Content != "" && st.Content == q.Content && (q.closed || !state.Closed) {
 		messages, err := split(st.ContentType, body)

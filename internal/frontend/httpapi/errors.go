@@ -54,6 +54,8 @@ func StatusOf(err error) int {
 		return http.StatusGone
 	case errors.Is(err, api.ErrNotFound):
 		return http.StatusNotFound
+	case errors.Is(err, api.ErrKey):
+		return http.StatusFailedDependency
 	case errors.Is(err, api.ErrLogClosed):
 		return http.StatusConflict
 	case errors.Is(err, api.ErrInvalid), errs.Has[*api.BeyondTailError](err):

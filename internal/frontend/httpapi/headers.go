@@ -111,7 +111,7 @@ func parsePost(header http.Header) (*streams.Post, error) {
 // putRequest is what the headers of a PUT ask for.
 type putRequest struct {
 	streams.Attributes // only those that are given
-	closed             bool
+	closed, encrypt    bool
 
 	source string   // empty: it is no fork
 	at     position // zero: the source's tail
@@ -121,6 +121,11 @@ type putRequest struct {
 func parsePut(header http.Header) (q putRequest, err error) {
 	h := headers{Header: header}
 	q.ContentType, q.closed = h.contentType(), h.closed()
+	if text := h.text("Wpd-Encrypt", textBytesMax); strings.EqualFold(text, "true") {
+		q.encrypt = true
+	} else if h.has("Wpd-Encrypt") && !strings.EqualFold(text, "false") {
+		h.fail("Wpd-Encrypt is %.80q, want true or false", text)
+	}
 	if h.has("Stream-TTL") {
 		q.TTL = new(int64(h.number("Stream-TTL", ttlMax)))
 	}

@@ -49,6 +49,8 @@ type Logs interface {
 	// through another node. Errors: api.ErrNotFound, streams.ErrGone, *api.LevelError.
 	Find(ctx context.Context, name string, fresh bool) (streams.Log, error)
 	Create(ctx context.Context, c streams.Creation) (streams.Log, error)
+	// Digest returns what Attributes.Content is if the log was created with that digest.
+	Digest(ctx context.Context, log fragment.LogID, digest string) (string, error)
 	Delete(ctx context.Context, log fragment.LogID) error
 	Read(ctx context.Context, r api.ReadRequest) (api.Stream, error)
 }

@@ -47,6 +47,9 @@ type Log struct {
 	Closed      bool      `json:"closed"`
 	TTLSeconds  float64   `json:"ttl_seconds,omitzero"` // it is deleted after so long without use
 	ExpiresAt   time.Time `json:"expires_at,omitzero"`
+
+	Encrypted bool     `json:"encrypted"`
+	Keys      []string `json:"keys,omitempty"` // its own, then those of the entries that it shares
 }
 
 // Fork says where a log was forked.
@@ -81,6 +84,10 @@ func LogOf(info wpd.LogInfo) Log {
 		Durability: info.Config.Durability.String(), Fallback: info.Fallback, UploadedLSN: info.Tail - wpd.LSN(info.NotUploaded),
 		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
 		Fork: Fork{info.Fork.Source, info.Fork.SourceID, info.Fork.At, info.Fork.SharedBytes}, Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
+		Encrypted: info.Config.Encrypt,
+	}
+	for _, k := range info.Keys {
+		j.Keys = append(j.Keys, k.String())
 	}
 	for _, h := range info.Holds {
 		j.Holds = append(j.Holds, Hold{h.Name, h.From})

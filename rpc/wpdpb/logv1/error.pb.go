@@ -46,7 +46,8 @@ const (
 	ErrorReason_ERROR_REASON_UNKNOWN_PRODUCER ErrorReason = 8
 	// Stored long ago, the LSNs are forgotten; not stored again.
 	ErrorReason_ERROR_REASON_STORED ErrorReason = 9
-	// The call is malformed; or, with conflict, the log was closed.
+	// The call is malformed; or, with conflict, the log was closed; or, with what = "key", the node
+	// cannot get the key of an encrypted log.
 	ErrorReason_ERROR_REASON_INVALID ErrorReason = 10
 	// Somebody newer has taken over: what, have, want.
 	ErrorReason_ERROR_REASON_FENCED ErrorReason = 11

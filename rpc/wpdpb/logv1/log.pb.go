@@ -191,8 +191,10 @@ type HelloResponse struct {
 	KnowsForks bool `protobuf:"varint,65,opt,name=knows_forks,json=knowsForks,proto3" json:"knows_forks,omitempty"`
 	// The node knows LogConfig.content_type. A node that does not ignores it.
 	KnowsContentType bool `protobuf:"varint,37,opt,name=knows_content_type,json=knowsContentType,proto3" json:"knows_content_type,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The node knows LogConfig.encrypt and DeleteLogRequest.erase. A node that does not ignores them.
+	KnowsEncryption bool `protobuf:"varint,100,opt,name=knows_encryption,json=knowsEncryption,proto3" json:"knows_encryption,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HelloResponse) Reset() {
@@ -288,6 +290,13 @@ func (x *HelloResponse) GetKnowsContentType() bool {
 	return false
 }
 
+func (x *HelloResponse) GetKnowsEncryption() bool {
+	if x != nil {
+		return x.KnowsEncryption
+	}
+	return false
+}
+
 // LogConfig is what can be set per log.
 type LogConfig struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -306,7 +315,9 @@ type LogConfig struct {
 	Durability *Durability `protobuf:"varint,6,opt,name=durability,proto3,enum=wpd.log.v1.Durability,oneof" json:"durability,omitempty"`
 	// The media type under which /v1/stream serves the log. If empty, ConfigureLog keeps the
 	// present one, and a fork gets its source's.
-	ContentType   string `protobuf:"bytes,37,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	ContentType string `protobuf:"bytes,37,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// Store the entries encrypted. It is decided when the log is created, and ConfigureLog keeps it.
+	Encrypt       bool `protobuf:"varint,100,opt,name=encrypt,proto3" json:"encrypt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -388,6 +399,13 @@ func (x *LogConfig) GetContentType() string {
 		return x.ContentType
 	}
 	return ""
+}
+
+func (x *LogConfig) GetEncrypt() bool {
+	if x != nil {
+		return x.Encrypt
+	}
+	return false
 }
 
 // Hold keeps a log's entries from an LSN on from being trimmed, and the log from being deleted.
@@ -561,6 +579,9 @@ type Log struct {
 	Partitions uint32 `protobuf:"varint,90,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// The Kafka setting cleanup.policy of its topic; empty: not set.
 	CleanupPolicy string `protobuf:"bytes,91,opt,name=cleanup_policy,json=cleanupPolicy,proto3" json:"cleanup_policy,omitempty"`
+	// The ids of the keys that reading it takes, 16 bytes each: its own, then those of the entries
+	// that it shares as a fork. None if it is not encrypted.
+	KeyIds        [][]byte `protobuf:"bytes,100,rep,name=key_ids,json=keyIds,proto3" json:"key_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +796,13 @@ func (x *Log) GetCleanupPolicy() string {
 		return x.CleanupPolicy
 	}
 	return ""
+}
+
+func (x *Log) GetKeyIds() [][]byte {
+	if x != nil {
+		return x.KeyIds
+	}
+	return nil
 }
 
 // Fork says where a log was forked.
@@ -1295,8 +1323,10 @@ func (x *ConfigureLogResponse) GetLog() *Log {
 }
 
 type DeleteLogRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// Destroy the log's key too. Refused if it is not encrypted, or a fork needs the key.
+	Erase         bool `protobuf:"varint,100,opt,name=erase,proto3" json:"erase,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1336,6 +1366,13 @@ func (x *DeleteLogRequest) GetLogId() uint64 {
 		return x.LogId
 	}
 	return 0
+}
+
+func (x *DeleteLogRequest) GetErase() bool {
+	if x != nil {
+		return x.Erase
+	}
+	return false
 }
 
 type DeleteLogResponse struct {
@@ -3162,7 +3199,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\xb9\x02\n" +
+	"\fHelloRequest\"\xe4\x02\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3176,7 +3213,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	" \x01(\bR\x0fknowsDurability\x12\x1f\n" +
 	"\vknows_forks\x18A \x01(\bR\n" +
 	"knowsForks\x12,\n" +
-	"\x12knows_content_type\x18% \x01(\bR\x10knowsContentType\"\xe6\x02\n" +
+	"\x12knows_content_type\x18% \x01(\bR\x10knowsContentType\x12)\n" +
+	"\x10knows_encryption\x18d \x01(\bR\x0fknowsEncryption\"\x80\x03\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -3186,7 +3224,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x06 \x01(\x0e2\x16.wpd.log.v1.DurabilityH\x02R\n" +
 	"durability\x88\x01\x01\x12!\n" +
-	"\fcontent_type\x18% \x01(\tR\vcontentTypeB\x17\n" +
+	"\fcontent_type\x18% \x01(\tR\vcontentType\x12\x18\n" +
+	"\aencrypt\x18d \x01(\bR\aencryptB\x17\n" +
 	"\x15_retention_age_microsB\x12\n" +
 	"\x10_retention_bytesB\r\n" +
 	"\v_durability\"5\n" +
@@ -3200,7 +3239,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"attachment\x18\x02 \x01(\x04R\n" +
 	"attachment\x12\x19\n" +
 	"\bfrom_lsn\x18\x03 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\xe9\x06\n" +
+	"\x06to_lsn\x18\x04 \x01(\x04R\x05toLsn\"\x82\a\n" +
 	"\x03Log\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12-\n" +
@@ -3235,7 +3274,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18Z \x01(\rR\n" +
 	"partitions\x12%\n" +
-	"\x0ecleanup_policy\x18[ \x01(\tR\rcleanupPolicy\"u\n" +
+	"\x0ecleanup_policy\x18[ \x01(\tR\rcleanupPolicy\x12\x17\n" +
+	"\akey_ids\x18d \x03(\fR\x06keyIds\"u\n" +
 	"\x04Fork\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x1b\n" +
 	"\tsource_id\x18\x02 \x01(\x04R\bsourceId\x12\x15\n" +
@@ -3264,9 +3304,10 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0econfig_version\x18\x02 \x01(\x04R\rconfigVersion\x12-\n" +
 	"\x06config\x18\x03 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"9\n" +
 	"\x14ConfigureLogResponse\x12!\n" +
-	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\")\n" +
+	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"?\n" +
 	"\x10DeleteLogRequest\x12\x15\n" +
-	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"\x13\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x14\n" +
+	"\x05erase\x18d \x01(\bR\x05erase\"\x13\n" +
 	"\x11DeleteLogResponse\"F\n" +
 	"\x0eTrimLogRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1d\n" +

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/router/topics"
 	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/encryption"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
@@ -25,6 +26,7 @@ const cachedMax = 1 << 16
 // Catalog is the topics of a cluster. Its methods are those of topics.Service. Safe for concurrent use.
 type Catalog struct {
 	Meta *metadata.Client
+	Keys *encryption.Keys
 	// ConfigOf and InfoOf convert a log's configuration, as for any other log.
 	ConfigOf func(api.LogConfig) (fsm.LogConfig, error)
 	InfoOf   func(*fsm.Log) api.LogInfo

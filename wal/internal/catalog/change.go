@@ -36,7 +36,11 @@ func (c *Catalog) Create(ctx context.Context, name string, partitions int, given
 		}
 		config.Attributes = streams.Attributes{ContentType: given.ContentType}.String()
 	}
-	t, err := c.commit(ctx, fsm.NewCreateTopic(log, config, now(), auth.From(ctx).Creator()), checkOnly)
+	command := fsm.NewCreateTopic(log, config, now(), auth.From(ctx).Creator())
+	var t *topics.Topic
+	if config.Key, err = c.Keys.Assign(ctx, command, given.Encrypt, checkOnly); err == nil {
+		t, err = c.commit(ctx, command, checkOnly)
+	}
 	switch {
 	case errors.Is(err, api.ErrExists):
 		return nil, existsError(name)
@@ -76,6 +80,9 @@ func (c *Catalog) Configure(ctx context.Context, name string, change func(*topic
 		if next.ContentType != "" && next.ContentType != t.Config.ContentType {
 			return fsm.LogConfig{}, fmt.Errorf("%w: a topic gets its content type when it is created", api.ErrInvalid)
 		}
+		if next.Encrypt && !t.Config.Encrypt {
+			return fsm.LogConfig{}, fmt.Errorf("%w: topic %q is not encrypted, and only a new topic can be", api.ErrInvalid, name)
+		}
 		return c.stored(next, len(t.Partitions))
 	})
 }
@@ -91,6 +98,7 @@ func (c *Catalog) change(ctx context.Context, name string, checkOnly bool, next 
 		return nil, err
 	}
 	config.Attributes = streams.Inherited(first.Config.Attributes) // for new partitions
+	config.Key = first.Config.Key
 	t, err := c.commit(ctx, fsm.NewConfigureTopic(first.ID, first.ConfigVersion, config, now(), auth.From(ctx).Creator()), checkOnly)
 	if err == nil && checkOnly {
 		if t, err = c.describe(name, old.Log, config, first.Created); err == nil {

@@ -132,8 +132,9 @@ const (
 )
 
 // Check decides what becomes of a batch, judging by its producer alone. A batch
-// that is stored already gets its acknowledgement, even if its producer is fenced.
-func (p *Table) Check(b fragment.Batch) (Verdict, api.Ack, error) {
+// that is stored already gets its acknowledgement, even if its producer is fenced. sum is
+// the fragment.StoredBatch.Sum that it has then.
+func (p *Table) Check(b fragment.Batch, sum uint32) (Verdict, api.Ack, error) {
 	first, last := b.FirstSeq(), b.LastSeq()
 	s := p.byID[b.Producer()]
 	if s == nil {
@@ -144,7 +145,7 @@ func (p *Table) Check(b fragment.Batch) (Verdict, api.Ack, error) {
 	}
 	i, found := slices.BinarySearchFunc(s.Batches, first, func(x fragment.StoredBatch, seq uint64) int { return cmp.Compare(x.First, seq) })
 	if found {
-		if x := s.Batches[i]; x.Sum == b.PayloadChecksum() && int(x.Count) == b.Count() {
+		if x := s.Batches[i]; x.Sum == sum && int(x.Count) == b.Count() {
 			return Stored, api.Ack{From: x.From, To: x.From + fragment.LSN(x.Count), Time: x.Time}, nil
 		}
 	}

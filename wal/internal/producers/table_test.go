@@ -61,7 +61,7 @@ func TestCheck(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			p := newTable()
-			v, ack, err := p.Check(c.b)
+			v, ack, err := p.Check(c.b, c.b.PayloadChecksum())
 			require.Equal(t, c.want, v, "%v", err)
 			require.Equal(t, c.from, ack.From)
 			require.Equal(t, c.err, err)
@@ -89,7 +89,8 @@ func TestExpire(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		require.NoError(t, p.Admit(4))
 		require.Equal(t, fragment.ProducerID(2), p.dropped)
-		_, _, err := p.Check(batchOf(2, 1, 1, 1, "x", 1))
+		b := batchOf(2, 1, 1, 1, "x", 1)
+		_, _, err := p.Check(b, b.PayloadChecksum())
 		require.ErrorIs(t, err, api.ErrUnknownProducer)
 		require.Len(t, p.byID, 2)
 		ids := map[fragment.ProducerID]bool{}

@@ -15,7 +15,7 @@ import (
 // sharedRows is rows for an LSN in a shared extent. A row that reaches beyond the extent is cut
 // short, and its length is reduced in proportion.
 func (s *Service) sharedRows(ctx context.Context, l *Log, x fragment.SharedExtent, lsn fragment.LSN, most int) (place, []fragment.Row, error) {
-	at := place{attachment: segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}, to: x.End, fork: l.id}
+	at := place{attachment: segment.Stay{Log: x.Log, Attachment: x.Attachment, First: x.First}, to: x.End, key: x.Key, fork: l.id}
 	rows, err := s.rowsAt(ctx, &at, x.Epoch, lsn, most)
 	if len(rows) == 0 || rows[0].Lost {
 		if err := s.unlessTrimmed(l, lsn); err != nil {
@@ -54,9 +54,13 @@ func (at place) forFork(slice segment.Slice) (own segment.Slice) {
 		return slice
 	}
 	for _, b := range slice.Batches {
-		if b.From() < at.to {
-			own.Batches = append(own.Batches, b.CopyFor(at.attachment.Log, at.fork))
+		if b.From() >= at.to {
+			break
 		}
+		if at.key.IsZero() { // otherwise decrypting makes the copy
+			b = b.CopyFor(at.attachment.Log, at.fork)
+		}
+		own.Batches = append(own.Batches, b)
 	}
 	for _, d := range slice.Damage {
 		if d.To = min(d.To, at.to); d.From < d.To {

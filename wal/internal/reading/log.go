@@ -33,6 +33,7 @@ type Writer interface {
 type Log struct {
 	id     fragment.LogID
 	name   string
+	key    fragment.KeyID // zero unless it is encrypted
 	writer Writer
 	asks   rounds[fragment.LSN]
 
@@ -50,7 +51,7 @@ type Log struct {
 
 // NewLog returns a log whose tail is not known yet.
 func NewLog(m *fsm.Log, w Writer) *Log {
-	return &Log{id: m.ID, name: m.Name, writer: w, moved: make(chan struct{})}
+	return &Log{id: m.ID, name: m.Name, key: m.Config.Key, writer: w, moved: make(chan struct{})}
 }
 
 // SetChain says which chain of this node the log is attached to; nil: none. The entries that were

@@ -45,6 +45,7 @@ type fetch struct {
 	ahead int64 // taken of what all readers share; 0: it was needed at once
 	done  chan struct{}
 	slice segment.Slice
+	from  origin
 	err   error
 }
 
@@ -203,6 +204,7 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn fragment.LSN, most int) err
 // ask starts to read a slice; one that is in the cache is there at once.
 func (p *prefetcher) ask(ctx context.Context, f *fetch) error {
 	row, at := f.row, p.at
+	f.from = origin{log: at.attachment.Log, key: at.key, chain: at.view.Chain.Epoch}
 	batches := p.s.cfg.Cache.Row(at.view.Chain.Epoch, at.attachment, at.stored(row))
 	if batches == nil && f.ahead == 0 {
 		if err := streams.AwaitFetch(ctx, int(row.Length)); err != nil {

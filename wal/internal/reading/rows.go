@@ -18,7 +18,8 @@ import (
 type place struct {
 	view       chains.View
 	attachment segment.Stay
-	to         fragment.LSN // where the next extent begins; 0 for the last
+	to         fragment.LSN   // where the next extent begins; 0 for the last
+	key        fragment.KeyID // of the log that stored it
 	// Of a shared extent: the log that reads it, and the row that was cut short at to.
 	fork  fragment.LogID
 	whole fragment.Row
@@ -38,7 +39,7 @@ func (s *Service) rows(ctx context.Context, l *Log, lsn fragment.LSN, most int) 
 	if !ok {
 		return place{}, nil, s.unlessTrimmed(l, lsn)
 	}
-	at := place{attachment: segment.Stay{Log: l.id, Attachment: x.Attachment, First: x.First}, to: to}
+	at := place{attachment: segment.Stay{Log: l.id, Attachment: x.Attachment, First: x.First}, to: to, key: l.key}
 	rows, err := s.rowsAt(ctx, &at, x.Epoch, lsn, most)
 	if len(rows) == 0 || rows[0].Lost {
 		// Compaction drops trimmed rows. The log must be no older here than the chain was.

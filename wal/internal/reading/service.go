@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/internal/chains"
+	"github.com/wpd-io/wpd/wal/internal/encryption"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
@@ -27,6 +28,7 @@ type Config struct {
 	Cache                            *segment.Cache
 	DiskCache                        segment.DiskCache
 	PrefetchBytes, PrefetchNodeBytes int64
+	Keys                             *encryption.Keys
 }
 
 // Service serves the reads of one node. Safe for concurrent use.

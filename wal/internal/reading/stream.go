@@ -26,6 +26,8 @@ type stream struct {
 	ended bool
 	close func() // idempotent
 
+	decrypter fragment.Decrypter
+
 	redirects    bool // see Service.Read
 	redirectedTo fragment.Epoch
 	redirectedAt time.Time
@@ -174,7 +176,8 @@ func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration
 	}
 	end = min(end, st.have.row.End()) // a fork point may lie inside the last batch
 	chunk := api.Chunk{From: st.next, Tail: tail, Age: age}
-	to := st.next
+	to, ended := st.next, false
+	encrypted, bytes := !st.have.from.key.IsZero(), 0
 	for _, b := range st.have.slice.Batches {
 		if b.To() <= st.next {
 			continue
@@ -183,17 +186,28 @@ func (st *stream) from(ctx context.Context, tail fragment.LSN, age time.Duration
 			break // damage comes first, or the end
 		}
 		if st.r.Until != 0 && b.Time() >= st.r.Until {
-			st.ended = true
+			ended = true
 			break
 		}
+		if encrypted && bytes > 0 && bytes+b.Len() > decryptBytesMax {
+			break
+		}
+		bytes += b.Len()
 		chunk.Batches = append(chunk.Batches, b)
 		to = b.To()
 	}
-	if len(chunk.Batches) == 0 && !st.ended {
+	if len(chunk.Batches) == 0 && !ended {
 		st.have = nil
 		return api.Chunk{}, fmt.Errorf("%w: LSN %d of log %d is not where its index says", api.ErrUnavailable, st.next, st.l.id)
 	}
-	chunk.To = min(to, end)
+	if encrypted && bytes > 0 {
+		if chunk.Batches, err = st.decrypt(ctx, chunk.Batches, bytes); err != nil {
+			return api.Chunk{}, err
+		}
+		last := chunk.Batches[len(chunk.Batches)-1].To()
+		to, ended = last, ended && last == to
+	}
+	st.ended, chunk.To = ended, min(to, end)
 	st.left -= uint64(chunk.To - chunk.From)
 	if st.next = chunk.To; st.next >= st.have.row.End() {
 		st.have = nil // a follower may wait for long, and must not hold it
@@ -212,18 +226,23 @@ func (st *stream) fetch(ctx context.Context, end fragment.LSN) (*fetch, error) {
 	}
 	first := batches[0].From()
 	row := fragment.Row{First: first, Count: uint64(batches[len(batches)-1].To() - first)}
-	return &fetch{row: row, slice: segment.Slice{Batches: batches}}, nil
+	return &fetch{row: row, slice: segment.Slice{Batches: batches}, from: origin{log: st.l.id, key: st.l.key}}, nil
 }
 
 // lost reports damage that next lies in, once, and goes on behind it.
 func (st *stream) lost(damage []segment.Damage) error {
 	for _, d := range damage {
 		if d.From <= st.next && st.next < d.To {
-			from := st.next
-			st.next = d.To
-			st.s.Losses.Add(1)
-			return &api.DataLossError{Log: st.l.id, From: from, To: d.To, Object: d.Object, Err: d.Err}
+			return st.lose(d.To, d.Object, d.Err)
 		}
 	}
 	return nil
+}
+
+// lose reports the entries from next up to to as lost, and goes on behind them.
+func (st *stream) lose(to fragment.LSN, object string, err error) error {
+	from := st.next
+	st.next = to
+	st.s.Losses.Add(1)
+	return &api.DataLossError{Log: st.l.id, From: from, To: to, Object: object, Err: err}
 }

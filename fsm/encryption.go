@@ -1,0 +1,51 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+)
+
+// The metadata hold only the ids of keys. A key in them would outlive its erasure in old checkpoints.
+
+// LevelEncryption is the feature level of encrypted logs.
+const LevelEncryption uint64 = 4
+
+// Keys returns the keys that reading the log takes: its own, then those of the entries that it
+// shares. A log that is not encrypted has none.
+func (l *Log) Keys() (all []fragment.KeyID) {
+	if l.Config.Key.IsZero() {
+		return nil
+	}
+	all = append(all, l.Config.Key)
+	for _, x := range l.Shared() {
+		if !x.Key.IsZero() && !slices.Contains(all, x.Key) {
+			all = append(all, x.Key)
+		}
+	}
+	return all
+}
+
+// CheckCreation returns why Apply would refuse the new log of NewCreateLog, NewForkLog or
+// NewCreateTopic now. It spares a key for a log that will not come to be.
+func (s *State) CheckCreation(c *fsmpb.Command) error {
+	if c.GetCreateTopic() != nil {
+		return s.CheckTopicCommand(c)
+	}
+	_, err := s.checkNewLog(cmp.Or(c.GetCreateLog(), c.GetForkLog().GetCreate()))
+	return cmp.Or(s.Proposable(c), err)
+}
+
+func keyProto(k fragment.KeyID) []byte {
+	if k.IsZero() {
+		return nil
+	}
+	return k[:]
+}
+
+func keyOf(b []byte) (k fragment.KeyID) {
+	copy(k[:], b)
+	return k
+}

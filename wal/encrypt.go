@@ -1,0 +1,84 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// EraseAfter destroys the key of a log after remove has deleted it. It is for the router, which
+// knows where a log is deleted. Errors: those of api.Eraser.
+func (s *Service) EraseAfter(ctx context.Context, id fragment.LogID, remove func() error) error {
+	return s.keys.Erase(ctx, id, remove)
+}
+
+// logCipher encrypts what a log stores. It is zero for a log that is not encrypted. Guarded by log.mu.
+type logCipher struct {
+	key *keys.Key
+	*fragment.Encrypter
+}
+
+// lacksKeyLocked reports whether the log must get its key before it takes a batch.
+func (l *log) lacksKeyLocked() bool {
+	return !l.keyID.IsZero() && (l.cipher.key == nil || l.cipher.key.Dropped())
+}
+
+// loadKey readies an encrypted log for batches. Without wait, it returns errWouldWait rather than
+// ask the key store.
+func (s *Service) loadKey(ctx context.Context, l *log, wait bool) (err error) {
+	key := s.keys.Cached(l.keyID)
+	if key == nil && !wait {
+		return errWouldWait
+	}
+	if key == nil {
+		key, err = s.keys.Get(ctx, l.id, l.name, l.keyID)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.lacksKeyLocked() {
+		return nil
+	}
+	if l.cipher = (logCipher{}); err != nil {
+		return err
+	}
+	e, err := fragment.NewEncrypter(l.id, l.keyID, key.Secret())
+	if err != nil {
+		return fmt.Errorf("log %q: %w: %v", l.name, api.ErrKey, err)
+	}
+	l.cipher = logCipher{key, e}
+	return nil
+}
+
+// retrySum returns what the producer table has of a batch if that is stored. l.mu is held.
+func (l *log) retrySum(b fragment.Batch) uint32 {
+	if l.keyID.IsZero() {
+		return b.PayloadChecksum()
+	}
+	return l.cipher.RetryToken(b)
+}
+
+// encrypt returns stamped batches as the log stores them. It runs under l.mu, because the stamps
+// are authenticated: no batch can be moved within its log either.
+func (l *log) encrypt(batches []fragment.Batch) (_ []fragment.Batch, err error) {
+	if l.keyID.IsZero() {
+		return batches, nil
+	}
+	encrypted := make([]fragment.Batch, len(batches))
+	for i, b := range batches {
+		if encrypted[i], err = l.cipher.Encrypt(b); err != nil {
+			return nil, fmt.Errorf("log %q: %w: %v", l.name, api.ErrKey, err)
+		}
+	}
+	return encrypted, nil
+}
+
+// storedBytes is the size of the write's batches in the chain.
+func (w *write) storedBytes() int {
+	if w.log.keyID.IsZero() {
+		return w.bytes
+	}
+	return w.bytes + len(w.batches)*fragment.EncryptionOverhead
+}

@@ -1,0 +1,43 @@
+package reading
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// decryptBytesMax bounds a chunk of several encrypted batches. Unlike stored batches, decrypted
+// ones are not shared with other readers, and never cached.
+const decryptBytesMax = 256 << 10
+
+// origin says who stored the batches of a fetch.
+type origin struct {
+	log   fragment.LogID
+	key   fragment.KeyID // that they must be encrypted with; zero: they are not
+	chain fragment.Epoch // 0: they are not uploaded
+}
+
+// decrypt replaces batches of st.have, which take size bytes, by decrypted copies. It returns those
+// before the first that fails authentication. If that is the first, it is reported as lost.
+func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, size int) ([]fragment.Batch, error) {
+	from := st.have.from
+	key, err := st.s.cfg.Keys.Get(ctx, st.l.id, st.l.name, from.key)
+	if err != nil {
+		return nil, err
+	}
+	buf := make([]byte, size)
+	for i, b := range batches {
+		plain, err := st.decrypter.Decrypt(buf, b, from.log, key.Secret())
+		if err != nil && i > 0 {
+			return batches[:i], nil // the next call reports it
+		}
+		if err != nil {
+			return nil, st.lose(min(b.To(), st.have.row.End()), st.have.row.Object().Key(from.chain), err)
+		}
+		if buf = buf[plain.Len():]; from.log != st.l.id {
+			plain.Stamp(fragment.Stamp{Log: st.l.id, Attachment: b.Attachment(), Epoch: b.Epoch(), From: b.From(), Time: b.Time()})
+		}
+		batches[i] = plain
+	}
+	return batches, nil
+}

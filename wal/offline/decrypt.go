@@ -1,0 +1,37 @@
+package offline
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/wal/internal/encryption"
+)
+
+// decrypt returns a batch of a log as its producer made it. key is the log's, as far as that is known.
+// Errors: fragment.ErrAuthentication; any other is about the key, and says nothing of the batch.
+func (b *Bucket) decrypt(ctx context.Context, d *fragment.Decrypter, stored fragment.Batch, log fragment.LogID, key fragment.KeyID) (fragment.Batch, error) {
+	switch key = cmp.Or(key, stored.KeyID()); {
+	case key.IsZero():
+		return stored, nil
+	case key != stored.KeyID():
+		return fragment.Batch{}, fmt.Errorf("%w: it is not encrypted with the key of its log", fragment.ErrAuthentication)
+	}
+	k, err := cmp.Or(b.opts.Keys, keys.None).Key(ctx, keys.ID(key))
+	if err != nil {
+		return fragment.Batch{}, encryption.Error(fmt.Sprintf("@%d", log), err)
+	}
+	return d.Decrypt(nil, stored, log, k.Secret())
+}
+
+// keyOf returns the key of a log; zero if it has none, or the log is not known.
+func (b *Bucket) keyOf(id fragment.LogID) fragment.KeyID {
+	i, found := slices.BinarySearchFunc(b.logs, id, func(l *Log, id fragment.LogID) int { return cmp.Compare(l.ID, id) })
+	if !found {
+		return fragment.KeyID{}
+	}
+	return b.logs[i].Key
+}
