@@ -6,4 +6,6 @@ var (
 	RandomObject = randomObject
 	Goldens      = goldens
 	Join         = object
+	ReadHex      = readHex
+	SecretKey    = testKey
 )

@@ -146,6 +146,12 @@ func goldens(t testing.TB) map[string]Frozen {
 				At: 120, Time: 3000, Ancestors: []Ancestor{{3, "source"}, {2, "deleted"}}, Shared: []SharedExtent{{2, 0x29, 9, 50, 101, KeyID{}}, {3, 0x2a, 13, 101, 120, KeyID{}}},
 			},
 		}}})},
+		"keys": {Object: Encode(goldenHead(KindFragment, 6), &Directory{Attached: []Attached{attached[0], {
+			Log: 4, Attachment: 14, Name: "fork", First: 120, Trim: 60, Key: testKeyID, Fork: &Fork{
+				At: 120, Time: 3000, Ancestors: []Ancestor{{3, "encrypted"}, {2, "plain"}},
+				Shared: []SharedExtent{{2, 0x29, 9, 50, 101, KeyID{}}, {3, 0x2a, 13, 101, 120, KeyID([]byte("its source's key"))}},
+			},
+		}}})},
 		"opening": {Object: Encode(goldenHead(KindOpening, 0), &Directory{Opening: &Opening{Node: "node-a-1f2e", Boot: 5, Window: 8}})},
 		"seal":    {Object: Encode(goldenHead(KindSeal, 70), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},
 		"gap":     {Object: Encode(goldenHead(KindGap, 12), &Directory{Seal: &Seal{Node: "node-b-77aa", Boot: 300}})},

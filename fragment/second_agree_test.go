@@ -49,7 +49,13 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 			Log: uint64(a.Log), Attachment: uint64(a.Attachment), Name: a.Name, EntryMax: uint64(a.EntryBytesMax),
 			Generation: uint64(a.Generation), First: uint64(a.First), Trim: uint64(a.Trim), Fork: forkInSecond(a.Fork),
 			Attributes: a.Attributes, Topic: second.Topic{ID: uint64(a.Topic.ID), Partitions: uint64(a.Topic.Partitions), Settings: a.Topic.Settings},
+			Key: a.Key,
 		})
+		if last := &o.Attached[len(o.Attached)-1]; !a.Key.IsZero() {
+			for _, x := range a.Fork.From(0) {
+				last.SharedKeys = append(last.SharedKeys, x.Key)
+			}
+		}
 	}
 	if x := dir.Index; x != nil {
 		o.Index = &second.Index{From: x.From, To: x.To, States: statesInSecond(x.States), Compacted: x.Compacted}
@@ -144,6 +150,25 @@ func TestSecondDecoder(t *testing.T) {
 			b[bit/8] ^= 1 << (bit % 8)
 		}
 	}
+}
+
+// TestSecondDecoderDecrypts: the document is enough to decrypt.
+func TestSecondDecoderDecrypts(t *testing.T) {
+	golden := fragment.ReadHex(t, "testdata/encrypted.hex")
+	f, err := fragment.Decode(golden)
+	require.NoError(t, err)
+	for i, b := range f.Batches[0] {
+		f.Batches[0][i], err = new(fragment.Decrypter).Decrypt(nil, b, 1, fragment.SecretKey)
+		require.NoError(t, err)
+	}
+	o, err := second.DecodeWithKeys(golden, func([16]byte) []byte { return fragment.SecretKey })
+	require.NoError(t, err)
+	require.Equal(t, inSecond(t, f), o)
+	_, err = second.DecodeWithKeys(golden, func([16]byte) []byte { return make([]byte, 32) })
+	require.ErrorContains(t, err, "authentication")
+	o, err = second.Decode(golden)
+	require.NoError(t, err)
+	require.True(t, o.Slices[0].Batches[0].Entries[0].Encrypted)
 }
 
 func forkInSecond(f *fragment.Fork) *second.Fork {

@@ -21,10 +21,11 @@ type (
 	}
 	// Entry is one entry.
 	Entry struct {
-		LSN     uint64
-		Time    int64 // of its batch
-		Headers []Header
-		Data    []byte
+		LSN       uint64
+		Time      int64 // of its batch
+		Headers   []Header
+		Data      []byte
+		Encrypted bool // its key was not given, so it has no headers and data
 	}
 	// Header is a header of an entry.
 	Header struct {
@@ -37,7 +38,7 @@ type (
 const rawMax = 8<<20 + 64<<10
 
 // batches reads those of a slice, and holds them against what the directory says.
-func (s *Slice) batches(b []byte, epoch uint64) {
+func (s *Slice) batches(b []byte, epoch uint64, keys Keys) {
 	next, sum, points := s.First, uint32(0), s.Points
 	for at := uint64(0); at < uint64(len(b)); {
 		batch := b[at:]
@@ -47,7 +48,6 @@ func (s *Slice) batches(b []byte, epoch uint64) {
 		must(crc(batch[header:], batch[:16], batch[56:header]) == u32(batch[16:]), "payload checksum")
 		must(crc(binary.LittleEndian.AppendUint64(nil, s.Log), batch[16:20], batch[24:56]) == u32(batch[20:]), "stamp checksum")
 		must(u64(batch[24:]) == next && u64(batch[40:]) == epoch && u64(batch[48:]) == s.Attachment, "a batch of another place")
-		extensions(batch[104:header])
 		if len(points) > 0 && points[0] == (Point{next, at}) {
 			points = points[1:]
 		}
@@ -56,7 +56,7 @@ func (s *Slice) batches(b []byte, epoch uint64) {
 			LSN: next, Time: int64(u64(batch[32:])), Count: u32(batch[56:]), Producer: u64(batch[64:]), ProducerEpoch: u64(batch[72:]),
 			FirstSequence: u64(batch[80:]), LowestSequence: u64(batch[88:]), Generation: u64(batch[96:]),
 		}
-		x.entries(decompress(batch[5], u32(batch[60:]), batch[header:]))
+		x.open(batch, int(header), s.Log, keys)
 		s.Batches = append(s.Batches, x)
 		next += uint64(x.Count)
 		at += uint64(length)
@@ -64,7 +64,28 @@ func (s *Slice) batches(b []byte, epoch uint64) {
 	must(next == s.First+s.Count && sum == s.Sum && len(points) == 0, "slice")
 }
 
-// extensions skips those of a batch: none is defined.
+// open reads the entries of a batch of a log.
+func (b *Batch) open(batch []byte, header int, log uint64, keys Keys) {
+	must(b.Count >= 1 && b.Count <= 1000, "%d entries", b.Count)
+	more, entries := batch[104:header], batch[header:]
+	if encrypted(batch[:header]) {
+		var key []byte
+		if keys != nil {
+			key = keys([16]byte(batch[106:]))
+		}
+		if key == nil {
+			for i := range uint64(b.Count) {
+				b.Entries = append(b.Entries, Entry{LSN: b.LSN + i, Time: b.Time, Encrypted: true})
+			}
+			return
+		}
+		more, entries = decrypt(batch, log, key)
+	}
+	extensions(more)
+	b.entries(decompress(batch[5], u32(batch[60:]), entries))
+}
+
+// extensions skips a producer's: none is defined.
 func extensions(b []byte) {
 	for c := (&cursor{b}); len(c.b) > 0; {
 		head := c.take(2)
@@ -101,7 +122,6 @@ func decompress(codec byte, size uint32, b []byte) []byte {
 
 func (b *Batch) entries(raw []byte) {
 	c := &cursor{raw}
-	must(b.Count >= 1 && b.Count <= 1000, "%d entries", b.Count)
 	for i := range b.Count {
 		e := Entry{LSN: b.LSN + uint64(i), Time: b.Time}
 		n := c.uvarint()

@@ -29,7 +29,12 @@ type Range struct{ From, To uint64 }
 // If nodes run meanwhile, the caller must list checkpoints first, then indexes, then chains. It
 // must also make the staleness check afterwards, whatever the result.
 func Read(keys []string, get func(key string) ([]byte, error)) ([]*Log, error) {
-	b := &bucket{get: get, chains: make(map[uint64]*chain), stays: make(map[uint64]*stay)}
+	return ReadWithKeys(keys, get, nil)
+}
+
+// ReadWithKeys is Read, and decrypts the entries whose key it is given. secrets may be nil.
+func ReadWithKeys(keys []string, get func(key string) ([]byte, error), secrets Keys) ([]*Log, error) {
+	b := &bucket{get: get, secrets: secrets, chains: make(map[uint64]*chain), stays: make(map[uint64]*stay)}
 	if err := b.cluster(); err != nil {
 		return nil, err
 	}
@@ -63,10 +68,11 @@ func Read(keys []string, get func(key string) ([]byte, error)) ([]*Log, error) {
 const guardEpoch = 0
 
 type bucket struct {
-	get    func(key string) ([]byte, error)
-	id     [16]byte
-	chains map[uint64]*chain // by epoch
-	stays  map[uint64]*stay  // by attachment
+	get     func(key string) ([]byte, error)
+	secrets Keys
+	id      [16]byte
+	chains  map[uint64]*chain // by epoch
+	stays   map[uint64]*stay  // by attachment
 
 	manifests []string    // keys
 	base      *checkpoint // that reading starts from
@@ -138,7 +144,7 @@ func (b *bucket) use(key string, epoch, n uint64, f func(o *Object, body []byte)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", key, err)
 	}
-	o, err := Decode(body)
+	o, err := DecodeWithKeys(body, b.secrets)
 	if err == nil {
 		err = attempt(func() {
 			must(o.Cluster == b.id && o.Epoch == epoch && o.N == n, "it is object %d of chain %d of cluster %x", o.N, o.Epoch, o.Cluster)

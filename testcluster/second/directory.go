@@ -38,6 +38,8 @@ type (
 		Fork                        *Fork // nil: the record has none
 		Attributes                  string
 		Topic                       Topic
+		Key                         [16]byte   // its id; zero: the log is not encrypted
+		SharedKeys                  [][16]byte // of Fork.Shared, if the log is encrypted
 	}
 )
 
@@ -78,6 +80,8 @@ func (o *Object) directory(b []byte) {
 			o.streams(s, tag == 0x8d)
 		case 0x8c:
 			o.kafka(s)
+		case 0x8e:
+			o.keyIDs(s)
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

@@ -82,15 +82,18 @@ func attempt(f func()) (err error) {
 }
 
 // Decode reads an object, from the back. The result shares memory with b.
-func Decode(b []byte) (*Object, error) {
+func Decode(b []byte) (*Object, error) { return DecodeWithKeys(b, nil) }
+
+// DecodeWithKeys is Decode, and decrypts the batches whose key it is given. keys may be nil.
+func DecodeWithKeys(b []byte, keys Keys) (*Object, error) {
 	o := new(Object)
-	if err := attempt(func() { o.decode(b) }); err != nil {
+	if err := attempt(func() { o.decode(b, keys) }); err != nil {
 		return nil, err
 	}
 	return o, nil
 }
 
-func (o *Object) decode(b []byte) {
+func (o *Object) decode(b []byte, keys Keys) {
 	must(len(b) >= headLen+footLen && len(b) <= objectMax, "an object of %d bytes", len(b))
 	foot := b[len(b)-footLen:]
 	must(string(foot[60:]) == "FDPW" && foot[56] == 1 && u16(foot[58:]) == 0, "footer")
@@ -116,7 +119,7 @@ func (o *Object) decode(b []byte) {
 		must(s.Log > last.Log || o.Kind == Pack && s.Log == last.Log && s.First >= last.First+last.Count, "slices out of order")
 		last = s
 		end += s.Length
-		s.batches(b[s.Offset:end], o.Epoch)
+		s.batches(b[s.Offset:end], o.Epoch, keys)
 	}
 	must(end == at, "a hole before the directory")
 }
