@@ -281,10 +281,12 @@ func newTopicDeleteCommand() *cobra.Command {
 		Short:   "Delete a topic and all its records",
 		Long: `Permanently delete all partitions of a topic, with their records. The command asks you to
 type the topic's name again. Without a terminal it requires --yes. A topic can't be deleted
-while one of its partitions has a hold.`,
+while one of its partitions has a hold. --erase also destroys the key of an encrypted topic,
+as in wpd log delete.`,
 		Example: `  wpd topic delete clicks
   wpd topic delete clicks --yes`,
 	}
+	erase := cmd.Flags().Bool("erase", false, "destroy the key of an encrypted topic too")
 	topicCommand(cmd, func(ctx context.Context, a *client.Admin, name string) error {
 		t, partitions, err := a.Topic(ctx, name)
 		if err != nil {
@@ -295,13 +297,17 @@ while one of its partitions has a hold.`,
 				return &wpd.HeldError{Log: p.GetLog(), Hold: rpc.HoldFrom(h)}
 			}
 		}
-		if err := cmdline.Confirm(ctx, cmd, "This removes "+topicText(t)+" and all its records, for ever", cmd.Flags().Arg(0)); err != nil {
+		remove, what, key := a.DeleteTopic, "This removes "+topicText(t)+" and all its records, for ever", ""
+		if *erase {
+			remove, what, key = a.EraseTopic, what+", and makes them unreadable in all backups", ", and destroyed its key"
+		}
+		if err := cmdline.Confirm(ctx, cmd, what, cmd.Flags().Arg(0)); err != nil {
 			return err
 		}
-		if err := a.DeleteTopic(ctx, name, t.GetId()); err != nil {
+		if err := remove(ctx, name, t.GetId()); err != nil {
 			return err
 		}
-		return tellTopic(cmd, t, t, "removed "+topicText(t))
+		return tellTopic(cmd, t, t, "removed "+topicText(t)+key)
 	})
 	cmdline.AddYesFlag(cmd)
 	return cmd

@@ -171,6 +171,14 @@ func (t *Topics) Delete(ctx context.Context, name string) error {
 	return g.Wait()
 }
 
+// Erase implements topics.Service.
+func (t *Topics) Erase(ctx context.Context, topic *topics.Topic) error {
+	_, err := locally(ctx, t.router, func(l *wal.Service) (nothing, error) {
+		return nothing{}, l.EraseAfter(ctx, topic.Partitions[0].Log, func() error { return t.Delete(ctx, topic.Name) })
+	})
+	return err
+}
+
 // Append implements topics.Service.
 func (t *Topics) Append(ctx context.Context, b topics.Batch, done func(api.Ack, error)) {
 	resumes := func() bool { return t.refused.isOldest(b.Log, b.Producer) }

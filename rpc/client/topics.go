@@ -54,3 +54,9 @@ func (a *Admin) DeleteTopic(ctx context.Context, name string, id uint64) error {
 	_, err := ask(ctx, a.pool, changes, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
 	return err
 }
+
+// EraseTopic is DeleteTopic, and destroys the topic's key too. Further errors: those of api.Eraser.
+func (a *Admin) EraseTopic(ctx context.Context, name string, id uint64) error {
+	_, err := ask(ctx, a.pool, changes, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id, Erase: true}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
+	return err
+}

@@ -60,7 +60,9 @@ func topicTo(t *topics.Topic) *logv1.Topic {
 
 func changeTopicConfig(c *topics.Config, config *logv1.LogConfig, settings []*logv1.TopicSetting) (err error) {
 	if config != nil {
+		encrypted := c.Encrypt
 		c.LogConfig = rpc.ConfigFrom(config)
+		c.Encrypt = c.Encrypt || encrypted
 	}
 	if c.RetentionAge < 0 { // Store would take it for no limit
 		return fmt.Errorf("%w: the retention age is negative", api.ErrInvalid)
@@ -172,6 +174,9 @@ func (s *topicService) DeleteTopic(ctx context.Context, r *logv1.DeleteTopicRequ
 	t, err := s.describe(ctx, r.GetName(), r.GetId())
 	if err != nil {
 		return nil, err
+	}
+	if r.GetErase() {
+		return &logv1.DeleteTopicResponse{}, s.topics.Erase(ctx, t)
 	}
 	return &logv1.DeleteTopicResponse{}, s.topics.Delete(ctx, t.Name)
 }

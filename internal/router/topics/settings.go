@@ -96,6 +96,15 @@ var Settings = []Setting{
 				c.Durability = api.DurabilityJournal
 			}
 		}},
+	{Name: "wpd.encrypt", Default: "false", Kind: KindBoolean, check: oneOf("true", "false"),
+		Help: "Whether records are stored encrypted. It is decided when the topic is created.",
+		get: func(c *api.LogConfig) string {
+			if c.Encrypt {
+				return "true"
+			}
+			return ""
+		},
+		set: func(c *api.LogConfig, v string) { c.Encrypt = v == "true" || v == "" && c.Encrypt }},
 	{Name: "wpd.zone", Kind: KindString, check: func(string) error { return nil },
 		Help: "The zone in which the partitions' leaders should be.",
 		get:  func(c *api.LogConfig) string { return c.Zone },

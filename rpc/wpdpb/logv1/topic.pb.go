@@ -809,7 +809,9 @@ type DeleteTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Unless 0, the call fails if the topic has another id.
-	Id            uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Id uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	// Destroy the topic's key too. Refused if it is not encrypted, or a fork needs the key.
+	Erase         bool `protobuf:"varint,3,opt,name=erase,proto3" json:"erase,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +858,13 @@ func (x *DeleteTopicRequest) GetId() uint64 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *DeleteTopicRequest) GetErase() bool {
+	if x != nil {
+		return x.Erase
+	}
+	return false
 }
 
 type DeleteTopicResponse struct {
@@ -960,10 +969,11 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"partitions\x18\x02 \x01(\rR\n" +
 	"partitions\"<\n" +
 	"\x11GrowTopicResponse\x12'\n" +
-	"\x05topic\x18\x01 \x01(\v2\x11.wpd.log.v1.TopicR\x05topic\"8\n" +
+	"\x05topic\x18\x01 \x01(\v2\x11.wpd.log.v1.TopicR\x05topic\"N\n" +
 	"\x12DeleteTopicRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\x04R\x02id\"\x15\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05erase\x18\x03 \x01(\bR\x05erase\"\x15\n" +
 	"\x13DeleteTopicResponse2\xe5\x03\n" +
 	"\fTopicService\x12N\n" +
 	"\vCreateTopic\x12\x1e.wpd.log.v1.CreateTopicRequest\x1a\x1f.wpd.log.v1.CreateTopicResponse\x12E\n" +

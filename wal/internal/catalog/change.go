@@ -80,8 +80,8 @@ func (c *Catalog) Configure(ctx context.Context, name string, change func(*topic
 		if next.ContentType != "" && next.ContentType != t.Config.ContentType {
 			return fsm.LogConfig{}, fmt.Errorf("%w: a topic gets its content type when it is created", api.ErrInvalid)
 		}
-		if next.Encrypt && !t.Config.Encrypt {
-			return fsm.LogConfig{}, fmt.Errorf("%w: topic %q is not encrypted, and only a new topic can be", api.ErrInvalid, name)
+		if next.Encrypt != t.Config.Encrypt {
+			return fsm.LogConfig{}, fmt.Errorf("%w: whether topic %q is encrypted was decided when it was created", api.ErrInvalid, name)
 		}
 		return c.stored(next, len(t.Partitions))
 	})
