@@ -158,7 +158,7 @@ func factsOf(id fragment.LogID, stays []offline.FoundStay) facts {
 			f.Name, f.First = at.Name, max(f.First, at.Trim)
 			f.Fork = cmp.Or(at.Fork, f.Fork)
 			f.Config.Attributes = at.Attributes
-			f.Config.Topic = at.Topic
+			f.Config.Topic = *cmp.Or(at.Topic, &fragment.Topic{})
 			if at.EntryBytesMax > 0 {
 				f.Config.EntryBytesMax = min(at.EntryBytesMax, fsm.EntryBytesMaxLimit)
 			}

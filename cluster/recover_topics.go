@@ -50,10 +50,10 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 		}
 		partitions = max(partitions, int(l.Config.Topic.Partitions))
 		for _, s := range a.stays[l.ID] {
-			if at := s.Attached; at != nil && at.Topic.ID == id {
+			if at := s.Attached; at != nil && at.Topic != nil && at.Topic.ID == id {
 				partitions = max(partitions, int(at.Topic.Partitions))
 				if s.Attachment > newest {
-					stored, newest = at.Topic, s.Attachment
+					stored, newest = *at.Topic, s.Attachment
 				}
 			}
 		}

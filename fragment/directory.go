@@ -86,8 +86,8 @@ type Attached struct {
 	Trim          LSN    // the first LSN left when the log was attached
 	Fork          *Fork  // nil unless this is the first attachment of a fork
 	Attributes    string // of a log that was created over HTTP
-	Topic         Topic
-	Key           KeyID // zero unless the log is encrypted
+	Topic         *Topic // nil for a log without one; a pointer keeps the record small
+	Key           KeyID  // zero unless the log is encrypted
 }
 
 // Tags of the directory's sections. A reader skips an unknown section, unless

@@ -129,7 +129,7 @@ func goldens(t testing.TB) map[string]Frozen {
 		{ID: 1<<63 - 1, Epoch: 3, Batches: []KafkaBatch{{Sequence: 1<<31 - 2, Count: 5, From: 10_007, Time: 2500}, {Sequence: 3, Count: 1, From: 10_012, Time: 3000}}},
 	}}
 	kafka := &Directory{
-		Attached: []Attached{attached[0], {Log: 2, Attachment: 12, Name: "t~1", First: 1, Trim: 1, Topic: Topic{1, 300, `{"cleanup.policy":"compact"}`}}},
+		Attached: []Attached{attached[0], {Log: 2, Attachment: 12, Name: "t~1", First: 1, Trim: 1, Topic: &Topic{1, 300, `{"cleanup.policy":"compact"}`}}},
 		States:   produced, Index: &Index{From: 1, To: 65, States: produced[1:]},
 	}
 	return map[string]Frozen{
@@ -255,7 +255,8 @@ func dump(t testing.TB, f Frozen) []byte {
 	for _, a := range d.Attached {
 		fork := a.Fork
 		a.Fork = nil
-		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes: Topic:{ID:0 Partitions:0 Settings:}", "", " Topic:{ID:0 Partitions:0 Settings:}", "", " Key:}", "}").Replace(fmt.Sprintf("attached %+v", a)))
+		fmt.Fprintln(&out, strings.NewReplacer(" Fork:<nil>", "", " Attributes: Topic:<nil>", "", " Topic:<nil>", "", " Key:}", "}",
+			fmt.Sprintf("%p", a.Topic), fmt.Sprintf("%+v", a.Topic)[1:]).Replace(fmt.Sprintf("attached %+v", a)))
 		if fork != nil {
 			fmt.Fprintln(&out, strings.ReplaceAll(fmt.Sprintf("  fork %+v", *fork), " Key:}", "}"))
 		}

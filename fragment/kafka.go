@@ -156,7 +156,7 @@ func (s *KafkaState) EncodedMax() int {
 
 // The Kafka section adds to the sections before it, as the streams section does.
 
-func hasTopic(a Attached) bool { return a.Topic != Topic{} }
+func hasTopic(a Attached) bool { return a.Topic != nil }
 func hasKafka(s LogState) bool { return s.Kafka != nil }
 
 // HasKafka reports whether the directory has topics or Kafka producers, which need feature level 4.
@@ -190,7 +190,7 @@ func appendKafkaState(dst []byte, of LogState) []byte {
 
 func (d *Directory) decodeKafka(c *cursor) {
 	decodeSparse(c, d.Attached, topicMin, func(a *Attached) {
-		a.Topic = Topic{ID: LogID(c.uvarint()), Partitions: uint32(c.bounded(math.MaxInt32)), Settings: c.string(topicSettingsBytesMax)}
+		a.Topic = &Topic{ID: LogID(c.uvarint()), Partitions: uint32(c.bounded(math.MaxInt32)), Settings: c.string(topicSettingsBytesMax)}
 		if a.Topic.ID == 0 || a.Topic.Partitions == 0 {
 			c.fail("kafka: the topic of log %d has no id or no partitions", a.Log)
 		}

@@ -48,10 +48,13 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		o.Attached = append(o.Attached, second.Attached{
 			Log: uint64(a.Log), Attachment: uint64(a.Attachment), Name: a.Name, EntryMax: uint64(a.EntryBytesMax),
 			Generation: uint64(a.Generation), First: uint64(a.First), Trim: uint64(a.Trim), Fork: forkInSecond(a.Fork),
-			Attributes: a.Attributes, Topic: second.Topic{ID: uint64(a.Topic.ID), Partitions: uint64(a.Topic.Partitions), Settings: a.Topic.Settings},
-			Key: a.Key,
+			Attributes: a.Attributes, Key: a.Key,
 		})
-		if last := &o.Attached[len(o.Attached)-1]; !a.Key.IsZero() {
+		last := &o.Attached[len(o.Attached)-1]
+		if x := a.Topic; x != nil {
+			last.Topic = second.Topic{ID: uint64(x.ID), Partitions: uint64(x.Partitions), Settings: x.Settings}
+		}
+		if !a.Key.IsZero() {
 			for _, x := range a.Fork.From(0) {
 				last.SharedKeys = append(last.SharedKeys, x.Key)
 			}

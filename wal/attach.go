@@ -169,10 +169,14 @@ func (l *log) enter(c *chains.Chain, r fsm.Result) {
 	l.configureLocked(r.Log)
 	l.generation, l.released, l.recorded = r.Log.Generation, r.Log.Released, r.Log.Generation.Term()
 	tail := l.read.Durable()
+	var topic *fragment.Topic
+	if t := r.Log.Config.Topic; t.ID != 0 {
+		topic = &t
+	}
 	n, err := c.Writer.Note(&fragment.Attached{
 		Log: l.id, Attachment: r.Attachment, Name: l.name, EntryBytesMax: uint32(l.limits.EntryBytesMax),
 		Generation: l.generation, First: tail, Trim: r.Log.First, Fork: attachedFork(r.Log),
-		Attributes: r.Log.Config.Attributes, Topic: r.Log.Config.Topic, Key: l.keyID,
+		Attributes: r.Log.Config.Attributes, Topic: topic, Key: l.keyID,
 	}, fragment.LogState{
 		Log: l.id, Attachment: r.Attachment, End: tail, Time: l.time,
 		Dropped: l.producers.Dropped(), Producers: l.producers.States(),

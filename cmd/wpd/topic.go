@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
@@ -97,7 +98,7 @@ func addTopicFlags(cmd *cobra.Command, partitions int, help string) *topicFlags 
 // settingOfFlag has the flags that a Kafka setting says again.
 var settingOfFlag = map[string]string{
 	"retention-age": "retention.ms", "retention-bytes": "retention.bytes", "entry-bytes-max": "max.message.bytes",
-	"durability": "wpd.durability", "zone": "wpd.zone",
+	"durability": "wpd.durability", "zone": "wpd.zone", "encrypt": "wpd.encrypt",
 }
 
 // settings checks the flags, and returns the changes of Kafka's settings.
@@ -199,6 +200,9 @@ retention limit the topic keeps every record. -o json prints the topic.`,
 		case errors.Is(err, wpd.ErrExists) && *ifNotExists:
 			if t, _, err = a.Topic(ctx, name); err != nil {
 				return err
+			}
+			if encrypt, _ := cmd.Flags().GetBool("encrypt"); encrypt && !t.GetConfig().GetEncrypt() {
+				return exit.Advise(fmt.Errorf("topic %s exists, and is not encrypted: %w", t.GetKafkaName(), fs.ErrExist), "choose another name: only a new topic can be encrypted")
 			}
 			if flags.differ(cmd, t, settings) {
 				fmt.Fprintf(cmd.ErrOrStderr(), "warning: topic %s is not as the flags ask for; wpd topic set changes it\n", t.GetKafkaName())

@@ -180,6 +180,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{"bytes", output.Size(int64(bytes))},
 		{"created", momentText(t.Created)},
 		{"durability", config.Durability.String()},
+		{"encrypted", map[bool]string{false: "no", true: "yes"}[config.Encrypt]},
 		{"cleanup policy", cleanupText(t.Settings[topics.CleanupPolicy], config)},
 	}, retentionFields(wpd.LogInfo{Config: config}))
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
