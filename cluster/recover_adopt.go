@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
@@ -210,6 +211,11 @@ func (a *adoption) begin() error {
 		}
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && fsm.Internal(s.Attached.Name) }) {
 			level = max(level, fsm.LevelCursors)
+		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool {
+			return s.Attached != nil && strings.HasPrefix(s.Attached.Name, fsm.GroupLogsPrefix)
+		}) {
+			level = max(level, fsm.LevelGroups)
 		}
 		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Generation.Term() != 0 }) {
 			level = max(level, fsm.LevelTerms)

@@ -7,22 +7,25 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors"
+	"github.com/wpd-io/wpd/internal/cursors/groups"
 )
 
-// openCursors makes the cursor service. Its rounds end as soon as the node begins to close.
+// openCursors makes the services of cursors and of consumer groups. Their rounds end as soon as the node begins to close.
 func (n *Node) openCursors() {
 	n.cursors = cursors.New(n.draining, cursors.Config{
 		Meta: n.member, Logs: n.router, AtWriter: n.router.CursorsAtWriter, HideNames: n.cfg.hidesLogNames(), Logger: n.cfg.Logger,
 	})
+	n.groups = groups.New(n.draining, groups.Config{Meta: n.member, Logs: n.router, Topics: n.router.Topics(), Logger: n.cfg.Logger})
 	n.closers = append(n.closers, func(context.Context) error {
 		n.cursors.Close()
+		n.groups.Close()
 		return nil
 	})
 }
 
 // expire applies retention, after the holds have followed their cursors.
 func (n *Node) expire(ctx context.Context, all bool) ([]fsm.Expiry, error) {
-	maintainErr := n.cursors.Maintain(ctx, all)
+	maintainErr := errors.Join(n.cursors.Maintain(ctx, all), n.groups.Maintain(ctx, all))
 	trims, err := n.retention.Run(ctx, all)
 	return trims, errors.Join(maintainErr, err)
 }

@@ -84,7 +84,7 @@ func (n *Node) serveKafka() error {
 		return nil
 	}
 	s := kafka.New(kafka.Config{
-		Topics: n.router.Topics(), Logs: n.router, Auth: n.auth, Logger: c.Logger,
+		Topics: n.router.Topics(), Logs: n.router, Groups: n.groups, Auth: n.auth, Logger: c.Logger,
 		AutoCreate: c.Kafka.AutoCreate, Partitions: c.Kafka.Partitions,
 		Connections: n.plan.KafkaConnections, BufferBytes: n.plan.KafkaBytes,
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/auth/certs"
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
 	"github.com/wpd-io/wpd/internal/cursors"
+	"github.com/wpd-io/wpd/internal/cursors/groups"
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/gc/reserve"
@@ -51,6 +52,7 @@ type Node struct {
 	gc        *gc.Service
 	retention *retention.Service
 	cursors   *cursors.Service
+	groups    *groups.Service
 	router    *router.Router
 	peers     *peers       // nil: there are none
 	reach     *probe.Watch // nil without peers

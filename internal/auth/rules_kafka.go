@@ -26,6 +26,18 @@ var kafkaRules = map[string]rule{
 	"kafka/IncrementalAlterConfigs": inHandler,
 
 	"kafka/FindCoordinator": inHandler,
+	"kafka/JoinGroup":       inHandler,
+	"kafka/SyncGroup":       inHandler,
+	"kafka/Heartbeat":       inHandler,
+	"kafka/LeaveGroup":      inHandler,
+	"kafka/OffsetCommit":    inHandler,
+	"kafka/OffsetFetch":     inHandler,
+	"kafka/OffsetDelete":    inHandler,
+	"kafka/DescribeGroups":  inHandler,
+	"kafka/ListGroups":      inHandler,
+	"kafka/DeleteGroups":    inHandler,
+
+	"kafka/ConsumerGroupHeartbeat": authenticated, // always refused
 }
 
 func init() { maps.Copy(rules, kafkaRules) }

@@ -47,6 +47,8 @@ type endpoint struct {
 	// start, if set, runs in the connection's reader, while earlier requests are unanswered.
 	// It reads the request's body, and returns the function that waits for the response.
 	start func(*incoming) (answer, error)
+	// begin, if set, is like start, for a request that was decoded.
+	begin func(context.Context, *request, kmsg.Request) answer
 	// serve runs once all earlier requests of the connection are answered.
 	serve func(context.Context, *request, kmsg.Request) (kmsg.Response, error)
 }
@@ -64,6 +66,15 @@ func handle[Req kmsg.Request, Resp kmsg.Response](oldest, newest int16, h func(c
 	e.serve = func(ctx context.Context, r *request, req kmsg.Request) (kmsg.Response, error) {
 		return h(ctx, r, req.(Req))
 	}
+	return e
+}
+
+// overlap is handle for a handler that only begins its work, so that the next request can be read.
+func overlap[Req kmsg.Request](oldest, newest int16, h func(context.Context, *request, Req) answer) *endpoint {
+	var req Req
+	e := newEndpoint(req.Key(), oldest, newest)
+	e.layout = layoutOf(kmsg.Key(e.key))
+	e.begin = func(ctx context.Context, r *request, req kmsg.Request) answer { return h(ctx, r, req.(Req)) }
 	return e
 }
 

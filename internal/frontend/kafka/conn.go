@@ -305,7 +305,7 @@ func (c *conn) reserve(x *exchange, size int) error {
 	return x.frame.take(c.waiting, size)
 }
 
-// decode reads a whole request, for a handler that runs in the writer.
+// decode reads a whole request, for a handler that does not read from the socket.
 func (c *conn) decode(in *incoming) error {
 	x, req := in.x, in.x.body()
 	if err := c.reserve(x, in.left); err != nil {
@@ -325,6 +325,10 @@ func (c *conn) decode(in *incoming) error {
 	}
 	if err != nil {
 		return malformed("%s request, version %d: %w", x.endpoint.name, x.version, err)
+	}
+	if x.endpoint.begin != nil {
+		x.answer = x.endpoint.begin(c.ctx, &x.request, req)
+		return nil
 	}
 	x.done = make(chan struct{})
 	x.answer = func(ctx context.Context) (kmsg.Response, error) { return x.endpoint.serve(ctx, &x.request, req) }

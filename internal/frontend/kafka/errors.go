@@ -60,7 +60,8 @@ func (s *Server) code(r *request, err error) int16 {
 	}
 	code := codeOf(kmsg.Key(r.endpoint.key), err)
 	s.metrics.errors.WithLabelValues(r.endpoint.name, code.Message).Inc()
-	routine := code.Retriable && code != kerr.CorruptMessage || code == kerr.TopicAlreadyExists
+	routine := code.Retriable && code != kerr.CorruptMessage || code == kerr.TopicAlreadyExists ||
+		code == kerr.MemberIDRequired || code == kerr.RebalanceInProgress
 	if !routine {
 		s.warn("refused a Kafka request", "api", r.endpoint.name, "code", code.Message, "peer", r.peer(), "client", fmt.Sprintf("%.100s", r.clientID), "err", err)
 	}

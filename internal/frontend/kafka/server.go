@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/cursors/groups"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/router/logcall"
@@ -29,6 +30,7 @@ const (
 type Config struct {
 	Topics topics.Service
 	Logs   logcall.Logs
+	Groups *groups.Service
 	Auth   *auth.Authorizer // nil: nothing is checked
 	Logger *slog.Logger
 

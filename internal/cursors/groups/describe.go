@@ -1,0 +1,103 @@
+package groups
+
+import "context"
+
+// Description is a group as it is now.
+type Description struct {
+	Name  string
+	State State
+	Generation
+
+	used    int64 // in microseconds; 0: it is not stored yet
+	offsets []Offset
+}
+
+func (g *group) describe() Description {
+	return Description{Name: g.name, State: g.state, Generation: *g.snapshot()}
+}
+
+// Describe returns a group without its offsets. Errors: api.ErrNotFound.
+func (s *Service) Describe(ctx context.Context, name string) (d Description, err error) {
+	err = s.inGroup(ctx, name, func(_ *coordinator, g *group) error {
+		if g.hasMembers() {
+			d = g.describe()
+		}
+		return nil
+	})
+	if err != nil || d.Name != "" {
+		return d, err
+	}
+	return s.describe(ctx, name)
+}
+
+// describe is Describe with the offsets.
+func (s *Service) describe(ctx context.Context, name string) (d Description, _ error) {
+	c, err := s.coordinatorOf(ctx, name)
+	if err != nil {
+		return d, err
+	}
+	d, err = start(ctx, c, false, func(t *table) (Description, error) { return t.describe(name, true), nil })()
+	if err == nil {
+		err = c.lock()
+	}
+	if err != nil {
+		return d, err
+	}
+	defer c.mu.Unlock()
+	if !c.overlay(&d) {
+		return d, notFound(name)
+	}
+	return d, nil
+}
+
+// describe takes a group for one without members.
+func (t *table) describe(name string, offsets bool) Description {
+	d := Description{Name: name, State: Empty}
+	if g := t.groups[name]; g != nil {
+		if d.Number, d.ProtocolType, d.used = g.generation.Number, g.generation.ProtocolType, int64(g.used); offsets {
+			d.offsets = g.list()
+		}
+	}
+	return d
+}
+
+// overlay adds the members to what the table has said, and reports whether the group exists.
+func (c *coordinator) overlay(d *Description) bool {
+	g := c.active[d.Name]
+	if g.hasMembers() {
+		d.State, d.Generation = g.state, *g.snapshot()
+	}
+	return g.hasMembers() || d.used != 0
+}
+
+func (s *Service) listShard(ctx context.Context, shard int, offsets bool) (all []Description, _ error) {
+	c, err := s.coordinator(ctx, shard)
+	if err != nil {
+		return nil, err
+	}
+	byName, err := start(ctx, c, false, func(t *table) (map[string]Description, error) {
+		byName := make(map[string]Description, len(t.groups))
+		for name := range t.groups {
+			byName[name] = t.describe(name, offsets)
+		}
+		return byName, nil
+	})()
+	if err == nil {
+		err = c.lock()
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer c.mu.Unlock()
+	for name := range c.active {
+		if _, ok := byName[name]; !ok {
+			byName[name] = Description{Name: name}
+		}
+	}
+	for _, d := range byName {
+		if c.overlay(&d) {
+			all = append(all, d)
+		}
+	}
+	return all, nil
+}

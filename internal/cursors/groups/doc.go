@@ -1,0 +1,11 @@
+// Package groups coordinates Kafka consumer groups by the classic protocol, and keeps their offsets.
+//
+// A group belongs to one of the shards of package shardlog, by a hash of its name (docs/format.md).
+// The shard's table has each group's offsets and its last completed rebalance.
+//
+// The node that writes the shard's log is the coordinator. It begins by storing a random term, and
+// each of its later calls fails unless the table still has that term. That fences an old
+// coordinator. Heartbeats and rebalances in progress are only in the coordinator's memory.
+//
+// The package knows no wire format but that of consumers' subscriptions, and checks no permissions.
+package groups

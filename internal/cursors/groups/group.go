@@ -1,0 +1,341 @@
+package groups
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// State is the phase of a group, by Kafka's name.
+type State string
+
+// The states.
+const (
+	Empty      State = "Empty"
+	Preparing  State = "PreparingRebalance"  // it waits for the members to join
+	Completing State = "CompletingRebalance" // it waits for the leader's assignments
+	Stable     State = "Stable"
+)
+
+// initialDelay is how long an empty group waits for more members after each new one, so that
+// consumers that start together need one rebalance.
+const initialDelay = 200 * time.Millisecond
+
+// group is the state machine of an active group. The coordinator's mu guards it.
+type group struct {
+	c     *coordinator
+	name  string
+	state State
+
+	generation             int32
+	protocolType, protocol string
+	leader                 string
+
+	members   map[string]*member
+	instances map[string]*member
+	invited   map[string]*timer // ids that were given out, and have not joined yet
+	supported map[string]int    // for each protocol, the members that have it
+	arrivals  int               // counts the members that were ever added
+	joined    int               // members whose join waits
+	bytes     int
+
+	deadline timer // of the phase
+	delay    timer // runs while the first members gather
+	assigned bool  // the leader's assignments for this generation have arrived
+	storing  int   // generations that are on their way to the table
+}
+
+type member struct {
+	Member
+	arrival int
+	session timer
+	join    chan joinAnswer // set from its join until the rebalance answers it
+	sync    chan syncAnswer // likewise
+	synced  bool            // in this generation
+}
+
+// timer calls a function with the coordinator's mu held. After stop or set, an earlier one is
+// not called even if it was waiting for mu.
+type timer struct{ running *time.Timer }
+
+func (t *timer) set(c *coordinator, d time.Duration, f func()) {
+	t.stop()
+	var this *time.Timer
+	this = time.AfterFunc(d, func() {
+		c.locked(func() {
+			if t.running == this {
+				t.running = nil
+				f()
+			}
+		})
+	})
+	t.running = this
+}
+
+func (t *timer) stop() {
+	if t.running != nil {
+		t.running.Stop()
+		t.running = nil
+	}
+}
+
+// activate continues a stored generation.
+func (c *coordinator) activate(name string, from *Generation) *group {
+	g := &group{
+		c: c, name: name, state: Empty, generation: from.Number, protocolType: from.ProtocolType, protocol: from.Protocol, leader: from.Leader,
+		members: map[string]*member{}, instances: map[string]*member{}, invited: map[string]*timer{}, supported: map[string]int{},
+	}
+	c.active[name] = g
+	c.bytes += groupBytes + len(name)
+	for _, stored := range from.Members {
+		m := g.add(stored)
+		g.state, m.synced = Stable, true
+		g.heard(m)
+	}
+	return g
+}
+
+// release forgets the group if the table has all that there is to know of it.
+func (g *group) release() {
+	if g.state == Empty && len(g.invited) == 0 && g.storing == 0 && g.c.active[g.name] == g {
+		delete(g.c.active, g.name)
+		g.c.bytes -= groupBytes + len(g.name)
+	}
+}
+
+func (g *group) stop() {
+	g.deadline.stop()
+	g.delay.stop()
+	for _, m := range g.members {
+		m.session.stop()
+	}
+	for _, t := range g.invited {
+		t.stop()
+	}
+}
+
+func (g *group) grow(bytes int) { g.bytes, g.c.bytes = g.bytes+bytes, g.c.bytes+bytes }
+
+// room returns an *api.LimitError unless the members can have so many more bytes.
+func (g *group) room(more int) error {
+	if more <= 0 {
+		return nil
+	}
+	return cmp.Or(
+		within("bytes of a group's members, with their subscriptions and assignments", g.bytes+more, groupBytesMax),
+		within("bytes of members in one of the 16 shards", g.c.bytes+more, shardBytesMax-offsetsBytesMax))
+}
+
+// index adds a member to the group's maps and sums, or with sign -1 takes it out.
+func (g *group) index(m *member, sign int) {
+	g.grow(sign * m.size())
+	for _, p := range m.Protocols {
+		if g.supported[p.Name] += sign; g.supported[p.Name] == 0 {
+			delete(g.supported, p.Name)
+		}
+	}
+	if sign < 0 {
+		delete(g.members, m.ID)
+		delete(g.instances, m.Instance)
+	} else if g.members[m.ID] = m; m.Instance != "" {
+		g.instances[m.Instance] = m
+	}
+}
+
+func (g *group) add(as Member) *member {
+	g.arrivals++
+	m := &member{Member: as, arrival: g.arrivals}
+	g.index(m, 1)
+	return m
+}
+
+// update gives a member what it has sent with its latest join.
+func (g *group) update(m *member, as Member) {
+	g.index(m, -1)
+	if g.leader == m.ID {
+		g.leader = as.ID
+	}
+	as.Assignment = m.Assignment
+	m.Member = as
+	g.index(m, 1)
+}
+
+func (g *group) remove(m *member) {
+	g.answerJoin(m, joinAnswer{err: ErrUnknownMember})
+	g.answerSync(m, syncAnswer{err: ErrUnknownMember})
+	m.session.stop()
+	g.index(m, -1)
+}
+
+// heard restarts a member's session. A member that waits for an answer cannot send heartbeats.
+func (g *group) heard(m *member) {
+	m.session.set(g.c, m.Session, func() {
+		if m.join == nil && m.sync == nil {
+			g.evict(m, "its session timed out")
+			g.rebalance()
+		}
+	})
+}
+
+func (g *group) evict(m *member, why string) {
+	g.c.service.cfg.Logger.Info("removed a member from its group", "group", g.name, "member", m.ID, "host", m.Host, "reason", why)
+	g.remove(m)
+}
+
+func (g *group) answerJoin(m *member, a joinAnswer) {
+	if m.join != nil {
+		m.join <- a
+		m.join, g.joined = nil, g.joined-1
+		g.heard(m)
+	}
+}
+
+func (g *group) answerSync(m *member, a syncAnswer) {
+	if m.sync != nil {
+		m.sync <- a
+		m.sync = nil
+		g.heard(m)
+	}
+}
+
+// ordered returns the members, the oldest first.
+func (g *group) ordered() []*member {
+	return slices.SortedFunc(maps.Values(g.members), func(a, b *member) int { return cmp.Compare(a.arrival, b.arrival) })
+}
+
+func (g *group) snapshot() *Generation {
+	s := &Generation{Number: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol, Leader: g.leader}
+	for _, m := range g.ordered() {
+		s.Members = append(s.Members, m.Member)
+	}
+	return s
+}
+
+func (g *group) rebalanceTimeout() (longest time.Duration) {
+	for _, m := range g.members {
+		longest = max(longest, m.Rebalance)
+	}
+	return longest
+}
+
+// rebalance begins a rebalance unless one is being prepared, and completes it if all have joined.
+func (g *group) rebalance() {
+	if g.state != Preparing {
+		g.state = Preparing
+		for _, m := range g.members {
+			g.answerSync(m, syncAnswer{err: ErrRebalancing})
+		}
+		g.deadline.set(g.c, g.rebalanceTimeout(), g.joinTimedOut)
+	}
+	if g.joined == len(g.members) && (g.delay.running == nil || g.joined == 0) {
+		g.nextGeneration()
+	}
+}
+
+// joinTimedOut goes on without the members that have not joined. A static one stays, and gets an
+// assignment, until its session ends.
+func (g *group) joinTimedOut() {
+	for _, m := range g.members {
+		if m.join == nil && m.Instance == "" {
+			g.evict(m, "it did not join the rebalance within max.poll.interval.ms")
+		}
+	}
+	if g.joined == 0 && len(g.members) > 0 { // none can be the leader
+		g.deadline.set(g.c, max(g.rebalanceTimeout(), sessionMin), g.joinTimedOut)
+		return
+	}
+	g.nextGeneration()
+}
+
+// nextGeneration answers the joins.
+func (g *group) nextGeneration() {
+	g.deadline.stop()
+	g.delay.stop()
+	g.generation, g.assigned = after(g.generation), false
+	if len(g.members) == 0 {
+		g.state, g.protocol, g.leader = Empty, "", ""
+		g.store(func(error) {}) // it is not refused, because it needs no room
+		return
+	}
+	all := g.ordered()
+	if leader := g.members[g.leader]; leader == nil || leader.join == nil {
+		g.leader = all[slices.IndexFunc(all, func(m *member) bool { return m.join != nil })].ID
+	}
+	g.state, g.protocol = Completing, g.vote()
+	for _, m := range all {
+		g.assign(m, nil)
+		m.synced = false
+	}
+	for _, m := range all {
+		g.answerJoin(m, g.joinedAs(m))
+	}
+	g.deadline.set(g.c, g.rebalanceTimeout(), g.syncTimedOut)
+}
+
+func (g *group) syncTimedOut() {
+	before := len(g.members)
+	for _, m := range g.members {
+		if !m.synced {
+			g.evict(m, "it did not ask for its assignment within max.poll.interval.ms")
+		}
+	}
+	if len(g.members) < before {
+		g.rebalance()
+	}
+}
+
+func (g *group) assign(m *member, assignment []byte) {
+	g.grow(len(assignment) - len(m.Assignment))
+	m.Assignment = assignment
+}
+
+// vote returns the protocol that most members prefer, of those that all have.
+func (g *group) vote() (chosen string) {
+	votes := map[string]int{}
+	for _, m := range g.ordered() {
+		p := m.Protocols[slices.IndexFunc(m.Protocols, func(p Protocol) bool { return g.supported[p.Name] == len(g.members) })].Name
+		if votes[p]++; votes[p] > votes[chosen] {
+			chosen = p
+		}
+	}
+	return chosen
+}
+
+// store writes the generation to the table, and calls done unless the group has begun another
+// rebalance by then. done gets nil or an *api.LimitError. After any other error the table is
+// unknown, so the term ends, and the next one starts from what was stored.
+func (g *group) store(done func(refusal error)) {
+	next, state := g.snapshot(), g.state
+	g.storing++
+	g.c.enqueue(func(t *table) error {
+		more := next.size()
+		if old := t.groups[g.name]; old != nil {
+			more -= old.generation.size()
+		} else if len(next.Members) == 0 {
+			return nil
+		} else if err := t.admit(g.name, 0, g.c.service.shards.Deleted); err != nil {
+			return err
+		}
+		if err := within("bytes of members in one of the 16 shards", t.memberBytes+more, shardBytesMax-offsetsBytesMax); more > 0 && err != nil {
+			if len(next.Members) > 0 {
+				return err
+			}
+			next.ProtocolType = ""
+		}
+		t.setGeneration(g.name, next)
+		return nil
+	}, func(err error) {
+		if err != nil && !errs.Has[*api.LimitError](err) {
+			g.c.resign(err)
+			return
+		}
+		if g.storing--; g.generation == next.Number && g.state == state {
+			done(err)
+		}
+		g.release()
+	})
+}

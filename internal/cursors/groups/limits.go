@@ -1,0 +1,80 @@
+package groups
+
+import (
+	"errors"
+	"fmt"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// The limits. docs/kafka.md states them.
+const (
+	nameBytesMax     = 255 // of a group, an instance id, a protocol and its type
+	membersMax       = 1000
+	protocolsMax     = 32
+	metadataBytesMax = 4096 // of an offset
+	groupBytesMax    = 2 << 20
+
+	// A shard takes no more groups or offsets beyond offsetsBytesMax. The rest is for members, so
+	// that its groups can still rebalance. shardBytesMax keeps a snapshot within one entry.
+	offsetsBytesMax = 4 << 20
+	shardBytesMax   = 7 << 20
+
+	// What each counts besides its strings: about its memory, and more than its stored form.
+	groupBytes    = 512
+	memberBytes   = 256
+	protocolBytes = 48
+	offsetBytes   = 64
+
+	sessionMin = time.Second
+	sessionMax = 30 * time.Minute
+
+	// Retention is how long a group without members is kept after its last use.
+	Retention = 7 * 24 * time.Hour
+	// unusedRetention replaces Retention for a group without offsets.
+	unusedRetention = 10 * time.Minute
+)
+
+// Errors that Kafka has codes for. A call may also fail with api.ErrMoved (this node is not the
+// coordinator), api.ErrUnavailable, api.ErrUncertain, api.ErrClosed, and an *api.LimitError.
+var (
+	ErrName             = fmt.Errorf("%w group name", api.ErrInvalid)
+	ErrSession          = fmt.Errorf("%w session timeout", api.ErrInvalid)
+	ErrProtocol         = errors.New("the member's protocols do not fit the group")
+	ErrMemberIDRequired = errors.New("the member must join again with the id that it was given")
+	ErrUnknownMember    = errors.New("the group has no such member")
+	ErrFencedInstance   = errors.New("another member has joined with this group.instance.id")
+	ErrGeneration       = errors.New("the member's generation is not the group's")
+	ErrRebalancing      = errors.New("the group is rebalancing")
+	ErrActive           = fmt.Errorf("%w: the group has members", api.ErrForbidden)
+)
+
+// CheckName returns ErrName unless a group can have the name. Kafka allows any name, and some
+// frameworks use spaces and colons.
+func CheckName(name string) error {
+	valid := name != "" && len(name) <= nameBytesMax && utf8.ValidString(name)
+	for _, r := range name {
+		valid = valid && !unicode.IsControl(r)
+	}
+	if !valid {
+		return fmt.Errorf("%w %.300q: want 1 to %d bytes of UTF-8 without control characters", ErrName, name, nameBytesMax)
+	}
+	return nil
+}
+
+// CheckMetadata returns an *api.LimitError if an offset cannot have the metadata.
+func CheckMetadata(metadata string) error {
+	return within("bytes of an offset's metadata", len(metadata), metadataBytesMax)
+}
+
+func within(what string, value, limit int) error {
+	if value > limit {
+		return &api.LimitError{What: what, Limit: uint64(limit), Value: uint64(value)}
+	}
+	return nil
+}
+
+func notFound(name string) error { return fmt.Errorf("group %q: %w", name, api.ErrNotFound) }

@@ -1,0 +1,183 @@
+package groups
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// refreshAfter is the age at which a commit that changes nothing is stored all the same, to
+// restart the retention. Idle consumers repeat their commits every few seconds.
+const refreshAfter = time.Hour
+
+// Commit checks the member and takes a place in the order of commits. wait returns nil once all
+// offsets are durable. They are stored together or not at all. A caller that is no member can
+// commit only while the group has none. The metadata must have passed CheckMetadata.
+func (s *Service) Commit(ctx context.Context, who Identity, offsets []Offset) (wait func() error, err error) {
+	var stored func() (struct{}, error)
+	err = s.inGroup(ctx, who.Group, func(c *coordinator, g *group) error {
+		if who.Generation >= 0 || g.hasMembers() {
+			if _, err := g.current(who); err != nil {
+				return err
+			} else if g.state == Completing {
+				return ErrRebalancing
+			}
+		}
+		stored = start(ctx, c, true, func(t *table) (struct{}, error) { return struct{}{}, s.commit(t, who.Group, offsets) })
+		return nil
+	})
+	return func() error {
+		_, err := stored()
+		if err == nil && slices.ContainsFunc(offsets, func(o Offset) bool { return s.shards.Deleted(o.Log) }) {
+			// The caller may have meant a new topic of that name, which this node did not know yet.
+			return fmt.Errorf("%w: a topic was deleted during the commit", api.ErrUnavailable)
+		}
+		return err
+	}, err
+}
+
+func (g *group) hasMembers() bool { return g != nil && len(g.members) > 0 }
+
+func (s *Service) commit(t *table, name string, offsets []Offset) error {
+	g, more := t.groups[name], 0
+	changed := make(map[fragment.LogID]Offset, len(offsets))
+	for _, o := range offsets {
+		changed[o.Log] = o
+	}
+	for log, o := range changed {
+		if more += o.size(); g == nil {
+			continue
+		}
+		if more -= g.offsets[log].size(); g.offsets[log] == o {
+			delete(changed, log)
+		}
+	}
+	if len(changed) == 0 && (g == nil || g.idle() < refreshAfter) {
+		return nil
+	}
+	if err := t.admit(name, more, s.shards.Deleted); err != nil {
+		return err
+	}
+	t.use(name)
+	for log, o := range changed {
+		t.setOffset(name, log, o)
+	}
+	return nil
+}
+
+// Committed is an offset, and the partition that it is about.
+type Committed struct {
+	Offset
+	Topic     string // as Kafka clients know it
+	TopicLog  string // the name on which permissions are checked
+	Partition int32
+}
+
+// named leaves out the offsets in deleted logs.
+func (s *Service) named(offsets []Offset) (all []Committed) {
+	s.cfg.Meta.View(func(m *fsm.State) {
+		for _, o := range offsets {
+			if l, ok := m.Log(o.Log); ok {
+				log, partition := fsm.SplitPartition(l.Name)
+				topic, _ := topics.NameOf(log) // the offset was committed under that name
+				all = append(all, Committed{o, topic, log, int32(partition)})
+			}
+		}
+	})
+	return all
+}
+
+// Offsets returns all that a group has committed before the call, in no order.
+func (s *Service) Offsets(ctx context.Context, name string) ([]Committed, error) {
+	c, err := s.coordinatorOf(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	offsets, err := start(ctx, c, false, func(t *table) ([]Offset, error) { return t.groups[name].list(), nil })()
+	if err == nil {
+		err = s.shards.Confirm(ctx) // so that no offset of a deleted topic is taken for one of its successor
+	}
+	return s.named(offsets), err
+}
+
+func (g *stored) list() (all []Offset) {
+	if g != nil {
+		for _, o := range g.offsets {
+			all = append(all, o)
+		}
+	}
+	return all
+}
+
+// DeleteOffsets removes a group's offsets in the partitions of topics. It leaves the topics that
+// members subscribe to, and returns them. Errors: api.ErrNotFound; ErrActive if the members are
+// not consumers.
+func (s *Service) DeleteOffsets(ctx context.Context, name string, logs map[string][]fragment.LogID) (inUse map[string]bool, err error) {
+	var stored func() (struct{}, error)
+	inUse = map[string]bool{}
+	err = s.inGroup(ctx, name, func(c *coordinator, g *group) error {
+		active := g.hasMembers()
+		if active && g.protocolType != ConsumerType {
+			return ErrActive
+		} else if active {
+			for _, m := range g.members {
+				for _, topic := range subscribed(m.Protocols[0].Metadata) {
+					inUse[topic] = true
+				}
+			}
+		}
+		stored = start(ctx, c, true, func(t *table) (none struct{}, _ error) {
+			g := t.groups[name]
+			if g == nil && !active {
+				return none, notFound(name)
+			}
+			for topic, partitions := range logs {
+				for _, log := range partitions {
+					if g != nil && !inUse[topic] && g.offsets[log].Log != 0 {
+						t.use(name)
+						t.setOffset(name, log, Offset{})
+					}
+				}
+			}
+			return none, nil
+		})
+		return nil
+	})
+	if err == nil {
+		_, err = stored()
+	}
+	return inUse, err
+}
+
+// whileEmpty changes a group that has no members. A member that joins meanwhile sees the change.
+func (s *Service) whileEmpty(ctx context.Context, name string, f func(*table) error) error {
+	var stored func() (struct{}, error)
+	err := s.inGroup(ctx, name, func(c *coordinator, g *group) error {
+		if g.hasMembers() {
+			return fmt.Errorf("%w: stop the consumers of %q first, of which there are %d", ErrActive, name, len(g.members))
+		}
+		stored = start(ctx, c, true, func(t *table) (struct{}, error) { return struct{}{}, f(t) })
+		return nil
+	})
+	if err == nil {
+		_, err = stored()
+	}
+	return err
+}
+
+// Delete removes a group with its offsets. Errors: ErrActive, api.ErrNotFound.
+func (s *Service) Delete(ctx context.Context, name string) error {
+	return s.whileEmpty(ctx, name, func(t *table) error {
+		if t.groups[name] == nil {
+			return notFound(name)
+		}
+		t.remove(name)
+		return nil
+	})
+}

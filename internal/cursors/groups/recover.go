@@ -1,0 +1,54 @@
+package groups
+
+import (
+	"context"
+	"math"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
+	"github.com/wpd-io/wpd/internal/cursors/shardlog"
+)
+
+// LSN returns the LSN of the record that the group reads next; 0 for a negative offset, which
+// clients take for none.
+func (o Offset) LSN() fragment.LSN {
+	if o.Next < 0 {
+		return 0
+	}
+	return fragment.LSN(o.Next) + 1
+}
+
+// after returns the number of the next generation. Clients take a negative one for none.
+func after(generation int32) int32 { return generation%math.MaxInt32 + 1 }
+
+// SetBack implements shardlog.Table. It removes all members, because even one that has not
+// committed may have read beyond what was kept. That also restarts each group's retention, so
+// the groups of an old backup do not expire at once.
+func (t *table) SetBack(limit shardlog.Limit) error {
+	for name, g := range t.groups {
+		t.setGeneration(name, &Generation{Number: after(g.generation.Number), ProtocolType: g.generation.ProtocolType})
+		for log, o := range g.offsets {
+			lsn, err := limit(name, log, o.LSN())
+			if err != nil {
+				return err
+			}
+			if lsn < o.LSN() {
+				o.Next = int64(lsn) - 1
+				t.setOffset(name, log, o)
+			}
+		}
+	}
+	return nil
+}
+
+// Stored is the positions.Lister of groups.
+func Stored(ctx context.Context, logs positions.Offline) (all []positions.Position, _ error) {
+	err := shardlog.Stored(ctx, logs, noun, newTable, func(t *table) {
+		for name, g := range t.groups {
+			for log, o := range g.offsets {
+				all = append(all, positions.Position{Kind: noun, Name: name, Log: log, LSN: o.LSN()})
+			}
+		}
+	})
+	return all, err
+}

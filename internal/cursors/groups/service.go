@@ -1,0 +1,189 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"log/slog"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cursors/shardlog"
+	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	noun = "group"
+	// writesPerSecond bounds the entries of each shard while several groups are active. A node's
+	// shards write together, so that is also about the number of its fragments.
+	writesPerSecond = 10
+)
+
+// Config is what a Service works with.
+type Config struct {
+	Meta   shardlog.Meta
+	Logs   logcall.Logs
+	Topics topics.Service
+	Logger *slog.Logger // nil: silent
+}
+
+// Service is one node's part in all groups. Safe for concurrent use.
+type Service struct {
+	cfg    Config
+	shards *shardlog.Set[*table]
+
+	mu           sync.Mutex
+	coordinators [shardlog.Count]*coordinator
+}
+
+// New returns a Service that works until ctx ends. It does nothing by itself.
+func New(ctx context.Context, c Config) *Service {
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	pacer := shardlog.NewPacer(writesPerSecond)
+	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config[*table]{
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Logger: c.Logger,
+		Pacer: func() *shardlog.Pacer { return pacer },
+	})}
+}
+
+// Close ends all coordinators and rounds.
+func (s *Service) Close() { s.shards.Close() }
+
+// ShardOf returns the number of a group's shard. It is part of the stored format.
+func ShardOf(group string) int { return int(crc32.ChecksumIEEE([]byte(group)) % shardlog.Count) }
+
+// attachment is one stay of a log at this node. Another node may have been the coordinator
+// between two of them.
+type attachment struct {
+	epoch  fragment.Epoch
+	number fragment.Attachment
+}
+
+// writer reports whether a log has a writer. here is zero unless that is this node.
+func (s *Service) writer(log fragment.LogID) (here attachment, exists bool) {
+	me := s.cfg.Meta.Identity()
+	s.cfg.Meta.View(func(m *fsm.State) {
+		var c *fsm.Chain
+		if c, exists = m.Owner(log); exists && c.Node == me {
+			l, _ := m.Log(log)
+			x, _ := l.Last()
+			here = attachment{x.Epoch, x.Attachment}
+		}
+	})
+	return here, exists
+}
+
+// Locate returns the log whose writer is a group's coordinator. It creates the log, and has a node
+// attach it, if need be.
+func (s *Service) Locate(ctx context.Context, group string) (log fragment.LogID, err error) {
+	if err := CheckName(group); err != nil {
+		return 0, err
+	}
+	if log = s.shards.Log(ShardOf(group)); log == 0 {
+		if log, err = s.create(ctx, ShardOf(group)); err != nil {
+			return 0, err
+		}
+	}
+	return log, s.attach(ctx, log)
+}
+
+func (s *Service) create(ctx context.Context, shard int) (_ fragment.LogID, err error) {
+	s.cfg.Meta.View(func(m *fsm.State) { err = m.Require(fsm.LevelGroups) })
+	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
+		return 0, &api.LevelError{Need: level.Need, Have: level.Have}
+	}
+	return s.shards.Create(ctx, shard)
+}
+
+// attach gives a log a writer, and makes this node know it. It waits for a take-over.
+func (s *Service) attach(ctx context.Context, log fragment.LogID) error {
+	if _, exists := s.writer(log); exists {
+		return nil
+	}
+	o, err := s.cfg.Logs.OpenProducer(ctx, api.OpenRequest{Log: log, Reuse: true})
+	if err == nil && o.Closable {
+		err = s.cfg.Logs.CloseProducer(ctx, log, o.ID, o.Epoch)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: find a node to coordinate groups: %v", api.ErrUnavailable, err)
+	}
+	return s.shards.Confirm(ctx)
+}
+
+// coordinatorOf returns a group's coordinator if that is this node, and starts it if need be.
+func (s *Service) coordinatorOf(ctx context.Context, group string) (*coordinator, error) {
+	if err := CheckName(group); err != nil {
+		return nil, err
+	}
+	return s.coordinator(ctx, ShardOf(group))
+}
+
+func (s *Service) coordinator(ctx context.Context, shard int) (*coordinator, error) {
+	log := s.shards.Log(shard)
+	here, exists := s.writer(log)
+	if !exists && log != 0 { // a client may come back to a restarted node without asking for the coordinator
+		if err := s.attach(ctx, log); err != nil {
+			return nil, err
+		}
+		here, _ = s.writer(log)
+	}
+	if here == (attachment{}) {
+		return nil, errNotCoordinator
+	}
+	s.mu.Lock()
+	c := s.coordinators[shard]
+	if c != nil && c.attachment != here {
+		c.resign(errNotCoordinator)
+	}
+	if c == nil || c.ctx.Err() != nil {
+		c = newCoordinator(s, s.shards.Shard(shard, log), here)
+		s.coordinators[shard] = c
+		if !s.shards.Go(c.run) {
+			c.resign(api.ErrClosed)
+		}
+	}
+	s.mu.Unlock()
+	_, err := await(ctx, c, c.loaded)
+	return c, err
+}
+
+// List returns the groups that this node coordinates, without their offsets.
+func (s *Service) List(ctx context.Context) ([]Description, error) {
+	if err := s.shards.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	return eachShard(s, func(shard int) ([]Description, error) {
+		some, err := s.listShard(ctx, shard, false)
+		if err == errNotCoordinator {
+			return nil, nil
+		}
+		return some, err
+	})
+}
+
+// eachShard calls f for all shards that exist, at once, and joins the results.
+func eachShard[T any](s *Service, f func(shard int) ([]T, error)) (all []T, _ error) {
+	var mu sync.Mutex
+	var g errgroup.Group
+	for shard := range shardlog.Count {
+		if s.shards.Log(shard) == 0 {
+			continue
+		}
+		g.Go(func() error {
+			some, err := f(shard)
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, some...)
+			return err
+		})
+	}
+	err := g.Wait()
+	return all, err
+}
