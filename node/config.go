@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -47,7 +48,7 @@ type Config struct {
 	// not probed.
 	Store *blobstore.Bucket
 
-	// Log tunes writing and reading. Its Store, Meta, Identity, Peers, Admit,
+	// Log tunes writing and reading. Its Store, Meta, Identity, Peers, Admit, Budget,
 	// DiskCache, Logger and Registerer are filled in by Open.
 	Log wal.Config
 	// GC tunes retention, compaction and garbage collection.
@@ -97,6 +98,10 @@ type Config struct {
 	// HedgePercent is how many of a hundred fragments may be sent to the object
 	// store a second time when it is slow to answer; default 0.
 	HedgePercent int
+	// RequestBudget is how many US dollars a month the node may spend on fragments that are
+	// not full, 10 to 1,000,000, at the list prices of the bucket's provider or else of S3.
+	// Appends that come faster are batched. Default 0: no limit.
+	RequestBudget int
 	// CloseTimeout bounds Close: what is not durable by then has an unknown
 	// outcome; default 30 s.
 	CloseTimeout time.Duration
@@ -185,6 +190,8 @@ func (c *Config) validate() error {
 		return errors.New("the memory limit is negative")
 	case c.HedgePercent < 0 || c.HedgePercent > 100:
 		return fmt.Errorf("HedgePercent is %d, want 0 to 100", c.HedgePercent)
+	case c.RequestBudget != 0 && (c.RequestBudget < requestcost.BudgetMin || c.RequestBudget > requestcost.BudgetMax):
+		return fmt.Errorf("RequestBudget is %d, want 0, or %d to %d", c.RequestBudget, requestcost.BudgetMin, requestcost.BudgetMax)
 	}
 	if _, ok := c.Registerer.(prometheus.Gatherer); !ok && c.HTTPListen != "" {
 		return fmt.Errorf("metrics can't be served: the registerer is a %T, and no prometheus.Gatherer", c.Registerer)

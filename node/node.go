@@ -175,7 +175,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if n.peers != nil {
 		logs.Peers = n.peers
 	}
-	logs.Admit = n.admit
+	logs.Admit, logs.Budget = n.admit, n.requestBudget()
 	logs.Store, logs.Meta, logs.Logger, logs.Registerer = n.store, n.member, c.Logger, c.Registerer
 	logs.Identity = wal.Identity{
 		Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(),

@@ -1,12 +1,15 @@
 package node
 
 import (
+	"context"
 	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -16,6 +19,8 @@ const (
 	rateWindow    = time.Hour
 	rateWindowMin = time.Minute
 	sampleEvery   = 5 * time.Minute
+	// costWarningEvery is how often the log repeats that requests are expensive.
+	costWarningEvery = time.Hour
 )
 
 // requestHistory remembers the bucket's request counters over the last hour.
@@ -39,6 +44,7 @@ func (n *Node) sampleRequests() {
 			n.requests.add(n.store.Requests())
 		}
 	})
+	n.wg.Go(func() { n.requests.warnOfCost(n.draining, n.store, n.store.URL(), &n.cfg) })
 	n.wg.Go(func() {
 		tick := time.NewTicker(nodestats.SampleEvery)
 		defer tick.Stop()
@@ -51,6 +57,24 @@ func (n *Node) sampleRequests() {
 			}
 		}
 	})
+}
+
+func (n *Node) requestBudget() *requestcost.Budget {
+	prices, _ := price.OrS3(n.store.URL())
+	return requestcost.NewBudget(n.cfg.RequestBudget, prices)
+}
+
+// warnOfCost logs that requests are expensive, until ctx ends. A bucket without list prices costs nothing.
+func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket, url string, c *Config) {
+	prices, assumed := price.OrS3(url)
+	for pause := rateWindowMin; !assumed && retry.Sleep(ctx, pause) == nil; {
+		pause = rateWindowMin
+		r := h.rates(store)
+		if text := requestcost.Warning(prices.Requests(r.Create, r.Read, r.List, r.Delete)*price.HoursPerMonth, c.RequestBudget); text != "" {
+			c.Logger.Warn(text, "prices", prices.Source)
+			pause = costWarningEvery
+		}
+	}
 }
 
 func (h *requestHistory) add(r blobstore.Requests) {

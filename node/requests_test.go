@@ -1,6 +1,10 @@
 package node
 
 import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,4 +34,33 @@ func TestRequestRatesCoverTheLastHour(t *testing.T) {
 			require.Equal(t, want, h.rates(store))
 		}
 	})
+}
+
+// Ten creates a second cost $130 a month on S3.
+func TestLogWarnsOfRequestCost(t *testing.T) {
+	for _, c := range []struct {
+		url              string
+		budget, warnings int
+	}{{"s3://b", 0, 1}, {"s3://b", 200, 0}, {"file:///b", 0, 0}} {
+		bubble.Test(t, func(t *testing.T) {
+			store := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+			var h requestHistory
+			var log strings.Builder
+			h.add(store.Requests())
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan struct{})
+			go func() {
+				defer close(done)
+				h.warnOfCost(ctx, store, c.url, &Config{RequestBudget: c.budget, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			}()
+			for i := range 1900 {
+				require.NoError(t, store.Create(t.Context(), fmt.Sprint(i), nil))
+				time.Sleep(100 * time.Millisecond)
+			}
+			cancel()
+			<-done
+			require.Equal(t, c.warnings, strings.Count(log.String(), "level=WARN"), c)
+			require.Equal(t, c.warnings, strings.Count(log.String(), "$130 a month at this rate: set request_budget"), c)
+		})
+	}
 }

@@ -131,7 +131,7 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 		return nil, err
 	}
 	n := statusOf(s, nodestats.Between(first, last))
-	n.Cost = costOf(first, last, p)
+	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()))
 	return n, nil
 }
 
@@ -209,6 +209,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	if s.Cost != nil {
 		line("cost", "%s", s.Cost.text(ink))
+		if s.Cost.Warning != "" {
+			line("", "%s", ink.Red(s.Cost.Warning))
+		}
 	}
 	if s.Scrub != nil {
 		name := "scrub"

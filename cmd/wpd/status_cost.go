@@ -5,6 +5,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -13,10 +14,12 @@ type requestCost struct {
 	Requests requestRates `json:"requests_per_hour"`
 	Prices   string       `json:"prices,omitempty"`
 	Dollars  *float64     `json:"request_dollars_per_month,omitempty"` // nil: no price is known
+	Budget   int          `json:"request_budget,omitempty"`
+	Warning  string       `json:"warning,omitempty"`
 }
 
 // costOf compares two looks at a node. It is nil if the node does not count its requests.
-func costOf(from, to *adminv1.Stats, p *price.List) *requestCost {
+func costOf(from, to *adminv1.Stats, p *price.List, budget int) *requestCost {
 	a, b := from.GetRequests(), to.GetRequests()
 	if b == nil {
 		return nil
@@ -26,15 +29,19 @@ func costOf(from, to *adminv1.Stats, p *price.List) *requestCost {
 		float64(b.GetCreate()-a.GetCreate()) / hours, float64(b.GetRead()-a.GetRead()) / hours,
 		float64(b.GetList()-a.GetList()) / hours, float64(b.GetDelete()-a.GetDelete()) / hours,
 	}
-	c := &requestCost{Requests: r.rounded()}
+	c := &requestCost{Requests: r.rounded(), Budget: budget}
 	if p != nil {
 		c.Prices, c.Dollars = p.Source, new(price.Round(r.dollarsPerMonth(p)))
+		c.Warning = requestcost.Warning(*c.Dollars, budget)
 	}
 	return c
 }
 
 func (c *requestCost) text(ink output.Ink) string {
 	rate := output.Digits(c.Requests.sum()/3600) + " requests/s"
+	if c.Budget > 0 {
+		rate += fmt.Sprintf(" with a budget of $%d", c.Budget)
+	}
 	if c.Dollars == nil {
 		return rate + "  " + ink.Dim(noPrices)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/disk/diskcache"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/internal/telemetry/logmetrics"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/node"
 )
 
@@ -124,6 +125,7 @@ func (s *Settings) writeGroup() group {
 		{key: "window", value: count(&w.Window, 1, 64), help: "Number of fragments in flight at once (W). Throughput is at most window × fragment_size ÷ the time of one create."},
 		{key: "fragment_size", value: size(&w.FragmentBytes, 64<<10, fragment.FragmentBytes), help: "Size at which a fragment is full and is sent."},
 		{key: "flush_interval", value: duration(&w.FlushInterval, 0, 10*time.Minute), help: "Minimum time since the last fragment before a partly filled one is sent. Longer means fewer requests and later acknowledgements. 0: the node decides, for low latency."},
+		{key: "request_budget", value: dollars(&s.Node.RequestBudget, requestcost.BudgetMin, requestcost.BudgetMax), help: "US dollars a month that this node may spend on requests for partly filled fragments. Occasional appends are stored at once, a steady trickle is batched just enough, and full fragments never wait; see [cost.md](operations/cost.md#a-request-budget). 0: no limit."},
 		{key: "buffer", value: sizeOrDefault(&w.BufferBytes, 3*fragment.FragmentBytes, 64*giB), unset: "(window + 4) × fragment_size, at least 24MiB", help: "Maximum bytes accepted but not yet durable; further appends wait. 0: derived from window and fragment_size."},
 		{key: "cut_size", value: size(&w.CutBytes, 1<<20, 1024*giB), help: "Cut a segment after this many bytes. A cut stores the segment's index as a separate object."},
 		{key: "cut_age", value: duration(&w.CutAge, time.Second, 24*time.Hour), help: "Cut a segment after this long. After a crash, the next start must examine everything since the last cut."},

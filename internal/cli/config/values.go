@@ -135,6 +135,15 @@ func (v countValue[T]) values() string {
 	return v.r.text(func(n T) string { return output.Count(uint64(n)) })
 }
 
+// dollarsValue is whole dollars, or 0.
+type dollarsValue struct{ countValue[int] }
+
+func dollars(p *int, from, to int) value {
+	return dollarsValue{countValue[int]{p, span[int]{from, to, true}}}
+}
+
+func (dollarsValue) Type() string { return "dollars" }
+
 // sizeValue is a number of bytes. Where none is set, 0 is stored as -1, which
 // means "none at all" to a field whose 0 means its default.
 type sizeValue[T int | int64] struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -15,16 +16,9 @@ type prices struct {
 	Assumed bool   `json:"assumed"` // the bucket has no list prices, so these are S3's
 }
 
-func pricesOf(bucket string) (prices, error) {
-	p, err := price.Of(bucket, nil)
-	assumed := p == nil
-	if assumed && err == nil {
-		p, err = price.Of(bucket, []string{"s3"})
-	}
-	if err != nil {
-		return prices{}, err
-	}
-	return prices{p, p.Source, assumed}, nil
+func pricesOf(bucket string) prices {
+	p, assumed := price.OrS3(bucket)
+	return prices{p, p.Source, assumed}
 }
 
 func (p prices) perMonth(r api.RequestRates) float64 {
@@ -38,16 +32,18 @@ type requestCost struct {
 	prices
 }
 
-func costOf(s Survey) (c requestCost, err error) {
-	if c.prices, err = pricesOf(s.Bucket); err != nil {
-		return c, err
-	}
+func costOf(s Survey) (c requestCost, problems []problem) {
+	c.prices = pricesOf(s.Bucket)
 	for _, m := range s.Members {
 		r := m.GC.Requests
 		c.PerHour += r.Create + r.Read + r.List + r.Delete
 		c.Dollars += c.perMonth(r)
+		if text := requestcost.Warning(c.perMonth(r), int(m.Status.GetRequestBudgetDollars())); text != "" && !c.Assumed && m.Err == nil {
+			name := m.Node.GetNodeId()
+			problems = append(problems, problem{Severity: warning, Node: name, Text: "Node " + name + "'s " + text + "."})
+		}
 	}
-	return c, nil
+	return c, problems
 }
 
 // usage is the total of wpd du.
@@ -69,10 +65,7 @@ func (c *console) usage(ctx context.Context, who caller, _ struct{}) (*usage, er
 		return nil, err
 	}
 	total := answer.GetTotal()
-	p, err := pricesOf(total.GetBucket())
-	if err != nil {
-		return nil, err
-	}
+	p := pricesOf(total.GetBucket())
 	s, r := total.GetSpace(), total.GetRequests()
 	return &usage{
 		Bytes: s.GetBytes(), LiveBytes: s.GetLiveBytes(), ReclaimableBytes: s.GetReclaimableBytes(), Objects: s.GetObjects(),

@@ -98,9 +98,7 @@ func (c *console) overview(ctx context.Context, who caller, q overviewRequest) (
 		// Other pages get the result too, so it must not end with this request.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
 		defer cancel()
-		if err := m.record(c.Node.Survey(ctx), time.Now(), c.UploadInterval); err != nil {
-			return overview{}, err
-		}
+		m.record(c.Node.Survey(ctx), time.Now(), c.UploadInterval)
 	}
 	o := m.last
 	o.Problems = visibleProblems(o.Problems, who)
@@ -109,12 +107,9 @@ func (c *console) overview(ctx context.Context, who caller, q overviewRequest) (
 }
 
 // record makes a survey the last one.
-func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) error {
-	cost, err := costOf(s)
-	if err != nil {
-		return err
-	}
-	o := overview{Cluster: message{s.Cluster}, Bucket: s.Bucket, Cost: cost, Health: "ok", Problems: clusterProblems(s)}
+func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) {
+	cost, expensive := costOf(s)
+	o := overview{Cluster: message{s.Cluster}, Bucket: s.Bucket, Cost: cost, Health: "ok", Problems: append(clusterProblems(s), expensive...)}
 	if now.Sub(m.at) > rateSpanMax {
 		m.samples = nil
 	}
@@ -144,5 +139,4 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 	}
 	o.History = m.history.update(s.Members)
 	m.at, m.last, m.samples = now, o, samples
-	return nil
 }

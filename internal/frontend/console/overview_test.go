@@ -46,7 +46,7 @@ func TestRatesAndCost(t *testing.T) {
 				NowMicros: second * 1e6, AppendedEntries: 10 * up, AppendedBytes: 100 * up, AckP50Micros: 3000, Requests: &adminv1.RequestCounts{Create: up, Read: 2 * up},
 			}}
 		}
-		require.NoError(t, m.record(surveyOf(member("n1", status(0)), member("n2", status(n2Started))), time.Unix(second, 0), 0))
+		m.record(surveyOf(member("n1", status(0)), member("n2", status(n2Started))), time.Unix(second, 0), 0)
 	}
 	record(100, 0)
 	require.Zero(t, m.last.Nodes[0].Now.Entries, "one survey tells no rates")
@@ -58,6 +58,23 @@ func TestRatesAndCost(t *testing.T) {
 
 	record(104, 103)
 	require.Zero(t, m.last.Nodes[1].Now.Entries, "a node that has restarted counts from its next survey")
+}
+
+func TestExpensiveRequests(t *testing.T) {
+	busy := member("n2", &adminv1.GetStatusResponse{})
+	busy.GC.Requests.Create = 100_000
+	s := surveyOf(member("n1", nil), busy)
+	_, problems := costOf(s)
+	require.Len(t, problems, 1)
+	require.Contains(t, problems[0].Text, "Node n2's requests to the bucket cost $360 a month at this rate: set request_budget")
+
+	busy.Status.RequestBudgetDollars = 400
+	_, problems = costOf(s)
+	require.Empty(t, problems)
+
+	busy.Status.RequestBudgetDollars, s.Bucket = 0, "file:///b"
+	_, problems = costOf(s)
+	require.Empty(t, problems, "a directory costs nothing")
 }
 
 func TestCharts(t *testing.T) {
@@ -93,6 +110,8 @@ func TestProblems(t *testing.T) {
 	noLeader.Cluster.LeaderNodeId = ""
 	silentLeader := surveyOf()
 	silentLeader.LeaderErr = errors.New("rpc error: code = Unavailable")
+	oneZone := surveyOf()
+	oneZone.Cluster.MajorityZone, oneZone.Cluster.Zones = "a", 2
 	one := func(s *status) Survey { return surveyOf(member("n1", s)) }
 	for says, c := range map[string]struct {
 		health string
@@ -100,6 +119,7 @@ func TestProblems(t *testing.T) {
 	}{
 		"Node n2 does not answer": {warning, surveyOf(dead)},
 		"n1, does not answer. If": {critical, silentLeader},
+		"Zone a holds a majority": {warning, oneZone},
 		"has no leader":           {critical, noLeader},
 		"for now: the disk is":    {warning, one(&status{Refusal: "the disk is nearly full"})},
 		"stopped writing: why":    {critical, one(&status{Failure: "why", Refusal: "less severe"})},
@@ -109,7 +129,7 @@ func TestProblems(t *testing.T) {
 	} {
 		var m monitor
 		for i := range 3 {
-			require.NoError(t, m.record(c.survey, time.Unix(int64(10*i), 0), time.Second))
+			m.record(c.survey, time.Unix(int64(10*i), 0), time.Second)
 		}
 		require.Equal(t, c.health, m.last.Health, says)
 		require.Contains(t, m.last.Problems[0].Text, says)

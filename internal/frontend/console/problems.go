@@ -52,6 +52,9 @@ func clusterProblems(s Survey) (all []problem) {
 	case s.LeaderErr != nil:
 		add(critical, "The leader, %s, does not answer. If a majority is left, it elects another within seconds.", leader)
 	}
+	if zone := s.Cluster.GetMajorityZone(); zone != "" && s.Cluster.GetZones() > 1 {
+		add(warning, "Zone %s holds a majority of the voters, so its loss stops the cluster. Run nodes in three zones.", zone)
+	}
 	// Every node lists the chains that are being sealed, but only a chain's sealer knows its problem.
 	for _, m := range s.Members {
 		for _, c := range m.Status.GetJournals().GetSealing() {

@@ -71,6 +71,14 @@ func Of(bucket string, overrides []string) (_ *List, err error) {
 	return &p, nil
 }
 
+// OrS3 returns the list prices of a bucket's provider. For a bucket without any it assumes S3's.
+func OrS3(bucket string) (p *List, assumed bool) {
+	if p, _ = Of(bucket, nil); p != nil { // only an override can be wrong
+		return p, false
+	}
+	return new(lists["s3"]), true
+}
+
 // Requests returns what so many requests of each kind cost.
 func (p *List) Requests(create, read, list, delete float64) float64 {
 	return (p.Create*create + p.Read*read + p.List*list + p.Delete*delete) / 1000

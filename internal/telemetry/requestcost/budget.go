@@ -13,6 +13,8 @@ const (
 	// BudgetMin is the smallest budget, in dollars a month. It buys a create every 1.5 s, so that
 	// appends which wait for it are not taken for stalled.
 	BudgetMin = 10
+	// BudgetMax buys more creates than a node can make.
+	BudgetMax = 1_000_000
 
 	// readsPerCreate is what compaction and collection later spend on a small fragment.
 	readsPerCreate = 2

@@ -90,9 +90,11 @@ type GetStatusResponse struct {
 	// Of the logs that the node writes or has examined, the first 1,000 by name.
 	LogsAhead []*LogAhead `protobuf:"bytes,45,rep,name=logs_ahead,json=logsAhead,proto3" json:"logs_ahead,omitempty"`
 	// The last hour since the node started, the oldest first.
-	History       []*Activity `protobuf:"bytes,37,rep,name=history,proto3" json:"history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	History []*Activity `protobuf:"bytes,37,rep,name=history,proto3" json:"history,omitempty"`
+	// The setting request_budget, in dollars a month; 0: none.
+	RequestBudgetDollars uint32 `protobuf:"varint,38,opt,name=request_budget_dollars,json=requestBudgetDollars,proto3" json:"request_budget_dollars,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -284,6 +286,13 @@ func (x *GetStatusResponse) GetHistory() []*Activity {
 		return x.History
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetRequestBudgetDollars() uint32 {
+	if x != nil {
+		return x.RequestBudgetDollars
+	}
+	return 0
 }
 
 // Activity is what a node did in five seconds.
@@ -1942,7 +1951,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\"\x12\n" +
-	"\x10GetStatusRequest\"\x95\x06\n" +
+	"\x10GetStatusRequest\"\xcb\x06\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -1972,7 +1981,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\bjournals\x18( \x01(\v2\x16.wpd.admin.v1.JournalsR\bjournals\x125\n" +
 	"\n" +
 	"logs_ahead\x18- \x03(\v2\x16.wpd.admin.v1.LogAheadR\tlogsAhead\x120\n" +
-	"\ahistory\x18% \x03(\v2\x16.wpd.admin.v1.ActivityR\ahistory\"\x9c\x02\n" +
+	"\ahistory\x18% \x03(\v2\x16.wpd.admin.v1.ActivityR\ahistory\x124\n" +
+	"\x16request_budget_dollars\x18& \x01(\rR\x14requestBudgetDollars\"\x9c\x02\n" +
 	"\bActivity\x12\x1d\n" +
 	"\n" +
 	"end_micros\x18\x01 \x01(\x03R\tendMicros\x12)\n" +
