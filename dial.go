@@ -32,6 +32,12 @@ func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) O
 // id that the service's own log has of it. By default nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(o *dialOptions) { o.config.Logger = l } }
 
+// WithZone names the zone that the program runs in, as the nodes' setting zone does. The client
+// then reads at a node of that zone, which saves the charge for traffic between zones. While none
+// is ready it uses another zone; it returns by itself, and so do open Readers. Appends still go
+// to each log's writer, which [LogConfig].Zone can place.
+func WithZone(zone string) Option { return func(o *dialOptions) { o.config.Zone = zone } }
+
 // WithTLS connects with TLS. With a nil config, the nodes' certificates are verified
 // against the system's authorities.
 func WithTLS(config *tls.Config) Option {
@@ -61,7 +67,7 @@ func WithTokenFile(file string) Option { return func(o *dialOptions) { o.config.
 
 // Dial connects to a log service: addrs are the addresses of its nodes,
 // host:port, with commas between several; the first that answers is used. ctx
-// bounds only the dialling. Errors: ErrInvalid (an address), ErrUnavailable
+// bounds only the dialling. Errors: ErrInvalid (an address or the zone), ErrUnavailable
 // (nobody answers; it names each address, and why), ErrNotAllowed (TLS fails, or
 // the token is not accepted; it names the cause).
 //

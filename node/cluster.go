@@ -75,7 +75,7 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 			return err
 		}
 	}
-	client := peer.New(peer.Config{Dialer: n.dialer(), Logger: c.Logger})
+	client := peer.New(peer.Config{Dialer: n.dialer(), Zone: x.Zone, Logger: c.Logger})
 	n.closers = append(n.closers, func(context.Context) error { return client.Close() })
 	n.peers = &peers{client, n.router.AddressOf}
 	member.Peers, n.reach = n.peers, n.newReachWatch()

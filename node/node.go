@@ -105,7 +105,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.stopping, n.stop = context.WithCancel(context.Background())
 	n.draining, n.drain = context.WithCancel(context.Background())
 	n.closing, n.giveUp = context.WithCancel(context.Background())
-	n.router = router.New(router.Config{Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Logger: c.Logger})
+	n.router = router.New(router.Config{Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Zone: c.Cluster.Zone, Logger: c.Logger})
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("open node: %w", errors.Join(err, n.Close()))

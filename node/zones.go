@@ -31,3 +31,16 @@ func (n *Node) zonesAtRisk() bool {
 	zone, zones := n.majorityZone()
 	return zone != "" && zones > 1
 }
+
+// otherZones returns the zones of the other nodes, by the address at which they serve gRPC.
+func (n *Node) otherZones() map[string]string {
+	zones := make(map[string]string)
+	n.member.View(func(s *fsm.State) {
+		for x := range s.Nodes() {
+			if !x.Removed && x.Zone != "" && x.GRPC != "" && x.Identity != n.member.Identity() {
+				zones[x.GRPC] = x.Zone
+			}
+		}
+	})
+	return zones
+}

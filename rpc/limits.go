@@ -18,7 +18,9 @@ const (
 	// MetadataNode has the identity of the node that makes a call of
 	// wpd.peer.v1.
 	MetadataNode = "wpd-node"
-	// RequestIDBytesMax bounds that id.
+	// MetadataZone has the zone of the client or node that makes the call.
+	MetadataZone = "wpd-zone"
+	// RequestIDBytesMax bounds the id in MetadataRequest.
 	RequestIDBytesMax = 64
 )
 

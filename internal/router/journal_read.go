@@ -16,8 +16,9 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Only the writer of a journal log has its entries before they are uploaded. So a node passes
-// reads of such a log on to the writer, and serves them from the bucket only if that fails.
+// Only the writer of a journal log has its entries before they are uploaded. So a node reads
+// what is uploaded from the bucket, and passes the rest of a read on to the writer. If one of the
+// two fails, the other serves what it can.
 
 // writerTimeout is how long a read waits for the writer before this node serves it.
 const writerTimeout = time.Second
@@ -72,6 +73,8 @@ type routedStream struct {
 	src   api.Stream // nil: it is to be opened again
 	ended bool
 
+	uploaded *uploadedPart // src, while that reads the uploaded part of another node's journal log
+
 	// Of a source at another node.
 	addr  string
 	left  context.Context // ends when the log leaves that node's journal chain
@@ -84,17 +87,39 @@ func (s *Router) read(ctx context.Context, logs *wal.Service, r api.ReadRequest)
 		return logs.Read(ctx, r)
 	}
 	st := &routedStream{s: s, logs: logs, r: r}
-	done, err := st.openRemote(ctx)
-	if !done {
-		err = st.openLocal(ctx)
-	}
-	if err != nil {
+	if err := st.open(ctx, r.From != api.FromTail); err != nil {
 		return nil, err
 	}
 	return st, nil
 }
 
+// open replaces the source with the best one there is.
+func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
+	_, addr := st.s.journalWriter(st.r.Log)
+	if tryBucket && addr != "" {
+		part, done, err := st.openUploaded(ctx, addr)
+		switch {
+		case !done:
+			return st.openLocal(ctx)
+		case err != nil:
+			return err
+		case part != nil:
+			st.drop()
+			st.src, st.uploaded = part, part
+			if st.r.Level.Linearizable && !st.r.Follow && (st.r.To == 0 || st.r.To > part.tail) {
+				st.r.To = part.tail // as at the writer
+			}
+			return nil
+		}
+	}
+	if done, err := st.openRemote(ctx); done {
+		return err
+	}
+	return st.openLocal(ctx)
+}
+
 func (st *routedStream) openLocal(ctx context.Context) (err error) {
+	st.drop()
 	st.src, err = st.logs.ReadUntilMoved(ctx, st.r)
 	return err
 }
@@ -137,7 +162,7 @@ func (st *routedStream) drop() {
 	if st.leave != nil {
 		st.leave()
 	}
-	st.src, st.addr, st.left, st.leave = nil, "", nil, nil
+	st.src, st.uploaded, st.addr, st.left, st.leave = nil, nil, "", nil, nil
 }
 
 // mark makes the request begin where the source stands.
@@ -167,6 +192,14 @@ func (st *routedStream) Next(ctx context.Context) (api.Chunk, error) {
 			return c, nil
 		case err == nil, ctx.Err() != nil:
 			return c, err
+		case st.uploaded != nil && err == io.EOF && st.r.To != 0 && st.Position() >= st.r.To:
+			st.ended = true
+		case st.uploaded != nil && (err == io.EOF || logcall.RemoteRead.Retries(err)):
+			st.mark()
+			// After a long read much more may be uploaded. After a short one, the reader is near the tail.
+			if err := st.open(ctx, err == io.EOF && time.Since(st.uploaded.opened) > catchUpTime); err != nil {
+				return c, err
+			}
 		case st.addr != "" && (logcall.RemoteRead.Retries(err) || errors.Is(err, context.Canceled)):
 			st.drop()
 			if err := logcall.RemoteRead.Sleep(ctx, try); err != nil {
@@ -201,9 +234,14 @@ func (st *routedStream) Position() fragment.LSN {
 	return st.src.Position()
 }
 
-// ReadsAt returns the address of the node that the entries come from; empty: this one. The
+// ReadsAt returns the address of the node that the newest entries come from; empty: this one. The
 // gRPC server tells its client, which can go there itself.
-func (st *routedStream) ReadsAt() string { return st.addr }
+func (st *routedStream) ReadsAt() string {
+	if st.uploaded != nil {
+		return st.uploaded.addr
+	}
+	return st.addr
+}
 
 // Close implements api.Stream.
 func (st *routedStream) Close() error {

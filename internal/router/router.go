@@ -37,6 +37,7 @@ type Config struct {
 	Draining context.Context // ends when the node begins to close
 	Closing  context.Context // ends when the node stops waiting for calls
 	LeaseTTL time.Duration
+	Zone     string
 	Logger   *slog.Logger
 }
 
@@ -68,7 +69,7 @@ func New(c Config) *Router {
 // SetPeers makes the node one of several. Call it before SetMeta, and Close in the end.
 func (s *Router) SetPeers(peers *peer.Client, dialer rpc.Dialer) {
 	s.peers = peers
-	s.remotes.init(s.cfg.Closing, client.Config{Forwarded: true, Dialer: dialer, Logger: s.cfg.Logger})
+	s.remotes.init(s.cfg.Closing, client.Config{Forwarded: true, Zone: s.cfg.Zone, Dialer: dialer, Logger: s.cfg.Logger})
 	s.routes.init(s.remotes.drop)
 	s.queues.init()
 }

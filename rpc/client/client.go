@@ -47,6 +47,7 @@ func dial(ctx context.Context, c Config, follows bool) (*pool, error) {
 		_, reached, err := p.reach(ctx)
 		switch {
 		case err == nil:
+			p.keepInZone(ctx)
 			return p, nil
 		case !reached, !errors.Is(err, api.ErrUnavailable), try == callTries, !pause.wait(ctx, err):
 			return nil, errors.Join(err, p.close())

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -53,6 +54,9 @@ type Config struct {
 	// Cluster is the UUID of the cluster that is meant; empty: that of the node
 	// that answers first.
 	Cluster string
+	// Zone is where the client is; may be empty. Reads then go to a node of that zone while one
+	// is ready, whether Addrs names it or not. An Admin keeps to Addrs.
+	Zone string
 	// Forwarded makes it the client of a node that passes calls of its own
 	// clients on to another node. That one does not pass them on again. The
 	// client keeps to Addrs, does nothing twice, and leaves it to its caller to
@@ -85,6 +89,9 @@ func (c *Config) validate() error {
 		if !isAddr(addr) {
 			return fmt.Errorf("%w: address %q: want host:port, for example 127.0.0.1:7070", api.ErrInvalid, addr)
 		}
+	}
+	if len(c.Zone) > zoneBytesMax || strings.ContainsFunc(c.Zone, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return fmt.Errorf("%w: zone %.80q: want at most %d printable ASCII characters, for example eu-west-1a", api.ErrInvalid, c.Zone, zoneBytesMax)
 	}
 	if c.Dialer == nil {
 		c.Dialer = rpc.DialTCP

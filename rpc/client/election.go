@@ -135,10 +135,13 @@ func (e *election) run(p *pool) {
 }
 
 // later is where a node stands in the order: behind the others if it could not
-// be reached a moment ago.
+// be reached a moment ago, and before them if it is in the client's zone.
 func later(n *node) int {
-	if n.isDown() {
+	switch {
+	case n.isDown():
 		return 1
+	case n.isNear():
+		return -1
 	}
 	return 0
 }

@@ -43,6 +43,7 @@ type filterStream struct {
 type filterCall struct {
 	used      credentials
 	cancel    context.CancelFunc
+	back      <-chan struct{}  // as in stream
 	before    api.FilterCounts // of the stream's earlier calls
 	warnings  []string         // likewise; this call has not seen the entries that caused them
 	responses chan *logv1.FilterEntriesResponse
@@ -91,7 +92,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 	} else {
 		err = p.foreign(n, p.meaning(ctx, err, false))
 	}
-	call := &filterCall{used: used, cancel: cancel, before: st.counts, warnings: st.warnings, responses: make(chan *logv1.FilterEntriesResponse, 1)}
+	call := &filterCall{used: used, cancel: cancel, back: n.awaitsReturn(), before: st.counts, warnings: st.warnings, responses: make(chan *logv1.FilterEntriesResponse, 1)}
 	if err == nil {
 		err = p.start(func() {
 			defer end()
@@ -172,6 +173,8 @@ func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
 			if again, err := st.callEnded(); !again {
 				return api.FilterPage{}, err
 			}
+		case <-st.call.back:
+			st.hangUp()
 		case <-ctx.Done():
 			return api.FilterPage{}, ctx.Err()
 		}

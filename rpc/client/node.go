@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -38,6 +39,7 @@ type node struct {
 	pool    *pool
 	addr    string
 	appends *appends
+	near    atomic.Bool // it is in the client's zone
 
 	// Guarded by pool.mu.
 	conns    []*conn

@@ -45,7 +45,8 @@ type pool struct {
 	mu       sync.Mutex // guards what follows
 	cluster  string     // UUID; "" before the first node has answered
 	nodes    map[string]*node
-	told     []string // addresses of further nodes, as the last that was greeted told them
+	told     []string      // addresses of further nodes, as the last that was greeted told them
+	back     chan struct{} // see awaitsReturn; nil: no stream does
 	electing *election
 	closed   bool
 
@@ -124,6 +125,7 @@ func (p *pool) met(n *node, hello *logv1.HelloResponse) error {
 		p.told = append([]string{n.addr}, others[:min(len(others), nodesMax)]...)
 	}
 	p.mu.Unlock()
+	p.noteZones(n, hello)
 	n.greeted(hello.GetAddr())
 	p.home.CompareAndSwap(nil, n)
 	return nil
@@ -180,6 +182,9 @@ func (p *pool) outgoing(ctx context.Context, request, token string) context.Cont
 	}
 	if p.cfg.Forwarded {
 		pairs = append(pairs, rpc.MetadataForwarded, "1")
+	}
+	if p.cfg.Zone != "" {
+		pairs = append(pairs, rpc.MetadataZone, p.cfg.Zone)
 	}
 	if token != "" {
 		pairs = append(pairs, "authorization", "Bearer "+token)

@@ -22,6 +22,7 @@ type stream struct {
 	pool   *pool
 	r      api.ReadRequest // what is still to come: From is where it goes on, Limit is what is left
 	feed   *feed           // nil: it broke, or was never there
+	back   <-chan struct{} // closed when a feed in the client's zone can replace this one
 	pause  pauses          // since the last chunk
 	ended  bool            // there is no more
 	closed bool
@@ -55,18 +56,20 @@ func (st *stream) open(ctx context.Context, n *node) error {
 	if f.writer != "" && st.r.Follow {
 		st.goToWriter(ctx, f)
 	}
+	st.back = st.feed.node.awaitsReturn()
 	return nil
 }
 
 // writerWait bounds the try to read at a log's writer, which this client may be unable to reach.
 const writerWait = time.Second
 
-// goToWriter replaces a feed that its node only passes on with one at the log's writer.
+// goToWriter replaces a feed that its node only passes on with one at the log's writer. It does
+// not leave the client's zone for that: a node there reads the uploaded entries from the bucket.
 func (st *stream) goToWriter(ctx context.Context, relayed *feed) {
 	ctx, cancel := context.WithTimeout(ctx, writerWait)
 	defer cancel()
 	n := st.pool.routes.follow(st.r.Log, relayed.node, &api.ElsewhereError{Addr: relayed.writer})
-	if n == nil || n.visit(ctx) != nil {
+	if n == nil || relayed.node.isNear() && !n.isNear() || n.visit(ctx) != nil {
 		return
 	}
 	if f, err := openFeed(ctx, n, st.r); err == nil {
@@ -108,6 +111,9 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 			if again, err := st.take(x); !again {
 				return x.chunk, err
 			}
+		case <-st.back:
+			st.feed.close()
+			st.feed = nil
 		case <-ctx.Done():
 			return api.Chunk{}, ctx.Err()
 		}

@@ -88,7 +88,7 @@ func (c *Client) outgoing(ctx context.Context) (context.Context, error) {
 	if c.identity == "" {
 		return nil, errNoIdentity
 	}
-	return metadata.AppendToOutgoingContext(ctx, rpc.MetadataCluster, c.cluster, rpc.MetadataNode, c.identity), nil
+	return metadata.AppendToOutgoingContext(ctx, rpc.MetadataCluster, c.cluster, rpc.MetadataNode, c.identity, rpc.MetadataZone, c.cfg.Zone), nil
 }
 
 // acquire returns a connection to a node, for a call or for a feed; release

@@ -45,6 +45,8 @@ const (
 type Config struct {
 	// Dialer makes a connection; nil: TCP.
 	Dialer func(ctx context.Context, addr string) (net.Conn, error)
+	// Zone is this node's, for the metrics of the others; may be empty.
+	Zone string
 	// Logger hears of connections that are given up; nil: silent.
 	Logger *slog.Logger
 }

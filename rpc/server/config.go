@@ -81,6 +81,10 @@ type Config struct {
 	// Nodes returns where the other nodes of the cluster serve; nil: there are
 	// none.
 	Nodes func() []string
+	// Zone is the node's; empty: it has none.
+	Zone string
+	// Zones returns the zones of Nodes, by address; nil: none has one.
+	Zones func() map[string]string
 	// Writer returns where the node serves that writes a log, which may be this
 	// one; empty: not known. It is asked for every batch, and must not wait for
 	// anything. nil: nobody is told.

@@ -51,6 +51,8 @@ type conn struct {
 	since   time.Time
 	doubted time.Time // until when; see doubt
 
+	crossZone atomic.Pointer[traffic] // nil: the other end has named no other zone
+
 	owed atomic.Int64 // for how long it is not read on, ns
 
 	frames framing          // its reader's, as is held
@@ -85,6 +87,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	c.s.pass(c.held)
 	c.held = hold{}
 	n, err := c.in.read(c, b)
+	if t := c.crossZone.Load(); t != nil {
+		t.received.Add(float64(n))
+	}
 	c.frames.saw(b[:n], c.came)
 	return n, err
 }
@@ -136,6 +141,9 @@ func (s *Server) pass(w hold) {
 func (c *conn) Write(b []byte) (int, error) {
 	n, err := c.stream.Write(b)
 	c.s.metrics.sent.Add(float64(n))
+	if t := c.crossZone.Load(); t != nil {
+		t.sent.Add(float64(n))
+	}
 	return n, err
 }
 

@@ -109,6 +109,7 @@ func (c *call) mayBegin(ctx context.Context) error {
 			return &api.WrongClusterError{Have: c.s.cfg.ClusterID}
 		}
 	}
+	c.conn.noteZone(md)
 	if c.s.drained.Err() != nil && !c.m.always {
 		return fmt.Errorf("this node is about to stop: %w", api.ErrClosed)
 	}

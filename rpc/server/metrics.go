@@ -21,6 +21,8 @@ type metrics struct {
 	refused        prometheus.Counter
 	handshakes     prometheus.Counter
 	refusedBatches prometheus.Counter
+
+	crossZoneClients, crossZoneNodes *traffic
 }
 
 func newMetrics() *metrics {
@@ -31,6 +33,8 @@ func newMetrics() *metrics {
 	m.reads = m.Gauge("read_streams", "Read streams, followers included.")
 	m.received = m.Counter("received_bytes_total", "Bytes received on connections.")
 	m.sent = m.Counter("sent_bytes_total", "Bytes sent on connections.")
+	crossZone := m.CounterVec("cross_zone_bytes_total", "Bytes on connections that clients and nodes of other zones have made to this node. Providers charge for them. Clients that name no zone are left out.", "peer", "direction")
+	m.crossZoneClients, m.crossZoneNodes = newTraffic(crossZone, "client"), newTraffic(crossZone, "node")
 	m.receiving = m.Gauge("receiving_bytes", "Bytes of batches that are being received and not handed on; at its limit, appenders wait.")
 	m.refusedBatches = m.Counter("refused_batches_total", "Batches of Append streams that were answered with an error.")
 	m.stalledReads = m.Counter("stalled_reads_total", "Times that a reader did not read for a second, and gave up what was fetched for it.")

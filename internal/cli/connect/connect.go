@@ -25,6 +25,8 @@ import (
 const (
 	// AddrEnv names the servers where --addr does not.
 	AddrEnv = "WPD_ADDR"
+	// zoneEnv names the zone that a command runs in. wpd serve takes it as its setting zone.
+	zoneEnv = "WPD_ZONE"
 	// AddrDefault is where wpd dev and wpd serve listen.
 	AddrDefault = "127.0.0.1:7070"
 	// dialWait is how long a server may take to answer at all, if --timeout

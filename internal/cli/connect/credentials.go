@@ -130,7 +130,7 @@ func (t *Target) load() (err error) {
 
 // ClientConfig is the configuration of a client of the target.
 func (t Target) ClientConfig() client.Config {
-	c := client.Config{Addrs: t.List(), Token: t.token}
+	c := client.Config{Addrs: t.List(), Token: t.token, Zone: os.Getenv(zoneEnv)}
 	if file := t.credentials.TokenFile; certs.Rereadable(file) {
 		c.Token, c.TokenFile = "", file
 	}

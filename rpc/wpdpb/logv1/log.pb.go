@@ -193,8 +193,12 @@ type HelloResponse struct {
 	KnowsContentType bool `protobuf:"varint,37,opt,name=knows_content_type,json=knowsContentType,proto3" json:"knows_content_type,omitempty"`
 	// The node knows LogConfig.encrypt and DeleteLogRequest.erase. A node that does not ignores them.
 	KnowsEncryption bool `protobuf:"varint,100,opt,name=knows_encryption,json=knowsEncryption,proto3" json:"knows_encryption,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The node's zone; empty: it has none.
+	Zone string `protobuf:"bytes,38,opt,name=zone,proto3" json:"zone,omitempty"`
+	// The zones of the other nodes, by their address.
+	OtherZones    map[string]string `protobuf:"bytes,39,rep,name=other_zones,json=otherZones,proto3" json:"other_zones,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HelloResponse) Reset() {
@@ -295,6 +299,20 @@ func (x *HelloResponse) GetKnowsEncryption() bool {
 		return x.KnowsEncryption
 	}
 	return false
+}
+
+func (x *HelloResponse) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *HelloResponse) GetOtherZones() map[string]string {
+	if x != nil {
+		return x.OtherZones
+	}
+	return nil
 }
 
 // LogConfig is what can be set per log.
@@ -3199,7 +3217,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\xe4\x02\n" +
+	"\fHelloRequest\"\x83\x04\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3214,7 +3232,13 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\vknows_forks\x18A \x01(\bR\n" +
 	"knowsForks\x12,\n" +
 	"\x12knows_content_type\x18% \x01(\bR\x10knowsContentType\x12)\n" +
-	"\x10knows_encryption\x18d \x01(\bR\x0fknowsEncryption\"\x80\x03\n" +
+	"\x10knows_encryption\x18d \x01(\bR\x0fknowsEncryption\x12\x12\n" +
+	"\x04zone\x18& \x01(\tR\x04zone\x12J\n" +
+	"\vother_zones\x18' \x03(\v2).wpd.log.v1.HelloResponse.OtherZonesEntryR\n" +
+	"otherZones\x1a=\n" +
+	"\x0fOtherZonesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x80\x03\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -3493,7 +3517,7 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_wpd_log_v1_log_proto_goTypes = []any{
 	(Durability)(0),                  // 0: wpd.log.v1.Durability
 	(ReadFrom)(0),                    // 1: wpd.log.v1.ReadFrom
@@ -3541,70 +3565,72 @@ var file_wpd_log_v1_log_proto_goTypes = []any{
 	(*ReadResponse)(nil),             // 43: wpd.log.v1.ReadResponse
 	(*ReadStart)(nil),                // 44: wpd.log.v1.ReadStart
 	(*ReadChunk)(nil),                // 45: wpd.log.v1.ReadChunk
-	(*Error)(nil),                    // 46: wpd.log.v1.Error
+	nil,                              // 46: wpd.log.v1.HelloResponse.OtherZonesEntry
+	(*Error)(nil),                    // 47: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
-	0,  // 0: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
-	4,  // 1: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
-	6,  // 2: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
-	5,  // 3: wpd.log.v1.Log.holds:type_name -> wpd.log.v1.Hold
-	8,  // 4: wpd.log.v1.Log.fork:type_name -> wpd.log.v1.Fork
-	4,  // 5: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	7,  // 6: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
-	7,  // 7: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
-	7,  // 8: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
-	4,  // 9: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
-	7,  // 10: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
-	23, // 11: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
-	32, // 12: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
-	32, // 13: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	38, // 14: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	41, // 15: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	40, // 16: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	46, // 17: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
-	0,  // 18: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
-	1,  // 19: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
-	23, // 20: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	44, // 21: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	45, // 22: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	46, // 23: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	2,  // 24: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
-	9,  // 25: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
-	11, // 26: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
-	13, // 27: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
-	15, // 28: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
-	17, // 29: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
-	19, // 30: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
-	21, // 31: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
-	24, // 32: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
-	26, // 33: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	28, // 34: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
-	30, // 35: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
-	33, // 36: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	35, // 37: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	37, // 38: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	42, // 39: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	3,  // 40: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	10, // 41: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	12, // 42: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	14, // 43: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	16, // 44: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	18, // 45: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	20, // 46: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	22, // 47: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	25, // 48: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	27, // 49: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	29, // 50: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
-	31, // 51: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
-	34, // 52: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	36, // 53: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	39, // 54: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	43, // 55: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	40, // [40:56] is the sub-list for method output_type
-	24, // [24:40] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	46, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
+	0,  // 1: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
+	4,  // 2: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
+	6,  // 3: wpd.log.v1.Log.extents:type_name -> wpd.log.v1.Extent
+	5,  // 4: wpd.log.v1.Log.holds:type_name -> wpd.log.v1.Hold
+	8,  // 5: wpd.log.v1.Log.fork:type_name -> wpd.log.v1.Fork
+	4,  // 6: wpd.log.v1.CreateLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	7,  // 7: wpd.log.v1.CreateLogResponse.log:type_name -> wpd.log.v1.Log
+	7,  // 8: wpd.log.v1.GetLogResponse.log:type_name -> wpd.log.v1.Log
+	7,  // 9: wpd.log.v1.ListLogsResponse.logs:type_name -> wpd.log.v1.Log
+	4,  // 10: wpd.log.v1.ConfigureLogRequest.config:type_name -> wpd.log.v1.LogConfig
+	7,  // 11: wpd.log.v1.ConfigureLogResponse.log:type_name -> wpd.log.v1.Log
+	23, // 12: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
+	32, // 13: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
+	32, // 14: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
+	38, // 15: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	41, // 16: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	40, // 17: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	47, // 18: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	0,  // 19: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
+	1,  // 20: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
+	23, // 21: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
+	44, // 22: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	45, // 23: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	47, // 24: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	2,  // 25: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
+	9,  // 26: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
+	11, // 27: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
+	13, // 28: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
+	15, // 29: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
+	17, // 30: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
+	19, // 31: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
+	21, // 32: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
+	24, // 33: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
+	26, // 34: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
+	28, // 35: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
+	30, // 36: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
+	33, // 37: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	35, // 38: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	37, // 39: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	42, // 40: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	3,  // 41: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	10, // 42: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	12, // 43: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	14, // 44: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	16, // 45: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	18, // 46: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	20, // 47: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	22, // 48: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	25, // 49: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	27, // 50: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	29, // 51: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	31, // 52: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	34, // 53: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	36, // 54: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	39, // 55: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	43, // 56: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	41, // [41:57] is the sub-list for method output_type
+	25, // [25:41] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_log_proto_init() }
@@ -3630,7 +3656,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

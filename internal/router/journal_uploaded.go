@@ -1,0 +1,113 @@
+package router
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// catchUpTime is how long a reader must have read from the bucket for another round to pay.
+	catchUpTime = time.Second
+	// bucketTimeout is how long a read waits for the bucket before the writer serves it.
+	bucketTimeout = 2 * time.Second
+)
+
+// uploadedPart reads a journal log of another node from the bucket, up to where it was uploaded at
+// the opening. The tail and age of its chunks are the writer's, so no reader takes the end of the
+// part for that of the log. It implements api.Stream.
+type uploadedPart struct {
+	api.Stream
+	s      *Router
+	addr   string // of the writer
+	log    fragment.LogID
+	maxLag time.Duration
+	opened time.Time
+
+	// The writer's last answer.
+	tail  fragment.LSN
+	age   time.Duration
+	asked time.Time
+}
+
+// openUploaded opens the uploaded part of what is still to come. The part is nil if there is none,
+// or this node cannot read it. done and err are those of askWriter.
+func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploadedPart, done bool, err error) {
+	s, r := st.s, st.r
+	end, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
+		return writer.Tail(ctx, r.Log, api.Level{Uploaded: true})
+	})
+	if !done {
+		return nil, false, nil
+	}
+	var first fragment.LSN
+	s.meta.View(func(m *fsm.State) {
+		if l, ok := m.Log(r.Log); ok {
+			first = l.First
+		}
+	})
+	if err != nil || r.Level.Uploaded || end <= first || r.From == api.FromLSN && fragment.LSN(r.Value) >= end {
+		return nil, true, nil // the writer serves the read, or says what is wrong with it
+	}
+	p := &uploadedPart{s: s, addr: addr, log: r.Log, maxLag: r.Level.MaxLag, opened: time.Now()}
+	if done, err := p.ask(ctx, r.Level); !done || err != nil {
+		return nil, done, err
+	}
+	if r.From == api.FromLast {
+		r.From, r.Value = api.FromLSN, max(uint64(p.tail)-min(r.Value, uint64(p.tail)), uint64(first))
+		if fragment.LSN(r.Value) >= end {
+			return nil, true, nil
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+	defer cancel()
+	if r.Level.Linearizable && s.meta.Confirm(ctx) != nil { // this node must know of all trims
+		return nil, true, nil
+	}
+	r.Follow, r.Level = false, api.Level{AtLeast: end - 1}
+	if r.To == 0 || r.To > end {
+		r.To = end
+	}
+	if p.Stream, err = st.logs.Read(ctx, r); err != nil {
+		return nil, true, nil // as above
+	}
+	if p.Position() >= end {
+		return nil, true, p.Close()
+	}
+	return p, true, nil
+}
+
+// ask asks the writer for the tail. The results are those of askWriter.
+func (p *uploadedPart) ask(ctx context.Context, level api.Level) (done bool, err error) {
+	_, done, err = askWriter(ctx, p.s, p.addr, func(ctx context.Context, writer *client.Service) (struct{}, error) {
+		asked := time.Now()
+		tail, age, err := writer.TailAge(ctx, p.log, level)
+		if err == nil {
+			p.tail, p.age, p.asked = tail, age, asked
+		}
+		return struct{}{}, err
+	})
+	return done, err
+}
+
+// Next implements api.Stream.
+func (p *uploadedPart) Next(ctx context.Context) (api.Chunk, error) {
+	age := min(p.age, math.MaxInt64/2) + time.Since(p.asked)
+	if p.maxLag > 0 && age > p.maxLag {
+		if _, err := p.ask(ctx, api.Level{MaxLag: p.maxLag}); err != nil {
+			return api.Chunk{}, fmt.Errorf("%w: ask the writer of log %d for its tail: %v", api.ErrUnavailable, p.log, err)
+		}
+		age = p.age
+	}
+	c, err := p.Stream.Next(ctx)
+	if err == nil {
+		c.Tail, c.Age = max(c.Tail, p.tail), age
+	}
+	return c, err
+}

@@ -1,0 +1,109 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/retry"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+)
+
+const (
+	zoneBytesMax = 64 // as for a node
+	// returnEvery is how often a client whose home is in another zone looks for one in its own.
+	returnEvery = 3 * time.Second
+	// returnWait bounds the question to one node, and all of them during Dial.
+	returnWait = time.Second
+)
+
+// noteZones learns from a node's answer which nodes are in the client's zone.
+func (p *pool) noteZones(from *node, hello *logv1.HelloResponse) {
+	if p.cfg.Zone == "" || !p.follows {
+		return
+	}
+	for addr, zone := range hello.GetOtherZones() {
+		if n := p.nodeAt(addr); n != nil {
+			n.near.Store(zone == p.cfg.Zone)
+		}
+	}
+	// The address that was dialled may be an alias of the one that other nodes tell.
+	for _, n := range []*node{from, p.nodeAt(hello.GetAddr())} {
+		if n != nil {
+			n.near.Store(hello.GetZone() == p.cfg.Zone)
+		}
+	}
+}
+
+// isNear reports whether the node is known to be in the client's zone.
+func (n *node) isNear() bool { return n.near.Load() }
+
+// keepInZone moves home into the client's zone: now if ctx allows, and after each outage.
+func (p *pool) keepInZone(ctx context.Context) {
+	if p.cfg.Zone == "" || !p.follows {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, returnWait)
+	defer cancel()
+	p.enterZone(ctx)
+	p.wg.Go(func() {
+		for retry.Sleep(p.ctx, returnEvery) == nil {
+			if home := p.home.Load(); home != nil && !home.isNear() {
+				ctx, cancel := context.WithTimeout(p.ctx, returnWait)
+				_, _ = home.hello(ctx) // it tells of nodes that have joined; else the known ones are tried
+				cancel()
+			}
+			if p.enterZone(p.ctx) {
+				p.recallStreams()
+			}
+		}
+	})
+}
+
+// enterZone makes a ready node of the client's zone home, and reports whether home is there now.
+// A node that only answers will not do: it may be starting, or cut off from the others.
+func (p *pool) enterZone(ctx context.Context) bool {
+	if home := p.home.Load(); home != nil && home.isNear() {
+		return true
+	}
+	for _, n := range p.candidates() {
+		if !n.isNear() {
+			continue
+		}
+		one, cancel := context.WithTimeout(ctx, returnWait)
+		_, err := n.once(one, harmless, askHealth)
+		if err == nil {
+			err = n.greet(one)
+		}
+		cancel()
+		if err == nil {
+			p.home.Store(n)
+			return true
+		}
+		n.shed()
+	}
+	return false
+}
+
+// awaitsReturn returns a channel for a stream at this node. It is closed once the stream can go on
+// in the client's zone. It is nil if the stream is there, or the client has no zone.
+func (n *node) awaitsReturn() <-chan struct{} {
+	p := n.pool
+	if p.cfg.Zone == "" || n.isNear() {
+		return nil
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.back == nil {
+		p.back = make(chan struct{})
+	}
+	return p.back
+}
+
+func (p *pool) recallStreams() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.back != nil {
+		close(p.back)
+		p.back = nil
+	}
+}
