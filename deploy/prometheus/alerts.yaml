@@ -93,6 +93,14 @@ groups:
           summary: "{{ $labels.job }} stops if one more voter fails."
           runbook: docs/operations/monitor.md#wpdquorumatrisk
 
+      - alert: WpdZoneHoldsMajority
+        expr: max by (job) (wpd_cluster_zone_majority and wpd_cluster_leads == 1) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: One zone holds a majority of the voters of {{ $labels.job }}.
+          runbook: docs/operations/monitor.md#wpdzoneholdsmajority
+
       - alert: WpdLeaseNotHeld
         expr: wpd_wal_lapsed_leases > 0
         for: 1m

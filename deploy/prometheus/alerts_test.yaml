@@ -252,6 +252,29 @@ tests:
     alert_rule_test:
       - {alertname: WpdQuorumAtRisk, eval_time: 20m, exp_alerts: []}
 
+  - name: WpdZoneHoldsMajority fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_leads{job="wpd", instance="n1"}', values: '1x20'}
+      - {series: 'wpd_cluster_zone_majority{job="wpd", instance="n1"}', values: '0 1x20'}
+    alert_rule_test:
+      - alertname: WpdZoneHoldsMajority
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd}
+            exp_annotations:
+              summary: One zone holds a majority of the voters of wpd.
+              runbook: docs/operations/monitor.md#wpdzoneholdsmajority
+  - name: WpdZoneHoldsMajority ignores a follower that is behind
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_leads{job="wpd", instance="n1"}', values: '1x20'}
+      - {series: 'wpd_cluster_zone_majority{job="wpd", instance="n1"}', values: '1x3 0x17'}
+      - {series: 'wpd_cluster_leads{job="wpd", instance="n2"}', values: '0x20'}
+      - {series: 'wpd_cluster_zone_majority{job="wpd", instance="n2"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: WpdZoneHoldsMajority, eval_time: 20m, exp_alerts: []}
+
   - name: WpdLeaseNotHeld fires
     interval: 1m
     input_series:

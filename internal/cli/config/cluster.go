@@ -30,10 +30,10 @@ func (s *Settings) clusterGroup() group {
 		{key: "advertise_http_listen", value: advertised(&c.AdvertiseHTTP), unset: "the listen address", help: "Address that the node publishes for its HTTP listener."},
 		{key: "advertise_raft_listen", value: advertised(&c.AdvertiseRaft), unset: "the listen address", help: "Address at which other nodes reach the Raft listener."},
 		{key: "advertise_gossip_listen", value: advertised(&c.AdvertiseGossip), unset: "the listen address", help: "Address at which other nodes reach the gossip listener."},
-		{key: "zone", value: zone(&c.Zone), unset: "none", help: "Zone of this node. A log can prefer a writer in a given zone (`wpd log create --zone`)."},
+		{key: "zone", value: zone(&c.Zone), unset: "none", help: "Zone of this node. Votes and journals are spread over zones, and clients read in their own. A log can prefer a writer in a given zone (`wpd log create --zone`)."},
 		{key: "voters", value: count(&c.Voters, 0, 5), help: "Number of Raft voters, 3 or 5. Further nodes replicate the metadata without voting. 0: 3, or 5 if more than 3 nodes are expected."},
 		{key: "remove_dead_after", value: duration(&c.RemoveDead, 0, 365*24*time.Hour), help: "Permanently remove a node that has been gone this long, provided a majority remains. 0: never."},
-		{key: "lease_ttl", value: duration(&c.LeaseTTL, 500*time.Millisecond, time.Minute), help: "How long an unresponsive node keeps its logs before others take over. All nodes must use the same value; a node with a different one stops."},
+		{key: "lease_ttl", value: duration(&c.LeaseTTL, 500*time.Millisecond, time.Minute), help: "How long an unresponsive node keeps its logs before others take over. A crashed process loses them at once. All nodes must use the same value; a node with a different one stops."},
 		{key: "moves_per_second", value: ratio(&c.MovesPerSecond, 0, 1000), help: "Number of logs moved per second to balance the nodes. 0: no balancing."},
 	}}
 }
