@@ -130,14 +130,20 @@ func (c firewalled) Read(b []byte) (int, error) {
 
 func TestJournalLossIsRefusedWhileMembersRun(t *testing.T) {
 	var closed atomic.Bool
-	inJournaled(t, 3, func(_ int, c *node.Config) { c.Listener = firewall{c.Listener, &closed} }, func(x *journaled) {
+	// Only the journals' members are cut off: a leader without a majority's renewals would hand over to the writer.
+	inJournaled(t, 5, func(i int, c *node.Config) {
+		if i < 3 {
+			c.Listener = firewall{c.Listener, &closed}
+		}
+	}, func(x *journaled) {
 		x.put(3, wpd.DurabilityJournal)
-		if x.Leader() != 1 {
-			_, err := x.Node(1).Node().TransferLeader(x.soon(), x.Node(1).Name)
+		if x.Leader() != 4 {
+			_, err := x.Node(4).Node().TransferLeader(x.soon(), x.Node(4).Name)
 			require.NoError(x, err)
 		}
 		epoch := x.chain().Epoch
 		closed.Store(true)
+		x.CutPort(Stalled, x.Node(0).Name, x.Node(4).Addr()) // the writer's lease expires
 		x.Await("the sealer to find too few journals", func() bool { return x.sealProblem(1) != "" })
 		_, err := x.Node(1).Node().AcceptJournalLoss(x.soon(), uint64(epoch))
 		require.ErrorIs(x, err, api.ErrForbidden)
@@ -149,6 +155,7 @@ func TestJournalLossIsRefusedWhileMembersRun(t *testing.T) {
 		require.False(x, x.chain().LossAccepted)
 
 		closed.Store(false)
+		x.Heal()
 		x.requireLSN(x.send(), 4)
 		x.requireAll(x.log, wpd.Linearizable())
 		x.verify()
