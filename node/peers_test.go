@@ -45,6 +45,7 @@ func TestPeerMessages(t *testing.T) {
 		Identity: "n1-00", Boot: 2, Incarnation: 3, Applied: 4, Clock: now,
 		Report: cluster.Report{
 			Chains: []cluster.ChainReport{{Epoch: 5, Durable: 6}, {Epoch: 7}}, Logs: 8, BytesPerSec: 9,
+			SteadyBytesPerSec: 10, Busiest: []cluster.LogRate{{Log: 11, BytesPerSec: 12}},
 			Draining: true, ClockSkew: -time.Minute,
 		},
 	}

@@ -65,6 +65,9 @@ func useLogs(t *testing.T, s server, logs []compat.Log) {
 
 func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
 	t.Helper()
+	if want.Stream != nil { // the release told the content type only over HTTP
+		want.Config.ContentType = want.Stream.Headers["Content-Type"]
+	}
 	got := &compat.Log{Producers: map[string]uint64{}, Stream: want.Stream} // continueStream checks that
 	for entry, err := range log.Read(t.Context(), wpd.Earliest, wpd.Linearizable()) {
 		require.NoError(t, err, want.Name)
