@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/figures"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 // chaosMax is how long all that happens to a cluster may take.
@@ -37,8 +38,9 @@ type chaos struct {
 	rnd   *rand.Rand
 	store *chaosStore
 	users []*chaosClient
-	dues  []due     // the next one first
-	late  time.Time // for faults to end
+	dues  []due          // the next one first
+	kafka map[string]int // what the Kafka clients did
+	late  time.Time      // for faults to end
 }
 
 // TestChaos kills, stops and cuts off whatever takes part, as a seed has it,
@@ -64,11 +66,13 @@ func (c *chaos) run() {
 		"kill of a client":          figures.Scale(1, 4),
 	}
 	stop := c.switchDurability("c")
+	kafka := c.startKafka()
 	c.happen(want)
 	c.recover()
 	stop()
 	c.acked(max(stormSome, c.enough-c.count()))
 	c.steady()
+	c.finishKafka(kafka)
 	for _, x := range c.users {
 		x.end()
 	}
@@ -84,8 +88,10 @@ func (c *chaos) record() {
 	figures.Record(c.T, figures.Pauses, c.faults["pause beyond the lease"])
 	figures.Record(c.T, figures.Outages, c.faults["outage"])
 	figures.Record(c.T, figures.Deaths, c.faults["death of all"])
-	figures.Record(c.T, figures.Acked, c.count())
+	figures.Record(c.T, figures.Acked, c.count()-c.kafka[kafkaload.Produced])
 	figures.Record(c.T, figures.ChaosJournaled, c.journaled())
+	figures.Record(c.T, figures.ChaosKafka, c.kafka[kafkaload.Produced])
+	figures.Record(c.T, figures.ChaosKafkaRepeated, c.kafka[kafkaload.Repeated])
 }
 
 // newChaos starts the store, the nodes and the clients. All that they leave is
@@ -99,7 +105,7 @@ func newChaos(t *testing.T, change func(s *sky)) *chaos {
 		if figures.ForTheRecord() {
 			s.binary = builtBinary(t)
 		}
-		s.bucket, s.seen = c.store.url, c.store.way
+		s.bucket, s.seen, s.brokers = c.store.url, c.store.way, true
 		if change != nil {
 			change(s)
 		}

@@ -28,33 +28,35 @@ const (
 	// that waits for many to lapse comes to an end.
 	skyTTL = 1500 * time.Millisecond
 	// skyPorts is how many ports a node listens at.
-	skyPorts = 4
+	skyPorts = 5
 	// skyWait is how long anything may take that must happen.
 	skyWait = 60 * time.Second
 )
 
 // sky is a cluster of real processes, for the weather to happen to it.
 type sky struct {
-	t      *testing.T // of the present scenario
-	dir    string
-	bucket string                           // URL, as the tests see it
-	seen   func(i int) string               // URL, as a node sees it; nil: as the tests do
-	env    func(name string) []string       // of a node; may be nil
-	host   func(i int) string               // that a node listens at; nil: loopback
-	begin  func(i int, cmd *exec.Cmd) error // starts a node's process; nil: as any
-	disk   string                           // directory of the data directories; empty: dir
-	binary string                           // of the nodes that are started from now on
-	more   []string                         // flags of every node
-	secure credentials                      // empty: no TLS and no tokens
-	enough int                              // entries that a scenario has to see acknowledged
-	nodes  []*skyNode
-	made   int // nodes, those that are gone included: names are not used twice
+	t       *testing.T // of the present scenario
+	dir     string
+	bucket  string                           // URL, as the tests see it
+	seen    func(i int) string               // URL, as a node sees it; nil: as the tests do
+	env     func(name string) []string       // of a node; may be nil
+	host    func(i int) string               // that a node listens at; nil: loopback
+	begin   func(i int, cmd *exec.Cmd) error // starts a node's process; nil: as any
+	disk    string                           // directory of the data directories; empty: dir
+	binary  string                           // of the nodes that are started from now on
+	more    []string                         // flags of every node
+	secure  credentials                      // empty: no TLS and no tokens
+	brokers bool                             // nodes serve Kafka clients
+	enough  int                              // entries that a scenario has to see acknowledged
+	nodes   []*skyNode
+	made    int // nodes, those that are gone included: names are not used twice
 }
 
 // skyNode is a node through all its lives.
 type skyNode struct {
 	name, dir          string
 	grpc, http, gossip string
+	kafka              string
 	args               []string
 	life               *served // nil: it does not run
 	paused             bool
@@ -117,6 +119,10 @@ func (s *sky) addAt(port int) (i int) {
 		"--listen", x.grpc, "--raft-listen", at(1), "--gossip-listen", x.gossip, "--http-listen", x.http,
 		"--lease-ttl", skyTTL.String(),
 	}, slices.Concat(s.more, s.secure.issue(s.t, x.name, host))...)
+	if s.brokers {
+		x.kafka = at(4)
+		x.args = append(x.args, "--kafka-listen", x.kafka)
+	}
 	return i
 }
 

@@ -28,6 +28,10 @@ var (
 	SimRecovered = Figure{Name: "simulation: chains sealed from journals, with entries not uploaded", Min: 300, Test: simulation}
 	SimRuined    = Figure{Name: "simulation: damaged journals that a node met", Min: 300, Test: simulation}
 
+	SimKafka          = Figure{Name: "simulation: Kafka records acknowledged and consumed", Min: 60_000, Test: simulation}
+	SimKafkaRepeated  = Figure{Name: "simulation: stored Kafka batches sent again to another node", Min: 600, Test: simulation}
+	SimKafkaAbandoned = Figure{Name: "simulation: refused Kafka batches, checked to be absent", Min: 1500, Test: simulation}
+
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
 	Undecided = Figure{Name: "linearizability: undecided", Zero: true, Test: linear}
@@ -50,6 +54,9 @@ var (
 	ChaosJournaled = Figure{Name: "real processes: entries acknowledged from journals", Min: 5000, Test: chaos}
 	ChaosRecovered = Figure{Name: "real processes: chains sealed from journals, with entries not uploaded", Min: 2, Test: chaos}
 
+	ChaosKafka         = Figure{Name: "real processes: Kafka records acknowledged and consumed", Min: 1000, Test: chaos}
+	ChaosKafkaRepeated = Figure{Name: "real processes: stored Kafka batches sent again to another node", Min: 2, Test: chaos}
+
 	// ChaosDeletions is counted by the soak test only, so All leaves it out.
 	ChaosDeletions = Figure{Name: "real processes: objects deleted during faults, with TLS and tokens", Test: chaos + "Secured"}
 )
@@ -69,10 +76,10 @@ const (
 func All() []Figure {
 	return []Figure{
 		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
-		SimJournaled, SimRecovered, SimRuined,
+		SimJournaled, SimRecovered, SimRuined, SimKafka, SimKafkaRepeated, SimKafkaAbandoned,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
-		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered,
+		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated,
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/testcluster/figures"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 var (
@@ -128,6 +129,9 @@ func TestSimulation(t *testing.T) {
 	figures.Record(t, figures.SimJournaled, all.space[journaled])
 	figures.Record(t, figures.SimRecovered, all.space[fromJournals])
 	figures.Record(t, figures.SimRuined, all.space[ruinsMet])
+	figures.Record(t, figures.SimKafka, all.space[kafkaload.Produced])
+	figures.Record(t, figures.SimKafkaRepeated, all.space[kafkaload.Repeated])
+	figures.Record(t, figures.SimKafkaAbandoned, all.space[kafkaload.Abandoned])
 }
 
 // seeds are those to run.

@@ -16,11 +16,13 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/membership/nodestate"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
 	"github.com/wpd-io/wpd/wal"
 )
 
@@ -30,7 +32,7 @@ type Result struct {
 	Time     time.Duration  // of the cluster
 	Faults   map[string]int // that took effect, by kind
 	Vain     map[string]int // those that met nothing, by kind
-	Acked    int            // entries
+	Acked    int            // entries, without Kafka's
 	Merges   int            // of cuts
 	Installs int            // of snapshots, at nodes that were behind
 	Events   string         // what went wrong, in order
@@ -99,7 +101,7 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithLogger(slog.New(alarms{w})))
 	result.Nodes, result.Faults, result.Vain, result.Space = nodes, make(map[string]int), make(map[string]int), make(map[string]int)
 	defer func() {
-		result.Time, result.Acked, result.Events = time.Since(w.start), w.ledger.Entries(testcluster.Acknowledged), w.told()
+		result.Time, result.Acked, result.Events = time.Since(w.start), w.ledger.Entries(testcluster.Acknowledged)-result.Space[kafkaload.Produced], w.told()
 		result.Merges, result.Installs = w.count("wpd_segment_merges_total"), w.count("wpd_cluster_snapshots_received_total")
 	}()
 	for i := range nodes {
@@ -109,7 +111,7 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	if t.Failed() {
 		return // of what was broken already, the first is told
 	}
-	report, err := w.Audit(t.Context(), w.ledger, testcluster.Expect{AcknowledgedMin: ackedMin})
+	report, err := w.Audit(t.Context(), w.ledger, testcluster.Expect{AcknowledgedMin: ackedMin + result.Space[kafkaload.Produced]})
 	if err != nil {
 		t.Errorf("%v", err)
 	}
@@ -196,6 +198,9 @@ func (w *world) configure(_ int, c *node.Config) {
 		c.Log.CacheBytes = -1
 	}
 	c.Cluster.Heartbeat, c.Cluster.LeaseTTL = slowness*cluster.HeartbeatDefault, slowness*node.LeaseTTLDefault
+	if err := kafkatest.Listen(c); err != nil {
+		w.logf("%s has no Kafka listener: %v", c.Name, err) // it was killed while it started
+	}
 	c.SnapshotEntries = w.seed % 2 * 4
 	metrics := prometheus.NewRegistry()
 	c.Registerer = counters{metrics}
@@ -235,6 +240,8 @@ func (w *world) live(events []event) {
 		all.Wait()
 		w.closing.Wait()
 	}()
+	kafka := w.startKafka(ctx)
+	defer kafka.Stop()
 	calls := w.clients(ctx, &all)
 	for _, k := range w.keepers {
 		all.Go(func() { k.run(ctx) })
@@ -243,6 +250,7 @@ func (w *world) live(events []event) {
 	w.storm(events)
 	w.logf("all faults have ended")
 	w.recover(ctx)
+	w.finishKafka(ctx, kafka)
 	cancel()
 	all.Wait()
 	for _, k := range w.keepers {

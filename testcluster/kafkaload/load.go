@@ -1,0 +1,220 @@
+// Package kafkaload is a workload of Kafka producers, consumers and a consumer group, for the
+// simulation and for real processes. It notes what it does in a testcluster.Ledger, so the usual
+// audit judges it. It checks the promises that only Kafka has by itself.
+//
+// It speaks the protocol directly. A client library would hide wrong answers behind its retries,
+// and its locks would stop a bubble's clock.
+package kafkaload
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/router/topics"
+	"github.com/wpd-io/wpd/testcluster"
+)
+
+// What Running.Finish counts.
+const (
+	Produced   = "Kafka records acknowledged"
+	Repeated   = "stored Kafka batches sent again to another node"
+	Abandoned  = "refused Kafka batches given up"
+	Consumed   = "Kafka records consumed"
+	Commits    = "commits of a group"
+	Refusals   = "commits refused to stale members"
+	Rebalances = "generations of a group"
+)
+
+// Load has one idempotent producer and one consumer for each partition of a new topic, whose
+// durability changes now and then.
+type Load struct {
+	Log        string // the topic, as a log's name
+	Partitions int    // at least 2
+	Members    int    // of a group that consumes the topic too
+	// Ledger returns the ledger of a partition's log.
+	Ledger func(log string) *testcluster.Ledger
+	// Failed is told of each broken promise at once.
+	Failed func(error)
+
+	Brokers []string
+	Dial    func(ctx context.Context, addr string) (net.Conn, error)
+	Token   string // empty: no login
+
+	Pause   time.Duration // on average, between two steps of a client
+	Backoff time.Duration // on average, after a failure
+	Timeout time.Duration // of a request
+	Session time.Duration // of the group's members; more than two pauses
+	Seed    uint64
+}
+
+// Logs returns the names of the partitions' logs.
+func (l Load) Logs() (names []string) {
+	for p := range l.Partitions {
+		names = append(names, fsm.PartitionName(l.Log, p))
+	}
+	return names
+}
+
+// Running is a load at work.
+type Running struct {
+	Load
+	topic   string
+	logs    []string
+	group   *groupHistory
+	clients uint64
+
+	cancel    context.CancelFunc
+	producing context.Context // ends when Finish begins
+	finish    context.CancelFunc
+	producers sync.WaitGroup
+	others    sync.WaitGroup
+
+	mu       sync.Mutex
+	counts   map[string]int
+	ends     []int64 // by partition, the offset behind the last acknowledged record
+	consumed []int64 // by partition, the consumer's position
+}
+
+// Start creates the topic, and runs the load until ctx ends. Stop must follow, unless it fails.
+func (l Load) Start(ctx context.Context) (*Running, error) {
+	r := &Running{
+		Load: l, logs: l.Logs(), group: newGroupHistory(l.Partitions),
+		counts: make(map[string]int), ends: make([]int64, l.Partitions), consumed: make([]int64, l.Partitions),
+	}
+	r.topic, _ = topics.NameOf(l.Log)
+	if err := r.create(ctx); err != nil {
+		return nil, fmt.Errorf("create topic %s: %w", r.topic, err)
+	}
+	ctx, r.cancel = context.WithCancel(ctx)
+	r.producing, r.finish = context.WithCancel(ctx)
+	launch := func(wg *sync.WaitGroup, what string, run func(*client) error) {
+		c := r.newClient(ctx)
+		wg.Go(func() {
+			defer c.close()
+			if err := run(c); err != nil {
+				l.Failed(fmt.Errorf("the Kafka %s: %w", what, err))
+			}
+		})
+	}
+	for p, log := range r.logs {
+		launch(&r.producers, "producer of "+log, func(c *client) error { return c.produce(int32(p)) })
+		launch(&r.others, "consumer of "+log, func(c *client) error { return c.consume(int32(p)) })
+	}
+	for i := range l.Members {
+		launch(&r.others, fmt.Sprint("group's member ", i), (*client).beMember)
+	}
+	launch(&r.producers, "administrator", (*client).switchDurability)
+	return r, nil
+}
+
+func (r *Running) create(ctx context.Context) error {
+	c := r.newClient(ctx)
+	defer c.close()
+	req := &kmsg.CreateTopicsRequest{Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{{
+		Topic: r.topic, NumPartitions: int32(r.Partitions), ReplicationFactor: -1,
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "wpd.durability", Value: c.durability()}},
+	}}}
+	var err error
+	for range 100 {
+		var resp *kmsg.CreateTopicsResponse
+		if resp, err = ask[*kmsg.CreateTopicsResponse](c, c.anyBroker(), req); err == nil {
+			t := resp.Topics[0]
+			if err = kafkatest.ErrorOf(t.ErrorCode, t.ErrorMessage); err == nil || is(err, kerr.TopicAlreadyExists) {
+				return nil
+			}
+		}
+		c.sleep(ctx, r.Backoff)
+	}
+	return err
+}
+
+func (c *client) durability() *string { return new([]string{"bucket", "journal"}[c.rnd.IntN(2)]) }
+
+func (c *client) switchDurability() error {
+	for c.sleep(c.producing, 20*c.Pause+10*c.Backoff) {
+		resp, err := ask[*kmsg.IncrementalAlterConfigsResponse](c, c.anyBroker(), &kmsg.IncrementalAlterConfigsRequest{
+			Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: c.topic,
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "wpd.durability", Value: c.durability()}},
+			}},
+		})
+		if err == nil {
+			err = kafkatest.ErrorOf(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+		}
+		if !excused(err, kerr.RequestTimedOut) {
+			return err
+		}
+	}
+	return nil
+}
+
+// Finish is for when all faults have ended. The producers must learn the outcome of all that they
+// have sent, and the consumers and the group must reach the end, before ctx ends. It stops the
+// load, and returns what that did.
+func (r *Running) Finish(ctx context.Context) (map[string]int, error) {
+	defer r.Stop()
+	defer context.AfterFunc(ctx, r.cancel)()
+	r.finish()
+	if r.producers.Wait(); ctx.Err() != nil {
+		return nil, fmt.Errorf("the Kafka producers got no outcome for their last batches: %w", ctx.Err())
+	}
+	for err := r.behind(); err != nil; err = r.behind() {
+		if retry.Sleep(ctx, r.Backoff) != nil {
+			return nil, err
+		}
+	}
+	r.Stop()
+	counts := maps.Clone(r.counts)
+	counts[Rebalances] = r.group.generations()
+	if r.Members == 0 {
+		return counts, nil
+	}
+	return counts, r.checkGroup(ctx)
+}
+
+// behind says who has not reached the end yet.
+func (r *Running) behind() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for p, end := range r.ends {
+		if at := r.consumed[p]; at < end {
+			return fmt.Errorf("the Kafka consumer of %s stays at offset %d of %d", r.logs[p], at, end)
+		}
+		if at := r.group.answered(int32(p)).offset; r.Members > 0 && at < end {
+			return fmt.Errorf("the group stays at offset %d of %d in %s", at, end, r.logs[p])
+		}
+	}
+	return nil
+}
+
+// Stop ends the load at once. It may be called again.
+func (r *Running) Stop() {
+	r.cancel()
+	r.producers.Wait()
+	r.others.Wait()
+}
+
+func (r *Running) count(what string, n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.counts[what] += n
+}
+
+func (r *Running) newClient(ctx context.Context) *client {
+	r.clients++
+	return &client{
+		Running: r, ctx: ctx, rnd: rand.New(rand.NewPCG(r.Seed, 0x6b61666b61<<16|r.clients)),
+		conns: make(map[string]*kafkatest.Conn), leaders: make(map[int32]string),
+	}
+}

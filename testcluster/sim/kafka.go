@@ -1,0 +1,52 @@
+package sim
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/kafkaload"
+)
+
+const kafkaRecordsMin = 20
+
+// startKafka starts the Kafka clients. Their topic is there then.
+func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
+	load := kafkaload.Load{
+		Log: "kafka", Partitions: 2, Members: 0, Seed: w.seed,
+		Ledger: func(string) *testcluster.Ledger { return w.ledger },
+		Failed: func(err error) {
+			w.logf("%v", err)
+			w.Errorf("%v", err)
+		},
+		Dial:  w.Net.Host(testcluster.ClientHost).Dial,
+		Pause: 12 * time.Second, Backoff: 2 * time.Second, Timeout: 24 * time.Second, Session: 40 * time.Second,
+	}
+	for i := range w.keepers {
+		load.Brokers = append(load.Brokers, kafkatest.Addr(name(i)))
+	}
+	running, err := load.Start(ctx)
+	if err != nil {
+		w.Fatalf("%v", err)
+	}
+	return running
+}
+
+// finishKafka waits for the Kafka clients to catch up, after all faults have ended.
+func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
+	if w.Failed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, recovery)
+	defer cancel()
+	counts, err := load.Finish(ctx)
+	if n := counts[kafkaload.Produced]; err != nil {
+		w.Errorf("%v after all faults have ended: %v", recovery, err)
+	} else if n < kafkaRecordsMin {
+		w.Errorf("only %d Kafka records were acknowledged", n)
+	}
+	for what, n := range counts {
+		w.did(what, n)
+	}
+}
