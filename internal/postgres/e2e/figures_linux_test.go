@@ -1,0 +1,161 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+)
+
+// These tests print the figures of docs/benchmarks.md. They assert no speed.
+
+// distantWorld has daemons whose bucket is an S3 in this process's memory, 25 ms away.
+func distantWorld(t *testing.T, nodes int) *world {
+	if os.Getenv("WPD_FIGURES") == "" {
+		t.Skip("set WPD_FIGURES to measure")
+	}
+	w, s3 := newWorld(t), clitest.NewS3(t)
+	distant := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		time.Sleep(25 * time.Millisecond)
+		s3.ServeHTTP(out, r)
+	}))
+	t.Cleanup(distant.Close)
+	w.bucket, w.env = strings.Replace(s3.BucketURL(), s3.URL, distant.URL, 1), append(w.env, s3.Env()...)
+	return w.startNodes(nodes)
+}
+
+// compare measures both in turns, and prints the median ratio.
+func compare(t *testing.T, what string, rounds int, ours, theirs func() float64) {
+	var ratios, a, b []float64
+	for i := range rounds {
+		a, b = append(a, ours()), append(b, theirs())
+		ratios = append(ratios, a[i]/b[i])
+	}
+	median := func(v []float64) float64 { slices.Sort(v); return v[len(v)/2] }
+	ratio := median(ratios)
+	t.Logf("%s: %.2f (%.2f against %.2f); rounds from %.2f to %.2f", what, ratio, median(a), median(b), ratios[0], ratios[rounds-1])
+}
+
+func seconds(f func()) float64 {
+	start := time.Now()
+	f()
+	return time.Since(start).Seconds()
+}
+
+func TestFigureCommits(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		t.Run(fmt.Sprint(nodes, "daemons"), func(t *testing.T) {
+			w := distantWorld(t, nodes)
+			// Two servers, so that neither feeds an idle standby.
+			ours, theirs := w.initdb(16), w.initdb(16)
+			for _, s := range []*server{ours, theirs} {
+				w.run("pgbench", "-h", s.socket, "-i", "-q", "-s", "16")
+				s.sql("CHECKPOINT")
+			}
+			ours.receive()
+			w.start("pg_receivewal", "-h", theirs.socket, "-D", w.mkdir("wal"), "--synchronous")
+			theirs.set("synchronous_standby_names", "pg_receivewal")
+			theirs.becomes("SELECT sync_state FROM pg_stat_replication", "sync")
+			theirs.sql("CHECKPOINT")
+			for _, clients := range []string{"1", "16"} {
+				rate := func(s *server) func() float64 {
+					return func() float64 {
+						out := w.run("pgbench", "-h", s.socket, "-n", "-M", "prepared", "-c", clients, "-T", "2")
+						tps, err := strconv.ParseFloat(regexp.MustCompile(`tps = ([\d.]+)`).FindStringSubmatch(out)[1], 64)
+						require.NoError(t, err)
+						return tps
+					}
+				}
+				compare(t, "transactions a second, clients: "+clients, 7, rate(ours), rate(theirs))
+			}
+			require.NotContains(t, w.wpd("log", "show", "db/wal/1"), "acknowledged from the bucket")
+		})
+	}
+}
+
+// fill makes a table of about this size, and as much WAL.
+func (s *server) fill(mib int) {
+	s.sql(fmt.Sprintf("CREATE TABLE filled AS SELECT n, md5(n::text) AS key, repeat(md5((-n)::text), 2) || repeat(' ', 350) AS text FROM generate_series(1, %d) n", mib*2048))
+}
+
+func TestFigureRecovery(t *testing.T) {
+	w := distantWorld(t, 1)
+	s := w.initdb(16)
+	s.set("max_wal_size", "4GB")
+	s.set("wal_keep_size", "4GB")
+	receiver := s.receive()
+	b := s.backup()
+	s.fill(1024)
+	s.insert(1)
+	t.Log("WAL:", s.sql(fmt.Sprintf("SELECT pg_size_pretty(pg_current_wal_lsn() - '%v')", b.Start)))
+	s.kill()
+	receiver.stop()
+	recovery := func(local bool) func() float64 {
+		return func() float64 {
+			data := w.restore()
+			if local {
+				w.replaceInSettings(data, "recovery_end_command", fmt.Sprintf("restore_command = 'cp %s/pg_wal/%%f %%p'\nrecovery_end_command", s.data))
+			}
+			var restored *server
+			took := seconds(func() {
+				restored = w.launch(data)
+				restored.says("redo done")
+			})
+			restored.says("ready to accept connections")
+			restored.has("1")
+			restored.kill()
+			require.NoError(t, os.RemoveAll(data))
+			return took
+		}
+	}
+	compare(t, "seconds of recovery", 3, recovery(false), recovery(true))
+}
+
+func TestFigureBackup(t *testing.T) {
+	w := distantWorld(t, 1)
+	s := w.initdb(16)
+	s.fill(1024)
+	s.sql("CHECKPOINT")
+	s.receive()
+	timed := func(command string, args ...string) float64 {
+		var peak string
+		took := seconds(func() {
+			p := w.pg(command, args...)
+			// The usage that wait reports would include this process's memory, from before the exec.
+			for ; p.running(); time.Sleep(10 * time.Millisecond) {
+				status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid)) // it may just have ended
+				if _, rest, ok := strings.Cut(string(status), "VmHWM:"); ok {
+					peak = strings.Fields(rest)[0]
+				}
+			}
+			require.Zero(t, p.wait(), p.stderr.String())
+		})
+		t.Logf("%s: peak RSS %d MiB", command, number(t, peak)>>10)
+		return took
+	}
+	var dir string
+	reference := func() float64 {
+		require.NoError(t, os.RemoveAll(dir))
+		dir = w.path("backup")
+		return seconds(func() {
+			w.run("pg_basebackup", "-h", s.socket, "-D", dir, "-Ft", "-X", "none", "-c", "fast", "--compress", "client-zstd")
+		})
+	}
+	compare(t, "seconds of a backup", 3, func() float64 { return timed("backup", "--dsn", s.dsn()) }, reference)
+	compare(t, "seconds of a restore", 3, func() float64 {
+		data := filepath.Join(w.dir, "restored")
+		defer func() { require.NoError(t, os.RemoveAll(data)) }()
+		return timed("restore", "--to", data)
+	}, reference)
+}

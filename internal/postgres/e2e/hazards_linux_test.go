@@ -1,0 +1,425 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func (w *world) replaceInSettings(data, old, replacement string) {
+	path := filepath.Join(data, "postgresql.auto.conf")
+	text, err := os.ReadFile(path)
+	require.NoError(w, err)
+	require.Contains(w, string(text), old)
+	require.NoError(w, os.WriteFile(path, []byte(strings.ReplaceAll(string(text), old, replacement)), 0o600))
+}
+
+// PostgreSQL takes most failures of restore_command for the end of the WAL.
+func TestFailedFetchStopsRecovery(t *testing.T) {
+	w := newWorld(t)
+	s, _ := protected(w)
+	s.insert(1)
+	s.nextSegment()
+	s.insert(2)
+	last := s.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")
+	s.kill()
+
+	out := w.path("out")
+	require.Equal(t, 1, w.pg("fetch", "000000010000000100000000", out).wait())
+	require.Equal(t, 1, w.pg("fetch", "00000002.history", out).wait())
+	w.pg("fetch", last, out, "--addr", "127.0.0.1:"+strings.Split(w.nodes[0].addr, ":")[1], "--tls").fails(200, "wpd pg fetch")
+	w.pg("fetch", last, w.dir+"/missing/out").fails(200, "no such file")
+	require.NoFileExists(t, out)
+
+	// wpd goes away just before the last segment, when the database is consistent already.
+	data := w.restore()
+	w.replaceInSettings(data, "--wait 1m --prefetch-dir pg_wal/wpd_prefetch", "")
+	gate := w.path("gate")
+	w.replaceInSettings(data, "restore_command = '", fmt.Sprintf("restore_command = 'while [ %%f = %s -a ! -e %s ]; do sleep 0.1; done; ", last, gate))
+	restored := w.launch(data)
+	restored.says("consistent recovery state reached")
+	w.nodes[0].stop()
+	require.NoError(t, os.WriteFile(gate, nil, 0o644))
+	restored.fails(1, "exit code 200")
+	require.NotContains(t, restored.stderr.String(), "selected new timeline")
+
+	w.restores("1 2", "--bucket", w.bucket)
+
+	// The same directory recovers everything once wpd is back. With --wait, it may start first.
+	w.replaceInSettings(data, " pg fetch ", " pg fetch --wait 3m ")
+	restored = w.launch(data)
+	restored.says("waits for wpd")
+	w.restart(w.nodes[0])
+	restored.says("ready to accept connections")
+	restored.has("1 2")
+}
+
+// promote replaces a primary with its own streaming standby, without wpd pg restore.
+func (w *world) promote(old *server, n int) *server {
+	data := w.path("data")
+	w.run("pg_basebackup", "-D", data, "-h", old.socket, "-R", "-c", "fast", "--no-sync")
+	s := w.launch(data)
+	s.says("ready to accept read-only connections")
+	old.insert(n)
+	s.becomes(fmt.Sprint("SELECT count(*) FROM t WHERE n = ", n), "1")
+	old.kill()
+	require.Equal(w, "t", s.sql("SELECT pg_promote()"))
+	return s
+}
+
+func TestTimelines(t *testing.T) {
+	w := newWorld(t)
+	s, receiver := protected(w)
+	s.set("wal_keep_size", "64MB")
+	s.insert(1)
+	afterOne := s.sql("SELECT to_json(clock_timestamp()) #>> '{}'")
+	s.insert(2)
+	follower := w.launch(w.restore("--standby"))
+	follower.says("ready to accept read-only connections")
+
+	// The receiver sees the first promotion from the successor. It misses the second, and the WAL before it.
+	s = w.promote(s, 3)
+	receiver.stop()
+	receiver = s.receive()
+	s.insert(4)
+	receiver.stop()
+	s.set("synchronous_standby_names", "")
+	s = w.promote(w.promote(s, 5), 6)
+	receiver = s.receive()
+	s.insert(7)
+
+	status := w.status("--dsn", s.dsn())
+	require.Len(t, status.Timelines, 4)
+	require.NotZero(t, uint64(status.Timelines[1].From)%uint64(status.SegmentSize), "the switch is inside a segment")
+	require.Len(t, status.Restorable, 1)
+	require.True(t, status.Server.Synchronous)
+	follower.becomes(rowsQuery, "1 2 3 4 5 6 7")
+	follower.kill()
+	w.restores("1 2 3 4 5 6 7")
+	w.restores("1", "--target-time", afterOne)
+	w.restores("1 2 3 4 5", "--target-timeline", "2")
+	w.pg("restore", "--to", w.path("data"), "--target-time", "2001-01-01T00:00:00Z").fails(3, "before the oldest backup")
+	w.pg("restore", "--to", w.path("data"), "--target-lsn", "0/1").fails(3, "before the oldest backup")
+	w.pg("restore", "--to", w.path("data"), "--target-lsn", "FF/0").fails(3, "not before the end of the stored WAL")
+
+	// A failover to an earlier point abandons three timelines, and the backup on them.
+	s.backup()
+	s = w.open(w.restore("--failover", "--target-time", afterOne))
+	receiver.kill()
+	s.receive()
+	s.insert(8)
+	afterEight := s.sql("SELECT pg_current_wal_lsn()")
+	s.sql("SELECT pg_logical_emit_message(true, 'test', 'after the target')")
+	s.insert(9)
+	w.wpd("pg", "expire", "db", "--keep", "1")
+	w.restores("1 8", "--target-lsn", afterEight)
+	w.restores("1 2 3 4 5 6 7", "--target-timeline", "4")
+
+	// The new backup holds the target of that restore, which must not stop the next one.
+	b := s.backup()
+	s.insert(10)
+	require.Contains(t, w.wpd("pg", "expire", "db", "--keep", "1"), b.ID)
+	require.Len(t, w.status().Backups, 1)
+	require.Equal(t, 1, strings.Count(w.wpd("log", "list"), "db/base/"))
+	w.restores("1 8 9 10")
+	w.pg("restore", "--to", w.path("data"), "--target-time", afterOne).fails(3, "before the oldest backup")
+}
+
+func TestOldPrimaryReturns(t *testing.T) {
+	w := newWorld(t)
+	old, receiver := protected(w)
+	old.insert(1)
+
+	// A copy fences nothing, and cannot write.
+	trial := w.open(w.restore())
+	trial.insert(100)
+	w.pg("receive", "--dsn", trial.dsn()).fails(4, "is a copy of database db")
+	w.pg("backup", "--dsn", trial.dsn()).fails(4, "is a copy of database db")
+	trial.kill()
+	old.insert(2)
+
+	// Nor does a failover that is refused.
+	w.pg("restore", "--to", old.data, "--failover").fails(4, "is not empty")
+	old.insert(3)
+
+	// The old receiver is paused during the failover, and learns of it only from wpd's refusal.
+	require.NoError(t, receiver.cmd.Process.Signal(syscall.SIGSTOP))
+	superseded, data := w.restore("--failover"), w.restore("--failover")
+	late := w.start("psql", "-h", old.socket, "-c", "INSERT INTO t VALUES (99)")
+	const waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+	old.becomes(waiting, "1")
+	require.NoError(t, receiver.cmd.Process.Signal(syscall.SIGCONT))
+	receiver.fails(4, "is fenced")
+	w.pg("receive", "--dsn", old.dsn()).fails(4, "is fenced")
+
+	s := w.open(data)
+	s.has("1 2 3")
+	loser := w.open(superseded)
+	w.pg("receive", "--dsn", loser.dsn()).fails(4, "is fenced")
+	receiver = s.receive()
+	s.insert(4)
+
+	for _, deposed := range []*server{old, loser} {
+		w.pg("receive", "--dsn", deposed.dsn()).fails(4, "is fenced")
+		w.pg("backup", "--dsn", deposed.dsn()).fails(4, "is fenced")
+	}
+	s.insert(5)
+	require.Equal(t, 1, strings.Count(receiver.stderr.String(), "msg=streaming"), "the successor's receiver was not disturbed")
+	require.True(t, late.running())
+	require.Equal(t, "1", old.sql(waiting))
+	w.restores("1 2 3 4 5")
+}
+
+func TestAnotherServer(t *testing.T) {
+	w := newWorld(t)
+	s, receiver := protected(w)
+	other := w.initdb(1)
+	w.pg("receive", "--dsn", other.dsn()).fails(4, "system identifier")
+	w.pg("backup", "--dsn", other.dsn()).fails(4, "system identifier")
+	require.Equal(t, "0", other.sql("SELECT count(*) FROM pg_replication_slots"))
+
+	// A server whose disk was rolled back has the same identifier and timeline, and other WAL.
+	s.stop()
+	snapshot := w.path("data")
+	w.run("/bin/cp", "-a", s.data, snapshot)
+	receiver.stop()
+	s = w.open(s.data)
+	receiver = s.receive()
+	s.insert(1)
+	receiver.stop()
+	s = w.open(snapshot)
+	w.pg("receive", "--dsn", s.dsn()).fails(4, "is not the WAL that database db has stored")
+	s.sql("SET synchronous_commit = local; INSERT INTO t SELECT generate_series(1, 2000)")
+	w.pg("receive", "--dsn", s.dsn()).fails(4, "is not the WAL that database db has stored")
+	w.restores("1")
+}
+
+func TestLostSlot(t *testing.T) {
+	for name, lose := range map[string]func(*server){
+		"dropped":     func(s *server) { s.sql("SELECT pg_drop_replication_slot('wpd_db')") },
+		"invalidated": func(s *server) { s.set("max_slot_wal_keep_size", "1MB") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			s, receiver := protected(w)
+			s.insert(1)
+			receiver.stop()
+			s.set("synchronous_standby_names", "")
+			s.becomes("SELECT active FROM pg_replication_slots", "f")
+			lose(s)
+			s.insert(2)
+			for range 4 {
+				s.nextSegment()
+				s.sql("CHECKPOINT")
+			}
+			w.pg("receive", "--dsn", s.dsn()).fails(7, "slot wpd_db was lost")
+			s.becomes("SELECT count(*) FROM pg_replication_slots", "0")
+
+			s.receive("--accept-gap")
+			s.insert(3)
+			require.True(t, w.status().Restorable[0].Gap)
+			w.pg("restore", "--to", w.path("data")).fails(7, "has a gap")
+			data := w.restore("--accept-gap")
+			w.replaceInSettings(data, "--accept-gap", "")
+			w.launch(data).fails(1, "has a gap")
+			w.restores("1", "--accept-gap")
+
+			s.backup()
+			s.insert(4)
+			require.Len(t, w.status().Restorable, 2)
+			w.restores("1 2 3 4")
+		})
+	}
+}
+
+// wpd cluster accept-loss skips LSNs that may have held confirmed WAL.
+func TestLostJournal(t *testing.T) {
+	w := newWorld(t)
+	s, receiver := protected(w, "--upload-interval", "1m")
+	s.insert(1)
+	w.nodes[0].kill()
+	receiver.kill()
+	require.NoError(t, os.RemoveAll(filepath.Join(w.dir, "n1", "journal")))
+	w.restart(w.nodes[0])
+	var chain []string
+	w.until("a chain waits for its journal", func() bool {
+		chain = regexp.MustCompile(`accept-loss (\d+)`).FindStringSubmatch(w.wpd("status"))
+		return chain != nil
+	})
+	w.wpd("cluster", "accept-loss", chain[1], "--yes")
+
+	segment := s.sql("SELECT pg_walfile_name(pg_current_wal_lsn())")
+	w.pg("fetch", segment, w.path("out")).fails(200, "has a gap")
+	w.pg("restore", "--to", w.path("data")).fails(7, "has a gap")
+	require.Contains(t, w.wpd("pg", "status", "db"), "then a gap")
+	w.restores("", "--accept-gap")
+
+	// This server still has the WAL, so the receiver can store it again.
+	s.receive().says("the last entries of the log are lost")
+	s.insert(2)
+	w.restores("1 2")
+}
+
+func TestSegmentsAreThoseOfPgReceivewal(t *testing.T) {
+	for _, mib := range []int{1, 16, 64} {
+		t.Run(fmt.Sprint(mib, "MiB"), func(t *testing.T) {
+			w := newWorld(t).startNodes(1)
+			s := w.initdb(mib)
+			s.set("wal_keep_size", "1GB")
+			s.set("autovacuum", "off")
+			receiver := s.receive()
+			s.nextSegment()
+			dir := w.mkdir("wal")
+			reference := w.start("pg_receivewal", "-h", s.socket, "-D", dir, "--synchronous", "--no-loop")
+			s.becomes("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "2")
+			s.sql("INSERT INTO t SELECT generate_series(1, 100000)")
+			s.nextSegment()
+			s = w.promote(s, 0)
+			receiver.stop()
+			reference.wait()
+			receiver = s.receive()
+			reference = w.start("pg_receivewal", "-h", s.socket, "-D", dir, "--synchronous", "--no-loop")
+			s.insert(1)
+			s.nextSegment()
+			s.becomes("SELECT count(*) FROM pg_stat_replication WHERE flush_lsn = pg_current_wal_flush_lsn()", "2")
+			s.stop() // waits until both have all WAL
+			reference.wait()
+
+			files, err := os.ReadDir(dir)
+			require.NoError(t, err)
+			require.GreaterOrEqual(t, len(files), 5)
+			prefetch := w.path("prefetch")
+			for _, file := range files {
+				out := w.path("out")
+				w.wpd("pg", "fetch", "db", strings.TrimSuffix(file.Name(), ".partial"), out, "--prefetch-dir", prefetch)
+				want, err := os.ReadFile(filepath.Join(dir, file.Name()))
+				require.NoError(t, err)
+				got, err := os.ReadFile(out)
+				require.NoError(t, err)
+				require.True(t, bytes.Equal(want, got), "%s differs", file.Name())
+				require.NoError(t, os.Remove(out))
+			}
+		})
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	w := newWorld(t).startNodes(1)
+	s := w.initdb(1)
+	s.sql("CREATE ROLE plain LOGIN")
+	w.pg("receive", "--dsn", "user=plain host="+s.socket).fails(9, "REPLICATION")
+
+	s.sql("CREATE ROLE guarded LOGIN REPLICATION PASSWORD 'open-sesame'")
+	hba := "local replication guarded scram-sha-256\nlocal replication all trust\nlocal all all trust\n"
+	require.NoError(t, os.WriteFile(filepath.Join(s.data, "pg_hba.conf"), []byte(hba), 0o600))
+	s.set("autovacuum", "off")
+	wrong := w.pg("receive", "--dsn", "user=guarded password=hunter2 host="+s.socket)
+	wrong.fails(9, "password authentication failed")
+	require.NotContains(t, wrong.stderr.String(), "hunter2")
+
+	w.run("/bin/sh", "-c", "umask 077; echo '*:*:*:guarded:open-sesame' > .pgpass")
+	receiver := w.pg("receive", "--dsn", "user=guarded target_session_attrs=primary host="+s.socket, "--metrics-listen", "127.0.0.1:0")
+	receiver.says("commits do not wait for wpd")
+	require.Contains(t, w.wpd("pg", "status", "db", "--dsn", s.dsn()), "do not wait for wpd: synchronous_standby_names")
+	w.pg("restore", "--to", w.path("data")).fails(3, "has no backup")
+	w.until("the metrics show the receiver", func() bool {
+		response, err := http.Get(regexp.MustCompile(`http://\S+`).FindString(receiver.stderr.String()))
+		require.NoError(t, err)
+		defer response.Body.Close() //nolint:errcheck // only read
+		text, err := io.ReadAll(response.Body)
+		require.NoError(t, err)
+		return strings.Contains(string(text), `wpd_pg_streaming{database="db"} 1`)
+	})
+
+	s.sql(fmt.Sprintf("CREATE TABLESPACE fast LOCATION '%s'", w.mkdir("space")))
+	w.pg("backup", "--dsn", s.dsn()).fails(2, `"fast" in`)
+	require.NotContains(t, w.wpd("log", "list"), "db/base/")
+}
+
+func TestInterruptedBackup(t *testing.T) {
+	w := newWorld(t)
+	s, receiver := protected(w)
+	good := w.status().Backups[0].ID
+	backups := func() int { return strings.Count(w.wpd("log", "list"), "db/base/") }
+	s.insert(1)
+	receiver.stop() // without it, no backup can finish
+
+	unfinished := func() *process {
+		s.becomes("SELECT count(*) FROM pg_replication_slots WHERE temporary", "0")
+		p := w.pg("backup", "--dsn", s.dsn())
+		w.until("the backup has a log", func() bool { return backups() == 2 })
+		return p
+	}
+	p := unfinished()
+	w.pg("backup", "--dsn", s.dsn()).fails(4, "another backup")
+	require.NoError(t, p.cmd.Process.Signal(os.Interrupt))
+	p.fails(130, "interrupted")
+	require.Equal(t, 1, backups())
+
+	unfinished().kill()
+	require.Equal(t, 2, backups())
+	require.Len(t, w.status().Backups, 1)
+	require.Contains(t, w.wpd("pg", "restore", "db", "--to", w.path("data")), good)
+
+	s.receive()
+	s.becomes("SELECT count(*) FROM pg_replication_slots WHERE temporary", "0")
+	b := s.backup()
+	require.Less(t, b.Stored, b.Bytes/2, "it is compressed")
+	require.Equal(t, 2, backups())
+	require.Len(t, w.status().Backups, 2)
+}
+
+// The restore_command must work from another directory, with odd paths and a token that may only read.
+func TestTokensAndOddPaths(t *testing.T) {
+	w := newWorld(t)
+	w.run("/bin/sh", "-c", "umask 077; echo 0123456789abcdefghij > root.token")
+	w.env = append(w.env, "WPD_TOKEN_FILE=root.token")
+	w.startNodes(1, "--root-token-file", "root.token")
+	token := func(file, grant string) string {
+		secret := w.wpd("token", "create", filepath.Base(w.path("token")), "--allow", grant)
+		w.run("/bin/sh", "-c", `umask 077; printf %s "$0" > "$1"`, secret, file)
+		return file
+	}
+	writer, reader := token("writer", "create,append,read:db/*"), token(`it's 100%f \ $HOME`, "read:db/*")
+	s := w.initdb(1)
+	w.pg("receive", "--dsn", s.dsn(), "--token-file", reader).fails(9, "not allowed")
+	s.receive("--token-file", writer)
+	w.wpd("pg", "backup", "db", "--dsn", s.dsn(), "--token-file", writer)
+	s.insert(1)
+	w.pg("restore", "--to", w.path("data"), "--failover", "--token-file", reader).fails(9, "not allowed")
+	s.insert(2)
+	w.restores("1 2", "--token-file", reader)
+}
+
+// The bucket and wpd's own backup of it are enough, also after wpd cluster recover.
+func TestRecoveredCluster(t *testing.T) {
+	w := newWorld(t)
+	old, receiver := protected(w)
+	old.insert(1)
+	s := w.open(w.restore("--failover"))
+	receiver.kill()
+	receiver = s.receive()
+	s.insert(2)
+	copied := w.mkdir("copy")
+	w.wpd("gc", "run", "--wait")
+	w.wpd("backup", "--to", copied)
+	w.restores("1 2", "--bucket", "file://"+copied)
+
+	w.nodes[0].stop()
+	require.NoError(t, os.RemoveAll(filepath.Join(w.dir, "n1")))
+	w.wpd("cluster", "recover", "--bucket", w.bucket, "--data-dir", filepath.Join(w.dir, "n1"))
+	w.restart(w.nodes[0])
+	s.insert(3)
+	require.True(t, receiver.running())
+	w.pg("receive", "--dsn", old.dsn()).fails(4, "is fenced")
+	w.restores("1 2 3")
+}
