@@ -18,6 +18,7 @@ recommends: [ca-certificates]
 contents:
   - {expand: true, src: "${ARCHIVE}/wpd", dst: /usr/bin/wpd}
   - {src: package/wpd.service, dst: /usr/lib/systemd/system/wpd.service}
+  - {src: package/wpd-pg@.service, dst: /usr/lib/systemd/system/wpd-pg@.service}
   - {type: dir, dst: /etc/wpd}
   - {type: config|noreplace, expand: true, src: "${ARCHIVE}/wpd.yaml", dst: /etc/wpd/wpd.yaml}
   - {type: config|noreplace, src: package/environment, dst: /etc/wpd/environment, file_info: {mode: 0600}}

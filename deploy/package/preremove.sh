@@ -4,7 +4,7 @@ set -e
 
 case "$1" in
 remove | 0)
-  if [ -d /run/systemd/system ]; then systemctl stop wpd.service; fi
-  if command -v systemctl >/dev/null; then systemctl disable --quiet wpd.service; fi
+  if [ -d /run/systemd/system ]; then systemctl stop 'wpd-pg@*.service' wpd.service; fi
+  if command -v systemctl >/dev/null; then systemctl disable --quiet wpd-pg@.service wpd.service; fi
   ;;
 esac

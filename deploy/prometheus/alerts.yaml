@@ -298,3 +298,17 @@ groups:
         annotations:
           summary: The disk cache of {{ $labels.instance }} keeps failing.
           runbook: docs/operations/monitor.md#wpddiskcacheerrors
+
+  # These read the metrics of wpd pg receive. Scrape it in a job without "wpd" in its name, because it is no node.
+  - name: wpd-postgres
+    rules:
+      # The range keeps the alert firing after the last receiver has exited.
+      - alert: WpdPostgresNotStreaming
+        expr: |
+          max by (job, database) (max_over_time(wpd_pg_streaming[1d]))
+          unless max by (job, database) (wpd_pg_streaming) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No receiver stores the WAL of {{ $labels.database }}, so its commits wait or are not protected.
+          runbook: docs/operations/monitor.md#wpdpostgresnotstreaming

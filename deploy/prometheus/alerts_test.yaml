@@ -757,3 +757,23 @@ tests:
       - {series: 'wpd_diskcache_write_errors_total{job="wpd", instance="n1"}', values: '0x45'}
     alert_rule_test:
       - {alertname: WpdDiskCacheErrors, eval_time: 45m, exp_alerts: []}
+
+  - name: WpdPostgresNotStreaming fires when the only receiver has exited
+    interval: 1m
+    input_series:
+      - {series: 'wpd_pg_streaming{job="pg", instance="r1", database="shop"}', values: '1x5 stale'}
+    alert_rule_test:
+      - alertname: WpdPostgresNotStreaming
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: pg, database: shop}
+            exp_annotations:
+              summary: No receiver stores the WAL of shop, so its commits wait or are not protected.
+              runbook: docs/operations/monitor.md#wpdpostgresnotstreaming
+  - name: WpdPostgresNotStreaming ignores a receiver that stands by
+    interval: 1m
+    input_series:
+      - {series: 'wpd_pg_streaming{job="pg", instance="r1", database="shop"}', values: '1x5 0x25'}
+      - {series: 'wpd_pg_streaming{job="pg", instance="r2", database="shop"}', values: '0x5 1x25'}
+    alert_rule_test:
+      - {alertname: WpdPostgresNotStreaming, eval_time: 30m, exp_alerts: []}

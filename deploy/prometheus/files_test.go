@@ -9,9 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	metrics "github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/wpd-io/wpd/internal/postgres"
 )
 
 const runbook = "docs/operations/monitor.md"
@@ -132,6 +135,13 @@ func TestNodesExportWhatIsNamed(t *testing.T) {
 	c.load(t, 0)
 	exported := c.exported(t)
 	exported["up"] = nil // Prometheus adds it
+	receiver := metrics.NewRegistry()
+	postgres.NewMetrics(receiver, "shop")
+	families, err := receiver.Gather()
+	require.NoError(t, err)
+	for _, f := range families {
+		exported[f.GetName()] = []string{f.GetMetric()[0].GetLabel()[0].GetName()}
+	}
 
 	_, queries := dashboard(t)
 	for _, a := range alerts(t) {

@@ -36,13 +36,14 @@ func TestFailedFetchStopsRecovery(t *testing.T) {
 	out := w.path("out")
 	require.Equal(t, 1, w.pg("fetch", "000000010000000100000000", out).wait())
 	require.Equal(t, 1, w.pg("fetch", "00000002.history", out).wait())
-	w.pg("fetch", last, out, "--addr", "127.0.0.1:"+strings.Split(w.nodes[0].addr, ":")[1], "--tls").fails(200, "wpd pg fetch")
+	w.pg("fetch", last, out, "--tls").fails(200, "wpd pg fetch")
 	w.pg("fetch", last, w.dir+"/missing/out").fails(200, "no such file")
 	require.NoFileExists(t, out)
 
 	// wpd goes away just before the last segment, when the database is consistent already.
 	data := w.restore()
 	w.replaceInSettings(data, "--wait 1m --prefetch-dir pg_wal/wpd_prefetch", "")
+	w.configure(data, "recovery_prefetch = off") // or the server asks for the segment before it replays the others
 	gate := w.path("gate")
 	w.replaceInSettings(data, "restore_command = '", fmt.Sprintf("restore_command = 'while [ %%f = %s -a ! -e %s ]; do sleep 0.1; done; ", last, gate))
 	restored := w.launch(data)

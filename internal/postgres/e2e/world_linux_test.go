@@ -21,7 +21,7 @@ import (
 )
 
 // patience bounds every wait. It is long because the machine may be busy.
-const patience = 3 * time.Minute
+const patience = 2 * time.Minute
 
 // world is a directory with a wpd cluster and PostgreSQL servers. Its processes end with the test.
 type world struct {
