@@ -21,8 +21,12 @@ import (
 // reconnect is short because commits wait meanwhile.
 var reconnect = retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
 
-// setupWait bounds all that a connection does before it streams.
-const setupWait = time.Minute
+const (
+	// setupWait bounds all that a connection does before it streams.
+	setupWait = time.Minute
+	// standbyPoll is how often a receiver that stands by looks for the active one.
+	standbyPoll = 200 * time.Millisecond
+)
 
 // ReceiveConfig configures Receive.
 type ReceiveConfig struct {
@@ -42,6 +46,7 @@ type receiver struct {
 	client *wpd.Client
 	// streamed says that the current connection got as far as confirming a position.
 	streamed bool
+	standing bool // it has said that it stands by
 }
 
 var (
@@ -78,20 +83,16 @@ func Receive(ctx context.Context, client *wpd.Client, cfg ReceiveConfig) error {
 			return err
 		}
 		if r.streamed {
-			failures, said = 0, ""
+			failures, said, r.standing = 0, "", false
 		}
-		switch {
-		case err == nil:
+		if err == nil {
 			continue
-		case err.Error() == said:
-		case sqlState(err) == codeInUse:
-			r.Logger.Info("standing by: another receiver has the slot", "slot", r.Slot)
-		default:
+		}
+		r.Metrics.failures.Inc()
+		if err.Error() != said {
 			r.Logger.Warn("not streaming; reconnecting", "error", err)
 		}
-		if said = err.Error(); sqlState(err) != codeInUse {
-			r.Metrics.failures.Inc()
-		}
+		said = err.Error()
 		if retry.Sleep(ctx, reconnect.Jittered(failures)) != nil {
 			return nil
 		}
@@ -127,10 +128,43 @@ func (r *receiver) connection(ctx context.Context) error {
 		return err
 	}
 	err = r.stream(ctx, setup, s, c, w)
-	if sqlState(err) == codeFileMissing {
+	switch sqlState(err) {
+	case codeFileMissing:
 		return r.handleRemovedWAL(ctx, c, w, slot)
+	case codeInUse:
+		return r.standBy(setup, s)
 	}
 	return err
+}
+
+// markerSlot names a temporary slot that the streaming receiver holds. A replication connection can learn
+// that the real slot is in use only from an error, which the server logs. The marker can be polled quietly.
+// It is a hint: the real slot decides which receiver streams.
+func (r *receiver) markerSlot() string { return slotName("wpdactive_", r.Slot) }
+
+// standBy waits until the receiver that has the slot seems to be gone, or ctx ends.
+func (r *receiver) standBy(ctx context.Context, s *server) error {
+	if !r.standing {
+		r.Logger.Info("standing by: another receiver has the slot", "slot", r.Slot)
+	}
+	r.standing = true
+	if _, err := s.conn.ReceiveMessage(ctx); err != nil { // the end of the refused command
+		return err
+	}
+	for polls := 0; ; polls++ {
+		row, err := s.row(ctx, 1, "READ_REPLICATION_SLOT "+r.markerSlot())
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return err
+		case row[0] == "" && polls == 0:
+			_ = retry.Sleep(ctx, time.Second) // that receiver has no marker; Receive notices the end of ctx
+			return nil
+		case row[0] == "" || retry.Sleep(ctx, standbyPoll) != nil:
+			return nil
+		}
+	}
 }
 
 func (r *receiver) createCatalog(ctx context.Context, s *server) (*catalog, error) {

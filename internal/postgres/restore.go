@@ -182,13 +182,12 @@ func (cfg RestoreConfig) recoverySettings(timeline uint32, failover string) stri
 	} else {
 		set("recovery_target_timeline", fmt.Sprint(timeline))
 	}
-	set(failoverSetting, failover)
 	if failover != "" {
-		set(copySetting, "")
+		set(restoredSetting, "failover "+failover)
 		return lines.String()
 	}
 	// A copy has no receiver to wait for, and must not write to another archive of the original either.
-	set(copySetting, cfg.Name)
+	set(restoredSetting, "copy "+cfg.Name)
 	set("synchronous_standby_names", "")
 	set("archive_mode", "off")
 	return lines.String()

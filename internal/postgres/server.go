@@ -24,9 +24,8 @@ const (
 	// connectWait applies unless connect_timeout is set.
 	connectWait = 10 * time.Second
 
-	// Restore leaves these two settings in a data directory.
-	copySetting     = "wpd.copy_of"
-	failoverSetting = "wpd.failover"
+	// restoredSetting is left in a data directory by Restore: "copy NAME" or "failover ID".
+	restoredSetting = "wpd.restored"
 )
 
 // The SQLSTATE codes that this package acts on.
@@ -137,11 +136,15 @@ func (s *server) identify(ctx context.Context) error {
 	if s.timeline, err = s.readTimeline(ctx, uint32(id.Timeline)); err != nil {
 		return err
 	}
-	settings, err := s.show(ctx, "wal_segment_size", copySetting, failoverSetting)
+	settings, err := s.show(ctx, "wal_segment_size", restoredSetting)
 	if err != nil {
 		return err
 	}
-	s.copyOf, s.failover = settings[1], settings[2]
+	if kind, value, _ := strings.Cut(settings[1], " "); kind == "copy" {
+		s.copyOf = value
+	} else if kind == "failover" {
+		s.failover = value
+	}
 	size := settings[0]
 	n, err := strconv.ParseUint(strings.TrimRight(size, "MGB"), 10, 11)
 	if err != nil {

@@ -75,6 +75,9 @@ func (r *receiver) stream(ctx, setup context.Context, s *server, c *catalog, w *
 	if err != nil {
 		return err
 	}
+	if _, err := s.row(setup, 1, "CREATE_REPLICATION_SLOT "+r.markerSlot()+" TEMPORARY PHYSICAL"); err != nil && sqlState(err) == "" {
+		return err // if the server refused, another receiver has the marker or there is no slot to spare
+	}
 	// The server gives the slot to one receiver. Only that one may open the writer, which fences any other.
 	err = pglogrepl.StartReplication(setup, s.conn, strconv.Quote(r.Slot), pglogrepl.LSN(start),
 		pglogrepl.StartReplicationOptions{Timeline: int32(w.ID), Mode: pglogrepl.PhysicalReplication})

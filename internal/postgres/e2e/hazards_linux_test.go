@@ -64,16 +64,21 @@ func TestFailedFetchStopsRecovery(t *testing.T) {
 	restored.has("1 2")
 }
 
-// promote replaces a primary with its own streaming standby, without wpd pg restore.
-func (w *world) promote(old *server, n int) *server {
-	data := w.path("data")
-	w.run("pg_basebackup", "-D", data, "-h", old.socket, "-R", "-c", "fast", "--no-sync")
-	s := w.launch(data)
-	s.says("ready to accept read-only connections")
+// standby starts a streaming standby, without wpd.
+func (s *server) standby() *server {
+	data := s.w.path("data")
+	s.w.run("pg_basebackup", "-D", data, "-h", s.socket, "-R", "-c", "fast", "--no-sync")
+	standby := s.w.launch(data)
+	standby.says("ready to accept read-only connections")
+	return standby
+}
+
+// replace inserts a last row in the old primary, kills it, and promotes s.
+func (s *server) replace(old *server, n int) *server {
 	old.insert(n)
 	s.becomes(fmt.Sprint("SELECT count(*) FROM t WHERE n = ", n), "1")
 	old.kill()
-	require.Equal(w, "t", s.sql("SELECT pg_promote()"))
+	require.Equal(s.w, "t", s.sql("SELECT pg_promote()"))
 	return s
 }
 
@@ -87,14 +92,17 @@ func TestTimelines(t *testing.T) {
 	follower := w.launch(w.restore("--standby"))
 	follower.says("ready to accept read-only connections")
 
-	// The receiver sees the first promotion from the successor. It misses the second, and the WAL before it.
-	s = w.promote(s, 3)
+	// The receiver follows the first promotion. It misses the next two, and the WAL before them.
+	s = s.standby().replace(s, 3)
 	receiver.stop()
 	receiver = s.receive()
 	s.insert(4)
-	receiver.stop()
 	s.set("synchronous_standby_names", "")
-	s = w.promote(w.promote(s, 5), 6)
+	third := s.standby()
+	fourth := third.standby()
+	s.becomes("SELECT flush_lsn = pg_current_wal_flush_lsn() FROM pg_stat_replication WHERE application_name = 'wpd'", "t")
+	receiver.stop()
+	s = fourth.replace(third.replace(s, 5), 6)
 	receiver = s.receive()
 	s.insert(7)
 
@@ -215,7 +223,7 @@ func TestLostSlot(t *testing.T) {
 			s.insert(1)
 			receiver.stop()
 			s.set("synchronous_standby_names", "")
-			s.becomes("SELECT active FROM pg_replication_slots", "f")
+			s.becomes("SELECT active FROM pg_replication_slots WHERE slot_name = 'wpd_db'", "f")
 			lose(s)
 			s.insert(2)
 			for range 4 {
@@ -284,7 +292,7 @@ func TestSegmentsAreThoseOfPgReceivewal(t *testing.T) {
 			s.becomes("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "2")
 			s.sql("INSERT INTO t SELECT generate_series(1, 100000)")
 			s.nextSegment()
-			s = w.promote(s, 0)
+			s = s.standby().replace(s, 0)
 			receiver.stop()
 			reference.wait()
 			receiver = s.receive()
@@ -354,8 +362,9 @@ func TestInterruptedBackup(t *testing.T) {
 	s.insert(1)
 	receiver.stop() // without it, no backup can finish
 
+	const locks = "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'wpdbackup_db'"
 	unfinished := func() *process {
-		s.becomes("SELECT count(*) FROM pg_replication_slots WHERE temporary", "0")
+		s.becomes(locks, "0")
 		p := w.pg("backup", "--dsn", s.dsn())
 		w.until("the backup has a log", func() bool { return backups() == 2 })
 		return p
@@ -372,7 +381,7 @@ func TestInterruptedBackup(t *testing.T) {
 	require.Contains(t, w.wpd("pg", "restore", "db", "--to", w.path("data")), good)
 
 	s.receive()
-	s.becomes("SELECT count(*) FROM pg_replication_slots WHERE temporary", "0")
+	s.becomes(locks, "0")
 	b := s.backup()
 	require.Less(t, b.Stored, b.Bytes/2, "it is compressed")
 	require.Equal(t, 2, backups())

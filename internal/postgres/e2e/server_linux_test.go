@@ -112,7 +112,10 @@ func (s *server) receive(args ...string) *process {
 	p := s.w.pg("receive", append([]string{"--dsn", s.dsn()}, args...)...)
 	p.says("msg=streaming")
 	s.set("synchronous_standby_names", "wpd")
-	s.becomes("SELECT sync_state FROM pg_stat_replication WHERE application_name = 'wpd' AND state = 'streaming'", "sync")
+	s.w.until("the receiver is synchronous", func() bool {
+		require.True(s.w, p.running(), p.stderr.String())
+		return s.sql("SELECT sync_state FROM pg_stat_replication WHERE application_name = 'wpd' AND state = 'streaming'") == "sync"
+	})
 	// The checkpointer tells the other processes that commits must wait.
 	s.sql("CHECKPOINT")
 	return p
