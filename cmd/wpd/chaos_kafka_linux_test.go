@@ -16,12 +16,12 @@ import (
 func (c *chaos) startKafka() *kafkaload.Running {
 	ledgers := make(map[string]*testcluster.Ledger)
 	load := kafkaload.Load{
-		Log: c.log("kafka"), Partitions: 3, Members: 0, Seed: *seedFlag, Failed: c.failed,
+		Log: c.log("kafka"), Partitions: 3, Members: 3, Seed: *seedFlag, Failed: c.failed,
 		Ledger: func(log string) *testcluster.Ledger { return ledgers[log] },
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		},
-		Pause: 50 * time.Millisecond, Backoff: 50 * time.Millisecond, Timeout: 2 * skyTTL, Session: 6 * time.Second,
+		Pause: 50 * time.Millisecond, Backoff: 50 * time.Millisecond, Timeout: 2 * skyTTL, Session: skyTTL,
 	}
 	if c.secure.Dir != "" {
 		dialer := &tls.Dialer{Config: c.secure.tls()}

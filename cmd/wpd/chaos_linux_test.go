@@ -92,6 +92,7 @@ func (c *chaos) record() {
 	figures.Record(c.T, figures.ChaosJournaled, c.journaled())
 	figures.Record(c.T, figures.ChaosKafka, c.kafka[kafkaload.Produced])
 	figures.Record(c.T, figures.ChaosKafkaRepeated, c.kafka[kafkaload.Repeated])
+	figures.Record(c.T, figures.ChaosCommits, c.kafka[kafkaload.Commits])
 }
 
 // newChaos starts the store, the nodes and the clients. All that they leave is

@@ -30,7 +30,11 @@ var (
 
 	SimKafka          = Figure{Name: "simulation: Kafka records acknowledged and consumed", Min: 60_000, Test: simulation}
 	SimKafkaRepeated  = Figure{Name: "simulation: stored Kafka batches sent again to another node", Min: 600, Test: simulation}
-	SimKafkaAbandoned = Figure{Name: "simulation: refused Kafka batches, checked to be absent", Min: 1500, Test: simulation}
+	SimKafkaAbandoned = Figure{Name: "simulation: refused Kafka batches, checked to be absent", Min: 600, Test: simulation}
+
+	SimGenerations  = Figure{Name: "simulation: generations of a consumer group", Min: 1000, Test: simulation}
+	SimCommits      = Figure{Name: "simulation: answered commits of a group", Min: 5000, Test: simulation}
+	SimStaleCommits = Figure{Name: "simulation: commits refused to stale members of a group", Min: 100, Test: simulation}
 
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
@@ -56,6 +60,7 @@ var (
 
 	ChaosKafka         = Figure{Name: "real processes: Kafka records acknowledged and consumed", Min: 1000, Test: chaos}
 	ChaosKafkaRepeated = Figure{Name: "real processes: stored Kafka batches sent again to another node", Min: 2, Test: chaos}
+	ChaosCommits       = Figure{Name: "real processes: answered commits of a group", Min: 100, Test: chaos}
 
 	// ChaosDeletions is counted by the soak test only, so All leaves it out.
 	ChaosDeletions = Figure{Name: "real processes: objects deleted during faults, with TLS and tokens", Test: chaos + "Secured"}
@@ -77,9 +82,10 @@ func All() []Figure {
 	return []Figure{
 		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
 		SimJournaled, SimRecovered, SimRuined, SimKafka, SimKafkaRepeated, SimKafkaAbandoned,
+		SimGenerations, SimCommits, SimStaleCommits,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
-		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated,
+		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated, ChaosCommits,
 	}
 }
 

@@ -15,7 +15,7 @@
 //
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
 // A consumer commits a cursor that holds back retention.
-// Kafka clients produce and consume; see package kafkaload.
+// Kafka clients produce and consume, also in a group; see package kafkaload.
 // Logs change between bucket and journal durability.
 // Retention, compaction and collection run every few seconds. Operators run whole cycles on random
 // nodes, and pause and resume collection. A run fails at any delete of an object that is needed, and at

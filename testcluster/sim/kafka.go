@@ -14,7 +14,7 @@ const kafkaRecordsMin = 20
 // startKafka starts the Kafka clients. Their topic is there then.
 func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 	load := kafkaload.Load{
-		Log: "kafka", Partitions: 2, Members: 0, Seed: w.seed,
+		Log: "kafka", Partitions: 2, Members: 2, Seed: w.seed,
 		Ledger: func(string) *testcluster.Ledger { return w.ledger },
 		Failed: func(err error) {
 			w.logf("%v", err)

@@ -132,6 +132,9 @@ func TestSimulation(t *testing.T) {
 	figures.Record(t, figures.SimKafka, all.space[kafkaload.Produced])
 	figures.Record(t, figures.SimKafkaRepeated, all.space[kafkaload.Repeated])
 	figures.Record(t, figures.SimKafkaAbandoned, all.space[kafkaload.Abandoned])
+	figures.Record(t, figures.SimGenerations, all.space[kafkaload.Rebalances])
+	figures.Record(t, figures.SimCommits, all.space[kafkaload.Commits])
+	figures.Record(t, figures.SimStaleCommits, all.space[kafkaload.Refusals])
 }
 
 // seeds are those to run.
