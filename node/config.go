@@ -49,7 +49,7 @@ type Config struct {
 	Store *blobstore.Bucket
 
 	// Log tunes writing and reading. Its Store, Meta, Identity, Peers, Admit, Budget,
-	// DiskCache, Logger and Registerer are filled in by Open.
+	// DiskCache, Keys, EncryptByDefault, Logger and Registerer are filled in by Open.
 	Log wal.Config
 	// GC tunes retention, compaction and garbage collection.
 	GC GCConfig
@@ -123,6 +123,8 @@ type Config struct {
 	TLS TLSConfig
 	// Auth configures tokens and the audit log.
 	Auth AuthConfig
+	// Encryption gives the node the keys of encrypted logs.
+	Encryption EncryptionConfig
 	// Insecure allows listeners on other addresses than the loopback's,
 	// although TLS is not required: whoever reaches them can read and write
 	// everything. Without it, Open returns an *InsecureError.
@@ -200,6 +202,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.validateAuth(); err != nil {
+		return err
+	}
+	if err := c.validateEncryption(); err != nil {
 		return err
 	}
 	if err := c.validateHTTPAPI(); err != nil {

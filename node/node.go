@@ -92,7 +92,7 @@ type Node struct {
 //
 // Errors say what is wrong with an address (*InsecureError, or the system's),
 // with the bucket (package blobstore; *BucketError, *UnsafeBucketError), with the data directory or its belonging
-// to the bucket (package cluster), or with what the bucket holds (package
+// to the bucket (package cluster), with the keys (*KeyError), or with what the bucket holds (package
 // segment).
 func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	if err := c.validate(); err != nil {
@@ -166,9 +166,17 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	}
 	n.store = n.reserveSpace(store)
 	logs := c.Log
+	finishKeys, err := n.openKeys(ctx)
+	if err != nil {
+		return err
+	}
 	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
 		return err
 	}
+	if logs.Keys, err = finishKeys(); err != nil {
+		return err
+	}
+	logs.EncryptByDefault = logs.EncryptByDefault || c.Encryption.NewLogs
 	if logs.Journals, err = n.openJournals(); err != nil {
 		return err
 	}

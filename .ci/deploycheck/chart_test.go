@@ -105,6 +105,7 @@ tls: {secret: certs, keysSecret: keys, perNode: true, mode: prefer}
 insecure: true
 config: {cache: 1.5GiB, window: 16, connections_max: 1000000, http_api: true, voters: 5}
 closeTimeoutSeconds: 120
+encryption: {keyStore: "gs://keys", masterKeySecret: master}
 env: [{name: AWS_CA_BUNDLE, value: /etc/s3/ca.crt}]
 envFrom: [{secretRef: {name: bucket}}]
 serviceAccount: {name: writer, annotations: {azure.workload.identity/client-id: "123"}}
@@ -183,6 +184,8 @@ func TestValuesReachTheObjects(t *testing.T) {
 	require.Equal(t, corev1.DoNotSchedule, pod.Spec.TopologySpreadConstraints[0].WhenUnsatisfiable)
 	require.Empty(t, pod.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution)
 	require.Equal(t, "fast", *r.set.Spec.VolumeClaimTemplates[1].Spec.StorageClassName)
+	require.Contains(t, pod.Spec.Containers[0].Env, corev1.EnvVar{Name: "WPD_MASTER_KEY_FILE", Value: "/etc/wpd/master/master.key"})
+	require.Contains(t, pod.Spec.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "master-key", MountPath: "/etc/wpd/master", ReadOnly: true})
 	require.Equal(t, "prometheus", r.monitor.Labels["release"])
 	require.Contains(t, r.config.Data["wpd.yaml"], "connections_max: 1000000\n", "Helm prints large numbers with an exponent")
 }
@@ -213,6 +216,10 @@ func TestChartRefuses(t *testing.T) {
 		"insecure=true":               "insecure has no effect",
 		"serviceMonitor.enabled=true": "serviceMonitor.tokenSecret is required",
 		"tls.secret=,insecure=true,serviceMonitor.enabled=true,serviceMonitor.tokenSecret=m": "plain text",
+		"config.encrypt_new_logs=true":            "encryption.keyStore is required",
+		"encryption.keyStore=gs://wal":            "apart from the bucket",
+		"encryption.keyStore=file:///keys":        "all nodes need the same key store",
+		"encryption.keyStore=gs://keys":           "needs either",
 		"replicaCount=3":                          "'replicaCount' not allowed",
 		"tls.enabled=true":                        "'enabled' not allowed",
 		"config.cahce=1GiB":                       "'cahce' not allowed",
@@ -241,10 +248,11 @@ func TestSchemaHasEverySetting(t *testing.T) {
 	}
 	require.NoError(t, json.Unmarshal([]byte(readFile(t, chart+"/values.schema.json")), &schema))
 	listed := []string{"bootstrap", "journal_copies"} // neither suits a cluster of three
+	listed = append(listed, "master_key_url")         // in place of master_key_file
 	for key := range schema.Properties.Config.Properties {
 		listed = append(listed, key)
 	}
-	r := render(t, "wpd", "tls: {secret: certs}", required, "config.log_format=null")
+	r := render(t, "wpd", "tls: {secret: certs}", required, "config.log_format=null,encryption.keyStore=gs://keys,encryption.masterKeySecret=master")
 	for key := range r.settings(t) {
 		listed = append(listed, key)
 	}

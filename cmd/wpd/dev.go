@@ -28,8 +28,8 @@ func newDevCommand() *cobra.Command {
 		Use:   "dev",
 		Short: "Run a development server",
 		Long: `Run a development server: one node that needs no setup. It keeps its objects in
-DIR/objects and its own state in DIR/node. Without --dir it uses a temporary
-directory and removes it at exit.
+DIR/objects and its own state in DIR/node. The keys of encrypted logs are in DIR/keys and
+DIR/master.key. Without --dir it uses a temporary directory and removes it at exit.
 
 With --nodes N it runs a cluster of N nodes, each in its own process, and prints
 their pids. Kill one to watch the others take over.
@@ -49,7 +49,7 @@ An interrupt, SIGTERM or the closing of its terminal shuts it down gracefully.`,
 	}
 	cmd.Flags().IntVar(&d.nodes, "nodes", 1, "number of nodes, 1 to 9; several nodes run in separate processes, on ports 10 apart")
 	cmd.Flags().StringVar(&d.dir, "dir", "", "directory for all data; created if missing (default: a temporary directory)")
-	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "kafka_listen", "advertise_kafka_listen", "kafka_auto_create", "kafka_partitions", "insecure", config.UnsafeKey, "log_level", "log_format")
+	d.AddFlagsOf(cmd, "listen", "http_listen", "http_api", "http_cors_origin", "kafka_listen", "advertise_kafka_listen", "kafka_auto_create", "kafka_partitions", "encrypt_new_logs", "insecure", config.UnsafeKey, "log_level", "log_format")
 	return cmd
 }
 
@@ -85,6 +85,9 @@ func (d *dev) run(cmd *cobra.Command) (err error) {
 	}
 	if d.objects = objectsDir(d.dir); d.objects != filepath.Join(d.dir, "objects") {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: an earlier version stored the objects of %s in %s; they stay there\n", d.dir, d.objects)
+	}
+	if err := d.setUpKeys(); err != nil {
+		return err
 	}
 	if d.nodes > 1 {
 		return d.runNodes(cmd, d.nodes, lost)
@@ -159,6 +162,7 @@ func (d *dev) runNodes(cmd *cobra.Command, n int, lost bool) error {
 	w := &devcluster.LineWriter{W: cmd.ErrOrStderr(), Ink: output.InkFor(cmd, cmd.ErrOrStderr())}
 	defer devcluster.StopNodes(nodes)
 	for _, x := range nodes {
+		x.Args = append(x.Args, d.keyArgs()...)
 		if err := x.Start(w); err != nil {
 			return err
 		}

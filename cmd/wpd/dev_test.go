@@ -36,6 +36,7 @@ func TestDevFindsMisplacedObjects(t *testing.T) {
 	d := newDevServer(t)
 	d.OK("append", "a", clitest.InputFile(t, "one\n"), "--create")
 	d.kill()
+	require.NoError(t, os.Remove(filepath.Join(d.dir, "objects", "key-store.json"))) // that release had no key store
 	parent := t.TempDir()
 	tour := filepath.Join(parent, "C#", "tour")
 	require.NoError(t, os.MkdirAll(tour, 0o700))

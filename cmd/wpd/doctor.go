@@ -24,6 +24,7 @@ const doctorProcessesMax = 64
 // doctorConfig is what the flags of wpd doctor say.
 type doctorConfig struct {
 	bucket    string
+	keyStore  string
 	rounds    int
 	processes int
 	quick     bool
@@ -53,6 +54,9 @@ sends 8,000 requests (up to 25,000 to a store without latency) and transfers up 
 A failed startup check is recorded in the bucket, and nodes refuse the bucket from
 then on. Once the store is repaired, --clear-verdict deletes that record.
 
+With --key-store it also checks that the key store works, and warns if it keeps versions
+of deleted objects, because those defeat the erasure of a log.
+
 Exit codes: 0 if all promises were kept, 7 if one was broken, now or in that record
 (use another store), and 5 if the store could not be used or the test did not finish.
 A pass does not prove that the store always behaves, and the command cannot test
@@ -65,6 +69,7 @@ whether stored data survives a power loss.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
+	f.StringVar(&c.keyStore, "key-store", "", "directory or URL of the key store of encrypted logs (default $WPD_KEY_STORE)")
 	f.IntVar(&c.rounds, "rounds", 250, "number of keys to race for (with --quick: 40)")
 	f.IntVar(&c.processes, "processes", 4, "number of racing processes, including this one (with --quick: 2)")
 	f.BoolVar(&c.quick, "quick", false, "run a shorter test")
@@ -109,6 +114,10 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
+	keyStore, err := c.examineKeyStore(cmd)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), c.timeout)
 	defer cancel()
 	bucket, err := blobstore.Open(ctx, c.bucket, blobstore.Options{})
@@ -134,7 +143,13 @@ func (c *doctorConfig) run(cmd *cobra.Command) (err error) {
 	case err != nil:
 		return exit.Advise(exit.WithCode(exit.Unavailable, err), exit.CheckAccess)
 	}
-	err = output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printDoctor(w, ink, r) })
+	result := struct {
+		*doctor.Report
+		KeyStore *keyStoreFinding `json:"key_store,omitempty"`
+	}{r, keyStore}
+	err = output.Result(cmd, result, func(w io.Writer, ink output.Ink) error {
+		return errors.Join(printDoctor(w, ink, r), keyStore.print(w, ink))
+	})
 	if err != nil {
 		return err
 	}

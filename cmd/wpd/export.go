@@ -90,6 +90,7 @@ With --bucket and without --data-dir, the command reads the bucket directly, as 
 	f.BoolVar(&c.skipLost, "skip-lost", false, "finish the file of an interrupted run without its lost entries; no later run adds them")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
 	connect.AddFlags(cmd)
+	connect.AddKeyFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", "parquet")
 	return cmd
 }

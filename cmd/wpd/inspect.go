@@ -38,7 +38,8 @@ func newInspectCommand() *cobra.Command {
 a seal, a gap, a pack, an index, cluster.json or a boot record. The output shows every
 checksum and whether it matches. For the manifest or a part of a checkpoint, it shows the
 whole checkpoint. For a damaged object, the command reports the place and kind of damage,
-shows what it could decode, and exits with code 7.`,
+shows what it could decode, and exits with code 7. The entries of an encrypted log need
+--key-store and a master key.`,
 		Example: `  wpd inspect --bucket file:///var/lib/wpd/objects chains/0000000000000001/0000000000000001
   wpd inspect --addr 127.0.0.1:7070 cluster.json
   wpd inspect 0000000000000001 --entries`,
@@ -46,6 +47,7 @@ shows what it could decode, and exits with code 7.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, args[0]) },
 	}
 	connect.AddServerFlags(cmd)
+	connect.AddKeyFlags(cmd)
 	f := cmd.Flags()
 	f.Lookup("addr").Usage = "address of the server, HOST:PORT, whose bucket the key is in"
 	f.StringVar(&c.bucket, "bucket", "", "URL of the bucket that holds KEY (default: the argument is a file)")
@@ -71,6 +73,12 @@ func (c inspectCommand) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	in.decode(c.batches || c.entries, c.entries)
+	var keyErr error
+	if c.entries {
+		if keyErr, err = in.decrypt(cmd); err != nil {
+			return err
+		}
+	}
 	out := cmd.OutOrStdout()
 	if output.WantsObjects(cmd) {
 		err = output.Object(cmd, in.json())
@@ -88,7 +96,7 @@ func (c inspectCommand) run(cmd *cobra.Command, name string) (err error) {
 	if in.err != nil {
 		return exit.Advise(exit.WithCode(exit.DataLoss, in.err), "what could be decoded is shown; restore the object from a copy")
 	}
-	return nil
+	return keyErr
 }
 
 // readServer reads an object of a server's bucket.
@@ -173,6 +181,8 @@ type inspectedSlice struct {
 	log     fragment.LogID // 0: not known
 	batches []fragment.ExaminedBatch
 	entries bool
+
+	decrypted map[int]decrypted // by the offset of the batch
 }
 
 // isJSON says whether an object is one of the cluster's own.
@@ -207,13 +217,13 @@ func (in *inspection) decode(batches, entries bool) {
 	}
 	if in.x.Directory == nil {
 		if body := in.bytes[in.x.Body[0]:in.x.Body[1]]; len(body) > 0 {
-			in.batches = append(in.batches, inspectedSlice{0, fragment.ExamineBatches(0, body, in.x.Body[0]), entries})
+			in.batches = append(in.batches, inspectedSlice{0, fragment.ExamineBatches(0, body, in.x.Body[0]), entries, nil})
 		}
 		return
 	}
 	for _, s := range in.x.Directory.Slices {
 		if end := uint64(s.Offset) + uint64(s.Length); end <= uint64(len(in.bytes)) {
-			in.batches = append(in.batches, inspectedSlice{s.Log, fragment.ExamineBatches(s.Log, in.bytes[s.Offset:end], int(s.Offset)), entries})
+			in.batches = append(in.batches, inspectedSlice{s.Log, fragment.ExamineBatches(s.Log, in.bytes[s.Offset:end], int(s.Offset)), entries, nil})
 		}
 	}
 }

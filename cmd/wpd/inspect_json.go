@@ -54,6 +54,8 @@ type batchJSON struct {
 	Generation    fragment.Generation    `json:"generation,omitempty"`
 	Codec         string                 `json:"codec,omitempty"`
 	RawLength     int                    `json:"raw_length,omitempty"`
+	Key           string                 `json:"key,omitempty"`        // of an encrypted batch
+	Unreadable    string                 `json:"unreadable,omitempty"` // why its entries are not shown
 	Entries       []batchEntryJSON       `json:"entries,omitempty"`
 }
 
@@ -103,7 +105,10 @@ func batchAsJSON(s inspectedSlice, x fragment.ExaminedBatch) batchJSON {
 	j.From, j.To, j.Time, j.Epoch, j.Attachment = b.From(), b.To(), b.Time(), b.Epoch(), b.Attachment()
 	j.Producer, j.ProducerEpoch, j.FirstSequence, j.Generation = b.Producer(), b.ProducerEpoch(), b.FirstSeq(), b.Generation()
 	j.Codec, j.RawLength = b.Codec().String(), b.RawLen()
-	if s.entries {
+	j.Key = b.KeyID().String()
+	if b, err := s.readable(x); err != nil {
+		j.Unreadable = err.Error()
+	} else if s.entries {
 		for lsn, e := range entriesOf(b) {
 			j.Entries = append(j.Entries, batchEntryJSON{lsn, jsonlines.HeadersOf(e.Headers), jsonlines.DataOf(e.Data)})
 		}

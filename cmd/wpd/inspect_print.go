@@ -269,7 +269,12 @@ func (p *inspectPrinter) batches(s inspectedSlice) {
 		if x.Batch.Len() == 0 {
 			continue
 		}
-		for lsn, e := range entriesOf(x.Batch) {
+		b, err := s.readable(x)
+		if err != nil {
+			rows = append(rows, []string{fmt.Sprintf("[%d, %d)", x.Batch.From(), x.Batch.To()), "", "", "(" + err.Error() + ")"})
+			continue
+		}
+		for lsn, e := range entriesOf(b) {
 			var headers []string
 			for _, h := range e.Headers {
 				headers = append(headers, h.Key+"="+preview(h.Value, 24))
@@ -285,6 +290,9 @@ func (p *inspectPrinter) batch(x fragment.ExaminedBatch) []string {
 	if b := x.Batch; b.Len() > 0 {
 		copy(row[2:], []string{num(b.From()), num(b.To()), timestamp(b.Time()), dash(b.Producer()), num(b.ProducerEpoch()),
 			fmt.Sprintf("[%d, %d)", b.FirstSeq(), b.LastSeq()+1), b.Codec().String()})
+		if b.Encrypted() {
+			row[11] = "key " + b.KeyID().String()
+		}
 	}
 	for i, c := range x.Checks {
 		row[9+i] = "ok"

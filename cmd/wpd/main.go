@@ -66,7 +66,7 @@ Exit codes:
 	addGroup(root, "Space and cost", newDuCommand(), newGCCommand())
 	addGroup(root, "Clusters", newClusterCommand(), newBackupCommand())
 	addGroup(root, "Databases", newPGCommand())
-	addGroup(root, "Security", newCertCommand(), newTokenCommand(), newContextCommand())
+	addGroup(root, "Security", newCertCommand(), newTokenCommand(), newKeyCommand(), newContextCommand())
 	addGroup(root, "Trying and checking", demo.NewCommand(), bench.NewCommand(), newDoctorCommand(), newVerifyCommand(), newInspectCommand())
 	root.AddCommand(newVersionCommand(), newManCommand(), demo.NewIngestCommand(), newDoctorRacerCommand())
 	return root

@@ -128,6 +128,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	c.filter.add(cmd)
 	c.cursor.add(cmd)
 	connect.AddFlags(cmd)
+	connect.AddKeyFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", readFormats...)
 }
 

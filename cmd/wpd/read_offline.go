@@ -49,7 +49,12 @@ func withOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f f
 		return err
 	}
 	defer func() { err = errors.Join(err, done()) }()
-	b, err := offline.Open(ctx, store, offline.Options{Progress: func(p offline.Progress) {
+	keys, closeKeys, err := connect.OfflineKeys(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, closeKeys()) }()
+	b, err := offline.Open(ctx, store, offline.Options{Keys: keys, Progress: func(p offline.Progress) {
 		say.Say("looking for logs: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}})
 	say.Clear()

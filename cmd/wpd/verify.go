@@ -31,7 +31,8 @@ func newVerifyCommand() *cobra.Command {
 The command writes nothing and can run while nodes write, compact and collect. It does not
 read garbage. With --bucket it reads the bucket itself, takes the metadata from the newest
 checkpoint, and needs no node or data directory. Otherwise a server checks its own bucket
-against its current metadata.
+against its current metadata. Encrypted entries need no key for their checksums; with
+--bucket and the key flags, they are also decrypted and authenticated.
 
 Each problem is one line: what is wrong, where, and which entries are lost. Notes
 report findings that are not damage. The exit code is 7 if anything is lost or
@@ -43,6 +44,7 @@ damaged.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runVerify(cmd, bucket, keep) },
 	}
 	connect.AddServerFlags(cmd)
+	connect.AddKeyFlags(cmd)
 	cmd.Flags().StringVar(&bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
 	cmd.Flags().IntVar(&keep, "keep", 1000, "maximum number of problems, and of notes, to print; all are counted")
 	return cmd
@@ -95,13 +97,21 @@ func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, done()) }()
-	return offline.Verify(ctx, store, offline.VerifyOptions{Keep: keep, Options: offline.Options{Progress: func(p offline.Progress) {
+	keys, closeKeys, err := connect.OfflineKeys(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, closeKeys()) }()
+	return offline.Verify(ctx, store, offline.VerifyOptions{Keep: keep, Options: offline.Options{Keys: keys, Progress: func(p offline.Progress) {
 		say.Say("verifying: %s of %s objects, %s", output.Count(p.Objects), output.Count(p.Of), output.Size(int64(p.Bytes)))
 	}}})
 }
 
 // verifyServer lets a server read its bucket, and takes its report.
 func verifyServer(cmd *cobra.Command, keep int, say *output.Progress) (*offline.Report, error) {
+	if err := connect.RefuseKeyFlags(cmd); err != nil {
+		return nil, err
+	}
 	ctx, a, done, err := connect.Admin(cmd)
 	if err != nil {
 		return nil, err

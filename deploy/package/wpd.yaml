@@ -42,6 +42,12 @@ http_listen: 127.0.0.1:7073
 #root_token_file: /etc/wpd/root.token
 #audit_log: /var/lib/wpd/audit.log
 
+# Encrypted logs. "wpd key generate" makes the master key, which the user wpd must be able to read.
+# All nodes need the same key store, outside the bucket. Losing either loses those logs.
+#key_store: file:///var/lib/wpd/keys
+#master_key_file: /etc/wpd/master.key
+#encrypt_new_logs: true
+
 # A cluster of three nodes on one bucket. Set "listen" to this node's address too.
 #bootstrap_expect: 3
 #join: [10.0.0.1:7072, 10.0.0.2:7072, 10.0.0.3:7072]

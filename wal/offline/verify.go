@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -159,7 +160,7 @@ func (v *verifier) own(ctx context.Context) error {
 				if err := v.incarnation(ctx, key); err != nil {
 					return err
 				}
-			case key != fragment.ClusterKey && !isPackOrCheckpoint(key):
+			case key != fragment.ClusterKey && key != keys.StoreObject && !isPackOrCheckpoint(key):
 				v.foreign(key)
 			}
 		}

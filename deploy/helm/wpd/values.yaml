@@ -32,6 +32,14 @@ insecure: false
 kafka:
   enabled: false
 
+# Encrypted logs; see docs/encryption.md. "config: {encrypt_new_logs: true}" encrypts all new ones.
+encryption:
+  # A bucket, or a prefix, outside the bucket above. The URL must hold no secret.
+  keyStore: ""
+  # Either the name of a Secret with master.key, or the URL of a key in a key service.
+  masterKeySecret: ""
+  masterKeyURL: ""
+
 # Further settings from docs/configuration.md, for example "cache: 512MiB". The chart itself
 # sets the node's name, directories, addresses, TLS files and how it joins, and refuses those keys.
 config:

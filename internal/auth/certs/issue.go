@@ -162,6 +162,18 @@ func (p Pair) Write(dir, name string) error {
 	return nil
 }
 
+// WriteSecret durably creates a file that only its owner can read. It overwrites nothing.
+func WriteSecret(path string, content []byte) error {
+	if err := create(path, content, 0o600); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
+
 // create writes a new file, and its directory if that is missing.
 func create(path string, content []byte, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

@@ -179,12 +179,12 @@ func TestEveryFieldHasASetting(t *testing.T) {
 	others := map[string]bool{ // not settings, but what a process gives a node
 		"node.Store": true, "node.Listener": true, "node.Log": true, "node.Limits": true, "node.GC": true, "node.Cluster": true, "node.TLS": true, "node.Auth": true, "node.HTTPAPI": true, "node.Reflection": true, "node.Version": true, "node.Commit": true,
 		"node.Settings": true, "node.FreeSpace": true, "node.Level": true, "node.Logger": true, "node.Registerer": true, "node.NoSync": true, "node.SnapshotEntries": true, "node.Write": true, "node.Wall": true,
-		"node.GoCloudBucket": true, "node.Kafka": true, "kafka.Listener": true, "node.TracerProvider": true,
+		"node.Encryption": true, "wal.Keys": true, "wal.EncryptByDefault": true, "encryption.Store": true, "encryption.MasterKey": true, "node.GoCloudBucket": true, "node.Kafka": true, "kafka.Listener": true, "node.TracerProvider": true,
 		"cluster.Network": true, "cluster.Heartbeat": true, "wal.Store": true, "wal.Meta": true, "wal.Peers": true, "wal.Identity": true, "wal.Logger": true, "wal.Admit": true, "wal.Budget": true, "wal.OnJournalBuffer": true, "wal.DiskCache": true, "wal.Journals": true, "wal.Registerer": true,
 	}
 	s := New()
 	fields := map[string]reflect.Value{}
-	for room, v := range map[string]any{"node": &s.Node, "wal": &s.Node.Log, "server": &s.Node.Limits, "cluster": &s.Node.Cluster, "gc": &s.Node.GC, "tls": &s.Node.TLS, "auth": &s.Node.Auth, "http": &s.Node.HTTPAPI, "kafka": &s.Node.Kafka} {
+	for room, v := range map[string]any{"node": &s.Node, "wal": &s.Node.Log, "server": &s.Node.Limits, "cluster": &s.Node.Cluster, "gc": &s.Node.GC, "tls": &s.Node.TLS, "auth": &s.Node.Auth, "encryption": &s.Node.Encryption, "http": &s.Node.HTTPAPI, "kafka": &s.Node.Kafka} {
 		e := reflect.ValueOf(v).Elem()
 		for i := range e.NumField() {
 			if name := room + "." + e.Type().Field(i).Name; !others[name] {

@@ -72,7 +72,7 @@ func New() *Settings {
 	n.Log.BufferBytes = 0 // until the others are known
 	n.Limits = n.Limits.WithDefaults()
 	n.GC = n.GC.WithDefaults()
-	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.kafkaGroup(), s.tlsGroup(), s.authGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.journalGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
+	s.groups = []group{s.nodeGroup(), s.listenGroup(), s.kafkaGroup(), s.tlsGroup(), s.authGroup(), s.encryptionGroup(), s.clusterGroup(), s.logGroup(), s.writeGroup(), s.journalGroup(), s.readGroup(), s.gcGroup(), s.clientGroup()}
 	for _, r := range s.groups {
 		for _, k := range r.settings {
 			k.def = k.value.String()

@@ -45,6 +45,7 @@ func AddFlags(cmd *cobra.Command) {
 	f.String("journal-dir", "", "journal directory of the embedded node, if that is not in its data directory")
 	f.Bool(exit.UnsafeFlag[2:], false, "let the embedded node use a bucket that fails the safety check")
 	_ = f.MarkHidden(exit.UnsafeFlag[2:]) // it is there; the error that it is for names it
+	addHiddenKeyFlags(cmd)
 	AddCredentialFlags(cmd)
 }
 
@@ -52,10 +53,11 @@ var errJournalDir = errors.New("--journal-dir needs --bucket and --data-dir: onl
 
 // Target is what the flags of AddFlags say.
 type Target struct {
-	Addrs           string // with commas
-	Bucket, dataDir string // of an embedded node; then addrs does not count
-	journalDir      string // of that node
-	unsafeBucket    bool   // that it works on all the same
+	Addrs           string                // with commas
+	Bucket, dataDir string                // of an embedded node; then addrs does not count
+	journalDir      string                // of that node
+	unsafeBucket    bool                  // that it works on all the same
+	keys            node.EncryptionConfig // of that node
 	timeout         time.Duration
 
 	credentials Credentials
@@ -103,7 +105,14 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 		}
 	}
 	t.Addrs = cmp.Or(t.Addrs, AddrDefault)
-	return t, nil
+	var err error
+	switch {
+	case t.Bucket != "":
+		t.keys, err = KeysOf(cmd)
+	case f.Lookup("data-dir") != nil: // with AddServerFlags, the command itself may use the keys
+		err = RefuseKeyFlags(cmd)
+	}
+	return t, err
 }
 
 // Client opens the service that the flags of AddFlags name, a server
@@ -194,7 +203,7 @@ func OfflineBucket(cmd *cobra.Command, url string) (ctx context.Context, store *
 // of the flags.
 func (t Target) open(ctx context.Context, cfg node.Config) (*node.Node, error) {
 	cfg.Bucket, cfg.DataDir, cfg.UnsafeBucket = t.Bucket, t.dataDir, t.unsafeBucket
-	cfg.JournalDir = t.journalDir
+	cfg.JournalDir, cfg.Encryption = t.journalDir, t.keys
 	cfg.TracerProvider = tracing.ProviderOf(ctx)
 	memory.Prepare(&cfg.Log)
 	return node.Open(ctx, cfg)

@@ -20,6 +20,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/keys/keystore"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -107,6 +109,15 @@ var kinds = []kind{
 	{errs.Has[*node.UnsafeBucketError], DataLoss, tryUnsafe},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR"},
 	{errs.Has[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/security.md says what they must contain"},
+	{anyOf(keys.ErrWrongMaster), Conflict, "give the master key that the key store was created with, or last rotated to"},
+	{anyOf(keystore.ErrOtherStore), Conflict, "give the cluster's key store; docs/encryption.md says what to do if it is lost"},
+	{anyOf(keystore.ErrTarget), Conflict, "an empty directory or bucket that holds only keys"},
+	{anyOf(keystore.ErrEmpty), NotFound, "give the --key-store that the nodes use"},
+	{anyOf(keys.ErrErased), NotFound, ""},
+	{anyOf(keys.ErrMissing), NotFound, "restore the key store from a copy: wpd key backup --key-store COPY --to KEY_STORE"},
+	{anyOf(keys.ErrNoStore), Usage, ""},
+	{anyOf(keys.ErrUnreachable), Unavailable, "check the URL, the credentials and the network, and try again"},
+	{isKeySetting, Usage, "docs/encryption.md explains key stores and master keys"},
 	{errs.Has[*node.BucketError], Unavailable, CheckAccess},
 	{errs.Has[*segment.ForeignError], Conflict, "find out who else writes to this bucket"},
 	{anyOf(wpd.ErrUnauthenticated), NotAllowed, "give a valid token with --token-file or WPD_TOKEN; an admin makes one with wpd token create"},
@@ -147,6 +158,10 @@ var kinds = []kind{
 	{anyOf(syscall.ENOSPC, syscall.EDQUOT), Limit, "free space on the disk"},
 	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
 	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
+}
+
+func isKeySetting(err error) bool {
+	return errs.Has[*node.KeyError](err) && !errors.Is(err, blobstore.ErrUnavailable)
 }
 
 // isNewDataDir reports whether a new data directory met a bucket that has a cluster.

@@ -13,8 +13,8 @@ import (
 	"github.com/wpd-io/wpd/internal/keys"
 )
 
-// ErrTarget: the target of a backup holds something else. Nothing was copied.
-var ErrTarget = errors.New("wrong target")
+// ErrTarget: the place for a key store, or for a copy of one, holds something else.
+var ErrTarget = errors.New("wrong place for keys")
 
 // BackupReport says what Backup did to its target.
 type BackupReport struct {

@@ -3,11 +3,15 @@ package keystore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 )
 
 // ErrConcurrent: another rotation was first. This one changed nothing.
 var ErrConcurrent = errors.New("another rotation is under way, and this one changed nothing")
+
+// ErrUnfinished: the new master key may work, and the old ones may still work too.
+var ErrUnfinished = errors.New("the rotation is not finished")
 
 // Rotate wraps the cluster key with a new master key. Unless keepOld is set, it then deletes all
 // earlier wrappings. Running nodes hold the cluster key, and notice nothing.
@@ -23,17 +27,20 @@ func (s *Store) Rotate(ctx context.Context, to Master, keepOld bool) error {
 	if len(old) > 0 {
 		next = old[len(old)-1] + 1
 	}
-	err = s.addWrapping(ctx, s.cluster.Secret(), next, to)
-	if errors.Is(err, errTaken) {
-		return ErrConcurrent
-	}
-	if err != nil || keepOld {
+	w, err := wrapClusterKey(ctx, s.cluster.Secret(), to)
+	if err != nil {
 		return err
 	}
+	if err = s.create(ctx, wrappingKey(s.ID(), next), encode(w)); errors.Is(err, errTaken) {
+		return ErrConcurrent
+	}
 	for _, generation := range old {
-		if err := s.delete(ctx, wrappingKey(s.ID(), generation)); err != nil {
-			return err
+		if err == nil && !keepOld {
+			err = s.delete(ctx, wrappingKey(s.ID(), generation))
 		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrUnfinished, err)
 	}
 	return nil
 }

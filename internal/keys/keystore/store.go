@@ -24,8 +24,8 @@ type Store struct {
 	cipher  cipher.AEAD // of the cluster key
 }
 
-// ErrEmpty: no node has used this place as its key store. It is keys.ErrMissing too.
-var ErrEmpty = fmt.Errorf("%w: this is no key store", keys.ErrMissing)
+// ErrEmpty: no node has used this place as its key store.
+var ErrEmpty = errors.New("key store not found")
 
 func (o objects) empty() error {
 	return fmt.Errorf("%w: %s has no %s; a node creates that when it first starts with --key-store", ErrEmpty, o.bucket.URL(), rootKey)
@@ -66,7 +66,11 @@ func OpenOrCreate(ctx context.Context, bucket *blobstore.Bucket, master Master) 
 	// The wrapping comes first, so that a root never names a key that a crash has lost.
 	secret := newSecret()
 	id := fingerprint(secret)
-	if err := o.addWrapping(ctx, secret, 1, master); err != nil {
+	w, err := wrapClusterKey(ctx, secret, master)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.create(ctx, wrappingKey(id, 1), encode(w)); err != nil {
 		return nil, err
 	}
 	if err = o.create(ctx, rootKey, encode(root{version, id})); errors.Is(err, errTaken) {
@@ -91,21 +95,17 @@ func (o objects) checkUnused(ctx context.Context) error {
 	return fmt.Errorf("%w: %s has keys, but no %s; copy that object from the cluster's bucket, or from a backup of the key store", keys.ErrMissing, o.bucket.URL(), rootKey)
 }
 
-// addWrapping stores the cluster key under a master key, after it has proved that this can be undone.
-func (o objects) addWrapping(ctx context.Context, secret []byte, generation uint64, master Master) (err error) {
+// wrapClusterKey also proves that the wrapping can be undone: a key service may allow only one direction.
+func wrapClusterKey(ctx context.Context, secret []byte, master Master) (_ *wrapping, err error) {
 	w := &wrapping{Version: version, Master: master.Name(), Created: now()}
 	if w.Wrapped, err = master.wrap(ctx, secret); err != nil {
-		return err
+		return nil, err
 	}
 	back, err := master.unwrap(ctx, w)
-	if err != nil {
-		return err
+	if err == nil && fingerprint(back) != fingerprint(secret) {
+		err = &serviceError{master.Name(), errors.New("it does not return what it was given")}
 	}
-	id := fingerprint(secret)
-	if fingerprint(back) != id {
-		return &serviceError{master.Name(), errors.New("it does not return what it was given")}
-	}
-	return o.create(ctx, wrappingKey(id, generation), encode(w))
+	return w, err
 }
 
 func (o objects) unwrapClusterKey(ctx context.Context, id keys.ID, master Master) ([]byte, error) {

@@ -319,20 +319,36 @@ func TestBackup(t *testing.T) {
 	require.ErrorIs(t, err, ErrTarget)
 }
 
-func TestBind(t *testing.T) {
-	bucket, p, other, ctx := newPlace(), newPlace(), newPlace(), t.Context()
-	s := p.open(t, master(1))
-	bound, err := CheckBound(ctx, bucket.bucket, other.bucket)
+func TestStartFindsAWrongKeyStore(t *testing.T) {
+	bucket, p, other, empty, ctx := newPlace(), newPlace(), newPlace(), newPlace(), t.Context()
+	start := func(bucket, p *place, used map[keys.ID]bool) (*Store, error) {
+		s, err := Prepare(ctx, bucket.bucket, p.bucket, master(1))
+		if err != nil {
+			return nil, err
+		}
+		return s.Finish(ctx, used)
+	}
+	// Two nodes start together, each with a directory of its own.
+	second, err := Prepare(ctx, bucket.bucket, other.bucket, master(1))
 	require.NoError(t, err)
-	require.False(t, bound)
-	require.NoError(t, s.Bind(ctx, bucket.bucket))
-	require.NoError(t, s.Bind(ctx, bucket.bucket))
-	bound, err = CheckBound(ctx, bucket.bucket, p.bucket)
+	s, err := start(bucket, p, nil)
 	require.NoError(t, err)
-	require.True(t, bound)
-	_, err = CheckBound(ctx, bucket.bucket, other.bucket)
+	_, err = second.Finish(ctx, nil)
 	require.ErrorIs(t, err, ErrOtherStore)
-	require.ErrorIs(t, other.open(t, master(1)).Bind(ctx, bucket.bucket), ErrOtherStore)
+
+	other.open(t, master(1))
+	used := map[keys.ID]bool{create(t, s, "orders").ID(): true, keys.NewID(): true}
+	recovered := newPlace() // a backup does not name its key store
+	for _, b := range []*place{bucket, recovered} {
+		for _, wrong := range []*place{other, empty} {
+			_, err = start(b, wrong, used)
+			require.ErrorIs(t, err, ErrOtherStore)
+		}
+		_, err = start(b, p, used)
+		require.NoError(t, err)
+	}
+	require.Empty(t, empty.Keys(""))
+	require.Equal(t, []string{rootKey}, recovered.Keys(""))
 }
 
 func TestOverlap(t *testing.T) {

@@ -55,6 +55,16 @@
 {{- else if and (ne $v.tls.mode "require") (not $v.insecure) -}}
 {{- fail (printf "tls.mode=%s accepts connections without TLS, so it needs insecure=true" $v.tls.mode) -}}
 {{- end -}}
+{{- $e := $v.encryption | default dict -}}
+{{- if not $e.keyStore -}}
+{{- if or $e.masterKeySecret $e.masterKeyURL (eq (dig "encrypt_new_logs" false ($v.config | default dict) | toString) "true") -}}
+{{- fail "encryption.keyStore is required with a master key and with config.encrypt_new_logs, for example s3://our-wal-keys?region=eu-central-1" -}}
+{{- end -}}
+{{- else if or (not (regexMatch "^(s3|gs|azblob)://[^/?]" $e.keyStore)) (eq $e.keyStore $v.bucket) -}}
+{{- fail "encryption.keyStore must be s3://NAME, gs://NAME or azblob://NAME, apart from the bucket: all nodes need the same key store" -}}
+{{- else if eq (empty $e.masterKeySecret) (empty $e.masterKeyURL) -}}
+{{- fail "encryption.keyStore needs either encryption.masterKeySecret or encryption.masterKeyURL" -}}
+{{- end -}}
 {{- if $v.serviceMonitor.enabled -}}
 {{- if and $v.tls.secret (eq $v.tls.mode "require") (not $v.serviceMonitor.tokenSecret) -}}
 {{- fail "serviceMonitor.tokenSecret is required with TLS: name a Secret whose key \"token\" holds the output of wpd token create prometheus --allow metrics" -}}

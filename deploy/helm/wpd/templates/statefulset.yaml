@@ -1,6 +1,7 @@
 {{- include "wpd.validate" . }}
 {{- $name := include "wpd.name" . }}
 {{- $host := printf "$(POD_NAME).%s" (include "wpd.podDomain" .) }}
+{{- $encryption := .Values.encryption | default dict }}
 {{- $scheme := .Values.tls.secret | empty | ternary "HTTP" "HTTPS" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -105,6 +106,18 @@ spec:
             - name: WPD_TLS_KEY
               value: /etc/wpd/tls/{{ $pair }}.key
             {{- end }}
+            {{- with $encryption.keyStore }}
+            - name: WPD_KEY_STORE
+              value: {{ . | quote }}
+            {{- end }}
+            {{- if $encryption.masterKeySecret }}
+            - name: WPD_MASTER_KEY_FILE
+              value: /etc/wpd/master/master.key
+            {{- end }}
+            {{- with $encryption.masterKeyURL }}
+            - name: WPD_MASTER_KEY_URL
+              value: {{ . | quote }}
+            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -154,6 +167,9 @@ spec:
             - {name: tls, mountPath: /etc/wpd/tls, readOnly: true}
             - {name: keys, mountPath: /etc/wpd/keys, readOnly: true}
             {{- end }}
+            {{- if $encryption.masterKeySecret }}
+            - {name: master-key, mountPath: /etc/wpd/master, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -182,6 +198,14 @@ spec:
             items:
               - {key: gossip.key, path: gossip.key}
               - {key: root.token, path: root.token}
+        {{- end }}
+        {{- with $encryption.masterKeySecret }}
+        - name: master-key
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 288
+            items:
+              - {key: master.key, path: master.key}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -1,0 +1,112 @@
+package keystore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/keys"
+)
+
+// ErrOtherStore: the cluster keeps its keys in another key store.
+var ErrOtherStore = errors.New("wrong key store")
+
+// Start opens a node's key store in two steps. The first node copies the store's root to the
+// bucket. So a node with a mistyped URL, or with a directory that the others cannot see, fails
+// before it stores a key there.
+type Start struct {
+	bucket, place objects
+	master        Master
+	store         *Store // nil: the place was empty
+}
+
+// Prepare does what needs no metadata. It writes nothing.
+func Prepare(ctx context.Context, bucket, place *blobstore.Bucket, master Master) (*Start, error) {
+	s := &Start{bucket: objects{bucket}, place: objects{place}, master: master}
+	if err := s.place.checkNoBucket(ctx); err != nil {
+		return nil, err
+	}
+	_, err := s.checkBound(ctx)
+	if err == nil {
+		s.store, err = Open(ctx, place, master)
+	}
+	if err != nil && !errors.Is(err, ErrEmpty) {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Finish creates the key store if the cluster has none. used are the keys that logs need.
+func (s *Start) Finish(ctx context.Context, used map[keys.ID]bool) (*Store, error) {
+	bound, err := s.checkBound(ctx)
+	if err == nil && !bound && len(used) > 0 { // as after a recovery from a backup
+		err = s.checkKnowsAny(ctx, used)
+	}
+	if err == nil && s.store == nil {
+		s.store, err = OpenOrCreate(ctx, s.place.bucket, s.master)
+	}
+	if err != nil || bound {
+		return s.store, err
+	}
+	err = s.bucket.create(ctx, rootKey, encode(root{version, s.store.ID()}))
+	if errors.Is(err, errTaken) {
+		_, err = s.checkBound(ctx)
+		return s.store, err
+	}
+	return s.store, ofBucket(err)
+}
+
+// ofBucket keeps a failure of the bucket from being blamed on the key store.
+func ofBucket(err error) error {
+	if !errors.Is(err, keys.ErrUnreachable) {
+		return err
+	}
+	return fmt.Errorf("%w: bucket%s", blobstore.ErrUnavailable, strings.TrimPrefix(err.Error(), keys.ErrUnreachable.Error()+":"))
+}
+
+// checkBound reports whether the bucket names a key store, and fails if that is another one.
+func (s *Start) checkBound(ctx context.Context) (bound bool, _ error) {
+	want, err := s.bucket.clusterKey(ctx)
+	if err != nil || want.IsZero() {
+		return false, ofBucket(err)
+	}
+	have, err := s.place.clusterKey(ctx)
+	if err != nil || have == want {
+		return true, err
+	}
+	holds := have.String()
+	if have.IsZero() {
+		holds = "none"
+	}
+	return true, fmt.Errorf("%w: %s in the bucket names the key store %s, but %s holds %s; all nodes need the same key store",
+		ErrOtherStore, rootKey, want, s.place.bucket.URL(), holds)
+}
+
+func (s *Start) checkKnowsAny(ctx context.Context, used map[keys.ID]bool) error {
+	for _, prefix := range []string{keysPrefix, erasedPrefix} {
+		ids, err := s.place.ids(ctx, prefix)
+		if err != nil {
+			return err
+		}
+		for id := range used {
+			if ids[id] {
+				return nil
+			}
+		}
+	}
+	return fmt.Errorf("%w: the cluster has encrypted logs, and %s holds none of their keys", ErrOtherStore, s.place.bucket.URL())
+}
+
+// CheckNamed returns ErrOtherStore unless named, the content of keys.StoreObject in a cluster's bucket, names this store.
+func (s *Store) CheckNamed(named []byte) error {
+	var r root
+	if len(named) == 0 {
+		return fmt.Errorf("%w: the server's cluster has no key store", ErrOtherStore)
+	}
+	if err := decode(rootKey, named, &r); err != nil || r.ClusterKey == s.ID() {
+		return err
+	}
+	return fmt.Errorf("%w: the server's cluster uses the key store %s, but %s holds %s", ErrOtherStore, r.ClusterKey, s.bucket.URL(), s.ID())
+}

@@ -1,0 +1,281 @@
+package services_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	kms "cloud.google.com/go/kms/apiv1"
+	"cloud.google.com/go/kms/apiv1/kmspb"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/fake"
+	"github.com/Azure/azure-sdk-for-go/sdk/security/keyvault/azkeys"
+	vault "github.com/hashicorp/vault/api"
+	"github.com/stretchr/testify/require"
+	"gocloud.dev/secrets/azurekeyvault"
+	"gocloud.dev/secrets/gcpkms"
+	"gocloud.dev/secrets/hashivault"
+	"google.golang.org/api/option"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/keys/keystore"
+	_ "github.com/wpd-io/wpd/internal/keys/services"
+)
+
+// exercise moves a key store from a key file to a service, between two of its keys, and back.
+// open returns the master key of a name, "one" or "two". refuse makes the service refuse all calls.
+func exercise(t *testing.T, open func(name string) keystore.Master, refuse func()) {
+	ctx, bucket := t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{})
+	file, err := keystore.LocalMaster(bytes.Repeat([]byte{1}, keys.Size))
+	require.NoError(t, err)
+	one, two := open("one"), open("two")
+	defer one.Close()
+	defer two.Close()
+
+	store, err := keystore.OpenOrCreate(ctx, bucket, one)
+	require.NoError(t, err)
+	key, err := store.Create(ctx, "orders")
+	require.NoError(t, err)
+	for _, step := range [][2]keystore.Master{{one, file}, {file, one}, {one, two}} {
+		require.NoError(t, store.Rotate(ctx, step[1], false))
+		_, err = keystore.Open(ctx, bucket, step[0])
+		require.ErrorIs(t, err, keys.ErrWrongMaster)
+		store, err = keystore.Open(ctx, bucket, step[1])
+		require.NoError(t, err)
+	}
+
+	refuse()
+	_, err = keystore.Open(ctx, bucket, two)
+	require.ErrorIs(t, err, keys.ErrUnreachable)
+	require.NotErrorIs(t, err, keys.ErrWrongMaster)
+	require.ErrorIs(t, store.Rotate(ctx, one, false), keys.ErrUnreachable)
+	masters, err := store.Masters(ctx)
+	require.NoError(t, err)
+	require.Len(t, masters, 1)
+	require.Equal(t, two.Name(), masters[0].Name)
+
+	// An open store needs no key service.
+	again, err := store.Get(ctx, key.ID())
+	require.NoError(t, err)
+	require.Equal(t, key.Secret(), again.Secret())
+	_, err = store.Create(ctx, "payments")
+	require.NoError(t, err)
+}
+
+// mock is the state of a key service. Its ciphertexts are random names for what it remembers.
+type mock struct {
+	kmspb.UnimplementedKeyManagementServiceServer
+	mu      sync.Mutex
+	plain   map[string][]byte // by key and ciphertext
+	refuses bool
+}
+
+func (m *mock) refuse() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.refuses = true
+}
+
+// do encrypts or decrypts, and returns an HTTP status.
+func (m *mock) do(encrypt bool, key string, in []byte) (out []byte, status int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case m.refuses:
+		return nil, http.StatusForbidden
+	case encrypt:
+		if out = []byte(rand.Text()); m.plain == nil {
+			m.plain = make(map[string][]byte)
+		}
+		m.plain[key+string(out)] = in
+	default:
+		if out = m.plain[key+string(in)]; out == nil {
+			return nil, http.StatusBadRequest
+		}
+	}
+	return out, http.StatusOK
+}
+
+func openURL(t *testing.T, url string) keystore.Master {
+	master, err := keystore.OpenMaster(t.Context(), "", url)
+	require.NoError(t, err)
+	return master
+}
+
+func TestAWS(t *testing.T) {
+	m := new(mock)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var in struct {
+			Plaintext, CiphertextBlob []byte
+			EncryptionContext         map[string]string
+		}
+		_ = json.NewDecoder(r.Body).Decode(&in)
+		// KMS finds the key in the ciphertext, so only the context can be wrong.
+		out, status := m.do(r.Header.Get("X-Amz-Target") == "TrentService.Encrypt", in.EncryptionContext["name"], append(in.Plaintext, in.CiphertextBlob...))
+		if !strings.Contains(r.Header.Get("Authorization"), "Credential=test-id/") {
+			status = http.StatusForbidden
+		}
+		w.WriteHeader(status)
+		_ = json.NewEncoder(w).Encode(map[int]any{
+			http.StatusOK:         map[string][]byte{"Plaintext": out, "CiphertextBlob": out},
+			http.StatusBadRequest: map[string]string{"__type": "InvalidCiphertextException"},
+			http.StatusForbidden:  map[string]string{"__type": "AccessDeniedException"},
+		}[status])
+	}))
+	defer server.Close()
+	t.Setenv("AWS_ACCESS_KEY_ID", "test-id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	exercise(t, func(name string) keystore.Master {
+		return openURL(t, "awskms://alias/"+name+"?region=test&context_name="+name+"&endpoint="+server.URL)
+	}, m.refuse)
+}
+
+var grpcCodes = map[int]codes.Code{http.StatusBadRequest: codes.InvalidArgument, http.StatusForbidden: codes.PermissionDenied}
+
+func (m *mock) Encrypt(_ context.Context, r *kmspb.EncryptRequest) (*kmspb.EncryptResponse, error) {
+	out, code := m.do(true, r.GetName(), r.GetPlaintext())
+	return &kmspb.EncryptResponse{Ciphertext: out}, status.Error(grpcCodes[code], "refused")
+}
+
+func (m *mock) Decrypt(_ context.Context, r *kmspb.DecryptRequest) (*kmspb.DecryptResponse, error) {
+	out, code := m.do(false, r.GetName(), r.GetCiphertext())
+	return &kmspb.DecryptResponse{Plaintext: out}, status.Error(grpcCodes[code], "refused")
+}
+
+// The URLs of Google and Azure cannot name an endpoint or credentials. So these two tests give
+// the drivers their clients, and do not cover the search for credentials.
+func TestGoogle(t *testing.T) {
+	m, server := new(mock), grpc.NewServer()
+	kmspb.RegisterKeyManagementServiceServer(server, m)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	go server.Serve(l) //nolint:errcheck // it ends with Stop
+	defer server.Stop()
+	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(t, err)
+	client, err := kms.NewKeyManagementClient(t.Context(), option.WithGRPCConn(conn), option.WithoutAuthentication())
+	require.NoError(t, err)
+	defer client.Close()
+	exercise(t, func(name string) keystore.Master {
+		id := gcpkms.KeyResourceID("project", "global", "ring", name)
+		require.NoError(t, keystore.CheckMaster("", "gcpkms://"+id))
+		return keystore.ServiceMaster("gcpkms://"+id, gcpkms.OpenKeeper(client, id, nil))
+	}, m.refuse)
+}
+
+func TestAzure(t *testing.T) {
+	m := new(mock)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") == "" {
+			w.Header().Set("WWW-Authenticate", `Bearer authorization="https://login.test/tenant", resource="https://vault.test"`)
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		var in struct{ Value string }
+		_ = json.NewDecoder(r.Body).Decode(&in)
+		value, _ := base64.RawURLEncoding.DecodeString(in.Value)
+		out, status := m.do(path.Base(r.URL.Path) == "encrypt", path.Dir(r.URL.Path), value)
+		w.WriteHeader(status)
+		_ = json.NewEncoder(w).Encode(map[string]string{"value": base64.RawURLEncoding.EncodeToString(out)})
+	}))
+	server.StartTLS()
+	defer server.Close()
+	client := func(string) (*azkeys.Client, error) {
+		return azkeys.NewClient(server.URL, new(fake.TokenCredential), &azkeys.ClientOptions{
+			ClientOptions: azcore.ClientOptions{Transport: server.Client()}, DisableChallengeResourceVerification: true,
+		})
+	}
+	exercise(t, func(name string) keystore.Master {
+		id := "ours.vault.test/keys/" + name
+		require.ErrorContains(t, keystore.CheckMaster("", "azurekeyvault://"+id), "with the version")
+		require.NoError(t, keystore.CheckMaster("", "azurekeyvault://"+id+"/1"))
+		keeper, err := azurekeyvault.OpenKeeper(client, "https://"+id+"/1", new(azurekeyvault.KeeperOptions))
+		require.NoError(t, err)
+		return keystore.ServiceMaster("azurekeyvault://"+id+"/1", keeper)
+	}, m.refuse)
+}
+
+// TestVault runs a real server, whose program WPD_TEST_VAULT names. The step vault of .ci/full sets it.
+func TestVault(t *testing.T) {
+	program := os.Getenv("WPD_TEST_VAULT")
+	if program == "" {
+		t.Skip("WPD_TEST_VAULT is not set")
+	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	require.NoError(t, l.Close())
+	server := exec.CommandContext(t.Context(), program, "server", "-dev", "-dev-no-store-token", "-dev-root-token-id=test-token", "-dev-listen-address="+l.Addr().String())
+	server.Env = []string{"HOME=" + t.TempDir(), "AWS_EC2_METADATA_DISABLED=true"}
+	require.NoError(t, server.Start())
+	t.Cleanup(func() { _ = server.Wait() }) // the context has killed it
+	t.Setenv("VAULT_SERVER_URL", "http://"+l.Addr().String())
+	t.Setenv("VAULT_SERVER_TOKEN", "test-token")
+	admin, err := vault.NewClient(&vault.Config{Address: os.Getenv("VAULT_SERVER_URL")})
+	require.NoError(t, err)
+	admin.SetToken("test-token")
+	write := func(path string, data map[string]any) error {
+		_, err := admin.Logical().Write(path, data)
+		return err
+	}
+	require.Eventually(t, func() bool { return write("sys/mounts/transit", map[string]any{"type": "transit"}) == nil }, 2*time.Minute, 100*time.Millisecond)
+	require.NoError(t, write("sys/mounts/other", map[string]any{"type": "transit"}))
+	require.NoError(t, write("other/keys/one", nil))
+	require.NoError(t, write("transit/keys/two", nil))
+
+	// A rotation to the same URL moves to the key's newest version.
+	ctx, bucket, two := t.Context(), blobstore.New(blobtest.NewMem(), blobstore.Options{}), openURL(t, "hashivault://two")
+	store, err := keystore.OpenOrCreate(ctx, bucket, two)
+	require.NoError(t, err)
+	require.NoError(t, write("transit/keys/two/rotate", nil))
+	require.NoError(t, store.Rotate(ctx, two, false))
+	require.NoError(t, write("transit/keys/two/config", map[string]any{"min_decryption_version": 2}))
+	_, err = keystore.Open(ctx, bucket, two)
+	require.NoError(t, err)
+
+	exercise(t, func(name string) keystore.Master {
+		return openURL(t, map[string]string{"one": "hashivault://one?engine=other", "two": "hashivault://two"}[name])
+	}, func() { require.NoError(t, admin.Sys().Seal()) })
+}
+
+// The driver for Vault panics on such an answer, and waits for ever for none.
+func TestAServerThatIsNotVault(t *testing.T) {
+	silent := make(chan struct{})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if path.Base(r.URL.Path) == "silent" {
+			<-silent
+		}
+		_, _ = w.Write([]byte("{}"))
+	}))
+	defer server.Close()
+	defer close(silent)
+	client, err := vault.NewClient(&vault.Config{Address: server.URL})
+	require.NoError(t, err)
+	for name, patience := range map[string]time.Duration{"empty": time.Minute, "silent": 100 * time.Millisecond} {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		mem, master := blobtest.NewMem(), keystore.ServiceMaster(name, hashivault.OpenKeeper(client, name, nil))
+		_, err := keystore.OpenOrCreate(ctx, blobstore.New(mem, blobstore.Options{}), master)
+		require.ErrorIs(t, err, keys.ErrUnreachable)
+		require.Empty(t, mem.Keys(""))
+		require.NoError(t, master.Close())
+	}
+}
