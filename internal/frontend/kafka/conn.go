@@ -58,6 +58,8 @@ type conn struct {
 	unsent  atomic.Int32 // exchanges that the writer has not finished
 	known   atomic.Bool  // the credentials were accepted
 
+	unbudgeted atomic.Int64 // decoded bytes of unanswered requests that no budget counts
+
 	// The reader and the SASL handlers take turns with these.
 	cred      auth.Credentials
 	mechanism string
@@ -76,12 +78,15 @@ type exchange struct {
 	version     int16
 	begun       time.Time
 	answer      answer
+	unbudgeted  int64         // its part of conn.unbudgeted
 	done        chan struct{} // nil if later requests may overlap with it
 }
 
 func (x *exchange) release() {
 	x.frame.release()
 	x.decoded.release()
+	x.conn.unbudgeted.Add(-x.unbudgeted)
+	x.unbudgeted = 0
 }
 
 func (s *Server) serveConn(socket net.Conn) {
@@ -223,7 +228,7 @@ func (c *conn) read() (_ *exchange, err error) {
 	}
 	size := int(int32(binary.BigEndian.Uint32(head[:])))
 	if c.bareToken {
-		return nil, c.readBareToken(size, deadline)
+		return nil, c.readBareToken(x, size, deadline)
 	}
 	switch {
 	case head[0] == certs.HandshakeByte:
@@ -254,6 +259,11 @@ func (c *conn) read() (_ *exchange, err error) {
 	s.metrics.received.Add(float64(4 + size))
 	// From here on the connection waits for the response when the server drains.
 	c.unsent.Add(1)
+	earlier := c.unbudgeted.Load() // requests that overlap have smallBytes together
+	x.decoded.counted = earlier
+	if auth.IsOpen(e.action) {
+		x.frame.of, x.decoded.of = s.logins, s.logins
+	}
 	in := &incoming{x: x, left: size - headerBytes, deadline: deadline}
 	switch {
 	case tooNew:
@@ -271,6 +281,8 @@ func (c *conn) read() (_ *exchange, err error) {
 		c.unsent.Add(-1)
 		return nil, err
 	}
+	x.unbudgeted = min(x.decoded.counted, smallBytes) - earlier
+	c.unbudgeted.Add(x.unbudgeted)
 	return x, nil
 }
 

@@ -49,5 +49,5 @@ func noCoordinator(key string, code *kerr.Error, why string) kmsg.FindCoordinato
 
 // refuseTransaction logs the reason, because most clients do not print it.
 func (s *Server) refuseTransaction(r *request) {
-	s.warn("refused a Kafka transaction", "peer", r.peer(), "client", r.clientID, "reason", noTransactions)
+	s.warn("refused a Kafka transaction", "peer", r.peer(), "client", fmt.Sprintf("%.100s", r.clientID), "reason", noTransactions)
 }

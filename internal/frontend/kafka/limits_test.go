@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
 	"github.com/wpd-io/wpd/node"
@@ -118,6 +120,41 @@ func TestStalledClients(t *testing.T) {
 		})
 		require.Zero(t, metric(t, registry, "wpd_kafka_buffer_bytes", ""))
 		require.Len(t, valuesOf(t, conn.Fetch("t", 1, 0)), 1)
+	})
+}
+
+func TestOverlappingRequestsAreCounted(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	onOneNode(t, 100, func(c *node.Config) { c.Registerer = registry }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		const requests = 20
+		req := kafkatest.ProduceRequest("t", 0, slices.Repeat([][]byte{batchOf("a")}, 100)...)
+		kafkatest.Ask[*kmsg.ProduceResponse](conn, req)
+		held := c.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Hang: true})
+		for range requests {
+			require.NoError(t, conn.Send(req))
+		}
+		time.Sleep(100 * time.Millisecond)
+		require.Greater(t, metric(t, registry, "wpd_kafka_buffer_bytes", ""), 10e3*requests, "each alone is too small for the budget")
+		held.Release()
+		held.Remove()
+		for i := range requests {
+			require.EqualValues(t, i+1, kafkatest.Ask[*kmsg.ProduceResponse](conn, nil).Topics[0].Partitions[99].BaseOffset)
+		}
+		c.Await("the memory is free", func() bool { return metric(t, registry, "wpd_kafka_buffer_bytes", "") == 0 })
+	})
+}
+
+func TestStalledLoginsDoNotDelayProducers(t *testing.T) {
+	onOneNode(t, 1, func(c *node.Config) { c.MemoryLimit = 256 << 20 }, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		login := kafkatest.Frame(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: make([]byte, 64_000)}, 0)
+		for range 100 { // they announce more than the memory for batches
+			_, err := c.Conn(0).Write(login[:5000])
+			require.NoError(t, err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		began := time.Now()
+		produce(t, conn, 0, batchOf(string(make([]byte, 900_000))))
+		require.Less(t, time.Since(began), time.Second)
 	})
 }
 

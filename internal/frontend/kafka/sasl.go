@@ -90,9 +90,14 @@ func (s *Server) saslAuthenticate(ctx context.Context, r *request, req *kmsg.SAS
 }
 
 // readBareToken serves the SASL exchange that follows version 0 of the handshake.
-func (c *conn) readBareToken(size int, deadline time.Time) error {
+func (c *conn) readBareToken(x *exchange, size int, deadline time.Time) error {
 	if size < 0 || size > anonymousBytesMax {
 		return malformed("a SASL message of %d bytes is over the limit of %d", size, anonymousBytesMax)
+	}
+	x.frame.of = c.server.logins
+	defer x.frame.release()
+	if err := c.reserve(x, size); err != nil {
+		return err
 	}
 	message := make([]byte, size)
 	if err := c.fill(message, deadline); err != nil {

@@ -53,6 +53,7 @@ type Server struct {
 	warnings  loglimit.Limiter
 
 	frames    *budget // requests and record batches as they arrived
+	logins    *budget // requests that need no credentials, so that they cannot hold up producers
 	decoded   *budget // the elements of requests
 	responses *budget
 	kept      *budget // what readers hold between fetches
@@ -78,9 +79,10 @@ func New(c Config) *Server {
 	part := c.BufferBytes / 16
 	s := &Server{
 		cfg: c, endpoints: make(map[int16]*endpoint),
-		frames: newBudget(2 * part), decoded: newBudget(2 * part), responses: newBudget(4 * part), kept: newBudget(3 * part),
+		frames: newBudget(2 * part), logins: newBudget(part / 4), decoded: newBudget(2 * part),
+		responses: newBudget(4 * part), kept: newBudget(3 * part),
 		coders: make(slots, max(c.BufferBytes/(4*records.BytesMax), 1)), reads: make(slots, max(c.BufferBytes>>21, readsAtOnce)),
-		converted: convertedCache{room: int(part), byKey: make(map[convertedKey][]byte)},
+		converted: convertedCache{room: int(part - part/4), byKey: make(map[convertedKey][]byte)},
 	}
 	s.closing, s.giveUp = context.WithCancel(context.Background())
 	s.draining, s.drain = context.WithCancel(s.closing)
