@@ -14,6 +14,7 @@ import (
 //
 //	produce        writes the lines "KEY VALUE" of stdin idempotently, and ends when all are acknowledged
 //	consume COUNT  prints "PARTITION OFFSET KEY VALUE" for so many records, from the start and without a group
+//	member         prints the same in the group named TOPIC, and commits, until it is killed
 type client struct {
 	name    string
 	command []string

@@ -94,10 +94,8 @@ func (c *cluster) await(what string, done func() bool, needed ...*process) {
 	for deadline := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
 		require.True(c.t, time.Now().Before(deadline), "waiting until %s", what)
 		for _, p := range needed {
-			select {
-			case <-p.ended:
+			if p.hasEnded() {
 				require.True(c.t, done(), "waiting until %s: %s has ended: %v", what, p.cmd, p.err)
-			default:
 			}
 		}
 	}
@@ -128,6 +126,15 @@ type process struct {
 	stdout, stderr text
 	ended          chan struct{}
 	err            error
+}
+
+func (p *process) hasEnded() bool {
+	select {
+	case <-p.ended:
+		return true
+	default:
+		return false
+	}
 }
 
 // run starts a process that ends with the test. The environment has the cluster's credentials.

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"log"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -55,4 +57,54 @@ func franzLeader(j job) {
 			fmt.Print(b.Port)
 		}
 	}
+}
+
+func franzMember(j job) {
+	client := franz(j, kgo.ConsumeTopics(j.topic), kgo.ConsumerGroup(j.topic), kgo.AutoCommitInterval(500*time.Millisecond))
+	for {
+		fetches := client.PollFetches(context.Background())
+		check(fetches.Err())
+		for r := range fetches.RecordsAll() {
+			output(r.Partition, r.Offset, r.Key, r.Value)
+		}
+	}
+}
+
+// franzCoordinator prints the port of the group's coordinator.
+func franzCoordinator(j job) {
+	req := kmsg.NewPtrFindCoordinatorRequest()
+	req.CoordinatorKey = j.topic
+	resp := must(req.RequestWith(context.Background(), franz(j)))
+	check(kerr.ErrorForCode(resp.ErrorCode))
+	fmt.Print(resp.Port)
+}
+
+// franzSettled waits until the group is as the argument says: "STATE MEMBERS COMMITTED", with the sum of its offsets.
+func franzSettled(j job) {
+	client, last := franz(j), ""
+	for last != j.arg {
+		time.Sleep(100 * time.Millisecond)
+		if now := groupState(client, j.topic); now != last {
+			last = now
+			log.Print(now) // shown if the test fails
+		}
+	}
+}
+
+func groupState(client *kgo.Client, group string) string {
+	described, err := (&kmsg.DescribeGroupsRequest{Groups: []string{group}}).RequestWith(context.Background(), client)
+	if err != nil {
+		return err.Error()
+	}
+	fetched, err := (&kmsg.OffsetFetchRequest{Group: group}).RequestWith(context.Background(), client)
+	if err != nil {
+		return err.Error()
+	}
+	var sum int64
+	for _, t := range fetched.Topics {
+		for _, p := range t.Partitions {
+			sum += p.Offset
+		}
+	}
+	return fmt.Sprintf("%s %d %d", described.Groups[0].State, len(described.Groups[0].Members), sum)
 }

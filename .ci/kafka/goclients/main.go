@@ -24,12 +24,16 @@ type job struct {
 }
 
 var modes = map[string]func(job){
-	"franz-go produce": franzProduce,
-	"franz-go consume": franzConsume,
-	"franz-go create":  franzCreate,
-	"franz-go leader":  franzLeader,
-	"sarama produce":   saramaProduce,
-	"sarama consume":   saramaConsume,
+	"franz-go produce":     franzProduce,
+	"franz-go consume":     franzConsume,
+	"franz-go create":      franzCreate,
+	"franz-go leader":      franzLeader,
+	"franz-go member":      franzMember,
+	"franz-go coordinator": franzCoordinator,
+	"franz-go settled":     franzSettled,
+	"sarama member":        saramaMember,
+	"sarama produce":       saramaProduce,
+	"sarama consume":       saramaConsume,
 }
 
 func main() {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"log"
 	"sync"
 	"time"
 
@@ -55,4 +57,29 @@ func saramaConsume(j job) {
 		m := <-messages
 		output(m.Partition, m.Offset, m.Key, m.Value)
 	}
+}
+
+func saramaMember(j job) {
+	c := saramaConfig(j)
+	c.Consumer.Offsets.Initial = sarama.OffsetOldest
+	group := must(sarama.NewConsumerGroup(j.brokers, j.topic, c))
+	for { // each call is one generation
+		if err := group.Consume(context.Background(), []string{j.topic}, saramaPrinter{}); err != nil {
+			log.Print(err)
+			time.Sleep(time.Second)
+		}
+	}
+}
+
+type saramaPrinter struct{}
+
+func (saramaPrinter) Setup(sarama.ConsumerGroupSession) error   { return nil }
+func (saramaPrinter) Cleanup(sarama.ConsumerGroupSession) error { return nil }
+
+func (saramaPrinter) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
+	for m := range claim.Messages() {
+		output(m.Partition, m.Offset, m.Key, m.Value)
+		session.MarkMessage(m, "")
+	}
+	return nil
 }
