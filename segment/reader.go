@@ -24,6 +24,7 @@ type Reader struct {
 	mu     sync.Mutex
 	closed bool
 	busy   map[string]int // slices being read, by object
+	wholes recentKeys     // fragments that were read whole
 }
 
 // NewReader makes a reader; cache may be shared with writers. nil: none.
@@ -119,13 +120,14 @@ func (r *Reader) Slice(ctx context.Context, e fragment.Epoch, k Stay, row fragme
 		return Slice{Batches: batches}, err
 	}
 	slice := fmt.Sprintf("%s/%d", key, k.Log)
-	if !near && row.Length < wholeBytesMin {
+	evicted := row.Length >= rangeBytesMin && r.wholes.has(key)
+	if (!near || evicted) && row.Length < wholeBytesMin {
 		v, err := r.once(ctx, slice, func(ctx context.Context) (any, error) {
 			if b := r.cache.peek(e, row.N); b != nil && fits(b.slices[k.Log], k, row) { // it came in between
 				return Slice{Batches: b.slices[k.Log]}, nil
 			}
 			defer r.ended(key)
-			if r.begin(key) > 0 && r.cache.bytesMax >= fragment.FragmentBytes {
+			if r.begin(key) > 0 && !evicted && r.cache.bytesMax >= fragment.FragmentBytes {
 				return nil, errNear
 			}
 			return r.part(ctx, key, e, k, row)
@@ -174,6 +176,11 @@ func (r *Reader) packSlice(ctx context.Context, e fragment.Epoch, k Stay, row fr
 // whole: that costs little more, and stores are faster at whole objects than at
 // ranges, some by half.
 const wholeBytesMin = fragment.FragmentBytes / 4 * 3
+
+// rangeBytesMin is the length from which a slice is read by its range if its fragment was read
+// whole a short time ago, and the cache has dropped it since. The readers of its logs are then
+// further apart than the cache is large, and each would read the whole fragment again.
+const rangeBytesMin = 64 << 10
 
 var (
 	errNear     = errors.New("another slice of the object is being read")
@@ -229,6 +236,7 @@ func (r *Reader) whole(ctx context.Context, key string, e fragment.Epoch, k Stay
 	}
 	all := slicesOf(&f)
 	r.cache.put(e, &f, classScan)
+	r.wholes.add(key)
 	if r.disk != nil && fits(all[k.Log], k, row) {
 		r.disk.Put(key, b)
 	}

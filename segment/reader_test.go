@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io/fs"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -164,6 +165,51 @@ func TestMostOfAFragmentIsReadWhole(t *testing.T) {
 		require.Len(t, asked, 1)
 		require.Equal(t, order[0] == 1, asked[0] == fragment.ObjectBytesMax)
 		r.Close()
+	}
+}
+
+// Logs that are read two at a time, through a cache that holds few of their fragments,
+// do not each read all fragments whole.
+func TestEvictedFragmentIsReadByRanges(t *testing.T) {
+	const logs, fragments, size = 8, 6, 100_000
+	s := newStore()
+	w := create(t, s, Options{FlushInterval: time.Hour})
+	a := newAppender(t, w)
+	b := &built{store: s, appender: a, n: fragments}
+	for range fragments {
+		w.sent = time.Now()
+		for log := range fragment.LogID(logs) {
+			a.add(log+1, size)
+		}
+		require.NoError(t, w.Flush(t.Context()))
+	}
+	require.NoError(t, w.Close(t.Context()))
+	for log := range fragment.LogID(logs) {
+		b.attached = append(b.attached, stayOf(log+1))
+	}
+	v := b.sealed()
+	wholes := map[string]int{}
+	s.Hook(func(_ context.Context, op blobtest.Op) error {
+		if op.Kind == blobtest.Read && op.Length == fragment.ObjectBytesMax {
+			wholes[op.Key]++
+		}
+		return nil
+	})
+	r := NewReader(s, NewCache(2*logs*size))
+	defer r.Close()
+	for pair := range slices.Chunk(b.attached, 2) {
+		for n := range fragments {
+			for _, k := range pair {
+				rows, err := r.Rows(t.Context(), v, k, 1, fragments)
+				require.NoError(t, err)
+				got, err := r.Slice(t.Context(), v.Chain.Epoch, k, rows[n])
+				require.NoError(t, err)
+				requireBatches(t, a.sent[k.Log][n:n+1], got.Batches)
+			}
+		}
+	}
+	for n := range uint64(fragments) {
+		require.Equal(t, 1, wholes[chainKey(n+1)], "fragment %d", n+1)
 	}
 }
 
