@@ -179,7 +179,10 @@ func BenchmarkThroughput(b *testing.B) {
 					}
 				})
 			})
+			var read float64
 			inTurns(b, "consume-MB/s", func(round int) float64 {
+				const counter = `wpd_blobstore_bytes_total\{op="read"\}`
+				defer func(before float64) { read += d.metric(counter) - before }(d.metric(counter))
 				client := d.client(kgo.ConsumeTopics(fmt.Sprint("t", round)))
 				defer client.Close()
 				return megabytes / seconds(func() {
@@ -198,6 +201,7 @@ func BenchmarkThroughput(b *testing.B) {
 					require.NoError(b, g.Wait())
 				})
 			})
+			b.ReportMetric(read/1e6/megabytes/rounds, "read/consumed")
 			d.reportPeakRSS()
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -24,6 +25,11 @@ import (
 // replication, so clients may send a value that is too short for a bucket.
 const produceTimeoutMin = 10 * time.Second
 
+// keylessNamedMax bounds the records that one response blames.
+const keylessNamedMax = 10_000
+
+var noKey = "the record has no key"
+
 var errNoAnswer = fmt.Errorf("%w: the batch was not durable within the request's timeout", api.ErrUncertain)
 
 // produceAPI serves versions 0 to 2 only to refuse them. If they are not advertised, older
@@ -40,6 +46,7 @@ type production struct {
 	acks     int16
 	deadline time.Time
 	topics   []producedTopic
+	keyless  int // in all outcomes
 
 	mu   sync.Mutex // also for the outcomes
 	open int        // batches without an outcome, and one more while the request is read
@@ -56,6 +63,7 @@ type outcome struct {
 	partition int32
 	ack       api.Ack
 	err       error
+	keyless   []int32 // the records to blame
 }
 
 // produce hands each batch to its log as soon as it has arrived. So a request of any size holds
@@ -144,7 +152,11 @@ func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log 
 	d, err := records.Decode(b, o)
 	if recycle(b); err != nil {
 		result.err = err
-		return nil
+		keyless, _ := errors.AsType[records.KeylessError](err)
+		result.keyless = keyless[:min(len(keyless), keylessNamedMax-p.keyless)]
+		p.keyless += len(result.keyless)
+		in.hold(len(result.keyless) * elementBytes)
+		return in.err
 	}
 	if d.Bytes <= 2*size+smallBytes { // otherwise the slot stands for its memory while the log is full
 		leave()
@@ -193,6 +205,9 @@ func (p *production) answer(ctx context.Context) (kmsg.Response, error) {
 			rp.Partition, rp.BaseOffset = o.partition, -1
 			if rp.ErrorCode, rp.ErrorMessage = p.r.conn.server.explain(p.r, o.err); o.err != nil {
 				failed = o.err
+				for _, n := range o.keyless { // so that the client can tell them from the rest of the batch
+					rp.ErrorRecords = append(rp.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: n, ErrorMessage: &noKey})
+				}
 				continue
 			}
 			if rp.BaseOffset = int64(o.ack.From) - 1; t.appendTime {

@@ -130,6 +130,19 @@ func TestUnknownOutcomeIsATimeout(t *testing.T) {
 	})
 }
 
+func TestRecordsWithoutKeysAreNamed(t *testing.T) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		c.CreateTopic("table", 1, "cleanup.policy", "compact")
+		all := recordtest.Values("a", "b", "c")
+		all[1].Key = []byte("k")
+		out := kafkatest.Ask[*kmsg.ProduceResponse](conn, kafkatest.ProduceRequest("table", 0, recordtest.Encode(0, all...))).Topics[0].Partitions[0]
+		require.Equal(t, kerr.InvalidRecord.Code, out.ErrorCode)
+		require.Len(t, out.ErrorRecords, 2)
+		require.Equal(t, [2]int32{0, 2}, [2]int32{out.ErrorRecords[0].RelativeOffset, out.ErrorRecords[1].RelativeOffset})
+		require.Zero(t, conn.Offset("table", 0, -1).Offset, "nothing of the batch is stored")
+	})
+}
+
 func TestWithoutAcks(t *testing.T) {
 	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
 		send := func(topic string) *kafkatest.Conn {

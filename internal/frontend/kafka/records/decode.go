@@ -28,6 +28,17 @@ type Decoded struct {
 	Sequence      int32
 }
 
+// KeylessError has the numbers of the first records that lack a needed key. It is ErrInvalid.
+type KeylessError []int32
+
+const keylessMax = 100
+
+func (e KeylessError) Error() string {
+	return fmt.Sprintf("%v: record %d has no key, and the topic's cleanup.policy is compact", ErrInvalid, e[0])
+}
+
+func (KeylessError) Unwrap() error { return ErrInvalid }
+
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrInvalid, fmt.Sprintf(format, args...))
 }
@@ -57,12 +68,15 @@ func Decode(b []byte, o Options) (Decoded, error) {
 		}
 	}
 	for i := range int32(be.Uint32(b[offCount:])) {
-		if err := d.add(in.bytes()); err != nil {
+		if err := d.add(i, in.bytes()); err != nil {
 			return Decoded{}, fmt.Errorf("record %d: %w", i, err)
 		}
 	}
 	if len(in.rest) > 0 {
 		return Decoded{}, invalid("%d bytes follow the last record", len(in.rest))
+	}
+	if d.keyless != nil {
+		return Decoded{}, d.keyless
 	}
 	d.finish()
 	return d.out, nil
@@ -126,6 +140,7 @@ type decoder struct {
 	builder  fragment.BatchBuilder
 	finished int // bytes of out.Batches before compression
 	out      Decoded
+	keyless  KeylessError
 
 	// Used again for each record.
 	headers     []fragment.Header
@@ -136,7 +151,7 @@ type decoder struct {
 
 var errCutOff = invalid("a length or the count of records does not fit the bytes")
 
-func (d *decoder) add(record []byte) error {
+func (d *decoder) add(i int32, record []byte) error {
 	if len(record) == 0 {
 		return errCutOff
 	}
@@ -165,7 +180,10 @@ func (d *decoder) add(record []byte) error {
 	case in.bad || len(in.rest) > 0:
 		return errCutOff
 	case key == nil && d.NeedKeys:
-		return invalid("the record has no key, and the topic's cleanup.policy is compact")
+		if len(d.keyless) < keylessMax {
+			d.keyless = append(d.keyless, i)
+		}
+		return nil
 	case len(d.nulls) > 0:
 		d.headers = append(d.headers, fragment.Header{Key: nullHeader, Value: d.nulls[1:]})
 	}
