@@ -103,6 +103,7 @@ func TestBalance(t *testing.T) {
 		}
 		x.create("homesick", "zone-3")
 		x.put()
+		time.Sleep(2 * time.Second) // for two renewals after placing a log, the leader may count it twice
 		gone := x.Writer("log-0")
 		x.Kill(gone)
 		x.put()
