@@ -10,6 +10,8 @@ export interface LogConfig {
   retentionBytes?: string;
   durability?: "DURABILITY_UNSPECIFIED" | "DURABILITY_JOURNAL";
   contentType?: string;
+  /** Decided when the log is created. */
+  encrypt?: boolean;
 }
 
 export interface Hold {
@@ -108,7 +110,7 @@ export const createLog = (name: string, config: LogConfig) => call(logs + "Creat
 export const configureLog = (log: Log, config: LogConfig) =>
   call(logs + "ConfigureLog", { logId: log.id, configVersion: log.configVersion, config });
 
-export const deleteLog = (logId: string) => call(logs + "DeleteLog", { logId });
+export const deleteLog = (logId: string, erase: boolean) => call(logs + "DeleteLog", { logId, erase });
 export const trimLog = (logId: string, beforeLsn: bigint) => call(logs + "TrimLog", { logId, beforeLsn });
 export const trimLogByTime = (logId: string, beforeMicros: bigint) => call(retention + "TrimLogByTime", { logId, beforeMicros });
 export const forkLog = (logId: string, name: string, atLsn?: bigint) =>

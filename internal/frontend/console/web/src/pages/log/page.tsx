@@ -105,6 +105,7 @@ function OneLog({ view, params }: { view: LogView; params: Params }) {
         <span>{size(log.bytes)}</span>
         <span>{log.writer ? `Written by ${log.writer}` : "No writer now"}</span>
         <span>{usesJournal(log.config) ? "Journal" : "Bucket"} durability</span>
+        {log.config?.encrypt && <span>Encrypted</span>}
         {log.config?.contentType && <span>{log.config.contentType}</span>}
         {expiryText(log) && <span>Expires {expiryText(log)}</span>}
         {log.closed && <span>Closed</span>}

@@ -33,6 +33,7 @@ export function SettingsTab(view: LogView) {
               "Entry limit": form["entry-bytes-max"] || "1MiB",
               Zone: form.zone || "any",
               "Content type": form["content-type"] || "none",
+              Encrypted: log.config?.encrypt ? "yes" : "no",
             }}
           />
         </Card>

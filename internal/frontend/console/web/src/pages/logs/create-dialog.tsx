@@ -11,21 +11,29 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
   const cli = useCli();
   const [name, setName] = useState("");
   const [form, setForm] = useState(formOf());
+  const [encrypt, setEncrypt] = useState(false);
 
   async function submit() {
-    await createLog(name, parseForm(form));
+    await createLog(name, { ...parseForm(form), encrypt });
     navigate(logHref(name));
   }
   return (
     <Dialog
       title="Create log"
       verb="Create"
-      command={cli("log create", [name || "LOG"], changedFlags(formOf(), form))}
+      command={cli("log create", [name || "LOG"], { ...changedFlags(formOf(), form), encrypt })}
       submit={submit}
       onClose={onClose}
     >
       <Field label="Name" value={name} onInput={setName} required placeholder="orders/eu" hint="Letters, digits and . _ - /" />
       <ConfigFields form={form} onChange={setForm} />
+      <Field
+        label="Encryption"
+        value={encrypt ? "on" : "default"}
+        onInput={(value) => setEncrypt(value === "on")}
+        options={["default", "on"]}
+        hint="Needs a key store, and cannot be changed later"
+      />
     </Dialog>
   );
 }
