@@ -346,6 +346,8 @@ func metErrors(s *scene) map[string]bool {
 	_, err = late.Append(ctx, []byte("x"))
 	is("ErrLogClosed", err, wpd.ErrLogClosed)
 	require.NoError(s, late.Close())
+	_, err = c.Create(ctx, "encrypted", wpd.LogConfig{Encrypt: true})
+	is("ErrKey", err, wpd.ErrKey)
 	_, err = c.Create(ctx, "a", wpd.LogConfig{EntryBytesMax: 9 << 20})
 	asType[*wpd.LimitError](s, err)
 	_, err = log.Writer(ctx, wpd.ProducerID(strings.Repeat("a", 256)))

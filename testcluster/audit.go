@@ -52,6 +52,11 @@ func (c *Cluster) Audit(ctx context.Context, l *Ledger, expect Expect) (Report, 
 	c.Remove(fresh)
 	c.Node(fresh).Kill()
 	bucket := blobstore.New(keepOpen{c.Store}, blobstore.Options{})
+	if keys, err := c.keys(ctx); err != nil {
+		return Report{}, fmt.Errorf("open the key store: %w", err)
+	} else if keys != nil {
+		l.Keys = keys
+	}
 	report, err := c.judge(ctx, l, expect, "the bucket alone", func(ctx context.Context) ([]Contents, error) {
 		return ReadBucket(ctx, bucket, names, l)
 	})

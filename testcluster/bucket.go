@@ -15,14 +15,14 @@ import (
 // ledger as seen. The bucket must verify; what it reports as wrong is an
 // error.
 func ReadBucket(ctx context.Context, store segment.Store, names []string, l *Ledger) ([]Contents, error) {
-	report, err := offline.Verify(ctx, store, offline.VerifyOptions{})
+	report, err := offline.Verify(ctx, store, offline.VerifyOptions{Options: offline.Options{Keys: l.Keys}})
 	if err != nil {
 		return nil, fmt.Errorf("verify the bucket: %w", err)
 	}
 	if !report.OK() {
 		return nil, fmt.Errorf("the bucket has %d problems: %v", report.ProblemsTotal, report.Problems[:min(len(report.Problems), 10)])
 	}
-	b, err := offline.Open(ctx, store, offline.Options{})
+	b, err := offline.Open(ctx, store, offline.Options{Keys: l.Keys})
 	if err != nil {
 		return nil, fmt.Errorf("read the bucket: %w", err)
 	}

@@ -2,12 +2,14 @@ package testcluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/testcluster/second"
 )
@@ -15,7 +17,7 @@ import (
 // ReadSecond is ReadBucket by a decoder that shares no code with wpd's: package
 // second.
 func ReadSecond(ctx context.Context, store segment.Store, names []string, l *Ledger) ([]Contents, error) {
-	logs, err := readSecond(ctx, store)
+	logs, err := readSecond(ctx, store, l.Keys)
 	if err != nil {
 		return nil, fmt.Errorf("read the bucket by the second decoder: %w", err)
 	}
@@ -37,7 +39,7 @@ func ReadSecond(ctx context.Context, store segment.Store, names []string, l *Led
 }
 
 // readSecond reads all logs, again and again until the collector has not overtaken it.
-func readSecond(ctx context.Context, store segment.Store) ([]*second.Log, error) {
+func readSecond(ctx context.Context, store segment.Store, secrets keys.Store) ([]*second.Log, error) {
 	for {
 		checkpoints, err := listKeys(ctx, store, "", "checkpoints/")
 		if err != nil {
@@ -47,16 +49,17 @@ func readSecond(ctx context.Context, store segment.Store) ([]*second.Log, error)
 		if err != nil {
 			return nil, err
 		}
-		logs, readErr := second.Read(append(keys, checkpoints...), func(key string) ([]byte, error) {
+		var keyErr error
+		logs, readErr := second.ReadWithKeys(append(keys, checkpoints...), func(key string) ([]byte, error) {
 			b, _, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax+1)
 			return b, err
-		})
+		}, secondKeys(ctx, secrets, &keyErr))
 		newer, err := listKeys(ctx, store, slices.Max(append(checkpoints, "")), "checkpoints/")
 		if err != nil {
 			return nil, err
 		}
 		if len(newer) < 2 {
-			return logs, readErr
+			return logs, errors.Join(readErr, keyErr)
 		}
 	}
 }
@@ -98,6 +101,9 @@ func secondContents(name string, log *second.Log, l *Ledger) (Contents, error) {
 		c.Lost = append(c.Lost, Range{wpd.LSN(r.From), wpd.LSN(r.To)})
 	}
 	for _, x := range log.Entries {
+		if x.Encrypted {
+			return c, fmt.Errorf("read %s by the second decoder: there is no key for LSN %d", name, x.LSN)
+		}
 		e := wpd.Entry{LSN: wpd.LSN(x.LSN), Time: time.UnixMicro(x.Time), Data: x.Data}
 		for _, h := range x.Headers {
 			e.Headers = append(e.Headers, wpd.Header{Key: h.Key, Value: h.Value})

@@ -41,16 +41,16 @@ type familyLog struct {
 
 const familyEntryBytes = 1000
 
-func inFamily(t *testing.T, nodes int, script func(f *family)) {
+func inFamily(t *testing.T, nodes int, script func(f *family), opts ...Option) {
 	bubble.Test(t, func(t *testing.T) {
 		f := &family{T: t, mem: blobtest.NewMem(), logs: make(map[string]*familyLog)}
 		f.faults = blobtest.NewFaults(f.mem)
-		f.Cluster = New(t, nodes, WithStore(f.faults), WithConfig(func(i int, c *node.Config) {
+		f.Cluster = New(t, nodes, append(opts, WithStore(f.faults), WithConfig(func(i int, c *node.Config) {
 			c.Log.CutFragments, c.GC.Interval = 4, -1
 			if i == 0 {
 				c.Log.CacheBytes = -1
 			}
-		}))
+		}))...)
 		script(f)
 	})
 }
@@ -180,12 +180,13 @@ func (f *family) checkThrough(log *wpd.Log, l *familyLog) {
 // checkBucket verifies a bucket, and compares every log with the model by both decoders.
 func (f *family) checkBucket(store *blobstore.Bucket) {
 	f.Helper()
-	report, err := offline.Verify(f.ctx(), store, offline.VerifyOptions{})
+	o := offline.Options{Keys: f.keyStore()}
+	report, err := offline.Verify(f.ctx(), store, offline.VerifyOptions{Options: o})
 	require.NoError(f, err)
 	require.Empty(f, report.Problems)
-	b, err := offline.Open(f.ctx(), store, offline.Options{})
+	b, err := offline.Open(f.ctx(), store, o)
 	require.NoError(f, err)
-	decoded, err := readSecond(f.ctx(), store)
+	decoded, err := readSecond(f.ctx(), store, o.Keys)
 	require.NoError(f, err)
 	for name, l := range f.logs {
 		log, err := b.Find(name)

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/keys"
 )
 
 // Outcome is what became of an append, as its caller was told.
@@ -94,6 +95,8 @@ type tailed struct {
 // for concurrent use; the order of its events is the order of the calls.
 type Ledger struct {
 	Run uint64
+	// Keys lets ReadBucket and ReadSecond read encrypted logs. Audit sets it for a cluster that has keys.
+	Keys keys.Store
 
 	mu      sync.Mutex
 	out     io.Writer

@@ -144,6 +144,12 @@ func (n *Node) open(ctx context.Context, l *life) (*node.Node, error) {
 	if err := n.secure(&conf); err != nil {
 		return nil, err
 	}
+	if c.opts.keyStore != nil {
+		store := blobstore.New(&line{raw: c.opts.keyStore, host: l.host, dead: l.dead}, blobstore.Options{
+			RequestTimeout: 2 * time.Second, BackoffMin: 5 * time.Millisecond, BackoffMax: c.opts.backoff, Logger: logger,
+		})
+		conf.Encryption = node.EncryptionConfig{Store: store, MasterKey: masterKey}
+	}
 	if c.opts.config != nil {
 		c.opts.config(n.index, &conf)
 	}

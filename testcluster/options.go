@@ -18,6 +18,7 @@ type options struct {
 	backoff       time.Duration
 	hedgePercent  int
 	secure        bool
+	keyStore      *blobtest.Mem // nil: the nodes have no keys
 }
 
 // An Option changes how New makes a cluster.

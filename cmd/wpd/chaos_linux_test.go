@@ -110,6 +110,7 @@ func newChaos(t *testing.T, change func(s *sky)) *chaos {
 		if change != nil {
 			change(s)
 		}
+		s.addKeyStore()
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
@@ -122,7 +123,9 @@ func newChaos(t *testing.T, change func(s *sky)) *chaos {
 			t.Logf("the nodes say:\n%s", s.said())
 		}
 	})
-	_, err := c.client.Create(ctx, c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal})
+	_, err := c.client.Create(ctx, c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal, Encrypt: true})
+	require.NoError(t, err)
+	_, err = c.client.Create(ctx, c.log("a"), wpd.LogConfig{Encrypt: true})
 	require.NoError(t, err)
 	for _, name := range slices.Sorted(maps.Keys(chaosLogs)) {
 		c.users = append(c.users, newChaosClient(c.storm, c.log(name), chaosLogs[name]))

@@ -17,13 +17,13 @@ import (
 
 const chaosRetention = 10 * time.Second
 
-// TestChaosSecured is TestChaos with TLS, tokens and encrypted gossip, while retention,
-// compaction and collection run every few seconds.
+// TestChaosSecured is TestChaos with TLS, tokens, encrypted gossip and only encrypted logs, while
+// retention, compaction and collection run every few seconds.
 func TestChaosSecured(t *testing.T) {
 	testlevel.FullOnly(t, "faults on real processes, in real time")
 	c := newChaos(t, func(s *sky) {
 		s.secure = newCredentials(t, filepath.Join(s.dir, "certs"))
-		s.more = []string{"--gc-interval", "2s", "--compaction-delay", "2s"}
+		s.more = []string{"--gc-interval", "2s", "--compaction-delay", "2s", "--encrypt-new-logs"}
 	})
 	_, err := wpd.Dial(t.Context(), c.nodes[0].grpc)
 	require.ErrorIs(t, err, wpd.ErrNotAllowed, "a client without TLS")

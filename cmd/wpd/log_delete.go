@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -152,7 +153,9 @@ while a fork needs the key.`,
 		if err := cmdline.Confirm(ctx, cmd, what, name); err != nil {
 			return err
 		}
-		if err := remove(ctx, name); err != nil {
+		if err := remove(ctx, name); *erase && errors.Is(err, wpd.ErrUncertain) {
+			return exit.Advise(err, fmt.Sprintf("run it again; if the log is gone, wpd key erase %s finishes the erasure", info.Keys[0]))
+		} else if err != nil {
 			return err
 		}
 		if output.WantsObjects(cmd) {

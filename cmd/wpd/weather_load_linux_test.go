@@ -262,7 +262,9 @@ func (w *storm) alone(through string, bucket *blobstore.Bucket,
 ) (total int) {
 	w.Helper()
 	// What was seen is in the ledgers already, and checked against them.
-	all, err := read(w.Context(), bucket, slices.Collect(maps.Keys(w.ledgers)), testcluster.NewLedger(0, nil))
+	ledger := testcluster.NewLedger(0, nil)
+	ledger.Keys = w.keys()
+	all, err := read(w.Context(), bucket, slices.Collect(maps.Keys(w.ledgers)), ledger)
 	require.NoError(w, err)
 	for _, c := range all {
 		total += w.check(through, c.Log, c)

@@ -35,6 +35,8 @@ const (
 
 // sky is a cluster of real processes, for the weather to happen to it.
 type sky struct {
+	keyStore, masterKey string // URL and file; empty: the nodes have none
+
 	t       *testing.T // of the present scenario
 	dir     string
 	bucket  string                           // URL, as the tests see it

@@ -24,10 +24,11 @@ type caller struct {
 
 // ownLog is a log that the caller has made, or tried to.
 type ownLog struct {
-	name   string
-	acked  int  // entries
-	gone   bool // it is deleted: that was confirmed
-	doomed bool // it may be
+	encrypted bool // on request
+	name      string
+	acked     int  // entries
+	gone      bool // it is deleted: that was confirmed
+	doomed    bool // it may be
 }
 
 const (
@@ -137,7 +138,7 @@ func (c *caller) list(ctx context.Context) error {
 }
 
 // create makes a log. Every other one expires, so that idle logs release their chains.
-// Every third one has journals.
+// Every third one has journals, and two in four are encrypted.
 func (c *caller) create(ctx context.Context) error {
 	if len(c.own) == ownLogsMax {
 		return nil
@@ -145,6 +146,8 @@ func (c *caller) create(ctx context.Context) error {
 	x := &ownLog{name: fmt.Sprintf("own-%d", len(c.own))}
 	c.own = append(c.own, x)
 	config := wpd.LogConfig{RetentionAge: time.Duration(len(c.own)%2) * retentionAge}
+	x.encrypted = len(c.own)%4 < 2
+	config.Encrypt = x.encrypted
 	if len(c.own)%3 == 0 {
 		config.Durability = wpd.DurabilityJournal
 	}
@@ -188,14 +191,21 @@ func (c *caller) write(ctx context.Context) error {
 	return err
 }
 
-// delete deletes a log of the caller's own.
+// delete deletes a log of the caller's own, or erases it.
 func (c *caller) delete(ctx context.Context) error {
 	x := c.pick()
 	if x == nil {
 		return nil
 	}
 	x.doomed = true
-	err := c.client.Delete(ctx, x.name)
+	remove := c.client.Delete
+	if x.encrypted {
+		remove = c.client.Erase
+	}
+	err := remove(ctx, x.name)
+	if err == nil && x.encrypted {
+		c.w.did(erasedLogs, 1)
+	}
 	if errors.Is(err, wpd.ErrNotFound) && x.acked == 0 {
 		return nil
 	}

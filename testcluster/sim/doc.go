@@ -16,6 +16,7 @@
 // Meanwhile clients write, read, trim, set holds, fence each other, and create and delete logs.
 // A consumer commits a cursor that holds back retention.
 // Kafka clients produce and consume, also in a group; see package kafkaload.
+// With two seeds in three, all logs and topics are encrypted. Some logs are erased.
 // Logs change between bucket and journal durability.
 // Retention, compaction and collection run every few seconds. Operators run whole cycles on random
 // nodes, and pause and resume collection. A run fails at any delete of an object that is needed, and at

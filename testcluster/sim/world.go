@@ -98,7 +98,7 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	}
 	w.seals = recoveries.Watch(blobtest.NewMem())
 	w.Cluster = testcluster.New(t, nodes, testcluster.WithSeed(seed), testcluster.WithConfig(w.configure), testcluster.WithStore(w.seals),
-		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithLogger(slog.New(alarms{w})))
+		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithLogger(slog.New(alarms{w})), testcluster.WithEncryption())
 	result.Nodes, result.Faults, result.Vain, result.Space = nodes, make(map[string]int), make(map[string]int), make(map[string]int)
 	defer func() {
 		result.Time, result.Acked, result.Events = time.Since(w.start), w.ledger.Entries(testcluster.Acknowledged)-result.Space[kafkaload.Produced], w.told()
@@ -201,6 +201,7 @@ func (w *world) configure(_ int, c *node.Config) {
 	if err := kafkatest.Listen(c); err != nil {
 		w.logf("%s has no Kafka listener: %v", c.Name, err) // it was killed while it started
 	}
+	c.Encryption.NewLogs = w.encryptsAll()
 	c.SnapshotEntries = w.seed % 2 * 4
 	metrics := prometheus.NewRegistry()
 	c.Registerer = counters{metrics}
@@ -272,6 +273,7 @@ func (w *world) live(events []event) {
 	if w.rareCycles() || w.seed%8 < 2 { // otherwise the audit meets the bucket as the faults have left it
 		w.collectAll(last)
 	}
+	w.countEncrypted(last)
 	w.forks.end(last)
 }
 

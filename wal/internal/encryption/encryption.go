@@ -155,10 +155,18 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 		}
 	}
 	// The caller cannot ask again for a log that is gone, so its leaving does not stop the rest.
-	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), metadata.ProposeTimeout+storeTimeout)
-	defer cancel()
-	if failed := k.destroy(ctx, id); failed != nil {
-		return fmt.Errorf("%w: log %q may be deleted, but its key is not destroyed: %v. If the log is gone, finish with: wpd key erase %s",
+	destroyed := make(chan error, 1)
+	k.Meta.Tasks.Go(func() { destroyed <- k.destroy(id) })
+	var failed error
+	select {
+	case failed = <-destroyed:
+	case <-ctx.Done():
+		failed = ctx.Err()
+	case <-k.Meta.Tasks.Context().Done():
+		failed = api.ErrClosed
+	}
+	if failed != nil {
+		return fmt.Errorf("%w: log %q may be deleted, but its key may not be destroyed: %v. If the log is gone, finish with: wpd key erase %s",
 			api.ErrUncertain, m.Name, errors.Join(err, failed), id)
 	}
 	if errors.Is(err, api.ErrNotFound) {
@@ -169,7 +177,9 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 
 // destroy destroys a key unless a log needs it. Once none does, none ever will: a fork takes
 // its keys from a log that exists.
-func (k *Keys) destroy(ctx context.Context, id fragment.KeyID) error {
+func (k *Keys) destroy(id fragment.KeyID) error {
+	ctx, cancel := context.WithTimeout(k.Meta.Tasks.Context(), metadata.ProposeTimeout+storeTimeout)
+	defer cancel()
 	if err := k.Meta.Confirm(ctx); err != nil {
 		return err
 	}
