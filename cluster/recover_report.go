@@ -40,7 +40,7 @@ type RecoveryReport struct {
 	// Lost are the entries that the metadata know of and the bucket lacks, by log name
 	// and LSN. A recovery succeeds in spite of them, and their LSNs are not used again.
 	Lost []LostRange `json:"lost"`
-	// SetBack are the cursors and holds that were beyond the end of their log, by log name.
+	// SetBack are the cursors, offsets of groups and holds that were beyond the end of their log, by log name.
 	SetBack []SetBack `json:"set_back"`
 	// FeatureLevel is the level that the cluster goes on with.
 	FeatureLevel uint64 `json:"feature_level"`

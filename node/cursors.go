@@ -8,6 +8,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/cursors/groups"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // openCursors makes the services of cursors and of consumer groups. Their rounds end as soon as the node begins to close.
@@ -15,11 +17,24 @@ func (n *Node) openCursors() {
 	n.cursors = cursors.New(n.draining, cursors.Config{
 		Meta: n.member, Logs: n.router, AtWriter: n.router.CursorsAtWriter, HideNames: n.cfg.hidesLogNames(), Logger: n.cfg.Logger,
 	})
-	n.groups = groups.New(n.draining, groups.Config{Meta: n.member, Logs: n.router, Topics: n.router.Topics(), Logger: n.cfg.Logger})
+	n.groups = groups.New(n.draining, groups.Config{
+		Meta: n.member, Logs: n.router, Topics: n.router.Topics(), AtWriter: n.atCoordinator, Node: n.member.Name(),
+		Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), Logger: n.cfg.Logger,
+	})
 	n.closers = append(n.closers, func(context.Context) error {
 		n.cursors.Close()
 		n.groups.Close()
 		return nil
+	})
+}
+
+// atCoordinator implements groups.Config.AtWriter.
+func (n *Node) atCoordinator(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, groups.Remote) error) error {
+	return n.router.CursorsAtWriter(ctx, log, repeatable, func(ctx context.Context, writer api.Cursors) error {
+		if other, ok := writer.(*client.Service); ok {
+			return f(ctx, other.Groups())
+		}
+		return f(ctx, nil)
 	})
 }
 

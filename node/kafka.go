@@ -30,6 +30,8 @@ type KafkaConfig struct {
 	Partitions int
 	// Connections bounds the open connections; default 4,096.
 	Connections int
+	// GroupJournal gives journal durability to the commits of consumer groups. Set it alike at all nodes.
+	GroupJournal bool
 }
 
 // connections is 0 if the listener is off.

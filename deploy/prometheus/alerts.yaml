@@ -291,6 +291,16 @@ groups:
           summary: "{{ $labels.instance }} refuses connections because it has too many."
           runbook: docs/operations/monitor.md#wpdconnectionsrefused
 
+      - alert: WpdGroupFallsBehind
+        expr: |
+          max by (job, group, topic) (wpd_group_lag_records)
+          > max by (job, group, topic) (wpd_group_lag_records offset 15m)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The lag of group {{ $labels.group }} in topic {{ $labels.topic }} keeps growing.
+          runbook: docs/operations/monitor.md#wpdgroupfallsbehind
+
       - alert: WpdDiskCacheErrors
         expr: rate(wpd_diskcache_read_errors_total[10m]) + rate(wpd_diskcache_write_errors_total[10m]) > 0
         for: 30m

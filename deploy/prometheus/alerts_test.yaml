@@ -737,6 +737,27 @@ tests:
     alert_rule_test:
       - {alertname: WpdConnectionsRefused, eval_time: 20m, exp_alerts: []}
 
+  - name: WpdGroupFallsBehind fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_group_lag_records{job="wpd", instance="n1", group="billing", topic="orders"}', values: '0+10x25 stale'}
+      - {series: 'wpd_group_lag_records{job="wpd", instance="n2", group="billing", topic="orders"}', values: '_x26 260+10x30'}
+    alert_rule_test:
+      - alertname: WpdGroupFallsBehind
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, group: billing, topic: orders}
+            exp_annotations:
+              summary: The lag of group billing in topic orders keeps growing.
+              runbook: docs/operations/monitor.md#wpdgroupfallsbehind
+  - name: WpdGroupFallsBehind ignores a steady lag, and a group that catches up
+    interval: 1m
+    input_series:
+      - {series: 'wpd_group_lag_records{job="wpd", instance="n1", group="steady", topic="orders"}', values: '5000x60'}
+      - {series: 'wpd_group_lag_records{job="wpd", instance="n1", group="replays", topic="orders"}', values: '0x15 90000-1000x45'}
+    alert_rule_test:
+      - {alertname: WpdGroupFallsBehind, eval_time: 50m, exp_alerts: []}
+
   - name: WpdDiskCacheErrors fires
     interval: 1m
     input_series:

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/wpd-io/wpd"
@@ -67,6 +68,12 @@ func startCluster(t *testing.T) *cluster {
 		require.NoError(t, err)
 		c.logs = append(c.logs, log)
 	}
+	commit := kmsg.NewPtrOffsetCommitRequest()
+	commit.Group, commit.Topics = "readers", []kmsg.OffsetCommitRequestTopic{{Topic: "log0", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}
+	c.Await("a group's commit", func() bool {
+		resp, err := commit.RequestWith(t.Context(), c.kafka)
+		return err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0
+	})
 	return c
 }
 

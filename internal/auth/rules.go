@@ -47,6 +47,11 @@ var rules = map[string]rule{
 
 	"wpd.log.v1.ForkService/ForkLog": onLog(Create, "name"), // the handler checks Read on the source
 
+	"wpd.log.v1.GroupService/ListGroups":  inHandler,
+	"wpd.log.v1.GroupService/GetGroup":    inHandler,
+	"wpd.log.v1.GroupService/ResetGroup":  inHandler,
+	"wpd.log.v1.GroupService/DeleteGroup": inHandler,
+
 	"wpd.log.v1.TopicService/CreateTopic":    onLog(Create, "name"),
 	"wpd.log.v1.TopicService/GetTopic":       onLog(Any, "name"),
 	"wpd.log.v1.TopicService/ListTopics":     inHandler,

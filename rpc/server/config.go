@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/router/topics"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -64,15 +65,16 @@ type Measuring interface {
 
 // Config is what a Server works with.
 type Config struct {
-	Logs      Logs             // required
-	Admin     Admin            // nil: there is no AdminService
-	Cluster   Cluster          // nil: there is no ClusterService; needs Admin
-	Collector api.Collector    // nil: there is no GCService; needs Admin
-	Tokens    api.Tokens       // nil: there is no TokenService
-	Cursors   api.Cursors      // nil: there is no CursorService
-	Topics    topics.Admin     // nil: there is no TopicService
-	Auth      *auth.Authorizer // nil: every call is allowed
-	ClusterID string           // UUID of the cluster; required
+	Logs      Logs                     // required
+	Admin     Admin                    // nil: there is no AdminService
+	Cluster   Cluster                  // nil: there is no ClusterService; needs Admin
+	Collector api.Collector            // nil: there is no GCService; needs Admin
+	Tokens    api.Tokens               // nil: there is no TokenService
+	Cursors   api.Cursors              // nil: there is no CursorService
+	Groups    logv1.GroupServiceServer // nil: there is no GroupService
+	Topics    topics.Admin             // nil: there is no TopicService
+	Auth      *auth.Authorizer         // nil: every call is allowed
+	ClusterID string                   // UUID of the cluster; required
 	NodeID    string
 	Version   string // of the program, for people
 	// Addr is where the node tells others that it serves, host:port; empty:

@@ -133,6 +133,9 @@ func New(c Config) (*Server, error) {
 	if c.Cursors != nil {
 		logv1.RegisterCursorServiceServer(r, &cursorService{s: s, cursors: c.Cursors})
 	}
+	if c.Groups != nil {
+		logv1.RegisterGroupServiceServer(r, c.Groups)
+	}
 	if c.Topics != nil {
 		logv1.RegisterTopicServiceServer(r, &topicService{logs: s.logs, topics: c.Topics})
 	}

@@ -13,6 +13,7 @@ func (s *Settings) kafkaGroup() group {
 		{key: "advertise_kafka_listen", value: advertised(&k.Advertise), unset: "the listen address", help: "Address at which Kafka clients reach this node. They connect to it after their first request."},
 		{key: "kafka_auto_create", value: boolValue{&k.AutoCreate}, help: "Create a topic when a Kafka client first asks for it. `wpd dev` has it on."},
 		{key: "kafka_partitions", value: count(&k.Partitions, 1, topics.PartitionsMax), help: "Number of partitions of a topic that a Kafka client creates without a number."},
+		{key: "kafka_group_journal", value: boolValue{&k.GroupJournal}, help: "Acknowledge the commits of consumer groups from journals, not from the bucket. Set it alike at all nodes."},
 		{key: "kafka_connections", value: count(&k.Connections, 1, 1_000_000), help: "Maximum number of connections of Kafka clients. Further ones are closed at once."},
 	}}
 }

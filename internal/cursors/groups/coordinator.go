@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -57,6 +58,7 @@ func (c *coordinator) load() error {
 	if err := c.service.shards.Confirm(c.ctx); err != nil {
 		return err
 	}
+	c.configure()
 	generations, err := shardlog.Do(c.ctx, c.shard, true, func(_ context.Context, t *table) (map[string]*Generation, error) {
 		if err := c.writes(); err != nil {
 			return nil, err
@@ -76,6 +78,21 @@ func (c *coordinator) load() error {
 		c.activate(name, generation)
 	}
 	return err
+}
+
+// configure gives the shard the durability that this node is set to. The log then moves to
+// another chain, and a new term begins.
+func (c *coordinator) configure() {
+	cfg := &c.service.cfg
+	var l *fsm.Log
+	if cfg.Meta.View(func(m *fsm.State) { l, _ = m.Log(c.shard.Log) }); l == nil || l.Config.Journal == cfg.Journal || c.writes() != nil {
+		return
+	}
+	config := l.Config
+	config.Journal = cfg.Journal
+	if _, err := cfg.Meta.Propose(c.ctx, fsm.NewConfigureLog(l.ID, l.ConfigVersion, config)); err != nil {
+		cfg.Logger.Warn("groups keep their durability until their coordinator changes", "shard", l.Name, "journal", l.Config.Journal, "err", err)
+	}
 }
 
 // writes returns an error unless this node has written the shard's log all through the term.

@@ -7,5 +7,6 @@
 // each of its later calls fails unless the table still has that term. That fences an old
 // coordinator. Heartbeats and rebalances in progress are only in the coordinator's memory.
 //
-// The package knows no wire format but that of consumers' subscriptions, and checks no permissions.
+// [Service] is for the Kafka front end, and checks no permissions. [Admin] is for wpd group, the
+// console and the metrics.
 package groups

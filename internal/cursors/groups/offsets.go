@@ -160,7 +160,7 @@ func (s *Service) whileEmpty(ctx context.Context, name string, f func(*table) er
 	var stored func() (struct{}, error)
 	err := s.inGroup(ctx, name, func(c *coordinator, g *group) error {
 		if g.hasMembers() {
-			return fmt.Errorf("%w: stop the consumers of %q first, of which there are %d", ErrActive, name, len(g.members))
+			return fmt.Errorf("%w: %q has %d; stop them first", ErrActive, name, len(g.members))
 		}
 		stored = start(ctx, c, true, func(t *table) (struct{}, error) { return struct{}{}, f(t) })
 		return nil

@@ -31,7 +31,15 @@ type Config struct {
 	Meta   shardlog.Meta
 	Logs   logcall.Logs
 	Topics topics.Service
-	Logger *slog.Logger // nil: silent
+	// AtWriter calls f with the node that writes a log, or with nil if that is this node. A
+	// repeatable f is called again after a take-over.
+	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, Remote) error) error
+	Node     string // this node's name
+	// Journal gives journal durability to the shards that this node creates or coordinates.
+	Journal bool
+	// HideNames keeps the names of groups and topics out of the metrics.
+	HideNames bool
+	Logger    *slog.Logger // nil: silent
 }
 
 // Service is one node's part in all groups. Safe for concurrent use.
@@ -48,7 +56,7 @@ func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	pacer := shardlog.NewPacer(writesPerSecond)
 	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Logger: c.Logger,
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
 		Pacer: func() *shardlog.Pacer { return pacer },
 	})}
 }

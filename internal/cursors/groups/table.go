@@ -45,7 +45,14 @@ func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 func (g *stored) idle() time.Duration { return time.Since(time.UnixMicro(int64(g.used))) }
 
 func (g *stored) expired() bool {
-	return len(g.generation.Members) == 0 && (g.idle() >= Retention || len(g.offsets) == 0 && g.idle() >= unusedRetention)
+	return len(g.generation.Members) == 0 && g.idle() >= retention(len(g.offsets))
+}
+
+func retention(offsets int) time.Duration {
+	if offsets == 0 {
+		return unusedRetention
+	}
+	return Retention
 }
 
 func (o Offset) size() int {

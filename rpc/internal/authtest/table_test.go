@@ -83,7 +83,7 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 	r := newMessage(t, m.Input())
 	if f := m.Input().Fields().ByName("log_id"); f != nil {
 		r.ProtoReflect().Set(f, protoreflect.ValueOfUint64(uint64(log.ID())))
-	} else if f := m.Input().Fields().ByName("name"); f != nil && m.Parent().Name() == "TopicService" {
+	} else if f := m.Input().Fields().ByName("name"); f != nil && (m.Parent().Name() == "TopicService" || m.Parent().Name() == "GroupService") {
 		r.ProtoReflect().Set(f, protoreflect.ValueOfString(log.Name()))
 	}
 	return []proto.Message{r}
@@ -153,6 +153,7 @@ func TestEveryRPC(t *testing.T) {
 			{w.token("trim", never, "trim:orders/a*"), "valid|any|trim"},
 			{w.token("delete", never, "delete:o*"), "valid|any|delete"},
 			{w.token("owner", never, "admin:orders/*"), "valid|any|create|append|read|trim|delete|admin on the log"},
+			{w.token("group", never, "group:orders/*"), "valid|group"},
 			{w.token("admin", never, "admin"), ""},
 		}
 		log := w.log("orders/a")

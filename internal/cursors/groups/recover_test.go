@@ -1,0 +1,121 @@
+package groups_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
+	"github.com/wpd-io/wpd/internal/membership/nodestate"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/testcluster"
+)
+
+func (w *world) move(log string, to int) {
+	w.Helper()
+	_, err := w.Node(to).Node().MoveLog(w.Context(), log, w.Node(to).Name)
+	require.NoError(w, err)
+}
+
+// recovered recovers a bucket into a single node, and starts that.
+func (w *world) recovered(bucket *blobtest.Mem) ([]cluster.SetBack, *wpd.Client, client.Groups) {
+	home := &testcluster.World{Raw: bucket, Dir: filepath.Join(w.TempDir(), "node"), Network: &testcluster.Network{}}
+	r, err := node.OpenRecovery(w.Context(), node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: home.Dir})
+	require.NoError(w, err)
+	report, err := r.Run(w.Context())
+	require.NoError(w, errors.Join(err, r.Close()))
+	p, err := home.Start(w.Context())
+	require.NoError(w, err)
+	w.Cleanup(p.Crash)
+	return report.SetBack, p.Client(), w.dial(client.Config{Addrs: []string{"node:1"}, Dialer: home.Network.DialContext})
+}
+
+// The backup has a partition's first ten records, and a commit that came after ten more.
+func TestRecoverySetsOffsetsBack(t *testing.T) {
+	inWorld(t, 2, nil, func(w *world) {
+		w.produce(10)
+		w.move("t~0", 1)
+		a := w.member("g")
+		w.move(shardLog("g"), 0)
+		w.follow(a)
+		w.settle(a)
+		require.NoError(w, a.commit(5, 0))
+		var snapshot bytes.Buffer
+		require.NoError(w, w.Node(0).Node().SaveSnapshot(w.Context(), &snapshot))
+		live := w.Store.(*blobtest.Mem)
+		source, target := live.Clone(), blobtest.NewMem()
+		w.produce(10)
+		require.NoError(w, a.commit(20))
+		nodestate.View(w.Node(0).Node(), func(s *fsm.State) {
+			l, _ := s.LogByName(shardLog("g"))
+			x, _ := l.Last()
+			for _, key := range live.Keys(fragment.ChainPrefix(x.Epoch)) {
+				data, _ := live.Object(key)
+				source.Put(key, data)
+			}
+		})
+		_, err := backup.Run(w.Context(), backup.Config{
+			Snapshot: func(_ context.Context, to io.Writer) error { _, err := to.Write(snapshot.Bytes()); return err },
+			Source:   blobstore.New(source, blobstore.Options{}), Target: blobstore.New(target, blobstore.Options{}), Logger: slog.New(slog.DiscardHandler),
+		})
+		require.NoError(w, err)
+		w.Kill(w.All()...)
+		time.Sleep(30 * 24 * time.Hour)
+
+		setBack, logs, admin := w.recovered(target)
+		require.Equal(w, []cluster.SetBack{{Kind: "group", Name: "g", Log: "t~0", LogID: 1, From: 21, To: 11}}, setBack)
+		log, err := logs.Log(w.Context(), "t~0")
+		require.NoError(w, err)
+		writer, err := log.Writer(w.Context())
+		require.NoError(w, err)
+		_, err = writer.AppendBatch(w.Context(), make([]wpd.Entry, 30)) // past the old offset, before the group is loaded
+		require.NoError(w, errors.Join(err, writer.Close()))
+		_, err = logs.RunGC(w.Context())
+		require.NoError(w, err)
+		g := w.show(admin, "g")
+		require.Equal(w, []string{"t/0 at 10 lag 30", "t/1 at 0 lag 0"}, progress(g))
+		require.Empty(w, g.Members, "they may have read beyond what was kept")
+		require.Greater(w, g.Generation, a.generation)
+	})
+}
+
+func TestOffsetsBelongToOneLifeOfAPartition(t *testing.T) {
+	inWorld(t, 1, nil, func(w *world) {
+		w.CreateTopic("u", 1)
+		m := w.member("g")
+		_, err := m.Produce("u", 0, recordtest.Encode(0, recordtest.Values("x")...))
+		require.NoError(w, err)
+		require.NoError(w, errors.Join(m.commit(3, 4), m.send(m.commitRequest("u", "", 0))))
+		deleted := kafkatest.Ask[*kmsg.DeleteTopicsResponse](m.Conn, &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10_000, TopicNames: []string{"t"}})
+		require.Zero(w, deleted.Topics[0].ErrorCode)
+		w.CreateTopic("t", 2)
+		require.Equal(w, map[string]int64{"u/0": 0}, m.committed())
+		w.produce(5)
+		require.NoError(w, m.commit(2))
+
+		w.Kill(0)
+		setBack, _, admin := w.recovered(w.Store.(*blobtest.Mem).Clone())
+		require.Empty(w, setBack)
+		require.Equal(w, []string{"t/0 at 2 lag 3", "u/0 at 0 lag 1"}, progress(w.show(admin, "g")))
+		_, err = admin.DeleteGroup(w.Context(), &logv1.DeleteGroupRequest{Name: "g"})
+		require.NoError(w, err)
+	})
+}
