@@ -88,10 +88,11 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 	e := &n.cfg.Encryption
 	if !e.on() {
 		return func() (keys.Store, error) {
-			if used := (keyMetadata{n.member}).Used(); len(used) > 0 && cmp.Or(n.cfg.Log.Keys, keys.None) == keys.None {
+			store := cmp.Or(n.cfg.Log.Keys, keys.None) // tests may give one
+			if used := (keyMetadata{n.member}).Used(); len(used) > 0 && store == keys.None {
 				n.cfg.Logger.Warn("this node has no key store, so it can neither write nor read the cluster's encrypted logs", "keys", len(used))
 			}
-			return n.cfg.Log.Keys, nil
+			return store, nil
 		}, nil
 	}
 	var master keystore.Master

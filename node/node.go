@@ -24,6 +24,7 @@ import (
 	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/internal/gc/retention"
 	"github.com/wpd-io/wpd/internal/journal"
+	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/internal/membership/probe"
 	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -46,6 +47,7 @@ type Node struct {
 	httpMetrics []prometheus.Collector // of the HTTP API, which serves before metrics are registered
 
 	store     *blobstore.Bucket
+	keys      keys.Store
 	reserve   *reserve.Store
 	member    *cluster.Member
 	logs      *wal.Service
@@ -173,10 +175,10 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
 		return err
 	}
-	if logs.Keys, err = finishKeys(); err != nil {
+	if n.keys, err = finishKeys(); err != nil {
 		return err
 	}
-	logs.EncryptByDefault = logs.EncryptByDefault || c.Encryption.NewLogs
+	logs.Keys, logs.EncryptByDefault = n.keys, logs.EncryptByDefault || c.Encryption.NewLogs
 	if logs.Journals, err = n.openJournals(); err != nil {
 		return err
 	}

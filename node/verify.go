@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/keys/keystore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -21,6 +22,7 @@ func (n *Node) Verify(ctx context.Context, progress func(objects, bytes uint64))
 	start := time.Now()
 	r, err := offline.Verify(ctx, n.store, offline.VerifyOptions{Options: offline.Options{
 		Metadata: n.member.View,
+		Keys:     keystore.ForPass(n.keys),
 		Progress: func(p offline.Progress) { progress(p.Objects, p.Bytes) },
 	}})
 	if err != nil {

@@ -36,19 +36,16 @@ func (in *inspection) decrypt(cmd *cobra.Command) (keyErr, err error) {
 		return nil, err
 	}
 	var d fragment.Decrypter
-	failed := make(map[fragment.KeyID]error)
 	one := func(b fragment.Batch, log fragment.LogID) (fragment.Batch, error) {
 		switch {
 		case store == nil:
 			return fragment.Batch{}, errNoKeyFlags
 		case log == 0:
 			return fragment.Batch{}, errors.New("encrypted, and its log is not known")
-		case failed[b.KeyID()] != nil:
-			return fragment.Batch{}, failed[b.KeyID()]
 		}
 		key, err := store.Key(cmd.Context(), keys.ID(b.KeyID()))
 		if err != nil {
-			if failed[b.KeyID()] = err; !errors.Is(err, keys.ErrErased) {
+			if !errors.Is(err, keys.ErrErased) {
 				keyErr = cmp.Or(keyErr, err)
 			}
 			return fragment.Batch{}, err

@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -167,12 +170,14 @@ func TestKeyFlagsWithoutAServer(t *testing.T) {
 	w.server.OK("log", "create", "orders", "--encrypt")
 	w.server.OK("append", "orders", clitest.InputFile(t, "a secret entry\n"))
 	require.Contains(t, w.with(w.server, "keys", "old.key").Fails(exit.Usage, "read", "orders"), "a server has its own keys")
+	require.NotContains(t, w.server.OK("verify"), "checksums only")
 	require.NoError(t, w.node.Close())
 
 	bucket := &clitest.World{T: t, Flags: []string{"--bucket", w.config.Bucket}}
 	keyed, wrong := w.with(bucket, "keys", "old.key"), w.with(bucket, "keys", "other.key")
 	require.NotContains(t, bucket.OK("verify"), "note: foreign")
-	keyed.OK("verify")
+	require.Contains(t, bucket.OK("verify"), "checksums only")
+	require.NotContains(t, keyed.OK("verify"), "checksums only")
 	require.Equal(t, "a secret entry\n", keyed.OK("read", "orders"))
 	require.Equal(t, "a secret entry\n", keyed.OK("read", "orders", "--data-dir", w.config.DataDir))
 	keyed.OK("export", "orders", "--to", w.path("export"))
@@ -216,4 +221,38 @@ func TestServeRefusesKeySettings(t *testing.T) {
 		require.Contains(t, stderr, want, flags)
 		require.NotContains(t, fmt.Sprint(stdout, stderr), key[:20])
 	}
+}
+
+func TestDoctorWarnsOfKeyVersions(t *testing.T) {
+	s3 := clitest.NewS3(t)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("versioning") {
+			fmt.Fprint(w, `<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>`)
+			return
+		}
+		s3.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	for _, v := range s3.Env() {
+		name, value, _ := strings.Cut(v, "=")
+		t.Setenv(name, value)
+	}
+	keyStore, err := url.Parse(s3.BucketURL())
+	require.NoError(t, err)
+	q := keyStore.Query()
+	q.Set("endpoint", server.URL)
+	keyStore.RawQuery = q.Encode()
+	w := &clitest.World{T: t, Flags: []string{"--quick", "--speed=false", "--rounds", "1", "--key-store", keyStore.String()}}
+	require.Regexp(t, `warning: the key store .* keeps deleted objects: versioning is enabled`, w.OK("doctor", "--bucket", "mem://"))
+	require.Contains(t, w.Fails(exit.Usage, "doctor", "--bucket", keyStore.String()), "overlap")
+}
+
+func TestDevNeedsNoKeys(t *testing.T) {
+	t.Parallel()
+	d := newDevServer(t)
+	d.OK("log", "create", "orders", "--encrypt")
+	appended(d.World, "orders", 1, 3)
+	d.kill()
+	d.start()
+	holds(d.World, "orders", 3)
 }

@@ -31,8 +31,8 @@ func newVerifyCommand() *cobra.Command {
 The command writes nothing and can run while nodes write, compact and collect. It does not
 read garbage. With --bucket it reads the bucket itself, takes the metadata from the newest
 checkpoint, and needs no node or data directory. Otherwise a server checks its own bucket
-against its current metadata. Encrypted entries need no key for their checksums; with
---bucket and the key flags, they are also decrypted and authenticated.
+against its current metadata. Encrypted entries need no key for their checksums. A server
+with a key store, and --bucket with the key flags, also decrypt and authenticate them.
 
 Each problem is one line: what is wrong, where, and which entries are lost. Notes
 report findings that are not damage. The exit code is 7 if anything is lost or

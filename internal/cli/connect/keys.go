@@ -131,5 +131,5 @@ func OfflineKeys(ctx context.Context, cmd *cobra.Command) (_ keys.Store, done fu
 	if err != nil {
 		return nil, nil, err
 	}
-	return keystore.NewCache(store, slog.New(slog.DiscardHandler)), done, nil
+	return keystore.ForPass(keystore.NewCache(store, slog.New(slog.DiscardHandler))), done, nil
 }

@@ -174,3 +174,27 @@ func TestCacheAsksRarelyForALostKey(t *testing.T) {
 		w.requireCounts(t, 1, 0)
 	})
 }
+
+func TestAPassAsksOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newCacheWorld(t, 1)
+		pass, erased := ForPass(w.Cache), keys.NewID()
+		require.NoError(t, w.other.Destroy(t.Context(), erased))
+		before := w.faults.Count(blobtest.Read)
+		for range 100 {
+			_, err := pass.Key(t.Context(), erased)
+			requireOnly(t, err, keys.ErrErased)
+		}
+		require.Equal(t, 2, w.faults.Count(blobtest.Read)-before)
+
+		w.faults.Add(blobtest.Fault{Hang: true})
+		began := time.Now()
+		for range 100 {
+			_, err := pass.Key(t.Context(), keys.NewID())
+			requireOnly(t, err, keys.ErrUnreachable)
+		}
+		require.Equal(t, requestTimeout, time.Since(began))
+		_, err := pass.Key(t.Context(), w.ids[0])
+		require.NoError(t, err)
+	})
+}
