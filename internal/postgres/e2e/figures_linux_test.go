@@ -41,6 +41,7 @@ func compare(t *testing.T, what string, rounds int, ours, theirs func() float64)
 	for i := range rounds {
 		a, b = append(a, ours()), append(b, theirs())
 		ratios = append(ratios, a[i]/b[i])
+		t.Logf("round %d: %.2f against %.2f", i+1, a[i], b[i])
 	}
 	median := func(v []float64) float64 { slices.Sort(v); return v[len(v)/2] }
 	ratio := median(ratios)

@@ -426,7 +426,7 @@ func TestRecoveredCluster(t *testing.T) {
 
 	w.nodes[0].stop()
 	require.NoError(t, os.RemoveAll(filepath.Join(w.dir, "n1")))
-	w.wpd("cluster", "recover", "--bucket", w.bucket, "--data-dir", filepath.Join(w.dir, "n1"))
+	w.wpd("cluster", "recover", "--bucket", w.bucket, "--data-dir", filepath.Join(w.dir, "n1"), "--yes")
 	w.restart(w.nodes[0])
 	s.insert(3)
 	require.True(t, receiver.running())
