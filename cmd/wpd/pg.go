@@ -75,6 +75,7 @@ func pgCommand(cmd *cobra.Command, run func(args []string) error) *cobra.Command
 		return err
 	}
 	connect.AddFlags(cmd)
+	connect.AddKeyFlags(cmd)
 	return cmd
 }
 
@@ -132,6 +133,7 @@ gap in the WAL, and 9 for a missing privilege.`,
 	f.Var(&durability, "durability", "of the WAL logs that the receiver creates: journal or bucket")
 	cmdline.CompleteValues(cmd, "durability", "journal", "bucket")
 	f.BoolVar(&cfg.AcceptGap, "accept-gap", false, "go on although the server has removed WAL that is not stored; take a new backup then")
+	f.BoolVar(&cfg.Log.Encrypt, "encrypt", false, "encrypt all logs of a new database, also its later backups; the nodes need --key-store")
 	listen := f.String("metrics-listen", "", "serve Prometheus metrics at /metrics on this `address`, without TLS or tokens")
 	return pgCommand(cmd, func(args []string) (err error) {
 		if cfg.DSN, err = postgres.ParseDSN(*dsn); err != nil {
@@ -185,9 +187,10 @@ next backup. A server with tablespaces is refused.`,
   PGHOST=db1 PGUSER=wpd wpd pg backup shop -o json`,
 	}
 	dsn := addDSNFlag(cmd)
+	encrypt := cmd.Flags().Bool("encrypt", false, "encrypt this backup, even if the database's other logs are not encrypted")
 	return pgCommand(cmd, func(args []string) (err error) {
 		show, clear := pgProgress(cmd, "backing up")
-		cfg := postgres.BackupConfig{Name: args[0], Progress: show, Logger: pgLogger(cmd)}
+		cfg := postgres.BackupConfig{Name: args[0], Log: wpd.LogConfig{Encrypt: *encrypt}, Progress: show, Logger: pgLogger(cmd)}
 		if cfg.DSN, err = postgres.ParseDSN(*dsn); err != nil {
 			return err
 		}

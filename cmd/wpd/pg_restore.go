@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -120,9 +119,18 @@ func pgFetchCommand(cmd *cobra.Command, cfg postgres.RestoreConfig) (string, err
 	}
 	var target []string
 	if bucket, _ := cmd.Flags().GetString("bucket"); bucket != "" {
-		for _, name := range []string{"bucket", "data-dir", "journal-dir"} {
-			if value, _ := cmd.Flags().GetString(name); value != "" {
-				target = append(target, "--"+name, value)
+		keys, err := connect.KeysOf(cmd)
+		if err != nil {
+			return "", err
+		}
+		dataDir, _ := cmd.Flags().GetString("data-dir")
+		journalDir, _ := cmd.Flags().GetString("journal-dir")
+		for _, flag := range [][]string{
+			{"--bucket", bucket}, {"--data-dir", dataDir}, {"--journal-dir", journalDir},
+			{"--key-store", keys.KeyStore}, {"--master-key-file", keys.MasterKeyFile}, {"--master-key-url", keys.MasterKeyURL},
+		} {
+			if flag[1] != "" {
+				target = append(target, flag...)
 			}
 		}
 	} else {
@@ -132,13 +140,11 @@ func pgFetchCommand(cmd *cobra.Command, cfg postgres.RestoreConfig) (string, err
 		}
 		target = t.Flags()
 	}
-	for i, arg := range target {
-		switch strings.TrimPrefix(arg, "--") {
-		case "tls-ca", "tls-cert", "tls-key", "token-file", "data-dir", "journal-dir":
-			if i+1 < len(target) && strings.HasPrefix(arg, "--") {
-				if target[i+1], err = filepath.Abs(target[i+1]); err != nil {
-					return "", err
-				}
+	for i := range len(target) - 1 {
+		switch target[i] {
+		case "--tls-ca", "--tls-cert", "--tls-key", "--token-file", "--data-dir", "--journal-dir", "--master-key-file":
+			if target[i+1], err = filepath.Abs(target[i+1]); err != nil {
+				return "", err
 			}
 		}
 	}

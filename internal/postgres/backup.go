@@ -79,7 +79,7 @@ func TakeBackup(ctx context.Context, client *wpd.Client, cfg BackupConfig) (*Bac
 	if err != nil {
 		return nil, err
 	}
-	log, err := client.Create(ctx, baseLog(cfg.Name, b.ID), cfg.Log)
+	log, err := c.createLog(ctx, client, baseLog(cfg.Name, b.ID), cfg.Log)
 	if err != nil {
 		return nil, err
 	}

@@ -259,6 +259,26 @@ func (c *catalog) gapEnd(id uint32) (end Position) {
 	return end
 }
 
+// encrypted reports whether a log is encrypted. If the control log is, all new logs of the database are.
+func encrypted(ctx context.Context, client *wpd.Client, name string) (bool, error) {
+	log, err := client.Log(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	info, err := log.Info(ctx)
+	return info.Config.Encrypt, err
+}
+
+// createLog creates a log of the database.
+func (c *catalog) createLog(ctx context.Context, client *wpd.Client, name string, config wpd.LogConfig) (*wpd.Log, error) {
+	inherited, err := encrypted(ctx, client, controlLog(c.name))
+	if err != nil {
+		return nil, err
+	}
+	config.Encrypt = config.Encrypt || inherited
+	return client.Create(ctx, name, config)
+}
+
 // openLog opens a log that the catalog refers to. Another log of the same name does not count.
 func (c *catalog) openLog(ctx context.Context, name string, id wpd.LogID) (*logView, error) {
 	log, err := c.source(ctx, name)

@@ -45,8 +45,9 @@ type receiver struct {
 	ReceiveConfig
 	client *wpd.Client
 	// streamed says that the current connection got as far as confirming a position.
-	streamed bool
-	standing bool // it has said that it stands by
+	streamed          bool
+	checkedEncryption bool
+	standing          bool // it has said that it stands by
 }
 
 var (
@@ -79,7 +80,7 @@ func Receive(ctx context.Context, client *wpd.Client, cfg ReceiveConfig) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if errs.Has[*Error](err) || errs.Has[*wpd.LevelError](err) || errs.Has[*wpd.LimitError](err) || errors.Is(err, wpd.ErrNotAllowed) || errors.Is(err, wpd.ErrInvalid) {
+		if errs.Has[*Error](err) || errs.Has[*wpd.LevelError](err) || errs.Has[*wpd.LimitError](err) || errors.Is(err, wpd.ErrNotAllowed) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, wpd.ErrKey) {
 			return err
 		}
 		if r.streamed {
@@ -118,6 +119,13 @@ func (r *receiver) connection(ctx context.Context) error {
 	}
 	if err := c.admit(s); err != nil {
 		return err
+	}
+	if r.Log.Encrypt && !r.checkedEncryption {
+		if r.checkedEncryption, err = encrypted(setup, r.client, controlLog(r.Name)); err != nil {
+			return err
+		} else if !r.checkedEncryption {
+			return refuse(ErrConflict, "start under a new name with --encrypt", "database %s was created without encryption, and a log cannot be encrypted later", r.Name)
+		}
 	}
 	slot, err := r.ensureSlot(setup, s, len(c.timelines) > 0)
 	if err != nil {
@@ -274,7 +282,7 @@ func (r *receiver) addTimeline(ctx context.Context, s *server, c *catalog, id ui
 		}
 	}
 	name := walLog(r.Name, id)
-	if _, err := r.client.Create(ctx, name, r.Log); err != nil && !errors.Is(err, wpd.ErrExists) {
+	if _, err := c.createLog(ctx, r.client, name, r.Log); err != nil && !errors.Is(err, wpd.ErrExists) {
 		return err
 	}
 	log, err := c.source(ctx, name)

@@ -433,3 +433,62 @@ func TestRecoveredCluster(t *testing.T) {
 	w.pg("receive", "--dsn", old.dsn()).fails(4, "is fenced")
 	w.restores("1 2 3")
 }
+
+func TestEncryption(t *testing.T) {
+	w := newWorld(t)
+	w.wpd("key", "generate", "master.key")
+	keys := []string{"--key-store", "keys", "--master-key-file", "master.key"}
+	s := w.startNodes(1, "--key-store", "file://"+w.dir+"/keys", "--master-key-file", "master.key").initdb(1)
+	receiver := s.receive("--encrypt")
+	s.backup()
+	s.insert(1)
+	s = w.open(w.restore("--failover"))
+	receiver.kill()
+	receiver = s.receive() // the new timeline is encrypted without the flag
+	s.insert(2)
+	for _, log := range []string{"db/control", "db/wal/1", "db/wal/2", "db/base/" + w.status().Backups[0].ID} {
+		require.Contains(t, w.wpd("log", "show", log, "-o", "json"), `"encrypted":true`, log)
+	}
+	w.start(w.program, "pg", "receive", "plain", "--dsn", s.dsn()+" application_name=other").says("msg=streaming")
+	require.Contains(t, w.wpd("log", "show", "plain/wal/2", "-o", "json"), `"encrypted":false`)
+	w.start(w.program, "pg", "receive", "plain", "--dsn", s.dsn(), "--encrypt").fails(4, "without encryption")
+
+	receiver.stop()
+	w.nodes[0].stop()
+	w.pg("fetch", "00000009.history", w.path("out"), "--bucket", w.bucket).fails(200, "key")
+	w.restores("1 2", append(keys, "--bucket", w.bucket)...)
+}
+
+func TestStandbyTakesOver(t *testing.T) {
+	w := newWorld(t)
+	old, receiver := protected(w)
+	s := w.launch(w.restore("--standby"))
+	s.says("ready to accept read-only connections")
+	old.insert(1)
+	old.kill()
+	receiver.stop()
+	require.Equal(t, "t", s.sql("SELECT pg_promote()"))
+	s.has("1")
+	w.pg("receive", "--dsn", s.dsn()).fails(4, "is a copy")
+
+	s.sql("ALTER SYSTEM RESET wpd.restored")
+	s.sql("SELECT pg_reload_conf()")
+	s.becomes("SELECT coalesce(current_setting('wpd.restored', true), '')", "")
+	s.receive()
+	s.insert(2)
+	w.restores("1 2")
+}
+
+// The manual's first example runs as it is printed, but with its sockets in the test's directory.
+func TestManual(t *testing.T) {
+	w := newWorld(t).startNodes(1)
+	manual, err := os.ReadFile("../../../docs/postgres.md")
+	require.NoError(t, err)
+	_, script, _ := strings.Cut(string(manual), "```sh\n")
+	script, _, _ = strings.Cut(script, "```")
+	script = strings.NewReplacer("/tmp", w.dir, "' start", " -h \"\"' start").Replace(script)
+	const prelude = `unset PGUSER; PATH=$PATH:$0
+trap 'kill $!; for d in primary trial; do pg_ctl -D $d -m immediate stop; done' EXIT
+`
+	require.Regexp(t, `(?s)restorable +from .* 42\n\(1 row\)`, w.run("/bin/sh", "-ec", prelude+script, filepath.Dir(w.program)))
+}
