@@ -52,3 +52,8 @@ func TestTarget(t *testing.T) {
 	}
 	require.Equal(t, []string{"a:1", "b:2"}, Target{Addrs: "a:1, b:2"}.List())
 }
+
+func TestZoneFromEnvironment(t *testing.T) {
+	t.Setenv("WPD_ZONE", "eu-west-1a")
+	require.Equal(t, "eu-west-1a", Target{}.ClientConfig().Zone)
+}
