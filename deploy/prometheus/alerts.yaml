@@ -66,6 +66,14 @@ groups:
           summary: The TLS certificate of {{ $labels.instance }} expires within a day.
           runbook: docs/operations/monitor.md#wpdcertificateexpiring
 
+      - alert: WpdKeysUnavailable
+        expr: wpd_keys_unavailable > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks the keys of some encrypted logs."
+          runbook: docs/operations/monitor.md#wpdkeysunavailable
+
   - name: wpd-cluster
     rules:
       - alert: WpdNoLeader

@@ -174,6 +174,25 @@ tests:
     alert_rule_test:
       - {alertname: WpdCertificateExpiring, eval_time: 5m, exp_alerts: []}
 
+  - name: WpdKeysUnavailable fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_keys_unavailable{job="wpd", instance="n1"}', values: '2x10'}
+    alert_rule_test:
+      - alertname: WpdKeysUnavailable
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: wpd, instance: n1}
+            exp_annotations:
+              summary: n1 lacks the keys of some encrypted logs.
+              runbook: docs/operations/monitor.md#wpdkeysunavailable
+  - name: WpdKeysUnavailable ignores a short outage
+    interval: 1m
+    input_series:
+      - {series: 'wpd_keys_unavailable{job="wpd", instance="n1"}', values: '2x3 0x7'}
+    alert_rule_test:
+      - {alertname: WpdKeysUnavailable, eval_time: 6m, exp_alerts: []}
+
   - name: WpdNoLeader fires
     interval: 1m
     input_series:

@@ -39,6 +39,7 @@ func startCluster(t *testing.T) *cluster {
 		conf.HTTPListen, conf.HTTPAPI.Enabled, conf.LogMetrics = "127.0.0.1:0", true, 10
 		conf.Kafka = node.KafkaConfig{Listen: "127.0.0.1:0", AutoCreate: true}
 		conf.CacheDir, conf.Log.CacheBytes = filepath.Join(dir, conf.Name+"-cache"), -1 // so that reads get to the disk cache
+		conf.Encryption = node.EncryptionConfig{KeyStore: "file://" + filepath.Join(dir, "keys"), MasterKey: make([]byte, 32)}
 		conf.GC.Interval, conf.Log.ScrubInterval = 2*time.Second, 2*time.Second
 
 		ca, err := certs.LoadAuthority(filepath.Dir(conf.TLS.CAFile))
