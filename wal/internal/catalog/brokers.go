@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -20,7 +21,8 @@ func (c *Catalog) CheckLevel() (err error) {
 
 // Advertise makes this node a broker at an address, in the background, once the feature level allows it.
 func (c *Catalog) Advertise(address string) {
-	c.advertising.Store(true)
+	registered := make(chan struct{})
+	c.advertising.Store(&registered)
 	c.Meta.Tasks.Go(func() {
 		ctx := c.Meta.Tasks.Context()
 		for changed := c.Meta.Changed(); c.CheckLevel() != nil; changed = c.Meta.Changed() {
@@ -33,7 +35,8 @@ func (c *Catalog) Advertise(address string) {
 		for n := 0; ; n++ {
 			_, err := c.Meta.ProposeUntilKnown(fsm.NewRegisterBroker(c.Meta.Self.Node, c.Meta.Self.Boot, address))
 			if err == nil {
-				c.advertising.Store(false)
+				c.advertising.Store(nil)
+				close(registered)
 			}
 			if err == nil || !c.Meta.Tasks.Pause(n) {
 				return
@@ -43,12 +46,22 @@ func (c *Catalog) Advertise(address string) {
 	})
 }
 
-// Advertised returns an error between Advertise and its success.
+// registrationWait lets a client that connects as soon as the node has started be served.
+const registrationWait = 2 * time.Second
+
+// Advertised waits a short time for Advertise to succeed, and returns an error if it has not.
 func (c *Catalog) Advertised() error {
-	if c.advertising.Load() {
-		return fmt.Errorf("%w: this node has not registered its Kafka address yet", api.ErrUnavailable)
+	registered := c.advertising.Load()
+	if registered == nil {
+		return nil
 	}
-	return nil
+	select {
+	case <-*registered:
+		return nil
+	case <-time.After(registrationWait):
+	case <-c.Meta.Tasks.Context().Done():
+	}
+	return fmt.Errorf("%w: this node has not registered its Kafka address yet", api.ErrUnavailable)
 }
 
 // Layout returns the brokers and the logs' leaders.

@@ -31,7 +31,7 @@ type Catalog struct {
 	ConfigOf func(api.LogConfig) (fsm.LogConfig, error)
 	InfoOf   func(*fsm.Log) api.LogInfo
 
-	advertising atomic.Bool
+	advertising atomic.Pointer[chan struct{}] // from Advertise until its success, which closes it
 
 	mu    sync.RWMutex
 	cache map[fragment.LogID]*topics.Topic // by partition 0, whose version every change raises
