@@ -110,11 +110,15 @@ func TestTopicSettings(t *testing.T) {
 		require.Equal(t, want, changed(conn, topic, "t"))
 		all := wpd.LogConfig{RetentionAge: time.Hour, RetentionBytes: 1e6, EntryBytesMax: 2000, Durability: wpd.DurabilityJournal, Zone: "a"}
 		require.Equal(t, all, config())
-		for key, value := range map[string]string{"retention.ms": "1h", "max.message.bytes": "10485760", "cleanup.policy": "", "retension.ms": "1", "wpd.durability": "disk"} {
+		for key, value := range map[string]string{"retention.ms": "1h", "max.message.bytes": "0", "cleanup.policy": "", "retension.ms": "1", "wpd.durability": "disk"} {
 			err := alter(conn, set, key, value)
 			require.ErrorIs(t, err, kerr.InvalidConfig)
 			require.ErrorContains(t, err, key)
 		}
+
+		require.NoError(t, alter(conn, set, "max.message.bytes", "10485760"))
+		require.Equal(t, "8388608", changed(conn, topic, "t")["max.message.bytes"], "the limit that applies")
+		require.NoError(t, alter(conn, set, "max.message.bytes", "2000"))
 
 		require.NoError(t, alter(conn, set, "cleanup.policy", "compact"))
 		require.Zero(t, config().RetentionAge, "compact alone keeps everything")

@@ -59,6 +59,9 @@ func (s *Server) code(r *request, err error) int16 {
 		return 0
 	}
 	code := codeOf(kmsg.Key(r.endpoint.key), err)
+	if gone := context.Cause(r.conn.ctx); gone != nil && errors.Is(err, gone) {
+		return code.Code // the client has left, and gets no response
+	}
 	s.metrics.errors.WithLabelValues(r.endpoint.name, code.Message).Inc()
 	routine := code.Retriable && code != kerr.CorruptMessage || code == kerr.TopicAlreadyExists ||
 		code == kerr.MemberIDRequired || code == kerr.RebalanceInProgress

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -140,6 +142,26 @@ func TestRecordsWithoutKeysAreNamed(t *testing.T) {
 		require.Len(t, out.ErrorRecords, 2)
 		require.Equal(t, [2]int32{0, 2}, [2]int32{out.ErrorRecords[0].RelativeOffset, out.ErrorRecords[1].RelativeOffset})
 		require.Zero(t, conn.Offset("table", 0, -1).Offset, "nothing of the batch is stored")
+	})
+}
+
+func TestLimitIsForCompressedBytes(t *testing.T) {
+	onOneNode(t, 1, nil, func(t *testing.T, c *kafkatest.Cluster, conn *kafkatest.Conn) {
+		const gzip = 1
+		large := strings.Repeat("x", 3<<20)
+		require.Zero(t, produce(t, conn, 0, recordtest.Encode(gzip, recordtest.Values(large, "small")...)))
+		require.True(t, slices.Equal([]string{large, "small"}, valuesOf(t, conn.Fetch("t", 0, 0))))
+		log, err := c.Client().Log(t.Context(), "t")
+		require.NoError(t, err)
+		r, err := log.Reader(t.Context(), wpd.Earliest)
+		require.NoError(t, err)
+		defer r.Close()
+		entries, err := r.NextBatch(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, len(large), len(entries[0].Data))
+
+		_, err = conn.Produce("t", 0, batchOf(large))
+		require.ErrorIs(t, err, kerr.MessageTooLarge)
 	})
 }
 

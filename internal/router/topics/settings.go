@@ -77,12 +77,12 @@ var Settings = []Setting{
 				c.RetentionBytes = uint64(max(number(v), 1))
 			}
 		}},
-	{Name: "max.message.bytes", Default: strconv.Itoa(fragment.EntryBytesDefault), Kind: KindInt, check: between(1, fragment.EntryBytesMax),
-		Help: "The limit of a record batch as it is sent, and of one record after decompression.",
+	{Name: "max.message.bytes", Default: strconv.Itoa(fragment.EntryBytesDefault), Kind: KindInt, check: between(1, math.MaxInt32),
+		Help: "The limit of a record batch as it is sent. A value above 8388608 becomes that, the most that wpd stores.",
 		get: func(c *api.LogConfig) string {
 			return textIf(c.EntryBytesMax != 0 && c.EntryBytesMax != fragment.EntryBytesDefault, int64(c.EntryBytesMax))
 		},
-		set: func(c *api.LogConfig, v string) { c.EntryBytesMax = uint32(number(v)) }},
+		set: func(c *api.LogConfig, v string) { c.EntryBytesMax = uint32(min(number(v), fragment.EntryBytesMax)) }},
 	{Name: "wpd.durability", Default: "bucket", Kind: KindString, check: oneOf("bucket", "journal"),
 		Help: "Where a record is when it is acknowledged, whatever acks is.",
 		get: func(c *api.LogConfig) string {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -53,7 +54,6 @@ func Decode(b []byte, o Options) (Decoded, error) {
 		return Decoded{}, err
 	}
 	d := decoder{Options: o, codec: Codec(b[offAttributes+1] & codecBits), baseTime: int64(be.Uint64(b[offBaseTime:]))}
-	d.builder.Limits = o.Limits
 	d.out = Decoded{Producer: int64(be.Uint64(b[offProducer:])), ProducerEpoch: int16(be.Uint16(b[offProducerEpoch:])), Sequence: int32(be.Uint32(b[offSequence:]))}
 	if d.out.Producer >= 0 && (d.out.ProducerEpoch < 0 || d.out.Sequence < 0) {
 		return Decoded{}, invalid("producer %d has epoch %d and sequence %d; want 0 or more", d.out.Producer, d.out.ProducerEpoch, d.out.Sequence)
@@ -67,7 +67,22 @@ func Decode(b []byte, o Options) (Decoded, error) {
 			return Decoded{}, err
 		}
 	}
-	for i := range int32(be.Uint32(b[offCount:])) {
+	count := int32(be.Uint32(b[offCount:]))
+	if d.codec != None {
+		// As in Kafka, the topic's limit is for compressed bytes. But the stored codec may compress
+		// less than the producer's did; the records are then split as if they were not compressed.
+		out, err := d.convert(in, count, fragment.Limits{EntryBytesMax: fragment.EntryBytesMax})
+		if !slices.ContainsFunc(out.Batches, func(b fragment.Batch) bool { return b.Len() > o.Limits.BatchBytesMax() }) {
+			return out, err
+		}
+	}
+	return d.convert(in, count, o.Limits)
+}
+
+// convert works on a copy of the decoder, so it can be repeated.
+func (d decoder) convert(in reader, count int32, limits fragment.Limits) (Decoded, error) {
+	d.builder.Limits = limits
+	for i := range count {
 		if err := d.add(i, in.bytes()); err != nil {
 			return Decoded{}, fmt.Errorf("record %d: %w", i, err)
 		}

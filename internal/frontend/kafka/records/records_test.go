@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"runtime"
 	"testing"
 
@@ -158,4 +159,18 @@ func FuzzDecode(f *testing.F) {
 		second, _ := fetch(t, d.Batches...)
 		require.Equal(t, first, second)
 	})
+}
+
+// The stored form must fit the log's limit, however well the producer's codec did.
+func TestBatchIsSplitIfItCompressesBadly(t *testing.T) {
+	random, noise := rand.NewChaCha8([32]byte{}), make([]byte, 900_000)
+	var values []string
+	for range 5 {
+		_, err := random.Read(noise)
+		require.NoError(t, err)
+		values = append(values, string(noise))
+	}
+	d, err := Decode(recordtest.Encode(int16(Snappy), recordtest.Values(values...)...), Options{})
+	require.NoError(t, err)
+	require.Equal(t, 2, len(d.Batches))
 }
