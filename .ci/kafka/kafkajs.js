@@ -10,7 +10,7 @@ const kafka = new Kafka({
   ssl: { ca: fs.readFileSync(WPD_TLS_CA) },
   sasl: { mechanism: "oauthbearer", oauthBearerProvider: async () => ({ value: WPD_TOKEN }) },
   retry: { retries: 100, maxRetryTime: 1000 },
-  logLevel: logLevel.NOTHING,
+  logLevel: logLevel.ERROR,
 });
 
 async function produce() {

@@ -17,7 +17,7 @@ func franz(j job, opts ...kgo.Opt) *kgo.Client {
 }
 
 func franzProduce(j job) {
-	client := franz(j)
+	client := franz(j, kgo.ProducerBatchCompression(kgo.GzipCompression())) // the only codec that kafkajs has
 	defer client.Close()
 	for key, value := range input() {
 		client.Produce(context.Background(), &kgo.Record{Topic: j.topic, Key: key, Value: value}, func(_ *kgo.Record, err error) { check(err) })
@@ -81,17 +81,19 @@ func franzCoordinator(j job) {
 
 // franzSettled waits until the group is as the argument says: "STATE MEMBERS COMMITTED", with the sum of its offsets.
 func franzSettled(j job) {
-	client, last := franz(j), ""
-	for last != j.arg {
+	for last := ""; last != j.arg; {
 		time.Sleep(100 * time.Millisecond)
-		if now := groupState(client, j.topic); now != last {
+		if now := groupState(j); now != last {
 			last = now
 			log.Print(now) // shown if the test fails
 		}
 	}
 }
 
-func groupState(client *kgo.Client, group string) string {
+// groupState uses a new client, which remembers no dead coordinator.
+func groupState(j job) string {
+	client, group := franz(j, kgo.RequestRetries(2)), j.topic
+	defer client.Close()
 	described, err := (&kmsg.DescribeGroupsRequest{Groups: []string{group}}).RequestWith(context.Background(), client)
 	if err != nil {
 		return err.Error()
