@@ -63,6 +63,10 @@ func (c consoleNode) Cursors(ctx context.Context) ([]cursors.OfLog, error) {
 	return c.n.cursors.All(ctx)
 }
 
+func (c consoleNode) Groups(ctx context.Context) (*logv1.ListGroupsResponse, error) {
+	return c.n.groups.Admin().All(ctx)
+}
+
 func (c consoleNode) Self() console.Self {
 	n := c.n
 	s := console.Self{Node: n.member.Name(), ClusterID: n.member.ClusterID().String(), Version: n.cfg.Version, Addr: n.grpcAddr, TLS: n.certs != nil}

@@ -114,6 +114,7 @@ var rules = map[string]rule{
 	"console/WhoAmI":     authenticated,
 	"console/SearchLogs": inHandler,
 	"console/Consumers":  inHandler,
+	"console/Groups":     inHandler,
 	"console/GetStorage": inHandler, // calls GetLog
 	"console/Usage":      inHandler, // calls GetUsage
 	"console/Overview":   onCluster(Metrics),

@@ -43,6 +43,8 @@ type Node interface {
 	List(ctx context.Context, prefix, after string, limit int) ([]api.LogInfo, error)
 	// Cursors returns the cursors of all logs.
 	Cursors(ctx context.Context) ([]cursors.OfLog, error)
+	// Groups returns all Kafka consumer groups.
+	Groups(ctx context.Context) (*logv1.ListGroupsResponse, error)
 	// Self describes the node.
 	Self() Self
 	// Survey asks all nodes how they are. It returns what it has soon after ctx ends.
@@ -90,6 +92,7 @@ type console struct {
 	monitor monitor
 	sizes   shared[map[fragment.LogID]logSize]
 	cursors shared[[]cursors.OfLog]
+	groups  shared[*logv1.ListGroupsResponse]
 	own     map[string]ownCall
 }
 
@@ -106,6 +109,7 @@ func New(cfg Config) http.Handler {
 		"console/SearchLogs": handle(c.searchLogs),
 		"console/GetStorage": handle(c.storage),
 		"console/Consumers":  handle(c.consumers),
+		"console/Groups":     handle(c.listGroups),
 	}
 	return c
 }

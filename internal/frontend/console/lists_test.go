@@ -9,6 +9,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
 // fill creates a log with so many entries.
@@ -68,4 +70,32 @@ func TestConsumers(t *testing.T) {
 	require.Equal(t, []string{"shop/orders audit 9 false", "shop/orders billing 2 true"}, list(reader, "{}"))
 	require.EqualValues(t, 0, w.call(200, reader, "console/Consumers", `{"query":"secret"}`)["total"])
 	w.call(401, "", "console/Consumers", "{}")
+}
+
+func TestGroups(t *testing.T) {
+	w := open(t, node.Config{Auth: withTokens(t), Listen: "127.0.0.1:0"})
+	w.fill(root, "orders", 10)
+	w.fill(root, "secret", 10)
+	admin, err := client.DialAdmin(t.Context(), client.Config{Addrs: []string{w.Addr().String()}, Token: root})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, admin.Close()) }()
+	for name, offset := range map[string]int64{"shop-a": 7, "other": 2} {
+		_, err := admin.Groups().ResetGroup(t.Context(), &logv1.ResetGroupRequest{
+			Name: name, To: &logv1.ResetGroupRequest_Offset{Offset: offset}, Topics: []*logv1.TopicPartitions{{Topic: "orders"}, {Topic: "secret"}},
+		})
+		require.NoError(t, err)
+	}
+	list := func(token, request string) (rows []string) {
+		for _, g := range w.call(200, token, "console/Groups", request)["groups"].([]any) {
+			g := g.(map[string]any)
+			rows = append(rows, fmt.Sprint(g["name"], " ", g["topics"], " ", g["lag"]))
+		}
+		return rows
+	}
+	require.Equal(t, []string{"other [orders secret] 16", "shop-a [orders secret] 6"}, list(root, "{}"))
+	require.Equal(t, []string{"shop-a [orders secret] 6"}, list(root, `{"query":"SECRET","offset":1}`))
+	shop := w.token("shop", wpd.TokenConfig{}, "group:shop-*", "read:orders")
+	require.Equal(t, []string{"shop-a [orders] 3"}, list(shop, "{}"))
+	require.Empty(t, list(shop, `{"query":"secret"}`))
+	w.call(401, "", "console/Groups", "{}")
 }

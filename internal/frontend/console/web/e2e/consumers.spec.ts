@@ -25,3 +25,19 @@ test("consumers by lag, and a reset", async ({ ui, cluster }) => {
   await ui.submit("Reset");
   await expect(ui.rows("Consumers")).toHaveText([/^audit.*50 entries/, /^sender/, /^billing/]);
 });
+
+test("Kafka groups by lag", async ({ ui, cluster }) => {
+  await cluster.create("grouped/orders", orders(1, 50));
+  await cluster.call("wpd.log.v1.CursorService/SetCursor", {
+    log: "grouped/orders",
+    name: "export",
+    to: { from: "READ_FROM_TAIL" },
+  });
+  for (const [name, to] of Object.entries({ "<b>billing</b>": "40", search: "latest", fraud: "earliest" })) {
+    await cluster.wpd(["group", "reset", name, "--topic", "grouped/orders", "--to", to]);
+  }
+  await ui.open("consumers");
+  await ui.field("Search consumers").fill("grouped");
+  await expect(ui.rows("Kafka groups")).toHaveText([/^fraud.*50 records/, /^<b>billing<\/b>.*10 records/, /^search.*up to date/]);
+  await ui.inspect("consumers-groups");
+});

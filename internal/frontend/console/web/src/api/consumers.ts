@@ -1,4 +1,4 @@
-// Calls about the cursors of all logs.
+// Calls about the cursors of all logs, and about Kafka consumer groups.
 
 import type { Start } from "./entries";
 import type { Cursor } from "./logs";
@@ -15,6 +15,22 @@ export interface Consumer {
 
 export const listConsumers = (request: { query: string; offset: number; limit: number }, signal: AbortSignal) =>
   call<{ total: number; consumers: Consumer[] }>("console/Consumers", request, { signal });
+
+export interface Group {
+  name: string;
+  state: "Empty" | "PreparingRebalance" | "CompletingRebalance" | "Stable";
+  members: number;
+  /** The first few of topicCount. */
+  topics: string[];
+  topicCount: number;
+  lag: string;
+  /** Numbers of partitions. */
+  trimmed: number;
+  unanswered: number;
+}
+
+export const listGroups = (request: { query: string; offset: number; limit: number }, signal: AbortSignal) =>
+  call<{ total: number; groups: Group[]; unavailable: string[] }>("console/Groups", request, { signal });
 
 export const setCursor = (logId: string, name: string, to: Start | { from: "READ_FROM_TAIL" }) =>
   call("wpd.log.v1.CursorService/SetCursor", { logId, name, to });

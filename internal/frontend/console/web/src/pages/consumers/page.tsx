@@ -12,6 +12,7 @@ import { useQuery } from "../../hooks/use-query";
 import { moment } from "../../lib/format";
 import { logHref, type Params } from "../../lib/route";
 import { useCli } from "../../session";
+import { GroupsCard } from "./groups-card";
 import { ResetDialog } from "./reset-dialog";
 
 export function ConsumersPage({ params }: { params: Params }) {
@@ -21,7 +22,9 @@ export function ConsumersPage({ params }: { params: Params }) {
   const query = useQuery(useCallback((signal) => listConsumers({ query: q, offset, limit: pageSize }, signal), [q, offset]));
   return (
     <>
-      <PageHeader title="Consumers">The cursors of all logs that you may read, the furthest behind first</PageHeader>
+      <PageHeader title="Consumers">
+        The cursors of all logs that you may read, and your Kafka groups, the furthest behind first
+      </PageHeader>
       <div class="card">
         <div class="toolbar" role="search">
           <Search label="Search consumers" route="consumers" params={params} />
@@ -32,16 +35,17 @@ export function ConsumersPage({ params }: { params: Params }) {
               {consumers.length > 0 ? (
                 <ConsumerTable consumers={consumers} reload={query.reload} />
               ) : total > 0 || q ? (
-                <Empty title={total > 0 ? "This page is past the end of the list" : "No consumer matches"} />
+                <Empty title={total > 0 ? "This page is past the end of the list" : "No cursor matches"} />
               ) : (
-                <Empty title="No consumers">A consumer keeps its position with wpd read --cursor NAME.</Empty>
+                <Empty title="No cursors">A consumer keeps its position with wpd read --cursor NAME.</Empty>
               )}
-              <Pager route="consumers" params={params} noun="consumer" shown={consumers.length} total={total} />
+              <Pager route="consumers" params={params} noun="cursor" shown={consumers.length} total={total} />
             </>
           )}
         </Loaded>
         <Command text={cli("cursor list")} />
       </div>
+      <GroupsCard params={params} />
     </>
   );
 }
