@@ -67,7 +67,10 @@ type ancestor struct {
 	end      Position
 }
 
-// parseHistory returns the lines of a history file, oldest first.
+// parseHistory returns the ancestors in a history file, oldest first.
+//
+// After a recovery that stopped early, PostgreSQL lists the timeline that it was heading for as the parent,
+// with a position from before that timeline began. Such timelines were never reached, and are left out.
 func parseHistory(history []byte) ([]ancestor, error) {
 	var all []ancestor
 	for line := range strings.Lines(string(history)) {
@@ -83,7 +86,11 @@ func parseHistory(history []byte) ([]ancestor, error) {
 		if err != nil {
 			return nil, fmt.Errorf("a timeline's history: %w", err)
 		}
-		all = append(all, ancestor{uint32(timeline), end})
+		next := ancestor{uint32(timeline), end}
+		for len(all) > 0 && all[len(all)-1].end >= end {
+			next.timeline, all = all[len(all)-1].timeline, all[:len(all)-1]
+		}
+		all = append(all, next)
 	}
 	return all, nil
 }

@@ -42,6 +42,12 @@ func TestGoldenControlLog(t *testing.T) {
 	}
 }
 
+func TestHistoryOfARecoveryThatStoppedEarly(t *testing.T) {
+	ancestors, err := parseHistory([]byte("1\t0/100\tx\n\n2\t0/300\tx\n\n3\t0/400\tx\n\n4\t0/200\tbefore\n\n5\t0/500\tx\n"))
+	require.NoError(t, err)
+	require.Equal(t, []ancestor{{1, 0x100}, {2, 0x200}, {5, 0x500}}, ancestors)
+}
+
 func TestArchiveStaysInTheDirectory(t *testing.T) {
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "data")

@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"bytes"
 	"encoding/xml"
 	"fmt"
 	"io"
@@ -153,7 +154,7 @@ func (s *S3) get(w http.ResponseWriter, r *http.Request, key string) {
 		return
 	}
 	w.Header().Set("ETag", `"x"`)
-	http.ServeContent(w, r, "", time.Time{}, strings.NewReader(string(body)))
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
 }
 
 func (s *S3) list(w http.ResponseWriter, r *http.Request) {

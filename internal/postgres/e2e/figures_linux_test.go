@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -19,6 +20,11 @@ import (
 )
 
 // These tests print the figures of docs/benchmarks.md. They assert no speed.
+
+var (
+	mib    = flag.Int("mib", 1024, "size of the table, and of the WAL, in the figures")
+	rounds = flag.Int("rounds", 3, "rounds of the figures of recovery and backup")
+)
 
 // distantWorld has daemons whose bucket is an S3 in this process's memory, 25 ms away.
 func distantWorld(t *testing.T, nodes int) *world {
@@ -85,9 +91,9 @@ func TestFigureCommits(t *testing.T) {
 	}
 }
 
-// fill makes a table of about this size, and as much WAL.
-func (s *server) fill(mib int) {
-	s.sql(fmt.Sprintf("CREATE TABLE filled AS SELECT n, md5(n::text) AS key, repeat(md5((-n)::text), 2) || repeat(' ', 350) AS text FROM generate_series(1, %d) n", mib*2048))
+// fill makes a table of about -mib, and as much WAL.
+func (s *server) fill() {
+	s.sql(fmt.Sprintf("CREATE TABLE filled AS SELECT n, md5(n::text) AS key, repeat(md5((-n)::text), 2) || repeat(' ', 350) AS text FROM generate_series(1, %d) n", *mib*2048))
 }
 
 func TestFigureRecovery(t *testing.T) {
@@ -97,7 +103,7 @@ func TestFigureRecovery(t *testing.T) {
 	s.set("wal_keep_size", "4GB")
 	receiver := s.receive()
 	b := s.backup()
-	s.fill(1024)
+	s.fill()
 	s.insert(1)
 	t.Log("WAL:", s.sql(fmt.Sprintf("SELECT pg_size_pretty(pg_current_wal_lsn() - '%v')", b.Start)))
 	s.kill()
@@ -120,13 +126,13 @@ func TestFigureRecovery(t *testing.T) {
 			return took
 		}
 	}
-	compare(t, "seconds of recovery", 3, recovery(false), recovery(true))
+	compare(t, "seconds of recovery", *rounds, recovery(false), recovery(true))
 }
 
 func TestFigureBackup(t *testing.T) {
 	w := distantWorld(t, 1)
 	s := w.initdb(16)
-	s.fill(1024)
+	s.fill()
 	s.sql("CHECKPOINT")
 	s.receive()
 	timed := func(command string, args ...string) float64 {
@@ -153,8 +159,8 @@ func TestFigureBackup(t *testing.T) {
 			w.run("pg_basebackup", "-h", s.socket, "-D", dir, "-Ft", "-X", "none", "-c", "fast", "--compress", "client-zstd")
 		})
 	}
-	compare(t, "seconds of a backup", 3, func() float64 { return timed("backup", "--dsn", s.dsn()) }, reference)
-	compare(t, "seconds of a restore", 3, func() float64 {
+	compare(t, "seconds of a backup", *rounds, func() float64 { return timed("backup", "--dsn", s.dsn()) }, reference)
+	compare(t, "seconds of a restore", *rounds, func() float64 {
 		data := filepath.Join(w.dir, "restored")
 		defer func() { require.NoError(t, os.RemoveAll(data)) }()
 		return timed("restore", "--to", data)
