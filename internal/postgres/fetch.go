@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -19,7 +17,8 @@ import (
 // segment, which would otherwise connect, read the catalog and search the log every time.
 const prefetchBytes = 256 << 20
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+// prefetchSuffix marks the files that Fetch has read ahead. No others are ever removed.
+const prefetchSuffix = ".wpd"
 
 // FetchConfig says which file PostgreSQL wants, and where.
 type FetchConfig struct {
@@ -141,19 +140,21 @@ func (s *segmentWriter) Write(data []byte) (int, error) {
 	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return 0, err
 	}
-	name := prefetchName(segmentName(s.timeline, s.next-s.size, s.size), crc32.Checksum(s.buffer.Bytes(), castagnoli))
-	return len(data), writeFile(filepath.Join(s.dir, name), func(f *os.File) error { _, err := f.Write(s.buffer.Bytes()); return err })
+	// The file gets its name only when it is synced. After a crash, PostgreSQL would take
+	// a partly written one for the end of the WAL.
+	path := filepath.Join(s.dir, segmentName(s.timeline, s.next-s.size, s.size))
+	if err := writeFile(path+".partial"+prefetchSuffix, func(f *os.File) error {
+		_, err := f.Write(s.buffer.Bytes())
+		return errors.Join(err, f.Sync())
+	}); err != nil {
+		return 0, err
+	}
+	return len(data), os.Rename(path+".partial"+prefetchSuffix, path+prefetchSuffix)
 }
 
 func (s *segmentWriter) flush() error {
 	_, err := s.buffer.WriteTo(s.wanted)
 	return err
-}
-
-// prefetchName carries a checksum because the files are not synced. After a crash, PostgreSQL
-// would take a partly written one for the end of the WAL.
-func prefetchName(segment string, checksum uint32) string {
-	return fmt.Sprintf("%s.%08x.wpd", segment, checksum)
 }
 
 // TakePrefetched moves a segment that Fetch has read ahead into place, and reports whether it did.
@@ -169,26 +170,15 @@ func TakePrefetched(cfg FetchConfig) (bool, error) {
 	taken := false
 	for _, file := range files {
 		segment, _, _ := strings.Cut(file.Name(), ".")
-		if !strings.HasSuffix(file.Name(), ".wpd") || !walFile.MatchString(segment) {
+		if !strings.HasSuffix(file.Name(), prefetchSuffix) || !walFile.MatchString(segment) {
 			continue
 		}
 		path := filepath.Join(cfg.PrefetchDir, file.Name())
-		if segment == cfg.File && intact(path, segment) && os.Rename(path, cfg.Path) == nil {
+		if file.Name() == cfg.File+prefetchSuffix && os.Rename(path, cfg.Path) == nil {
 			taken = true
 		} else if segment == cfg.File || segment[8:] < cfg.File[8:] {
 			err = errors.Join(err, os.Remove(path))
 		}
 	}
 	return taken, err
-}
-
-func intact(path, segment string) bool {
-	f, err := os.Open(path)
-	if err != nil {
-		return false
-	}
-	defer f.Close() //nolint:errcheck // only read
-	sum := crc32.New(castagnoli)
-	_, err = io.Copy(sum, f)
-	return err == nil && filepath.Base(path) == prefetchName(segment, sum.Sum32())
 }

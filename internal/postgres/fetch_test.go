@@ -214,8 +214,8 @@ func TestPrefetch(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, bytes.Equal(wal[1<<20:2<<20], got))
 
-	require.NoError(t, os.WriteFile(files[1], make([]byte, testSegment), 0o600))
-	require.False(t, take(2), "a crash has left zeros")
+	require.NoError(t, os.Rename(files[1], filepath.Join(dir, "ahead", segment(2).File+".partial.wpd")))
+	require.False(t, take(2), "a crash has left it unsynced")
 	require.False(t, take(4))
 	left, err := os.ReadDir(dir + "/ahead")
 	require.NoError(t, err)

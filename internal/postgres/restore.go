@@ -163,8 +163,9 @@ func (cfg RestoreConfig) recoverySettings(timeline uint32, failover string) stri
 	set := func(name, value string) { fmt.Fprintf(&lines, "%s = '%s'\n", name, quote.Replace(value)) }
 
 	lines.WriteString("\n# Added by wpd pg restore.\n")
-	// The shell maps the exit codes too, for a program that fails before it can do so itself.
-	set("restore_command", strings.ReplaceAll(cfg.FetchCommand, "%", "%%")+` "%f" "%p" || exit $(($? == 1 ? 1 : 200))`)
+	// The shell takes a prefetched segment itself, because starting wpd costs more than replaying one.
+	// It also maps the exit codes, for a program that fails before it can do so.
+	set("restore_command", `mv "`+PrefetchDir+`/%f`+prefetchSuffix+`" "%p" 2>/dev/null || `+strings.ReplaceAll(cfg.FetchCommand, "%", "%%")+` "%f" "%p" || exit $(($? == 1 ? 1 : 200))`)
 	set("recovery_end_command", "rm -rf "+PrefetchDir)
 	for _, name := range []string{"recovery_target", "recovery_target_name", "recovery_target_xid", "recovery_target_time", "recovery_target_lsn", "primary_conninfo", "primary_slot_name"} {
 		set(name, "")
