@@ -44,9 +44,8 @@ type zoned struct {
 }
 
 const (
-	zonedHost      = "reader"
-	zonedEntry     = 16 << 10
-	crossZoneTotal = "wpd_rpc_cross_zone_bytes_total"
+	zonedHost  = "reader"
+	zonedEntry = 16 << 10
 )
 
 func inZones(t *testing.T, d wpd.Durability, script func(x *zoned)) {
@@ -139,7 +138,7 @@ func TestCrossZoneMetric(t *testing.T) {
 	inZones(t, wpd.DurabilityJournal, func(x *zoned) {
 		counted := func() (bytes float64) {
 			for _, i := range x.All() {
-				bytes += x.meters.sum(x.T, i, crossZoneTotal)
+				bytes += x.meters.sum(x.T, i, "wpd_rpc_cross_zone_sent_bytes_total") + x.meters.sum(x.T, i, "wpd_rpc_cross_zone_received_bytes_total")
 			}
 			return bytes
 		}

@@ -33,8 +33,10 @@ func newMetrics() *metrics {
 	m.reads = m.Gauge("read_streams", "Read streams, followers included.")
 	m.received = m.Counter("received_bytes_total", "Bytes received on connections.")
 	m.sent = m.Counter("sent_bytes_total", "Bytes sent on connections.")
-	crossZone := m.CounterVec("cross_zone_bytes_total", "Bytes on connections that clients and nodes of other zones have made to this node. Providers charge for them. Clients that name no zone are left out.", "peer", "direction")
-	m.crossZoneClients, m.crossZoneNodes = newTraffic(crossZone, "client"), newTraffic(crossZone, "node")
+	sent := m.CounterVec("cross_zone_sent_bytes_total", "Bytes sent on connections that clients and nodes of other zones have made to this node. Providers charge for them. Clients that name no zone are left out.", "peer")
+	received := m.CounterVec("cross_zone_received_bytes_total", "Bytes received on connections that clients and nodes of other zones have made to this node: appends, and the records of journals.", "peer")
+	m.crossZoneClients = &traffic{sent.WithLabelValues("client"), received.WithLabelValues("client")}
+	m.crossZoneNodes = &traffic{sent.WithLabelValues("node"), received.WithLabelValues("node")}
 	m.receiving = m.Gauge("receiving_bytes", "Bytes of batches that are being received and not handed on; at its limit, appenders wait.")
 	m.refusedBatches = m.Counter("refused_batches_total", "Batches of Append streams that were answered with an error.")
 	m.stalledReads = m.Counter("stalled_reads_total", "Times that a reader did not read for a second, and gave up what was fetched for it.")

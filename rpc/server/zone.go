@@ -11,10 +11,6 @@ import (
 // the sum over all nodes has each byte once.
 type traffic struct{ sent, received prometheus.Counter }
 
-func newTraffic(v *prometheus.CounterVec, peer string) *traffic {
-	return &traffic{v.WithLabelValues(peer, "sent"), v.WithLabelValues(peer, "received")}
-}
-
 // noteZone counts the connection's bytes from now on, if a call says that it comes from another
 // zone. The connection is nil for a call from within the process.
 func (c *conn) noteZone(md metadata.MD) {
