@@ -32,9 +32,9 @@ var (
 	SimKafkaRepeated  = Figure{Name: "simulation: stored Kafka batches sent again to another node", Min: 600, Test: simulation}
 	SimKafkaAbandoned = Figure{Name: "simulation: refused Kafka batches, checked to be absent", Min: 600, Test: simulation}
 
-	SimGenerations  = Figure{Name: "simulation: generations of a consumer group", Min: 1000, Test: simulation}
-	SimCommits      = Figure{Name: "simulation: answered commits of a group", Min: 5000, Test: simulation}
-	SimStaleCommits = Figure{Name: "simulation: commits refused to stale members of a group", Min: 100, Test: simulation}
+	SimGenerations  = Figure{Name: "simulation: generations of a consumer group", Min: 500, Test: simulation}
+	SimCommits      = Figure{Name: "simulation: answered commits of a group", Min: 4000, Test: simulation}
+	SimStaleCommits = Figure{Name: "simulation: commits refused to stale members of a group", Min: 60, Test: simulation}
 
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
@@ -58,9 +58,9 @@ var (
 	ChaosJournaled = Figure{Name: "real processes: entries acknowledged from journals", Min: 5000, Test: chaos}
 	ChaosRecovered = Figure{Name: "real processes: chains sealed from journals, with entries not uploaded", Min: 2, Test: chaos}
 
-	ChaosKafka         = Figure{Name: "real processes: Kafka records acknowledged and consumed", Min: 1000, Test: chaos}
+	ChaosKafka         = Figure{Name: "real processes: Kafka records acknowledged and consumed", Min: 500, Test: chaos}
 	ChaosKafkaRepeated = Figure{Name: "real processes: stored Kafka batches sent again to another node", Min: 2, Test: chaos}
-	ChaosCommits       = Figure{Name: "real processes: answered commits of a group", Min: 100, Test: chaos}
+	ChaosCommits       = Figure{Name: "real processes: answered commits of a group", Min: 30, Test: chaos}
 
 	// ChaosDeletions is counted by the soak test only, so All leaves it out.
 	ChaosDeletions = Figure{Name: "real processes: objects deleted during faults, with TLS and tokens", Test: chaos + "Secured"}

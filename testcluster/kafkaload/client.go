@@ -44,6 +44,11 @@ func (c *client) sleep(ctx context.Context, average time.Duration) bool {
 	return retry.Sleep(ctx, time.Duration(c.rnd.Int64N(int64(2*average)))) == nil
 }
 
+// rest is sleep between two steps of a consumer. It is short once the consumers only have to catch up.
+func (c *client) rest(average time.Duration) bool {
+	return c.sleep(c.producing, average) || c.sleep(c.ctx, c.Backoff/2)
+}
+
 func (c *client) anyBroker() string { return c.Brokers[c.rnd.IntN(len(c.Brokers))] }
 
 func (c *client) close() {

@@ -15,7 +15,7 @@ import (
 
 // consume follows a partition from its start.
 func (c *client) consume(partition int32) error {
-	for at, pause := int64(0), c.Pause; c.sleep(c.ctx, pause); {
+	for at, pause := int64(0), c.Pause; c.rest(pause); {
 		next, err := c.fetch(partition, at, c.Timeout/2)
 		if err == nil && c.rnd.IntN(4) == 0 {
 			err = c.askEnd(partition)

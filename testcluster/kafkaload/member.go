@@ -39,7 +39,7 @@ type position struct {
 // beMember processes records in the group. It keeps its generation when the coordinator changes.
 func (c *client) beMember() error {
 	m := &member{client: c}
-	for pause := c.Backoff; c.sleep(c.ctx, pause); {
+	for pause := c.Backoff; c.rest(pause); {
 		err := m.step()
 		switch pause = max(c.Backoff, c.Pause/4); {
 		case err == nil:

@@ -14,7 +14,7 @@ const kafkaRecordsMin = 20
 // startKafka starts the Kafka clients. Their topic is there then.
 func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 	load := kafkaload.Load{
-		Log: "kafka", Partitions: 2, Members: 2, Seed: w.seed,
+		Log: "kafka", Partitions: 2, Seed: w.seed,
 		Ledger: func(string) *testcluster.Ledger { return w.ledger },
 		Failed: func(err error) {
 			w.logf("%v", err)
@@ -22,6 +22,9 @@ func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 		},
 		Dial:  w.Net.Host(testcluster.ClientHost).Dial,
 		Pause: 12 * time.Second, Backoff: 2 * time.Second, Timeout: 24 * time.Second, Session: 40 * time.Second,
+	}
+	if w.seed/8%2 == 0 { // a group costs more than the other Kafka clients together
+		load.Members = 2
 	}
 	for i := range w.keepers {
 		load.Brokers = append(load.Brokers, kafkatest.Addr(name(i)))
@@ -36,6 +39,7 @@ func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 // finishKafka waits for the Kafka clients to catch up, after all faults have ended.
 func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 	if w.Failed() {
+		load.Stop()
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, recovery)

@@ -241,7 +241,7 @@ func (w *world) live(events []event) {
 		all.Wait()
 		w.closing.Wait()
 	}()
-	kafka := w.startKafka(ctx)
+	kafka := w.startKafka(w.Context())
 	defer kafka.Stop()
 	calls := w.clients(ctx, &all)
 	for _, k := range w.keepers {
@@ -251,9 +251,9 @@ func (w *world) live(events []event) {
 	w.storm(events)
 	w.logf("all faults have ended")
 	w.recover(ctx)
-	w.finishKafka(ctx, kafka)
 	cancel()
 	all.Wait()
+	w.finishKafka(w.Context(), kafka)
 	for _, k := range w.keepers {
 		if err := calls.judge(w.Context(), k.node); err != nil {
 			w.Errorf("%v", err)
