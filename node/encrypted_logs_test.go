@@ -12,9 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -148,6 +150,7 @@ func TestEncryptedStreamIsCreatedOnce(t *testing.T) {
 		for _, code := range []int{201, 200} {
 			c.want(code, 0, "PUT", "s", "1", "Wpd-Encrypt", "true", "Stream-Closed", "true")
 		}
+		require.Equal(t, "no-store", c.want(200, 0, "GET", "s", "").Header().Get("Cache-Control"))
 		c.want(201, 0, "PUT", "fork", "2", "Stream-Forked-From", "/v1/stream/s")
 		require.Equal(t, "[1,2]", c.want(200, 0, "GET", "fork", "").Body.String())
 		info, err := c.log("fork").Info(t.Context())
@@ -190,5 +193,44 @@ func TestEncryptedTopic(t *testing.T) {
 		_, err := conn.Produce("t", 2, recordtest.Encode(0, recordtest.Values("still there")...))
 		require.NoError(t, err)
 		require.Contains(t, string(conn.Fetch("t", 2, 0).RecordBatches), "still there")
+	})
+}
+
+// TestEncryptedReadersShareNoMemory: readers at different places get their own entries, also of the
+// largest size, although the node uses its buffers again and one reader stalls.
+func TestEncryptedReadersShareNoMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 1, testcluster.WithEncryption())
+		log, err := c.Client().Create(t.Context(), "a", wpd.LogConfig{Encrypt: true, EntryBytesMax: 8 << 20})
+		require.NoError(t, err)
+		entry := func(lsn wpd.LSN) []byte {
+			if lsn == 40 {
+				return bytes.Repeat([]byte{40}, 8<<20)
+			}
+			return bytes.Repeat([]byte{byte(lsn)}, 100<<10)
+		}
+		w, err := log.Writer(t.Context())
+		require.NoError(t, err)
+		for lsn := range wpd.LSN(60) {
+			_, err = w.Append(t.Context(), entry(lsn+1))
+			require.NoError(t, err)
+		}
+		require.NoError(t, w.Close())
+		var readers sync.WaitGroup
+		for from := wpd.LSN(1); from < 30; from += 10 {
+			readers.Go(func() {
+				next := from
+				for e, err := range log.Read(t.Context(), wpd.From(from)) {
+					if !assert.NoError(t, err) || !assert.True(t, bytes.Equal(entry(next), e.Data), "LSN %d", next) {
+						return
+					}
+					if next++; next == 3 {
+						time.Sleep(5 * time.Second)
+					}
+				}
+				assert.EqualValues(t, 61, next)
+			})
+		}
+		readers.Wait()
 	})
 }

@@ -18,3 +18,14 @@ func AwaitFetch(ctx context.Context, bytes int) error {
 	}
 	return nil
 }
+
+type borrowKey struct{}
+
+// WithBorrowedChunks is for a reader that is done with a chunk when it calls Next of that stream
+// again. The stream may then use the chunk's memory anew. Close gives up no chunk.
+func WithBorrowedChunks(ctx context.Context) context.Context {
+	return context.WithValue(ctx, borrowKey{}, true)
+}
+
+// BorrowsChunks reports whether the context is from WithBorrowedChunks.
+func BorrowsChunks(ctx context.Context) bool { return ctx.Value(borrowKey{}) != nil }

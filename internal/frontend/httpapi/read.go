@@ -138,6 +138,8 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 // is revalidated, and so is one that renews or outlives a time to live.
 func (s *Server) cacheControl(st stream, atEnd bool) string {
 	switch {
+	case st.Encrypted: // a cache would keep plain text, also after an erasure
+		return "no-store"
 	case atEnd, st.Expiry(1) != 0:
 		return "private, no-cache"
 	case s.cfg.TokensRequired:

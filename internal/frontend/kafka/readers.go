@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -164,6 +165,9 @@ type convertedCache struct {
 	order []convertedKey
 }
 
+// convertedLife is how long the cache keeps a batch at most, which may be of a log that is erased.
+const convertedLife = 10 * time.Second
+
 type convertedKey struct {
 	log      fragment.LogID
 	from, to fragment.LSN
@@ -182,8 +186,22 @@ func (c *convertedCache) put(key convertedKey, b []byte) {
 	if c.byKey[key] != nil {
 		return
 	}
+	if len(c.order) == 0 {
+		time.AfterFunc(convertedLife, func() { c.shrink(math.MaxInt) })
+	}
 	c.byKey[key], c.order, c.room = b, append(c.order, key), c.room-len(b)-elementBytes
-	for c.room < 0 && len(c.order) > 0 {
+	c.shrinkLocked(0)
+}
+
+func (c *convertedCache) shrink(room int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.shrinkLocked(room)
+}
+
+// shrinkLocked drops the oldest batches until there is that much room, or none is left.
+func (c *convertedCache) shrinkLocked(room int) {
+	for c.room < room && len(c.order) > 0 {
 		c.room += len(c.byKey[c.order[0]]) + elementBytes
 		delete(c.byKey, c.order[0])
 		c.order = c.order[1:]

@@ -2,8 +2,10 @@ package reading
 
 import (
 	"context"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/streams"
 )
 
 // decryptBytesMax bounds a chunk of several encrypted batches. Unlike stored batches, decrypted
@@ -25,7 +27,7 @@ func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, size in
 	if err != nil {
 		return nil, err
 	}
-	buf := make([]byte, size)
+	buf := st.buffer(ctx, size)
 	for i, b := range batches {
 		plain, err := st.decrypter.Decrypt(buf, b, from.log, key.Secret())
 		if err != nil && i > 0 {
@@ -40,4 +42,29 @@ func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, size in
 		batches[i] = plain
 	}
 	return batches, nil
+}
+
+// buffers has the memory of chunks that readers gave back. Fresh memory must be cleared, and is not
+// in the processor's cache; that costs half as much as decrypting into it.
+var buffers sync.Pool
+
+// buffer returns memory for a decrypted chunk.
+func (st *stream) buffer(ctx context.Context, size int) []byte {
+	if size < decryptBytesMax/4 || !streams.BorrowsChunks(ctx) {
+		return make([]byte, size)
+	}
+	b, _ := buffers.Get().(*[]byte)
+	if b == nil || len(*b) < size || len(*b) > 4*size {
+		b = new(make([]byte, size+size/8))
+	}
+	st.lent = b
+	return (*b)[:size]
+}
+
+// takeBack takes the memory of the last chunk, if that was only borrowed.
+func (st *stream) takeBack() {
+	if st.lent != nil {
+		buffers.Put(st.lent)
+		st.lent = nil
+	}
 }

@@ -27,6 +27,7 @@ type stream struct {
 	close func() // idempotent
 
 	decrypter fragment.Decrypter
+	lent      *[]byte // see buffer
 
 	redirects    bool // see Service.Read
 	redirectedTo fragment.Epoch
@@ -83,6 +84,7 @@ func (st *stream) Close() error {
 
 // Next implements api.Stream.
 func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
+	st.takeBack()
 	for {
 		if st.ended || st.left == 0 || st.r.To != 0 && st.next >= st.r.To {
 			return api.Chunk{}, io.EOF
