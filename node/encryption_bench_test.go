@@ -110,6 +110,7 @@ func BenchmarkEncryption(b *testing.B) {
 // BenchmarkEncryptedTakeover kills the writer of 10,000 logs, and measures until each has taken an append again.
 func BenchmarkEncryptedTakeover(b *testing.B) {
 	const logs = 10_000
+	defer time.Sleep(10 * time.Second) // probes of the gossip outlive a cluster
 	inTurns(b, "s", func(encrypt bool) (seconds float64) {
 		round := &benchRound{B: b}
 		defer round.end()
