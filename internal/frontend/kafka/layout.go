@@ -215,9 +215,3 @@ func inspect(b []byte, layout []field, req kmsg.Request) (clientID, body []byte,
 	w.tags()
 	return clientID, body, w.elements, w.err
 }
-
-// number reads a number in a layout.
-func number(text string) int64 {
-	n, _ := strconv.ParseInt(text, 10, 64)
-	return n
-}
