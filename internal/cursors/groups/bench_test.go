@@ -123,7 +123,7 @@ func (d *daemons) metric(i int, pattern string) (sum float64) {
 	return sum
 }
 
-func commitOffset(ctx context.Context, c *kgo.Client, group string, offset int64) error {
+func commitOffset(ctx context.Context, c kmsg.Requestor, group string, offset int64) error {
 	req := (&member{group: group, generation: -1}).commitRequest("t", "", offset)
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
@@ -226,12 +226,28 @@ func BenchmarkKillCoordinator(b *testing.B) {
 	soon := []kgo.Opt{kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }), kgo.MetadataMinAge(100 * time.Millisecond), kgo.RequestRetries(1000)}
 	producer, consumer := d.client(append(soon, kgo.RecordPartitioner(kgo.ManualPartitioner()))...), d.client(soon...)
 	produce := func() error { return producer.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr() }
+	// franz-go forgets a dead coordinator only when it refreshes its metadata, so each attempt asks.
+	var at int
+	commit := func(offset int64) {
+		for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+			found, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).RequestWith(ctx, consumer)
+			if err == nil {
+				err = kerr.ErrorForCode(found.ErrorCode)
+			}
+			if err == nil {
+				next := slices.Index(d.all("kafka-listen"), fmt.Sprintf("%s:%d", found.Host, found.Port))
+				if err = commitOffset(ctx, consumer.Broker(int(found.NodeID)), "g", offset); err == nil {
+					at = next
+					return
+				}
+			}
+			require.Less(b, time.Since(began), 20*time.Second, err)
+		}
+	}
 	var takeOver, later []time.Duration
 	for round := range int64(5) {
-		require.NoError(b, commitOffset(ctx, consumer, "g", 2*round))
-		found, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}).RequestWith(ctx, d.client())
-		require.NoError(b, err)
-		at := slices.Index(d.all("kafka-listen"), fmt.Sprintf("%s:%d", found.Host, found.Port))
+		commit(2 * round)
+		dead := at
 		d.wpd("cluster", "move", "t~0", fmt.Sprint("n", at))
 		require.NoError(b, produce())
 
@@ -242,11 +258,11 @@ func BenchmarkKillCoordinator(b *testing.B) {
 			assert.NoError(b, produce())
 			takeOver = append(takeOver, time.Since(killed))
 		})
-		require.Eventually(b, func() bool { return commitOffset(ctx, consumer, "g", 2*round+1) == nil }, time.Minute, 10*time.Millisecond)
+		commit(2*round + 1)
 		committed := time.Since(killed)
 		wg.Wait()
 		later = append(later, committed-takeOver[round])
-		d.start(at)
+		d.start(dead)
 		d.await()
 	}
 	b.ReportMetric(median(takeOver), "take-over-s")

@@ -155,13 +155,16 @@ func TestEmptyGroupsExpire(t *testing.T) {
 	})
 }
 
-// Each group commits once a second, at its own moment, to a bucket that is 25 ms away.
+// Each group commits once a second, at its own moment.
 func TestCostOfManyGroups(t *testing.T) {
 	const seconds = 10
-	for journal, createsMax := range map[bool]float64{false: 25, true: 5} {
-		if journal && !testlevel.Full() {
-			continue
-		}
+	cases := []struct {
+		journal    bool
+		latency    time.Duration
+		createsMax float64
+	}{{false, time.Microsecond, 25}, {false, 25 * time.Millisecond, 25}, {true, 25 * time.Millisecond, 5}}
+	for _, c := range testlevel.Pick(cases[:1], cases) {
+		journal, latency, createsMax := c.journal, c.latency, c.createsMax
 		commits := map[int]uint64{}
 		counts := testlevel.Pick([]int{20, 100}, []int{50, 1000})
 		for _, n := range counts {
@@ -171,7 +174,7 @@ func TestCostOfManyGroups(t *testing.T) {
 					all[i] = w.member(fmt.Sprint("g", i))
 				}
 				for _, i := range w.All() {
-					w.Node(i).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Delay: 25 * time.Millisecond})
+					w.Node(i).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Delay: latency})
 				}
 				run := func(from, to int64) {
 					var wg sync.WaitGroup
@@ -200,7 +203,7 @@ func TestCostOfManyGroups(t *testing.T) {
 				after, last := count()
 				commits[n] = last - index
 				most := float64(max(after[0]-before[0], after[1]-before[1], after[2]-before[2])) / seconds
-				t.Logf("journal=%v, %d groups: %d Raft commits in %d s, at most %.1f creates a second and node", journal, n, commits[n], seconds, most)
+				t.Logf("journal=%v, bucket at %v, %d groups: %d Raft commits in %d s, at most %.1f creates a second and node", journal, latency, n, commits[n], seconds, most)
 				require.LessOrEqual(w, most, createsMax)
 			})
 		}

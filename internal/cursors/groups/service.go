@@ -22,7 +22,7 @@ import (
 const (
 	noun = "group"
 	// writesPerSecond bounds the entries of each shard while several groups are active. A node's
-	// shards write together, so that is also about the number of its fragments.
+	// shards write together, in about two fragments each time.
 	writesPerSecond = 10
 )
 

@@ -168,9 +168,10 @@ func (sh *Shard[T]) round(calls []*call[T]) error {
 func (sh *Shard[T]) write(ctx context.Context) error {
 	t, p := sh.table, sh.table.progress()
 	data, base, subject := t.Pending()
+	began := time.Now()
 	ack, err := logcall.Once(ctx, sh.set.cfg.Logs, logcall.Request{Log: sh.Log, Entries: []fragment.Entry{{Data: data}}, IfTail: p.Tail(), Codec: fragment.CodecS2})
 	if ack.Durability != api.DurabilityJournal { // whose uploads are paced already
-		sh.pace.wrote(subject)
+		sh.pace.wrote(subject, time.Since(began))
 	}
 	if t.Settle(err == nil); errors.Is(err, api.ErrStored) {
 		return api.ErrUncertain // the next round reads it
