@@ -214,11 +214,12 @@ func TestBroken(t *testing.T) {
 func TestConvert(t *testing.T) {
 	when := time.UnixMicro(1_700_000_000_123_456).UTC()
 	log := api.LogInfo{
-		Name: "a", ID: 2, Config: api.LogConfig{EntryBytesMax: 3, Dedicated: true, Zone: "z", RetentionAge: time.Hour, RetentionBytes: 16, Durability: api.DurabilityJournal, ContentType: "text/plain"}, ConfigVersion: 4, Generation: 5, Created: when, First: 6, Tail: 7,
+		Name: "a", ID: 2, Config: api.LogConfig{EntryBytesMax: 3, Dedicated: true, Zone: "z", RetentionAge: time.Hour, RetentionBytes: 16, Durability: api.DurabilityJournal, ContentType: "text/plain", Encrypt: true}, ConfigVersion: 4, Generation: 5, Created: when, First: 6, Tail: 7,
 		Bytes: 8, TrimmedBytes: 9, Extents: []api.Extent{{Chain: 10, Attachment: 11, From: 12, To: 13}},
 		Writer: "n1", Epoch: 14, Holds: []api.Hold{{Name: "h", From: 15}}, Expired: when, Exclusive: true, NotUploaded: 1, Fallback: true,
 		Fork:       api.ForkInfo{Source: "s", SourceID: 1, At: 17, SharedBytes: 18},
 		LastAppend: when, Closed: true, ExpiresAt: when, TTL: time.Minute, Partitions: 19, CleanupPolicy: "compact",
+		Keys: []fragment.KeyID{{20}, {21}},
 	}
 	filled(t, log)
 	filled(t, log.Config)

@@ -42,6 +42,11 @@ var (
 	// ErrLogClosed: the log was closed over HTTP (Stream-Closed), and takes no more
 	// entries. Is ErrInvalid too.
 	ErrLogClosed error = &sentinel{"the log was closed", ErrInvalid}
+	// ErrKey: the node cannot get the key of an encrypted log until an operator acts. The text says
+	// why: the key is missing, the master key is wrong, or the node has no key store. No entry is
+	// lost by this, and nothing was done. It Is ErrInvalid too, which ends a call in every version of
+	// the client. A key store that does not answer is ErrUnavailable instead.
+	ErrKey error = &sentinel{"no usable key", ErrInvalid}
 	// ErrForbidden: the node does not do that for anybody, or not as it is
 	// configured.
 	ErrForbidden = errors.New("forbidden")
