@@ -113,9 +113,12 @@ func (r *request) audited(ctx context.Context, field, name string, f func(*auth.
 	return err
 }
 
-func (s *Server) apiVersions(context.Context, *request, *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
+func (s *Server) apiVersions(_ context.Context, _ *request, req *kmsg.ApiVersionsRequest) (*kmsg.ApiVersionsResponse, error) {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, key := range slices.Sorted(maps.Keys(s.endpoints)) {
+		if key == kmsg.ConsumerGroupHeartbeat.Int16() && req.ClientSoftwareName == "kgo" {
+			continue // without this API, franz-go chooses the classic protocol by itself
+		}
 		e := s.endpoints[key]
 		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: e.min, MaxVersion: e.max})
 	}

@@ -24,7 +24,7 @@ func (s *Server) groupAPIs() []*endpoint {
 		handle(0, 5, s.syncGroup),
 		handle(0, 4, s.heartbeat),
 		handle(0, 5, s.leaveGroup),
-		handle(0, 0, s.consumerGroupHeartbeat),
+		handle(0, 1, s.consumerGroupHeartbeat),
 
 		overlap(2, 8, s.offsetCommit),
 		handle(1, 8, s.offsetFetch),
@@ -208,8 +208,7 @@ func (s *Server) leaveGroup(ctx context.Context, r *request, req *kmsg.LeaveGrou
 }
 
 // consumerGroupHeartbeat refuses the protocol of KIP-848 as a broker does that has it turned off.
-// Without the API, a client could not be told what to change. Version 1 is left out, because
-// franz-go then chooses the classic protocol by itself.
+// Without the API, a client could not be told what to change: librdkafka would wait for ever.
 func (s *Server) consumerGroupHeartbeat(_ context.Context, r *request, _ *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 	resp.ErrorCode, resp.ErrorMessage = s.explain(r, refuse(kerr.UnsupportedVersion, "wpd has only the classic group protocol: set group.protocol=classic"))
