@@ -59,6 +59,7 @@ type Progress struct {
 	recovery *positions.Recovery // that came after the last entry; nil: none is known
 }
 
+//lint:ignore U1000 the tables of other packages get it by embedding
 func (p *Progress) progress() *Progress { return p }
 
 // Tail returns the LSN before which all entries are applied.

@@ -295,7 +295,7 @@ func TestSegmentsAreThoseOfPgReceivewal(t *testing.T) {
 			s = s.standby().replace(s, 0)
 			receiver.stop()
 			reference.wait()
-			receiver = s.receive()
+			s.receive()
 			reference = w.start("pg_receivewal", "-h", s.socket, "-D", dir, "--synchronous", "--no-loop")
 			s.insert(1)
 			s.nextSegment()
