@@ -105,9 +105,9 @@ func TestLargeBatchIsAtomic(t *testing.T) {
 		inWorld(t, 3, func(w *world) {
 			p := w.create("t", 2, d).Partitions[0]
 			outcomes := make(map[string]int)
-			for step, writer := 0, 0; outcomes["acknowledged"] == 0; step++ {
-				require.Less(w, step, 40, outcomes)
-				first, producer := w.warm(writer, p.Log, d), topics.Producer{ID: int64(step)}
+			for round, step, writer := 0, 0, 0; outcomes["acknowledged"] == 0; round++ {
+				require.Less(w, round, 100, outcomes)
+				first, producer := w.warm(writer, p.Log, d), topics.Producer{ID: int64(round)}
 				wait := w.send(writer, records(p.Log, producer, count))
 				time.Sleep(time.Duration(step*step) * 100 * time.Microsecond)
 				w.Kill(writer)
@@ -122,6 +122,9 @@ func TestLargeBatchIsAtomic(t *testing.T) {
 					outcomes["nothing"]++
 				default:
 					require.Equal(w, count, there)
+				}
+				if outcomes["nothing"] > 0 { // until then, the write to the own journal has beaten the kill
+					step++
 				}
 				writer = (writer + 1) % 3
 				a := w.store(writer, p.Log, producer, count)
