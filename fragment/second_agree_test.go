@@ -56,7 +56,7 @@ func inSecond(t *testing.T, f fragment.Frozen) *second.Object {
 		}
 		if !a.Key.IsZero() {
 			for _, x := range a.Fork.From(0) {
-				last.SharedKeys = append(last.SharedKeys, x.Key)
+				last.Fork.SharedKeys = append(last.Fork.SharedKeys, x.Key)
 			}
 		}
 	}

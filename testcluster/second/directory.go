@@ -38,8 +38,7 @@ type (
 		Fork                        *Fork // nil: the record has none
 		Attributes                  string
 		Topic                       Topic
-		Key                         [16]byte   // its id; zero: the log is not encrypted
-		SharedKeys                  [][16]byte // of Fork.Shared, if the log is encrypted
+		Key                         [16]byte // its id; zero: the log is not encrypted
 	}
 )
 

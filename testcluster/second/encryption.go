@@ -25,7 +25,7 @@ func (o *Object) keyIDs(c *cursor) {
 		must(a.Key != [16]byte{}, "an encrypted log without a key id")
 		if a.Fork != nil {
 			for range a.Fork.Shared {
-				a.SharedKeys = append(a.SharedKeys, id())
+				a.Fork.SharedKeys = append(a.Fork.SharedKeys, id())
 			}
 		}
 	})

@@ -3,10 +3,11 @@ package second
 type (
 	// Fork is what a log has from the log that it was forked from.
 	Fork struct {
-		At        uint64
-		Time      int64
-		Ancestors []Ancestor
-		Shared    []SharedExtent
+		At         uint64
+		Time       int64
+		Ancestors  []Ancestor
+		Shared     []SharedExtent
+		SharedKeys [][16]byte // of Shared, in an attach record of an encrypted log
 	}
 	// Ancestor is a log that a fork descends from.
 	Ancestor struct {
