@@ -53,7 +53,9 @@ func (w streamWriter) Create(ctx context.Context, c streams.Creation) (fragment.
 	return r.Log.ID, nil
 }
 
-// Digest implements streams.Local.
+var _ streams.Digester = streamWriter{}
+
+// Digest implements streams.Digester.
 func (w streamWriter) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
 	return w.s.keys.Digest(ctx, log, digest)
 }

@@ -52,7 +52,7 @@ func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log
 
 // Digest implements httpapi.Logs.
 func (s *Streams) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
-	return s.router.logs.Streams().Digest(ctx, log, digest)
+	return s.router.logs.Streams().(streams.Digester).Digest(ctx, log, digest)
 }
 
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
