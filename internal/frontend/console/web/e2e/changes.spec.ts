@@ -96,7 +96,7 @@ test("settings, holds, clients and storage", async ({ ui, cluster }) => {
   await ui.fill({ Before: "21" });
   await ui.submit("Trim");
 
-  await cluster.wpd(["gc", "run"]);
+  await cluster.wpd(["gc", "run", "--wait"]);
   await cluster.append("billing/invoices", orders(51, 70));
   await ui.link("Storage").click();
   await expect(ui.rows("Ranges")).toHaveText([/^trimmed/, /^compacted/, /^fragments/]);
