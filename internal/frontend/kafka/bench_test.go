@@ -243,6 +243,7 @@ func BenchmarkLatency(b *testing.B) {
 }
 
 // BenchmarkInFlight compares five requests in flight with one, at a bucket that is 25 ms away.
+// When it is idempotent, this version of franz-go keeps only four in flight.
 func BenchmarkInFlight(b *testing.B) {
 	c := kafkatest.Start(b, 1, nil, testcluster.WithLinks(testcluster.Link{}, testcluster.Link{Delay: 12500 * time.Microsecond}))
 	c.CreateTopic("t", 1)
@@ -253,7 +254,9 @@ func BenchmarkInFlight(b *testing.B) {
 			return float64(records*len(payload)) / 1e6 / seconds(func() { produceAll(b, client, "t", 1, records) })
 		}
 	}
-	inTurns(b, "MB/s", speed(1500), speed(300, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1)))
+	one := speed(300, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
+	inTurns(b, "five-MB/s", speed(1500, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(5)), one)
+	inTurns(b, "idempotent-four-MB/s", speed(1500), one)
 }
 
 // BenchmarkIdle has 100 consumers that each wait for 10, or for all, of 1,000 partitions.
