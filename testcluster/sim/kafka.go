@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkaload"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/testcluster"
-	"github.com/wpd-io/wpd/testcluster/kafkaload"
 )
 
 const kafkaRecordsMin = 20
