@@ -46,7 +46,7 @@ func (w *town) byInstall(change ...func(*Config)) (leader, behind *townNode) {
 }
 
 // deposed returns a member that is partitioned with so many commands that were never
-// committed, and the leader of the two others, who have nothing but a snapshot.
+// committed, and the leader of the two others, who have a snapshot in place of those entries.
 func (w *town) deposed(commands int) (old, leader *townNode) {
 	old, second, third := w.trio()
 	before := old.m().raft.LastIndex()
@@ -64,7 +64,15 @@ func (w *town) deposed(commands int) (old, leader *townNode) {
 	proposeAt(w.t, leader, "a")
 	w.eventually(func() bool { return second.m().Applied() == third.m().Applied() })
 	compact(w.t, second, third)
-	return old, leader
+	// A leader repeats an unanswered request for as long as it leads. This one's has entries from
+	// before the compaction, which would replace the uncommitted ones ahead of the snapshot.
+	next := second
+	if leader == second {
+		next = third
+	}
+	to := next.m()
+	require.NoError(w.t, leader.m().raft.LeadershipTransferToServer(raft.ServerID(to.Identity()), to.streams.Self().Server()).Error())
+	return old, w.leader(next)
 }
 
 func TestRestartAfterInstall(t *testing.T) {
