@@ -22,16 +22,31 @@ func (b *Bucket) decrypt(ctx context.Context, d *fragment.Decrypter, stored frag
 	}
 	k, err := cmp.Or(b.opts.Keys, keys.None).Key(ctx, keys.ID(key))
 	if err != nil {
-		return fragment.Batch{}, encryption.Error(fmt.Sprintf("@%d", log), err)
+		return fragment.Batch{}, encryption.Error(b.nameOf(log), err)
 	}
 	return d.Decrypt(nil, stored, log, k.Secret())
 }
 
 // keyOf returns the key of a log; zero if it has none, or the log is not known.
 func (b *Bucket) keyOf(id fragment.LogID) fragment.KeyID {
+	if l := b.logByID(id); l != nil {
+		return l.Key
+	}
+	return fragment.KeyID{}
+}
+
+// nameOf names a log in an error. The source of a fork may be known only by its id.
+func (b *Bucket) nameOf(id fragment.LogID) string {
+	if l := b.logByID(id); l != nil && l.Name != "" {
+		return l.Name
+	}
+	return fmt.Sprintf("@%d", id)
+}
+
+func (b *Bucket) logByID(id fragment.LogID) *Log {
 	i, found := slices.BinarySearchFunc(b.logs, id, func(l *Log, id fragment.LogID) int { return cmp.Compare(l.ID, id) })
 	if !found {
-		return fragment.KeyID{}
+		return nil
 	}
-	return b.logs[i].Key
+	return b.logs[i]
 }
