@@ -15,6 +15,9 @@ func (s *Service) EraseAfter(ctx context.Context, id fragment.LogID, remove func
 	return s.keys.Erase(ctx, id, remove)
 }
 
+// KeyEraser returns what destroys the keys of deleted logs. It is for the router.
+func (s *Service) KeyEraser() keys.Eraser { return s.keys }
+
 // logCipher encrypts what a log stores. It is zero for a log that is not encrypted. Guarded by log.mu.
 type logCipher struct {
 	key *keys.Key

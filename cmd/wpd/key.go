@@ -187,7 +187,7 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 	if err := keystore.CheckOutsideBuckets(to); err != nil {
 		return err
 	}
-	return withKeyStore(cmd.Context(), e, true, func(ctx context.Context, store *keystore.Store) (err error) {
+	return withKeyStore(cmd.Context(), e, func(ctx context.Context, store *keystore.Store) (err error) {
 		target, err := blobstore.Open(ctx, to, blobstore.Options{})
 		if err != nil {
 			return err
@@ -212,8 +212,9 @@ func backUpKeys(cmd *cobra.Command, to string) (err error) {
 	})
 }
 
-func withKeyStore(ctx context.Context, e node.EncryptionConfig, readOnly bool, f func(context.Context, *keystore.Store) error) error {
-	store, done, err := connect.OpenKeyStore(ctx, e, readOnly)
+// withKeyStore opens the key store for reading.
+func withKeyStore(ctx context.Context, e node.EncryptionConfig, f func(context.Context, *keystore.Store) error) error {
+	store, done, err := connect.OpenKeyStore(ctx, e, true)
 	if err != nil {
 		return err
 	}

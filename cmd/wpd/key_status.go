@@ -17,12 +17,14 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/rpc/client"
 )
 
 // keyStatus is the result of wpd key status.
@@ -65,12 +67,12 @@ that no log uses: those of logs that were deleted without --erase. --all lists t
 }
 
 // withKeysInUse calls f with the key store, and with the logs of each key from a server's current metadata.
-func withKeysInUse(cmd *cobra.Command, readOnly bool, f func(context.Context, *keystore.Store, map[keys.ID][]string) error) error {
+func withKeysInUse(cmd *cobra.Command, f func(context.Context, *client.Admin, *keystore.Store, map[keys.ID][]string) error) error {
 	e, err := neededKeys(cmd)
 	if err != nil {
 		return err
 	}
-	return withKeyStore(cmd.Context(), e, readOnly, func(_ context.Context, store *keystore.Store) error {
+	return withKeyStore(cmd.Context(), e, func(_ context.Context, store *keystore.Store) error {
 		ctx, a, done, err := connect.Admin(cmd)
 		if err != nil {
 			return err
@@ -98,7 +100,7 @@ func withKeysInUse(cmd *cobra.Command, readOnly bool, f func(context.Context, *k
 				logs[keys.ID(id)] = append(logs[keys.ID(id)], l.Name)
 			}
 		}
-		return f(ctx, store, logs)
+		return f(ctx, a, store, logs)
 	})
 }
 
@@ -107,7 +109,7 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 	if err != nil {
 		return err
 	}
-	show := func(ctx context.Context, store *keystore.Store, logs map[keys.ID][]string) (err error) {
+	show := func(ctx context.Context, _ *client.Admin, store *keystore.Store, logs map[keys.ID][]string) (err error) {
 		s := keyStatus{KeyStore: blobstore.Redact(e.KeyStore), ID: store.ID(), Keys: []keyUse{}, WithLogs: !storeOnly}
 		if s.Masters, err = store.Masters(ctx); err != nil {
 			return err
@@ -130,12 +132,12 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 			"missing or damaged: wpd key backup --key-store COPY --to KEY_STORE restores it. erasing: wpd key erase ID. erased: delete its logs")
 	}
 	if !storeOnly {
-		return withKeysInUse(cmd, true, show)
+		return withKeysInUse(cmd, show)
 	}
 	if cmd.Flags().Changed("addr") {
 		return exit.Usagef(cmd, "--store-only and --addr exclude each other")
 	}
-	return withKeyStore(cmd.Context(), e, true, func(ctx context.Context, store *keystore.Store) error { return show(ctx, store, nil) })
+	return withKeyStore(cmd.Context(), e, func(ctx context.Context, store *keystore.Store) error { return show(ctx, nil, store, nil) })
 }
 
 func (s *keyStatus) print(w io.Writer, ink output.Ink, all bool) error {
@@ -201,8 +203,8 @@ func newKeyEraseCommand() *cobra.Command {
 		Short: "Destroy the key of a log that is deleted already",
 		Long: `Destroy a key for good, so that its entries cannot be read from any backup. This erases a
 log that was deleted without --erase, and finishes an erasure that was interrupted.
-wpd key status --all shows the ids. The command asks a server, and refuses a key that a
-log or a fork still uses. It works on the key store itself, so no audit log records it.`,
+wpd key status --all shows the ids. A server destroys the key, and records that in its
+audit log. A key that a log or a fork still uses is refused.`,
 		Example: `  wpd key erase 7b7c831d1c902015740489ea15542638`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -210,8 +212,8 @@ log or a fork still uses. It works on the key store itself, so no audit log reco
 			if err != nil {
 				return exit.Advise(exit.WithCode(exit.Usage, err), "wpd key status --all shows the ids; to erase a log by its name: wpd log delete LOG --erase")
 			}
-			return withKeysInUse(cmd, false, func(ctx context.Context, store *keystore.Store, logs map[keys.ID][]string) error {
-				return eraseKey(ctx, cmd, store, id, logs[id])
+			return withKeysInUse(cmd, func(ctx context.Context, a *client.Admin, store *keystore.Store, logs map[keys.ID][]string) error {
+				return eraseKey(ctx, cmd, a, store, id, logs[id])
 			})
 		},
 	}
@@ -220,7 +222,7 @@ log or a fork still uses. It works on the key store itself, so no audit log reco
 	return cmd
 }
 
-func eraseKey(ctx context.Context, cmd *cobra.Command, store *keystore.Store, id keys.ID, logs []string) error {
+func eraseKey(ctx context.Context, cmd *cobra.Command, a *client.Admin, store *keystore.Store, id keys.ID, logs []string) error {
 	if len(logs) > 0 {
 		return exit.Advise(exit.WithCode(exit.Conflict, fmt.Errorf("key %s is used by log %s", id, someLogs(logs))), "wpd log delete LOG --erase")
 	}
@@ -231,8 +233,10 @@ func eraseKey(ctx context.Context, cmd *cobra.Command, store *keystore.Store, id
 	if info.State == keystore.StateMissing {
 		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("the key store has no key %s", id)), "wpd key status --all")
 	}
-	if err := store.Destroy(ctx, id); err != nil {
-		return exit.Advise(exit.WithCode(exit.Unknown, err), "run the command again")
+	if err := a.EraseKey(ctx, fragment.KeyID(id)); errors.Is(err, wpd.ErrUncertain) {
+		return exit.Advise(err, "run the command again")
+	} else if err != nil {
+		return err
 	}
 	info.State = keystore.StateErased
 	return output.Result(cmd, info, func(w io.Writer, _ output.Ink) error {

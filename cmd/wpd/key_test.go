@@ -15,11 +15,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
 // keyWorld is a server with a key store, and the flags that reach its parts.
@@ -64,6 +69,15 @@ func (w *keyWorld) keyOf(log string) string {
 	var s keyStatus
 	require.NoError(w.T, json.Unmarshal([]byte(w.with(w.server, "keys", "old.key").OK("key", "status", "-o", "json")), &s))
 	return s.Keys[slices.IndexFunc(s.Keys, func(k keyUse) bool { return k.Log == log })].ID.String()
+}
+
+// eraseKey calls the server without the checks of wpd key erase.
+func (w *keyWorld) eraseKey(id string) error {
+	cc, err := grpc.NewClient(w.node.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	require.NoError(w.T, err)
+	defer func() { require.NoError(w.T, cc.Close()) }()
+	_, err = adminv1.NewKeyServiceClient(cc).EraseKey(w.T.Context(), &adminv1.EraseKeyRequest{KeyId: id})
+	return rpc.FromStatus(err, true)
 }
 
 func TestKeyRotateUnderLoad(t *testing.T) {
@@ -149,6 +163,8 @@ func TestKeyLossBackupAndErasure(t *testing.T) {
 	w.server.OK("log", "fork", "deleted", "fork")
 	w.server.OK("log", "delete", "deleted", "--yes")
 	require.Contains(t, admin.Fails(exit.Conflict, "key", "erase", deleted), "used by log fork")
+	require.ErrorIs(t, w.eraseKey(deleted), wpd.ErrInvalid, "the server checks too")
+	require.ErrorIs(t, w.eraseKey(strings.Repeat("0", 32)), wpd.ErrInvalid, "the id of no key")
 	w.server.OK("log", "delete", "fork", "--yes", "--erase")
 	require.Contains(t, admin.OK("key", "status"), "1 used by no log")
 	admin.Fails(exit.Usage, "key", "erase", "deleted")
@@ -181,7 +197,7 @@ func TestKeyFlagsWithoutAServer(t *testing.T) {
 	require.Equal(t, "a secret entry\n", keyed.OK("read", "orders"))
 	require.Equal(t, "a secret entry\n", keyed.OK("read", "orders", "--data-dir", w.config.DataDir))
 	keyed.OK("export", "orders", "--to", w.path("export"))
-	require.Contains(t, bucket.Fails(exit.Unavailable, "read", "orders"), "--key-store")
+	require.Contains(t, bucket.Fails(exit.Unavailable, "read", "orders"), `log "orders": no usable key: no key store is configured: encrypted logs need --key-store`)
 	wrong.Fails(exit.Conflict, "read", "orders")
 	wrong.Fails(exit.Conflict, "verify")
 

@@ -50,8 +50,18 @@ func TestEncryptAndErase(t *testing.T) {
 		w.OK(kind, "delete", secret, "--erase", "--yes")
 		w.Fails(exit.NotFound, "read", secret)
 	}
+
+	w.OK("log", "create", "deleted", "--encrypt")
+	_, _, said := w.Run("log", "delete", "deleted", "--yes")
+	id := regexp.MustCompile(`wpd key erase (\w{32})`).FindStringSubmatch(said)
+	require.NotNil(t, id, said)
+	require.FileExists(t, filepath.Join(dir, "keys", "keys", id[1]))
+	w.OK("key", "erase", id[1], "--key-store", filepath.Join(dir, "keys"), "--master-key-file", master)
+	require.NoFileExists(t, filepath.Join(dir, "keys", "keys", id[1]))
+
 	lines, err := os.ReadFile(audit)
 	require.NoError(t, err)
+	require.Regexp(t, `"who":"root".*EraseKey.*"key_id":"`+id[1]+`".*"result":"ok"`, string(lines))
 	for _, action := range []string{"DeleteLog", "DeleteTopic"} {
 		require.Regexp(t, action+`.*-secret.*"erase":true.*"result":"ok"`, string(lines))
 	}

@@ -85,6 +85,8 @@ var rules = map[string]rule{
 	"wpd.admin.v1.GCService/PlanGC":      onCluster(Admin),
 	"wpd.admin.v1.GCService/GetUsage":    onCluster(Admin),
 
+	"wpd.admin.v1.KeyService/EraseKey": onCluster(Admin),
+
 	"wpd.admin.v1.TokenService/CreateToken": onCluster(Admin),
 	"wpd.admin.v1.TokenService/ListTokens":  onCluster(Admin),
 	"wpd.admin.v1.TokenService/RevokeToken": onCluster(Admin),

@@ -52,6 +52,13 @@ type Store interface {
 	Destroy(ctx context.Context, id ID) error
 }
 
+// Eraser destroys the keys of deleted logs.
+type Eraser interface {
+	// EraseKey destroys a key. It succeeds if the key is gone already. Its errors are those of
+	// wal/api: ErrInvalid (a log needs the key), ErrKey, ErrUnavailable, ErrUncertain.
+	EraseKey(ctx context.Context, id ID) error
+}
+
 // ID names a key. It is random, because a key is stored before its log has an id. The zero ID means no key.
 type ID [16]byte
 

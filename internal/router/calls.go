@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
@@ -138,6 +139,12 @@ func (s *Router) Erase(ctx context.Context, log fragment.LogID) error {
 	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) {
 		return nothing{}, l.EraseAfter(ctx, log, func() error { return s.Delete(ctx, log) })
 	})
+	return err
+}
+
+// EraseKey implements keys.Eraser.
+func (s *Router) EraseKey(ctx context.Context, id keys.ID) error {
+	_, err := locally(ctx, s, func(l *wal.Service) (nothing, error) { return nothing{}, l.KeyEraser().EraseKey(ctx, id) })
 	return err
 }
 

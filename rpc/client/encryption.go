@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -46,5 +47,14 @@ func (s *Service) Erase(ctx context.Context, log fragment.LogID) error {
 		return fmt.Errorf("%w: log %q is not encrypted, so it has no key to destroy; it was not deleted", api.ErrInvalid, info.Name)
 	}
 	_, err = askLog(ctx, s.pool, changes, &logv1.DeleteLogRequest{LogId: uint64(log), Erase: true}, logv1.LogServiceClient.DeleteLog)
+	return err
+}
+
+func keysOf(c *conn) adminv1.KeyServiceClient { return adminv1.NewKeyServiceClient(c) }
+
+// EraseKey destroys the key of a deleted log. It succeeds if the key is gone already. Errors:
+// api.ErrInvalid (a log needs the key), api.ErrKey, api.ErrUnavailable, api.ErrUncertain.
+func (a *Admin) EraseKey(ctx context.Context, id fragment.KeyID) error {
+	_, err := ask(ctx, a.pool, changes, &adminv1.EraseKeyRequest{KeyId: id.String()}, keysOf, adminv1.KeyServiceClient.EraseKey)
 	return err
 }

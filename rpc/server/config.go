@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/internal/router/topics"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -73,6 +74,7 @@ type Config struct {
 	Cursors   api.Cursors              // nil: there is no CursorService
 	Groups    logv1.GroupServiceServer // nil: there is no GroupService
 	Topics    topics.Admin             // nil: there is no TopicService
+	Keys      keys.Eraser              // nil: there is no KeyService
 	Auth      *auth.Authorizer         // nil: every call is allowed
 	ClusterID string                   // UUID of the cluster; required
 	NodeID    string

@@ -152,6 +152,9 @@ func New(c Config) (*Server, error) {
 	if c.Tokens != nil {
 		adminv1.RegisterTokenServiceServer(r, &tokenService{tokens: c.Tokens})
 	}
+	if c.Keys != nil {
+		adminv1.RegisterKeyServiceServer(r, &keyService{keys: c.Keys})
+	}
 	if c.Register != nil {
 		c.Register(registrar{Server: s.grpc, s: s, peers: true})
 	}

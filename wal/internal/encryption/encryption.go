@@ -156,7 +156,7 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 	}
 	// The caller cannot ask again for a log that is gone, so its leaving does not stop the rest.
 	destroyed := make(chan error, 1)
-	k.Meta.Tasks.Go(func() { destroyed <- k.destroy(id) })
+	k.Meta.Tasks.Go(func() { destroyed <- k.EraseKey(k.Meta.Tasks.Context(), keys.ID(id)) })
 	var failed error
 	select {
 	case failed = <-destroyed:
@@ -175,18 +175,24 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 	return err
 }
 
-// destroy destroys a key unless a log needs it. Once none does, none ever will: a fork takes
+// EraseKey implements keys.Eraser. Once no log needs a key, none ever will: a fork takes
 // its keys from a log that exists.
-func (k *Keys) destroy(id fragment.KeyID) error {
-	ctx, cancel := context.WithTimeout(k.Meta.Tasks.Context(), metadata.ProposeTimeout+storeTimeout)
+func (k *Keys) EraseKey(ctx context.Context, id keys.ID) error {
+	ctx, cancel := context.WithTimeout(ctx, metadata.ProposeTimeout+storeTimeout)
 	defer cancel()
 	if err := k.Meta.Confirm(ctx); err != nil {
 		return err
 	}
-	if l := k.user(id, func(*fsm.Log) bool { return true }); l != nil {
-		return fmt.Errorf("log %d needs it", l.ID)
+	if l := k.user(fragment.KeyID(id), func(*fsm.Log) bool { return true }); l != nil {
+		return fmt.Errorf("%w: log %d needs the key %s", api.ErrInvalid, l.ID, id)
 	}
-	return k.Store.Destroy(ctx, keys.ID(id))
+	switch err := k.Store.Destroy(ctx, id); {
+	case errors.Is(err, keys.ErrNoStore):
+		return fmt.Errorf("%w: %v", api.ErrKey, err)
+	case err != nil:
+		return fmt.Errorf("%w: destroy the key %s: %v", api.ErrUncertain, id, err)
+	}
+	return nil
 }
 
 // user returns a log that counts and needs a key; nil if there is none.
