@@ -31,10 +31,11 @@ type loadedNode struct {
 	refused    atomic.Int64
 }
 
-func startLoadedNode(b *testing.B) *loadedNode {
+func startLoadedNode(b *testing.B, flags ...string) *loadedNode {
 	dir := b.TempDir()
 	cmd := exec.Command(os.Getenv("WPD_BINARY"), "serve", "--bucket", "file://"+dir+"/objects", "--data-dir", dir+"/node", "--journal-copies", "1",
 		"--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--http-api", "--memory-limit", "512MiB", "--log-format", "json")
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = []string{} // wpd refuses WPD_BINARY
 	stderr, err := cmd.StderrPipe()
 	require.NoError(b, err)
@@ -113,7 +114,16 @@ func BenchmarkOverload(b *testing.B) {
 	if os.Getenv("WPD_BINARY") == "" {
 		b.Skip("WPD_BINARY must name the wpd program")
 	}
-	n := startLoadedNode(b)
+	b.Run("plain", func(b *testing.B) { overload(b, startLoadedNode(b)) })
+	b.Run("encrypted", func(b *testing.B) {
+		dir := b.TempDir()
+		out, err := exec.Command(os.Getenv("WPD_BINARY"), "key", "generate", dir+"/master.key").CombinedOutput()
+		require.NoError(b, err, "%s", out)
+		overload(b, startLoadedNode(b, "--key-store", "file://"+dir+"/keys", "--master-key-file", dir+"/master.key", "--encrypt-new-logs"))
+	})
+}
+
+func overload(b *testing.B, n *loadedNode) {
 	array := func(entries int) []byte {
 		return []byte("[" + strings.Repeat(`,"`+strings.Repeat("x", 1022)+`"`, entries)[1:] + "]")
 	}
