@@ -107,8 +107,8 @@ func (r *snapshotReader) header() error {
 	if string(b[:len(snapshotMagic)]) != snapshotMagic {
 		return r.corrupt("it does not begin like one", nil)
 	}
-	if v := binary.LittleEndian.Uint32(b[len(snapshotMagic):]); v != snapshotVersion {
-		return &VersionError{Have: v, Known: snapshotVersion}
+	if v := binary.LittleEndian.Uint32(b[len(snapshotMagic):]); uint64(v) > FeatureLevel || v != SnapshotVersion(uint64(v)) {
+		return &VersionError{Have: v, Known: SnapshotVersion(FeatureLevel)}
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 // A snapshot is
 //
 //	magic      8 bytes  "wpdmeta\n"
-//	version    u32      1
+//	version    u32      see SnapshotVersion
 //	records    each its length as a uvarint, then a fsmpb.Record
 //	checksum   u32      CRC32C of all before it
 //
@@ -23,13 +23,22 @@ import (
 // fsmpb/fsm.proto gives, the last one counting those before it. Equal states
 // have equal snapshots.
 const (
-	snapshotMagic   = "wpdmeta\n"
-	snapshotVersion = 1
+	snapshotMagic = "wpdmeta\n"
 
 	// recordBytesMax is above the largest record: a cut or chain with a key
 	// of RefKeyBytesMax and names of NameBytesMax.
 	recordBytesMax = 4 << 10
 )
+
+// SnapshotVersion returns the format version of snapshots and checkpoints at a feature level. From
+// level 4 on it is the level, so that an older wpd stops at a newer format. It would take the
+// records for damage, and might recover without them.
+func SnapshotVersion(level uint64) uint32 {
+	if level < 4 {
+		return 1
+	}
+	return uint32(level)
+}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -60,7 +69,7 @@ func (s *State) Snapshot(w io.Writer) error {
 
 // WriteTo writes a snapshot for Restore, and returns how many bytes it wrote.
 func (f *Frozen) WriteTo(w io.Writer) (int64, error) {
-	sw := newSnapshotWriter(w)
+	sw := newSnapshotWriter(w, f.s.cluster.Feature)
 	f.records(sw.record)
 	return sw.finish()
 }
@@ -122,9 +131,9 @@ type snapshotWriter struct {
 	err     error
 }
 
-func newSnapshotWriter(w io.Writer) *snapshotWriter {
+func newSnapshotWriter(w io.Writer, level uint64) *snapshotWriter {
 	sw := &snapshotWriter{buf: bufio.NewWriterSize(w, 64<<10)}
-	sw.write(binary.LittleEndian.AppendUint32([]byte(snapshotMagic), snapshotVersion))
+	sw.write(binary.LittleEndian.AppendUint32([]byte(snapshotMagic), SnapshotVersion(level)))
 	return sw
 }
 

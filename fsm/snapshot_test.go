@@ -107,6 +107,19 @@ func TestRestoreDamaged(t *testing.T) {
 	require.ErrorContains(t, err, "bytes follow")
 }
 
+// The released versions read only version 1, and know the levels up to 3.
+func TestSnapshotVersions(t *testing.T) {
+	for level, want := range map[uint64]uint32{1: 1, 2: 1, 3: 1, 4: 4} {
+		s := populated(t, 0)
+		s.cluster.Feature = level
+		require.Equal(t, want, binary.LittleEndian.Uint32(snapshotOf(t, s)[len(snapshotMagic):]), "level %d", level)
+	}
+	s := populated(t, 0)
+	s.cluster.Feature = FeatureLevel + 1
+	_, err := Restore(bytes.NewReader(snapshotOf(t, s)))
+	require.Equal(t, &VersionError{Have: uint32(FeatureLevel + 1), Known: uint32(FeatureLevel)}, err)
+}
+
 func TestSnapshotIOErrors(t *testing.T) {
 	disk := errors.New("the disk is gone")
 	_, err := Restore(iotest.ErrReader(disk))
@@ -204,7 +217,7 @@ func TestRestoreNonsense(t *testing.T) {
 // framed returns the records as a snapshot.
 func framed(t require.TestingT, records ...*fsmpb.Record) []byte {
 	var b bytes.Buffer
-	w := newSnapshotWriter(&b)
+	w := newSnapshotWriter(&b, 1)
 	for _, r := range records {
 		w.record(r)
 	}

@@ -87,6 +87,34 @@ func TestGolden(t *testing.T) {
 	require.NoError(t, err, "the same again")
 }
 
+func TestGoldenOfLevel4(t *testing.T) {
+	mem, s := blobtest.NewMem(), fsm.New()
+	apply(t, s, fsm.NewInitCluster(fragment.ClusterID{1}, 4))
+	apply(t, s, fsm.NewCreateLog("patients", fsm.LogConfig{EntryBytesMax: 100, Key: fragment.KeyID{7}}, 5))
+	store := blobstore.New(mem, blobstore.Options{})
+	id, err := checkpoint.Write(t.Context(), store, s)
+	require.NoError(t, err)
+	for file, key := range map[string]string{"testdata/manifest4.json": id.Key(), "testdata/part4.bin": id.PartKey(0)} {
+		got, _ := mem.Object(key)
+		if *update {
+			require.NoError(t, os.WriteFile(file, got, 0o644))
+		}
+		want, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Equal(t, want, got, file)
+	}
+	back, err := checkpoint.Read(t.Context(), store, id)
+	require.NoError(t, err)
+	require.Equal(t, snapshot(t, s), snapshot(t, back))
+
+	manifest, _ := mem.Object(id.Key())
+	mem.Put(id.Key(), bytes.Replace(manifest, []byte(`"version":4`), []byte(`"version":99`), 1))
+	_, _, err = checkpoint.Newest(t.Context(), store)
+	var newer *fragment.VersionError
+	require.ErrorAs(t, err, &newer)
+	require.NotErrorIs(t, err, fragment.ErrCorrupt)
+}
+
 func TestNewestAndFreshness(t *testing.T) {
 	mem, s := blobtest.NewMem(), history(t)
 	store := blobstore.New(mem, blobstore.Options{})

@@ -13,11 +13,8 @@ import (
 	"github.com/wpd-io/wpd/internal/errs"
 )
 
-const (
-	manifestVersion = 1
-	// partBytes keeps each part a single PUT.
-	partBytes = 8 << 20
-)
+// partBytes keeps each part a single PUT.
+const partBytes = 8 << 20
 
 // manifest is the JSON object that completes a checkpoint. It holds no time and no node
 // name, so two writers of one checkpoint write the same bytes.
@@ -42,7 +39,7 @@ func Write(ctx context.Context, store Store, s *fsm.State) (ID, error) {
 	if err := s.Snapshot(&snapshot); err != nil {
 		return ID{}, err
 	}
-	m := manifest{Version: manifestVersion, Cluster: s.Cluster().ID.String(), Incarnation: id.Incarnation, Index: id.Index}
+	m := manifest{Version: int(fsm.SnapshotVersion(s.Cluster().Feature)), Cluster: s.Cluster().ID.String(), Incarnation: id.Incarnation, Index: id.Index}
 	for b := range slices.Chunk(snapshot.Bytes(), partBytes) {
 		if err := store.Create(ctx, id.PartKey(len(m.Parts)), b); err != nil {
 			return ID{}, fmt.Errorf("write checkpoint %s: %w", id, err)
@@ -93,12 +90,13 @@ func readManifest(ctx context.Context, store Reader, id ID) (m manifest, err err
 	if err != nil {
 		return m, fmt.Errorf("read %s: %w", id.Key(), err)
 	}
+	known := int(fsm.SnapshotVersion(fsm.FeatureLevel))
 	switch err := json.Unmarshal(b, &m); {
 	case err != nil:
 		return m, corrupt(id.Key(), "%v", err)
-	case m.Version > manifestVersion:
-		return m, fragment.At(&fragment.VersionError{What: "checkpoint", Have: uint64(m.Version), Know: manifestVersion}, id.Key(), 0)
-	case m.Version != manifestVersion || m.Incarnation != id.Incarnation || m.Index != id.Index:
+	case m.Version > known:
+		return m, fragment.At(&fragment.VersionError{What: "checkpoint", Have: uint64(m.Version), Know: uint64(known)}, id.Key(), 0)
+	case m.Version < 1 || m.Version != int(fsm.SnapshotVersion(uint64(m.Version))) || m.Incarnation != id.Incarnation || m.Index != id.Index:
 		return m, corrupt(id.Key(), "it says version %d, incarnation %d, raft index %d", m.Version, m.Incarnation, m.Index)
 	}
 	return m, nil

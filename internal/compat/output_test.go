@@ -30,8 +30,8 @@ func (o *output) observe(name string, args ...string) {
 }
 
 // checkOutput runs the commands that a release has against the current server, and compares
-// their JSON with the release's. It returns a single node, and the feature level of the release.
-func checkOutput(t *testing.T, r compat.Release, client string) (server, uint64) {
+// their JSON with the release's. It returns a single node, upgraded, and the data that it started on.
+func checkOutput(t *testing.T, r compat.Release, client string) (server, compat.Data) {
 	t.Helper()
 	o, data := &output{t: t, client: client}, r.Data(t)
 	if len(data.Peers) > 0 {
@@ -40,13 +40,17 @@ func checkOutput(t *testing.T, r compat.Release, client string) (server, uint64)
 	}
 	s := serve(t, data, "--log-metrics=1", "--cache-dir", t.TempDir())
 	o.env = []string{"WPD_ADDR=" + s.grpc}
+	if data.Level >= 3 { // these read stored metadata, so they come before the upgrade
+		o.observe("log list", "--bucket", data.Bucket)
+		o.observe("backup", "--to", "file://"+filepath.ToSlash(t.TempDir()))
+	}
 	o.ofNode(s)
 	if data.Level >= 3 {
 		o.ofLevel3(data)
 	}
 	o.ofBucket(r.Data(t))
 	checkKept(t, r, "output.txt", o.fields)
-	return s, data.Level
+	return s, data
 }
 
 // ofNode runs the commands of the first release.
@@ -94,7 +98,6 @@ func (o *output) ofLevel3(data compat.Data) {
 	o.observe("token list", "--all")
 	o.observe("export", "events", "--to", data.Export)
 	o.observe("export", "trimmed", "--to", filepath.Join(dir, "export"))
-	o.observe("backup", "--to", "file://"+filepath.ToSlash(filepath.Join(dir, "backup")))
 	o.observe("du", "--prices=s3")
 	o.observe("gc pause")
 	o.observe("gc run", "--dry-run")
@@ -111,7 +114,6 @@ func (o *output) ofLevel3(data compat.Data) {
 	o.observe("context use", "c")
 	o.observe("context list")
 	o.observe("context remove", "c")
-	o.observe("log list", "--bucket", data.Bucket)
 }
 
 // ofCluster runs the commands that need several nodes.

@@ -1,9 +1,12 @@
 package compat_test
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"io/fs"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,7 +28,7 @@ import (
 func TestServer(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, func(t *testing.T, r compat.Release) {
-		s, level := checkOutput(t, r, current(t))
+		s, data := checkOutput(t, r, current(t))
 		for _, route := range []string{
 			"GET /", "GET /healthz", "GET /readyz", "GET /loglevel", "PUT /loglevel warn",
 			"GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/pprof/cmdline", "GET /debug/pprof/symbol",
@@ -33,7 +36,7 @@ func TestServer(t *testing.T) {
 		} {
 			s.request(t, http.StatusOK, route)
 		}
-		if level >= 3 {
+		if data.Level >= 3 {
 			checkKept(t, r, "http.txt", observeHTTP(t, s))
 		}
 		_, metrics := s.request(t, http.StatusOK, "GET /metrics")
@@ -47,7 +50,56 @@ func TestServer(t *testing.T) {
 // TestReleasedClient runs the released command lines against the current server.
 func TestReleasedClient(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released commits from git history")
-	eachRelease(t, func(t *testing.T, r compat.Release) { checkOutput(t, r, r.Binary(t)) })
+	eachRelease(t, func(t *testing.T, r compat.Release) {
+		s, data := checkOutput(t, r, r.Binary(t))
+		if data.Level < 3 {
+			return
+		}
+		// The upgraded metadata must look newer to the release, and not damaged.
+		refuses := func(args ...string) {
+			said, err := command(r.Binary(t), []string{"WPD_ADDR=" + s.grpc}, args...).CombinedOutput()
+			require.Error(t, err, "%s", said)
+			require.Regexp(t, `version.* 4\b`, string(said))
+			require.NotContains(t, string(said), "data loss")
+		}
+		refuses("backup", "--to", "file://"+filepath.ToSlash(t.TempDir()))
+		s.stop()
+		refuses("log", "list", "--bucket", data.Bucket)
+		refuses("cluster", "recover", "--bucket", data.Bucket, "--data-dir", t.TempDir(), "--yes")
+	})
+}
+
+// TestReleasedClientOnEncryptedLog checks that the released command lines need to know nothing of keys.
+func TestReleasedClientOnEncryptedLog(t *testing.T) {
+	testlevel.FullOnly(t, "builds the released commits from git history")
+	eachRelease(t, func(t *testing.T, r compat.Release) {
+		const marker = "the text of a secret entry"
+		dir, client := t.TempDir(), r.Binary(t)
+		master, input := filepath.Join(dir, "master.key"), filepath.Join(t.TempDir(), "input")
+		require.NoError(t, os.WriteFile(input, []byte(marker+"\n"), 0o644))
+		run(t, current(t), nil, "key", "generate", master)
+		s := serve(t, compat.Data{Bucket: "file://" + filepath.ToSlash(filepath.Join(dir, "bucket")), DataDir: filepath.Join(dir, "node")},
+			"--key-store", "file://"+filepath.ToSlash(filepath.Join(dir, "keys")), "--master-key-file", master, "--encrypt-new-logs")
+		env := []string{"WPD_ADDR=" + s.grpc}
+
+		run(t, client, env, "log", "create", "orders")
+		run(t, client, env, "log", "set", "orders", "--entry-bytes-max=2MiB") // sends a configuration without the new field
+		for range 2 {                                                         // the second run resumes behind the first
+			run(t, client, env, "append", "orders", input, "--producer=p", "--resume")
+		}
+		require.Equal(t, marker+"\n", run(t, client, env, "read", "orders"))
+		require.Contains(t, s.wpd(t, "log", "show", "orders", "-o", "json"), `"encrypted":true`)
+
+		s.stop()
+		require.NoError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !d.Type().IsRegular() {
+				return err
+			}
+			b, err := os.ReadFile(path)
+			require.False(t, bytes.Contains(b, []byte(marker)), "%s has plain text", path)
+			return err
+		}))
+	})
 }
 
 // observeHTTP calls each route of the HTTP API. It returns the headers of each response,

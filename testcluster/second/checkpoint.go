@@ -73,7 +73,7 @@ func (b *bucket) readCheckpoint(key string) *checkpoint {
 	}
 	must(err == nil, "%v", err)
 	name := Job{manifest.Incarnation, manifest.Index}.name()
-	must(manifest.Version == 1 && manifest.Cluster == hex.EncodeToString(b.id[:]) && key == "checkpoints/"+name, "the manifest of another checkpoint")
+	must((manifest.Version == 1 || manifest.Version == 4) && manifest.Cluster == hex.EncodeToString(b.id[:]) && key == "checkpoints/"+name, "the manifest of another checkpoint")
 	var snapshot []byte
 	for n, p := range manifest.Parts {
 		part, err := b.get(fmt.Sprintf("checkpoint-parts/%s-%016x", name, n))
@@ -111,7 +111,8 @@ type record struct {
 func records(snapshot []byte) (all []record) {
 	body, sum := snapshot[:len(snapshot)-4], u32(snapshot[len(snapshot)-4:])
 	c := &cursor{body}
-	must(string(c.take(8)) == "wpdmeta\n" && c.u32() == 1 && crc(body) == sum, "magic, version or checksum of the snapshot")
+	magic, version := string(c.take(8)), c.u32()
+	must(magic == "wpdmeta\n" && (version == 1 || version == 4) && crc(body) == sum, "magic, version or checksum of the snapshot")
 	for len(c.b) > 0 {
 		raw := c.bytes()
 		outer := parseMessage(raw)

@@ -149,6 +149,7 @@ var kinds = []kind{
 	{errs.Has[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
 	{errs.Has[*cluster.NameError], Conflict, ""},
 	{errs.Has[*cluster.VersionError], Conflict, "use a newer wpd"},
+	{errs.Has[*fsm.VersionError], Conflict, "use a newer wpd"},
 	{errs.Has[*wpd.WrongClusterError], Conflict, "run the command again; if the cluster changes once more, --addr names servers of two"},
 	{anyOf(context.DeadlineExceeded), Unavailable, tryTimeout},
 	{anyOf(wpd.ErrUnavailable, wpd.ErrClosed, cluster.ErrNotLeader, cluster.ErrBusy, cluster.ErrClosed), Unavailable, "try again"},
