@@ -62,6 +62,32 @@ test("create, append, fork, trim and delete", async ({ ui, page, cluster }) => {
   await expect(page.getByText("There is no log of this name")).toBeVisible();
 });
 
+test("encrypt, delete and erase", async ({ ui, page, cluster }) => {
+  await ui.open("logs");
+  for (const key of ["keep", "destroy"]) {
+    const name = `patients-${key}`;
+    await ui.button("Create log").click();
+    await ui.fill({ Name: name });
+    await ui.dialog().getByLabel("Encryption").selectOption("on");
+    await ui.submit("Create");
+    await expect(page.getByText("Encrypted", { exact: true })).toBeVisible();
+    await ui.button("Append").click();
+    await ui.fill({ Data: "a secret" });
+    await ui.submit("Append");
+    await expect(ui.rows("Entries")).toHaveText([/a secret/]);
+
+    await ui.button("Delete").click();
+    await ui.dialog().getByLabel("Its key").selectOption(key);
+    await ui.fill({ "Type the log's name to confirm": name });
+    await ui.inspect(`delete-${key}`);
+    await ui.submit("Delete");
+    await expect(cluster.log(name)).rejects.toThrow("NOT_FOUND");
+  }
+  const keys = await cluster.wpd(["key", "status", "--all", "--key-store", "keys", "--master-key-file", "master.key"]);
+  expect(keys).toContain("patients-keep");
+  expect(keys).not.toContain("patients-destroy");
+});
+
 test("settings, holds, clients and storage", async ({ ui, cluster }) => {
   await cluster.create("billing/invoices");
   await cluster.wpd(["append", "billing/invoices", "--producer", "importer"], range(1, 50).join("\n") + "\n");

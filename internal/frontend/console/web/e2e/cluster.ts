@@ -68,6 +68,7 @@ export class Cluster {
     for (const what of [["ca"], ["gossip"], ...names.map((name) => ["node", name, "--host", "127.0.0.1"])]) {
       await promisify(execFile)(binary, ["cert", ...what, "--dir", "."], { cwd: this.dir, env: this.env });
     }
+    await promisify(execFile)(binary, ["key", "generate", "master.key"], { cwd: this.dir, env: this.env });
     this.agent.options.ca = readFileSync(join(this.dir, "ca.crt"));
     await this.startAll();
   }
@@ -111,6 +112,8 @@ export class Cluster {
       "tls-ca": "ca.crt",
       "gossip-key-file": "gossip.key",
       "root-token-file": "root.token",
+      "key-store": pathToFileURL(join(this.dir, "keys")).href,
+      "master-key-file": "master.key",
       "log-level": "warn",
     };
     const args = Object.entries(flags).map(([flag, value]) => `--${flag}=${String(value)}`);
