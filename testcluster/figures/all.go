@@ -36,6 +36,8 @@ var (
 	SimCommits      = Figure{Name: "simulation: answered commits of a group", Min: 4000, Test: simulation}
 	SimStaleCommits = Figure{Name: "simulation: commits refused to stale members of a group", Min: 60, Test: simulation}
 
+	SimEncrypted = Figure{Name: "simulation: encrypted logs", Min: 300, Test: simulation}
+
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
 	Undecided = Figure{Name: "linearizability: undecided", Zero: true, Test: linear}
@@ -82,7 +84,7 @@ func All() []Figure {
 	return []Figure{
 		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
 		SimJournaled, SimRecovered, SimRuined, SimKafka, SimKafkaRepeated, SimKafkaAbandoned,
-		SimGenerations, SimCommits, SimStaleCommits,
+		SimGenerations, SimCommits, SimStaleCommits, SimEncrypted,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
 		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated, ChaosCommits,

@@ -135,6 +135,7 @@ func TestSimulation(t *testing.T) {
 	figures.Record(t, figures.SimGenerations, all.space[kafkaload.Rebalances])
 	figures.Record(t, figures.SimCommits, all.space[kafkaload.Commits])
 	figures.Record(t, figures.SimStaleCommits, all.space[kafkaload.Refusals])
+	figures.Record(t, figures.SimEncrypted, all.space[encryptedLogs])
 }
 
 // seeds are those to run.
