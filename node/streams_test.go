@@ -191,6 +191,40 @@ func TestStreamPlainAppendAcrossTakeover(t *testing.T) {
 	})
 }
 
+// TestStreamPlainAppendIsNeverRepeated: a node lends producers to 256 appends of a stream at a time.
+// If the answer to a further one is lost, it is reported as unknown.
+func TestStreamPlainAppendIsNeverRepeated(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newStreamCluster(t, 3, testcluster.WithLinks(testcluster.Link{Delay: time.Millisecond}, testcluster.Link{Delay: 20 * time.Millisecond}))
+		writer, other := c.create("s", wpd.DurabilityBucket)
+		c.want(204, other, "POST", "s", "1")
+		codes := make([]int, 800)
+		answered := make(chan struct{}, len(codes))
+		for i := range codes {
+			go func() {
+				codes[i] = c.do(other, "POST", "s", fmt.Sprintf(`"post %d"`, i)).Code
+				answered <- struct{}{}
+			}()
+		}
+		for i := range codes {
+			if <-answered; i == len(codes)/2 { // they are forwarded in turn, so those under way have no producer
+				time.Sleep(30 * time.Millisecond)
+				c.Kill(writer)
+			}
+		}
+		stored := c.want(200, other, "GET", "s", "").Body.String()
+		require.Contains(t, codes, 504)
+		for i, code := range codes {
+			times := strings.Count(stored, fmt.Sprintf(`"post %d"`, i))
+			if code == 504 {
+				require.LessOrEqual(t, times, 1, "post %d", i)
+			} else {
+				require.Equal(t, [2]int{204, 1}, [2]int{code, times}, "the status of post %d, and how often it is stored", i)
+			}
+		}
+	})
+}
+
 func TestStreamTimeToLive(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newStreamCluster(t, 1)
