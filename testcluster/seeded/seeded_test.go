@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,11 +25,21 @@ func TestPatches(t *testing.T) {
 			require.Regexp(t, `^G[1-9]( G[1-9])*$`, b.Breaks)
 			for _, check := range b.Checks {
 				pkg, test, _ := split(check)
-				require.DirExists(t, filepath.Join(root, pkg))
-				require.True(t, strings.HasPrefix(test, "Test"), check)
+				test, _, _ = strings.Cut(test, "/")
+				require.True(t, hasTest(t, filepath.Join(root, pkg), test), "there is no test %s", check)
 			}
 		})
 	}
+}
+
+func hasTest(t *testing.T, dir, name string) bool {
+	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	require.NoError(t, err)
+	return slices.ContainsFunc(files, func(file string) bool {
+		source, err := os.ReadFile(file)
+		require.NoError(t, err)
+		return strings.Contains(string(source), "\nfunc "+name+"(t *testing.T)")
+	})
 }
 
 func TestParse(t *testing.T) {
