@@ -34,6 +34,8 @@ func (c *SumCheck) Next(x *Scanned) error {
 		return fmt.Errorf("has a sum of objects [%d, %d), only every %dth has one", have.From, have.To, fragment.SumEvery)
 	case n%fragment.SumEvery != 0 || c.sum == nil:
 		return nil
+	case have == nil && (x.Directory.Recovered != nil || c.sum.encodedMax() > sumBytesMax):
+		return nil // a sealer makes no sum, and a writer leaves out one that is too large
 	case have == nil:
 		return fmt.Errorf("has no sum, every %dth has one", fragment.SumEvery)
 	}
