@@ -53,6 +53,10 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 		cel.Variable("headers", cel.MapType(cel.StringType, cel.StringType)),
 		cel.Variable("text", cel.StringType),
 		cel.Variable("json", cel.DynType),
+		cel.Variable("key", cel.NullableType(cel.StringType)),
+		cel.Variable("tombstone", cel.BoolType),
+		cel.Variable("offset", cel.IntType),
+		cel.Variable("timestamp", cel.TimestampType),
 		cel.Function(nowFunction, cel.Overload("now", nil, cel.TimestampType, cel.FunctionBinding(now))),
 		cel.Function("lowerAscii", cel.MemberOverload("string_lower_ascii", []*cel.Type{cel.StringType}, cel.StringType, cel.UnaryBinding(lowerASCII))),
 		cel.CrossTypeNumericComparisons(true),
@@ -120,7 +124,7 @@ func firstOf(issues *cel.Issues) *Error {
 	first := issues.Errors()[0]
 	reason := strings.TrimSuffix(first.Message, " (in container '')")
 	if strings.HasPrefix(reason, "undeclared reference") {
-		reason += "; an entry has lsn, time, size, headers, text and json, and a string needs quotes"
+		reason += "; an entry has lsn, time, size, headers, text, json, key, tombstone, offset and timestamp, and a string needs quotes"
 	}
 	return errorAt(first.Location, "%.300s", reason)
 }

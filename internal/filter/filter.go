@@ -53,7 +53,7 @@ func (f *Filter) Match(e api.Match) (bool, error) {
 			matched = result == types.True
 		case errors.Is(err, errNotJSON):
 			f.counts.NotJSON++
-		case isMissing(err):
+		case isMissing(err), err != nil && f.vars.nullKey:
 			f.counts.MissingField++
 		default:
 			f.counts.Failed++
@@ -98,12 +98,15 @@ type variables struct {
 	entry      api.Match
 	headers    map[string]string
 	hasHeaders bool // headers are those of entry
+	nullKey    bool // the expression has used the key, and entry has none
 	json       any  // nil: not decoded yet
 	fields     *fields
 	decoder    decoder
 }
 
-func (v *variables) reset(e api.Match) { v.entry, v.hasHeaders, v.json = e, false, nil }
+func (v *variables) reset(e api.Match) {
+	v.entry, v.hasHeaders, v.nullKey, v.json = e, false, false, nil
+}
 
 // ResolveName implements interpreter.Activation.
 func (v *variables) ResolveName(name string) (any, bool) {
@@ -116,6 +119,18 @@ func (v *variables) ResolveName(name string) (any, bool) {
 		return types.Int(len(v.entry.Data)), true
 	case "text":
 		return types.String(view(v.entry.Data)), true
+	case "key":
+		if key, ok := v.entry.Key(); ok {
+			return types.String(view(key)), true
+		}
+		v.nullKey = true
+		return types.NullValue, true
+	case "tombstone":
+		return types.Bool(v.entry.Tombstone()), true
+	case "offset":
+		return types.Int(v.entry.LSN) - 1, true
+	case "timestamp":
+		return types.Timestamp{Time: time.UnixMilli(v.entry.Timestamp(v.entry.Time)).UTC()}, true
 	case "headers":
 		if !v.hasHeaders {
 			v.setHeaders(v.entry.Headers)
