@@ -25,7 +25,7 @@ import (
 // inferColumns is the value of --json-columns without a list.
 const inferColumns = "*"
 
-// exportCommand is what the flags of wpd export say.
+// exportCommand is what the flags of wpd export and wpd topic export say.
 type exportCommand struct {
 	to, format, columns string
 	from, where         string
@@ -69,31 +69,36 @@ With --bucket and without --data-dir, the command reads the bucket directly, as 
   wpd export orders --to typed --json-columns=status:int,amount:float,user=user.id
   wpd export orders --to 's3://our-lake?prefix=orders/' --follow --flush-interval 5m
   wpd export orders --to orders-export --bucket file:///var/lib/wpd/objects`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			return cobra.ExactArgs(1)(cmd, c.takeColumns(args))
-		},
-		ValidArgsFunction: completeLogs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 2 && args[0] == c.columns {
-				return c.run(cmd, args[1])
-			}
-			return c.run(cmd, args[0])
-		},
+	}
+	cmd.ValidArgsFunction = completeLogs
+	c.define(cmd, c.run)
+	cmd.Flags().StringVar(&c.from, "from", "1", "leave out the entries before this LSN, or before a time such as 2026-01-31 or -7d")
+	connect.AddKeyFlags(cmd)
+	return cmd
+}
+
+// define gives cmd the argument and the flags that the exports of a log and of a topic share.
+func (c *exportCommand) define(cmd *cobra.Command, run func(cmd *cobra.Command, name string) error) {
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		return cobra.ExactArgs(1)(cmd, c.takeColumns(args))
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 2 && args[0] == c.columns {
+			return run(cmd, args[1])
+		}
+		return run(cmd, args[0])
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.to, "to", "", "destination: a directory, or s3://, gs://, azblob:// with an optional ?prefix=PATH/")
 	f.StringVar(&c.format, "format", "parquet", "file format: parquet")
 	f.StringVar(&c.columns, "json-columns", "", "add typed columns from JSON entries: all fields, or a list of [NAME=]FIELD[:TYPE]")
 	f.Lookup("json-columns").NoOptDefVal = inferColumns
-	f.StringVar(&c.from, "from", "1", "leave out the entries before this LSN, or before a time such as 2026-01-31 or -7d")
 	f.StringVar(&c.where, "where", "", `only entries for which this CEL expression is true, such as 'json.status >= 500'`)
 	f.BoolVarP(&c.follow, "follow", "f", false, "keep exporting new entries")
 	f.BoolVar(&c.skipLost, "skip-lost", false, "finish the file of an interrupted run without its lost entries; no later run adds them")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
 	connect.AddFlags(cmd)
-	connect.AddKeyFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", "parquet")
-	return cmd
 }
 
 // takeColumns accepts a list that follows --json-columns after a space, which the flag parser
@@ -110,11 +115,11 @@ func (c *exportCommand) takeColumns(args []string) []string {
 	return args[:1]
 }
 
-// parse checks the flags, and turns c.to into a URL.
-func (c *exportCommand) parse(cmd *cobra.Command) (cfg export.Config, err error) {
+// parse checks the flags of define, and turns c.to into a URL.
+func (c *exportCommand) parse(cmd *cobra.Command, parseColumns func(string) ([]export.Column, error)) (cfg export.Config, err error) {
 	switch f := cmd.Flags(); {
 	case c.to == "":
-		return cfg, errors.New("--to is missing; want an empty directory or bucket URL, or an earlier export of this log")
+		return cfg, errors.New("--to is missing; want an empty directory or bucket URL, or an earlier export to continue")
 	case c.format != "parquet":
 		return cfg, fmt.Errorf("--format is %q; want parquet. wpd read writes lines and JSON", c.format)
 	case c.interval <= 0:
@@ -124,12 +129,9 @@ func (c *exportCommand) parse(cmd *cobra.Command) (cfg export.Config, err error)
 	case c.columns == inferColumns:
 		cfg.Infer = true
 	case f.Changed("json-columns"):
-		if cfg.Columns, err = export.ParseColumns(c.columns); err != nil {
+		if cfg.Columns, err = parseColumns(c.columns); err != nil {
 			return cfg, fmt.Errorf("--json-columns: %w", err)
 		}
-	}
-	if c.start, err = parseLSNOrTime("from", c.from, time.Now()); err != nil {
-		return cfg, err
 	}
 	if cfg.Filter, err = (&filterFlags{where: c.where}).compile(cmd); err != nil {
 		return cfg, err
@@ -143,7 +145,10 @@ func (c *exportCommand) parse(cmd *cobra.Command) (cfg export.Config, err error)
 }
 
 func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
-	cfg, err := c.parse(cmd)
+	cfg, err := c.parse(cmd, export.ParseColumns)
+	if err == nil {
+		c.start, err = parseLSNOrTime("from", c.from, time.Now())
+	}
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
@@ -162,16 +167,20 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 			if cfg.From, err = c.startInBucket(ctx, b, log); err != nil {
 				return err
 			}
-			store, err := connect.OpenExistingBucket(ctx, bucket)
+			keys, closeKeys, err := connect.OfflineKeys(ctx, cmd)
 			if err != nil {
 				return err
 			}
+			store, err := connect.OpenExistingBucket(ctx, bucket)
+			if err != nil {
+				return errors.Join(err, closeKeys())
+			}
 			cfg.Identity = export.Identity{Cluster: b.Cluster(), Log: log.Name, ID: log.ID}
 			cfg.Source = export.FromBucket(b, log, func(ctx context.Context) (*offline.Bucket, error) {
-				return offline.Open(ctx, store, offline.Options{})
+				return offline.Open(ctx, store, offline.Options{Keys: keys})
 			})
 			defer noteHeld(cmd, log.Name, log.Stable(), log.End)
-			return errors.Join(c.export(ctx, cmd, cfg, say), store.Close())
+			return errors.Join(c.export(ctx, cmd, cfg, say), store.Close(), closeKeys())
 		})
 	}
 	ctx, client, cluster, done, err := connect.ClientAndCluster(cmd)
@@ -219,7 +228,21 @@ func (c *exportCommand) startInBucket(ctx context.Context, b *offline.Bucket, lo
 	return start, nil
 }
 
-func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg export.Config, say *output.Progress) (err error) {
+func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg export.Config, say *output.Progress) error {
+	return c.withDestination(ctx, cmd, cfg, say, func(cfg export.Config) error {
+		x := export.New(cfg)
+		err := c.drive(ctx, x, say)
+		r := x.Report()
+		if err != nil && r.Files == 0 && r.Tail == 0 {
+			return err
+		}
+		return errors.Join(exportError(cmd, err, "log "+r.Log, r.Files, len(r.Lost)),
+			output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printExport(w, ink, r) }))
+	})
+}
+
+// withDestination opens --to, and calls f with a complete cfg.
+func (c *exportCommand) withDestination(ctx context.Context, cmd *cobra.Command, cfg export.Config, say *output.Progress, f func(export.Config) error) (err error) {
 	defer func() {
 		if errors.Is(err, export.ErrConflict) {
 			err = exit.Advise(exit.WithCode(exit.Conflict, err), "a new or empty directory or prefix for --to")
@@ -243,37 +266,49 @@ func (c *exportCommand) export(ctx context.Context, cmd *cobra.Command, cfg expo
 			say.Say("exporting: %s, %s, %s; %s to go", output.Entries(p.Entries), output.Size(p.EntryBytes), output.Plural(p.Files, "file"), output.Count(p.Left))
 		}
 	}
-	x := export.New(cfg)
-	if c.follow {
-		err = x.Follow(ctx, c.interval)
-	} else {
-		err = x.Pass(ctx)
-	}
-	say.Clear()
-	r := x.Report()
-	switch code, _ := exit.Classify(err); {
-	case err == nil && len(r.Lost) > 0:
-		err = exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("log %s: %s could not be read", r.Log, output.Plural(len(r.Lost), "range"))),
-			"wpd verify says what is damaged; all around it was exported, and a run after a repair adds what --skip-lost has not given up")
-	case err == nil:
-	case r.Files == 0 && r.Tail == 0:
-		return err
-	case cmd.Context().Err() == nil && (code == exit.Unknown || code == exit.Unavailable && r.Files > 0):
-		err = exit.Advise(exit.WithCode(exit.Unknown, err), "run the command again: it adds what is missing")
-	}
-	return errors.Join(err, output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printExport(w, ink, r) }))
+	return f(cfg)
 }
 
-func printExport(w io.Writer, ink output.Ink, r export.Report) error {
-	fields := [][2]string{
-		{"exported", fmt.Sprintf("%s, %s", output.Entries(r.Entries), output.Size(r.EntryBytes))},
-		{"wrote", fmt.Sprintf("%s, %s", output.Plural(r.Files, "file"), output.Size(r.FileBytes))},
-		{"to", r.To},
+type exporter interface {
+	Pass(context.Context) error
+	Follow(context.Context, time.Duration) error
+}
+
+func (c *exportCommand) drive(ctx context.Context, x exporter, say *output.Progress) error {
+	defer say.Clear()
+	if c.follow {
+		return x.Follow(ctx, c.interval)
 	}
-	if m := r.Filter; m != nil {
+	return x.Pass(ctx)
+}
+
+// exportError gives the exit code of a run that ended with err, wrote some files and met some lost ranges.
+func exportError(cmd *cobra.Command, err error, source string, files, lost int) error {
+	switch code, _ := exit.Classify(err); {
+	case err == nil && lost > 0:
+		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s: %s could not be read", source, output.Plural(lost, "range"))),
+			"wpd verify says what is damaged; all around it was exported, and a run after a repair adds what --skip-lost has not given up")
+	case err != nil && cmd.Context().Err() == nil && (code == exit.Unknown || code == exit.Unavailable && files > 0):
+		return exit.Advise(exit.WithCode(exit.Unknown, err), "run the command again: it adds what is missing")
+	}
+	return err
+}
+
+func exportFields(exported string, r export.Counts, to string, m *export.FilterCounts) [][2]string {
+	fields := [][2]string{
+		{"exported", fmt.Sprintf("%s, %s", exported, output.Size(r.EntryBytes))},
+		{"wrote", fmt.Sprintf("%s, %s", output.Plural(r.Files, "file"), output.Size(r.FileBytes))},
+		{"to", to},
+	}
+	if m != nil {
 		fields = append(fields, [2]string{"filter", fmt.Sprintf("matched %s of %s; skipped %s without a needed field, %s not JSON, %s with a value of the wrong type or range",
 			output.Count(m.Matched), output.Entries(m.Scanned), output.Count(m.MissingField), output.Count(m.NotJSON), output.Count(m.Failed))})
 	}
+	return fields
+}
+
+func printExport(w io.Writer, ink output.Ink, r export.Report) error {
+	fields := exportFields(output.Entries(r.Entries), r.Counts, r.To, r.Filter)
 	if r.Tail > 1 {
 		fields = append(fields, [2]string{"up to", fmt.Sprintf("LSN %d", r.Tail-1)})
 	}
@@ -283,22 +318,27 @@ func printExport(w io.Writer, ink output.Ink, r export.Report) error {
 	for _, lsns := range r.Lost {
 		fields = append(fields, [2]string{"lost", ink.Red(fmt.Sprintf("LSNs %v, not exported", lsns))})
 	}
-	if r.Total != nil && r.Total.NotJSON > 0 {
-		fields = append(fields, [2]string{"not JSON objects", output.Entries(r.Total.NotJSON) + " of all runs, null in the columns below"})
+	return printWithColumns(w, ink, fields, r.Columns, r.Total)
+}
+
+// printWithColumns prints the fields of an export, and what its typed columns lack.
+func printWithColumns(w io.Writer, ink output.Ink, fields [][2]string, columns []export.Column, total *export.Total) error {
+	if total != nil && total.NotJSON > 0 {
+		fields = append(fields, [2]string{"not JSON objects", output.Entries(total.NotJSON) + " of all runs, null in the columns below"})
 	}
-	if r.Total != nil && r.Total.UncountedFiles > 0 {
-		fields = append(fields, [2]string{"not counted below", output.Plural(r.Total.UncountedFiles, "file") + " of an older version"})
+	if total != nil && total.UncountedFiles > 0 {
+		fields = append(fields, [2]string{"not counted below", output.Plural(total.UncountedFiles, "file") + " of an older version"})
 	}
-	if err := output.Fields(w, ink, fields); err != nil || r.Total == nil {
+	if err := output.Fields(w, ink, fields); err != nil || total == nil {
 		return err
 	}
 	titles := []output.Column{{Title: "COLUMN", Left: true}, {Title: "TYPE", Left: true}, {Title: "FIELD", Left: true}, {Title: "MISMATCHED"}}
-	if r.Total.Inexact != nil {
+	if total.Inexact != nil {
 		titles = append(titles, output.Column{Title: "INEXACT"})
 	}
 	var rows [][]string
-	for _, c := range r.Columns {
-		row := []string{c.Name, string(c.Type), fmt.Sprintf("%q", c.Field), output.Count(r.Total.Misfits[c.Name]), output.Count(r.Total.Inexact[c.Name])}
+	for _, c := range columns {
+		row := []string{c.Name, string(c.Type), fmt.Sprintf("%q", c.Field), output.Count(total.Misfits[c.Name]), output.Count(total.Inexact[c.Name])}
 		rows = append(rows, row[:len(titles)])
 	}
 	fmt.Fprintln(w)

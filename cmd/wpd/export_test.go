@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -165,6 +166,27 @@ func TestExportFollow(t *testing.T) {
 		require.Contains(t, stdout, `"tail_lsn":6`)
 		require.Equal(t, 5, exportedUpTo(t, dirs[i]))
 	}
+}
+
+// Each pass of a follower opens the bucket again, and needs the keys again.
+func TestExportFollowsEncryptedBucket(t *testing.T) {
+	t.Parallel()
+	home, dir, bucket := t.TempDir(), t.TempDir(), connect.FileURL(t.TempDir())
+	master := filepath.Join(home, "master.key")
+	(&clitest.World{T: t}).OK("key", "generate", master)
+	alone := &clitest.World{T: t, Flags: []string{"--bucket", bucket, "--key-store", filepath.Join(home, "keys #1"), "--master-key-file", master}}
+	server, ready := alone.Start("serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--data-dir", filepath.Join(home, "node")), regexp.MustCompile(`ready grpc=(\S+) `)
+	require.Eventually(t, func() bool { return ready.MatchString(server.Said()) }, time.Minute, 10*time.Millisecond, "serve takes a directory as its key store")
+	w := &clitest.World{T: t, Flags: []string{"--addr", ready.FindStringSubmatch(server.Said())[1]}}
+	w.OK("log", "create", "orders", "--encrypt")
+	appended(w, "orders", 1, 2)
+	p := alone.Start("export", "orders", "--to", dir, "--follow", "--flush-interval", "1h")
+	require.Eventually(t, func() bool { return len(exportedFiles(t, dir)) > 0 }, time.Minute, 5*time.Millisecond)
+	appended(w, "orders", 3, 3)
+	p.Signal(os.Interrupt)
+	code, _ := p.End()
+	require.Zero(t, code, p.Said())
+	require.Equal(t, 5, exportedUpTo(t, dir))
 }
 
 // TestExportKilledOnS3 kills an export whose upload hangs, so it leaves a claim without a file.

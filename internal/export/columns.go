@@ -31,9 +31,6 @@ const (
 	nameBytesMax = 128
 )
 
-// reserved are the columns that every export has, and the partition key.
-var reserved = []string{"lsn", "time", "headers", "data", "day"}
-
 // Column is a typed column that holds one field of JSON entries.
 type Column struct {
 	Name  string `json:"name"`
@@ -66,12 +63,19 @@ func FormatColumns(columns []Column) string {
 var notInName = regexp.MustCompile(`[^\pL\pN_]`)
 
 // ParseColumns parses a list of [NAME=]FIELD[:TYPE], separated by commas.
-func ParseColumns(list string) ([]Column, error) {
+func ParseColumns(list string) ([]Column, error) { return parseColumns(list, logLayout.reserved) }
+
+// ParseTopicColumns is ParseColumns for a topic, whose files have other columns of their own.
+func ParseTopicColumns(list string) ([]Column, error) {
+	return parseColumns(list, topicLayout.reserved)
+}
+
+func parseColumns(list string, reserved []string) ([]Column, error) {
 	if n := strings.Count(list, ",") + 1; n > columnsMax {
 		return nil, fmt.Errorf("%w: %d columns; at most %d are allowed", wpd.ErrInvalid, n, columnsMax)
 	}
 	var columns []Column
-	taken := newNames()
+	taken := newNames(reserved)
 	for item := range strings.SplitSeq(list, ",") {
 		c, problem := parseColumn(item)
 		if problem == "" && c.Name != "" && !taken.take(c.Name) {
@@ -87,7 +91,7 @@ func ParseColumns(list string) ([]Column, error) {
 	}
 	for i, c := range columns {
 		if c.Name == "" {
-			columns[i].Name = taken.derive(c.Field)
+			columns[i].Name = taken.derive(c.Field, reserved)
 		}
 	}
 	return columns, nil
@@ -119,7 +123,7 @@ func parseColumn(item string) (c Column, problem string) {
 // names are the names in use, in lower case: SQL ignores case.
 type names map[string]bool
 
-func newNames() names {
+func newNames(reserved []string) names {
 	n := names{}
 	for _, name := range reserved {
 		n[name] = true
@@ -136,7 +140,7 @@ func (n names) take(name string) bool {
 }
 
 // derive takes a free name that resembles a field's.
-func (n names) derive(field string) string {
+func (n names) derive(field string, reserved []string) string {
 	base := notInName.ReplaceAllString(field, "_")
 	if slices.Contains(reserved, strings.ToLower(base)) {
 		base = "json_" + base

@@ -47,7 +47,7 @@ func typedValues(w *world) (rows []string) {
 		n, _ := r.ReadRows(all) // the last rows may come with io.EOF
 		require.Equal(w, len(all), n)
 		for _, row := range all {
-			rows = append(rows, strings.ReplaceAll(fmt.Sprintf("%s", []parquet.Value(row[firstTypedColumn:])), "<null>", "-"))
+			rows = append(rows, strings.ReplaceAll(fmt.Sprintf("%s", []parquet.Value(row[logLeaves:])), "<null>", "-"))
 		}
 		require.NoError(w, r.Close())
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,6 +25,8 @@ const (
 	manifestVersion = 1
 	// manifestVersionWhere keeps a wpd that knows no filter from adding all entries.
 	manifestVersionWhere = 2
+	// manifestVersionTopic marks the export of a topic, whose Identity is that of partition 0 under the topic's name.
+	manifestVersionTopic = 3
 
 	recordBytesMax = 1 << 20
 
@@ -70,32 +71,11 @@ type file struct {
 	Range
 }
 
-func (f file) key() string {
-	return fmt.Sprintf("%s%s/%020d-%020d.parquet", filesPrefix, f.day, f.From, f.To-1)
-}
-
-var fileKey = regexp.MustCompile(`^day=(\d{4}-\d\d-\d\d)/(\d{20})-(\d{20})\.parquet$`)
-
-func parseFile(key string) (file, bool) {
-	m := fileKey.FindStringSubmatch(key)
-	if m == nil {
-		return file{}, false
-	}
-	r, ok := parseRange(m[2], m[3])
-	return file{m[1], r}, ok
-}
-
-func parseRange(firstLSN, lastLSN string) (Range, bool) {
-	first, err1 := strconv.ParseUint(firstLSN, 10, 63)
-	last, err2 := strconv.ParseUint(lastLSN, 10, 63)
-	return Range{wpd.LSN(first), wpd.LSN(last + 1)}, err1 == nil && err2 == nil && 0 < first && first <= last
-}
-
-func claimKey(n uint64) string { return fmt.Sprintf("%s%020d", claimsPrefix, n) }
-
 // destination is what a run knows of the place that it writes to.
 type destination struct {
-	store   *blobstore.Bucket
+	store *blobstore.Bucket
+	place
+	expired expired
 	claims  uint64 // the number of the newest claim
 	files   ranges // the LSNs in files, the pending one included
 	pending *file  // the file of the newest claim, if it is missing
@@ -132,10 +112,10 @@ func (d *destination) readManifest(ctx context.Context) (*manifest, error) {
 	if err := json.Unmarshal(data, &m); err != nil {
 		return nil, conflictf("%s is damaged: %v", manifestKey, err)
 	}
-	if m.Version != manifestVersion && m.Version != manifestVersionWhere {
-		return nil, conflictf("%s has version %d; this wpd knows versions %d and %d", manifestKey, m.Version, manifestVersion, manifestVersionWhere)
+	if m.Version < manifestVersion || m.Version > manifestVersionTopic {
+		return nil, conflictf("%s has version %d; this wpd knows versions %d to %d", manifestKey, m.Version, manifestVersion, manifestVersionTopic)
 	}
-	taken := newNames()
+	taken := newNames(m.layout().reserved)
 	for _, c := range m.Columns {
 		if !slices.Contains(types, c.Type) || c.Name == "" || !taken.take(c.Name) {
 			return nil, conflictf("%s is damaged: its column %q has an unknown type, or no name of its own", manifestKey, c)
@@ -167,6 +147,14 @@ func (d *destination) create(ctx context.Context, key string, data []byte, timeo
 	return d.store.CreateLarge(ctx, key, data) // one Kafka record may exceed fileBytesMax
 }
 
+// mark stores one of the export's own records whose name says all.
+func (d *destination) mark(ctx context.Context, key string) error {
+	if err := d.create(ctx, d.ownKey(key), []byte("\n"), recordTimeout); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
+}
+
 // list finds the newest claim, and then the files. In this order it sees the file of every
 // older claim.
 func (d *destination) list(ctx context.Context) error {
@@ -177,19 +165,19 @@ func (d *destination) list(ctx context.Context) error {
 	d.last = file{}
 	var files ranges
 	names := map[Range]bool{}
-	for key, err := range d.store.List(ctx, filesPrefix, "") {
+	for key, err := range d.store.List(ctx, d.folder()+filesPrefix, "") {
 		if err != nil {
 			return err
 		}
 		if !strings.HasSuffix(key, ".parquet") {
 			continue
 		}
-		f, ok := parseFile(key)
+		f, ok := d.parseFile(key)
 		if !ok {
 			return conflictf("wpd export did not write %q, and queries would read it; move it away", key)
 		}
 		if !slices.Equal(files.missing(f.Range), []Range{f.Range}) {
-			return conflictf("%q has LSNs that another file has too; remove it, and the next run adds what is missing", key)
+			return conflictf("%q has %ss that another file has too; remove it, and the next run adds what is missing", key, d.layout().unit)
 		}
 		files.add(f.Range)
 		d.noteLast(f)
@@ -212,31 +200,31 @@ func (d *destination) list(ctx context.Context) error {
 
 // newestClaim sets d.claims, and returns the file of that claim; nil if there is none.
 func (d *destination) newestClaim(ctx context.Context) (*file, error) {
-	for key, err := range d.store.List(ctx, claimsPrefix, claimKey(d.claims)) {
+	for key, err := range d.store.List(ctx, d.ownKey(claimsPrefix), d.claimKey(d.claims)) {
 		if err != nil {
 			return nil, err
 		}
-		if n, err := strconv.ParseUint(strings.TrimPrefix(key, claimsPrefix), 10, 63); err == nil && key == claimKey(n) {
+		if n, err := strconv.ParseUint(strings.TrimPrefix(key, d.ownKey(claimsPrefix)), 10, 63); err == nil && key == d.claimKey(n) {
 			d.claims = n
 		}
 	}
 	if d.claims == 0 {
 		return nil, nil
 	}
-	data, _, err := d.store.ReadRange(ctx, claimKey(d.claims), 0, recordBytesMax)
+	data, _, err := d.store.ReadRange(ctx, d.claimKey(d.claims), 0, recordBytesMax)
 	if err != nil {
 		return nil, err
 	}
-	f, ok := parseFile(strings.TrimSpace(string(data)))
+	f, ok := d.parseFile(strings.TrimSpace(string(data)))
 	if !ok {
-		return nil, conflictf("%s is damaged; remove it while no export runs", claimKey(d.claims))
+		return nil, conflictf("%s is damaged; remove it while no export runs", d.claimKey(d.claims))
 	}
 	return &f, nil
 }
 
 // checkCurrent returns errOvertaken if there is a claim that d does not know.
 func (d *destination) checkCurrent(ctx context.Context) error {
-	switch _, _, err := d.store.ReadRange(ctx, claimKey(d.claims+1), 0, 1); {
+	switch _, _, err := d.store.ReadRange(ctx, d.claimKey(d.claims+1), 0, 1); {
 	case err == nil:
 		return errOvertaken
 	case !errors.Is(err, fs.ErrNotExist):
@@ -248,7 +236,7 @@ func (d *destination) checkCurrent(ctx context.Context) error {
 // claim reserves the LSNs of a file. Two runs that claim the same name both succeed, and then
 // write the same rows to it. A claim is short enough for Create to compare all of it.
 func (d *destination) claim(ctx context.Context, f file) error {
-	err := d.create(ctx, claimKey(d.claims+1), []byte(f.key()+"\n"), recordTimeout)
+	err := d.create(ctx, d.claimKey(d.claims+1), []byte(d.fileKey(f)+"\n"), recordTimeout)
 	if errors.Is(err, fs.ErrExist) {
 		return errOvertaken
 	}
@@ -264,12 +252,12 @@ func (d *destination) claim(ctx context.Context, f file) error {
 func (d *destination) put(ctx context.Context, f file, data []byte, t *tally) (stored bool, err error) {
 	if d.typed {
 		for _, key := range t.keys(f.Range) {
-			if err := d.create(ctx, key, []byte("\n"), recordTimeout); err != nil && !errors.Is(err, fs.ErrExist) {
+			if err := d.mark(ctx, key); err != nil {
 				return false, err
 			}
 		}
 	}
-	err = d.create(ctx, f.key(), data, fileTimeout)
+	err = d.create(ctx, d.fileKey(f), data, fileTimeout)
 	if errors.Is(err, fs.ErrExist) {
 		return false, nil
 	}

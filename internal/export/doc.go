@@ -1,11 +1,17 @@
-// Package export copies a log into Parquet files, incrementally.
+// Package export copies a log or a topic into Parquet files, incrementally.
 //
 // A destination holds one log:
 //
 //	_wpd/export.json                        the cluster, the log, the filter and the columns; written first, once
 //	_wpd/claims/N                           the name of the Nth file that was begun
 //	_wpd/counts/FIRST-LAST_…                what the typed columns of that file lack; see tally.go
+//	_wpd/expired/…                          tombstones that expired unread; see deletions.go
 //	day=YYYY-MM-DD/FIRST-LAST.parquet       the entries FIRST to LAST, all of that day in UTC
+//
+// Or it holds one topic. Each partition is then exported like a log, under the one export.json:
+//
+//	_wpd/partitions/PPPP/…                  its claims, counts and expired tombstones
+//	part=P/day=YYYY-MM-DD/FIRST-LAST.parquet   named by offsets
 //
 // Every object is written by one conditional create, so it appears whole or not at all.
 //

@@ -30,16 +30,6 @@ const (
 	valueOverhead = 10
 )
 
-// The leaf columns of every file. The typed ones follow.
-const (
-	lsnColumn = iota
-	timeColumn
-	keyColumn
-	valueColumn
-	dataColumn
-	firstTypedColumn
-)
-
 // fastSnappy uses a faster encoder than the library's codec. Compression limits an export's speed.
 type fastSnappy struct{ snappy.Codec }
 
@@ -60,17 +50,12 @@ func (g *orderedGroup) add(name string, node parquet.Node) {
 	g.fields = append(g.fields, parquet.Group{name: node}.Fields()[0])
 }
 
-func schemaOf(columns []Column) *parquet.Schema {
-	blob, timestamp := parquet.Leaf(parquet.ByteArrayType), parquet.Timestamp(parquet.Microsecond)
+func schemaOf(l *layout, columns []Column) *parquet.Schema {
 	root := &orderedGroup{Group: parquet.Group{}}
-	root.add("lsn", parquet.Int(64)) // signed, because Spark and Trino have no unsigned type
-	root.add("time", timestamp)
-	// Not a map of strings: keys may repeat, and keys and values may be any bytes.
-	root.add("headers", parquet.List(parquet.Group{"key": blob, "value": blob}))
-	root.add("data", blob)
+	l.addColumns(root)
 	nodes := map[Type]parquet.Node{
 		String: parquet.String(), Int: parquet.Int(64), Float: parquet.Leaf(parquet.DoubleType),
-		Bool: parquet.Leaf(parquet.BooleanType), Time: timestamp, JSON: parquet.JSON(),
+		Bool: parquet.Leaf(parquet.BooleanType), Time: timeNode, JSON: parquet.JSON(),
 	}
 	for _, c := range columns {
 		root.add(c.Name, parquet.Optional(nodes[c.Type]))
@@ -80,9 +65,11 @@ func schemaOf(columns []Column) *parquet.Schema {
 
 // encoder builds one Parquet file at a time, in memory.
 type encoder struct {
-	columns []Column
-	fields  *fields
-	options []parquet.WriterOption
+	layout    *layout
+	partition int // of the next rows
+	columns   []Column
+	fields    *fields
+	options   []parquet.WriterOption
 
 	// The row that prepare made.
 	row        [][]parquet.Value // by leaf column
@@ -102,8 +89,8 @@ type encoder struct {
 	previous bytes.Buffer // holds the last file, which may be uploading
 }
 
-func newEncoder(columns []Column) *encoder {
-	schema := schemaOf(columns)
+func newEncoder(l *layout, columns []Column) *encoder {
+	schema := schemaOf(l, columns)
 	// Plain encoding and pages of version 1 are what every reader knows.
 	options := []parquet.WriterOption{
 		schema, parquet.Compression(&fastSnappy{}), parquet.DataPageVersion(1), parquet.DataPageStatistics(false),
@@ -115,7 +102,7 @@ func newEncoder(columns []Column) *encoder {
 			options = append(options, parquet.SkipPageBounds(path...))
 		}
 	}
-	return &encoder{columns: columns, fields: newFields(columns), options: options, row: make([][]parquet.Value, firstTypedColumn+len(columns))}
+	return &encoder{layout: l, columns: columns, fields: newFields(columns), options: options, row: make([][]parquet.Value, l.leaves+len(columns))}
 }
 
 // prepare turns an entry into the next row.
@@ -124,19 +111,8 @@ func (e *encoder) prepare(entry wpd.Entry) {
 		e.row[i] = e.row[i][:0]
 	}
 	e.rowBytes, e.rowMisfits, e.rowInexact = 0, e.rowMisfits[:0], e.rowInexact[:0]
-	e.put(lsnColumn, parquet.Int64Value(int64(entry.LSN)), 0, 0)
-	e.put(timeColumn, parquet.Int64Value(entry.Time.UnixMicro()), 0, 0)
-	if len(entry.Headers) == 0 {
-		e.put(keyColumn, parquet.Value{}, 0, 0)
-		e.put(valueColumn, parquet.Value{}, 0, 0)
-	}
-	for i, h := range entry.Headers {
-		e.put(keyColumn, parquet.ByteArrayValue([]byte(h.Key)), min(i, 1), 1)
-		e.put(valueColumn, parquet.ByteArrayValue(h.Value), min(i, 1), 1)
-	}
-	e.put(dataColumn, parquet.ByteArrayValue(entry.Data), 0, 0)
-
-	e.rowNotJSON = len(e.columns) > 0 && !e.fields.extract(entry.Data)
+	hasData := e.layout.putRow(e, entry)
+	e.rowNotJSON = len(e.columns) > 0 && !e.fields.extract(entry.Data) && hasData
 	room := typedBytesMax
 	for i, field := range e.fields.values {
 		if !isNull(field) {
@@ -145,12 +121,12 @@ func (e *encoder) prepare(entry wpd.Entry) {
 					e.rowInexact = append(e.rowInexact, i)
 				}
 				room -= variableBytes(v)
-				e.put(firstTypedColumn+i, v, 0, 1)
+				e.put(e.layout.leaves+i, v, 0, 1)
 				continue
 			}
 			e.rowMisfits = append(e.rowMisfits, i)
 		}
-		e.put(firstTypedColumn+i, parquet.Value{}, 0, 0)
+		e.put(e.layout.leaves+i, parquet.Value{}, 0, 0)
 	}
 }
 
@@ -191,7 +167,7 @@ func (e *encoder) write() error {
 	e.size += e.rowBytes
 	e.raw += e.rowBytes
 	e.counts.Entries++
-	e.counts.EntryBytes += int64(variableBytes(e.row[dataColumn][0]))
+	e.counts.EntryBytes += int64(variableBytes(e.row[e.layout.data][0]))
 	if e.rowNotJSON {
 		e.tally.counts[notJSONItem]++
 	}

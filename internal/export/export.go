@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -43,16 +44,18 @@ type Config struct {
 // Exporter writes a log to a destination. It is not safe for concurrent use, but several may
 // write to one destination.
 type Exporter struct {
+	warner
 	cfg         Config
 	dest        destination
 	listed      bool     // dest is current, unless another run has written since
+	surveyed    wpd.LSN  // the end of the log when the files were last compared with it
 	encoder     *encoder // nil until the destination has a manifest
 	trimmed     ranges   // reported
 	lost        ranges   // reported, and tried again in each pass
 	givenUp     ranges   // lost, and covered by the name of a file
 	unmatched   unmatched
-	tally       *tally          // of the files that this run stored
-	warned      map[string]bool // by warnOfValues
+	tally       *tally      // of the files that this run stored
+	filtering   *sync.Mutex // guards cfg.Filter, which the partitions of a topic share
 	report      Report
 	upload      chan upload // of the file that is being stored; nil if none is
 	warnedAhead bool
@@ -69,8 +72,7 @@ type upload struct {
 	err    error
 }
 
-// New returns an Exporter that has not touched the log or the destination.
-func New(c Config) *Exporter {
+func (c Config) withDefaults() Config {
 	c.From, c.fileBytes = max(c.From, 1), cmp.Or(c.fileBytes, fileBytesMax)
 	if c.Progress == nil {
 		c.Progress = func(Progress) {}
@@ -78,9 +80,15 @@ func New(c Config) *Exporter {
 	if c.Warn == nil {
 		c.Warn = func(error) {}
 	}
+	return c
+}
+
+// New returns an Exporter that has not touched the log or the destination.
+func New(c Config) *Exporter {
+	c = c.withDefaults()
 	return &Exporter{
 		cfg: c, dest: destination{store: c.To}, report: Report{Identity: c.Identity, To: c.To.URL()},
-		tally: newTally(0), warned: map[string]bool{},
+		tally: newTally(0), warner: newWarner(c.Warn), filtering: new(sync.Mutex),
 	}
 }
 
@@ -93,7 +101,7 @@ func (x *Exporter) Report() Report {
 		}
 	}
 	r.Trimmed, r.Lost, r.Values = slices.Clone(x.trimmed), lost, x.tally.values(r.Columns)
-	r.Filter = x.filterCounts()
+	r.Filter, r.MissedDeletions = filterCounts(x.cfg.Filter), x.dest.expired.missed > 0
 	if t := x.dest.tally; t != nil {
 		r.Total = &Total{t.values(r.Columns), x.dest.fileCount - t.files}
 	}
@@ -104,33 +112,73 @@ func (x *Exporter) Report() Report {
 // error; see Report. It may be called again, also after an error.
 // Errors: ErrConflict; ErrWouldSkip; wpd.ErrInvalid if there is nothing to infer from; the log's and the store's.
 func (x *Exporter) Pass(ctx context.Context) error {
-	var bounds Range
-	for refresh := true; ; {
-		if refresh {
-			now, err := x.cfg.Source.Bounds(ctx)
-			if err != nil {
-				return err
-			}
-			bounds = now
+	for {
+		bounds, err := x.cfg.Source.Bounds(ctx)
+		if err != nil {
+			return err
 		}
-		err := x.tryPass(ctx, bounds)
-		if uploadErr := x.awaitUpload(); uploadErr != nil {
-			err = uploadErr
-		}
-		if err == nil {
-			x.report.Tail, x.progress.Left = uint64(bounds.To), 0
-			x.tellProgress()
-			x.warnOfValues()
-			x.warnOfFilter()
+		if err = x.untilCurrent(ctx, bounds, x.tryPass); err == nil {
+			x.endPass(bounds)
+			x.warnOfValues(x.dest.tally, x.dest.fileCount, logLayout, x.report.Columns)
+			x.warnOfFilter(x.cfg.Filter)
 			return nil
 		}
-		x.listed = false // a claim may lack its file
-		// A trim overtook the inference.
-		trimmed, ok := errors.AsType[*wpd.TrimmedError](err)
-		if refresh = ok && trimmed.First > bounds.From; !refresh && !errors.Is(err, errOvertaken) {
+		// A trim may have overtaken the inference.
+		if trimmed, ok := errors.AsType[*wpd.TrimmedError](err); !ok || trimmed.First <= bounds.From {
 			return err
 		}
 	}
+}
+
+// untilCurrent repeats a step while other runs overtake it. It leaves no upload running.
+func (x *Exporter) untilCurrent(ctx context.Context, bounds Range, step func(context.Context, Range) error) error {
+	for {
+		err := step(ctx, bounds)
+		if err = cmp.Or(x.awaitUpload(), err); err == nil {
+			return nil
+		}
+		x.listed = false // a claim may lack its file
+		if !errors.Is(err, errOvertaken) {
+			return err
+		}
+	}
+}
+
+func (x *Exporter) endPass(bounds Range) {
+	x.report.Tail, x.progress.Left = uint64(bounds.To), 0
+	x.tellProgress()
+}
+
+// survey learns what the destination has, and checks it against the log. It writes nothing.
+func (x *Exporter) survey(ctx context.Context, bounds Range) error {
+	if !x.listed {
+		if err := x.dest.list(ctx); err != nil {
+			return err
+		}
+		if err := x.listExpired(ctx); err != nil {
+			return err
+		}
+	}
+	if !x.listed || bounds.To != x.surveyed {
+		if err := x.checkHistory(ctx, bounds); err != nil {
+			return err
+		}
+	}
+	x.listed, x.surveyed = true, bounds.To
+	return nil
+}
+
+// plan returns the ranges to export, and sets the progress to their size.
+func (x *Exporter) plan(bounds Range) []Range {
+	var gaps []Range
+	x.progress.Left = 0
+	for _, gap := range x.dest.files.missing(Range{x.cfg.From, bounds.To}) {
+		for _, gap := range x.trimmed.missing(gap) {
+			gaps = append(gaps, gap)
+			x.progress.Left += uint64(gap.To - gap.From)
+		}
+	}
+	return gaps
 }
 
 func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
@@ -140,146 +188,68 @@ func (x *Exporter) tryPass(ctx context.Context, bounds Range) error {
 		}
 	}
 	defer x.encoder.discard()
-	if !x.listed {
-		if err := x.list(ctx, bounds); err != nil {
+	if err := x.survey(ctx, bounds); err != nil {
+		return err
+	}
+	if f := x.dest.pending; f != nil {
+		if err := x.checkingDeletions(ctx, f.Range, func() error { return x.finishClaim(ctx, *f, bounds) }); err != nil {
 			return err
 		}
-	} else if uint64(bounds.To) != x.report.Tail {
-		if err := x.checkHistory(ctx, bounds); err != nil {
-			return err
-		}
+		x.dest.pending = nil
 	}
-	var gaps []Range
-	x.progress.Left = 0
-	for _, gap := range x.dest.files.missing(Range{x.cfg.From, bounds.To}) {
-		for _, gap := range x.trimmed.missing(gap) {
-			gaps = append(gaps, gap)
-			x.progress.Left += uint64(gap.To - gap.From)
-		}
-	}
-	for _, gap := range gaps {
-		if err := x.fillChecked(ctx, gap, bounds.From); err != nil {
+	for _, gap := range x.plan(bounds) {
+		if err := x.checkingDeletions(ctx, gap, func() error { return x.fill(ctx, gap, bounds.From) }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// settleColumns checks the destination's manifest, or writes it, and sets x.encoder. It does
-// neither while inference has no entry to look at.
+// settleColumns sets x.encoder, unless inference has no entry to look at.
 func (x *Exporter) settleColumns(ctx context.Context, bounds Range) error {
-	m, err := x.dest.readManifest(ctx)
+	m, err := x.dest.settleManifest(ctx, x.cfg, []span{x.sampled(bounds)})
 	if err != nil {
 		return err
 	}
 	if m == nil {
-		columns, entries := x.cfg.Columns, Range{max(bounds.From, x.cfg.From), bounds.To}
-		switch untyped := slices.ContainsFunc(columns, func(c Column) bool { return c.Type == "" }); {
-		case (x.cfg.Infer || untyped) && entries.empty():
-			return x.skip(ctx, &x.trimmed, Range{x.cfg.From, bounds.From}, errTrimmed)
-		case x.cfg.Infer:
-			columns, err = inferColumns(ctx, x.sampled(), entries)
-		case untyped:
-			columns, err = inferTypes(ctx, x.sampled(), entries, columns)
-		}
-		if err != nil {
-			return err
-		}
-		m = &manifest{Version: manifestVersion, Identity: x.cfg.Identity, Columns: columns, Where: x.cfg.Where}
-		if m.Where != "" {
-			m.Version = manifestVersionWhere
-		}
-		if m, err = x.dest.createManifest(ctx, *m); err != nil {
-			return err
-		}
+		return x.skipTrimmed(ctx, bounds)
 	}
-	switch want := x.cfg.Identity; {
-	case m.Cluster != want.Cluster:
-		return conflictf("it holds log %q of another cluster, %q; this cluster is %s", m.Log, m.Cluster, want.Cluster)
-	case m.ID != want.ID && m.Log == want.Log:
-		return conflictf("it holds another log that had the name %q, with id %d; this one has id %d", m.Log, m.ID, want.ID)
-	case m.ID != want.ID:
-		return conflictf("it holds another log, %q", m.Log)
-	case m.Where == "" && x.cfg.Where != "":
-		return conflictf("it holds all entries, and all runs must select the same ones")
-	case m.Where != x.cfg.Where:
-		return conflictf("it holds the entries that match %q, and all runs must give that as --where", m.Where)
-	case len(m.Columns) == 0 && (x.cfg.Infer || len(x.cfg.Columns) > 0):
-		return conflictf("its files have no JSON columns, and all files must have the same columns")
-	case len(x.cfg.Columns) > 0 && !satisfies(m.Columns, x.cfg.Columns):
-		return conflictf("its files have other JSON columns, %q, and all files must have the same columns", FormatColumns(m.Columns))
-	}
-	x.encoder, x.report.Columns, x.dest.typed = newEncoder(m.Columns), m.Columns, len(m.Columns) > 0
+	x.encoder, x.report.Columns, x.dest.typed = newEncoder(logLayout, m.Columns), m.Columns, len(m.Columns) > 0
 	return nil
 }
 
-// list learns what the destination has, and writes the file of an unfinished claim.
-func (x *Exporter) list(ctx context.Context, bounds Range) error {
-	if err := x.dest.list(ctx); err != nil {
-		return err
-	}
-	if err := x.checkHistory(ctx, bounds); err != nil {
-		return err
-	}
-	if f := x.dest.pending; f != nil {
-		if f.To > bounds.To {
-			// Another run saw more of the log. No claim may follow before this file exists.
-			now, err := x.cfg.Source.Bounds(ctx)
-			if err != nil {
-				return err
-			}
-			if bounds = now; f.To > now.To {
-				return fmt.Errorf("%w: another export began %s, but the log ends before LSN %d here; a bucket lacks entries that are only in journals yet",
-					wpd.ErrUnavailable, f.key(), now.To)
-			}
-		}
-		err := x.read(ctx, f.Range, bounds.From, func(wpd.Entry) error { return x.encoder.write() }, func(gone Range, why error) error {
-			if gone.From >= f.To { // the end of the log, which is not in this file
-				return x.skip(ctx, &x.lost, gone, why)
-			}
-			if x.cfg.SkipLost {
-				return x.skip(ctx, &x.givenUp, gone, why)
-			}
-			if err := x.dest.checkCurrent(ctx); err != nil { // another run may have written the file
-				return err
-			}
-			return fmt.Errorf("%w: an earlier run began %s: %w", ErrWouldSkip, f.key(), why)
-		})
-		if err == nil && x.encoder.open() {
-			err = x.store(ctx, *f)
-		}
+// skipTrimmed is the whole pass over a log without entries, if the destination is empty.
+func (x *Exporter) skipTrimmed(ctx context.Context, bounds Range) error {
+	return x.skip(ctx, &x.trimmed, Range{x.cfg.From, bounds.From}, errTrimmed)
+}
+
+// finishClaim writes the file of an unfinished claim.
+func (x *Exporter) finishClaim(ctx context.Context, f file, bounds Range) error {
+	if f.To > bounds.To {
+		// Another run saw more of the log. No claim may follow before this file exists.
+		now, err := x.cfg.Source.Bounds(ctx)
 		if err != nil {
 			return err
 		}
-	}
-	x.listed = true
-	return nil
-}
-
-// fillChecked is fill, with a warning if tombstones have expired whose values may be in the files.
-func (x *Exporter) fillChecked(ctx context.Context, gap Range, first wpd.LSN) error {
-	before, err := x.cfg.Source.Cleaned(ctx)
-	if err != nil {
-		return err
-	}
-	warn := func(dropped wpd.LSN) {
-		warning := fmt.Sprintf("the export may have missed deletions: tombstones up to LSN %d expired before it read them; "+
-			"for a table, export to a new destination, and run more often than the log's --tombstone-age", dropped)
-		if dropped >= gap.From && !x.warned[warning] {
-			x.warned[warning] = true
-			x.cfg.Warn(errors.New(warning))
+		if bounds = now; f.To > now.To {
+			return fmt.Errorf("%w: another export began %s, but the log ends before LSN %d here; a bucket lacks entries that are only in journals yet",
+				wpd.ErrUnavailable, x.dest.fileKey(f), now.To)
 		}
 	}
-	if len(x.dest.files) > 0 && x.dest.files[0].From < gap.From {
-		warn(before.DroppedTombstone)
-	}
-	x.metCleaned = false
-	if err := x.fill(ctx, gap, first); err != nil || !x.metCleaned {
-		return err
-	}
-	after, err := x.cfg.Source.Cleaned(ctx)
-	if after.DroppedTombstone > before.DroppedTombstone {
-		warn(after.DroppedTombstone)
+	err := x.read(ctx, f.Range, bounds.From, func(wpd.Entry) error { return x.encoder.write() }, func(gone Range, why error) error {
+		if gone.From >= f.To { // the end of the log, which is not in this file
+			return x.skip(ctx, &x.lost, gone, why)
+		}
+		if x.cfg.SkipLost {
+			return x.skip(ctx, &x.givenUp, gone, why)
+		}
+		if err := x.dest.checkCurrent(ctx); err != nil { // another run may have written the file
+			return err
+		}
+		return fmt.Errorf("%w: an earlier run began %s: %w", ErrWouldSkip, x.dest.fileKey(f), why)
+	})
+	if err == nil && x.encoder.open() {
+		err = x.store(ctx, f)
 	}
 	return err
 }
@@ -394,7 +364,7 @@ func (x *Exporter) skip(ctx context.Context, list *ranges, r Range, why error) e
 		}
 		list.add(r)
 		x.progress.Left -= min(x.progress.Left, uint64(r.To-r.From))
-		x.cfg.Warn(fmt.Errorf("LSNs %v are not in the export: %w", r, why))
+		x.cfg.Warn(fmt.Errorf("%s are not in the export: %w", x.dest.layout().nameRange(r), why))
 	}
 	return nil
 }
@@ -404,7 +374,7 @@ func (x *Exporter) skip(ctx context.Context, list *ranges, r Range, why error) e
 func (x *Exporter) store(ctx context.Context, f file) error {
 	data, counts, err := x.encoder.finish()
 	if err != nil {
-		return fmt.Errorf("encode %s: %w", f.key(), err)
+		return fmt.Errorf("encode %s: %w", x.dest.fileKey(f), err)
 	}
 	done, t := make(chan upload, 1), x.encoder.tally
 	x.upload = done

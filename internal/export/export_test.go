@@ -91,8 +91,8 @@ func TestRefusedDestinations(t *testing.T) {
 		w.fails(Config{}, ErrConflict, want)
 		remove()
 	}
-	remove := put(manifestKey, `{"version":3}`)
-	w.fails(Config{}, ErrConflict, "has version 3")
+	remove := put(manifestKey, `{"version":4}`)
+	w.fails(Config{}, ErrConflict, "has version 4")
 	remove()
 
 	w.run(Config{})
@@ -101,9 +101,9 @@ func TestRefusedDestinations(t *testing.T) {
 	w.fails(Config{Identity: Identity{"c1", "users", 8}}, ErrConflict, `another log, "orders"`)
 	w.fails(Config{Infer: true}, ErrConflict, "no JSON columns")
 	for key, want := range map[string]string{
-		"day=2026-03-01/merged.parquet":       "did not write",
-		file{"2026-03-02", Range{2, 4}}.key(): "another file has too",
-		claimKey(9):                           "is damaged",
+		"day=2026-03-01/merged.parquet":                  "did not write",
+		place{}.fileKey(file{"2026-03-02", Range{2, 4}}): "another file has too",
+		place{}.claimKey(9):                              "is damaged",
 	} {
 		remove := put(key, "x")
 		w.fails(Config{}, ErrConflict, want)

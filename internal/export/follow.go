@@ -18,15 +18,19 @@ const lastPassTimeout = 10 * time.Second
 // pass, it outlasts outages of the log and of the destination. When ctx is cancelled, it makes a
 // last pass; nil means that this was complete.
 func (x *Exporter) Follow(ctx context.Context, interval time.Duration) error {
+	return follow(ctx, interval, x.Pass, x.cfg.Warn, func() bool { return x.report.Tail > 0 || x.report.Files > 0 })
+}
+
+func follow(ctx context.Context, interval time.Duration, pass func(context.Context) error, warn func(error), started func() bool) error {
 	for failing := false; ctx.Err() == nil; {
-		switch err := x.Pass(ctx); {
+		switch err := pass(ctx); {
 		case err == nil || ctx.Err() != nil:
 			failing = false
-		case x.report.Tail == 0 && x.report.Files == 0 || !transient(err):
+		case !started() || !transient(err):
 			return err
 		case !failing:
 			failing = true
-			x.cfg.Warn(fmt.Errorf("%w; trying again every %v", err, interval))
+			warn(fmt.Errorf("%w; trying again every %v", err, interval))
 		}
 		_ = retry.Sleep(ctx, interval) // the loop checks ctx
 	}
@@ -35,7 +39,7 @@ func (x *Exporter) Follow(ctx context.Context, interval time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastPassTimeout)
 	defer cancel()
-	return x.Pass(ctx)
+	return pass(ctx)
 }
 
 func transient(err error) bool {

@@ -24,13 +24,9 @@ const pageReadBytes = 256 << 10
 //
 // The files are not replaced, because they may be the only copy of those entries.
 func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
-	f := x.dest.last
+	f, l := x.dest.last, x.dest.layout()
 	if f.empty() || f.To <= bounds.From {
 		return nil
-	}
-	refuse := func(what string) error {
-		return conflictf("%s: the cluster was restored from an older copy, and gives exported LSNs to new entries. "+
-			"Export those to a new destination; --from takes the log's tail in the report of the recovery", what)
 	}
 	if f.To > bounds.To { // another run may have seen more of the log
 		now, err := x.cfg.Source.Bounds(ctx)
@@ -38,9 +34,9 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
 			return err
 		}
 		if f.To > now.To {
-			ahead := fmt.Sprintf("it has entries up to LSN %d, but the log ends before LSN %d", f.To-1, now.To)
+			ahead := fmt.Sprintf("it has entries up to %s, but the log ends before %s", l.name(f.To-1), l.name(now.To))
 			if _, lags := x.cfg.Source.(*bucketSource); !lags {
-				return refuse(ahead)
+				return l.restored(ahead)
 			}
 			if !x.warnedAhead { // a later pass compares, before it exports anything behind the file
 				x.warnedAhead = true
@@ -49,22 +45,22 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
 			return nil
 		}
 	}
-	row, err := lastRow(ctx, x.dest.store, f.key())
+	row, err := lastRow(ctx, x.dest.store, l, x.dest.fileKey(f))
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // it was removed since the listing
 		return errOvertaken
 	case err != nil:
 		return err
 	}
-	lsn := wpd.LSN(row[lsnColumn].Int64())
+	lsn := wpd.LSN(row[l.position].Int64()) + l.shift
 	for e, err := range x.cfg.Source.Read(ctx, Range{lsn, lsn + 1}) {
 		switch {
 		case errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err): // there is nothing to compare
 			return nil
 		case err != nil:
 			return err
-		case e.Time.UnixMicro() != row[timeColumn].Int64() || !bytes.Equal(e.Data, row[dataColumn].ByteArray()):
-			return refuse(fmt.Sprintf("LSN %d in %s is another entry than the log has there", lsn, f.key()))
+		case e.Time.UnixMicro() != row[l.time].Int64() || !bytes.Equal(e.Data, row[l.data].ByteArray()):
+			return l.restored(fmt.Sprintf("%s in %s is another entry than the log has there", l.name(lsn), x.dest.fileKey(f)))
 		default:
 			return nil
 		}
@@ -77,8 +73,8 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
 			case errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err):
 			case err != nil:
 				return err
-			case e.Time.UnixMicro() > row[timeColumn].Int64():
-				return refuse(fmt.Sprintf("LSN %d of the log is newer than LSN %d in %s", e.LSN, lsn, f.key()))
+			case e.Time.UnixMicro() > row[l.time].Int64():
+				return l.restored(fmt.Sprintf("%s of the log is newer than %s in %s", l.name(e.LSN), l.name(lsn), x.dest.fileKey(f)))
 			}
 		}
 		if to = from; found {
@@ -88,6 +84,11 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
 	return nil
 }
 
+func (l *layout) restored(evidence string) error {
+	return conflictf("%s: the cluster was restored from an older copy, and gives exported %ss to new entries. "+
+		"Export those to a new destination; --from takes %s", evidence, l.unit, l.afterRecovery)
+}
+
 func (d *destination) noteLast(f file) {
 	if f.To > d.last.To {
 		d.last = f
@@ -95,7 +96,8 @@ func (d *destination) noteLast(f file) {
 }
 
 // lastRow returns the LSN, the time and the data of a file's last row, by column.
-func lastRow(ctx context.Context, store *blobstore.Bucket, key string) (row [firstTypedColumn]parquet.Value, err error) {
+func lastRow(ctx context.Context, store *blobstore.Bucket, l *layout, key string) (row []parquet.Value, err error) {
+	row = make([]parquet.Value, l.leaves)
 	_, size, err := store.ReadRange(ctx, key, 0, 1)
 	if err != nil {
 		return row, err
@@ -113,11 +115,11 @@ func lastRow(ctx context.Context, store *blobstore.Bucket, key string) (row [fir
 		return row, err
 	}
 	groups := f.RowGroups()
-	if len(groups) == 0 || len(groups[0].ColumnChunks()) < firstTypedColumn {
+	if len(groups) == 0 || len(groups[0].ColumnChunks()) < l.leaves {
 		return row, errors.New("it lacks the rows or the columns of an export")
 	}
 	group := groups[len(groups)-1]
-	for _, column := range []int{lsnColumn, timeColumn, dataColumn} {
+	for _, column := range []int{l.position, l.time, l.data} {
 		if row[column], err = valueAt(group.ColumnChunks()[column], group.NumRows()-1); err != nil {
 			return row, err
 		}

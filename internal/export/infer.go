@@ -90,10 +90,10 @@ func (n votes) winner() Type {
 
 // inferColumns chooses a column for each top-level field in a sample, in the order of first
 // appearance. If there are too many, the most common ones win.
-func inferColumns(ctx context.Context, log Source, s Range) ([]Column, error) {
+func inferColumns(ctx context.Context, logs []span, reserved []string) ([]Column, error) {
 	var order []string
 	seen := map[string]votes{}
-	err := sample(ctx, log, s, func(data []byte) {
+	err := sample(ctx, logs, func(data []byte) {
 		if !eachMember(data, func([]byte, jsontext.Value) {}) {
 			return
 		}
@@ -117,22 +117,22 @@ func inferColumns(ctx context.Context, log Source, s Range) ([]Column, error) {
 	common := slices.SortedStableFunc(slices.Values(order), func(a, b string) int { return cmp.Compare(seen[b].total(), seen[a].total()) })
 	common = common[:min(len(common), columnsMax)]
 	var columns []Column
-	taken := newNames()
+	taken := newNames(reserved)
 	for _, field := range order {
 		if slices.Contains(common, field) {
-			columns = append(columns, Column{Name: taken.derive(field), Field: field, Type: seen[field].winner()})
+			columns = append(columns, Column{Name: taken.derive(field, reserved), Field: field, Type: seen[field].winner()})
 		}
 	}
 	return columns, nil
 }
 
 // inferTypes gives a type to each column that lacks one.
-func inferTypes(ctx context.Context, log Source, s Range, columns []Column) ([]Column, error) {
+func inferTypes(ctx context.Context, logs []span, columns []Column) ([]Column, error) {
 	f, seen := newFields(columns), make([]votes, len(columns))
 	for i := range seen {
 		seen[i] = votes{}
 	}
-	err := sample(ctx, log, s, func(data []byte) {
+	err := sample(ctx, logs, func(data []byte) {
 		f.extract(data)
 		for i, v := range f.values {
 			seen[i].add(v)
@@ -152,20 +152,35 @@ func inferTypes(ctx context.Context, log Source, s Range, columns []Column) ([]C
 	return columns, nil
 }
 
-// sample visits the oldest and the newest entries of a range that is not empty.
-func sample(ctx context.Context, log Source, s Range, visit func(data []byte)) error {
+// span is a range of a log.
+type span struct {
+	log Source
+	Range
+}
+
+// sample visits the oldest and the newest entries of spans that are not empty. They share the limits.
+func sample(ctx context.Context, logs []span, visit func(data []byte)) error {
+	for _, s := range logs {
+		if err := s.sample(ctx, max(sampleEntries/len(logs), 1), sampleBytes/len(logs), visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s span) sample(ctx context.Context, most, mostBytes int, visit func(data []byte)) error {
 	// The oldest are counted, because compaction by key may have left few in the first LSNs.
-	newest := max(s.To, s.From+sampleEntries) - sampleEntries
-	parts, most := []Range{{s.From, newest}, {newest, s.To}}, sampleEntries
-	if _, filtered := log.(firstMatches); filtered { // there may be none at either end
-		parts, most = []Range{s}, 2*sampleEntries
+	newest := max(s.To, s.From+wpd.LSN(most)) - wpd.LSN(most)
+	parts := []Range{{s.From, newest}, {newest, s.To}}
+	if _, filtered := s.log.(firstMatches); filtered { // there may be none at either end
+		parts, most = []Range{s.Range}, 2*most
 	}
 	for _, part := range parts {
 		if part.empty() {
 			continue
 		}
 		count, bytes := 0, 0
-		for e, err := range log.Read(ctx, part) {
+		for e, err := range s.log.Read(ctx, part) {
 			if _, lost := errors.AsType[*wpd.DataLossError](err); lost {
 				continue // the export reports it
 			}
@@ -173,7 +188,7 @@ func sample(ctx context.Context, log Source, s Range, visit func(data []byte)) e
 				return err
 			}
 			visit(e.Data)
-			if count, bytes = count+1, bytes+len(e.Data); count == most || bytes >= sampleBytes {
+			if count, bytes = count+1, bytes+len(e.Data); count == most || bytes >= mostBytes {
 				break
 			}
 		}

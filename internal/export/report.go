@@ -48,6 +48,8 @@ type Report struct {
 	// Trimmed and Lost are the LSNs that no file has, and that the log cannot supply.
 	Trimmed []Range `json:"trimmed,omitempty"`
 	Lost    []Range `json:"lost,omitempty"`
+	// MissedDeletions says that tombstones expired before this run or an earlier one read them.
+	MissedDeletions bool `json:"missed_deletions,omitempty"`
 }
 
 // Progress is how far a run has got.
@@ -56,4 +58,19 @@ type Progress struct {
 	EntryBytes int64
 	Files      int
 	Left       uint64 // LSNs until the end of this pass
+}
+
+// warner gives each warning once in a run.
+type warner struct {
+	warn   func(error)
+	warned map[string]bool // by subject
+}
+
+func newWarner(warn func(error)) warner { return warner{warn, map[string]bool{}} }
+
+func (w *warner) once(subject string, warning error) {
+	if !w.warned[subject] {
+		w.warned[subject] = true
+		w.warn(warning)
+	}
 }

@@ -23,30 +23,34 @@ type Source interface {
 type skipper interface{ skips() bool }
 
 // A read with AtLeast never ends before that LSN.
-func (logSource) skips() bool { return true }
+func (*logSource) skips() bool { return true }
 
 func (s *bucketSource) skips() bool { return s.log.Transactional() }
 
 // FromLog reads through a node. It sees every entry that was acknowledged before Bounds was called,
 // up to the oldest open transaction.
-func FromLog(log *wpd.Log) Source { return logSource{log} }
+func FromLog(log *wpd.Log) Source { return &logSource{log: log} }
 
-type logSource struct{ log *wpd.Log }
+type logSource struct {
+	log  *wpd.Log
+	held bool // an open transaction has ended the last Bounds
+}
 
-func (s logSource) Bounds(ctx context.Context) (Range, error) {
+func (s *logSource) Bounds(ctx context.Context) (Range, error) {
 	info, err := s.log.Info(ctx)
 	if err != nil {
 		return Range{}, err
 	}
 	tail, err := s.log.Stable(ctx, wpd.Linearizable())
+	s.held = err == nil && tail < info.Tail
 	return Range{info.First, tail}, err
 }
 
-func (s logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
+func (s *logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
 	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1))
 }
 
-func (s logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
+func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
 	info, err := s.log.Info(ctx)
 	return info.Cleaning, err
 }

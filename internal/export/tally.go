@@ -78,7 +78,7 @@ func (t *tally) keys(r Range) []string {
 	return keys
 }
 
-var tallyKey = regexp.MustCompile(`^` + talliesPrefix + `(\d{20})-(\d{20})(?:_p([0-9a-f]+))?((?:_[a-z]\d*-\d{1,18})*)$`)
+var tallyKey = regexp.MustCompile(`^(\d{20})-(\d{20})(?:_p([0-9a-f]+))?((?:_[a-z]\d*-\d{1,18})*)$`)
 
 // merge takes in a match of tallyKey. A file that was written twice may have two tallies, which
 // describe the same entries and so must not be added.
@@ -97,15 +97,15 @@ func (t *tally) merge(match []string) {
 func (d *destination) sumTallies(ctx context.Context, files map[Range]bool) (*tally, error) {
 	sum, one := newTally(0), newTally(0)
 	var current Range
-	for key, err := range d.store.List(ctx, talliesPrefix, "") {
+	for key, err := range d.store.List(ctx, d.ownKey(talliesPrefix), "") {
 		if err != nil {
 			return nil, err
 		}
-		match := tallyKey.FindStringSubmatch(key)
+		match := tallyKey.FindStringSubmatch(strings.TrimPrefix(key, d.ownKey(talliesPrefix)))
 		if match == nil {
 			continue // a file without a readable tally is reported as uncounted
 		}
-		if r, ok := parseRange(match[1], match[2]); ok && files[r] {
+		if r, ok := parseRange(match[1], match[2], 0); ok && files[r] {
 			if r != current {
 				sum.add(one)
 				current, one = r, newTally(1)
@@ -118,33 +118,27 @@ func (d *destination) sumTallies(ctx context.Context, files map[Range]bool) (*ta
 }
 
 // warnOfValues tells, once in a run, of each column that lacks values or has changed them.
-func (x *Exporter) warnOfValues() {
-	t := x.dest.tally
+func (w *warner) warnOfValues(t *tally, files int, l *layout, columns []Column) {
 	if t == nil || t.files == 0 {
 		return
 	}
-	warn := func(subject, format string, args ...any) {
-		if !x.warned[subject] {
-			x.warned[subject] = true
-			x.cfg.Warn(fmt.Errorf(format, args...))
-		}
-	}
+	warn := func(subject, format string, args ...any) { w.once(subject, fmt.Errorf(format, args...)) }
 	where := "the export"
-	if t.files < x.dest.fileCount {
+	if t.files < files {
 		where = "the files that have counts"
 	}
 	if n := t.counts[notJSONItem]; n > 0 {
 		warn(notJSONItem, "entries that are not JSON objects are null in all typed columns: %d in %s", n, where)
 	}
-	for i, c := range x.report.Columns {
+	for i, c := range columns {
 		if t.present.Bit(i) == 0 {
 			warn("p"+c.Name, "column %s is always null: no entry in %s has the field %q; to correct its spelling, export to a new destination", c.Name, where, c.Field)
 		}
 		if n := t.counts[misfitItem(i)]; n > 0 {
-			warn(misfitItem(i), "column %s is null for values that do not fit the type %s: %d in %s; the column data has them", c.Name, c.Type, n, where)
+			warn(misfitItem(i), "column %s is null for values that do not fit the type %s: %d in %s; the column %s has them", c.Name, c.Type, n, where, l.dataName)
 		}
 		if n := t.counts[inexactItem(i)]; n > 0 {
-			warn(inexactItem(i), "column %s has inexact values, the nearest of the type %s: %d in %s; the column data has the exact ones", c.Name, c.Type, n, where)
+			warn(inexactItem(i), "column %s has inexact values, the nearest of the type %s: %d in %s; the column %s has the exact ones", c.Name, c.Type, n, where, l.dataName)
 		}
 	}
 }

@@ -24,11 +24,11 @@ type FilterCounts struct {
 	Failed       uint64 `json:"failed"`
 }
 
-func (x *Exporter) filterCounts() *FilterCounts {
-	if x.cfg.Filter == nil {
+func filterCounts(f *filter.Filter) *FilterCounts {
+	if f == nil {
 		return nil
 	}
-	c := x.cfg.Filter.Counts()
+	c := f.Counts()
 	return &FilterCounts{c.Scanned, c.Matched, c.MissingField, c.NotJSON, c.Failed}
 }
 
@@ -63,7 +63,9 @@ func (x *Exporter) match(e wpd.Entry) (bool, error) {
 	if x.cfg.Filter == nil {
 		return true, nil
 	}
+	x.filtering.Lock()
 	matched, err := matches(x.cfg.Filter, e)
+	x.filtering.Unlock()
 	if err == nil && !matched {
 		x.unmatched.extend(Range{e.LSN, e.LSN + 1}, e.Time)
 	}
@@ -87,24 +89,22 @@ func (x *Exporter) unscanned(ctx context.Context, gap Range) Range {
 }
 
 // warnOfFilter tells once in a run of each likely mistake in the expression.
-func (x *Exporter) warnOfFilter() {
-	if x.cfg.Filter == nil {
+func (w *warner) warnOfFilter(f *filter.Filter) {
+	if f == nil {
 		return
 	}
-	for _, warning := range x.cfg.Filter.Warnings() {
-		if !x.warned[warning] {
-			x.warned[warning] = true
-			x.cfg.Warn(errors.New(warning))
-		}
+	for _, warning := range f.Warnings() {
+		w.once(warning, errors.New(warning))
 	}
 }
 
 // sampled is the log as inference sees it.
-func (x *Exporter) sampled() Source {
-	if x.cfg.Filter == nil {
-		return x.cfg.Source
+func (x *Exporter) sampled(bounds Range) span {
+	s := span{x.cfg.Source, Range{max(bounds.From, x.cfg.From), bounds.To}}
+	if x.cfg.Filter != nil {
+		s.log = firstMatches{s.log, x.cfg.Where}
 	}
-	return firstMatches{x.cfg.Source, x.cfg.Where}
+	return s
 }
 
 // firstMatches is a Source that yields only the first matches of a range. They are not counted.

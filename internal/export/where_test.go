@@ -22,7 +22,7 @@ func TestWhere(t *testing.T) {
 	r := w.run(where(t, yes))
 	require.Equal(t, &FilterCounts{Scanned: 6, Matched: 2}, r.Filter)
 	require.Equal(t, ranges{{2, 3}, {5, 6}}, w.exported())
-	require.Equal(t, []string{file{"2026-03-01", Range{1, 6}}.key()}, w.keys())
+	require.Equal(t, []string{place{}.fileKey(file{"2026-03-01", Range{1, 6}})}, w.keys())
 
 	w.fails(Config{}, ErrConflict, "must give that as --where")
 	w.fails(where(t, "true"), ErrConflict, "must give that as --where")
@@ -34,7 +34,7 @@ func TestWhere(t *testing.T) {
 	}
 	require.EqualValues(t, 4, x.Report().Filter.Scanned, "a follower scans each entry once")
 	require.Equal(t, ranges{{2, 3}, {5, 6}, {9, 10}}, w.exported())
-	require.Equal(t, file{"2026-03-02", Range{6, 10}}.key(), w.keys()[1])
+	require.Equal(t, place{}.fileKey(file{"2026-03-02", Range{6, 10}}), w.keys()[1])
 
 	require.NoError(t, w.store.Delete(t.Context(), w.keys()[1]))
 	w.run(where(t, yes))

@@ -27,7 +27,8 @@ type fakeLog struct {
 	entries []wpd.Entry // the trimmed ones too
 	trimmed wpd.LSN     // how many
 	lost    Range
-	cleaned ranges // removed by compaction by key
+	cleaned ranges  // removed by compaction by key
+	dropped wpd.LSN // the last tombstone among them
 	down    bool
 	onRead  func(wpd.LSN) // called before an entry is looked up
 }
@@ -89,7 +90,7 @@ func (l *fakeLog) Read(_ context.Context, r Range) iter.Seq2[wpd.Entry, error] {
 
 func (l *fakeLog) Cleaned(context.Context) (c wpd.CleaningInfo, _ error) {
 	for _, r := range l.cleaned {
-		c.To = r.To
+		c.To, c.DroppedTombstone = r.To, l.dropped
 	}
 	return c, nil
 }
@@ -165,7 +166,7 @@ type row struct {
 func (w *world) exported() (set ranges) {
 	w.Helper()
 	for _, key := range w.keys() {
-		f, ok := parseFile(key)
+		f, ok := place{}.parseFile(key)
 		require.True(w, ok, key)
 		for _, r := range readRows[row](w, key) {
 			e := w.log.entries[r.LSN-1]
