@@ -39,6 +39,7 @@ commands take either form. They refuse a name with two dots that may also mean a
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTopicCreateCommand(), newTopicListCommand(), newTopicShowCommand(), newTopicSetCommand(), newTopicDeleteCommand())
+	cmd.AddCommand(newTopicExportCommand())
 	return cmd
 }
 
