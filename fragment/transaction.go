@@ -32,7 +32,7 @@ func (b Batch) Txn() LSN {
 	return LSN(le.Uint64(b.b[offBatchTxn:]))
 }
 
-// Marker reports whether the batch ends its transaction. It then has one empty entry.
+// Marker reports whether the batch ends its transaction. It then has one entry.
 func (b Batch) Marker() bool { return b.b[offBatchOptional]&optionalMarker != 0 && b.Txn() != 0 }
 
 // Commits reports whether a marker commits its transaction.
@@ -48,10 +48,10 @@ func (b Batch) SetTxn(first LSN) {
 	}
 }
 
-// NewMarker returns the batch that ends a transaction. All markers have the same length.
-func NewMarker(first LSN, commit bool, g Generation) Batch {
+// NewMarker returns the batch that ends a transaction. Its entry has a few bytes of data.
+func NewMarker(first LSN, commit bool, g Generation, data ...byte) Batch {
 	var builder BatchBuilder
-	_ = builder.Add(nil, nil) // an empty entry is within all limits
+	_ = builder.Add(nil, data) // it is within all limits
 	b := builder.Finish(BatchMeta{Generation: g})
 	if b.b[offBatchOptional] = optionalMarker; commit {
 		b.b[offBatchOptional] |= optionalCommitted

@@ -83,6 +83,8 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.configureLog(k.ConfigureLog)
 	case *fsmpb.Command_CreateTopic:
 		return s.putTopic(s.planNewTopic(k.CreateTopic))
+	case *fsmpb.Command_ForkTopic:
+		return s.putTopic(s.planTopicFork(k.ForkTopic))
 	case *fsmpb.Command_ConfigureTopic:
 		return s.putTopic(s.planTopicChange(k.ConfigureTopic))
 	case *fsmpb.Command_DeleteTopic:

@@ -50,10 +50,10 @@ func (s *State) KeyUsers() (users map[string][]string) {
 	return users
 }
 
-// CheckCreation returns why Apply would refuse the new log of NewCreateLog, NewForkLog or
+// CheckCreation returns why Apply would refuse the new log of NewCreateLog, NewForkLog, NewForkTopic or
 // NewCreateTopic now. It spares a key for a log that will not come to be.
 func (s *State) CheckCreation(c *fsmpb.Command) error {
-	if c.GetCreateTopic() != nil {
+	if c.GetCreateTopic() != nil || c.GetForkTopic() != nil {
 		return s.CheckTopicCommand(c)
 	}
 	_, err := s.checkNewLog(cmp.Or(c.GetCreateLog(), c.GetForkLog().GetCreate()))

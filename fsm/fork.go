@@ -34,31 +34,9 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	at := fragment.LSN(c.GetAt())
-	if end := source.endMax(); at < source.First || at > end {
-		return Result{}, &RangeError{What: "fork point", Of: source.of(), Value: uint64(at), From: uint64(source.First), To: uint64(end) + 1}
-	}
-	f := &fragment.Fork{At: at, Time: fragment.Micros(c.GetTimeMicros()), Ancestors: []fragment.Ancestor{{Log: source.ID, Name: source.Name}}}
-	if older := source.Fork; older != nil {
-		f.Ancestors = append(f.Ancestors, older.Ancestors[:min(len(older.Ancestors), AncestorsMax-1)]...)
-	}
-	share := func(x fragment.SharedExtent) {
-		if x.End = min(x.End, at); x.End > max(x.First, source.First) {
-			f.Shared = append(f.Shared, x)
-		}
-	}
-	for _, x := range source.Shared() {
-		share(x)
-	}
-	for _, x := range source.Extents {
-		share(fragment.SharedExtent{Log: source.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at), Key: source.Config.Key})
-	}
-	if key := keyOf(c.GetCreate().GetConfig().GetKeyId()); !source.Config.Key.IsZero() && (key.IsZero() || key == source.Config.Key) {
-		return Result{}, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %q is encrypted, so its fork needs a key of its own", source.Name)}
-	}
-	if len(f.Shared) > SharedExtentsMax {
-		return Result{}, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
-			"log %q has %d extents before LSN %d, the limit is %d: trim it, or fork at a lower LSN", source.Name, len(f.Shared), at, SharedExtentsMax)}
+	f, err := source.planFork(c, keyOf(c.GetCreate().GetConfig().GetKeyId()))
+	if err != nil {
+		return Result{}, err
 	}
 	r, err := s.createLog(c.GetCreate())
 	if err != nil {
@@ -68,6 +46,41 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 	l.First, l.Fork, l.Base = source.First, f, source.Base
 	s.putLog(&l)
 	return Result{Log: &l}, nil
+}
+
+// planFork returns what a fork of l shares. key is that of the fork.
+func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID) (*fragment.Fork, error) {
+	at := fragment.LSN(c.GetAt())
+	if end := l.endMax(); at < l.First || at > end {
+		return nil, &RangeError{What: "fork point", Of: l.of(), Value: uint64(at), From: uint64(l.First), To: uint64(end) + 1}
+	}
+	// A newer base may hold entries of a transaction whose marker lies beyond the fork point.
+	if c.Base != nil && l.Base != nil && c.GetBase() != uint64(l.Base.Log) {
+		return nil, &StaleError{What: "base", Of: l.of(), Have: uint64(l.Base.Log), Want: c.GetBase()}
+	}
+	f := &fragment.Fork{At: at, Time: fragment.Micros(c.GetTimeMicros()), Ancestors: []fragment.Ancestor{{Log: l.ID, Name: l.Name}}}
+	if older := l.Fork; older != nil {
+		f.Ancestors = append(f.Ancestors, older.Ancestors[:min(len(older.Ancestors), AncestorsMax-1)]...)
+	}
+	share := func(x fragment.SharedExtent) {
+		if x.End = min(x.End, at); x.End > max(x.First, l.First) {
+			f.Shared = append(f.Shared, x)
+		}
+	}
+	for _, x := range l.Shared() {
+		share(x)
+	}
+	for _, x := range l.Extents {
+		share(fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at), Key: l.Config.Key})
+	}
+	if !l.Config.Key.IsZero() && (key.IsZero() || key == l.Config.Key) {
+		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %q is encrypted, so its fork needs a key of its own", l.Name)}
+	}
+	if len(f.Shared) > SharedExtentsMax {
+		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
+			"log %q has %d extents before LSN %d, the limit is %d: trim it, or fork at a lower LSN", l.Name, len(f.Shared), at, SharedExtentsMax)}
+	}
+	return f, nil
 }
 
 // Shared returns the extents of other logs that hold untrimmed entries of a fork.

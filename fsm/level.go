@@ -87,6 +87,9 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.Command.set_base":     LevelCleaning,
 	"wpd.fsm.v1.AdoptLog.base":        LevelCleaning,
 
+	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
+	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
+
 	"wpd.fsm.v1.Command.create_token": LevelTokens,
 	"wpd.fsm.v1.Command.revoke_token": LevelTokens,
 	"wpd.fsm.v1.Command.resume_token": LevelTokens,

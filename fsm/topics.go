@@ -102,13 +102,15 @@ func NewDeletePartition(id fragment.LogID) *fsmpb.Command {
 	return c
 }
 
-// CheckTopicCommand returns why Apply would refuse NewCreateTopic or NewConfigureTopic now.
+// CheckTopicCommand returns why Apply would refuse NewCreateTopic, NewForkTopic or NewConfigureTopic now.
 func (s *State) CheckTopicCommand(c *fsmpb.Command) (err error) {
 	if err := s.Proposable(c); err != nil {
 		return err
 	}
 	if create := c.GetCreateTopic(); create != nil {
 		_, err = s.planNewTopic(create)
+	} else if fork := c.GetForkTopic(); fork != nil {
+		_, err = s.planTopicFork(fork)
 	} else {
 		_, err = s.planTopicChange(c.GetConfigureTopic())
 	}

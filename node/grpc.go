@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
+	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
+	"github.com/wpd-io/wpd/internal/topics/topicfork"
 	"github.com/wpd-io/wpd/rpc/peer"
 	"github.com/wpd-io/wpd/rpc/server"
 )
@@ -25,6 +27,10 @@ func (n *Node) serveGRPC() (err error) {
 		Cursors: n.cursors, Groups: n.groups.Admin(), Topics: n.router.Topics(), Keys: &n.keyStore, Internal: n.isInternal, TracerProvider: n.cfg.TracerProvider,
 		Transactions: n.txns.Server(), TrialConnections: n.plan.GRPCTrials,
 		TLS: n.serverTLS(), AllowPlain: n.cfg.TLS.transitional(),
+	}
+	c.TopicForks = &topicfork.Service{
+		View: m.View, Logs: n.router, Topics: c.Topics, Forker: n.router.Topics(), Groups: c.Groups, Pause: n.txns.PauseCommits,
+		Checkpoint: func(ctx context.Context) error { return gc.Checkpoint(ctx, gc.Config{Meta: m, Store: n.store}) },
 	}
 	if n.peers != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true

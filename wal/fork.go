@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/streams"
@@ -28,25 +29,12 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	if err := fsm.CheckName(r.Name); err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
 	}
-	l, err := s.log(ctx, r.Source)
-	if err != nil {
-		return api.LogInfo{}, err
-	}
-	at, last, err := s.forkPoint(ctx, l, r.At)
-	if err != nil {
-		return api.LogInfo{}, err
-	}
 	s.meta.CatchUp(ctx) // the configuration may have been changed through another node
-	source, err := s.meta.Log(l.id)
+	source, point, err := s.planFork(ctx, r.Source, r.At)
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	if err := checkForkDepth(source, at); err != nil {
-		return api.LogInfo{}, err
-	}
-	if err := s.checkForkOfCleaned(ctx, l, source, at); err != nil {
-		return api.LogInfo{}, err
-	}
+	at := fragment.LSN(point.GetAt())
 	config := source.Config
 	if r.Config != nil {
 		if config, err = configOf(*r.Config); err != nil {
@@ -66,11 +54,15 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	edit(&config)
 	create := fsm.NewCreateLog(r.Name, config, fragment.Micros(time.Now().UnixMicro())).GetCreateLog()
 	create.Creator = auth.From(ctx).Creator()
-	command := fsm.NewForkLog(create, l.id, at, last)
-	if _, err := s.keys.Assign(ctx, command, encrypt || !l.keyID.IsZero(), false); err != nil {
+	point.Create = create
+	command := &fsmpb.Command{Command: &fsmpb.Command_ForkLog{ForkLog: point}}
+	if _, err := s.keys.Assign(ctx, command, encrypt || !source.Config.Key.IsZero(), false); err != nil {
 		return api.LogInfo{}, err
 	}
 	done, err := s.meta.ProposeAtLevel(ctx, command)
+	if errs.Has[*fsm.StaleError](err) { // the source was cleaned meanwhile
+		return s.fork(ctx, r, encrypt, edit)
+	}
 	if outside, ok := errors.AsType[*fsm.RangeError](err); ok {
 		switch {
 		case outside.Value >= outside.From:
@@ -78,9 +70,9 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 		case r.At == 0: // the source has grown and was trimmed meanwhile
 			return s.fork(ctx, r, encrypt, edit)
 		}
-		if m, err := s.meta.Log(l.id); err == nil && m.Base.Holds(at) {
+		if m, err := s.meta.Log(source.ID); err == nil && m.Base.Holds(at) {
 			return api.LogInfo{}, fmt.Errorf("%w: log %q is compacted by key, and no longer has its state as of LSN %d: fork it at LSN %d or later",
-				api.ErrInvalid, l.name, at, m.First)
+				api.ErrInvalid, m.Name, at, m.First)
 		}
 		return api.LogInfo{}, &api.TrimmedError{LSN: at, First: fragment.LSN(outside.From)}
 	}
@@ -90,6 +82,31 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	info := infoOf(done.Log)
 	info.Tail = at
 	return info, nil
+}
+
+// planFork checks a fork of a log at an LSN, or at its tail for 0. It returns the log, and the command without its Create.
+func (s *Service) planFork(ctx context.Context, id fragment.LogID, at fragment.LSN) (*fsm.Log, *fsmpb.ForkLog, error) {
+	l, err := s.log(ctx, id)
+	if err != nil {
+		return nil, nil, err
+	}
+	// The base is read before the tail, so that the markers of all its entries lie before that.
+	source, err := s.meta.Log(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	at, last, err := s.forkPoint(ctx, l, at)
+	if err == nil {
+		err = cmp.Or(checkForkDepth(source, at), s.checkForkOfCleaned(ctx, l, source, at))
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	point := fsm.NewForkLog(nil, id, at, last).GetForkLog()
+	if s.reads.MaySkip(l.read, source) {
+		point.Base = new(uint64(source.Base.ID()))
+	}
+	return source, point, nil
 }
 
 // forkPoint returns the LSN to fork at, once all entries before it are in the bucket, and an upper bound of their times.

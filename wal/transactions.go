@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -101,12 +100,18 @@ func (m *membership) offer(ctx context.Context, s *Service, w *write) (err error
 
 // markerWrite applies a decision. An exclusive writer does not keep it out.
 func markerWrite(l *log, e txn.End, began *fragment.Micros) *write {
-	return &write{log: l, batches: []fragment.Batch{fragment.NewMarker(1, false, 0)}, check: func(w *write) (v verdict) {
+	return &write{log: l, batches: []fragment.Batch{txn.MarkerInfo{}.Marker(1, false, 0)}, check: func(w *write) (v verdict) {
 		l.tickets.End(e)
 		v, w.txns = verdictAnswer, nil
 		o, open := l.txns.Find(e.Producer)
 		if ends, commit := e.Ends(o); open && ends {
-			v, w.batches[0], w.txns = verdictStore, fragment.NewMarker(o.First, commit, l.generation), l.txns.End(o.First, l.assigned, commit)
+			v, w.txns = verdictStore, l.txns.End(o.First, l.assigned, commit)
+			info := txn.MarkerInfo{ID: txn.ID{Producer: o.Producer, Serial: o.Serial}, Began: o.Time}
+			info.Stable, info.StableTime = l.assigned+1, fragment.Micros(time.Now().UnixMicro())
+			if len(w.txns.Open) > 0 {
+				info.Stable, info.StableTime = w.txns.Open[0].First, w.txns.Open[0].Time
+			}
+			w.batches[0] = info.Marker(o.First, commit, l.generation)
 		}
 		o, _ = cmp.Or(w.txns, l.txns).Find(e.Probe)
 		*began = o.Time
@@ -199,34 +204,34 @@ func (p participant) AllOpen(context.Context) map[fragment.LogID][]fragment.Open
 	return all
 }
 
+// markersEnd returns an LSN from which on a log has no marker up to a durable tail; 0 if it has had no transaction.
+func (s *Service) markersEnd(l *log, m *fsm.Log, tail fragment.LSN) fragment.LSN {
+	if state := l.read.Txns(); state != nil {
+		return min(state.Version, tail)
+	} else if s.reads.MaySkip(l.read, m) {
+		return m.Fork.Start()
+	}
+	return 0
+}
+
 // checkForkOfCleaned refuses a fork point before the marker of a transaction that begins in the cleaned part.
 // The fork would have the cleaned entries, and take the others for aborted.
 func (s *Service) checkForkOfCleaned(ctx context.Context, l *log, m *fsm.Log, at fragment.LSN) error {
-	if m.Base == nil || at < m.First || !s.reads.MaySkip(l.read, m) {
+	if m.Base == nil || at < m.First {
 		return nil
 	}
-	// Those markers were written before the cleaning, and the minute allows for another node's clock.
-	stream, err := s.Read(ctx, api.ReadRequest{
-		Log: l.id, From: api.FromLSN, Value: uint64(at), To: l.read.Durable(), Until: m.Base.Time + 60e6, KafkaBatches: true, Sparse: true, Uncommitted: true,
-	})
-	if err != nil {
-		return err
-	}
-	defer stream.Close()
-	safe := at
-	for err == nil || errs.Has[*api.DataLossError](err) { // a fork must be able to end before a loss
-		var c api.Chunk
-		c, err = stream.Next(ctx)
-		for _, b := range c.Batches {
-			if b.Marker() && b.Commits() && b.Txn() < m.First {
-				safe = b.To()
-			}
+	safe, after := at, time.Time{}
+	err := txn.Markers(ctx, s.Read, l.id, at, s.markersEnd(l, m, l.read.Durable()), func(b fragment.Batch, info txn.MarkerInfo) bool {
+		if b.Commits() && b.Txn() < m.First {
+			safe, after = b.To(), time.UnixMicro(int64(b.Time()))
 		}
-	}
-	if err != io.EOF {
+		return info.Stable < m.First
+	})
+	if err != nil && !errs.Has[*api.DataLossError](err) { // a fork must be able to end before a loss
 		return err
 	} else if safe > at {
-		return fmt.Errorf("%w: log %q is compacted by key, and has cleaned a transaction that was open at LSN %d: fork it at LSN %d or later", api.ErrInvalid, l.name, at, safe)
+		return fmt.Errorf("%w: log %q is compacted by key, and has cleaned a transaction that was open at LSN %d: fork it at LSN %d or later, which is after %s",
+			api.ErrInvalid, l.name, at, safe, after.UTC().Format(time.RFC3339Nano))
 	}
 	return nil
 }

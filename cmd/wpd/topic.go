@@ -38,7 +38,7 @@ commands take either form. They refuse a name with two dots that may also mean a
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newTopicCreateCommand(), newTopicListCommand(), newTopicShowCommand(), newTopicSetCommand(), newTopicDeleteCommand())
+	cmd.AddCommand(newTopicCreateCommand(), newTopicListCommand(), newTopicShowCommand(), newTopicSetCommand(), newTopicForkCommand(), newTopicDeleteCommand())
 	cmd.AddCommand(newTopicExportCommand())
 	return cmd
 }
@@ -61,27 +61,37 @@ func refuseAmbiguous(ctx context.Context, cmd *cobra.Command, a *client.Admin, n
 	return err
 }
 
-// topicCommand is a command about the one topic that its argument names.
+// advised is an error whose advice topicCommand must leave as it is.
+type advised struct{ error }
+
+func (e advised) Unwrap() error { return e.error }
+
+// topicCommand is a command about the topic that its first argument names. Any others must be names of topics too.
 func topicCommand(cmd *cobra.Command, run func(ctx context.Context, a *client.Admin, name string) error) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), completeTopics
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if topic, _ := fsm.SplitPartition(args[0]); topic != args[0] {
-			return exit.Usagef(cmd, "%s names a partition; its topic is %s", args[0], topic)
-		}
-		if _, err := topics.LogName(strings.ReplaceAll(args[0], "/", "..")); err != nil {
-			return exit.UsageError(cmd, err)
-		}
-		if err := fsm.CheckName(asLogName(args[0])); err != nil {
-			return exit.UsageError(cmd, err)
+		for _, name := range args {
+			if topic, _ := fsm.SplitPartition(name); topic != name {
+				return exit.Usagef(cmd, "%s names a partition; its topic is %s", name, topic)
+			}
+			if _, err := topics.LogName(strings.ReplaceAll(name, "/", "..")); err != nil {
+				return exit.UsageError(cmd, err)
+			}
+			if err := fsm.CheckName(asLogName(name)); err != nil {
+				return exit.UsageError(cmd, err)
+			}
 		}
 		ctx, a, done, err := connect.Admin(cmd)
 		if err != nil {
 			return err
 		}
-		if err := refuseAmbiguous(ctx, cmd, a, args[0]); err != nil {
-			return connect.JoinDone(err, done)
+		for _, name := range args {
+			if err := refuseAmbiguous(ctx, cmd, a, name); err != nil {
+				return connect.JoinDone(err, done)
+			}
 		}
 		switch err = run(ctx, a, asLogName(args[0])); {
+		case errors.As(err, new(advised)):
 		case errors.Is(err, wpd.ErrUncertain):
 			err = exit.Advise(err, "wpd topic show "+args[0]+" shows whether it was done")
 		case errors.Is(err, wpd.ErrNotFound):

@@ -34,6 +34,13 @@ type topicJSON struct {
 	Logs       []partitionJSON `json:"logs,omitempty"` // the partitions by number; only from show
 
 	Compaction *jsonlines.Compaction `json:"compaction,omitempty"`
+	ForkOf     *originJSON           `json:"fork_of,omitempty"`
+}
+
+// originJSON is the topic or the single log that a topic was forked from.
+type originJSON struct {
+	Name string `json:"name"` // "": the token may not know it
+	ID   uint64 `json:"id"`
 }
 
 type partitionJSON struct {
@@ -47,6 +54,8 @@ type partitionJSON struct {
 
 	Records  uint64              `json:"records"`
 	Cleaning *jsonlines.Cleaning `json:"cleaning,omitempty"`
+
+	ForkOffset *uint64 `json:"fork_offset,omitempty"` // where the shared records end
 }
 
 func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
@@ -55,8 +64,14 @@ func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
 	for i, p := range partitions {
 		info := rpc.LogFrom(&logv1.Log{Config: t.GetConfig(), FirstLsn: p.GetFirstLsn(), TailLsn: p.GetTailLsn(), Cleaning: p.GetCleaning()})
 		j.Logs = append(j.Logs, partitionJSON{
-			i, p.GetLog(), p.GetLogId(), p.GetFirstLsn() - 1, p.GetTailLsn() - 1, p.GetBytes(), p.GetWriter(), jsonlines.EntryCount(info), jsonlines.CleaningOf(info),
+			i, p.GetLog(), p.GetLogId(), p.GetFirstLsn() - 1, p.GetTailLsn() - 1, p.GetBytes(), p.GetWriter(), jsonlines.EntryCount(info), jsonlines.CleaningOf(info), nil,
 		})
+		if at := p.GetForkLsn(); at != 0 {
+			j.Logs[i].ForkOffset = new(at - 1)
+		}
+	}
+	if origin := t.GetForkOf(); origin != nil {
+		j.ForkOf = &originJSON{origin.GetName(), origin.GetId()}
 	}
 	return j
 }
@@ -214,6 +229,10 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 			strconv.Itoa(l.Partition), l.Name, fmt.Sprint(l.FirstOffset), fmt.Sprint(l.EndOffset), output.Size(int64(l.Bytes)), cmp.Or(l.Writer, "-"),
 		})
 	}
+	policy := cleanupText(t.Name, t.Settings[topics.CleanupPolicy], config)
+	if value, set := t.Settings[topics.CleanupPolicy]; set && value == "" {
+		policy = "none: every record stays"
+	}
 	fields := slices.Concat([][2]string{
 		{"name", ink.Bold(t.Name)},
 		{"partitions", output.Count(uint64(t.Partitions))},
@@ -222,8 +241,22 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{"created", momentText(t.Created)},
 		{"durability", config.Durability.String()},
 		{"encrypted", map[bool]string{false: "no", true: "yes"}[config.Encrypt]},
-		{"cleanup policy", cleanupText(t.Name, t.Settings[topics.CleanupPolicy], config)},
+		{"cleanup policy", policy},
 	}, compactionFields(all), retentionFields(all))
+	columns := []output.Column{
+		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
+	}
+	if o := t.ForkOf; o != nil {
+		fields = append(fields, [2]string{"fork of", fmt.Sprintf("%s (id %d)", cmp.Or(o.Name, "another topic"), o.ID)})
+		columns = append(columns, output.Column{Title: "forked at"})
+		for i, l := range t.Logs {
+			at := "-"
+			if l.ForkOffset != nil {
+				at = fmt.Sprint(*l.ForkOffset)
+			}
+			rows[i] = append(rows[i], at)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(t.Settings)) {
 		fields = append(fields, [2]string{"setting", name + "=" + t.Settings[name]})
 	}
@@ -233,7 +266,5 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 	if _, err := fmt.Fprintln(w); err != nil {
 		return err
 	}
-	return output.Table(w, ink, []output.Column{
-		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
-	}, rows)
+	return output.Table(w, ink, columns, rows)
 }

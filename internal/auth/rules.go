@@ -45,7 +45,8 @@ var rules = map[string]rule{
 	"wpd.log.v1.RetentionService/SetHold":       onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/ReleaseHold":   onLog(Trim, "log_id"),
 
-	"wpd.log.v1.ForkService/ForkLog": onLog(Create, "name"), // the handler checks Read on the source
+	"wpd.log.v1.ForkService/ForkLog":        onLog(Create, "name"), // the handler checks Read on the source
+	"wpd.log.v1.TopicForkService/ForkTopic": onLog(Create, "name"), // likewise, and the groups
 
 	"wpd.log.v1.GroupService/ListGroups":  inHandler,
 	"wpd.log.v1.GroupService/GetGroup":    inHandler,

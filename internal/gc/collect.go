@@ -40,6 +40,9 @@ func (s *Service) checkpoint(ctx context.Context) error {
 	return nil
 }
 
+// Checkpoint writes a checkpoint outside of any cycle. It needs only the Meta and the Store of c.
+func Checkpoint(ctx context.Context, c Config) error { return (&Service{cfg: c}).checkpoint(ctx) }
+
 // collect writes a checkpoint, and deletes what is dead in the collection point: in all chains,
 // or in those that have changed.
 func (s *Service) collect(ctx context.Context, r *Report, all bool) error {

@@ -85,7 +85,7 @@ func (d *Description) partitions(m *fsm.State, logs map[fragment.LogID]*fsm.Log)
 	}
 	for _, o := range d.offsets {
 		if l, ok := m.Log(o.Log); ok && o.Next >= 0 {
-			of(l).Offset = &o.Next
+			of(l).Offset, of(l).Metadata = &o.Next, []byte(o.Metadata)
 		}
 	}
 	if d.ProtocolType != ConsumerType {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -89,6 +90,11 @@ func startOf(r *logv1.ResetGroupRequest) (api.ReadRequest, error) {
 		return api.ReadRequest{From: api.FromTail}, nil
 	case *logv1.ResetGroupRequest_TimeMicros:
 		return api.ReadRequest{From: api.FromTime, Time: fragment.Micros(to.TimeMicros)}, nil
+	case *logv1.ResetGroupRequest_Given:
+		if len(r.GetTopics()) != 1 || len(r.GetTopics()[0].GetPartitions()) > 0 || len(to.Given.GetPartitions()) == 0 {
+			return api.ReadRequest{}, fmt.Errorf("%w: a reset to given offsets needs at least one, and one topic without a list of partitions", api.ErrInvalid)
+		}
+		return api.ReadRequest{}, nil
 	case *logv1.ResetGroupRequest_Offset:
 		if to.Offset >= 0 {
 			return api.ReadRequest{From: api.FromLSN, Value: uint64(to.Offset) + 1}, nil
@@ -112,6 +118,9 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 		if err != nil {
 			return nil, nil, err
 		}
+		if given := r.GetGiven(); given != nil {
+			asked = &logv1.TopicPartitions{Partitions: slices.Sorted(maps.Keys(given.GetPartitions()))}
+		}
 		if i := slices.IndexFunc(asked.GetPartitions(), func(n int32) bool { return n < 0 || int(n) >= len(t.Partitions) }); i >= 0 {
 			return nil, nil, fmt.Errorf("%w: partition %d of topic %q, which has %d", api.ErrNotFound, asked.GetPartitions()[i], t.Name, len(t.Partitions))
 		}
@@ -133,6 +142,13 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 	g.SetLimit(seeksAtOnce)
 	for i, c := range changes {
 		g.Go(func() (err error) {
+			if o, ok := r.GetGiven().GetPartitions()[c.Partition]; ok {
+				if c.To = o.GetOffset(); c.To < 0 {
+					return fmt.Errorf("%w: the offset for partition %d is negative", api.ErrInvalid, c.Partition)
+				}
+				offsets[i] = Offset{Log: logs[c], Next: c.To, Metadata: string(o.GetMetadata())}
+				return CheckMetadata(offsets[i].Metadata)
+			}
 			if c.To, err = s.seek(ctx, logs[c], start); err != nil {
 				return fmt.Errorf("partition %d of topic %q: %w", c.Partition, c.Topic, err)
 			}

@@ -47,9 +47,22 @@ type (
 		Settings(log fragment.LogID) (map[string]string, error)
 	}
 
+	// Forker extends a Local.
+	Forker interface {
+		// MarkersEnd waits until a log is in the bucket up to a tail that it has had. It returns an LSN from which on
+		// there is no marker up to that tail; 0 if the log has had no transaction.
+		MarkersEnd(ctx context.Context, log fragment.LogID, tail fragment.LSN) (fragment.LSN, error)
+		// Fork creates a topic whose partitions share the source's entries before the given LSNs. If the source was
+		// configured, cleaned or trimmed meanwhile, the error is api.ErrUnavailable. Further errors: those of Create.
+		Fork(ctx context.Context, source *Topic, name string, at []fragment.LSN) (*Topic, error)
+	}
+
 	// Follower extends a Watcher.
 	Follower interface {
 		// Follow is Bounds, also for a log that another node writes.
 		Follow(ctx context.Context, log fragment.LogID) (Bounds, error)
 	}
 )
+
+// ForksAtOnce bounds the partitions that the fork of a topic works on at a time.
+const ForksAtOnce = 64

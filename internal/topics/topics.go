@@ -94,6 +94,8 @@ type Topic struct {
 	Config     Config
 	Version    uint64 // counts the changes of Config and Partitions
 	Created    time.Time
+	// Origin is the topic or the single log that it was forked from; zero unless it is a fork.
+	Origin fragment.Ancestor
 }
 
 // Partition is the log of one partition. The offset of a record is its LSN - 1.

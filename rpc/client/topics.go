@@ -74,3 +74,11 @@ func (a *Admin) EraseTopic(ctx context.Context, name string, id uint64) error {
 	_, err := ask(ctx, a.pool, nonIdempotent, &logv1.DeleteTopicRequest{Name: sendable(name), Id: id, Erase: true}, topicsOf, logv1.TopicServiceClient.DeleteTopic)
 	return err
 }
+
+func topicForksOf(c *conn) logv1.TopicForkServiceClient { return logv1.NewTopicForkServiceClient(c) }
+
+// ForkTopic forks all partitions of a topic. After ErrUncertain, the same request with IfNotExists completes it.
+// Further errors: ErrNotFound, ErrExists, ErrInvalid, ErrForbidden, *LimitError, *LevelError.
+func (a *Admin) ForkTopic(ctx context.Context, r *logv1.ForkTopicRequest) (*logv1.ForkTopicResponse, error) {
+	return ask(ctx, a.pool, nonIdempotent, r, topicForksOf, logv1.TopicForkServiceClient.ForkTopic)
+}

@@ -72,6 +72,8 @@ type Config struct {
 
 	Transactions logv1.TransactionServiceServer // nil: there is no TransactionService
 
+	TopicForks topicForker // nil: there is no TopicForkService
+
 	Topics    topics.Admin     // nil: there is no TopicService
 	Keys      keys.Eraser      // nil: there is no KeyService
 	Auth      *auth.Authorizer // nil: every call is allowed

@@ -138,7 +138,11 @@ func New(c Config) (*Server, error) {
 		logv1.RegisterGroupServiceServer(r, c.Groups)
 	}
 	if c.Topics != nil {
-		logv1.RegisterTopicServiceServer(r, &topicService{logs: s.logs, topics: c.Topics})
+		topics := &topicService{logs: s.logs, topics: c.Topics}
+		logv1.RegisterTopicServiceServer(r, topics)
+		if c.TopicForks != nil {
+			logv1.RegisterTopicForkServiceServer(r, &topicForkService{topics: topics, forker: c.TopicForks})
+		}
 	}
 	if c.Admin != nil {
 		admin := newAdminService(s)

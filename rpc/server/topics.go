@@ -43,13 +43,18 @@ func kafkaName(log string) (string, error) {
 }
 
 // topicTo returns nil for nil.
-func topicTo(t *topics.Topic) *logv1.Topic {
+func topicTo(ctx context.Context, t *topics.Topic) *logv1.Topic {
 	if t == nil {
 		return nil
 	}
 	m := &logv1.Topic{
 		Name: t.Log, KafkaName: t.Name, Id: uint64(t.Partitions[0].Log), Partitions: uint32(len(t.Partitions)),
 		Config: rpc.ConfigTo(t.Config.LogConfig), ConfigVersion: t.Version, CreatedMicros: t.Created.UnixMicro(),
+	}
+	if t.Origin.Log != 0 {
+		if m.ForkOf = (&logv1.TopicOrigin{Id: uint64(t.Origin.Log)}); auth.From(ctx).Sees(t.Origin.Name) {
+			m.ForkOf.Name = t.Origin.Name
+		}
 	}
 	v := topics.ValuesOf(t.Config)
 	for _, name := range slices.Sorted(maps.Keys(v)) {
@@ -111,7 +116,7 @@ func (s *topicService) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequ
 		return nil, err
 	}
 	t, err := s.topics.Create(ctx, name, int(r.GetPartitions()), c, false)
-	return &logv1.CreateTopicResponse{Topic: topicTo(t)}, err
+	return &logv1.CreateTopicResponse{Topic: topicTo(ctx, t)}, err
 }
 
 func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (*logv1.GetTopicResponse, error) {
@@ -119,14 +124,14 @@ func (s *topicService) GetTopic(ctx context.Context, r *logv1.GetTopicRequest) (
 	if err != nil {
 		return nil, err
 	}
-	answer := &logv1.GetTopicResponse{Topic: topicTo(t), Partitions: make([]*logv1.Partition, len(t.Partitions))}
+	answer := &logv1.GetTopicResponse{Topic: topicTo(ctx, t), Partitions: make([]*logv1.Partition, len(t.Partitions))}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(partitionsAtOnce)
 	for i, p := range t.Partitions {
 		g.Go(func() error {
 			info, err := s.logs.Info(ctx, p.Log)
 			m := &logv1.Partition{Log: p.Name, LogId: uint64(p.Log), FirstLsn: uint64(info.First), TailLsn: uint64(info.Tail), Bytes: info.Bytes, Writer: info.Writer}
-			m.Cleaning = rpc.LogTo(info).GetCleaning()
+			m.Cleaning, m.ForkLsn = rpc.LogTo(info).GetCleaning(), uint64(info.Fork.At)
 			if len(info.Holds) > 0 {
 				m.LowestHold = rpc.HoldTo(slices.MinFunc(info.Holds, func(a, b api.Hold) int { return cmp.Compare(a.From, b.From) }))
 			}
@@ -142,7 +147,7 @@ func (s *topicService) ListTopics(ctx context.Context, r *logv1.ListTopicsReques
 	answer, bytes := &logv1.ListTopicsResponse{}, 0
 	for _, t := range all {
 		if bytes < pageBytes && t.Log > r.GetAfter() && strings.HasPrefix(t.Log, r.GetPrefix()) && auth.From(ctx).Sees(t.Log) {
-			m := topicTo(t)
+			m := topicTo(ctx, t)
 			answer.Topics, bytes = append(answer.Topics, m), bytes+proto.Size(m)
 		}
 	}
@@ -165,7 +170,7 @@ func (s *topicService) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTop
 		}
 		return changeTopicConfig(c, r.GetConfig(), r.GetSettings())
 	}, false)
-	return &logv1.ConfigureTopicResponse{Topic: topicTo(t)}, err
+	return &logv1.ConfigureTopicResponse{Topic: topicTo(ctx, t)}, err
 }
 
 func (s *topicService) GrowTopic(ctx context.Context, r *logv1.GrowTopicRequest) (*logv1.GrowTopicResponse, error) {
@@ -174,7 +179,7 @@ func (s *topicService) GrowTopic(ctx context.Context, r *logv1.GrowTopicRequest)
 		return nil, err
 	}
 	t, err := s.topics.Grow(ctx, name, int(r.GetPartitions()), false)
-	return &logv1.GrowTopicResponse{Topic: topicTo(t)}, err
+	return &logv1.GrowTopicResponse{Topic: topicTo(ctx, t)}, err
 }
 
 func (s *topicService) DeleteTopic(ctx context.Context, r *logv1.DeleteTopicRequest) (*logv1.DeleteTopicResponse, error) {

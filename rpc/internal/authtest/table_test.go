@@ -85,6 +85,8 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 		return []proto.Message{&logv1.AbortTransactionRequest{Id: log.Name()}}
 	case "CreateLog":
 		return []proto.Message{&logv1.CreateLogRequest{Name: log.Name()}}
+	case "ForkTopic":
+		return []proto.Message{&logv1.ForkTopicRequest{Source: log.Name(), Name: log.Name()}}
 	case "ForkLog":
 		return []proto.Message{&logv1.ForkLogRequest{LogId: uint64(log.ID()), Name: log.Name()}}
 	case "Append":

@@ -282,7 +282,9 @@ type GroupPartition struct {
 	// Records from offset to the end.
 	Lag uint64 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
 	// The index in Group.members of the member that it is assigned to.
-	Member        *uint32 `protobuf:"varint,6,opt,name=member,proto3,oneof" json:"member,omitempty"`
+	Member *uint32 `protobuf:"varint,6,opt,name=member,proto3,oneof" json:"member,omitempty"`
+	// What the consumer committed with the offset.
+	Metadata      []byte `protobuf:"bytes,7,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -357,6 +359,13 @@ func (x *GroupPartition) GetMember() uint32 {
 		return *x.Member
 	}
 	return 0
+}
+
+func (x *GroupPartition) GetMetadata() []byte {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
 }
 
 // GroupMember is one client in a group.
@@ -653,6 +662,7 @@ type ResetGroupRequest struct {
 	//	*ResetGroupRequest_Latest
 	//	*ResetGroupRequest_Offset
 	//	*ResetGroupRequest_TimeMicros
+	//	*ResetGroupRequest_Given
 	To isResetGroupRequest_To `protobuf_oneof:"to"`
 	// Do all checks, but change nothing.
 	DryRun bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -749,6 +759,15 @@ func (x *ResetGroupRequest) GetTimeMicros() int64 {
 	return 0
 }
 
+func (x *ResetGroupRequest) GetGiven() *GivenOffsets {
+	if x != nil {
+		if x, ok := x.To.(*ResetGroupRequest_Given); ok {
+			return x.Given
+		}
+	}
+	return nil
+}
+
 func (x *ResetGroupRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
@@ -785,6 +804,11 @@ type ResetGroupRequest_TimeMicros struct {
 	TimeMicros int64 `protobuf:"varint,6,opt,name=time_micros,json=timeMicros,proto3,oneof"`
 }
 
+type ResetGroupRequest_Given struct {
+	// An offset for each partition of one topic. As in a commit, it may lie outside of the partition.
+	Given *GivenOffsets `protobuf:"bytes,9,opt,name=given,proto3,oneof"`
+}
+
 func (*ResetGroupRequest_Earliest) isResetGroupRequest_To() {}
 
 func (*ResetGroupRequest_Latest) isResetGroupRequest_To() {}
@@ -792,6 +816,106 @@ func (*ResetGroupRequest_Latest) isResetGroupRequest_To() {}
 func (*ResetGroupRequest_Offset) isResetGroupRequest_To() {}
 
 func (*ResetGroupRequest_TimeMicros) isResetGroupRequest_To() {}
+
+func (*ResetGroupRequest_Given) isResetGroupRequest_To() {}
+
+// GivenOffsets are offsets by partition.
+type GivenOffsets struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partitions    map[int32]*GivenOffset `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GivenOffsets) Reset() {
+	*x = GivenOffsets{}
+	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GivenOffsets) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GivenOffsets) ProtoMessage() {}
+
+func (x *GivenOffsets) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GivenOffsets.ProtoReflect.Descriptor instead.
+func (*GivenOffsets) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GivenOffsets) GetPartitions() map[int32]*GivenOffset {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// GivenOffset has those fields of a GroupPartition.
+type GivenOffset struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        int64                  `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Metadata      []byte                 `protobuf:"bytes,2,opt,name=metadata,proto3" json:"metadata,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GivenOffset) Reset() {
+	*x = GivenOffset{}
+	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GivenOffset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GivenOffset) ProtoMessage() {}
+
+func (x *GivenOffset) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GivenOffset.ProtoReflect.Descriptor instead.
+func (*GivenOffset) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *GivenOffset) GetOffset() int64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *GivenOffset) GetMetadata() []byte {
+	if x != nil {
+		return x.Metadata
+	}
+	return nil
+}
 
 // TopicPartitions names partitions of a topic.
 type TopicPartitions struct {
@@ -805,7 +929,7 @@ type TopicPartitions struct {
 
 func (x *TopicPartitions) Reset() {
 	*x = TopicPartitions{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -817,7 +941,7 @@ func (x *TopicPartitions) String() string {
 func (*TopicPartitions) ProtoMessage() {}
 
 func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -830,7 +954,7 @@ func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartitions.ProtoReflect.Descriptor instead.
 func (*TopicPartitions) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TopicPartitions) GetTopic() string {
@@ -857,7 +981,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +993,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +1006,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ResetGroupResponse) GetChanges() []*OffsetChange {
@@ -906,7 +1030,7 @@ type OffsetChange struct {
 
 func (x *OffsetChange) Reset() {
 	*x = OffsetChange{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -918,7 +1042,7 @@ func (x *OffsetChange) String() string {
 func (*OffsetChange) ProtoMessage() {}
 
 func (x *OffsetChange) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -931,7 +1055,7 @@ func (x *OffsetChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetChange.ProtoReflect.Descriptor instead.
 func (*OffsetChange) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *OffsetChange) GetTopic() string {
@@ -971,7 +1095,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1107,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1120,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -1014,7 +1138,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +1150,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +1163,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 var File_wpd_log_v1_group_proto protoreflect.FileDescriptor
@@ -1077,7 +1201,7 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\atrimmed\x18\x04 \x01(\rR\atrimmed\x12:\n" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1a.wpd.log.v1.GroupPartitionR\n" +
-	"partitions\"\xe6\x01\n" +
+	"partitions\"\x82\x02\n" +
 	"\x0eGroupPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1b\n" +
 	"\x06offset\x18\x02 \x01(\x03H\x00R\x06offset\x88\x01\x01\x12!\n" +
@@ -1085,7 +1209,8 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"end_offset\x18\x04 \x01(\x03H\x01R\tendOffset\x88\x01\x01\x12\x10\n" +
 	"\x03lag\x18\x05 \x01(\x04R\x03lag\x12\x1b\n" +
-	"\x06member\x18\x06 \x01(\rH\x02R\x06member\x88\x01\x01B\t\n" +
+	"\x06member\x18\x06 \x01(\rH\x02R\x06member\x88\x01\x01\x12\x1a\n" +
+	"\bmetadata\x18\a \x01(\fR\bmetadataB\t\n" +
 	"\a_offsetB\r\n" +
 	"\v_end_offsetB\t\n" +
 	"\a_member\"o\n" +
@@ -1107,7 +1232,7 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x0fGetGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\";\n" +
 	"\x10GetGroupResponse\x12'\n" +
-	"\x05group\x18\x01 \x01(\v2\x11.wpd.log.v1.GroupR\x05group\"\x86\x02\n" +
+	"\x05group\x18\x01 \x01(\v2\x11.wpd.log.v1.GroupR\x05group\"\xb8\x02\n" +
 	"\x11ResetGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\x06topics\x18\x02 \x03(\v2\x1b.wpd.log.v1.TopicPartitionsR\x06topics\x12\x1c\n" +
@@ -1115,10 +1240,21 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x06latest\x18\x04 \x01(\bH\x00R\x06latest\x12\x18\n" +
 	"\x06offset\x18\x05 \x01(\x03H\x00R\x06offset\x12!\n" +
 	"\vtime_micros\x18\x06 \x01(\x03H\x00R\n" +
-	"timeMicros\x12\x17\n" +
+	"timeMicros\x120\n" +
+	"\x05given\x18\t \x01(\v2\x18.wpd.log.v1.GivenOffsetsH\x00R\x05given\x12\x17\n" +
 	"\adry_run\x18\a \x01(\bR\x06dryRun\x12\x14\n" +
 	"\x05token\x18\b \x01(\tR\x05tokenB\x04\n" +
-	"\x02to\"G\n" +
+	"\x02to\"\xb0\x01\n" +
+	"\fGivenOffsets\x12H\n" +
+	"\n" +
+	"partitions\x18\x01 \x03(\v2(.wpd.log.v1.GivenOffsets.PartitionsEntryR\n" +
+	"partitions\x1aV\n" +
+	"\x0fPartitionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x05R\x03key\x12-\n" +
+	"\x05value\x18\x02 \x01(\v2\x17.wpd.log.v1.GivenOffsetR\x05value:\x028\x01\"A\n" +
+	"\vGivenOffset\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x03R\x06offset\x12\x1a\n" +
+	"\bmetadata\x18\x02 \x01(\fR\bmetadata\"G\n" +
 	"\x0fTopicPartitions\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\n" +
@@ -1155,7 +1291,7 @@ func file_wpd_log_v1_group_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_group_proto_rawDescData
 }
 
-var file_wpd_log_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_wpd_log_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_wpd_log_v1_group_proto_goTypes = []any{
 	(*Group)(nil),               // 0: wpd.log.v1.Group
 	(*GroupTopic)(nil),          // 1: wpd.log.v1.GroupTopic
@@ -1166,11 +1302,14 @@ var file_wpd_log_v1_group_proto_goTypes = []any{
 	(*GetGroupRequest)(nil),     // 6: wpd.log.v1.GetGroupRequest
 	(*GetGroupResponse)(nil),    // 7: wpd.log.v1.GetGroupResponse
 	(*ResetGroupRequest)(nil),   // 8: wpd.log.v1.ResetGroupRequest
-	(*TopicPartitions)(nil),     // 9: wpd.log.v1.TopicPartitions
-	(*ResetGroupResponse)(nil),  // 10: wpd.log.v1.ResetGroupResponse
-	(*OffsetChange)(nil),        // 11: wpd.log.v1.OffsetChange
-	(*DeleteGroupRequest)(nil),  // 12: wpd.log.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil), // 13: wpd.log.v1.DeleteGroupResponse
+	(*GivenOffsets)(nil),        // 9: wpd.log.v1.GivenOffsets
+	(*GivenOffset)(nil),         // 10: wpd.log.v1.GivenOffset
+	(*TopicPartitions)(nil),     // 11: wpd.log.v1.TopicPartitions
+	(*ResetGroupResponse)(nil),  // 12: wpd.log.v1.ResetGroupResponse
+	(*OffsetChange)(nil),        // 13: wpd.log.v1.OffsetChange
+	(*DeleteGroupRequest)(nil),  // 14: wpd.log.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil), // 15: wpd.log.v1.DeleteGroupResponse
+	nil,                         // 16: wpd.log.v1.GivenOffsets.PartitionsEntry
 }
 var file_wpd_log_v1_group_proto_depIdxs = []int32{
 	1,  // 0: wpd.log.v1.Group.topics:type_name -> wpd.log.v1.GroupTopic
@@ -1178,21 +1317,24 @@ var file_wpd_log_v1_group_proto_depIdxs = []int32{
 	2,  // 2: wpd.log.v1.GroupTopic.partitions:type_name -> wpd.log.v1.GroupPartition
 	0,  // 3: wpd.log.v1.ListGroupsResponse.groups:type_name -> wpd.log.v1.Group
 	0,  // 4: wpd.log.v1.GetGroupResponse.group:type_name -> wpd.log.v1.Group
-	9,  // 5: wpd.log.v1.ResetGroupRequest.topics:type_name -> wpd.log.v1.TopicPartitions
-	11, // 6: wpd.log.v1.ResetGroupResponse.changes:type_name -> wpd.log.v1.OffsetChange
-	4,  // 7: wpd.log.v1.GroupService.ListGroups:input_type -> wpd.log.v1.ListGroupsRequest
-	6,  // 8: wpd.log.v1.GroupService.GetGroup:input_type -> wpd.log.v1.GetGroupRequest
-	8,  // 9: wpd.log.v1.GroupService.ResetGroup:input_type -> wpd.log.v1.ResetGroupRequest
-	12, // 10: wpd.log.v1.GroupService.DeleteGroup:input_type -> wpd.log.v1.DeleteGroupRequest
-	5,  // 11: wpd.log.v1.GroupService.ListGroups:output_type -> wpd.log.v1.ListGroupsResponse
-	7,  // 12: wpd.log.v1.GroupService.GetGroup:output_type -> wpd.log.v1.GetGroupResponse
-	10, // 13: wpd.log.v1.GroupService.ResetGroup:output_type -> wpd.log.v1.ResetGroupResponse
-	13, // 14: wpd.log.v1.GroupService.DeleteGroup:output_type -> wpd.log.v1.DeleteGroupResponse
-	11, // [11:15] is the sub-list for method output_type
-	7,  // [7:11] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	11, // 5: wpd.log.v1.ResetGroupRequest.topics:type_name -> wpd.log.v1.TopicPartitions
+	9,  // 6: wpd.log.v1.ResetGroupRequest.given:type_name -> wpd.log.v1.GivenOffsets
+	16, // 7: wpd.log.v1.GivenOffsets.partitions:type_name -> wpd.log.v1.GivenOffsets.PartitionsEntry
+	13, // 8: wpd.log.v1.ResetGroupResponse.changes:type_name -> wpd.log.v1.OffsetChange
+	10, // 9: wpd.log.v1.GivenOffsets.PartitionsEntry.value:type_name -> wpd.log.v1.GivenOffset
+	4,  // 10: wpd.log.v1.GroupService.ListGroups:input_type -> wpd.log.v1.ListGroupsRequest
+	6,  // 11: wpd.log.v1.GroupService.GetGroup:input_type -> wpd.log.v1.GetGroupRequest
+	8,  // 12: wpd.log.v1.GroupService.ResetGroup:input_type -> wpd.log.v1.ResetGroupRequest
+	14, // 13: wpd.log.v1.GroupService.DeleteGroup:input_type -> wpd.log.v1.DeleteGroupRequest
+	5,  // 14: wpd.log.v1.GroupService.ListGroups:output_type -> wpd.log.v1.ListGroupsResponse
+	7,  // 15: wpd.log.v1.GroupService.GetGroup:output_type -> wpd.log.v1.GetGroupResponse
+	12, // 16: wpd.log.v1.GroupService.ResetGroup:output_type -> wpd.log.v1.ResetGroupResponse
+	15, // 17: wpd.log.v1.GroupService.DeleteGroup:output_type -> wpd.log.v1.DeleteGroupResponse
+	14, // [14:18] is the sub-list for method output_type
+	10, // [10:14] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_group_proto_init() }
@@ -1207,15 +1349,16 @@ func file_wpd_log_v1_group_proto_init() {
 		(*ResetGroupRequest_Latest)(nil),
 		(*ResetGroupRequest_Offset)(nil),
 		(*ResetGroupRequest_TimeMicros)(nil),
+		(*ResetGroupRequest_Given)(nil),
 	}
-	file_wpd_log_v1_group_proto_msgTypes[11].OneofWrappers = []any{}
+	file_wpd_log_v1_group_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_group_proto_rawDesc), len(file_wpd_log_v1_group_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -36,7 +36,9 @@ type Topic struct {
 	Settings      []*TopicSetting `protobuf:"bytes,6,rep,name=settings,proto3" json:"settings,omitempty"`
 	CreatedMicros int64           `protobuf:"varint,7,opt,name=created_micros,json=createdMicros,proto3" json:"created_micros,omitempty"`
 	// What Kafka clients call it.
-	KafkaName     string `protobuf:"bytes,8,opt,name=kafka_name,json=kafkaName,proto3" json:"kafka_name,omitempty"`
+	KafkaName string `protobuf:"bytes,8,opt,name=kafka_name,json=kafkaName,proto3" json:"kafka_name,omitempty"`
+	// Absent unless it is a fork.
+	ForkOf        *TopicOrigin `protobuf:"bytes,9,opt,name=fork_of,json=forkOf,proto3" json:"fork_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -127,6 +129,67 @@ func (x *Topic) GetKafkaName() string {
 	return ""
 }
 
+func (x *Topic) GetForkOf() *TopicOrigin {
+	if x != nil {
+		return x.ForkOf
+	}
+	return nil
+}
+
+// TopicOrigin is the topic or the single log that a topic was forked from. It may have been deleted since.
+type TopicOrigin struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the caller has no permission on it.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TopicOrigin) Reset() {
+	*x = TopicOrigin{}
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TopicOrigin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TopicOrigin) ProtoMessage() {}
+
+func (x *TopicOrigin) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TopicOrigin.ProtoReflect.Descriptor instead.
+func (*TopicOrigin) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TopicOrigin) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TopicOrigin) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 // TopicSetting is a setting under Kafka's name, such as cleanup.policy.
 type TopicSetting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -139,7 +202,7 @@ type TopicSetting struct {
 
 func (x *TopicSetting) Reset() {
 	*x = TopicSetting{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[1]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -151,7 +214,7 @@ func (x *TopicSetting) String() string {
 func (*TopicSetting) ProtoMessage() {}
 
 func (x *TopicSetting) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[1]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -164,7 +227,7 @@ func (x *TopicSetting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSetting.ProtoReflect.Descriptor instead.
 func (*TopicSetting) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{1}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TopicSetting) GetName() string {
@@ -195,7 +258,7 @@ type CreateTopicRequest struct {
 
 func (x *CreateTopicRequest) Reset() {
 	*x = CreateTopicRequest{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -207,7 +270,7 @@ func (x *CreateTopicRequest) String() string {
 func (*CreateTopicRequest) ProtoMessage() {}
 
 func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -220,7 +283,7 @@ func (x *CreateTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicRequest.ProtoReflect.Descriptor instead.
 func (*CreateTopicRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{2}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CreateTopicRequest) GetName() string {
@@ -260,7 +323,7 @@ type CreateTopicResponse struct {
 
 func (x *CreateTopicResponse) Reset() {
 	*x = CreateTopicResponse{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -272,7 +335,7 @@ func (x *CreateTopicResponse) String() string {
 func (*CreateTopicResponse) ProtoMessage() {}
 
 func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -285,7 +348,7 @@ func (x *CreateTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTopicResponse.ProtoReflect.Descriptor instead.
 func (*CreateTopicResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{3}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateTopicResponse) GetTopic() *Topic {
@@ -304,7 +367,7 @@ type GetTopicRequest struct {
 
 func (x *GetTopicRequest) Reset() {
 	*x = GetTopicRequest{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +379,7 @@ func (x *GetTopicRequest) String() string {
 func (*GetTopicRequest) ProtoMessage() {}
 
 func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +392,7 @@ func (x *GetTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicRequest.ProtoReflect.Descriptor instead.
 func (*GetTopicRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{4}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetTopicRequest) GetName() string {
@@ -350,7 +413,7 @@ type GetTopicResponse struct {
 
 func (x *GetTopicResponse) Reset() {
 	*x = GetTopicResponse{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -362,7 +425,7 @@ func (x *GetTopicResponse) String() string {
 func (*GetTopicResponse) ProtoMessage() {}
 
 func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -375,7 +438,7 @@ func (x *GetTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopicResponse.ProtoReflect.Descriptor instead.
 func (*GetTopicResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetTopicResponse) GetTopic() *Topic {
@@ -402,15 +465,17 @@ type Partition struct {
 	Bytes    uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Writer   string                 `protobuf:"bytes,6,opt,name=writer,proto3" json:"writer,omitempty"`
 	// Absent: it has none.
-	LowestHold    *Hold     `protobuf:"bytes,7,opt,name=lowest_hold,json=lowestHold,proto3" json:"lowest_hold,omitempty"`
-	Cleaning      *Cleaning `protobuf:"bytes,8,opt,name=cleaning,proto3" json:"cleaning,omitempty"`
+	LowestHold *Hold     `protobuf:"bytes,7,opt,name=lowest_hold,json=lowestHold,proto3" json:"lowest_hold,omitempty"`
+	Cleaning   *Cleaning `protobuf:"bytes,8,opt,name=cleaning,proto3" json:"cleaning,omitempty"`
+	// Where the entries end that it shares with its source; 0 unless it is a fork.
+	ForkLsn       uint64 `protobuf:"varint,9,opt,name=fork_lsn,json=forkLsn,proto3" json:"fork_lsn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -422,7 +487,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -435,7 +500,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Partition) GetLog() string {
@@ -494,6 +559,13 @@ func (x *Partition) GetCleaning() *Cleaning {
 	return nil
 }
 
+func (x *Partition) GetForkLsn() uint64 {
+	if x != nil {
+		return x.ForkLsn
+	}
+	return 0
+}
+
 type ListTopicsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only topics whose names begin with it.
@@ -506,7 +578,7 @@ type ListTopicsRequest struct {
 
 func (x *ListTopicsRequest) Reset() {
 	*x = ListTopicsRequest{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +590,7 @@ func (x *ListTopicsRequest) String() string {
 func (*ListTopicsRequest) ProtoMessage() {}
 
 func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,7 +603,7 @@ func (x *ListTopicsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsRequest.ProtoReflect.Descriptor instead.
 func (*ListTopicsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{7}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListTopicsRequest) GetPrefix() string {
@@ -558,7 +630,7 @@ type ListTopicsResponse struct {
 
 func (x *ListTopicsResponse) Reset() {
 	*x = ListTopicsResponse{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +642,7 @@ func (x *ListTopicsResponse) String() string {
 func (*ListTopicsResponse) ProtoMessage() {}
 
 func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +655,7 @@ func (x *ListTopicsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTopicsResponse.ProtoReflect.Descriptor instead.
 func (*ListTopicsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{8}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListTopicsResponse) GetTopics() []*Topic {
@@ -609,7 +681,7 @@ type ConfigureTopicRequest struct {
 
 func (x *ConfigureTopicRequest) Reset() {
 	*x = ConfigureTopicRequest{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -621,7 +693,7 @@ func (x *ConfigureTopicRequest) String() string {
 func (*ConfigureTopicRequest) ProtoMessage() {}
 
 func (x *ConfigureTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -634,7 +706,7 @@ func (x *ConfigureTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureTopicRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureTopicRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ConfigureTopicRequest) GetName() string {
@@ -681,7 +753,7 @@ type ConfigureTopicResponse struct {
 
 func (x *ConfigureTopicResponse) Reset() {
 	*x = ConfigureTopicResponse{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -693,7 +765,7 @@ func (x *ConfigureTopicResponse) String() string {
 func (*ConfigureTopicResponse) ProtoMessage() {}
 
 func (x *ConfigureTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -706,7 +778,7 @@ func (x *ConfigureTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureTopicResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureTopicResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ConfigureTopicResponse) GetTopic() *Topic {
@@ -727,7 +799,7 @@ type GrowTopicRequest struct {
 
 func (x *GrowTopicRequest) Reset() {
 	*x = GrowTopicRequest{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +811,7 @@ func (x *GrowTopicRequest) String() string {
 func (*GrowTopicRequest) ProtoMessage() {}
 
 func (x *GrowTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +824,7 @@ func (x *GrowTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowTopicRequest.ProtoReflect.Descriptor instead.
 func (*GrowTopicRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GrowTopicRequest) GetName() string {
@@ -778,7 +850,7 @@ type GrowTopicResponse struct {
 
 func (x *GrowTopicResponse) Reset() {
 	*x = GrowTopicResponse{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +862,7 @@ func (x *GrowTopicResponse) String() string {
 func (*GrowTopicResponse) ProtoMessage() {}
 
 func (x *GrowTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +875,7 @@ func (x *GrowTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowTopicResponse.ProtoReflect.Descriptor instead.
 func (*GrowTopicResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GrowTopicResponse) GetTopic() *Topic {
@@ -826,7 +898,7 @@ type DeleteTopicRequest struct {
 
 func (x *DeleteTopicRequest) Reset() {
 	*x = DeleteTopicRequest{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -838,7 +910,7 @@ func (x *DeleteTopicRequest) String() string {
 func (*DeleteTopicRequest) ProtoMessage() {}
 
 func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -851,7 +923,7 @@ func (x *DeleteTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTopicRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{13}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteTopicRequest) GetName() string {
@@ -883,7 +955,7 @@ type DeleteTopicResponse struct {
 
 func (x *DeleteTopicResponse) Reset() {
 	*x = DeleteTopicResponse{}
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +967,7 @@ func (x *DeleteTopicResponse) String() string {
 func (*DeleteTopicResponse) ProtoMessage() {}
 
 func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_topic_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_topic_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +980,7 @@ func (x *DeleteTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTopicResponse.ProtoReflect.Descriptor instead.
 func (*DeleteTopicResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{14}
+	return file_wpd_log_v1_topic_proto_rawDescGZIP(), []int{15}
 }
 
 var File_wpd_log_v1_topic_proto protoreflect.FileDescriptor
@@ -916,7 +988,7 @@ var File_wpd_log_v1_topic_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\n" +
 	"\x16wpd/log/v1/topic.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\x9d\x02\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xcf\x02\n" +
 	"\x05Topic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x1e\n" +
@@ -928,7 +1000,11 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\bsettings\x18\x06 \x03(\v2\x18.wpd.log.v1.TopicSettingR\bsettings\x12%\n" +
 	"\x0ecreated_micros\x18\a \x01(\x03R\rcreatedMicros\x12\x1d\n" +
 	"\n" +
-	"kafka_name\x18\b \x01(\tR\tkafkaName\"G\n" +
+	"kafka_name\x18\b \x01(\tR\tkafkaName\x120\n" +
+	"\afork_of\x18\t \x01(\v2\x17.wpd.log.v1.TopicOriginR\x06forkOf\"1\n" +
+	"\vTopicOrigin\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\"G\n" +
 	"\fTopicSetting\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\tH\x00R\x05value\x88\x01\x01B\b\n" +
@@ -948,7 +1024,7 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\x05topic\x18\x01 \x01(\v2\x11.wpd.log.v1.TopicR\x05topic\x125\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\v2\x15.wpd.log.v1.PartitionR\n" +
-	"partitions\"\xff\x01\n" +
+	"partitions\"\x9a\x02\n" +
 	"\tPartition\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12\x1b\n" +
@@ -958,7 +1034,8 @@ const file_wpd_log_v1_topic_proto_rawDesc = "" +
 	"\x06writer\x18\x06 \x01(\tR\x06writer\x121\n" +
 	"\vlowest_hold\x18\a \x01(\v2\x10.wpd.log.v1.HoldR\n" +
 	"lowestHold\x120\n" +
-	"\bcleaning\x18\b \x01(\v2\x14.wpd.log.v1.CleaningR\bcleaning\"A\n" +
+	"\bcleaning\x18\b \x01(\v2\x14.wpd.log.v1.CleaningR\bcleaning\x12\x19\n" +
+	"\bfork_lsn\x18\t \x01(\x04R\aforkLsn\"A\n" +
 	"\x11ListTopicsRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\"?\n" +
@@ -1005,59 +1082,61 @@ func file_wpd_log_v1_topic_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_topic_proto_rawDescData
 }
 
-var file_wpd_log_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_wpd_log_v1_topic_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_wpd_log_v1_topic_proto_goTypes = []any{
 	(*Topic)(nil),                  // 0: wpd.log.v1.Topic
-	(*TopicSetting)(nil),           // 1: wpd.log.v1.TopicSetting
-	(*CreateTopicRequest)(nil),     // 2: wpd.log.v1.CreateTopicRequest
-	(*CreateTopicResponse)(nil),    // 3: wpd.log.v1.CreateTopicResponse
-	(*GetTopicRequest)(nil),        // 4: wpd.log.v1.GetTopicRequest
-	(*GetTopicResponse)(nil),       // 5: wpd.log.v1.GetTopicResponse
-	(*Partition)(nil),              // 6: wpd.log.v1.Partition
-	(*ListTopicsRequest)(nil),      // 7: wpd.log.v1.ListTopicsRequest
-	(*ListTopicsResponse)(nil),     // 8: wpd.log.v1.ListTopicsResponse
-	(*ConfigureTopicRequest)(nil),  // 9: wpd.log.v1.ConfigureTopicRequest
-	(*ConfigureTopicResponse)(nil), // 10: wpd.log.v1.ConfigureTopicResponse
-	(*GrowTopicRequest)(nil),       // 11: wpd.log.v1.GrowTopicRequest
-	(*GrowTopicResponse)(nil),      // 12: wpd.log.v1.GrowTopicResponse
-	(*DeleteTopicRequest)(nil),     // 13: wpd.log.v1.DeleteTopicRequest
-	(*DeleteTopicResponse)(nil),    // 14: wpd.log.v1.DeleteTopicResponse
-	(*LogConfig)(nil),              // 15: wpd.log.v1.LogConfig
-	(*Hold)(nil),                   // 16: wpd.log.v1.Hold
-	(*Cleaning)(nil),               // 17: wpd.log.v1.Cleaning
+	(*TopicOrigin)(nil),            // 1: wpd.log.v1.TopicOrigin
+	(*TopicSetting)(nil),           // 2: wpd.log.v1.TopicSetting
+	(*CreateTopicRequest)(nil),     // 3: wpd.log.v1.CreateTopicRequest
+	(*CreateTopicResponse)(nil),    // 4: wpd.log.v1.CreateTopicResponse
+	(*GetTopicRequest)(nil),        // 5: wpd.log.v1.GetTopicRequest
+	(*GetTopicResponse)(nil),       // 6: wpd.log.v1.GetTopicResponse
+	(*Partition)(nil),              // 7: wpd.log.v1.Partition
+	(*ListTopicsRequest)(nil),      // 8: wpd.log.v1.ListTopicsRequest
+	(*ListTopicsResponse)(nil),     // 9: wpd.log.v1.ListTopicsResponse
+	(*ConfigureTopicRequest)(nil),  // 10: wpd.log.v1.ConfigureTopicRequest
+	(*ConfigureTopicResponse)(nil), // 11: wpd.log.v1.ConfigureTopicResponse
+	(*GrowTopicRequest)(nil),       // 12: wpd.log.v1.GrowTopicRequest
+	(*GrowTopicResponse)(nil),      // 13: wpd.log.v1.GrowTopicResponse
+	(*DeleteTopicRequest)(nil),     // 14: wpd.log.v1.DeleteTopicRequest
+	(*DeleteTopicResponse)(nil),    // 15: wpd.log.v1.DeleteTopicResponse
+	(*LogConfig)(nil),              // 16: wpd.log.v1.LogConfig
+	(*Hold)(nil),                   // 17: wpd.log.v1.Hold
+	(*Cleaning)(nil),               // 18: wpd.log.v1.Cleaning
 }
 var file_wpd_log_v1_topic_proto_depIdxs = []int32{
-	15, // 0: wpd.log.v1.Topic.config:type_name -> wpd.log.v1.LogConfig
-	1,  // 1: wpd.log.v1.Topic.settings:type_name -> wpd.log.v1.TopicSetting
-	15, // 2: wpd.log.v1.CreateTopicRequest.config:type_name -> wpd.log.v1.LogConfig
-	1,  // 3: wpd.log.v1.CreateTopicRequest.settings:type_name -> wpd.log.v1.TopicSetting
-	0,  // 4: wpd.log.v1.CreateTopicResponse.topic:type_name -> wpd.log.v1.Topic
-	0,  // 5: wpd.log.v1.GetTopicResponse.topic:type_name -> wpd.log.v1.Topic
-	6,  // 6: wpd.log.v1.GetTopicResponse.partitions:type_name -> wpd.log.v1.Partition
-	16, // 7: wpd.log.v1.Partition.lowest_hold:type_name -> wpd.log.v1.Hold
-	17, // 8: wpd.log.v1.Partition.cleaning:type_name -> wpd.log.v1.Cleaning
-	0,  // 9: wpd.log.v1.ListTopicsResponse.topics:type_name -> wpd.log.v1.Topic
-	15, // 10: wpd.log.v1.ConfigureTopicRequest.config:type_name -> wpd.log.v1.LogConfig
-	1,  // 11: wpd.log.v1.ConfigureTopicRequest.settings:type_name -> wpd.log.v1.TopicSetting
-	0,  // 12: wpd.log.v1.ConfigureTopicResponse.topic:type_name -> wpd.log.v1.Topic
-	0,  // 13: wpd.log.v1.GrowTopicResponse.topic:type_name -> wpd.log.v1.Topic
-	2,  // 14: wpd.log.v1.TopicService.CreateTopic:input_type -> wpd.log.v1.CreateTopicRequest
-	4,  // 15: wpd.log.v1.TopicService.GetTopic:input_type -> wpd.log.v1.GetTopicRequest
-	7,  // 16: wpd.log.v1.TopicService.ListTopics:input_type -> wpd.log.v1.ListTopicsRequest
-	9,  // 17: wpd.log.v1.TopicService.ConfigureTopic:input_type -> wpd.log.v1.ConfigureTopicRequest
-	11, // 18: wpd.log.v1.TopicService.GrowTopic:input_type -> wpd.log.v1.GrowTopicRequest
-	13, // 19: wpd.log.v1.TopicService.DeleteTopic:input_type -> wpd.log.v1.DeleteTopicRequest
-	3,  // 20: wpd.log.v1.TopicService.CreateTopic:output_type -> wpd.log.v1.CreateTopicResponse
-	5,  // 21: wpd.log.v1.TopicService.GetTopic:output_type -> wpd.log.v1.GetTopicResponse
-	8,  // 22: wpd.log.v1.TopicService.ListTopics:output_type -> wpd.log.v1.ListTopicsResponse
-	10, // 23: wpd.log.v1.TopicService.ConfigureTopic:output_type -> wpd.log.v1.ConfigureTopicResponse
-	12, // 24: wpd.log.v1.TopicService.GrowTopic:output_type -> wpd.log.v1.GrowTopicResponse
-	14, // 25: wpd.log.v1.TopicService.DeleteTopic:output_type -> wpd.log.v1.DeleteTopicResponse
-	20, // [20:26] is the sub-list for method output_type
-	14, // [14:20] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	16, // 0: wpd.log.v1.Topic.config:type_name -> wpd.log.v1.LogConfig
+	2,  // 1: wpd.log.v1.Topic.settings:type_name -> wpd.log.v1.TopicSetting
+	1,  // 2: wpd.log.v1.Topic.fork_of:type_name -> wpd.log.v1.TopicOrigin
+	16, // 3: wpd.log.v1.CreateTopicRequest.config:type_name -> wpd.log.v1.LogConfig
+	2,  // 4: wpd.log.v1.CreateTopicRequest.settings:type_name -> wpd.log.v1.TopicSetting
+	0,  // 5: wpd.log.v1.CreateTopicResponse.topic:type_name -> wpd.log.v1.Topic
+	0,  // 6: wpd.log.v1.GetTopicResponse.topic:type_name -> wpd.log.v1.Topic
+	7,  // 7: wpd.log.v1.GetTopicResponse.partitions:type_name -> wpd.log.v1.Partition
+	17, // 8: wpd.log.v1.Partition.lowest_hold:type_name -> wpd.log.v1.Hold
+	18, // 9: wpd.log.v1.Partition.cleaning:type_name -> wpd.log.v1.Cleaning
+	0,  // 10: wpd.log.v1.ListTopicsResponse.topics:type_name -> wpd.log.v1.Topic
+	16, // 11: wpd.log.v1.ConfigureTopicRequest.config:type_name -> wpd.log.v1.LogConfig
+	2,  // 12: wpd.log.v1.ConfigureTopicRequest.settings:type_name -> wpd.log.v1.TopicSetting
+	0,  // 13: wpd.log.v1.ConfigureTopicResponse.topic:type_name -> wpd.log.v1.Topic
+	0,  // 14: wpd.log.v1.GrowTopicResponse.topic:type_name -> wpd.log.v1.Topic
+	3,  // 15: wpd.log.v1.TopicService.CreateTopic:input_type -> wpd.log.v1.CreateTopicRequest
+	5,  // 16: wpd.log.v1.TopicService.GetTopic:input_type -> wpd.log.v1.GetTopicRequest
+	8,  // 17: wpd.log.v1.TopicService.ListTopics:input_type -> wpd.log.v1.ListTopicsRequest
+	10, // 18: wpd.log.v1.TopicService.ConfigureTopic:input_type -> wpd.log.v1.ConfigureTopicRequest
+	12, // 19: wpd.log.v1.TopicService.GrowTopic:input_type -> wpd.log.v1.GrowTopicRequest
+	14, // 20: wpd.log.v1.TopicService.DeleteTopic:input_type -> wpd.log.v1.DeleteTopicRequest
+	4,  // 21: wpd.log.v1.TopicService.CreateTopic:output_type -> wpd.log.v1.CreateTopicResponse
+	6,  // 22: wpd.log.v1.TopicService.GetTopic:output_type -> wpd.log.v1.GetTopicResponse
+	9,  // 23: wpd.log.v1.TopicService.ListTopics:output_type -> wpd.log.v1.ListTopicsResponse
+	11, // 24: wpd.log.v1.TopicService.ConfigureTopic:output_type -> wpd.log.v1.ConfigureTopicResponse
+	13, // 25: wpd.log.v1.TopicService.GrowTopic:output_type -> wpd.log.v1.GrowTopicResponse
+	15, // 26: wpd.log.v1.TopicService.DeleteTopic:output_type -> wpd.log.v1.DeleteTopicResponse
+	21, // [21:27] is the sub-list for method output_type
+	15, // [15:21] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_topic_proto_init() }
@@ -1066,14 +1145,14 @@ func file_wpd_log_v1_topic_proto_init() {
 		return
 	}
 	file_wpd_log_v1_log_proto_init()
-	file_wpd_log_v1_topic_proto_msgTypes[1].OneofWrappers = []any{}
+	file_wpd_log_v1_topic_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_topic_proto_rawDesc), len(file_wpd_log_v1_topic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -134,7 +134,7 @@ func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
 	if err != nil {
 		return nil, err
 	}
-	t.Version = first.ConfigVersion
+	t.Version, t.Origin = first.ConfigVersion, originOf(first)
 	cluster := s.Cluster().ID
 	copy(t.ID[:8], cluster[:])
 	binary.BigEndian.PutUint64(t.ID[8:], uint64(first.ID))

@@ -1,0 +1,23 @@
+package router
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/wal"
+)
+
+// MarkersEnd implements topics.Forker.
+func (t *Topics) MarkersEnd(ctx context.Context, log fragment.LogID, tail fragment.LSN) (fragment.LSN, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (fragment.LSN, error) {
+		return l.Topics().(topics.Forker).MarkersEnd(ctx, log, tail)
+	})
+}
+
+// Fork implements topics.Forker.
+func (t *Topics) Fork(ctx context.Context, source *topics.Topic, name string, at []fragment.LSN) (*topics.Topic, error) {
+	return locally(ctx, t.router, func(l *wal.Service) (*topics.Topic, error) {
+		return l.Topics().(topics.Forker).Fork(ctx, source, name, at)
+	})
+}

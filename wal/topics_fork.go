@@ -1,0 +1,46 @@
+package wal
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/topics"
+)
+
+var _ topics.Forker = (*localTopics)(nil)
+
+// Fork implements topics.Forker.
+func (t *localTopics) Fork(ctx context.Context, source *topics.Topic, name string, at []fragment.LSN) (*topics.Topic, error) {
+	points := make([]*fsmpb.ForkLog, len(at))
+	g, each := errgroup.WithContext(ctx)
+	g.SetLimit(topics.ForksAtOnce)
+	for i, p := range source.Partitions {
+		g.Go(func() (err error) {
+			_, points[i], err = t.s.planFork(each, p.Log, at[i])
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return t.CommitFork(ctx, source, name, points)
+}
+
+// MarkersEnd implements topics.Forker.
+func (t *localTopics) MarkersEnd(ctx context.Context, id fragment.LogID, tail fragment.LSN) (fragment.LSN, error) {
+	l, err := t.s.log(ctx, id)
+	if err == nil {
+		err = t.s.reads.AwaitUploaded(ctx, l.read, tail)
+	}
+	if err != nil {
+		return 0, err
+	}
+	m, err := t.s.meta.Log(id)
+	if err != nil {
+		return 0, err
+	}
+	return t.s.markersEnd(l, m, tail), nil
+}
