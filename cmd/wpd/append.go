@@ -181,14 +181,7 @@ func (c *appendCommand) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	a := newAppending(cmd, c, headers)
-	defer func() {
-		if a.abandoned {
-			return // closing would wait for what does not come
-		}
-		if closeErr := done(); err == nil { // otherwise it says the same once more
-			err = a.partly(closeErr)
-		}
-	}()
+	defer func() { err = a.disconnect(done, err) }()
 	limit, err := a.openWriter(ctx, client, opts)
 	if err != nil {
 		return err

@@ -20,6 +20,8 @@ type chunk struct {
 	numbers []uint64 // of the entries, as the decoder counts
 	size    int      // as limits count it
 	buf     []byte
+
+	partitions []int // of the entries, if they are records of a topic
 }
 
 // fits says whether an entry can be added.
@@ -38,6 +40,7 @@ func (c *chunk) add(e wpd.Entry, number uint64, size int) {
 
 func (c *chunk) reset() {
 	clear(c.entries)
+	c.partitions = c.partitions[:0]
 	c.entries, c.numbers, c.size, c.buf = c.entries[:0], c.numbers[:0], 0, c.buf[:0]
 }
 
@@ -62,11 +65,16 @@ type feeder struct {
 // feed starts to decode r. The caller takes chunks until the channel is
 // closed, gives each back by done, and at the end calls close.
 func feed(r io.Reader, format string, limit int, headers []wpd.Header, keys entryKeyFlags) *feeder {
+	return startFeeder(r, headers, keys, func(r io.Reader) decoder { return newDecoder(r, format, limit) })
+}
+
+// startFeeder is feed with any decoder.
+func startFeeder(r io.Reader, headers []wpd.Header, keys entryKeyFlags, decode func(io.Reader) decoder) *feeder {
 	f := &feeder{
 		headers: headers, keys: keys, chunks: make(chan *chunk), free: make(chan *chunk, 2),
 		stop: make(chan struct{}), over: make(chan struct{}), current: &chunk{},
 	}
-	f.in = newDecoder(&announcedReader{r: r, before: f.handOver}, format, limit)
+	f.in = decode(&announcedReader{r: r, before: f.handOver})
 	go f.run()
 	return f
 }
@@ -116,6 +124,9 @@ func (f *feeder) add(e wpd.Entry, number uint64) {
 		f.handOver()
 	}
 	f.current.add(e, number, size)
+	if d, ok := f.in.(*recordDecoder); ok {
+		f.current.partitions = append(f.current.partitions, d.partition)
+	}
 }
 
 // splitMark separates the header that marks a tombstone, which must stay the last, from the others.

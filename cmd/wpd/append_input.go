@@ -122,19 +122,23 @@ func (d *lineDecoder) line() (line []byte, ended bool, err error) {
 // are none.
 type jsonDecoder struct{ lines lineDecoder }
 
-func (d *jsonDecoder) next() (wpd.Entry, uint64, error) {
+func (d *jsonDecoder) next() (e wpd.Entry, _ uint64, _ error) {
+	line, err := d.object()
+	if err == nil {
+		if e, err = jsonlines.Parse(line); err != nil {
+			err = malformed("it is no entry: %w", err)
+		}
+	}
+	return e, d.lines.number, err
+}
+
+// object returns the next line that is not blank.
+func (d *jsonDecoder) object() ([]byte, error) {
 	for {
 		line, _, err := d.lines.line()
-		if line = jsonlines.Trim(line); err == nil && len(line) == 0 {
-			continue
+		if line = jsonlines.Trim(line); err != nil || len(line) > 0 {
+			return line, err
 		}
-		var e wpd.Entry
-		if err == nil {
-			if e, err = jsonlines.Parse(line); err != nil {
-				err = malformed("it is no entry: %w", err)
-			}
-		}
-		return e, d.lines.number, err
 	}
 }
 

@@ -93,3 +93,12 @@ func (f *separatorFlag) Set(text string) error {
 	*f = separatorFlag(strings.ReplaceAll(text, `\t`, "\t"))
 	return nil
 }
+
+// appendKey adds what a line has before an entry's data.
+func (f *separatorFlag) appendKey(dst []byte, e wpd.Entry) []byte {
+	key, _ := e.Key()
+	if dst = append(dst, key...); e.IsTombstone() {
+		return dst
+	}
+	return append(dst, *f...)
+}

@@ -45,6 +45,7 @@ type appending struct {
 	start  time.Time
 	// unmarked: the last line had no newline, and its entry does not say so.
 	unmarked bool
+	ofTopic  bool // it is part of a topicAppending
 
 	gathered      []wpd.Entry // with --atomic, until the input ends
 	gatheredBytes int
@@ -61,6 +62,17 @@ func newAppending(cmd *cobra.Command, c *appendCommand, given []wpd.Header) *app
 
 // run appends what f gives, and tells what became of it.
 func (a *appending) run(ctx context.Context, f *feeder) error {
+	err := a.drive(ctx, func(feeding, waiting context.Context) error {
+		err := a.handOver(feeding, waiting, f)
+		a.tally.finish()
+		_ = a.writer.Flush(waiting) // collect has its errors
+		return err
+	}, a.collect)
+	return a.partly(errors.Join(a.tell(err), err))
+}
+
+// drive runs handOver, collect and watch side by side, and returns the outcome.
+func (a *appending) drive(ctx context.Context, handOver func(feeding, waiting context.Context) error, collect func(waiting context.Context)) error {
 	// feeding ends when nothing more is to be handed over, waiting when the
 	// outcomes don't matter any more.
 	feeding, stop := context.WithCancelCause(ctx)
@@ -74,17 +86,33 @@ func (a *appending) run(ctx context.Context, f *feeder) error {
 
 	var collecting, watching sync.WaitGroup
 	over := make(chan struct{})
-	collecting.Go(func() { a.collect(waiting) })
+	collecting.Go(func() { collect(waiting) })
 	watching.Go(func() { a.watch(over) })
-	err := a.handOver(feeding, waiting, f)
-	a.tally.finish()
-	_ = a.writer.Flush(waiting) // collect has its errors
+	err := handOver(feeding, waiting)
 	collecting.Wait()
 	close(over)
 	watching.Wait()
 	a.abandoned = waiting.Err() != nil
-	err = a.outcome(ctx, waiting, err)
-	return a.partly(errors.Join(a.tell(err), err))
+	return a.outcome(ctx, waiting, err)
+}
+
+// disconnect closes the client with done, and returns the error that the command ends with.
+func (a *appending) disconnect(done func() error, err error) error {
+	if a.abandoned {
+		return err // closing would wait for what does not come
+	}
+	if closeErr := done(); err == nil { // otherwise it says the same once more
+		return a.partly(closeErr)
+	}
+	return err
+}
+
+// noun is a number of entries or records, in words.
+func (a *appending) noun(n uint64) string {
+	if a.ofTopic {
+		return recordsText(n)
+	}
+	return output.Entries(n)
 }
 
 // grace is how long outcomes are waited for after ctx has ended: not at all
@@ -164,26 +192,35 @@ func (a *appending) at(number uint64, err error) error {
 // once.
 func (a *appending) pipeline(ctx context.Context, c *chunk, from int) error {
 	for i := from; i < len(c.entries); i++ {
-		e := c.entries[i]
-		p := a.writer.AppendAsync(ctx, e)
-		var err error
-		select {
-		case <-p.Done():
-			_, err = p.Wait(ctx)
-		default:
+		p, err := a.submit(ctx, a.writer, c, i)
+		if p != nil {
+			a.tally.launch(p, len(c.entries[i].Data))
 		}
-		switch {
-		case errs.Has[*wpd.LimitError](err): // it was not even sent
-			return a.at(c.numbers[i], err)
-		case err != nil && err == ctx.Err(): // nor this: there was no room
-			return context.Cause(ctx)
-		}
-		a.tally.launch(p, len(e.Data))
-		if err != nil && !errors.Is(err, wpd.ErrStored) {
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// submit gives an entry of a chunk to a writer, and returns its error if it fails at once. An entry
+// that was not even sent has no Pending.
+func (a *appending) submit(ctx context.Context, w *wpd.Writer, c *chunk, i int) (p *wpd.Pending, err error) {
+	p = w.AppendAsync(ctx, c.entries[i])
+	select {
+	case <-p.Done():
+		_, err = p.Wait(ctx)
+	default:
+	}
+	switch {
+	case err == nil, errors.Is(err, wpd.ErrStored):
+		return p, nil
+	case errs.Has[*wpd.LimitError](err):
+		return nil, a.at(c.numbers[i], err)
+	case err == ctx.Err(): // the writer's buffer was full
+		return nil, context.Cause(ctx)
+	}
+	return p, err
 }
 
 // gather keeps the entries of a chunk, from an index on, for the one batch of --atomic.
@@ -287,19 +324,23 @@ func (a *appending) outcome(ctx, waiting context.Context, err error) error {
 // script that tries again on that would store them twice. Signals keep their exit codes.
 func (a *appending) partly(err error) error {
 	c := a.tally.snapshot()
+	how := "; --producer and --resume find the place by themselves"
+	if a.ofTopic {
+		how = ""
+	}
 	switch {
 	case err == nil, c.stored+c.unknown == 0, errors.Is(err, context.Canceled), exit.IsBrokenPipe(err):
 		return err
 	case errs.Has[*wpd.DataLossError](err):
-		return exit.Advise(err, "append the lost entries again; --producer and --resume find the place by themselves")
+		return exit.Advise(err, "append the lost entries again"+how)
 	case c.stored == 0:
 		return exit.WithCode(exit.Unknown, err)
 	}
 	code, try := exit.Classify(err)
 	if code == exit.Unavailable || code == exit.Unknown {
-		try = "go on behind what is stored; --producer and --resume find the place by themselves"
+		try = "go on behind what is stored" + how
 	}
-	return exit.Advise(exit.WithCode(exit.Unknown, fmt.Errorf("%w (%s), then: %w", exit.ErrPartial, output.Entries(c.stored), err)), try)
+	return exit.Advise(exit.WithCode(exit.Unknown, fmt.Errorf("%w (%s), then: %w", exit.ErrPartial, a.noun(c.stored), err)), try)
 }
 
 // ended is why nothing more is waited for.

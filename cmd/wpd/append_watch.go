@@ -56,7 +56,7 @@ func (a *appending) say(p *output.Progress, c counts) {
 		p.Say("passing over what is stored: %s of %s", output.Count(c.skipped), output.Entries(a.last.count))
 		return
 	}
-	p.Say("appended %s, %s, %s; %s in flight", output.Entries(c.stored), output.Size(c.bytes), a.rate(c), output.Count(c.inFlight))
+	p.Say("appended %s, %s, %s; %s in flight", a.noun(c.stored), output.Size(c.bytes), a.rate(c), output.Count(c.inFlight))
 }
 
 func (a *appending) rate(c counts) string {

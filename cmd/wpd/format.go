@@ -65,11 +65,7 @@ func (x *entryWriter) write(e wpd.Entry) error {
 			_ = x.w.WriteByte('\n')
 		}
 		if x.separator != "" {
-			key, _ := e.Key()
-			_, _ = x.w.Write(key)
-			if !e.IsTombstone() {
-				_, _ = x.w.WriteString(string(x.separator))
-			}
+			_, _ = x.w.Write(x.separator.appendKey(x.w.AvailableBuffer(), e))
 		}
 		_, err := x.w.Write(e.Data)
 		if x.owed = x.settle && len(e.Headers) > 0 && lacksNewline(e.Headers); !x.owed {

@@ -312,7 +312,7 @@ func (c *cursorRead) advise(err error) error {
 	case code == exit.Unknown:
 		return exit.Advise(err, "the same command goes on at the cursor; the last entries may come again")
 	case code == exit.Unavailable && c.out.count > 0:
-		return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{c.out.count, err}), "the same command goes on at the cursor")
+		return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{c.out.noun(c.out.count), err}), "the same command goes on at the cursor")
 	}
 	return err
 }

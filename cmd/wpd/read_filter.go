@@ -14,7 +14,8 @@ import (
 )
 
 const readFilterLong = `--where keeps the entries for which a CEL expression is true. It can use lsn, time, size,
-headers, text (the entry as a string) and json (the entry as JSON). The server filters, so
+headers, key (a string, or null), tombstone, Kafka's offset and timestamp, text (the entry
+as a string) and json (the entry as JSON). The server filters, so that
 only matches travel. An entry that lacks a field or is not JSON does not match, and a
 summary on stderr counts those. A field that no entry has, and a number that is compared
 with a string, give a warning. --limit counts matches; a start N entries before the tail
@@ -115,7 +116,7 @@ func (o *readOutput) summarize() {
 	if o.selection.where == "" || o.selection.count && len(skipped) == 0 {
 		return
 	}
-	said := fmt.Sprintf("matched %s of %s", output.Count(c.Matched), output.Entries(c.Scanned))
+	said := fmt.Sprintf("matched %s of %s", output.Count(c.Matched), o.noun(c.Scanned))
 	if len(skipped) > 0 {
 		said += "; skipped " + strings.Join(skipped, ", ")
 	}

@@ -22,6 +22,7 @@ type readOutput struct {
 	w         *bufio.Writer
 	entries   *entryWriter
 	progress  *output.Progress
+	noun      func(uint64) string // a number of entries or records, in words
 
 	warnings, warned []string // of the filter: the current ones, and those that were printed
 
@@ -40,7 +41,7 @@ func newReadOutput(cmd *cobra.Command, s *selection) *readOutput {
 	out := cmd.OutOrStdout()
 	o := &readOutput{cmd: cmd, selection: s, w: bufio.NewWriterSize(out, 256<<10), progress: &output.Progress{}, byTime: s.from.kind == placeTime}
 	o.entries = newEntryWriter(o.w, s.format, !s.follow && !output.IsTerminal(out))
-	o.entries.separator = s.separator
+	o.entries.separator, o.noun = s.separator, output.Entries
 	if s.count || !s.follow && !output.IsTerminal(out) {
 		o.progress = output.NewProgress(cmd)
 	}
@@ -56,15 +57,19 @@ func (o *readOutput) write(entries []wpd.Entry) error {
 	}
 	o.count += uint64(len(entries))
 	o.away = false
+	o.sayProgress()
+	return nil
+}
+
+func (o *readOutput) sayProgress() {
 	if now := time.Now(); now.Sub(o.said) > 100*time.Millisecond {
 		o.said = now
 		if c := o.counts; o.selection.filter != nil {
-			o.progress.Say("matched %s of %s, %s", output.Count(c.Matched), output.Entries(c.Scanned), output.Size(int64(c.ScannedBytes)))
+			o.progress.Say("matched %s of %s, %s", output.Count(c.Matched), o.noun(c.Scanned), output.Size(int64(c.ScannedBytes)))
 		} else {
-			o.progress.Say("read %s, %s", output.Entries(o.count), output.Size(o.bytes))
+			o.progress.Say("read %s, %s", o.noun(o.count), output.Size(o.bytes))
 		}
 	}
-	return nil
 }
 
 // lost tells of entries that can't be read.
@@ -105,6 +110,11 @@ func (o *readOutput) unavailable(ctx context.Context, err error) error {
 // end writes what is left, and returns the error that the command ends with:
 // err, or that entries are lost. next is the LSN that would have come next.
 func (o *readOutput) end(log string, next wpd.LSN, err error) error {
+	return o.conclude("log "+log, err, func(err error) error { return o.stopped(next, err) })
+}
+
+// conclude is end for a log or a topic. stopped tells how far the read got.
+func (o *readOutput) conclude(what string, err error, stopped func(error) error) error {
 	o.progress.Clear()
 	flushErr := o.w.Flush()
 	if s := o.selection; s.count && (err == nil || s.follow) { // a follower has no other end
@@ -119,11 +129,11 @@ func (o *readOutput) end(log string, next wpd.LSN, err error) error {
 	o.summarize()
 	switch {
 	case err != nil:
-		return errors.Join(o.stopped(next, err), flushErr)
+		return errors.Join(stopped(err), flushErr)
 	case flushErr != nil:
 		return flushErr
 	case o.losses > 0:
-		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("log %s: %s could not be read", log, output.Plural(o.losses, "range"))),
+		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s: %s could not be read", what, output.Plural(o.losses, "range"))),
 			"wpd verify says what is damaged; all around it was read")
 	}
 	return nil
@@ -131,10 +141,7 @@ func (o *readOutput) end(log string, next wpd.LSN, err error) error {
 
 // stopped tells how far a read got that err ended, and adds advice that can work.
 func (o *readOutput) stopped(next wpd.LSN, err error) error {
-	said := "read " + output.Entries(o.count)
-	if o.selection.count {
-		said = "counted " + output.Entries(o.counts.Matched)
-	}
+	said := o.done()
 	beyond, _ := errors.AsType[*wpd.BeyondTailError](err)
 	switch trimmed, ok := errors.AsType[*wpd.TrimmedError](err); {
 	case beyond != nil && beyond.Restored:
@@ -149,6 +156,14 @@ func (o *readOutput) stopped(next wpd.LSN, err error) error {
 	}
 	fmt.Fprintln(o.cmd.ErrOrStderr(), said)
 	return o.partly(next, err)
+}
+
+// done says how much was read.
+func (o *readOutput) done() string {
+	if o.selection.count {
+		return "counted " + o.noun(o.counts.Matched)
+	}
+	return "read " + o.noun(o.count)
 }
 
 // resume says how to read on at an LSN.
@@ -172,17 +187,17 @@ func (o *readOutput) partly(next wpd.LSN, err error) error {
 	if code, _ := exit.Classify(err); code != exit.Unavailable || o.count == 0 {
 		return err
 	}
-	return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.count, err}), o.resume(next)+" goes on behind them")
+	return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.noun(o.count), err}), o.resume(next)+" goes on behind them")
 }
 
 // partialReadError ended a read that had printed entries.
 type partialReadError struct {
-	printed uint64
+	printed string
 	err     error
 }
 
 func (e *partialReadError) Error() string {
-	return fmt.Sprintf("printed %s, then: %v", output.Entries(e.printed), e.err)
+	return fmt.Sprintf("printed %s, then: %v", e.printed, e.err)
 }
 
 func (e *partialReadError) Unwrap() []error { return []error{exit.ErrPartial, e.err} }

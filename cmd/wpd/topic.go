@@ -34,12 +34,12 @@ Kafka's names have no slash, so the log shop/orders is the topic shop..orders; t
 commands take either form. They refuse a name with two dots that may also mean another log.`,
 		Example: `  wpd topic create clicks --partitions 8
   wpd topic show clicks
-  wpd read clicks~3`,
+  wpd topic read clicks -o json`,
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTopicCreateCommand(), newTopicListCommand(), newTopicShowCommand(), newTopicSetCommand(), newTopicForkCommand(), newTopicDeleteCommand())
-	cmd.AddCommand(newTopicExportCommand())
+	cmd.AddCommand(newTopicReadCommand(), newTopicTailCommand(), newTopicAppendCommand(), newTopicExportCommand())
 	return cmd
 }
 

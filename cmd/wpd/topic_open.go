@@ -16,11 +16,8 @@ import (
 
 // openTopic finds the topic that an argument names, with the handles of its partitions.
 func openTopic(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name string) (*topicio.Topic, error) {
-	if topic, _ := fsm.SplitPartition(name); topic != name {
-		return nil, exit.Usagef(cmd, "%s names a partition; its topic is %s", name, topic)
-	}
-	if _, err := topics.LogName(strings.ReplaceAll(name, "/", "..")); err != nil {
-		return nil, exit.UsageError(cmd, err)
+	if err := checkTopicArg(cmd, name); err != nil {
+		return nil, err
 	}
 	other, err := topics.OtherLog(name, func(prefix string) (string, error) {
 		for info, err := range c.Logs(ctx, prefix) {
@@ -38,4 +35,15 @@ func openTopic(ctx context.Context, cmd *cobra.Command, c *wpd.Client, name stri
 		err = exit.Advise(err, "wpd topic list shows what is there")
 	}
 	return t, err
+}
+
+// checkTopicArg refuses an argument that can be no topic's name.
+func checkTopicArg(cmd *cobra.Command, name string) error {
+	if topic, _ := fsm.SplitPartition(name); topic != name {
+		return exit.Usagef(cmd, "%s names a partition; its topic is %s", name, topic)
+	}
+	if _, err := topics.LogName(strings.ReplaceAll(name, "/", "..")); err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	return nil
 }

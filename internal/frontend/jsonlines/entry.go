@@ -206,33 +206,13 @@ func ParseAddressed(line []byte) (wpd.Entry, Address, error) {
 
 // parse decodes a line into whole, which contains x.
 func (x *entryInput) parse(line []byte, whole any) (wpd.Entry, error) {
-	if LooksLikeUTF16(line) {
-		return wpd.Entry{}, errors.New("it looks like UTF-16; " + ConvertUTF16)
-	}
-	if bytes.HasPrefix(line, []byte("[")) {
-		return wpd.Entry{}, errors.New(`unexpected array; want {"data":…} on each line, as jq -c '.[]' makes of an array`)
-	}
-	if !utf8.Valid(line) {
-		return wpd.Entry{}, errors.New("it is no UTF-8; give such data in base64, as data_b64")
-	}
-	if i := loneSurrogate(line); i >= 0 {
-		return wpd.Entry{}, fmt.Errorf("%s is half a character; give such data in base64, as data_b64", line[i:i+6])
-	}
-	d := json.NewDecoder(bytes.NewReader(line))
-	d.DisallowUnknownFields()
-	if err := d.Decode(whole); err != nil {
-		return wpd.Entry{}, entryJSONError(err)
-	}
-	if rest := bytes.TrimSpace(line[d.InputOffset():]); len(rest) > 0 {
-		return wpd.Entry{}, fmt.Errorf("%q follows the object; want one object a line", rest[:min(len(rest), 20)])
+	err := decodeLine(line, whole, "data", `{"headers":[{"key":"k","value":"v"}],"data":"text"}`)
+	if err != nil {
+		return wpd.Entry{}, err
 	}
 	e := wpd.Entry{}
-	for i, j := range x.Headers {
-		h, err := j.header()
-		if err != nil {
-			return wpd.Entry{}, fmt.Errorf("header %d: %w", i+1, err)
-		}
-		e.Headers = append(e.Headers, h)
+	if e.Headers, err = x.Headers.headers(); err != nil {
+		return wpd.Entry{}, err
 	}
 	switch {
 	case x.Data == nil && x.DataB64 == nil && x.deletes():
@@ -248,9 +228,45 @@ func (x *entryInput) parse(line []byte, whole any) (wpd.Entry, error) {
 	return x.apply(e)
 }
 
+// decodeLine decodes the one object of a line. Its errors name the field with the payload, and give an example.
+func decodeLine(line []byte, whole any, field, example string) error {
+	if LooksLikeUTF16(line) {
+		return errors.New("it looks like UTF-16; " + ConvertUTF16)
+	}
+	if bytes.HasPrefix(line, []byte("[")) {
+		return fmt.Errorf(`unexpected array; want {%q:…} on each line, as jq -c '.[]' makes of an array`, field)
+	}
+	if !utf8.Valid(line) {
+		return fmt.Errorf("it is no UTF-8; give such data in base64, as %s_b64", field)
+	}
+	if i := loneSurrogate(line); i >= 0 {
+		return fmt.Errorf("%s is half a character; give such data in base64, as %s_b64", line[i:i+6], field)
+	}
+	d := json.NewDecoder(bytes.NewReader(line))
+	d.DisallowUnknownFields()
+	if err := d.Decode(whole); err != nil {
+		return entryJSONError(err, example)
+	}
+	if rest := bytes.TrimSpace(line[d.InputOffset():]); len(rest) > 0 {
+		return fmt.Errorf("%q follows the object; want one object a line", rest[:min(len(rest), 20)])
+	}
+	return nil
+}
+
+func (h headersInput) headers() (all []wpd.Header, _ error) {
+	for i, j := range h {
+		one, err := j.header()
+		if err != nil {
+			return nil, fmt.Errorf("header %d: %w", i+1, err)
+		}
+		all = append(all, one)
+	}
+	return all, nil
+}
+
 // entryJSONError says what package json has against a line in the line's own words: package
 // json names our types.
-func entryJSONError(err error) error {
+func entryJSONError(err error, example string) error {
 	what := strings.TrimPrefix(err.Error(), "json: ")
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("unexpected EOF: the object does not end on its line; want one object a line, as jq -c writes it")
@@ -261,7 +277,7 @@ func entryJSONError(err error) error {
 			what = wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:] + ": " + what
 		}
 	}
-	return fmt.Errorf(`%s; want {"headers":[{"key":"k","value":"v"}],"data":"text"}`, what)
+	return fmt.Errorf("%s; want %s", what, example)
 }
 
 func (j Header) header() (wpd.Header, error) {

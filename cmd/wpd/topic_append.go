@@ -1,0 +1,147 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/rpc"
+	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+)
+
+// topicAppendCommand is what the flags and arguments of wpd topic append say.
+type topicAppendCommand struct {
+	appendCommand
+	partition      int // -1: any
+	keepPartitions bool
+	formatGiven    bool
+}
+
+func newTopicAppendCommand() *cobra.Command {
+	var c topicAppendCommand
+	cmd := &cobra.Command{
+		Use:   "append TOPIC [FILE]",
+		Short: "Append records to a topic, partitioned by key",
+		Long: `Append records to a topic from FILE or stdin, by default one per line. A key goes to the
+partition that Kafka's Java client chooses. Records without a key go to one partition after
+another, 16 KiB at a time. Each partition keeps the order of the input. If the server goes
+away, the command waits up to --patience for it, and stores nothing twice.
+
+Formats:
+  lines   each line is a value or, with --key-separator, a key and a value. A line ends
+          with LF or CRLF, and a byte order mark at its start is not part of it
+  json    one object a line, as wpd topic read prints it: {"key":"k","value":"v"}, and
+          optionally headers and timestamp. A value that is not a string is stored as it
+          is written, and null makes a tombstone. key_b64 and value_b64 take any bytes.
+          offset and time are ignored, and so is partition without --keep-partitions
+  length  each value preceded by its length as 4 big-endian bytes
+  whole   the whole input is one value
+
+The topic's settings apply as to a Kafka producer: a compacted topic needs keys, and
+max.message.bytes and the limits on timestamps hold.
+
+The command prints a summary on stderr. With -o json it prints what is acknowledged, as
+{"partition":…,"first_offset":…,"count":…}; first_offset is -1 if a retry has left it
+unknown. After an error it lists the lines that are stored, and the exit code is 6 if any
+may be.`,
+		Example: `  echo user-7=login | wpd topic append clicks --key-separator =
+  wpd topic append clicks clicks.ndjson --format json
+  wpd topic append prices --key apple --tombstone
+  wpd topic read old -o json | wpd topic append new --format json`,
+		Args: cobra.RangeArgs(1, 2),
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			if len(args) == 0 {
+				return completeTopics(cmd, args, prefix)
+			}
+			return completeLogThenFile(cmd, args, prefix)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.log, c.file, c.formatGiven = args[0], append(args, "-")[1], cmd.Flags().Changed("format")
+			return c.run(cmd)
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&c.format, "format", "lines", "input format: "+output.OneOf(appendFormats))
+	f.StringArrayVarP(&c.headers, "header", "H", nil, "add the header KEY=VALUE to every record; may be repeated")
+	f.IntVarP(&c.partition, "partition", "p", 0, "append all records to this partition, whatever their keys")
+	f.BoolVar(&c.keepPartitions, "keep-partitions", false, `append each record to the "partition" that its JSON names`)
+	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
+	f.DurationVar(&c.patience, "patience", time.Minute, "give up after this long without an acknowledgement (0: never)")
+	c.keys.add(cmd)
+	connect.AddFlags(cmd)
+	cmdline.CompleteValues(cmd, "format", appendFormats...)
+	cmdline.CompleteValues(cmd, "compress", "none", "s2", "zstd")
+	return cmd
+}
+
+func (c *topicAppendCommand) checkPartitioning(cmd *cobra.Command) error {
+	switch given := cmd.Flags().Changed("partition"); {
+	case c.partition < 0:
+		return fmt.Errorf("--partition is %d; want a number from 0", c.partition)
+	case c.keepPartitions && (given || c.format != "json"):
+		return errors.New("--keep-partitions needs --format json, and excludes --partition")
+	case !given:
+		c.partition = -1
+	}
+	return nil
+}
+
+// describe fetches the topic's Kafka settings, which a wpd.Client does not tell.
+func (c *topicAppendCommand) describe(cmd *cobra.Command) (*logv1.Topic, error) {
+	ctx, admin, done, err := connect.Admin(cmd)
+	if err != nil {
+		return nil, err
+	}
+	t, _, err := admin.Topic(ctx, asLogName(c.log))
+	if errors.Is(err, wpd.ErrNotFound) {
+		err = exit.Advise(err, "wpd topic create "+c.log+" makes it")
+	}
+	return t, connect.JoinDone(err, done)
+}
+
+func (c *topicAppendCommand) run(cmd *cobra.Command) (err error) {
+	headers, err := parseHeaders(c.headers)
+	if err = cmp.Or(err, c.keys.check(cmd, c.format), c.checkPartitioning(cmd)); err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	opts, err := c.options(cmd)
+	if err = cmp.Or(err, c.check(cmd), checkTopicArg(cmd, c.log)); err != nil {
+		return err
+	}
+	in, err := c.open(cmd)
+	if err != nil {
+		return err
+	}
+	defer in.Close() //nolint:errcheck // it was read only
+	described, err := c.describe(cmd)
+	if err != nil {
+		return err
+	}
+	ctx, client, done, err := connect.Client(cmd)
+	if err != nil {
+		return err
+	}
+	a := newTopicAppending(cmd, c, opts)
+	defer func() { err = a.disconnect(done, err) }()
+	if a.topic, err = openTopic(ctx, cmd, client, c.log); err != nil {
+		return err
+	} else if uint64(a.topic.Info.ID) != described.GetId() {
+		return fmt.Errorf("topic %s: %w", c.log, wpd.ErrDeleted)
+	} else if err := checkPartitions(a.topic, max(c.partition, 0)); err != nil {
+		return err
+	}
+	config := topics.Config{LogConfig: rpc.ConfigFrom(described.GetConfig()), Settings: settingsOf(described)}
+	f := startFeeder(in, nil, entryKeyFlags{}, func(r io.Reader) decoder { return newRecordDecoder(r, c, config, headers, a.warnOnce) })
+	defer f.close()
+	return a.run(ctx, f)
+}

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"regexp"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/topics/topicio"
+)
+
+// recordDecoder is the decoder of wpd topic append. It refuses what the topic would refuse from a
+// Kafka producer, because a partition's log takes any entry.
+type recordDecoder struct {
+	flags   *topicAppendCommand
+	in      decoder
+	config  topics.Config
+	headers []wpd.Header // by -H
+	warn    func(string)
+
+	partition int // that the last record has named; -1: none
+}
+
+func newRecordDecoder(r io.Reader, c *topicAppendCommand, config topics.Config, headers []wpd.Header, warn func(string)) *recordDecoder {
+	limit := int(cmp.Or(config.EntryBytesMax, fragment.EntryBytesDefault))
+	return &recordDecoder{flags: c, in: newDecoder(r, c.format, limit), config: config, headers: headers, warn: warn}
+}
+
+func (d *recordDecoder) next() (wpd.Entry, uint64, error) {
+	r, number, err := d.record()
+	if err == nil {
+		r.Headers = append(r.Headers, d.headers...)
+		err = d.admit(&r)
+	}
+	if err != nil {
+		if code, _ := exit.Classify(err); code == exit.Limit {
+			err = exit.Advise(err, "wpd topic set "+d.flags.log+" --entry-bytes-max raises max.message.bytes; this command takes up to 8MiB")
+		}
+		return wpd.Entry{}, number, err
+	}
+	e := r.Entry()
+	d.partition = r.Partition
+	return wpd.Entry{Headers: e.Headers, Data: e.Data}, number, nil
+}
+
+var printedRecord = regexp.MustCompile(`^\{"partition":\d+,"offset":\d+,`)
+
+func (d *recordDecoder) record() (r records.Record, number uint64, err error) {
+	if in, ok := d.in.(*jsonDecoder); ok {
+		line, err := in.object()
+		if err == nil {
+			if r, err = jsonlines.ParseRecord(line); err != nil {
+				err = malformed("it is no record: %w", err)
+			}
+		}
+		return r, in.lines.number, err
+	}
+	e, number, err := d.in.next()
+	if err != nil {
+		return r, number, err
+	}
+	if d.flags.format == "lines" {
+		// A byte order mark would become part of a key, and change its partition.
+		e = wpd.Entry{Data: bytes.TrimSuffix(bytes.TrimPrefix(e.Data, []byte("\ufeff")), []byte("\r"))}
+		switch {
+		case number > 1:
+		case jsonlines.LooksLikeUTF16(e.Data):
+			return r, number, malformed("it looks like UTF-16; %s", jsonlines.ConvertUTF16)
+		case printedRecord.Match(e.Data) && !d.flags.formatGiven:
+			return r, number, exit.Advise(malformed("it looks like the JSON of wpd topic read"), "--format json appends those records, and --format lines makes each line a value")
+		case bytes.ContainsRune(e.Data, '\r'):
+			d.warn("line 1 contains a carriage return, which is stored; only LF and CRLF end a line")
+		}
+	}
+	e, err = d.flags.keys.apply(e)
+	return topicio.RecordOf(-1, e), number, err
+}
+
+// admit applies the topic's settings.
+func (d *recordDecoder) admit(r *records.Record) error {
+	switch size, most := r.BatchLen(), d.config.MessageBytesMax(); {
+	case r.Key == nil && d.config.Compacts():
+		return exit.Advise(malformed("it has no key, and the topic's cleanup.policy is compact"), `give keys with --key, --key-separator, or "key" in --format json`)
+	case size > most:
+		return exit.WithCode(exit.Limit, fmt.Errorf("it takes %s bytes as a Kafka batch, and the topic's max.message.bytes is %s", output.Count(size), output.Count(most)))
+	case d.flags.keepPartitions && r.Partition < 0:
+		return malformed(`it has no "partition", which --keep-partitions needs`)
+	case d.flags.keys.tombstone && !d.config.Compaction.Enabled:
+		d.warn("the topic is not compacted by key, so the values before a tombstone stay readable")
+	}
+	if r.CreateTime && d.config.Settings[topics.TimestampType] == topics.LogAppendTime {
+		r.CreateTime = false
+		d.warn("the topic's message.timestamp.type is LogAppendTime, so the timestamps of the input are replaced")
+	}
+	if !r.CreateTime || r.Timestamp == -1 { // Kafka's "no timestamp"
+		return nil
+	}
+	before, after := d.config.TimestampLimits()
+	switch w := records.NewWindow(time.Now().UnixMilli(), before, after); {
+	case w != nil && r.Timestamp < w.From:
+		return malformed("its timestamp is %d; the topic's message.timestamp.before.max.ms wants at least %d", r.Timestamp, w.From)
+	case w != nil && r.Timestamp > w.To:
+		return malformed("its timestamp is %d; the topic's message.timestamp.after.max.ms allows at most %d", r.Timestamp, w.To)
+	}
+	return nil
+}

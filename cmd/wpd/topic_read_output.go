@@ -1,0 +1,182 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/topics/topicio"
+)
+
+// topicOutput is the readOutput of a topic. It implements topicio.Output.
+type topicOutput struct {
+	*readOutput
+	outageNotice
+	topic  *topicio.Topic
+	reader *topicio.Reader
+}
+
+func recordsText(n uint64) string {
+	if n == 1 {
+		return "1 record"
+	}
+	return output.Count(n) + " records"
+}
+
+// outageNotice tells of an outage once, however many partitions meet it.
+type outageNotice struct {
+	to   *cobra.Command
+	last atomic.Int64 // when a partition last met it, in seconds since 1970
+}
+
+// Unavailable implements topicio.Output.
+func (n *outageNotice) Unavailable(err error) {
+	if now := time.Now().Unix(); now-n.last.Swap(now) > 30 {
+		fmt.Fprintf(n.to.ErrOrStderr(), "%s: %v; trying on\n", n.to.CommandPath(), err)
+	}
+}
+
+// Encode implements topicio.Output.
+func (o *topicOutput) Encode(dst *bytes.Buffer, partition int, e wpd.Entry) error {
+	switch s := o.selection; s.format {
+	case "lines":
+		if s.separator != "" {
+			dst.Write(s.separator.appendKey(dst.AvailableBuffer(), e))
+		}
+		dst.Write(e.Data)
+		return dst.WriteByte('\n')
+	case "json":
+		return jsonlines.NewEncoder(dst).Encode(jsonlines.RecordOf(topicio.RecordOf(partition, e), e.Time))
+	case "yaml":
+		return output.YAML(dst, jsonlines.RecordOf(topicio.RecordOf(partition, e), e.Time))
+	case "length":
+		dst.Write(binary.BigEndian.AppendUint32(dst.AvailableBuffer(), uint32(len(e.Data))))
+	}
+	dst.Write(e.Data)
+	return nil
+}
+
+// Records implements topicio.Output.
+func (o *topicOutput) Records(b []byte, n int) error {
+	if _, err := o.w.Write(b); err != nil {
+		return err
+	}
+	if o.count, o.bytes = o.count+uint64(n), o.bytes+int64(len(b)); n == 0 {
+		o.counts = o.reader.Counts()
+		o.sayProgress()
+	}
+	return nil
+}
+
+// Lost implements topicio.Output.
+func (o *topicOutput) Lost(err error) error { return o.lost(err) }
+
+// copy writes all that the reader gives. resumes says that the user may have the earlier records.
+func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
+	r, began := o.reader, time.Now()
+	defer func() { o.counts, o.warnings = r.Counts(), r.Warnings() }()
+	if err := r.Merge(ctx); err != nil {
+		return err
+	}
+	if err := o.w.Flush(); err != nil {
+		return err
+	}
+	o.progress.Clear()
+	o.noteTransactions()
+	o.noteDeletions(ctx, began, resumes)
+	if !o.selection.follow {
+		return nil
+	}
+	err := r.Follow(ctx, func() error {
+		o.warnings = r.Warnings()
+		o.warn()
+		return o.w.Flush()
+	})
+	if errors.Is(err, wpd.ErrLogClosed) {
+		return o.closed()
+	}
+	return err
+}
+
+// noteTransactions names the partitions in which the read has got to an open transaction.
+func (o *topicOutput) noteTransactions() {
+	var held []string
+	for _, p := range o.reader.Progress() {
+		if at := max(p.End, p.Start); at < p.Tail && p.Next >= at {
+			held = append(held, fmt.Sprintf("partition %d at offset %d of %d", p.Partition, at-1, p.Tail-1))
+		}
+	}
+	if len(held) > 8 {
+		held = append(held[:7], fmt.Sprintf("and %d more", len(held)-7))
+	}
+	if held != nil {
+		fmt.Fprintf(o.cmd.ErrOrStderr(), "note: an open transaction holds back the read of %s; see wpd transaction list --open\n", strings.Join(held, ", "))
+	}
+}
+
+// noteDeletions is checkDeletions for all partitions.
+func (o *topicOutput) noteDeletions(ctx context.Context, began time.Time, resumes bool) {
+	if info := o.topic.Info; !info.Config.Compaction.Enabled && info.Cleaning.Time.IsZero() {
+		return
+	}
+	all := o.reader.Progress()
+	err := topicio.Each(ctx, len(all), func(ctx context.Context, i int) error {
+		p := all[i]
+		if p.Next == p.Start {
+			return nil
+		}
+		info, err := o.topic.Partitions[p.Partition].Info(ctx)
+		if err == nil && (deletionCheck{from: p.Start, began: began, resumes: resumes}).missed(info) {
+			err = fmt.Errorf("tombstones up to offset %d have expired; to build a table, read from the earliest record within the topic's --tombstone-age", info.Cleaning.DroppedTombstone-1)
+		}
+		return topicio.InPartition(p.Partition, err)
+	})
+	if err != nil {
+		fmt.Fprintf(o.cmd.ErrOrStderr(), "warning: this read may have missed deletions: %v\n", err)
+	}
+}
+
+// stopped tells how far a read got that err ended.
+func (o *topicOutput) stopped(err error) error {
+	var offsets []string
+	for _, p := range o.reader.Progress() {
+		offsets = append(offsets, fmt.Sprintf("%d=%d", p.Partition, p.Next-1))
+	}
+	said := o.done()
+	// Offsets can't replace a start that has not come yet, and say nothing of what a failed stdout has taken.
+	if !errors.Is(err, wpd.ErrNotFound) && !o.selection.from.time.After(time.Now()) && o.w.Flush() == nil {
+		said += "; to go on: --from " + strings.Join(offsets, ",")
+	}
+	fmt.Fprintln(o.cmd.ErrOrStderr(), said)
+	if code, _ := exit.Classify(err); code == exit.Unavailable && o.count > 0 {
+		return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.noun(o.count), err}), "the --from above goes on behind them")
+	}
+	return adviseOnOffsets(o.topic, err)
+}
+
+// adviseOnOffsets replaces the advice that is about a log and its LSNs.
+func adviseOnOffsets(t *topicio.Topic, err error) error {
+	beyond, isBeyond := errors.AsType[*wpd.BeyondTailError](err)
+	if isBeyond && beyond.Restored {
+		err = exit.WithCode(exit.DataLoss, err)
+	}
+	switch {
+	case isBeyond, errs.Has[*wpd.TrimmedError](err):
+		return exit.Advise(err, "wpd topic show "+t.Name+" lists the offsets that --from can have in each partition")
+	case errors.Is(err, wpd.ErrNotFound):
+		return exit.Advise(err, "wpd topic list shows what is there; a new topic of the same name starts at offset 0")
+	}
+	return err
+}

@@ -1,0 +1,137 @@
+package jsonlines
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
+)
+
+// Record is a Kafka record as JSON.
+type Record struct {
+	Partition int       `json:"partition"`
+	Offset    int64     `json:"offset"`
+	Timestamp int64     `json:"timestamp"`
+	Time      time.Time `json:"time"` // of the append
+	Pair
+	Tombstone bool   `json:"tombstone"`
+	Headers   []Pair `json:"headers"`
+}
+
+// Pair is the key and value of a record or a header. Each is a string, null, or in the field that ends in _b64.
+type Pair struct {
+	Key      any     `json:"key,omitempty"`
+	KeyB64   *[]byte `json:"key_b64,omitempty"`
+	Value    any     `json:"value,omitempty"`
+	ValueB64 *[]byte `json:"value_b64,omitempty"`
+}
+
+func pairOf(key, value []byte) (p Pair) {
+	p.Key, p.KeyB64 = nullable(key)
+	p.Value, p.ValueB64 = nullable(value)
+	return p
+}
+
+func nullable(b []byte) (any, *[]byte) {
+	if b == nil {
+		return (*string)(nil), nil // omitempty keeps it
+	}
+	text, b64 := textOrB64(b)
+	if text == nil {
+		return nil, b64
+	}
+	return text, nil
+}
+
+// RecordOf returns what to encode for a record.
+func RecordOf(r records.Record, appended time.Time) Record {
+	j := Record{r.Partition, r.Offset, r.Timestamp, appended, pairOf(r.Key, r.Value), r.Tombstone(), make([]Pair, len(r.Headers))}
+	for i, h := range r.Headers {
+		j.Headers[i] = pairOf([]byte(h.Key), h.Value)
+	}
+	return j
+}
+
+// recordInput is Record as people write it too; see entryInput.
+type recordInput struct {
+	Partition *uint16         `json:"partition"`
+	Offset    json.RawMessage `json:"offset"` // ignored
+	Time      json.RawMessage `json:"time"`   // ignored
+	Timestamp *valueInput     `json:"timestamp"`
+	Key       nullableInput   `json:"key"`
+	KeyB64    *[]byte         `json:"key_b64"`
+	Value     nullableInput   `json:"value"`
+	ValueB64  *[]byte         `json:"value_b64"`
+	Tombstone *bool           `json:"tombstone"`
+	Headers   headersInput    `json:"headers"`
+}
+
+// nullableInput is a valueInput that tells null from a missing field.
+type nullableInput struct {
+	given bool
+	text  *valueInput
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (n *nullableInput) UnmarshalJSON(b []byte) error {
+	if n.given {
+		return errors.New("the key or the value is given twice")
+	}
+	n.given = true
+	return json.Unmarshal(b, &n.text)
+}
+
+func (n nullableInput) or(name string, b64 *[]byte) ([]byte, error) {
+	switch {
+	case n.text != nil && b64 != nil:
+		return nil, fmt.Errorf("want one of %s and %[1]s_b64", name)
+	case n.text != nil:
+		return []byte(*n.text), nil
+	case b64 != nil:
+		return *b64, nil
+	}
+	return nil, nil
+}
+
+// ParseRecord reads one line of RecordOf's. The result has no offset, and the partition -1 if the line names none.
+func ParseRecord(line []byte) (r records.Record, err error) {
+	var x recordInput
+	if err := decodeLine(line, &x, "value", `{"key":"k","value":"text","headers":{"name":"v"}}`); err != nil {
+		return r, err
+	}
+	if r.Partition = -1; x.Partition != nil {
+		r.Partition = int(*x.Partition)
+	}
+	if r.Key, err = x.Key.or("key", x.KeyB64); err != nil {
+		return r, err
+	}
+	if r.Value, err = x.Value.or("value", x.ValueB64); err != nil {
+		return r, err
+	}
+	switch deletes := x.Tombstone != nil && *x.Tombstone; {
+	case !x.Value.given && r.Value == nil && !deletes:
+		return r, errors.New("want one of value and value_b64, or " + tombstoneExample + " to delete the key")
+	case x.Tombstone != nil && deletes != r.Tombstone():
+		return r, fmt.Errorf("tombstone is %t, but a record is one exactly if it has a key and its value is null", deletes)
+	}
+	if r.CreateTime = x.Timestamp != nil; r.CreateTime {
+		if r.Timestamp, err = parseTimestamp(string(*x.Timestamp)); err != nil {
+			return r, err
+		}
+	}
+	r.Headers, err = x.Headers.headers()
+	return r, err
+}
+
+func parseTimestamp(text string) (int64, error) {
+	if millis, err := json.Number(text).Int64(); err == nil {
+		return millis, nil
+	}
+	t, err := time.Parse(time.RFC3339, text)
+	if err != nil || t.Nanosecond()%1e6 != 0 {
+		return 0, fmt.Errorf("timestamp is %.40q; want whole milliseconds since 1970, or a time such as 2026-01-31T15:04:05.123Z", text)
+	}
+	return t.UnixMilli(), nil
+}

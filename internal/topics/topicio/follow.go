@@ -1,0 +1,150 @@
+package topicio
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd"
+)
+
+// RefreshEvery is how often a long read or append looks for added partitions.
+const RefreshEvery = 2 * time.Second
+
+// following is one call of Follow.
+type following struct {
+	*Reader
+	arrivals  chan arrival
+	pageBytes atomic.Int64
+}
+
+type arrival struct {
+	partition *partition
+	page      *page
+}
+
+// Follow goes on after Merge, and writes records as they arrive. It calls idle before it waits.
+// Errors: those of Merge and of idle, and wpd.ErrLogClosed once all partitions have ended.
+func (r *Reader) Follow(ctx context.Context, idle func() error) (closed error) {
+	defer r.tasks.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	f := &following{Reader: r, arrivals: make(chan arrival, callsMax)}
+	refresh := time.NewTicker(RefreshEvery)
+	defer refresh.Stop()
+	for started, ended := 0, 0; r.left > 0 && ended < len(r.partitions); {
+		f.pageBytes.Store(int64(r.share(len(r.partitions))))
+		for ; started < len(r.partitions); started++ {
+			f.start(ctx, r.partitions[started])
+		}
+		if len(f.arrivals) == 0 {
+			if err := idle(); err != nil {
+				return err
+			}
+		}
+		var err error
+		select {
+		case <-ctx.Done():
+			err = ctx.Err()
+		case <-refresh.C:
+			// The next tick tries again, and an added partition is read from its start.
+			soon, cancel := context.WithTimeout(ctx, 5*RefreshEvery)
+			if err = f.grow(soon); errors.Is(err, wpd.ErrUnavailable) || soon.Err() != nil {
+				err = nil
+			}
+			cancel()
+			refresh.Reset(RefreshEvery)
+		case a := <-f.arrivals:
+			if err = f.take(a.partition, a.page); errors.Is(err, wpd.ErrLogClosed) {
+				closed, err = err, nil
+			}
+			if a.page.last {
+				ended++
+			}
+			if err == nil && ended == len(r.partitions) {
+				err = f.grow(ctx)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return closed
+}
+
+func (f *following) take(p *partition, g *page) error {
+	f.count(p, g)
+	if err := f.write(p, g, len(g.marks)); err != nil || f.left == 0 {
+		return err
+	}
+	return f.finish(p, g)
+}
+
+// grow adds the partitions that the topic has gained.
+func (f *following) grow(ctx context.Context) error {
+	if f.q.Partitions != nil {
+		return nil
+	}
+	err := f.topic.Refresh(ctx)
+	for len(f.partitions) < len(f.topic.Partitions) {
+		f.add(len(f.partitions))
+	}
+	return InPartition(0, err)
+}
+
+// start follows a partition, with one stream after another.
+func (f *following) start(ctx context.Context, p *partition) {
+	from := wpd.From(p.Next)
+	if !f.q.Since.IsZero() && p.Next == p.Start { // the time may not have come yet
+		from = f.q.From
+	}
+	x := span{left: f.left}
+	f.tasks.Go(func() {
+		for f.stream(ctx, p, from, &x) {
+			from = wpd.From(x.from)
+		}
+	})
+}
+
+// stream passes on the records of one stream. It reports whether another must follow, and updates x for that.
+func (f *following) stream(ctx context.Context, p *partition, from wpd.Position, x *span) (again bool) {
+	x.bytes = max(x.bytes, int(f.pageBytes.Load()))
+	limit := f.limit(*x)
+	stream, err := f.open(ctx, p, from, wpd.Follow(), wpd.To(f.q.To), wpd.Until(f.q.Until), wpd.Limit(limit))
+	if err != nil {
+		return f.send(ctx, p, &page{err: err, last: true})
+	}
+	defer stream.Close() //nolint:errcheck // it only frees
+	for records, bytes, pages := 0, 0, 1; ; pages++ {
+		g, before := &page{}, stream.Counts()
+		if err := f.next(ctx, p, stream, g, math.MaxInt); errors.Is(err, io.EOF) {
+			g.last = true
+		} else if err != nil {
+			g.fail(err)
+		}
+		g.counts = combine(g.counts, before, func(a, b uint64) uint64 { return a - b })
+		records, bytes = records+len(g.marks), bytes+g.size()
+		if !f.send(ctx, p, g) {
+			return false
+		} else if uint64(records) < limit {
+			continue
+		}
+		if x.from, x.recordBytes, x.bytes = stream.Position(), bytes/records, 0; pages == 1 {
+			x.bytes = min(2*bytes, pageBytesMax) // a batch that is larger than the share would be fetched many times
+		}
+		return true
+	}
+}
+
+// send reports whether the partition goes on.
+func (f *following) send(ctx context.Context, p *partition, g *page) bool {
+	select {
+	case f.arrivals <- arrival{p, g}:
+		return !g.last
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,154 @@
+package topicio
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/errs"
+)
+
+const (
+	bufferBytesDefault = 128 << 20
+	pageBytesMax       = 4 << 20
+	// batchPageBytes is the size of a page for the rest of a large batch. There is one such page at a time.
+	batchPageBytes = 8 << 20
+	// recordBytesGuess stands for the size of a partition's records until some were read.
+	recordBytesGuess = 4 << 10
+	markBytes        = 24
+	// reopenPatience is as long as an open stream tries to resume.
+	reopenPatience = 2 * time.Minute
+)
+
+// page is consecutive records of one partition, encoded.
+type page struct {
+	data    bytes.Buffer
+	marks   []mark
+	written int // of marks
+
+	next        wpd.LSN // where the next page starts
+	err         error   // comes after the records; unless the page is the last, it is a data loss
+	last        bool
+	inBatch     bool // records of one append time have filled the page
+	recordBytes int  // on average; 0: unknown
+
+	counts   wpd.FilterCounts
+	warnings []string
+}
+
+// mark describes a record of a page.
+type mark struct {
+	lsn  wpd.LSN
+	time int64 // of the append, in microseconds
+	end  int   // in the page's data
+}
+
+// reuse returns an empty page with the memory of g, which may be nil.
+func (g *page) reuse() *page {
+	if g == nil {
+		return &page{}
+	}
+	g.data.Reset()
+	return &page{data: g.data, marks: g.marks[:0]}
+}
+
+func (g *page) size() int { return g.data.Len() + markBytes*len(g.marks) }
+
+func (g *page) add(out Output, partition int, e *wpd.Entry) error {
+	err := out.Encode(&g.data, partition, *e)
+	if err == nil {
+		g.marks, g.next = append(g.marks, mark{e.LSN, e.Time.UnixMicro(), g.data.Len()}), e.LSN+1
+	}
+	return err
+}
+
+func (g *page) fail(err error) { g.err, g.last = err, !errs.Has[*wpd.DataLossError](err) }
+
+// share is the size of a page. Each partition has one that is being written, and one ahead.
+func (r *Reader) share(partitions int) int {
+	return min(cmp.Or(r.q.BufferBytes, bufferBytesDefault)/(2*partitions), pageBytesMax)
+}
+
+// span is what one stream asks for.
+type span struct {
+	from               wpd.LSN
+	until              time.Time // zero: that of the query
+	bytes, recordBytes int
+	left               uint64
+}
+
+// limit is the number of records that probably fit.
+func (r *Reader) limit(x span) uint64 {
+	if r.q.CountOnly {
+		return x.left
+	}
+	return min(uint64(x.bytes*15/16/cmp.Or(x.recordBytes, recordBytesGuess))+1, x.left)
+}
+
+func (r *Reader) open(ctx context.Context, p *partition, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
+	patience := reopenPatience
+	if r.q.Follow {
+		patience = 0
+	}
+	if opts = append(opts, wpd.Where(r.q.Where)); r.q.CountOnly {
+		opts = append(opts, wpd.CountOnly())
+	}
+	return Await(ctx, patience, r.out.Unavailable, func() (*wpd.Reader, error) { return p.log.Reader(ctx, from, opts...) })
+}
+
+// next adds a stream's next records to a page, until that has so many bytes. A filter has counted all
+// the matches that it returned, so those are all added.
+func (r *Reader) next(ctx context.Context, p *partition, stream *wpd.Reader, g *page, bytes int) (err error) {
+	var entries []wpd.Entry
+	if r.q.Follow {
+		entries, err = Await(ctx, 0, r.out.Unavailable, func() ([]wpd.Entry, error) { return stream.NextBatch(ctx) })
+	} else {
+		entries, err = stream.NextBatch(ctx)
+	}
+	for i := range entries {
+		if g.size() > bytes && r.q.Where == "" {
+			return nil
+		} else if err := g.add(r.out, p.Partition, &entries[i]); err != nil {
+			return err
+		}
+	}
+	g.next, g.counts, g.warnings = stream.Position(), stream.Counts(), stream.Warnings()
+	return err
+}
+
+// fetch fills a page from a stream of its own.
+func (r *Reader) fetch(ctx context.Context, p *partition, x span, g *page) {
+	limit := r.limit(x)
+	// AtLeast keeps a node that lags from ending the stream early.
+	stream, err := r.open(ctx, p, wpd.From(x.from), wpd.To(p.End), wpd.AtLeast(p.End-1), wpd.Limit(limit), wpd.Until(cmp.Or(x.until, r.q.Until)))
+	if err != nil {
+		g.err, g.last = err, true
+		return
+	}
+	defer stream.Close() //nolint:errcheck // it only frees
+	if n := int(min(limit, uint64(p.End-x.from))); x.recordBytes > 0 && x.until.IsZero() && cap(g.marks) < n {
+		n += n / 16
+		g.data, g.marks = *bytes.NewBuffer(make([]byte, 0, n*(x.recordBytes-markBytes+1))), make([]mark, 0, n)
+	}
+	for err == nil && g.size() <= x.bytes {
+		err = r.next(ctx, p, stream, g, x.bytes)
+	}
+	n := len(g.marks)
+	if g.recordBytes = x.recordBytes; n > 0 {
+		g.recordBytes = g.size() / n
+	}
+	switch {
+	case err != nil && !errors.Is(err, io.EOF):
+		g.fail(err)
+	case g.next >= p.End:
+		g.last = true
+	case err == nil || uint64(n) == limit:
+		g.inBatch = n > 1 && g.size() > x.bytes/2 && g.marks[0].time == g.marks[n-1].time
+	default:
+		g.last = x.until.IsZero()
+	}
+}
