@@ -24,7 +24,7 @@ import (
 
 func (n *Node) newConsole() http.Handler {
 	return console.New(console.Config{
-		Node: consoleNode{n}, Auth: n.auth, UploadInterval: max(n.cfg.Log.UploadInterval, n.cfg.Log.FlushInterval), Logger: n.cfg.Logger,
+		Node: consoleNode{n}, Logs: n.router, Auth: n.auth, UploadInterval: max(n.cfg.Log.UploadInterval, n.cfg.Log.FlushInterval), Logger: n.cfg.Logger,
 	})
 }
 

@@ -125,6 +125,9 @@ var rules = map[string]rule{
 	"DELETE /v1/cursor/{cursor}/{name...}": onLog(Read, "name"), // likewise
 
 	// The console's own calls. Its other calls are RPCs, and have the rules above.
+	"console/TopicRecords":  inHandler,
+	"console/TopicSettings": authenticated,
+
 	"console/WhoAmI":     authenticated,
 	"console/SearchLogs": inHandler,
 	"console/Consumers":  inHandler,

@@ -44,9 +44,13 @@ func (c *console) serveOwn(w http.ResponseWriter, r *http.Request, name string, 
 		defer func() { who.End(err) }()
 	}
 	var answer any
+	most := int64(ownBodyBytesMax)
+	if name == topicRecords {
+		most = recordsBodyBytesMax
+	}
 	if err == nil {
 		answer, err = own(ctx, who, func(q any) error {
-			return readBody(w, r, ownBodyBytesMax, func(body []byte) error {
+			return readBody(w, r, most, func(body []byte) error {
 				d := json.NewDecoder(bytes.NewReader(body))
 				d.DisallowUnknownFields()
 				return d.Decode(q)

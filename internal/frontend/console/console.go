@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/cursors"
+	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/internal/frontend/localrpc"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -80,6 +81,7 @@ type Member struct {
 // Config configures a console.
 type Config struct {
 	Node Node
+	Logs browse.Logs
 	Auth *auth.Authorizer // nil: nothing is checked
 	// UploadInterval is how long entries may wait for their upload by design.
 	UploadInterval time.Duration
@@ -103,6 +105,9 @@ const apiPrefix = "/ui/api/"
 func New(cfg Config) http.Handler {
 	c := &console{Config: cfg, bodies: semaphore.NewWeighted(bodiesBytesMax)}
 	c.own = map[string]ownCall{
+		topicRecords:            handle(newRecordReader(cfg).read),
+		"console/TopicSettings": handle(topicSettings),
+
 		"console/WhoAmI":     handle(c.whoAmI),
 		"console/Overview":   handle(c.overview),
 		"console/Usage":      handle(c.usage),

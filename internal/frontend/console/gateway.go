@@ -56,6 +56,13 @@ var methods = map[string]methodKind{
 	"wpd.log.v1.LogService/ListProducers":    unary,
 	"wpd.log.v1.LogService/ReleaseExclusive": unary,
 
+	"wpd.log.v1.TopicService/CreateTopic":    unary,
+	"wpd.log.v1.TopicService/GetTopic":       unary,
+	"wpd.log.v1.TopicService/ConfigureTopic": unary,
+	"wpd.log.v1.TopicService/GrowTopic":      unary,
+	"wpd.log.v1.TopicService/DeleteTopic":    unary,
+	"wpd.log.v1.TopicForkService/ForkTopic":  unary,
+
 	"wpd.log.v1.EntryService/AppendEntries":  unary,
 	"wpd.log.v1.EntryService/ReadEntries":    streaming,
 	"wpd.log.v1.FilterService/FilterEntries": streaming,

@@ -32,6 +32,7 @@ type searchRequest struct {
 	Writer string `json:"writer"` // only the logs that this node writes
 	Topic  string `json:"topic"`  // only its partitions; without Topic and Writer, a topic is one row
 	Sort   string `json:"sort"`   // see sortLogs
+	Topics bool   `json:"topics"` // only the logs that Kafka clients can name
 	paging
 }
 
@@ -81,6 +82,9 @@ func (c *console) searchLogs(ctx context.Context, who caller, q searchRequest) (
 			if !fsm.Internal(l.Name) && strings.Contains(strings.ToLower(l.Name), query) && who.Sees(l.Name) && (q.Writer == "" || writerOf(s, l) == q.Writer) {
 				matches = append(matches, l)
 			}
+		}
+		if q.Topics {
+			matches = slices.DeleteFunc(matches, lacksKafkaName)
 		}
 		if q.Topic == "" && q.Writer == "" {
 			matches, grouped = groupTopics(s, matches)

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -37,6 +38,11 @@ func groupTopics(s *fsm.State, logs []*fsm.Log) (rows []*fsm.Log, _ partitions) 
 func topicOf(l *fsm.Log) string {
 	topic, _ := fsm.SplitPartition(l.Name)
 	return topic
+}
+
+func lacksKafkaName(l *fsm.Log) bool {
+	_, ok := topics.NameOf(topicOf(l))
+	return !ok
 }
 
 // partitionsOf returns a topic's logs by their numbers.

@@ -15,6 +15,8 @@ import { LogPage } from "./pages/log/page";
 import { LogsPage } from "./pages/logs/page";
 import { OverviewPage } from "./pages/overview/page";
 import { SignIn } from "./pages/sign-in";
+import { TopicPage } from "./pages/topic/page";
+import { TopicsPage } from "./pages/topics/page";
 import { Session } from "./session";
 
 const loadIdentity = (signal: AbortSignal) => whoAmI({ signal });
@@ -39,7 +41,7 @@ function Shell({ setToken }: { setToken: (token: string) => void }) {
 
   // The control that led to another page may be gone, so the keyboard starts at the new content.
   const main = useRef<HTMLElement>(null);
-  const view = page === "log" ? `log ${route.params.name ?? ""}` : page;
+  const view = `${page} ${route.params.name ?? ""}`;
   const loaded = useRef(false);
   useLayoutEffect(() => {
     if (loaded.current) main.current?.focus({ preventScroll: true });
@@ -70,6 +72,8 @@ function Shell({ setToken }: { setToken: (token: string) => void }) {
 }
 
 function Page({ identity, page, params }: Route & { identity: Identity }) {
+  if (page === "topics") return <TopicsPage params={params} />;
+  if (page === "topic" && params.name) return <TopicPage name={params.name} params={params} />;
   if (page === "logs") return <LogsPage params={params} />;
   if (page === "consumers") return <ConsumersPage params={params} />;
   if (page === "log" && params.name) return <LogPage name={params.name} params={params} />;

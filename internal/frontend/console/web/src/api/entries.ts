@@ -9,17 +9,12 @@ export interface Header {
 }
 
 export interface Entry {
+  /** Only in a page of a whole topic. */
+  partition?: number;
   lsn: string;
   timeMicros: string;
   headers: Header[];
   data: string;
-}
-
-/** A tombstone deletes its key. */
-export function isTombstone({ data, headers }: Entry): boolean {
-  const last = headers.at(-1);
-  const marked = last?.key === "kafka.null" && atob(last.value).split(",").includes("value");
-  return data === "" && marked && headers.some((header) => header.key === "kafka.key");
 }
 
 export type Start =

@@ -89,7 +89,10 @@ export interface FoundLog {
 }
 
 /** An upper bound if the count begins or ends within what the last cleaning kept. */
-export function entryCount({ firstLsn, tailLsn, cleaning }: Log, before = BigInt(tailLsn)): bigint {
+export function entryCount(
+  { firstLsn, tailLsn, cleaning }: Pick<Log, "firstLsn" | "tailLsn" | "cleaning">,
+  before = BigInt(tailLsn),
+): bigint {
   const cleanedTo = BigInt(cleaning?.toLsn ?? 0);
   const removed = (cleanedTo < before ? cleanedTo : before) - BigInt(firstLsn) - BigInt(cleaning?.entries ?? 0);
   return before - BigInt(firstLsn) - (removed > 0n ? removed : 0n);
@@ -106,7 +109,7 @@ const logs = "wpd.log.v1.LogService/";
 const retention = "wpd.log.v1.RetentionService/";
 
 export const searchLogs = (
-  request: { query: string; writer: string; topic: string; sort: string; offset: number; limit: number },
+  request: { query: string; writer?: string; topic?: string; topics?: boolean; sort: string; offset: number; limit: number },
   signal: AbortSignal,
 ) => call<{ total: number; logs: FoundLog[] }>("console/SearchLogs", request, { signal });
 

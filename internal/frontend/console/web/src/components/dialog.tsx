@@ -9,6 +9,8 @@ interface Props {
   title: string;
   /** The text of the button that submits. */
   verb: string;
+  /** The text of the button that closes. */
+  dismiss?: string;
   danger?: boolean;
   disabled?: boolean;
   command: string;
@@ -23,7 +25,19 @@ interface Props {
 }
 
 /** A modal form for one change. */
-export function Dialog({ title, verb, danger, disabled, command, ifUncertain, interruptible, submit, onClose, children }: Props) {
+export function Dialog({
+  title,
+  verb,
+  dismiss = "Cancel",
+  danger,
+  disabled,
+  command,
+  ifUncertain,
+  interruptible,
+  submit,
+  onClose,
+  children,
+}: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
   const { busy, error, run } = useAction();
@@ -50,7 +64,7 @@ export function Dialog({ title, verb, danger, disabled, command, ifUncertain, in
         )}
         <div class="actions">
           <button type="button" disabled={locked} onClick={close}>
-            Cancel
+            {dismiss}
           </button>
           <button type="submit" class={danger ? "danger" : "primary"} disabled={disabled} aria-busy={busy}>
             {busy && <span class="spinner" />}

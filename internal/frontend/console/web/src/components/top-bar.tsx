@@ -4,6 +4,13 @@ import { Badge } from "./layout";
 import { Tabs } from "./tabs";
 import { ThemeSwitch } from "./theme-switch";
 
+/** The tab that a page without its own belongs to. */
+const sections = new Map([
+  ["log", "logs"],
+  ["topic", "topics"],
+  ["group", "consumers"],
+]);
+
 interface Props {
   identity?: Identity;
   page: string;
@@ -12,7 +19,7 @@ interface Props {
 }
 
 export function TopBar({ identity, page, connected, onSignOut }: Props) {
-  const titles = identity?.metrics ? ["Overview", "Logs", "Consumers", "Cluster"] : ["Logs", "Consumers"];
+  const titles = identity?.metrics ? ["Overview", "Logs", "Topics", "Consumers", "Cluster"] : ["Logs", "Topics", "Consumers"];
   return (
     <header class="top">
       <div>
@@ -20,7 +27,7 @@ export function TopBar({ identity, page, connected, onSignOut }: Props) {
           <img src="favicon.svg" alt="" width={24} height={24} />
           wpd
         </span>
-        {identity && <Tabs label="Main" titles={titles} current={page === "log" ? "logs" : page} link={href} />}
+        {identity && <Tabs label="Main" titles={titles} current={sections.get(page) ?? page} link={href} />}
         <div class="actions">
           {identity && (
             <span

@@ -5,14 +5,14 @@ import { parseDuration, parseLsn } from "./units";
 
 const dateTime = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?) ?(Z|[+-]\d\d:\d\d)?)?$/;
 
-/** Returns microseconds. A time without a zone is in the browser's. */
-function parseTime(what: string, text: string): bigint {
+/** Returns microseconds. A time without a zone is in the browser's. An error offers the alternatives too. */
+export function parseTime(what: string, text: string, alternatives = "an LSN, "): bigint {
   if (/^-[\d.]+[a-z]+$/.test(text)) return BigInt(Date.now()) * 1000n - parseDuration(what, text.slice(1));
   const [, date = "", time = "00:00", zone = ""] = dateTime.exec(text) ?? [];
   const millis = date ? Date.parse(`${date}T${time}${zone}`) : NaN;
   // Date.parse takes February 30 for a day in March.
   if (Number.isNaN(millis) || !new Date(date).toISOString().startsWith(date)) {
-    throw new Error(`${what} is "${text}"; want an LSN, a time such as 2026-01-31 15:04, or -5m for five minutes ago.`);
+    throw new Error(`${what} is "${text}"; want ${alternatives}a time such as 2026-01-31 15:04, or -5m for five minutes ago.`);
   }
   return BigInt(millis) * 1000n;
 }

@@ -8,16 +8,22 @@ import type { Format } from "./preview";
 
 const formats = { text: "Text", json: "JSON", hex: "Hex" };
 
-interface Props {
-  selection: Selection;
+export interface ViewProps {
   format: Format;
-  /** Shows the entries at a position. Without one, it shows the end of the log. */
-  go: (position: Params) => void;
   onFormat: (format: string) => void;
   onLive: () => void;
 }
 
-export function Controls({ selection, format, go, onFormat, onLive }: Props) {
+interface Props extends ViewProps {
+  selection: Selection;
+  /** Shows the entries at a position. Without one, it shows the end of the log. */
+  go: (position: Params) => void;
+}
+
+/** What was typed as From, as the URL holds it. */
+export const startOf = (from: string) => (/^(end|tail|latest)$/.test(from.trim()) ? "" : withZone(from.trim()));
+
+export function Controls({ selection, go, ...view }: Props) {
   const [from, setFrom] = useState(selection.from);
   const [where, setWhere] = useState(selection.where);
   useEffect(() => setFrom(selection.from), [selection.from]);
@@ -25,7 +31,7 @@ export function Controls({ selection, format, go, onFormat, onLive }: Props) {
 
   function onSubmit(event: Event) {
     event.preventDefault();
-    const start = /^(end|tail|latest)$/.test(from.trim()) ? "" : withZone(from.trim());
+    const start = startOf(from);
     go({ from: start, where: where.trim(), live: selection.live && !start ? "1" : "" });
   }
   return (
@@ -38,6 +44,14 @@ export function Controls({ selection, format, go, onFormat, onLive }: Props) {
         placeholder={'A word, or json.status >= 500 && headers["region"] == "eu"'}
       />
       <button type="submit">Apply</button>
+      <ViewButtons {...view} live={selection.live} />
+    </form>
+  );
+}
+
+export function ViewButtons({ format, live, onFormat, onLive }: ViewProps & { live: boolean }) {
+  return (
+    <>
       <div class="segments" role="group" aria-label="Format">
         {Object.entries(formats).map(([id, title]) => (
           <button key={id} type="button" aria-pressed={id === format} onClick={() => onFormat(id)}>
@@ -45,10 +59,10 @@ export function Controls({ selection, format, go, onFormat, onLive }: Props) {
           </button>
         ))}
       </div>
-      <button type="button" aria-pressed={selection.live} onClick={onLive}>
-        <Icon name={selection.live ? "pause" : "play"} />
+      <button type="button" aria-pressed={live} onClick={onLive}>
+        <Icon name={live ? "pause" : "play"} />
         Live tail
       </button>
-    </form>
+    </>
   );
 }

@@ -1,20 +1,26 @@
 import { Component, Fragment, type ComponentChild } from "preact";
 import { useState } from "preact/hooks";
-import { isTombstone, type Entry } from "../../api/entries";
+import type { Entry } from "../../api/entries";
+import { offsetAt } from "../../api/topics";
+import { Badge } from "../../components/layout";
 import { byteLength, decode } from "../../lib/bytes";
 import { size, timestamp } from "../../lib/format";
 import type { Token } from "../../lib/json";
-import { logHref } from "../../lib/route";
+import { asProduced, fieldsOf } from "../../lib/record";
+import { href } from "../../lib/route";
 import { previewData, previewHeaders, type Format } from "./preview";
+import { keyBytesShown, KeyCell, producerTime } from "./record-cells";
 
 const coloredTokensMax = 20_000;
 const outerOpeningMax = "{\n    ".length; // with the indentation of the second level
 
 interface Props {
   entry: Entry;
-  logName: string;
+  name: string;
   format: Format;
+  showKey: boolean;
   showHeaders: boolean;
+  showBothTimes: boolean;
 }
 
 /** Renders again only if its props change: a live tail redraws the table ten times a second. */
@@ -28,19 +34,29 @@ export class EntryRow extends Component<Props> {
   }
 }
 
-function Row({ entry, logName, format, showHeaders }: Props) {
+function Row({ entry, name, format, showKey, showHeaders, showBothTimes }: Props) {
   const [all, setAll] = useState(false);
   const bytes = byteLength(entry.data);
   const [folded, setFolded] = useState<ReadonlySet<number>>(new Set());
   const toggle = (at: number) => setFolded(new Set(folded.has(at) ? [...folded].filter((x) => x !== at) : [...folded, at]));
   const data = previewData(entry.data, format, all, folded);
-  const headers = previewHeaders(entry.headers, all);
+  const { key, millis, nullValue, headers: own } = fieldsOf(entry);
+  const partition = entry.partition?.toString();
+  const headers = previewHeaders(partition ? own.map(asProduced) : own, all);
+  const from = partition ? offsetAt(entry.lsn) : entry.lsn;
+  const view = { name, format: format === "text" ? "" : format };
+  const appended = timestamp(entry.timeMicros);
+  const produced = millis === undefined ? undefined : producerTime(millis);
+  const [time, otherTime] = partition ? [produced ?? appended, appended] : [appended, produced];
   return (
     <tr>
+      {partition && <td class="right">{partition}</td>}
       <td class="right">
-        <a href={logHref(logName, { from: entry.lsn, format: format === "text" ? "" : format })}>{entry.lsn}</a>
+        <a href={href(partition ? "topic" : "log", { name, partition, from, format: view.format })}>{from}</a>
       </td>
-      <td>{timestamp(entry.timeMicros)}</td>
+      <td title={produced && `Producer's time: ${produced}\nAppended: ${appended}`}>{time}</td>
+      {showBothTimes && <td>{otherTime}</td>}
+      {showKey && <KeyCell value={key} all={all} link={partition ? (key) => href("topic", { ...view, key }) : undefined} />}
       {showHeaders && (
         <td>
           <ul class="headers">
@@ -51,20 +67,22 @@ function Row({ entry, logName, format, showHeaders }: Props) {
         </td>
       )}
       <td class="data">
-        {bytes === 0 ? (
-          <em class="muted">{isTombstone(entry) ? "tombstone" : "empty"}</em>
+        {nullValue && key !== undefined ? (
+          <Badge tone="warn">tombstone</Badge>
+        ) : bytes === 0 ? (
+          <em class="muted">{nullValue ? "null" : "empty"}</em>
         ) : (
           <pre class={data.format}>
             {drawn(data.tokens, folded, toggle)}
             {data.cut && " …"}
           </pre>
         )}
-        {(data.cut || headers.cut || all) && (
+        {(data.cut || headers.cut || byteLength(key ?? "") > keyBytesShown || all) && (
           <div class="actions">
             <button type="button" class="link" aria-expanded={all} onClick={() => setAll(!all)}>
               {all ? "Show less" : "Show all"}
             </button>
-            <button type="button" class="link" onClick={() => download(entry, logName)}>
+            <button type="button" class="link" onClick={() => download(entry, [name, partition, from].filter(Boolean).join("-"))}>
               Download
             </button>
           </div>
@@ -107,10 +125,10 @@ function drawn(tokens: Token[], folded: ReadonlySet<number>, toggle: (at: number
   return parts;
 }
 
-function download(entry: Entry, logName: string) {
+function download(entry: Entry, name: string) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([decode(entry.data)], { type: "application/octet-stream" }));
-  link.download = `${logName.replaceAll("/", "_")}-${entry.lsn}.bin`;
+  link.download = `${name.replaceAll("/", "_")}.bin`;
   link.click();
   URL.revokeObjectURL(link.href);
 }

@@ -1,17 +1,22 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 import type { Entry } from "../../api/entries";
+import { fieldsOf } from "../../lib/record";
 import { EntryRow } from "./entry-row";
 import type { Format } from "./preview";
 
+/** The producer's timestamp and the append time each get a column only if they are further apart. */
+const sameTimeMs = 10_000;
+
 interface Props {
   entries: Entry[];
-  logName: string;
+  /** Of the log or, if the entries have partitions, of the topic. */
+  name: string;
   format: Format;
   /** Keeps the last entry in view, unless the user has scrolled away from it. */
   atEnd: boolean;
 }
 
-export function EntryTable({ entries, logName, format, atEnd }: Props) {
+export function EntryTable({ entries, name, format, atEnd }: Props) {
   const box = useRef<HTMLDivElement>(null);
   const sticks = useRef(atEnd);
   useLayoutEffect(() => {
@@ -21,18 +26,33 @@ export function EntryTable({ entries, logName, format, atEnd }: Props) {
     sticks.current = atEnd && scrollHeight - scrollTop - clientHeight < 24;
   }
 
-  const showHeaders = entries.some((entry) => entry.headers.length > 0);
+  const ofTopic = entries[0]?.partition !== undefined;
+  const label = ofTopic ? "Records" : "Entries";
+  const columns = { showKey: ofTopic, showHeaders: false, showBothTimes: false };
+  for (const entry of entries) {
+    const { key, headers, millis } = fieldsOf(entry);
+    columns.showKey ||= key !== undefined;
+    columns.showHeaders ||= headers.length > 0;
+    columns.showBothTimes ||= millis !== undefined && Math.abs(Number(millis) - Number(entry.timeMicros) / 1000) > sameTimeMs;
+  }
   return (
-    <div ref={box} class="scroll entries" tabIndex={0} role="group" aria-label="Entries table" onScroll={onScroll}>
-      <table aria-label="Entries">
+    <div ref={box} class="scroll entries" tabIndex={0} role="group" aria-label={`${label} table`} onScroll={onScroll}>
+      <table aria-label={label}>
         <thead>
           <tr>
+            {ofTopic && (
+              <th scope="col" class="right">
+                Partition
+              </th>
+            )}
             <th scope="col" class="right">
-              LSN
+              {ofTopic ? "Offset" : "LSN"}
             </th>
             <th scope="col">Local time</th>
-            {showHeaders && <th scope="col">Headers</th>}
-            <th scope="col">Data</th>
+            {columns.showBothTimes && <th scope="col">{ofTopic ? "Appended" : "Producer's time"}</th>}
+            {columns.showKey && <th scope="col">Key</th>}
+            {columns.showHeaders && <th scope="col">Headers</th>}
+            <th scope="col">{ofTopic ? "Value" : "Data"}</th>
             <th scope="col" class="right">
               Size
             </th>
@@ -40,7 +60,7 @@ export function EntryTable({ entries, logName, format, atEnd }: Props) {
         </thead>
         <tbody>
           {entries.map((entry) => (
-            <EntryRow key={entry.lsn} entry={entry} logName={logName} format={format} showHeaders={showHeaders} />
+            <EntryRow key={`${entry.partition ?? ""} ${entry.lsn}`} entry={entry} name={name} format={format} {...columns} />
           ))}
         </tbody>
       </table>

@@ -1,8 +1,8 @@
 // An entry has up to 8 MiB. Its row shows the beginning until the user asks for all.
 
-import type { Header } from "../../api/entries";
 import { byteLength, decode, hexDump, isBinary, toText, visible } from "../../lib/bytes";
 import { foldJson, indentJson, type Token } from "../../lib/json";
+import type { RecordHeader } from "../../lib/record";
 
 export type Format = "text" | "json" | "hex";
 
@@ -48,10 +48,12 @@ function beginning(all: Token[]): { tokens: Token[]; cut: boolean } {
   return { tokens, cut: false };
 }
 
-export function previewHeaders(headers: Header[], all: boolean): { texts: string[]; cut: boolean } {
+export function previewHeaders(headers: RecordHeader[], all: boolean): { texts: string[]; cut: boolean } {
   const whole = headers
     .slice(0, all ? undefined : headersMax)
-    .map(({ key, binaryKey, value }) => visible(`${binaryKey ? toText(decode(binaryKey)) : key}=${toText(decode(value))}`));
+    .map(({ key, binaryKey, value, isNull }) =>
+      visible(`${binaryKey ? toText(decode(binaryKey)) : key}${isNull ? " (null)" : `=${toText(decode(value))}`}`),
+    );
   const texts = whole.map((text) =>
     all || text.length <= headerCharactersMax ? text : `${text.slice(0, headerCharactersMax)}…`,
   );

@@ -3,7 +3,7 @@ import { count, plural } from "../../lib/format";
 import type { Entries } from "./load";
 import { liveRows, type Page } from "./reader";
 
-function scanText({ counts, timedOut }: Page): string {
+export function scanText({ counts, timedOut }: Pick<Page, "counts" | "timedOut">): string {
   const parts = [
     `Scanned ${count(counts.scanned)}: ${count(counts.matched)} matched`,
     counts.missingField > 0 && `${count(counts.missingField)} without the field`,
@@ -17,20 +17,26 @@ function scanText({ counts, timedOut }: Page): string {
 export function Summary({ entries: { page, phase, behind = 0n }, filtered }: { entries: Entries; filtered: boolean }) {
   return (
     <div class="actions muted summary">
-      <span role="status">
-        {phase === "live" && (
-          <Badge tone="good">
-            <span class="dot">Live</span>
-          </Badge>
-        )}
-        {phase === "reconnecting" && <Badge tone="warn">Reconnecting…</Badge>}
-        {phase === "reading" && <Badge>Reading…</Badge>}
-      </span>
+      <Phase phase={phase} />
       {page.to > page.from && (
         <span>{`Showing ${plural(page.entries.length, "entry", "entries")} in LSN ${page.from} to ${page.to - 1n}.`}</span>
       )}
       {phase === "live" && behind > liveRows && <Badge tone="warn">{count(behind)} behind</Badge>}
       {filtered && page.counts.scanned > 0 && <span>{scanText(page)}</span>}
     </div>
+  );
+}
+
+export function Phase({ phase }: Pick<Entries, "phase">) {
+  return (
+    <span role="status">
+      {phase === "live" && (
+        <Badge tone="good">
+          <span class="dot">Live</span>
+        </Badge>
+      )}
+      {phase === "reconnecting" && <Badge tone="warn">Reconnecting…</Badge>}
+      {phase === "reading" && <Badge>Reading…</Badge>}
+    </span>
   );
 }

@@ -53,7 +53,7 @@ export function EntriesTab({ log, params, changes }: { log: Log; params: Params;
         <EntryTable
           key={[from, before, where, selection.live].join()}
           entries={page.entries}
-          logName={log.name}
+          name={log.name}
           format={format}
           atEnd={selection.live || !from}
         />

@@ -15,3 +15,15 @@ export function ConfigFields({ form, onChange }: { form: ConfigForm; onChange: (
     </div>
   );
 }
+
+export function EncryptionField({ value: encrypt, onChange }: { value: boolean; onChange: (encrypt: boolean) => void }) {
+  return (
+    <Field
+      label="Encryption"
+      value={encrypt ? "on" : "default"}
+      onInput={(value) => onChange(value === "on")}
+      options={["default", "on"]}
+      hint="Needs a key store, and cannot be changed later"
+    />
+  );
+}

@@ -42,7 +42,7 @@ export function SettingsTab(view: LogView) {
           <Facts
             items={{
               ID: log.id,
-              "Partition of": log.partitions > 0 && <a href={href("logs", { topic: topicOf(log) })}>{topicOf(log)}</a>,
+              "Partition of": log.partitions > 0 && <a href={href("topic", { name: topicOf(log) })}>{topicOf(log)}</a>,
               Created: moment(log.createdMicros),
               "Last append": log.lastAppendMicros !== "0" && moment(log.lastAppendMicros),
               Closed: log.closed && "yes, it takes no more entries",

@@ -5,7 +5,7 @@ import { Field } from "../../components/field";
 import { logHref, navigate } from "../../lib/route";
 import { useCli } from "../../session";
 import { changedFlags, formOf, parseForm } from "../log/config";
-import { ConfigFields } from "../log/config-fields";
+import { ConfigFields, EncryptionField } from "../log/config-fields";
 
 export function CreateDialog({ onClose }: { onClose: () => void }) {
   const cli = useCli();
@@ -27,13 +27,7 @@ export function CreateDialog({ onClose }: { onClose: () => void }) {
     >
       <Field label="Name" value={name} onInput={setName} required placeholder="orders/eu" hint="Letters, digits and . _ - /" />
       <ConfigFields form={form} onChange={setForm} />
-      <Field
-        label="Encryption"
-        value={encrypt ? "on" : "default"}
-        onInput={(value) => setEncrypt(value === "on")}
-        options={["default", "on"]}
-        hint="Needs a key store, and cannot be changed later"
-      />
+      <EncryptionField value={encrypt} onChange={setEncrypt} />
     </Dialog>
   );
 }

@@ -1,5 +1,5 @@
 import { useCallback } from "preact/hooks";
-import { entryCount, searchLogs, usesJournal, type FoundLog, type Log } from "../../api/logs";
+import { entryCount, searchLogs, topicOf, usesJournal, type FoundLog, type Log } from "../../api/logs";
 import { Command } from "../../components/command";
 import { DialogButton } from "../../components/dialog";
 import { Icon } from "../../components/icon";
@@ -78,7 +78,17 @@ export function LogsPage({ params }: { params: Params }) {
 }
 
 /** Sort is a column's key, with "-" before it for descending order. */
-function LogTable({ logs, sort, onSort }: { logs: FoundLog[]; sort: string; onSort: (by: string) => void }) {
+export function LogTable({
+  logs,
+  asTopics,
+  sort,
+  onSort,
+}: {
+  logs: FoundLog[];
+  asTopics?: boolean;
+  sort: string;
+  onSort: (by: string) => void;
+}) {
   function by(key: string): Column<FoundLog>["sort"] {
     const [first, second] = key === "name" ? [key, `-${key}`] : [`-${key}`, key]; // the largest and newest first
     const order = sort === key ? "ascending" : sort === `-${key}` ? "descending" : undefined;
@@ -87,8 +97,8 @@ function LogTable({ logs, sort, onSort }: { logs: FoundLog[]; sort: string; onSo
   const ifKnown = (cell: (log: Log) => string) => (found: FoundLog) => (found.error ? "–" : cell(found.log));
   const name = ({ log, error, topic }: FoundLog) => (
     <span class="wrap">
-      <a href={topic ? href("logs", { topic: log.name }) : logHref(log.name)}>{log.name}</a>
-      {topic && <Badge>{plural(log.partitions, "partition")}</Badge>}
+      <a href={topic || asTopics ? href("topic", { name: topicOf(log) }) : logHref(log.name)}>{log.name}</a>
+      {topic && !asTopics && <Badge>{plural(log.partitions, "partition")}</Badge>}
       {log.fork && <Badge>fork</Badge>}
       {log.holds.length > 0 && <Badge>held</Badge>}
       {log.closed && <Badge>closed</Badge>}
@@ -97,19 +107,25 @@ function LogTable({ logs, sort, onSort }: { logs: FoundLog[]; sort: string; onSo
   );
   return (
     <Table
-      label="Logs"
+      label={asTopics ? "Topics" : "Logs"}
       rows={logs}
       rowKey={({ log }) => log.id}
       columns={[
         { title: "Name", sort: by("name"), cell: name },
-        { title: "Entries", sort: by("entries"), right: true, cell: ifKnown((log) => count(entryCount(log))) },
+        asTopics === true && { title: "Partitions", right: true, cell: ({ log }) => count(log.partitions || 1) },
+        {
+          title: asTopics ? "Records" : "Entries",
+          sort: by("entries"),
+          right: true,
+          cell: ifKnown((log) => count(entryCount(log))),
+        },
         { title: "Size", sort: by("size"), right: true, cell: ifKnown((log) => size(log.bytes)) },
         {
           title: "Last append",
           sort: by("appended"),
           cell: ifKnown((log) => (log.lastAppendMicros === "0" ? "–" : moment(log.lastAppendMicros))),
         },
-        { title: "Writer", cell: ifKnown((log) => log.writer || "–") },
+        !asTopics && { title: "Writer", cell: ifKnown((log) => log.writer || "–") },
         { title: "Durability", cell: ifKnown((log) => (usesJournal(log.config) ? "journal" : "bucket")) },
         { title: "Retention", cell: ifKnown((log) => retentionText(log.config)) },
         { title: "Created", sort: by("created"), cell: ifKnown((log) => moment(log.createdMicros)) },

@@ -1,0 +1,147 @@
+package browse
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// The limits of a page. Its first record may have more bytes.
+const (
+	recordsMax     = 100
+	bytesMax       = 4 << 20
+	headerOverhead = 64
+)
+
+// Page is the result of one call.
+type Page struct {
+	Records []*Record `json:"records"` // in the direction of the query
+	// Cutoff is the nearest match that did not fit. Nothing beyond it was sought.
+	Cutoff *Position `json:"cutoff,omitempty"`
+	// Rest was not scanned, and may hold records that belong to the page.
+	Rest []Range `json:"rest,omitempty"`
+	Gaps []Gap   `json:"gaps,omitempty"`
+
+	// A call that continues a search sets neither of these.
+	Ends      []End  `json:"ends,omitempty"` // by partition
+	Undecided uint64 `json:"undecided"`      // LSNs in or behind open transactions
+
+	Counts   Counts   `json:"counts"`
+	Warnings []string `json:"warnings,omitempty"` // about the filter
+
+	mu       sync.Mutex
+	backward bool
+	bytes    int
+	sample   uint64 // records that Warnings rest on
+}
+
+// Gap is a range that the query covers, and that was trimmed or is lost.
+type Gap struct {
+	Range
+	Lost bool `json:"lost"`
+}
+
+// Counts are those of api.FilterCounts.
+type Counts struct {
+	Scanned      uint64 `json:"scanned"`
+	Matched      uint64 `json:"matched"`
+	MissingField uint64 `json:"missingField"`
+	NotJSON      uint64 `json:"notJson"`
+	Failed       uint64 `json:"failed"`
+}
+
+// Record has the JSON form of wpd.log.v1.Entry, and a partition.
+type Record struct {
+	Position
+	Headers []Header `json:"headers"`
+	Data    []byte   `json:"data"`
+	bytes   int
+}
+
+// Header has BinaryKey in place of a key that is not UTF-8.
+type Header struct {
+	Key       string `json:"key"`
+	BinaryKey []byte `json:"binaryKey,omitempty"`
+	Value     []byte `json:"value"`
+}
+
+func newPage(q Query) *Page {
+	return &Page{Records: []*Record{}, Cutoff: q.Cutoff, backward: q.Backward}
+}
+
+// Bytes estimates the memory of the records.
+func (p *Page) Bytes() int { return p.bytes }
+
+func (p *Page) cutoff() *Position {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.Cutoff
+}
+
+func (p *Page) order(a, b Position) int {
+	if p.backward {
+		return b.compare(a)
+	}
+	return a.compare(b)
+}
+
+// offer adds a match, and drops the furthest ones that exceed the limits. So the page always has
+// every offered record that is nearer than Cutoff.
+func (p *Page) offer(partition int, e api.Match) {
+	at := Position{e.Time, partition, e.LSN}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.Cutoff != nil && p.order(at, *p.Cutoff) >= 0 {
+		return
+	}
+	i, _ := slices.BinarySearchFunc(p.Records, at, func(r *Record, at Position) int { return p.order(r.Position, at) })
+	p.Records = slices.Insert(p.Records, i, copyOf(at, e))
+	p.bytes += p.Records[i].bytes
+	for n := len(p.Records); n > recordsMax || n > 1 && p.bytes > bytesMax; n-- {
+		last := p.Records[n-1]
+		p.Cutoff, p.bytes = new(last.Position), p.bytes-last.bytes
+		p.Records = slices.Delete(p.Records, n-1, n)
+	}
+}
+
+// copyOf copies the entry's bytes, which would keep their whole fragment in memory.
+func copyOf(at Position, e api.Match) *Record {
+	r := &Record{Position: at, Headers: make([]Header, len(e.Headers)), Data: append([]byte{}, e.Data...), bytes: len(e.Data)}
+	for i, h := range e.Headers {
+		r.Headers[i].Value = append([]byte{}, h.Value...)
+		if utf8.ValidString(h.Key) {
+			r.Headers[i].Key = strings.Clone(h.Key)
+		} else {
+			r.Headers[i].BinaryKey = []byte(h.Key)
+		}
+		r.bytes += headerOverhead + len(h.Key) + len(h.Value)
+	}
+	return r
+}
+
+func (p *Page) addGap(g Gap) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, old := range slices.Backward(p.Gaps) {
+		if old.Partition == g.Partition && old.Lost == g.Lost && (old.To == g.From || g.To == old.From) {
+			p.Gaps[i].From, p.Gaps[i].To = min(old.From, g.From), max(old.To, g.To)
+			return
+		}
+	}
+	p.Gaps = append(p.Gaps, g)
+}
+
+// count adds what a worker has scanned. The warnings are those of the largest sample.
+func (p *Page) count(scanned uint64, f *filter.Filter) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	sum, c := p.Counts, f.Counts()
+	p.Counts = Counts{sum.Scanned + scanned, sum.Matched + c.Matched, sum.MissingField + c.MissingField, sum.NotJSON + c.NotJSON, sum.Failed + c.Failed}
+	if c.Scanned > p.sample {
+		p.sample, p.Warnings = c.Scanned, f.Warnings()
+	}
+}

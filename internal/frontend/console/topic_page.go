@@ -1,0 +1,103 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/console/browse"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	topicRecords = "console/TopicRecords"
+	// recordsBodyBytesMax has room for a few ranges of each partition.
+	recordsBodyBytesMax = 256 << 10
+	// A long search takes many calls, so that it shows progress and other searches get their turn.
+	scanTime    = time.Second
+	scansAtOnce = 4
+	// scanTimeout frees the turn of a call whose partition does not answer.
+	scanTimeout = 15 * time.Second
+	// Pages above smallPageBytes count against pagesBytesMax until they are sent.
+	smallPageBytes = 128 << 10
+	pagesBytesMax  = 32 << 20
+)
+
+// recordReader serves the records of a topic's page.
+type recordReader struct {
+	Config
+	scans, pages *semaphore.Weighted
+}
+
+func newRecordReader(c Config) *recordReader {
+	return &recordReader{c, semaphore.NewWeighted(scansAtOnce), semaphore.NewWeighted(pagesBytesMax)}
+}
+
+type recordsRequest struct {
+	Topic string         `json:"topic"`
+	ID    fragment.LogID `json:"id,string"` // of partition 0, which tells the lives of a name apart
+	// Incarnation is that of the answer that the query's LSNs come from; 0: there is none.
+	Incarnation uint64 `json:"incarnation,string"`
+	browse.Query
+}
+
+type recordsPage struct {
+	*browse.Page
+	Incarnation uint64 `json:"incarnation,string"`
+}
+
+func (r *recordReader) read(ctx context.Context, who caller, q recordsRequest) (page recordsPage, err error) {
+	if err := who.Allow(auth.Read, q.Topic); err != nil {
+		return page, err
+	}
+	var logs []fragment.LogID
+	r.Node.View(func(s *fsm.State) {
+		page.Incarnation = s.Cluster().Incarnation
+		for _, l := range partitionsOf(s, q.Topic) {
+			logs = append(logs, l.ID)
+		}
+	})
+	if _, ok := topics.NameOf(q.Topic); !ok || fsm.Internal(q.Topic) || len(logs) == 0 || logs[0] != q.ID {
+		return page, fmt.Errorf("topic %.300q with id %d: %w", q.Topic, q.ID, api.ErrNotFound)
+	}
+	if q.Incarnation != 0 && q.Incarnation != page.Incarnation {
+		return page, fmt.Errorf("%w: the cluster was recovered meanwhile, and may have given offsets out again; reload the page", api.ErrInvalid)
+	}
+	if err := r.scans.Acquire(ctx, 1); err != nil {
+		return page, err
+	}
+	defer r.scans.Release(1)
+	scanning, cancel := context.WithTimeout(ctx, scanTimeout)
+	defer cancel()
+	if page.Page, err = browse.Read(scanning, r.Logs, logs, q.Query, scanTime); err != nil {
+		return page, err
+	}
+	if size := min(int64(page.Bytes()), pagesBytesMax); size > smallPageBytes {
+		if !r.pages.TryAcquire(size) {
+			return page, &api.BusyError{What: "the console is sending too many large records", RetryAfter: time.Second}
+		}
+		context.AfterFunc(ctx, func() { r.pages.Release(size) })
+	}
+	return page, who.Valid()
+}
+
+type topicSetting struct {
+	Name     string `json:"name"`
+	Default  string `json:"default"`
+	Help     string `json:"help"`
+	Unlisted bool   `json:"unlisted"`
+}
+
+// topicSettings describes the settings that any topic has.
+func topicSettings(context.Context, caller, struct{}) (all []topicSetting, _ error) {
+	for _, s := range topics.Settings {
+		all = append(all, topicSetting{s.Name, s.Default, s.Help, s.Unlisted})
+	}
+	return all, nil
+}

@@ -1,0 +1,107 @@
+// Calls about topics. Names are written as those of logs: with a slash where Kafka has two dots.
+
+import type { Counts, Entry } from "./entries";
+import type { Hold, Log, LogConfig } from "./logs";
+import { call } from "./transport";
+
+/** Without a value, a change returns the setting to its default. */
+export interface Setting {
+  name: string;
+  value?: string;
+}
+
+export interface Topic {
+  name: string;
+  kafkaName: string;
+  id: string;
+  partitions: number;
+  config?: LogConfig;
+  configVersion: string;
+  /** Those that are set. */
+  settings: Setting[];
+  createdMicros: string;
+  /** The name is empty if the source is deleted, or hidden from the caller. */
+  forkOf?: { name: string; id: string };
+}
+
+export interface Partition extends Pick<Log, "firstLsn" | "tailLsn" | "bytes" | "writer" | "cleaning"> {
+  log: string;
+  lowestHold?: Hold;
+}
+
+export interface SettingInfo {
+  name: string;
+  default: string;
+  help: string;
+  unlisted: boolean;
+}
+
+/** The place before a record, in the order of append time, partition and LSN. LSN 0 stands for the time alone. */
+export interface Position {
+  timeMicros: string;
+  partition: number;
+  lsn: string;
+}
+
+export type TopicRecord = Entry & Position;
+
+export interface Range {
+  partition: number;
+  from: string;
+  to: string;
+}
+
+/** Package browse describes the fields of the query and the page. */
+export interface RecordsQuery {
+  partition?: number;
+  key?: string;
+  where?: string;
+  backward?: boolean;
+  at?: Position;
+  since?: { lsn: string }[];
+  rest?: Range[];
+  cutoff?: Position;
+  incarnation?: string;
+}
+
+export interface RecordsPage {
+  records: TopicRecord[];
+  cutoff?: Position;
+  rest?: Range[];
+  gaps?: (Range & { lost: boolean })[];
+  ends?: { lsn: string }[];
+  undecided: number;
+  counts: Counts<number>;
+  warnings?: string[];
+  incarnation?: string;
+}
+
+export const offsetAt = (lsn: string) => String(BigInt(lsn) - 1n);
+
+const topics = "wpd.log.v1.TopicService/";
+
+export const getTopic = (name: string, signal?: AbortSignal) =>
+  call<{ topic: Topic; partitions: Partition[] }>(topics + "GetTopic", { name }, { signal });
+
+export const describeSettings = (signal: AbortSignal) => call<SettingInfo[]>("console/TopicSettings", {}, { signal });
+
+export const readRecords = (topic: string, id: string, query: RecordsQuery, signal: AbortSignal) =>
+  call<RecordsPage>("console/TopicRecords", { topic, id, ...query }, { signal });
+
+export const createTopic = (name: string, partitions: number, settings: Setting[]) =>
+  call(topics + "CreateTopic", { name, partitions, settings });
+
+/** Fails if the topic has changed since it was read. */
+export const configureTopic = ({ name, id, configVersion }: Topic, settings: Setting[]) =>
+  call(topics + "ConfigureTopic", { name, id, configVersion, settings });
+
+export async function growTopic({ name, id }: Topic, partitions: number) {
+  // GrowTopic takes no id.
+  if ((await getTopic(name)).topic.id !== id) throw new Error("This topic was deleted, and another has its name.");
+  await call(topics + "GrowTopic", { name, partitions });
+}
+
+export const deleteTopic = ({ name, id }: Topic, erase: boolean) => call(topics + "DeleteTopic", { name, id, erase });
+
+export const forkTopic = (source: Topic, fork: { name: string; atMicros?: bigint; groups: { from: string; to: string }[] }) =>
+  call<{ warnings: string[] }>("wpd.log.v1.TopicForkService/ForkTopic", { source: source.name, sourceId: source.id, ...fork });

@@ -1,0 +1,36 @@
+import { useLayoutEffect, useState } from "preact/hooks";
+import { Field } from "../../components/field";
+import type { Params } from "../../lib/route";
+import { startOf, ViewButtons, type ViewProps } from "../entries/controls";
+import type { Selection } from "./selection";
+
+export function Controls({ selection, go, ...view }: ViewProps & { selection: Selection; go: (params: Params) => void }) {
+  const [form, setForm] = useState(selection);
+  useLayoutEffect(() => setForm(selection), [selection]);
+  const bind = (name: Exclude<keyof Selection, "live">) => ({
+    value: form[name],
+    onInput: (value: string) => setForm({ ...form, [name]: value }),
+  });
+
+  function onSubmit(event: Event) {
+    event.preventDefault();
+    const from = startOf(form.from);
+    go({
+      partition: form.partition.trim(),
+      key: form.key,
+      where: form.where.trim(),
+      from,
+      live: selection.live && !from ? "1" : "",
+    });
+  }
+  return (
+    <form class="toolbar entry-controls record-controls" aria-label="Select records" onSubmit={onSubmit}>
+      <Field label="Partition" {...bind("partition")} placeholder="all" />
+      <Field label="From" {...bind("from")} placeholder="Time, -5m or offset" />
+      <Field label="Key" {...bind("key")} placeholder="The whole key" />
+      <Field label="Filter" {...bind("where")} placeholder="A word, or json.status >= 500" />
+      <button type="submit">Apply</button>
+      <ViewButtons {...view} live={selection.live} />
+    </form>
+  );
+}

@@ -1,0 +1,103 @@
+import { useCallback } from "preact/hooks";
+import { hasReason } from "../../api/errors";
+import { whoAmI } from "../../api/identity";
+import { usesJournal } from "../../api/logs";
+import { getTopic } from "../../api/topics";
+import { DialogButton } from "../../components/dialog";
+import { PageHeader } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { Tabs } from "../../components/tabs";
+import { useQuery } from "../../hooks/use-query";
+import { visible } from "../../lib/bytes";
+import { plural, size } from "../../lib/format";
+import { href, type Params } from "../../lib/route";
+import { useIdentity } from "../../session";
+import { GroupsCard } from "../consumers/groups-card";
+import { RecordsTab } from "../records/tab";
+import { DeleteDialog } from "./delete-dialog";
+import { ForkDialog } from "./fork-dialog";
+import { logNameOf } from "./form";
+import { PartitionsTab } from "./partitions-tab";
+import { SettingsTab } from "./settings-tab";
+import { recordCount, type TopicView } from "./view";
+
+export function TopicPage({ name: given, params }: { name: string; params: Params }) {
+  const name = logNameOf(given);
+  const query = useQuery(useCallback((signal) => Promise.all([getTopic(name, signal), whoAmI({ signal }, name)]), [name]));
+  const gone = hasReason(query.error, "NOT_FOUND", "DELETED");
+  return (
+    <>
+      {(gone || !query.data) && <PageHeader title={visible(name)} />}
+      {gone ? (
+        <div class="card">
+          <Empty title="There is no topic of this name">
+            It may have been deleted. <a href={href("topics")}>Go to the topics</a>
+          </Empty>
+        </div>
+      ) : (
+        <Loaded query={query}>
+          {([found, { can }]) => (
+            <OneTopic
+              key={found.topic.id}
+              view={{ ...found, can: (p) => can.includes(p), reload: query.reload }}
+              params={params}
+            />
+          )}
+        </Loaded>
+      )}
+    </>
+  );
+}
+
+function OneTopic({ view, params }: { view: TopicView; params: Params }) {
+  const { topic, partitions, can } = view;
+  const identity = useIdentity();
+  const titles = [...(can("read") ? ["Records"] : []), "Partitions", "Groups", "Settings"];
+  const ids = titles.map((title) => title.toLowerCase());
+  const tab = ids.find((id) => id === params.tab) ?? ids[0] ?? "";
+  const actions = (
+    <>
+      {can("read") && identity.create && (
+        <DialogButton label="Fork">{(close) => <ForkDialog {...view} onClose={close} />}</DialogButton>
+      )}
+      {can("delete") && (
+        <DialogButton class="destructive" label="Delete">
+          {(close) => <DeleteDialog {...view} onClose={close} />}
+        </DialogButton>
+      )}
+    </>
+  );
+  return (
+    <>
+      <PageHeader title={topic.name} actions={actions}>
+        <span>{plural(topic.partitions, "partition")}</span>
+        <span title="Including aborted records and the markers of transactions">{plural(recordCount(partitions), "record")}</span>
+        <span>{size(partitions.reduce((sum, { bytes }) => sum + BigInt(bytes), 0n))}</span>
+        <span>{usesJournal(topic.config) ? "Journal" : "Bucket"} durability</span>
+        {topic.config?.compaction?.enabled && <span>Compacted by key</span>}
+        {topic.config?.encrypt && <span>Encrypted</span>}
+        {topic.kafkaName !== topic.name && <span>In Kafka: {topic.kafkaName}</span>}
+        {topic.forkOf && (
+          <span>
+            Fork of{" "}
+            {topic.forkOf.name ? (
+              <a href={href("topic", { name: topic.forkOf.name })}>{topic.forkOf.name}</a>
+            ) : (
+              `topic ${topic.forkOf.id}`
+            )}
+          </span>
+        )}
+      </PageHeader>
+      <Tabs
+        label="Topic"
+        titles={titles}
+        current={tab}
+        link={(id) => href("topic", { ...params, tab: id === ids[0] ? "" : id })}
+      />
+      {tab === "records" && <RecordsTab topic={topic} params={params} />}
+      {tab === "partitions" && <PartitionsTab view={view} params={params} />}
+      {tab === "groups" && <GroupsCard params={{ q: topic.name }} />}
+      {tab === "settings" && <SettingsTab {...view} />}
+    </>
+  );
+}
