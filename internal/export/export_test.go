@@ -317,6 +317,15 @@ func TestFollow(t *testing.T) {
 	})
 }
 
+func TestFollowSaysWhyItsLastPassFailed(t *testing.T) {
+	var warning error
+	x := newWorld(t, &fakeLog{down: true}).exporter(Config{Warn: func(err error) { warning = err }})
+	ctx, stop := context.WithCancel(t.Context())
+	stop()
+	require.ErrorIs(t, x.Follow(ctx, time.Minute), wpd.ErrUnavailable)
+	require.ErrorIs(t, warning, wpd.ErrUnavailable)
+}
+
 // TestLargestEntries checks that a file stays within the store's limit when nothing compresses,
 // and when columns repeat an entry several times.
 func TestLargestEntries(t *testing.T) {

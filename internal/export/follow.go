@@ -39,7 +39,11 @@ func follow(ctx context.Context, interval time.Duration, pass func(context.Conte
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastPassTimeout)
 	defer cancel()
-	return pass(ctx)
+	err := pass(ctx)
+	if err != nil && ctx.Err() == nil { // an interrupted command reports no other error
+		warn(fmt.Errorf("the last pass failed: %w", err))
+	}
+	return err
 }
 
 func transient(err error) bool {
