@@ -362,6 +362,9 @@ func (s *Service) storeGeneration(t *table, name, token string, next *Generation
 	} else if err != nil {
 		next.ProtocolType, owner = "", old.token
 	}
+	if old != nil && len(old.generation.Members) == 0 && len(next.Members) > 0 {
+		t.forgetEpochs(name)
+	}
 	t.setGeneration(name, next)
 	t.setToken(name, owner)
 	return nil

@@ -94,6 +94,18 @@ func (s *Service) commit(t *table, name, token string, offsets []Offset) error {
 	return nil
 }
 
+// forgetEpochs prepares a group's offsets for its first members. Records have no leader epoch here, so a
+// stored one was copied from another cluster. franz-go compares epochs before offsets, and would never
+// commit beyond it.
+func (t *table) forgetEpochs(name string) {
+	for log, o := range t.groups[name].offsets {
+		if o.Epoch != 0 {
+			o.Epoch = 0
+			t.setOffset(name, log, o)
+		}
+	}
+}
+
 // Committed is an offset, and the partition that it is about.
 type Committed struct {
 	Offset

@@ -200,3 +200,20 @@ func TestLeaderEpochZeroMeansNone(t *testing.T) {
 		require.Equal(w, []int64{3, -1}, []int64{got.Offset, int64(got.LeaderEpoch)})
 	})
 }
+
+func TestCopiedLeaderEpochsEndWithTheFirstMember(t *testing.T) {
+	inWorld(t, 1, nil, func(w *world) {
+		for group, join := range map[string]func(){
+			"classic":     func() { w.settle(w.member("classic")) },
+			"incremental": func() { require.NoError(w, w.consumer("incremental", "c").beat()) },
+		} {
+			tool := w.member(group)
+			require.EqualValues(w, 7, tool.commitAndFetch(8).LeaderEpoch)
+			join()
+			require.EqualValues(w, -1, tool.fetch(7).LeaderEpoch, group)
+			w.pass(time.Second)
+			got := tool.at(0).fetch(7)
+			require.Equal(w, []int64{8, -1}, []int64{got.Offset, int64(got.LeaderEpoch)}, group)
+		}
+	})
+}
