@@ -156,8 +156,8 @@ func (f *follow) reset() {
 	}
 }
 
-// addReader counts a stream that follows the log. The stream calls removeReader
-// when it stops.
+// addReader counts a stream that follows the log, or a call that waits for its tail. Either calls
+// removeReader when it stops.
 func (s *Service) addReader(l *Log) {
 	s.follows.mu.Lock()
 	defer s.follows.mu.Unlock()

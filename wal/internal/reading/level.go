@@ -59,6 +59,14 @@ func (s *Service) atLeast(ctx context.Context, l *Log, lsn fragment.LSN) error {
 // the view must not get older than most, unless that is 0. Errors: those of ctx; ErrDeleted, ErrClosed,
 // *api.LagError.
 func (s *Service) awaitTail(ctx context.Context, l *Log, most time.Duration, enough func(durable fragment.LSN) bool) error {
+	s.addReader(l)
+	defer s.removeReader(l)
+	return s.awaitWatchedTail(ctx, l, most, enough)
+}
+
+// awaitWatchedTail is awaitTail for a caller that has called addReader. Nothing else wakes it when the log
+// moves between two other nodes.
+func (s *Service) awaitWatchedTail(ctx context.Context, l *Log, most time.Duration, enough func(durable fragment.LSN) bool) error {
 	for n := 0; ; n++ {
 		l.mu.Lock()
 		durable, deleted, moved := l.durable, l.deleted, l.moved

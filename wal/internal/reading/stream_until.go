@@ -17,12 +17,12 @@ import (
 func (st *stream) await(ctx context.Context, behind func(fragment.LSN) bool) error {
 	s, l, most := st.s, st.l, st.r.Level.MaxLag
 	if st.r.Until == 0 {
-		return s.awaitTail(ctx, l, most, behind)
+		return s.awaitWatchedTail(ctx, l, most, behind)
 	}
 	// Entries carry the wall clock, which may be set back while a timer runs.
 	for until := time.UnixMicro(int64(st.r.Until)); time.Now().Before(until); {
 		timed, cancel := context.WithDeadline(ctx, until)
-		err := s.awaitTail(timed, l, most, behind)
+		err := s.awaitWatchedTail(timed, l, most, behind)
 		expired := timed.Err() != nil && ctx.Err() == nil
 		cancel()
 		if !expired {
