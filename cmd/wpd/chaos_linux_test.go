@@ -66,9 +66,9 @@ func (c *chaos) run() {
 		"late create behind a seal": figures.Scale(0, 1),
 		"kill of a client":          figures.Scale(1, 4),
 	}
+	finishTable := c.startTable()
 	stop := c.switchDurability("c")
 	kafka := c.startKafka()
-	finishTable := c.startTable()
 	c.happen(want)
 	c.recover()
 	stop()

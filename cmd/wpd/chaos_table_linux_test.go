@@ -39,11 +39,12 @@ func (c *chaos) startTable() (finish func()) {
 			}
 		})
 	}
+	// With the default gc_interval, few nodes live long enough during the faults to clean.
+	c.await("a replay over cleaned LSNs", func() bool {
+		c.areWell()
+		return table.Replays() > 0
+	})
 	return func() {
-		c.await("a replay over cleaned LSNs", func() bool {
-			c.areWell()
-			return table.Replays() > 0
-		})
 		cancel()
 		all.Wait()
 		log, err := c.client.Log(c.ctx, table.Name)
