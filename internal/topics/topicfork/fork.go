@@ -109,14 +109,20 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 	for _, p := range c.partitions {
 		points = append(points, p.at)
 	}
-	return c.Forker.Fork(ctx, c.source, name, points)
+	fork, err := c.Forker.Fork(ctx, c.source, name, points)
+	if errors.Is(err, api.ErrInvalid) { // a cleaning may have overtaken the fork points, and the next attempt finds new ones
+		if now, gone := c.logsOf(c.source); gone == nil && !slices.EqualFunc(logs, now, func(a, b *fsm.Log) bool { return a.Base.ID() == b.Base.ID() }) {
+			return nil, fmt.Errorf("%w: topic %q was cleaned during the fork", api.ErrUnavailable, c.source.Name)
+		}
+	}
+	return fork, err
 }
 
 // findTails sets the fork points to tails between which no commit is split. It pauses commits only if that may matter,
 // and only when all partitions have just answered, so that the pause is short.
 func (c *call) findTails(ctx context.Context) error {
 	tails := func() error {
-		return c.each(ctx, func(ctx context.Context, p *partition) (err error) {
+		return c.each(ctx, topics.ForksAtOnce, func(ctx context.Context, p *partition) (err error) {
 			p.at, err = c.Logs.Tail(ctx, p.log.ID, api.Level{Linearizable: true})
 			return err
 		})
@@ -124,7 +130,7 @@ func (c *call) findTails(ctx context.Context) error {
 	if err := tails(); err != nil {
 		return err
 	}
-	if err := c.each(ctx, c.upload); err != nil {
+	if err := c.each(ctx, topics.ForksAtOnce, c.upload); err != nil {
 		return err
 	}
 	if len(c.groups) == 0 && !slices.ContainsFunc(c.partitions, func(p *partition) bool { return p.markersEnd != 0 }) {
@@ -134,7 +140,7 @@ func (c *call) findTails(ctx context.Context) error {
 	if err := txn.BetweenCommits(ctx, c.Pause, func() error { return cmp.Or(c.readOffsets(ctx), tails()) }); err != nil {
 		return err
 	}
-	return c.each(ctx, c.upload)
+	return c.each(ctx, topics.ForksAtOnce, c.upload)
 }
 
 // upload brings a partition into the bucket up to its fork point, and sets its markersEnd.
@@ -177,9 +183,9 @@ func (c *call) logsOf(t *topics.Topic) (logs []*fsm.Log, err error) {
 }
 
 // each calls f for all partitions, several at a time.
-func (c *call) each(ctx context.Context, f func(context.Context, *partition) error) error {
+func (c *call) each(ctx context.Context, atOnce int, f func(context.Context, *partition) error) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(topics.ForksAtOnce)
+	g.SetLimit(atOnce)
 	for n, p := range c.partitions {
 		g.Go(func() error {
 			if err := f(ctx, p); errs.Has[*api.TrimmedError](err) {

@@ -1,6 +1,7 @@
 package topicfork
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -23,6 +25,8 @@ const (
 	clockSkew = fragment.Micros(5e6)
 	// commitsMax bounds the memory of a search.
 	commitsMax = 1 << 19
+	// scansAtOnce is high because streams that run together share their requests, and the node bounds their memory.
+	scansAtOnce = 512
 )
 
 // commit is a marker that commits.
@@ -36,6 +40,7 @@ type commit struct {
 type search struct {
 	asked   fragment.LSN // the fork point that the time alone gives
 	from    fragment.LSN // where commits begins
+	to      fragment.LSN // where the next scan ends
 	commits []commit     // by LSN
 }
 
@@ -48,34 +53,33 @@ func (c *call) lowerTo(ctx context.Context, t fragment.Micros) error {
 		return fmt.Errorf("%w: the time %s is in the future; leave it out to fork all records", api.ErrInvalid, timeText(t))
 	}
 	var count atomic.Int64
-	err := c.each(ctx, func(ctx context.Context, p *partition) (err error) {
-		if p.at, err = c.seek(ctx, p, t); err != nil {
-			return err
-		}
-		p.asked, p.from = p.at, p.at
-		return c.scan(ctx, p, p.markersEnd, t+clockSkew, &count)
-	})
+	err := c.searchFrom(ctx, t, t+clockSkew, &count)
+	for _, p := range c.partitions {
+		p.at, p.asked = p.from, p.from
+	}
 	out := leftOut{}
-	for searched := fragment.Micros(math.MaxInt64); err == nil; {
+	for searched := t; err == nil; {
 		since := out.lower(c.partitions)
 		if since >= searched {
 			return c.checkRemoved(t, out)
 		}
-		searched = since
-		err = c.each(ctx, func(ctx context.Context, p *partition) error {
-			if p.markersEnd == 0 {
-				return nil
-			}
-			from, err := c.seek(ctx, p, since)
-			if err != nil {
-				return err
-			}
-			to := min(p.from, p.markersEnd)
-			p.from = min(p.from, from)
-			return c.scan(ctx, p, to, math.MaxInt64, &count)
-		})
+		searched, err = since, c.searchFrom(ctx, since, math.MaxInt64, &count)
 	}
 	return err
+}
+
+// searchFrom extends the known commits of all partitions back to a time. until is that of scan.
+func (c *call) searchFrom(ctx context.Context, since, until fragment.Micros, count *atomic.Int64) error {
+	err := c.each(ctx, topics.ForksAtOnce, func(ctx context.Context, p *partition) error {
+		known := cmp.Or(p.from, p.at)
+		from, err := c.seek(ctx, p, since)
+		p.from, p.to = min(from, known), min(known, p.markersEnd)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return c.each(ctx, scansAtOnce, func(ctx context.Context, p *partition) error { return c.scan(ctx, p, until, count) })
 }
 
 // seek returns the first LSN of a time or later, between the end of the cleaned part and the fork point.
@@ -89,10 +93,10 @@ func (c *call) seek(ctx context.Context, p *partition, t fragment.Micros) (fragm
 	return min(max(stream.Position(), p.log.First), p.at), stream.Close()
 }
 
-// scan puts the commits of [p.from, to) in front of those that are known. It stops once no transaction is left that began before until.
-func (c *call) scan(ctx context.Context, p *partition, to fragment.LSN, until fragment.Micros, count *atomic.Int64) (refused error) {
+// scan puts the commits of [p.from, p.to) in front of those that are known. It stops once no transaction is left that began before until.
+func (c *call) scan(ctx context.Context, p *partition, until fragment.Micros, count *atomic.Int64) (refused error) {
 	var found []commit
-	err := txn.Markers(ctx, c.Logs.Read, p.log.ID, p.from, to, func(b fragment.Batch, m txn.MarkerInfo) bool {
+	err := txn.Markers(ctx, c.Logs.Read, p.log.ID, p.from, p.to, func(b fragment.Batch, m txn.MarkerInfo) bool {
 		switch {
 		case !b.Commits():
 		case m.Producer == 0:
