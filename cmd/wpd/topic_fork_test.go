@@ -6,13 +6,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 )
 
 func TestTopicForkCommand(t *testing.T) {
 	t.Parallel()
 	w := serverWorld(t)
 	w.OK("topic", "create", "t", "--partitions", "2", "--config", "cleanup.policy=", "--config", "message.timestamp.type=LogAppendTime")
-	w.OK("append", "t~1", "a")
+	w.OK("append", "t~1", clitest.InputFile(t, "a\n"))
 	w.OK("group", "reset", "a=b", "--topic", "t", "--to", "latest")
 	for args, says := range map[string]string{
 		"t f~1": "its topic is f", "t t": "exists already", "none f": "wpd topic list", "t f --at 5": "--at is", "t f --at 2999-01-01": "future",

@@ -14,11 +14,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/testcluster"
@@ -230,8 +232,15 @@ func TestTopicForkIsIndependent(t *testing.T) {
 		w.kill(0)
 		w.holds("second", "a own", "c", "", "")
 
-		_, c := w.recover(bucket)
+		_, c := w.recover(bucket.Clone())
 		require.Equal(w, "c", w.read(must(c.Log(ctx, "f~1")), wpd.Earliest), "no chain has this partition")
+
+		for _, key := range bucket.Keys(checkpoint.Prefix) {
+			w.ok(bucket.Delete(ctx, key))
+		}
+		r := must(node.OpenRecovery(ctx, node.RecoverConfig{Store: blobstore.New(bucket, blobstore.Options{}), DataDir: w.TempDir()}))
+		defer r.Close()
+		require.Contains(w, fmt.Sprint(must(r.Run(ctx)).Conflicts), "only 1 of its 3 partitions")
 	})
 }
 

@@ -66,6 +66,9 @@ func (a *adoption) topic(name string, logs []*fsm.Log) error {
 	if partitions == 0 {
 		return nil // a plain log
 	}
+	if model.Fork != nil && model.Name != name && id > a.in.Base.HighestLog() && len(kept) < partitions {
+		a.report.conflict("topic %s was forked after the metadata were saved, and the bucket has only %d of its %d partitions: the others lack their shared records", name, len(kept), partitions)
+	}
 	config := model.Config
 	config.Topic.ID, config.Topic.Partitions = id, uint32(partitions)
 	if newest > a.in.Base.HighestAttachment() { // it was attached after the metadata were saved
