@@ -42,6 +42,8 @@ test("a topic's records", async ({ ui, page, cluster }) => {
   await expect(page.getByText("Searched the whole topic.")).toBeVisible();
   await ui.inspect("topic-search");
 
+  await ui.go("topic?name=purchases&where=tombstone");
+  await expect(rows).toHaveText([/customer-7.*tombstone/]);
   await ui.go("topic?name=purchases&from=3");
   await expect(page.getByRole("alert")).toContainText("Name a partition");
   await ui.go("topic?name=purchases&from=26&partition=2");
@@ -88,6 +90,21 @@ test("a live topic grows, gets a burst, and is created again", async ({ ui, page
   await create(cluster, "ticks", 2);
   await cluster.append("ticks~1", [record("k", "second life")]);
   await expect(ui.rows("Records")).toHaveText([/second life/]);
+});
+
+test("a live topic with journals outlasts a writer", async ({ ui, cluster }) => {
+  const settings = [
+    { name: "wpd.durability", value: "journal" },
+    { name: "wpd.encrypt", value: "true" },
+  ];
+  await cluster.call(topics + "CreateTopic", { name: "payments", partitions: 3, settings });
+  for (const p of range(0, 2)) await cluster.append(`payments~${p}`, [record(p, "before")]);
+  const { writer } = await cluster.log("payments~0");
+  await ui.open("topic?name=payments&live=1", { node: writer === "n1" ? "n2" : "n1" });
+  await expect(ui.rows("Records")).toHaveCount(3);
+  expect(await cluster.kill(writer)).toBe("SIGKILL");
+  await cluster.wpd(["append", "payments~0"], "after\n");
+  await expect(ui.rows("Records")).toHaveText([/before/, /before/, /before/, /after/]);
 });
 
 test("create, change, fork and delete a topic", async ({ ui, page, cluster }) => {

@@ -1,5 +1,5 @@
 /** What only an expression has: an operator, a call, an index, or a field of an entry. */
-const syntax = /[=<>()[\]]|&&|\|\||^!|\b(json|headers)\.\w|\bin (json|headers)\b/;
+const syntax = /[=<>()[\]]|&&|\|\||^!|^tombstone$|\b(json|headers)\.\w|\bin (json|headers)\b/;
 
 /** Returns the CEL expression for what was typed as a filter. Plain words, or anything in quotes, are searched in the text. */
 export function expressionOf(typed: string): string {

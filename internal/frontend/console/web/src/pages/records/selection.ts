@@ -1,6 +1,6 @@
 // What the URL selects of a topic's records.
 
-import type { Position, RecordsQuery } from "../../api/topics";
+import { offsetAt, type Position, type RecordsQuery } from "../../api/topics";
 import { decode, toText } from "../../lib/bytes";
 import { parseTime } from "../../lib/position";
 import { escaped, keyText, parseKey } from "../../lib/record";
@@ -46,4 +46,13 @@ export function whereFlag({ key, where }: Selection): string {
     ? `bytes(key) == b"${escaped(bytes)}"`
     : `key == ${JSON.stringify(toText(bytes))}`;
   return where ? `${test} && (${expressionOf(where)})` : test;
+}
+
+const utc = (micros: bigint) =>
+  new Date(Number(micros / 1000n)).toISOString().replace("Z", `${String(micros % 1000n).padStart(3, "0")}Z`);
+
+/** The CLI's flags for a page. Records of one batch have one time, so times may select more than the page has. */
+export function rangeFlags(first: Position, last: Position, onePartition: boolean) {
+  if (onePartition) return { from: offsetAt(first.lsn), to: last.lsn };
+  return { from: utc(BigInt(first.timeMicros)), until: utc(BigInt(last.timeMicros) + 1n) };
 }

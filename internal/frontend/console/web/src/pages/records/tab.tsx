@@ -8,11 +8,11 @@ import { count, plural } from "../../lib/format";
 import { href, navigate, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { EntryTable } from "../entries/entry-table";
-import { pageRows } from "../entries/reader";
 import { Phase, scanText } from "../entries/summary";
 import { Controls } from "./controls";
 import { Notices } from "./notices";
-import { positionText, whereFlag, type Selection } from "./selection";
+import { compare } from "./search";
+import { positionText, rangeFlags, whereFlag, type Selection } from "./selection";
 import { useRecords, type Records } from "./use-records";
 
 export function RecordsTab({ topic, params }: { topic: Topic; params: Params }) {
@@ -34,7 +34,8 @@ export function RecordsTab({ topic, params }: { topic: Topic; params: Params }) 
     if (new URL(to, location.href).href === location.href) setRefreshes(refreshes + 1);
     else navigate(to);
   }
-  const [first, last] = [rows[0], rows.at(-1)];
+  const first = rows[0];
+  const last = [...rows].sort(compare).at(-1); // a live page may end with a transaction that committed late
   const older = first ? positionText(first) : after;
   const newer = last ? positionText(last, 1n) : before;
   // Turning an incomplete page would pass over the records that it lacks.
@@ -42,7 +43,7 @@ export function RecordsTab({ topic, params }: { topic: Topic; params: Params }) 
   const hasOlder = complete && (backward ? Boolean(page.cutoff) : from !== "earliest");
   const hasNewer = complete && (backward ? !live && before !== "" : Boolean(page.cutoff));
   const flags = { partition, where: whereFlag(selection), format: format === "json" && "json" };
-  const start = from || (first && new Date(Number(BigInt(first.timeMicros) / 1000n)).toISOString());
+  const range = first && last && complete ? rangeFlags(first, last, partition !== "" || topic.partitions === 1) : { from };
 
   return (
     <div class="card">
@@ -83,13 +84,7 @@ export function RecordsTab({ topic, params }: { topic: Topic; params: Params }) 
           <PageButton label="End" onClick={() => go({})} />
         </nav>
       </div>
-      <Command
-        text={
-          live
-            ? cli("topic tail", [topic.name], flags)
-            : cli("topic read", [topic.name], { from: start, limit: String(pageRows), ...flags })
-        }
-      />
+      <Command text={live ? cli("topic tail", [topic.name], flags) : cli("topic read", [topic.name], { ...range, ...flags })} />
     </div>
   );
 }
@@ -98,8 +93,9 @@ const isWhole = ({ from, before, after, live }: Selection) => live || from === "
 
 function coverage(selection: Selection, { page, backward }: Records): string {
   if (page.cutoff) return `There are ${backward ? "older" : "newer"} matches.`;
-  if (!isWhole(selection)) return `Searched from here to the ${backward ? "start" : "end"}.`;
-  return selection.partition ? `Searched all of partition ${selection.partition}.` : "Searched the whole topic.";
+  const whole = selection.partition ? `all of partition ${selection.partition}` : "the whole topic";
+  const searched = isWhole(selection) ? whole : `from here to the ${backward ? "start" : "end"}`;
+  return `Searched ${searched}${page.undecided > 0 || page.gaps?.length ? ", except for the hidden or missing offsets" : ""}.`;
 }
 
 function emptyText(selection: Selection, { phase, page }: Records): string {
@@ -108,5 +104,6 @@ function emptyText(selection: Selection, { phase, page }: Records): string {
   if (selection.live) return filtered ? "Waiting for records that match" : "Waiting for records";
   if (page.rest) return "No match so far";
   if (filtered) return "No record matches";
+  if (page.undecided > 0) return "No record can be read here until a transaction ends";
   return isWhole(selection) && !selection.partition ? "This topic has no committed records" : "There are no records here";
 }
