@@ -28,10 +28,12 @@ const chunksInFlight = 128
 type topicAppending struct {
 	*appending
 	outageNotice
-	flags  *topicAppendCommand
-	opts   []wpd.WriterOption
-	warned sync.Map
-	sent   chan []sentRecord // in the order of the input
+	flags *topicAppendCommand
+	opts  []wpd.WriterOption
+	sent  chan []sentRecord // in the order of the input
+
+	mu     sync.Mutex
+	warned []string
 
 	// Owned by handOver.
 	topic       *topicio.Topic
@@ -62,7 +64,10 @@ func newTopicAppending(cmd *cobra.Command, c *topicAppendCommand, opts []wpd.Wri
 }
 
 func (a *topicAppending) warnOnce(text string) {
-	if _, said := a.warned.LoadOrStore(text, true); !said {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !slices.Contains(a.warned, text) {
+		a.warned = append(a.warned, text)
 		fmt.Fprintln(a.cmd.ErrOrStderr(), "warning:", text)
 	}
 }

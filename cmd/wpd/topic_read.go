@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/topics/topicio"
@@ -27,6 +28,9 @@ type topicReadCommand struct {
 	readCommand
 	partitions []string
 }
+
+// topicReadHeap is about the most that a read of many partitions uses.
+const topicReadHeap = 512 << 20
 
 const topicReadLong = `--where keeps the records for which a CEL expression is true. It can use key (a string, or
 null), text and json (the value), headers, tombstone, offset, size, timestamp (the
@@ -195,6 +199,9 @@ func (c *topicReadCommand) run(cmd *cobra.Command, name string) error {
 		}
 		if err := checkPartitions(t, append(slices.Sorted(maps.Keys(q.FromEach)), q.Partitions...)...); err != nil {
 			return err
+		}
+		if len(t.Partitions) > 1 {
+			memory.PrepareBuffers(topicReadHeap)
 		}
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)

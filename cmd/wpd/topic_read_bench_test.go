@@ -25,7 +25,7 @@ func BenchmarkTopicRead(b *testing.B) {
 }
 
 func benchTopicRead(b *testing.B, size int) {
-	const bytes, rounds = 256 << 20, 5
+	const bytes, rounds = 128 << 20, 5
 	ctx := b.Context()
 	n, err := node.Open(ctx, node.Config{Bucket: connect.FileURL(b.TempDir()), DataDir: b.TempDir(), Listen: "127.0.0.1:0"})
 	require.NoError(b, err)

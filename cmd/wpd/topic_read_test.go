@@ -187,7 +187,7 @@ func TestTopicOrderIsTheSameForAnyBuffer(t *testing.T) {
 	}
 	for where, lines := range want {
 		slices.Sort(lines)
-		for _, buffer := range []int{1, 2000, 9000, 1 << 20} {
+		for _, buffer := range []int{1, 2000, 9000, 1 << 20, 1 << 30} {
 			for _, limit := range []int{0, 1 + random.IntN(len(lines))} {
 				out := &sortableOutput{}
 				r, err := topicio.NewReader(ctx, topic, topicio.Query{Where: where, BufferBytes: buffer, Limit: uint64(limit)}, out)

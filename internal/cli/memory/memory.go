@@ -40,6 +40,9 @@ func TakeBallast(bytes int) {
 // hugePages are asked for once: the advice stays with the addresses, and giving it forces a collection.
 var hugePages sync.Once
 
+// PrepareBuffers asks for huge pages for a command that is about to fill buffers of so many bytes.
+func PrepareBuffers(bytes int64) { hugePages.Do(func() { preferHugePages(bytes) }) }
+
 // Prepare tells Go's runtime how much memory the process should stay
 // below, unless GOMEMLIMIT says so: without it, garbage would be as large as
 // what is in use. And it asks for huge pages for that much. The buffer of journal logs is

@@ -3,7 +3,6 @@ package topicio
 import (
 	"context"
 	"errors"
-	"io"
 	"math"
 	"sync/atomic"
 	"time"
@@ -120,12 +119,7 @@ func (f *following) stream(ctx context.Context, p *partition, from wpd.Position,
 	defer stream.Close() //nolint:errcheck // it only frees
 	for records, bytes, pages := 0, 0, 1; ; pages++ {
 		g, before := &page{}, stream.Counts()
-		if err := f.next(ctx, p, stream, g, math.MaxInt); errors.Is(err, io.EOF) {
-			g.last = true
-		} else if err != nil {
-			g.fail(err)
-		}
-		g.counts = combine(g.counts, before, func(a, b uint64) uint64 { return a - b })
+		g.complete(before, f.next(ctx, p, stream, g, math.MaxInt))
 		records, bytes = records+len(g.marks), bytes+g.size()
 		if !f.send(ctx, p, g) {
 			return false

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"time"
 
 	"github.com/wpd-io/wpd"
@@ -15,6 +16,14 @@ import (
 const (
 	bufferBytesDefault = 128 << 20
 	pageBytesMax       = 4 << 20
+	// streamBytes is the share from which a partition keeps one stream. The node then prefetches for it.
+	streamBytes = 1 << 20
+	// streamPageBytes is the size of such a partition's pages.
+	streamPageBytes = 64 << 10
+	// smallLimit is the limit up to which streams are not kept: each would send that many records.
+	smallLimit = 1000
+	// streamsMax bounds the pages that are being fetched. The node shares requests among concurrent streams.
+	streamsMax = 256
 	// batchPageBytes is the size of a page for the rest of a large batch. There is one such page at a time.
 	batchPageBytes = 8 << 20
 	// recordBytesGuess stands for the size of a partition's records until some were read.
@@ -123,8 +132,7 @@ func (r *Reader) next(ctx context.Context, p *partition, stream *wpd.Reader, g *
 // fetch fills a page from a stream of its own.
 func (r *Reader) fetch(ctx context.Context, p *partition, x span, g *page) {
 	limit := r.limit(x)
-	// AtLeast keeps a node that lags from ending the stream early.
-	stream, err := r.open(ctx, p, wpd.From(x.from), wpd.To(p.End), wpd.AtLeast(p.End-1), wpd.Limit(limit), wpd.Until(cmp.Or(x.until, r.q.Until)))
+	stream, err := r.openSpan(ctx, p, x, limit)
 	if err != nil {
 		g.err, g.last = err, true
 		return
@@ -151,4 +159,35 @@ func (r *Reader) fetch(ctx context.Context, p *partition, x span, g *page) {
 	default:
 		g.last = x.until.IsZero()
 	}
+}
+
+// fetchOn fills a page from the stream that the partition keeps.
+func (r *Reader) fetchOn(ctx context.Context, p *partition, x span, g *page) {
+	var err error
+	if p.stream == nil {
+		if p.stream, err = r.openSpan(ctx, p, x, x.left); err != nil {
+			g.err, g.last = err, true
+			return
+		}
+	}
+	before := p.stream.Counts()
+	for err == nil && g.size() < streamPageBytes {
+		if err = r.next(ctx, p, p.stream, g, math.MaxInt); r.q.Where != "" && len(g.marks) > 0 {
+			break // the next match may be far away
+		}
+	}
+	g.complete(before, err)
+}
+
+// complete ends a page of a stream that gives several. before are the counts of the earlier ones.
+func (g *page) complete(before wpd.FilterCounts, err error) {
+	g.counts = combine(g.counts, before, func(a, b uint64) uint64 { return a - b })
+	if g.last = errors.Is(err, io.EOF); err != nil && !g.last {
+		g.fail(err)
+	}
+}
+
+func (r *Reader) openSpan(ctx context.Context, p *partition, x span, limit uint64) (*wpd.Reader, error) {
+	// AtLeast keeps a node that lags from ending the stream early.
+	return r.open(ctx, p, wpd.From(x.from), wpd.To(p.End), wpd.AtLeast(p.End-1), wpd.Limit(limit), wpd.Until(cmp.Or(x.until, r.q.Until)))
 }

@@ -52,8 +52,8 @@ type Progress struct {
 
 // Reader reads the partitions of a topic as one sequence. Not safe for concurrent use.
 //
-// An open stream may buffer several MiB, which is too much for 1,024 partitions. So each stream asks
-// only for as many records as fit into its partition's share of the buffer.
+// An open stream may buffer several MiB, which is too much for 1,024 partitions. So with many partitions,
+// each stream asks only for as many records as fit into its partition's share of the buffer.
 type Reader struct {
 	topic      *Topic
 	q          Query
@@ -68,10 +68,18 @@ type partition struct {
 	Progress
 	log *wpd.Log
 
-	page  *page      // being written
-	spare *page      // written, and kept for its memory
-	ahead chan *page // gets the next page; nil: that is not asked for yet
-	time  int64      // no record that is left was appended earlier
+	stream *wpd.Reader // unless nil, it gives all further pages
+	page   *page       // being written
+	spare  *page       // written, and kept for its memory
+	ahead  chan *page  // gets the next page; nil: that is not asked for yet
+	time   int64       // no record that is left was appended earlier
+}
+
+func (p *partition) release() {
+	if p.stream != nil {
+		_ = p.stream.Close() // it only frees
+	}
+	p.stream, p.page, p.spare, p.ahead = nil, nil, nil, nil
 }
 
 // NewReader finds where each partition starts and ends. q.Partitions must exist.
@@ -135,10 +143,15 @@ func (r *Reader) Progress() []Progress {
 // Merge writes the records that the topic had when the reader was made. Their order is by append
 // time, then partition, then offset. Errors: *PartitionError, and those of the Output.
 func (r *Reader) Merge(ctx context.Context) error {
-	defer r.tasks.Wait()
+	defer func() {
+		r.tasks.Wait()
+		for _, p := range r.partitions {
+			p.release()
+		}
+	}()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	m := &merge{Reader: r, streams: make(chan struct{}, callsMax)}
+	m := &merge{Reader: r, streams: make(chan struct{}, streamsMax)}
 	for _, p := range r.partitions {
 		if p.page.next = p.Next; p.Next < p.End {
 			heap.Push(&m.queue, p)
@@ -173,7 +186,7 @@ func (m *merge) step(ctx context.Context) error {
 	} else if err := m.finish(p, g); err != nil {
 		return err
 	} else if g.last {
-		p.page, p.spare = nil, nil
+		p.release()
 		heap.Pop(&m.queue)
 		return nil
 	} else {
@@ -204,7 +217,10 @@ func (m *merge) turnPage(ctx context.Context, p *partition) {
 // ask starts to fetch the page after the current one.
 func (m *merge) ask(ctx context.Context, p *partition) {
 	x := span{from: p.page.next, bytes: m.share(len(m.queue)), recordBytes: p.page.recordBytes, left: m.left}
-	if p.page.inBatch {
+	fetch := m.fetch
+	if x.bytes >= streamBytes && m.left > smallLimit || p.stream != nil {
+		fetch = m.fetchOn
+	} else if p.page.inBatch {
 		// Small pages would fetch a large batch many times. It is this partition's turn, so all the
 		// records of that append time are written at once.
 		x.bytes, x.until = batchPageBytes, time.UnixMicro(p.time+1)
@@ -213,7 +229,7 @@ func (m *merge) ask(ctx context.Context, p *partition) {
 	p.spare, p.ahead = nil, ahead
 	m.tasks.Go(func() {
 		m.streams <- struct{}{}
-		m.fetch(ctx, p, x, g)
+		fetch(ctx, p, x, g)
 		<-m.streams
 		ahead <- g
 	})
