@@ -128,6 +128,8 @@ func (o *readOutput) conclude(what string, err error, stopped func(error) error)
 	}
 	o.summarize()
 	switch {
+	case err != nil && errors.Is(err, flushErr):
+		return stopped(err)
 	case err != nil:
 		return errors.Join(stopped(err), flushErr)
 	case flushErr != nil:

@@ -71,11 +71,8 @@ func topicCommand(cmd *cobra.Command, run func(ctx context.Context, a *client.Ad
 	cmd.Args, cmd.ValidArgsFunction = cobra.ExactArgs(1), completeTopics
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for _, name := range args {
-			if topic, _ := fsm.SplitPartition(name); topic != name {
-				return exit.Usagef(cmd, "%s names a partition; its topic is %s", name, topic)
-			}
-			if _, err := topics.LogName(strings.ReplaceAll(name, "/", "..")); err != nil {
-				return exit.UsageError(cmd, err)
+			if err := checkTopicArg(cmd, name); err != nil {
+				return err
 			}
 			if err := fsm.CheckName(asLogName(name)); err != nil {
 				return exit.UsageError(cmd, err)
