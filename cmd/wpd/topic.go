@@ -27,8 +27,8 @@ func newTopicCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "topic",
 		Aliases: []string{"topics"},
-		Short:   "Create, list, show, change and delete Kafka topics",
-		Long: `Create, list, show, change and delete the topics that Kafka clients see. Partition 3 of
+		Short:   "Manage, read, append to, export and fork Kafka topics",
+		Long: `Manage, read, append to, export and fork the topics of Kafka clients. Partition 3 of
 the topic clicks is the log clicks~3. Every other log is a topic with one partition.
 Kafka's names have no slash, so the log shop/orders is the topic shop..orders; these
 commands take either form. They refuse a name with two dots that may also mean another log.`,
