@@ -67,6 +67,7 @@ func (c *chaos) run() {
 		"kill of a client":          figures.Scale(1, 4),
 	}
 	finishTable := c.startTable()
+	c.late = time.Now().Add(chaosMax)
 	stop := c.switchDurability("c")
 	kafka := c.startKafka()
 	c.happen(want)
@@ -136,6 +137,5 @@ func newChaos(t *testing.T, change func(s *sky)) *chaos {
 	for _, name := range slices.Sorted(maps.Keys(chaosLogs)) {
 		c.users = append(c.users, newChaosClient(c.storm, c.log(name), chaosLogs[name]))
 	}
-	c.late = time.Now().Add(chaosMax)
 	return c
 }
