@@ -22,6 +22,7 @@ func (n *Node) openCursors() {
 		Meta: n.member, Logs: n.router, Topics: n.router.Topics(), AtWriter: n.atCoordinator, Node: n.member.Name(),
 		Settings: n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), Logger: n.cfg.Logger,
 	})
+	n.groups.SampleLag(n.router.WriterTail)
 	n.txns = transactions.New(n.draining, transactions.Config{
 		Meta: n.member, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
 		Journal: n.cfg.Kafka.GroupJournal, Logger: n.cfg.Logger,

@@ -178,25 +178,29 @@ func (s *Service) listHere(ctx context.Context, r *logv1.ListGroupsRequest) (*lo
 
 // GetGroup implements logv1.GroupServiceServer.
 func (a *Admin) GetGroup(ctx context.Context, r *logv1.GetGroupRequest) (*logv1.GetGroupResponse, error) {
-	g, err := a.get(ctx, r.GetName())
+	g, err := a.get(ctx, r.GetName(), r.GetHistory())
 	if err != nil {
 		return nil, err
 	}
 	return &logv1.GetGroupResponse{Group: visibleTo(g, auth.From(ctx))}, nil
 }
 
-func (a *Admin) get(ctx context.Context, name string) (*logv1.Group, error) {
+func (a *Admin) get(ctx context.Context, name string, withHistory bool) (*logv1.Group, error) {
 	log, err := a.find(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := atCoordinator(ctx, a.s, log, true, &logv1.GetGroupRequest{Name: name}, Remote.GetGroup,
+	answer, err := atCoordinator(ctx, a.s, log, true, &logv1.GetGroupRequest{Name: name, History: withHistory}, Remote.GetGroup,
 		func(ctx context.Context, _ *logv1.GetGroupRequest) (*logv1.GetGroupResponse, error) {
 			d, err := a.s.describe(ctx, name)
 			if err != nil {
 				return nil, err
 			}
-			return &logv1.GetGroupResponse{Group: a.s.report(ctx, []Description{d}, api.Level{Linearizable: true})[0]}, nil
+			g := a.s.report(ctx, []Description{d}, api.Level{Linearizable: true})[0]
+			if withHistory {
+				a.s.addHistory(g, d.serial)
+			}
+			return &logv1.GetGroupResponse{Group: g}, nil
 		})
 	return answer.GetGroup(), err
 }

@@ -45,6 +45,33 @@ func (a *Admin) Describe(out chan<- *prometheus.Desc) {
 // group whose consumers are all gone still has its lag, and a scrape writes nothing.
 func (a *Admin) Collect(out chan<- prometheus.Metric) {
 	s := a.s
+	byShard, failed := s.readTables()
+	s.collectUsage(out, byShard)
+	all := slices.Concat(byShard...)
+	lags := map[[2]string]uint64{} // two hidden names may have one label
+	for _, g := range s.report(s.shards.Context(), all, api.Level{}) {
+		for _, t := range g.Topics {
+			if t.Unanswered > 0 {
+				failed++
+			} else {
+				lags[[2]string{g.MetricsLabel, s.topicLabel(t.Name)}] += t.Lag
+			}
+		}
+	}
+	pairs := make([][2]string, 0, len(lags))
+	for pair := range lags {
+		pairs = append(pairs, pair)
+	}
+	slices.SortFunc(pairs, func(a, b [2]string) int { return cmp.Or(cmp.Compare(lags[b], lags[a]), slices.Compare(a[:], b[:])) })
+	for _, pair := range pairs[:min(len(pairs), seriesMax)] {
+		out <- prometheus.MustNewConstMetric(lagDesc, prometheus.GaugeValue, float64(lags[pair]), pair[:]...)
+	}
+	out <- prometheus.MustNewConstMetric(countDesc, prometheus.GaugeValue, float64(len(all)))
+	out <- prometheus.MustNewConstMetric(errorsDesc, prometheus.GaugeValue, float64(failed))
+}
+
+// readTables returns the stored groups of this node's shards, and how many shards did not answer.
+func (s *Service) readTables() ([][]Description, int64) {
 	ctx, cancel := context.WithTimeout(s.shards.Context(), tailPatience)
 	defer cancel()
 	var byShard [shardlog.Count][]Description
@@ -65,28 +92,7 @@ func (a *Admin) Collect(out chan<- prometheus.Metric) {
 		})
 	}
 	wg.Wait()
-	s.collectUsage(out, byShard[:])
-	all := slices.Concat(byShard[:]...)
-	lags := map[[2]string]uint64{} // two hidden names may have one label
-	for _, g := range s.report(s.shards.Context(), all, api.Level{}) {
-		for _, t := range g.Topics {
-			if t.Unanswered > 0 {
-				failed.Add(1)
-			} else {
-				lags[[2]string{g.MetricsLabel, s.topicLabel(t.Name)}] += t.Lag
-			}
-		}
-	}
-	pairs := make([][2]string, 0, len(lags))
-	for pair := range lags {
-		pairs = append(pairs, pair)
-	}
-	slices.SortFunc(pairs, func(a, b [2]string) int { return cmp.Or(cmp.Compare(lags[b], lags[a]), slices.Compare(a[:], b[:])) })
-	for _, pair := range pairs[:min(len(pairs), seriesMax)] {
-		out <- prometheus.MustNewConstMetric(lagDesc, prometheus.GaugeValue, float64(lags[pair]), pair[:]...)
-	}
-	out <- prometheus.MustNewConstMetric(countDesc, prometheus.GaugeValue, float64(len(all)))
-	out <- prometheus.MustNewConstMetric(errorsDesc, prometheus.GaugeValue, float64(failed.Load()))
+	return byShard[:], failed.Load()
 }
 
 func (s *Service) collectUsage(out chan<- prometheus.Metric, byShard [][]Description) {

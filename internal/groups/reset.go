@@ -38,6 +38,11 @@ func (a *Admin) ResetGroup(ctx context.Context, r *logv1.ResetGroupRequest) (*lo
 	if _, err := startOf(r); err != nil {
 		return nil, err
 	}
+	if r.GetPreviewed() != nil && !rpc.Forwarded(ctx) {
+		if r.Topics, err = previewedTopics(r); err != nil {
+			return nil, err
+		}
+	}
 	if len(r.GetTopics()) == 0 {
 		if r.Topics, err = a.topicsOf(ctx, r.GetName()); err != nil {
 			return nil, err
@@ -66,7 +71,7 @@ func (a *Admin) ResetGroup(ctx context.Context, r *logv1.ResetGroupRequest) (*lo
 
 // topicsOf returns the topics in which a group has offsets.
 func (a *Admin) topicsOf(ctx context.Context, name string) (all []*logv1.TopicPartitions, _ error) {
-	g, err := a.get(ctx, name)
+	g, err := a.get(ctx, name, false)
 	if err != nil {
 		return nil, err
 	}
@@ -78,6 +83,22 @@ func (a *Admin) topicsOf(ctx context.Context, name string) (all []*logv1.TopicPa
 	}
 	if len(all) == 0 {
 		return nil, fmt.Errorf("%w: group %q has no offsets: name the topics to reset", api.ErrInvalid, name)
+	}
+	return all, nil
+}
+
+// previewedTopics returns the partitions that a previewed reset changes.
+func previewedTopics(r *logv1.ResetGroupRequest) (all []*logv1.TopicPartitions, _ error) {
+	changes := r.GetPreviewed().GetChanges()
+	if len(r.GetTopics()) > 0 || len(changes) == 0 || slices.ContainsFunc(changes, func(c *logv1.OffsetChange) bool { return c.To < 0 }) {
+		return nil, fmt.Errorf("%w: a previewed reset takes the changes of a dry run, and no topics", api.ErrInvalid)
+	}
+	for i, c := range changes {
+		if i == 0 || c.Topic != changes[i-1].Topic {
+			all = append(all, &logv1.TopicPartitions{Topic: c.Topic})
+		}
+		last := all[len(all)-1]
+		last.Partitions = append(last.Partitions, c.Partition)
 	}
 	return all, nil
 }
@@ -95,6 +116,8 @@ func startOf(r *logv1.ResetGroupRequest) (api.ReadRequest, error) {
 			return api.ReadRequest{}, fmt.Errorf("%w: a reset to given offsets needs at least one, and one topic without a list of partitions", api.ErrInvalid)
 		}
 		return api.ReadRequest{}, nil
+	case *logv1.ResetGroupRequest_Previewed:
+		return api.ReadRequest{From: api.FromLSN}, nil // each partition has its own
 	case *logv1.ResetGroupRequest_Offset:
 		if to.Offset >= 0 {
 			return api.ReadRequest{From: api.FromLSN, Value: uint64(to.Offset) + 1}, nil
@@ -112,7 +135,7 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 	if err != nil {
 		return nil, nil, err
 	}
-	logs, seen := map[*logv1.OffsetChange]fragment.LogID{}, map[fragment.LogID]bool{}
+	seen := map[fragment.LogID]bool{}
 	for _, asked := range r.GetTopics() {
 		t, err := s.cfg.Topics.Find(ctx, asked.GetTopic())
 		if err != nil {
@@ -126,8 +149,8 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 		}
 		for n, p := range t.Partitions {
 			if !seen[p.Log] && (len(asked.GetPartitions()) == 0 || slices.Contains(asked.GetPartitions(), int32(n))) {
-				c := &logv1.OffsetChange{Topic: t.Name, Partition: int32(n)}
-				changes, logs[c], seen[p.Log] = append(changes, c), p.Log, true
+				c := &logv1.OffsetChange{Topic: t.Name, Partition: int32(n), LogId: uint64(p.Log)}
+				changes, seen[p.Log] = append(changes, c), true
 			}
 		}
 		if err := within("bytes of a group's offsets", len(changes)*offsetBytes, groupBytesMax); err != nil {
@@ -137,22 +160,30 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 	slices.SortFunc(changes, func(a, b *logv1.OffsetChange) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
+	previewed := r.GetPreviewed().GetChanges()
+	if previewed != nil && !slices.EqualFunc(changes, previewed, func(a, b *logv1.OffsetChange) bool { return a.LogId == b.LogId }) {
+		return nil, nil, fmt.Errorf("%w: the partitions are not those of the preview, for example because a topic was created again: preview the reset again", api.ErrInvalid)
+	}
 	offsets = make([]Offset, len(changes))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(seeksAtOnce)
 	for i, c := range changes {
+		log, start := fragment.LogID(c.LogId), start
+		if previewed != nil {
+			start.Value = uint64(previewed[i].To) + 1
+		}
 		g.Go(func() (err error) {
 			if o, ok := r.GetGiven().GetPartitions()[c.Partition]; ok {
 				if c.To = o.GetOffset(); c.To < 0 {
 					return fmt.Errorf("%w: the offset for partition %d is negative", api.ErrInvalid, c.Partition)
 				}
-				offsets[i] = Offset{Log: logs[c], Next: c.To, Metadata: string(o.GetMetadata())}
+				offsets[i] = Offset{Log: log, Next: c.To, Metadata: string(o.GetMetadata())}
 				return CheckMetadata(offsets[i].Metadata)
 			}
-			if c.To, err = s.seek(ctx, logs[c], start); err != nil {
+			if c.To, err = s.seek(ctx, log, start); err != nil {
 				return fmt.Errorf("partition %d of topic %q: %w", c.Partition, c.Topic, err)
 			}
-			offsets[i] = Offset{Log: logs[c], Next: c.To}
+			offsets[i] = Offset{Log: log, Next: c.To}
 			return nil
 		})
 	}
@@ -187,6 +218,11 @@ func (s *Service) resetHere(ctx context.Context, r *logv1.ResetGroupRequest) (*l
 			}
 			if old, ok := t.groups[r.GetName()].offsets[offsets[i].Log]; ok {
 				c.From = &old.Next
+			}
+		}
+		for i, p := range r.GetPreviewed().GetChanges() {
+			if c := changes[i]; (c.From == nil) != (p.From == nil) || c.GetFrom() != p.GetFrom() {
+				return fmt.Errorf("%w: the offset in partition %d of topic %q has changed since the preview: preview the reset again", api.ErrInvalid, c.Partition, c.Topic)
 			}
 		}
 		if r.GetDryRun() {

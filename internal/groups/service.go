@@ -43,8 +43,9 @@ type Config struct {
 
 // Service is one node's part in all groups. Safe for concurrent use.
 type Service struct {
-	cfg    Config
-	shards *shardlog.Set[*table]
+	cfg     Config
+	shards  *shardlog.Set[*table]
+	history history
 
 	mu           sync.Mutex
 	coordinators [shardlog.Count]*coordinator

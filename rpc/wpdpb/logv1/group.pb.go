@@ -200,7 +200,9 @@ type GroupTopic struct {
 	// Partitions whose records at the group's offset are trimmed.
 	Trimmed uint32 `protobuf:"varint,4,opt,name=trimmed,proto3" json:"trimmed,omitempty"`
 	// By number.
-	Partitions    []*GroupPartition `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	Partitions []*GroupPartition `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Only if the request asks for it, and the coordinator has samples.
+	History       *LagHistory `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -270,6 +272,77 @@ func (x *GroupTopic) GetPartitions() []*GroupPartition {
 	return nil
 }
 
+func (x *GroupTopic) GetHistory() *LagHistory {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// LagHistory is a group's lag in one topic for up to an hour. It is in the coordinator's memory,
+// so it begins again when the coordinator changes.
+type LagHistory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the last sample.
+	EndMicros  int64 `protobuf:"varint,1,opt,name=end_micros,json=endMicros,proto3" json:"end_micros,omitempty"`
+	StepMicros int64 `protobuf:"varint,2,opt,name=step_micros,json=stepMicros,proto3" json:"step_micros,omitempty"`
+	// Oldest first; -1: not known.
+	Lags          []int64 `protobuf:"zigzag64,3,rep,packed,name=lags,proto3" json:"lags,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LagHistory) Reset() {
+	*x = LagHistory{}
+	mi := &file_wpd_log_v1_group_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LagHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LagHistory) ProtoMessage() {}
+
+func (x *LagHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_group_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LagHistory.ProtoReflect.Descriptor instead.
+func (*LagHistory) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *LagHistory) GetEndMicros() int64 {
+	if x != nil {
+		return x.EndMicros
+	}
+	return 0
+}
+
+func (x *LagHistory) GetStepMicros() int64 {
+	if x != nil {
+		return x.StepMicros
+	}
+	return 0
+}
+
+func (x *LagHistory) GetLags() []int64 {
+	if x != nil {
+		return x.Lags
+	}
+	return nil
+}
+
 // GroupPartition is a group's progress in one partition.
 type GroupPartition struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -291,7 +364,7 @@ type GroupPartition struct {
 
 func (x *GroupPartition) Reset() {
 	*x = GroupPartition{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -303,7 +376,7 @@ func (x *GroupPartition) String() string {
 func (*GroupPartition) ProtoMessage() {}
 
 func (x *GroupPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -316,7 +389,7 @@ func (x *GroupPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPartition.ProtoReflect.Descriptor instead.
 func (*GroupPartition) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{2}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *GroupPartition) GetPartition() int32 {
@@ -382,7 +455,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -394,7 +467,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -407,7 +480,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{3}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GroupMember) GetId() string {
@@ -452,7 +525,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -464,7 +537,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -477,7 +550,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{4}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListGroupsRequest) GetPrefix() string {
@@ -514,7 +587,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +599,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +612,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -564,15 +637,17 @@ func (x *ListGroupsResponse) GetUnavailable() []string {
 }
 
 type GetGroupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Fill in GroupTopic.history.
+	History       bool `protobuf:"varint,2,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetGroupRequest) Reset() {
 	*x = GetGroupRequest{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -584,7 +659,7 @@ func (x *GetGroupRequest) String() string {
 func (*GetGroupRequest) ProtoMessage() {}
 
 func (x *GetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -597,7 +672,7 @@ func (x *GetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupRequest.ProtoReflect.Descriptor instead.
 func (*GetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetGroupRequest) GetName() string {
@@ -605,6 +680,13 @@ func (x *GetGroupRequest) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *GetGroupRequest) GetHistory() bool {
+	if x != nil {
+		return x.History
+	}
+	return false
 }
 
 type GetGroupResponse struct {
@@ -616,7 +698,7 @@ type GetGroupResponse struct {
 
 func (x *GetGroupResponse) Reset() {
 	*x = GetGroupResponse{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -628,7 +710,7 @@ func (x *GetGroupResponse) String() string {
 func (*GetGroupResponse) ProtoMessage() {}
 
 func (x *GetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -641,7 +723,7 @@ func (x *GetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetGroupResponse.ProtoReflect.Descriptor instead.
 func (*GetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{7}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetGroupResponse) GetGroup() *Group {
@@ -662,6 +744,7 @@ type ResetGroupRequest struct {
 	//	*ResetGroupRequest_Latest
 	//	*ResetGroupRequest_Offset
 	//	*ResetGroupRequest_TimeMicros
+	//	*ResetGroupRequest_Previewed
 	//	*ResetGroupRequest_Given
 	To isResetGroupRequest_To `protobuf_oneof:"to"`
 	// Do all checks, but change nothing.
@@ -674,7 +757,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +769,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +782,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{8}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ResetGroupRequest) GetName() string {
@@ -759,6 +842,15 @@ func (x *ResetGroupRequest) GetTimeMicros() int64 {
 	return 0
 }
 
+func (x *ResetGroupRequest) GetPreviewed() *ResetGroupResponse {
+	if x != nil {
+		if x, ok := x.To.(*ResetGroupRequest_Previewed); ok {
+			return x.Previewed
+		}
+	}
+	return nil
+}
+
 func (x *ResetGroupRequest) GetGiven() *GivenOffsets {
 	if x != nil {
 		if x, ok := x.To.(*ResetGroupRequest_Given); ok {
@@ -804,6 +896,12 @@ type ResetGroupRequest_TimeMicros struct {
 	TimeMicros int64 `protobuf:"varint,6,opt,name=time_micros,json=timeMicros,proto3,oneof"`
 }
 
+type ResetGroupRequest_Previewed struct {
+	// Exactly the changes that a dry run has returned; topics must be empty. It is INVALID if
+	// one of those offsets has changed since, or a topic was created again.
+	Previewed *ResetGroupResponse `protobuf:"bytes,10,opt,name=previewed,proto3,oneof"`
+}
+
 type ResetGroupRequest_Given struct {
 	// An offset for each partition of one topic. As in a commit, it may lie outside of the partition.
 	Given *GivenOffsets `protobuf:"bytes,9,opt,name=given,proto3,oneof"`
@@ -817,6 +915,8 @@ func (*ResetGroupRequest_Offset) isResetGroupRequest_To() {}
 
 func (*ResetGroupRequest_TimeMicros) isResetGroupRequest_To() {}
 
+func (*ResetGroupRequest_Previewed) isResetGroupRequest_To() {}
+
 func (*ResetGroupRequest_Given) isResetGroupRequest_To() {}
 
 // GivenOffsets are offsets by partition.
@@ -829,7 +929,7 @@ type GivenOffsets struct {
 
 func (x *GivenOffsets) Reset() {
 	*x = GivenOffsets{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +941,7 @@ func (x *GivenOffsets) String() string {
 func (*GivenOffsets) ProtoMessage() {}
 
 func (x *GivenOffsets) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +954,7 @@ func (x *GivenOffsets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GivenOffsets.ProtoReflect.Descriptor instead.
 func (*GivenOffsets) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GivenOffsets) GetPartitions() map[int32]*GivenOffset {
@@ -875,7 +975,7 @@ type GivenOffset struct {
 
 func (x *GivenOffset) Reset() {
 	*x = GivenOffset{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +987,7 @@ func (x *GivenOffset) String() string {
 func (*GivenOffset) ProtoMessage() {}
 
 func (x *GivenOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1000,7 @@ func (x *GivenOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GivenOffset.ProtoReflect.Descriptor instead.
 func (*GivenOffset) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GivenOffset) GetOffset() int64 {
@@ -929,7 +1029,7 @@ type TopicPartitions struct {
 
 func (x *TopicPartitions) Reset() {
 	*x = TopicPartitions{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -941,7 +1041,7 @@ func (x *TopicPartitions) String() string {
 func (*TopicPartitions) ProtoMessage() {}
 
 func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -954,7 +1054,7 @@ func (x *TopicPartitions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicPartitions.ProtoReflect.Descriptor instead.
 func (*TopicPartitions) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TopicPartitions) GetTopic() string {
@@ -981,7 +1081,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -993,7 +1093,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[12]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1006,7 +1106,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{12}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ResetGroupResponse) GetChanges() []*OffsetChange {
@@ -1022,15 +1122,17 @@ type OffsetChange struct {
 	Topic     string                 `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	Partition int32                  `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Absent: the group had committed none.
-	From          *int64 `protobuf:"varint,3,opt,name=from,proto3,oneof" json:"from,omitempty"`
-	To            int64  `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	From *int64 `protobuf:"varint,3,opt,name=from,proto3,oneof" json:"from,omitempty"`
+	To   int64  `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	// The partition's log.
+	LogId         uint64 `protobuf:"varint,5,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OffsetChange) Reset() {
 	*x = OffsetChange{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1042,7 +1144,7 @@ func (x *OffsetChange) String() string {
 func (*OffsetChange) ProtoMessage() {}
 
 func (x *OffsetChange) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[13]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1055,7 +1157,7 @@ func (x *OffsetChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetChange.ProtoReflect.Descriptor instead.
 func (*OffsetChange) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{13}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *OffsetChange) GetTopic() string {
@@ -1086,6 +1188,13 @@ func (x *OffsetChange) GetTo() int64 {
 	return 0
 }
 
+func (x *OffsetChange) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
 type DeleteGroupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1095,7 +1204,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1216,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[14]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1229,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{14}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -1138,7 +1247,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_wpd_log_v1_group_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1259,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_group_proto_msgTypes[15]
+	mi := &file_wpd_log_v1_group_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1272,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{15}
+	return file_wpd_log_v1_group_proto_rawDescGZIP(), []int{16}
 }
 
 var File_wpd_log_v1_group_proto protoreflect.FileDescriptor
@@ -1190,7 +1299,7 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x04type\x18\f \x01(\tR\x04type\x12\x14\n" +
 	"\x05bytes\x18\r \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05token\x18\x0e \x01(\tR\x05token\x12.\n" +
-	"\x13token_metrics_label\x18\x0f \x01(\tR\x11tokenMetricsLabel\"\xa8\x01\n" +
+	"\x13token_metrics_label\x18\x0f \x01(\tR\x11tokenMetricsLabel\"\xda\x01\n" +
 	"\n" +
 	"GroupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
@@ -1201,7 +1310,15 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\atrimmed\x18\x04 \x01(\rR\atrimmed\x12:\n" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1a.wpd.log.v1.GroupPartitionR\n" +
-	"partitions\"\x82\x02\n" +
+	"partitions\x120\n" +
+	"\ahistory\x18\x06 \x01(\v2\x16.wpd.log.v1.LagHistoryR\ahistory\"`\n" +
+	"\n" +
+	"LagHistory\x12\x1d\n" +
+	"\n" +
+	"end_micros\x18\x01 \x01(\x03R\tendMicros\x12\x1f\n" +
+	"\vstep_micros\x18\x02 \x01(\x03R\n" +
+	"stepMicros\x12\x12\n" +
+	"\x04lags\x18\x03 \x03(\x12R\x04lags\"\x82\x02\n" +
 	"\x0eGroupPartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12\x1b\n" +
 	"\x06offset\x18\x02 \x01(\x03H\x00R\x06offset\x88\x01\x01\x12!\n" +
@@ -1228,11 +1345,12 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x12ListGroupsResponse\x12)\n" +
 	"\x06groups\x18\x01 \x03(\v2\x11.wpd.log.v1.GroupR\x06groups\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12 \n" +
-	"\vunavailable\x18\x03 \x03(\tR\vunavailable\"%\n" +
+	"\vunavailable\x18\x03 \x03(\tR\vunavailable\"?\n" +
 	"\x0fGetGroupRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\";\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\ahistory\x18\x02 \x01(\bR\ahistory\";\n" +
 	"\x10GetGroupResponse\x12'\n" +
-	"\x05group\x18\x01 \x01(\v2\x11.wpd.log.v1.GroupR\x05group\"\xb8\x02\n" +
+	"\x05group\x18\x01 \x01(\v2\x11.wpd.log.v1.GroupR\x05group\"\xf8\x02\n" +
 	"\x11ResetGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\x06topics\x18\x02 \x03(\v2\x1b.wpd.log.v1.TopicPartitionsR\x06topics\x12\x1c\n" +
@@ -1240,7 +1358,9 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x06latest\x18\x04 \x01(\bH\x00R\x06latest\x12\x18\n" +
 	"\x06offset\x18\x05 \x01(\x03H\x00R\x06offset\x12!\n" +
 	"\vtime_micros\x18\x06 \x01(\x03H\x00R\n" +
-	"timeMicros\x120\n" +
+	"timeMicros\x12>\n" +
+	"\tpreviewed\x18\n" +
+	" \x01(\v2\x1e.wpd.log.v1.ResetGroupResponseH\x00R\tpreviewed\x120\n" +
 	"\x05given\x18\t \x01(\v2\x18.wpd.log.v1.GivenOffsetsH\x00R\x05given\x12\x17\n" +
 	"\adry_run\x18\a \x01(\bR\x06dryRun\x12\x14\n" +
 	"\x05token\x18\b \x01(\tR\x05tokenB\x04\n" +
@@ -1261,12 +1381,13 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"partitions\x18\x02 \x03(\x05R\n" +
 	"partitions\"H\n" +
 	"\x12ResetGroupResponse\x122\n" +
-	"\achanges\x18\x01 \x03(\v2\x18.wpd.log.v1.OffsetChangeR\achanges\"t\n" +
+	"\achanges\x18\x01 \x03(\v2\x18.wpd.log.v1.OffsetChangeR\achanges\"\x8b\x01\n" +
 	"\fOffsetChange\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12\x17\n" +
 	"\x04from\x18\x03 \x01(\x03H\x00R\x04from\x88\x01\x01\x12\x0e\n" +
-	"\x02to\x18\x04 \x01(\x03R\x02toB\a\n" +
+	"\x02to\x18\x04 \x01(\x03R\x02to\x12\x15\n" +
+	"\x06log_id\x18\x05 \x01(\x04R\x05logIdB\a\n" +
 	"\x05_from\"(\n" +
 	"\x12DeleteGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
@@ -1291,50 +1412,53 @@ func file_wpd_log_v1_group_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_group_proto_rawDescData
 }
 
-var file_wpd_log_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_wpd_log_v1_group_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_wpd_log_v1_group_proto_goTypes = []any{
 	(*Group)(nil),               // 0: wpd.log.v1.Group
 	(*GroupTopic)(nil),          // 1: wpd.log.v1.GroupTopic
-	(*GroupPartition)(nil),      // 2: wpd.log.v1.GroupPartition
-	(*GroupMember)(nil),         // 3: wpd.log.v1.GroupMember
-	(*ListGroupsRequest)(nil),   // 4: wpd.log.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),  // 5: wpd.log.v1.ListGroupsResponse
-	(*GetGroupRequest)(nil),     // 6: wpd.log.v1.GetGroupRequest
-	(*GetGroupResponse)(nil),    // 7: wpd.log.v1.GetGroupResponse
-	(*ResetGroupRequest)(nil),   // 8: wpd.log.v1.ResetGroupRequest
-	(*GivenOffsets)(nil),        // 9: wpd.log.v1.GivenOffsets
-	(*GivenOffset)(nil),         // 10: wpd.log.v1.GivenOffset
-	(*TopicPartitions)(nil),     // 11: wpd.log.v1.TopicPartitions
-	(*ResetGroupResponse)(nil),  // 12: wpd.log.v1.ResetGroupResponse
-	(*OffsetChange)(nil),        // 13: wpd.log.v1.OffsetChange
-	(*DeleteGroupRequest)(nil),  // 14: wpd.log.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil), // 15: wpd.log.v1.DeleteGroupResponse
-	nil,                         // 16: wpd.log.v1.GivenOffsets.PartitionsEntry
+	(*LagHistory)(nil),          // 2: wpd.log.v1.LagHistory
+	(*GroupPartition)(nil),      // 3: wpd.log.v1.GroupPartition
+	(*GroupMember)(nil),         // 4: wpd.log.v1.GroupMember
+	(*ListGroupsRequest)(nil),   // 5: wpd.log.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),  // 6: wpd.log.v1.ListGroupsResponse
+	(*GetGroupRequest)(nil),     // 7: wpd.log.v1.GetGroupRequest
+	(*GetGroupResponse)(nil),    // 8: wpd.log.v1.GetGroupResponse
+	(*ResetGroupRequest)(nil),   // 9: wpd.log.v1.ResetGroupRequest
+	(*GivenOffsets)(nil),        // 10: wpd.log.v1.GivenOffsets
+	(*GivenOffset)(nil),         // 11: wpd.log.v1.GivenOffset
+	(*TopicPartitions)(nil),     // 12: wpd.log.v1.TopicPartitions
+	(*ResetGroupResponse)(nil),  // 13: wpd.log.v1.ResetGroupResponse
+	(*OffsetChange)(nil),        // 14: wpd.log.v1.OffsetChange
+	(*DeleteGroupRequest)(nil),  // 15: wpd.log.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil), // 16: wpd.log.v1.DeleteGroupResponse
+	nil,                         // 17: wpd.log.v1.GivenOffsets.PartitionsEntry
 }
 var file_wpd_log_v1_group_proto_depIdxs = []int32{
 	1,  // 0: wpd.log.v1.Group.topics:type_name -> wpd.log.v1.GroupTopic
-	3,  // 1: wpd.log.v1.Group.members:type_name -> wpd.log.v1.GroupMember
-	2,  // 2: wpd.log.v1.GroupTopic.partitions:type_name -> wpd.log.v1.GroupPartition
-	0,  // 3: wpd.log.v1.ListGroupsResponse.groups:type_name -> wpd.log.v1.Group
-	0,  // 4: wpd.log.v1.GetGroupResponse.group:type_name -> wpd.log.v1.Group
-	11, // 5: wpd.log.v1.ResetGroupRequest.topics:type_name -> wpd.log.v1.TopicPartitions
-	9,  // 6: wpd.log.v1.ResetGroupRequest.given:type_name -> wpd.log.v1.GivenOffsets
-	16, // 7: wpd.log.v1.GivenOffsets.partitions:type_name -> wpd.log.v1.GivenOffsets.PartitionsEntry
-	13, // 8: wpd.log.v1.ResetGroupResponse.changes:type_name -> wpd.log.v1.OffsetChange
-	10, // 9: wpd.log.v1.GivenOffsets.PartitionsEntry.value:type_name -> wpd.log.v1.GivenOffset
-	4,  // 10: wpd.log.v1.GroupService.ListGroups:input_type -> wpd.log.v1.ListGroupsRequest
-	6,  // 11: wpd.log.v1.GroupService.GetGroup:input_type -> wpd.log.v1.GetGroupRequest
-	8,  // 12: wpd.log.v1.GroupService.ResetGroup:input_type -> wpd.log.v1.ResetGroupRequest
-	14, // 13: wpd.log.v1.GroupService.DeleteGroup:input_type -> wpd.log.v1.DeleteGroupRequest
-	5,  // 14: wpd.log.v1.GroupService.ListGroups:output_type -> wpd.log.v1.ListGroupsResponse
-	7,  // 15: wpd.log.v1.GroupService.GetGroup:output_type -> wpd.log.v1.GetGroupResponse
-	12, // 16: wpd.log.v1.GroupService.ResetGroup:output_type -> wpd.log.v1.ResetGroupResponse
-	15, // 17: wpd.log.v1.GroupService.DeleteGroup:output_type -> wpd.log.v1.DeleteGroupResponse
-	14, // [14:18] is the sub-list for method output_type
-	10, // [10:14] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	4,  // 1: wpd.log.v1.Group.members:type_name -> wpd.log.v1.GroupMember
+	3,  // 2: wpd.log.v1.GroupTopic.partitions:type_name -> wpd.log.v1.GroupPartition
+	2,  // 3: wpd.log.v1.GroupTopic.history:type_name -> wpd.log.v1.LagHistory
+	0,  // 4: wpd.log.v1.ListGroupsResponse.groups:type_name -> wpd.log.v1.Group
+	0,  // 5: wpd.log.v1.GetGroupResponse.group:type_name -> wpd.log.v1.Group
+	12, // 6: wpd.log.v1.ResetGroupRequest.topics:type_name -> wpd.log.v1.TopicPartitions
+	13, // 7: wpd.log.v1.ResetGroupRequest.previewed:type_name -> wpd.log.v1.ResetGroupResponse
+	10, // 8: wpd.log.v1.ResetGroupRequest.given:type_name -> wpd.log.v1.GivenOffsets
+	17, // 9: wpd.log.v1.GivenOffsets.partitions:type_name -> wpd.log.v1.GivenOffsets.PartitionsEntry
+	14, // 10: wpd.log.v1.ResetGroupResponse.changes:type_name -> wpd.log.v1.OffsetChange
+	11, // 11: wpd.log.v1.GivenOffsets.PartitionsEntry.value:type_name -> wpd.log.v1.GivenOffset
+	5,  // 12: wpd.log.v1.GroupService.ListGroups:input_type -> wpd.log.v1.ListGroupsRequest
+	7,  // 13: wpd.log.v1.GroupService.GetGroup:input_type -> wpd.log.v1.GetGroupRequest
+	9,  // 14: wpd.log.v1.GroupService.ResetGroup:input_type -> wpd.log.v1.ResetGroupRequest
+	15, // 15: wpd.log.v1.GroupService.DeleteGroup:input_type -> wpd.log.v1.DeleteGroupRequest
+	6,  // 16: wpd.log.v1.GroupService.ListGroups:output_type -> wpd.log.v1.ListGroupsResponse
+	8,  // 17: wpd.log.v1.GroupService.GetGroup:output_type -> wpd.log.v1.GetGroupResponse
+	13, // 18: wpd.log.v1.GroupService.ResetGroup:output_type -> wpd.log.v1.ResetGroupResponse
+	16, // 19: wpd.log.v1.GroupService.DeleteGroup:output_type -> wpd.log.v1.DeleteGroupResponse
+	16, // [16:20] is the sub-list for method output_type
+	12, // [12:16] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_group_proto_init() }
@@ -1342,23 +1466,24 @@ func file_wpd_log_v1_group_proto_init() {
 	if File_wpd_log_v1_group_proto != nil {
 		return
 	}
-	file_wpd_log_v1_group_proto_msgTypes[2].OneofWrappers = []any{}
-	file_wpd_log_v1_group_proto_msgTypes[4].OneofWrappers = []any{}
-	file_wpd_log_v1_group_proto_msgTypes[8].OneofWrappers = []any{
+	file_wpd_log_v1_group_proto_msgTypes[3].OneofWrappers = []any{}
+	file_wpd_log_v1_group_proto_msgTypes[5].OneofWrappers = []any{}
+	file_wpd_log_v1_group_proto_msgTypes[9].OneofWrappers = []any{
 		(*ResetGroupRequest_Earliest)(nil),
 		(*ResetGroupRequest_Latest)(nil),
 		(*ResetGroupRequest_Offset)(nil),
 		(*ResetGroupRequest_TimeMicros)(nil),
+		(*ResetGroupRequest_Previewed)(nil),
 		(*ResetGroupRequest_Given)(nil),
 	}
-	file_wpd_log_v1_group_proto_msgTypes[13].OneofWrappers = []any{}
+	file_wpd_log_v1_group_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_group_proto_rawDesc), len(file_wpd_log_v1_group_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

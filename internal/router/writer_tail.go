@@ -1,0 +1,32 @@
+package router
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// WriterTail returns a log's tail as its writer knows it. Unlike Tail, it does not make this node
+// follow another node's chain, so it suits a caller that asks regularly and reads no entries.
+func (s *Router) WriterTail(ctx context.Context, log fragment.LogID) (fragment.LSN, error) {
+	var addr string
+	s.meta.View(func(m *fsm.State) {
+		if c, ok := m.Owner(log); ok && c.Node != s.meta.Identity() && !s.single() {
+			addr = addressIn(m, c.Node)
+		}
+	})
+	if addr == "" {
+		return s.Tail(ctx, log, api.Level{})
+	}
+	tail, done, err := askWriter(ctx, s, addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
+		return writer.Tail(ctx, log, api.Level{})
+	})
+	if !done {
+		return 0, fmt.Errorf("%w: the writer of log %d does not answer at %s", api.ErrUnavailable, log, addr)
+	}
+	return tail, err
+}
