@@ -80,6 +80,15 @@ func (n *Node) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
 	if err != nil {
 		return nil, notNow("ask who is there", err)
 	}
+	if n.peers == nil { // it renews no lease, and holds them all while it leads
+		own := cluster.Standing{Identity: n.member.Identity(), Alive: true}
+		if logs := n.router.Local(); logs != nil {
+			r := logs.Report()
+			own.Report = cluster.Report{Logs: r.Logs, BytesPerSec: r.BytesPerSec}
+		}
+		n.member.View(func(s *fsm.State) { own.Applied = s.AppliedIndex() })
+		standings = []cluster.Standing{own}
+	}
 	members := make(map[string]cluster.MemberInfo)
 	for _, x := range n.member.Members() {
 		members[x.Identity] = x
