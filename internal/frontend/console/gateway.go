@@ -72,6 +72,14 @@ var methods = map[string]methodKind{
 	"wpd.log.v1.CursorService/SetCursor":    unary,
 	"wpd.log.v1.CursorService/DeleteCursor": unary,
 
+	"wpd.log.v1.GroupService/GetGroup":    unary,
+	"wpd.log.v1.GroupService/ResetGroup":  unary,
+	"wpd.log.v1.GroupService/DeleteGroup": unary,
+
+	"wpd.log.v1.TransactionService/ListTransactions": unary,
+	"wpd.log.v1.TransactionService/GetTransaction":   unary,
+	"wpd.log.v1.TransactionService/AbortTransaction": unary,
+
 	"wpd.log.v1.RetentionService/TrimLogByTime": unary,
 	"wpd.log.v1.RetentionService/SetHold":       unary,
 	"wpd.log.v1.RetentionService/ReleaseHold":   unary,

@@ -12,6 +12,11 @@ import (
 // groupTopicsMax bounds the topics that a row names.
 const groupTopicsMax = 3
 
+type groupsRequest struct {
+	Topic string `json:"topic"` // only the groups that read it, with their lag in it; named as a log
+	consumersRequest
+}
+
 type groupList struct {
 	Total       int        `json:"total"`
 	Groups      []groupRow `json:"groups"`
@@ -30,7 +35,7 @@ type groupRow struct {
 }
 
 // listGroups lists the caller's Kafka consumer groups, in the order of consumers.
-func (c *console) listGroups(ctx context.Context, who caller, q consumersRequest) (groupList, error) {
+func (c *console) listGroups(ctx context.Context, who caller, q groupsRequest) (groupList, error) {
 	if err := q.check(); err != nil {
 		return groupList{}, err
 	}
@@ -40,14 +45,18 @@ func (c *console) listGroups(ctx context.Context, who caller, q consumersRequest
 	}
 	query, rows := strings.ToLower(q.Query), []groupRow{}
 	matches := func(name string) bool { return strings.Contains(strings.ToLower(name), query) }
+	sees := func(log string) bool { return (q.Topic == "" || log == q.Topic) && who.Sees(log) }
 	for _, g := range all.GetGroups() {
 		if !who.SeesGroup(g.GetName()) {
 			continue
 		}
 		row := groupRow{Name: g.GetName(), State: g.GetState(), Members: g.GetMemberCount(), Topics: []string{}}
-		for _, t := range groups.Visible(g, who.Sees).GetTopics() {
+		for _, t := range groups.Visible(g, sees).GetTopics() {
 			row.Topics, row.Lag = append(row.Topics, t.GetName()), row.Lag+t.GetLag()
 			row.Trimmed, row.Unanswered = row.Trimmed+t.GetTrimmed(), row.Unanswered+t.GetUnanswered()
+		}
+		if q.Topic != "" && len(row.Topics) == 0 {
+			continue
 		}
 		if matches(row.Name) || slices.ContainsFunc(row.Topics, matches) {
 			row.TopicCount, row.Topics = len(row.Topics), row.Topics[:min(len(row.Topics), groupTopicsMax)]

@@ -98,4 +98,29 @@ func TestGroups(t *testing.T) {
 	require.Equal(t, []string{"shop-a [orders] 3"}, list(shop, "{}"))
 	require.Empty(t, list(shop, `{"query":"secret"}`))
 	w.call(401, "", "console/Groups", "{}")
+	require.Equal(t, []string{"other [secret] 8", "shop-a [secret] 3"}, list(root, `{"topic":"secret"}`))
+	require.Empty(t, list(shop, `{"topic":"secret"}`))
+
+	const service = "wpd.log.v1.GroupService/"
+	require.Len(t, w.call(200, shop, service+"GetGroup", `{"name":"shop-a","history":true}`).at("group", "topics"), 1)
+	w.call(403, shop, service+"GetGroup", `{"name":"other"}`)
+	preview := w.text(w.post(200, root, service+"ResetGroup", `{"name":"shop-a","latest":true,"dryRun":true}`))
+	w.call(403, shop, service+"ResetGroup", `{"name":"shop-a","previewed":`+preview+`}`)
+	w.call(200, root, service+"ResetGroup", `{"name":"shop-a","previewed":`+preview+`}`)
+	require.Equal(t, []string{"shop-a [orders] 0"}, list(shop, "{}"))
+}
+
+func TestSingleNodeCountsAgreeWithLists(t *testing.T) {
+	w := open(t, node.Config{})
+	w.fill("", "orders", 1)
+	w.call(200, "", "wpd.log.v1.TopicService/CreateTopic", `{"name":"clicks","partitions":4}`)
+	w.call(200, "", "wpd.log.v1.GroupService/ResetGroup", `{"name":"g","topics":[{"topic":"clicks"}],"latest":true}`)
+	o := w.call(200, "", "console/Overview", "{}")
+	require.Equal(t, "5", o.at("cluster", "logs"))
+	require.EqualValues(t, 2, o.at("logCounts", "listed"))
+	require.EqualValues(t, 2, w.call(200, "", "console/SearchLogs", "{}")["total"])
+	name := o.at("nodes", 0, "node", "nodeId").(string)
+	require.Equal(t, w.call(200, "", "console/SearchLogs", `{"writer":"`+name+`"}`)["total"], o.at("logCounts", "byWriter", name))
+	require.Equal(t, true, o.at("nodes", 0, "node", "leaseHeld"))
+	require.NotEqual(t, "0", o.at("nodes", 0, "node", "logs"))
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
@@ -27,6 +28,7 @@ type overview struct {
 	Nodes    []nodeStatus `json:"nodes"`
 	History  []point      `json:"history"`
 	Cost     requestCost  `json:"cost"`
+	Logs     logCounts    `json:"logCounts"`
 }
 
 type nodeStatus struct {
@@ -99,6 +101,7 @@ func (c *console) overview(ctx context.Context, who caller, q overviewRequest) (
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
 		defer cancel()
 		m.record(c.Node.Survey(ctx), time.Now(), c.UploadInterval)
+		c.Node.View(func(s *fsm.State) { m.last.Logs = countLogs(s) })
 	}
 	o := m.last
 	o.Problems = visibleProblems(o.Problems, who)

@@ -11,6 +11,7 @@ import { useRoute } from "./hooks/use-route";
 import { href, type Route } from "./lib/route";
 import { ClusterPage } from "./pages/cluster/page";
 import { ConsumersPage } from "./pages/consumers/page";
+import { GroupPage } from "./pages/group/page";
 import { LogPage } from "./pages/log/page";
 import { LogsPage } from "./pages/logs/page";
 import { OverviewPage } from "./pages/overview/page";
@@ -76,6 +77,7 @@ function Page({ identity, page, params }: Route & { identity: Identity }) {
   if (page === "topic" && params.name) return <TopicPage name={params.name} params={params} />;
   if (page === "logs") return <LogsPage params={params} />;
   if (page === "consumers") return <ConsumersPage params={params} />;
+  if (page === "group") return <GroupPage name={params.name ?? ""} params={params} />;
   if (page === "log" && params.name) return <LogPage name={params.name} params={params} />;
   const needsMetrics = page === "overview" || page === "cluster";
   if (needsMetrics && identity.metrics) return page === "overview" ? <OverviewPage /> : <ClusterPage />;

@@ -69,6 +69,8 @@ export interface Overview {
   problems: Problem[];
   nodes: Member[];
   history: Point[];
+  /** A topic is listed once, but each of its partitions counts for its writer. */
+  logCounts: { listed: number; byWriter: Record<string, number> };
   cost: Priced & { requestsPerHour: number };
 }
 

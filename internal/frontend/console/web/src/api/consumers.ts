@@ -29,7 +29,7 @@ export interface Group {
   unanswered: number;
 }
 
-export const listGroups = (request: { query: string; offset: number; limit: number }, signal: AbortSignal) =>
+export const listGroups = (request: { query: string; topic?: string; offset: number; limit: number }, signal: AbortSignal) =>
   call<{ total: number; groups: Group[]; unavailable: string[] }>("console/Groups", request, { signal });
 
 export const setCursor = (logId: string, name: string, to: Start | { from: "READ_FROM_TAIL" }) =>

@@ -6,7 +6,7 @@ import { Field } from "./field";
 export function Search({ label, route, params }: { label: string; route: string; params: Params }) {
   const { q = "" } = params;
   const [draft, setDraft] = useState<string>();
-  const to = href(route, { ...params, q: draft, page: "", groups: "" });
+  const to = href(route, { ...params, q: draft, page: "", groups: "", transactions: "" });
   useEffect(() => {
     if (draft === undefined) return;
     if (draft === q) {

@@ -5,7 +5,8 @@ function octal(character: string): string {
 /** Quotes one word for a POSIX shell. */
 export function quote(word: string): string {
   // A terminal acts on a pasted control character even within quotes, and a link may contain one.
-  if (/(?!\n)\p{Cc}/u.test(word)) return `$'${word.replace(/[\p{Cc}'\\]/gu, octal)}'`;
+  if (/(?!\n)[\p{Cc}\p{Bidi_Control}\ufeff]/u.test(word))
+    return `$'${word.replace(/[\p{Cc}\p{Bidi_Control}\ufeff'\\]/gu, octal)}'`;
   return /^[\w./:@%+,-][\w./:@%+,=-]*$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 

@@ -54,8 +54,8 @@ function DrainOrFill({ node: current, onChange, onClose }: Props & { onClose: ()
       onClose={onClose}
     >
       <p>
-        Other nodes take over its {plural(node.logs, "log")}, and appends go on. It gets no new logs until it is filled or
-        restarted. This dialog closes by itself when {id} may be stopped.
+        Other nodes take over its logs, and appends go on. It gets no new logs until it is filled or restarted. This dialog closes
+        by itself when {id} may be stopped.
       </p>
       {left !== undefined && (
         <strong role="status">

@@ -1,13 +1,13 @@
-import type { Member, Node } from "../../api/cluster";
+import type { Node, Overview } from "../../api/cluster";
 import { Badge, Card } from "../../components/layout";
-import { memberColumns } from "../../components/member-columns";
+import { memberColumns, Writes } from "../../components/member-columns";
 import { Table } from "../../components/table";
-import { count, duration, plural } from "../../lib/format";
-import { href } from "../../lib/route";
+import { count, duration } from "../../lib/format";
 import { useCli, useIdentity } from "../../session";
 import { DrainButton } from "./drain";
 
-export function Members({ members, onChange }: { members: Member[]; onChange: () => void }) {
+export function Members({ overview, onChange }: { overview: Overview; onChange: () => void }) {
+  const members = overview.nodes;
   const { admin } = useIdentity();
   const cli = useCli();
   return (
@@ -19,7 +19,7 @@ export function Members({ members, onChange }: { members: Member[]; onChange: ()
         columns={[
           ...memberColumns,
           { title: "Lease", cell: (m) => <Lease node={m.node} /> },
-          { title: "Writes", cell: (m) => <Writes node={m.node} /> },
+          { title: "Writes", cell: (m) => <Writes overview={overview} node={m.node} /> },
           { title: "Address", cell: (m) => <code>{m.node.grpcAddr}</code> },
           members.some((m) => m.node.zone) && { title: "Zone", cell: (m) => m.node.zone || "–" },
           { title: "Version", cell: (m) => m.node.version },
@@ -31,14 +31,10 @@ export function Members({ members, onChange }: { members: Member[]; onChange: ()
   );
 }
 
-function Writes({ node }: { node: Node }) {
-  if (!node.role) return <>unknown</>; // the leader counts them, and none has answered
-  return <a href={href("logs", { writer: node.nodeId })}>{plural(node.logs, "log")}</a>;
-}
-
 function Lease({ node }: { node: Node }) {
   if (!node.role) return <>unknown</>;
   if (!node.leaseHeld) return <Badge tone="bad">none</Badge>;
+  if (node.leaseAgeMicros === "0") return <>held</>; // a single node renews nothing
   return (
     <>
       held <small>renewed {duration(Math.round(Number(node.leaseAgeMicros) / 1000) * 1000)} ago</small>

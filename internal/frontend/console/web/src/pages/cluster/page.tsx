@@ -13,11 +13,11 @@ export function ClusterPage() {
     <>
       <PageHeader title="Cluster" />
       <Loaded query={query}>
-        {({ cluster, nodes }) => (
+        {(overview) => (
           <>
-            <Members members={nodes} onChange={query.reload} />
+            <Members overview={overview} onChange={query.reload} />
             <div class="columns">
-              <Metadata cluster={cluster} />
+              <Metadata cluster={overview.cluster} />
               <GarbageCollection />
             </div>
           </>

@@ -1,23 +1,27 @@
 import { useCallback } from "preact/hooks";
 import { listGroups, type Group } from "../../api/consumers";
+import { GroupLag } from "../../components/lag";
 import { Badge, Card } from "../../components/layout";
 import { offsetOf, Pager, pageSize } from "../../components/pager";
 import { Empty, Loaded, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
-import { count, plural } from "../../lib/format";
-import type { Params } from "../../lib/route";
+import { count } from "../../lib/format";
+import { href, type Params } from "../../lib/route";
 import { useCli } from "../../session";
+import { groupTitle, stateOf } from "../group/model";
 
 const param = "groups";
 
-/** It is left out while there is nothing to say, because many clusters have no Kafka clients. */
-export function GroupsCard({ params }: { params: Params }) {
+/** Without a topic, it is left out while there is nothing to say, because many clusters have no Kafka clients. */
+export function GroupsCard({ topic, params }: { topic?: string; params: Params }) {
   const cli = useCli();
   const { q = "" } = params;
   const offset = offsetOf(params, param);
-  const query = useQuery(useCallback((signal) => listGroups({ query: q, offset, limit: pageSize }, signal), [q, offset]));
-  if (!query.error && !query.data?.total && !query.data?.unavailable.length) return null;
+  const query = useQuery(
+    useCallback((signal) => listGroups({ query: q, topic, offset, limit: pageSize }, signal), [q, topic, offset]),
+  );
+  if (!topic && !query.error && !query.data?.total && !query.data?.unavailable.length) return null;
   return (
     <Card title="Kafka groups" command={cli("group list")}>
       <Loaded query={query}>
@@ -27,9 +31,20 @@ export function GroupsCard({ params }: { params: Params }) {
             {groups.length > 0 ? (
               <GroupTable groups={groups} />
             ) : (
-              total > 0 && <Empty title="This page is past the end of the list" />
+              unavailable.length === 0 && (
+                <Empty
+                  title={total > 0 ? "This page is past the end of the list" : "No group that you may see reads this topic"}
+                />
+              )
             )}
-            <Pager route="consumers" params={params} param={param} noun="group" shown={groups.length} total={total} />
+            <Pager
+              route={topic ? "topic" : "consumers"}
+              params={params}
+              param={param}
+              noun="group"
+              shown={groups.length}
+              total={total}
+            />
           </>
         )}
       </Loaded>
@@ -46,24 +61,19 @@ function GroupTable({ groups }: { groups: Group[] }) {
       rows={groups}
       rowKey={(g) => g.name}
       columns={[
-        { title: "Group", cell: (g) => <strong>{g.name}</strong> },
+        {
+          title: "Group",
+          cell: (g) => (
+            <a class="wrap name" href={href("group", { name: g.name })}>
+              {groupTitle(g.name)}
+            </a>
+          ),
+        },
         { title: "Topics", cell: topics },
-        { title: "Lag", right: true, cell: lag },
+        { title: "Lag", right: true, cell: (g) => (g.topicCount === 0 ? "–" : <GroupLag {...g} />) },
         { title: "Members", right: true, cell: (g) => count(g.members) },
-        { title: "State", right: true, cell: state },
+        { title: "State", right: true, cell: (g) => <Badge tone={stateOf(g).tone}>{stateOf(g).text}</Badge> },
       ]}
     />
   );
-}
-
-function lag(g: Group) {
-  if (g.trimmed > 0) return <Badge tone="bad">unread records were trimmed</Badge>;
-  if (g.unanswered > 0) return <Badge tone="warn">no answer from {plural(g.unanswered, "partition")}</Badge>;
-  if (g.topicCount === 0) return "–";
-  return g.lag === "0" ? <Badge tone="good">up to date</Badge> : plural(g.lag, "record");
-}
-
-function state(g: Group) {
-  if (g.state === "Stable") return <Badge tone="good">stable</Badge>;
-  return g.state === "Empty" ? <Badge>empty</Badge> : <Badge tone="warn">rebalancing</Badge>;
 }

@@ -3,7 +3,7 @@ import { listConsumers, type Consumer } from "../../api/consumers";
 import { Command } from "../../components/command";
 import { DialogButton } from "../../components/dialog";
 import { Lag } from "../../components/lag";
-import { Badge, PageHeader } from "../../components/layout";
+import { PageHeader } from "../../components/layout";
 import { offsetOf, Pager, pageSize } from "../../components/pager";
 import { Search } from "../../components/search";
 import { Empty, Loaded } from "../../components/states";
@@ -14,6 +14,7 @@ import { logHref, type Params } from "../../lib/route";
 import { useCli } from "../../session";
 import { GroupsCard } from "./groups-card";
 import { ResetDialog } from "./reset-dialog";
+import { TransactionsCard } from "./transactions-card";
 
 export function ConsumersPage({ params }: { params: Params }) {
   const cli = useCli();
@@ -46,6 +47,7 @@ export function ConsumersPage({ params }: { params: Params }) {
         <Command text={cli("cursor list")} />
       </div>
       <GroupsCard params={params} />
+      <TransactionsCard params={params} />
     </>
   );
 }
@@ -68,8 +70,7 @@ function ConsumerTable({ consumers, reload }: { consumers: Consumer[]; reload: (
         {
           title: "Lag",
           right: true,
-          cell: (c) =>
-            c.lagKnown || c.cursor.trimmed ? <Lag cursor={c.cursor} /> : <Badge tone="warn">its log does not answer</Badge>,
+          cell: (c) => <Lag cursor={c.cursor} known={c.lagKnown} />,
         },
         { title: "Next LSN", right: true, cell: (c) => c.cursor.nextLsn },
         { title: "Holds entries", right: true, cell: (c) => (c.cursor.hold ? "yes" : "no") },

@@ -1,7 +1,11 @@
 import type { Log } from "../../api/logs";
+import { DialogButton } from "../../components/dialog";
 import { Card, Facts } from "../../components/layout";
+import { Empty } from "../../components/states";
 import { moment, plural, size } from "../../lib/format";
 import { durationText } from "../../lib/units";
+import { CompactionDialog } from "./compaction-dialog";
+import type { LogView } from "./view";
 
 export function uncleanedShare({ cleaning }: Log): string {
   const uncleaned = Number(cleaning?.uncleanedBytes ?? 0);
@@ -9,12 +13,24 @@ export function uncleanedShare({ cleaning }: Log): string {
   return percent > 0 && percent < 1 ? "<1%" : `${Math.round(percent)}%`;
 }
 
-export function CompactionCard({ log }: { log: Log }) {
+export function CompactionCard(view: LogView) {
+  const { log, can } = view;
   const { cleaning } = log;
   const settings = log.config?.compaction;
-  if (!settings?.enabled) return null;
+  const edit = can("admin") && log.partitions === 0 && (
+    <DialogButton class="small" label="Edit" name="Edit compaction">
+      {(close) => <CompactionDialog {...view} onClose={close} />}
+    </DialogButton>
+  );
+  if (!settings?.enabled) {
+    return (
+      <Card title="Compaction by key" actions={edit}>
+        <Empty title="Not compacted">Compaction keeps only the last entry of each key.</Empty>
+      </Card>
+    );
+  }
   return (
-    <Card title="Compaction by key">
+    <Card title="Compaction by key" actions={edit}>
       <Facts
         items={{
           Uncleaned: `${uncleanedShare(log)}, ${size(cleaning?.uncleanedBytes ?? 0)}`,

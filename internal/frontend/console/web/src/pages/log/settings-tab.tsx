@@ -56,7 +56,7 @@ export function SettingsTab(view: LogView) {
           />
         </Card>
       </div>
-      <CompactionCard log={log} />
+      <CompactionCard {...view} />
       <Holds {...view} />
     </>
   );

@@ -99,6 +99,8 @@ export function LogTable({
     <span class="wrap">
       <a href={topic || asTopics ? href("topic", { name: topicOf(log) }) : logHref(log.name)}>{log.name}</a>
       {topic && !asTopics && <Badge>{plural(log.partitions, "partition")}</Badge>}
+      {log.config?.compaction?.enabled && <Badge>compacted</Badge>}
+      {log.config?.encrypt && <Badge>encrypted</Badge>}
       {log.fork && <Badge>fork</Badge>}
       {log.holds.length > 0 && <Badge>held</Badge>}
       {log.closed && <Badge>closed</Badge>}

@@ -1,21 +1,21 @@
 import { useState } from "preact/hooks";
-import type { Member, Overview } from "../../api/cluster";
+import type { Member, Overview, Point } from "../../api/cluster";
+import { Chart, type ChartSpec } from "../../components/chart";
 import { Card, PageHeader, Tile } from "../../components/layout";
-import { memberColumns } from "../../components/member-columns";
+import { memberColumns, Writes } from "../../components/member-columns";
 import { Loaded, Notice } from "../../components/states";
 import { Table } from "../../components/table";
 import { useQuery } from "../../hooks/use-query";
 import { compact, count, dollars, duration, plural, size } from "../../lib/format";
 import { sentence } from "../../lib/sentence";
 import { useCli } from "../../session";
-import { Chart, type ChartSpec } from "./chart";
 import { Cost } from "./cost";
 import { overviewLoader } from "./history";
 
 const perSecond = (n: number) => `${compact(n)}/s`;
 const bytesPerSecond = (n: number) => `${size(n)}/s`;
 
-const charts: ChartSpec[] = [
+const charts: ChartSpec<Point>[] = [
   { title: "Appends", series: { entries: (p) => p.entriesPerSecond }, format: perSecond },
   {
     title: "Bytes",
@@ -61,7 +61,7 @@ export function OverviewPage() {
                 <Chart key={spec.title} spec={spec} history={overview.history} />
               ))}
             </div>
-            <Nodes members={overview.nodes} />
+            <Nodes overview={overview} />
             <Cost overview={overview} />
           </>
         )}
@@ -71,7 +71,7 @@ export function OverviewPage() {
 }
 
 function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
-  const { cluster, nodes, problems, cost } = overview;
+  const { cluster, nodes, problems, cost, logCounts } = overview;
   const [tone, health] = stale ? ["plain", "Unknown"] : healths[overview.health];
   const found = problems.length > 0 ? plural(problems.length, "problem") : "No problems";
   return (
@@ -82,8 +82,15 @@ function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
       <Tile name="Nodes serving" note={cluster.leaderNodeId ? `The leader is ${cluster.leaderNodeId}` : "There is no leader"}>
         {nodes.filter((member) => member.state === "serving").length} of {nodes.length}
       </Tile>
-      <Tile name="Logs" note={plural(cluster.chainsOpen, "open chain")}>
-        {count(cluster.logs)}
+      <Tile
+        name="Logs"
+        note={
+          Number(cluster.logs) > logCounts.listed
+            ? `${count(cluster.logs)} counting each partition`
+            : plural(cluster.chainsOpen, "open chain")
+        }
+      >
+        {count(logCounts.listed)}
       </Tile>
       <Tile name="Monthly cost" note={cost.assumed ? "Of requests, on S3" : "Of requests"}>
         {dollars(cost.requestDollarsPerMonth)}
@@ -92,7 +99,7 @@ function Summary({ overview, stale }: { overview: Overview; stale: boolean }) {
   );
 }
 
-function Nodes({ members }: { members: Member[] }) {
+function Nodes({ overview }: { overview: Overview }) {
   const cli = useCli();
   const ifReached = (cell: (member: Member) => string) => (member: Member) =>
     member.state === "unreachable" ? "–" : cell(member);
@@ -100,11 +107,11 @@ function Nodes({ members }: { members: Member[] }) {
     <Card title="Nodes" command={cli("cluster nodes")}>
       <Table
         label="Nodes"
-        rows={members}
+        rows={overview.nodes}
         rowKey={(m) => m.node.nodeId}
         columns={[
           ...memberColumns,
-          { title: "Logs", right: true, cell: (m) => (m.node.role ? count(m.node.logs) : "–") },
+          { title: "Writes", right: true, cell: (m) => <Writes overview={overview} node={m.node} /> },
           { title: "Entries", right: true, cell: ifReached((m) => perSecond(m.now?.entriesPerSecond ?? 0)) },
           { title: "Bytes", right: true, cell: ifReached((m) => bytesPerSecond(m.now?.bytesPerSecond ?? 0)) },
           { title: "CPU", right: true, cell: ifReached((m) => `${count(m.cpuPercent)} %`) },

@@ -96,7 +96,7 @@ function OneTopic({ view, params }: { view: TopicView; params: Params }) {
       />
       {tab === "records" && <RecordsTab topic={topic} params={params} />}
       {tab === "partitions" && <PartitionsTab view={view} params={params} />}
-      {tab === "groups" && <GroupsCard params={{ q: topic.name }} />}
+      {tab === "groups" && <GroupsCard topic={topic.name} params={params} />}
       {tab === "settings" && <SettingsTab {...view} />}
     </>
   );

@@ -1,15 +1,23 @@
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";
-import type { Point } from "../../api/cluster";
-import { Card } from "../../components/layout";
-import { timestamp } from "../../lib/format";
+import { timestamp } from "../lib/format";
+import { Card } from "./layout";
 
-export interface ChartSpec {
+interface Timed {
+  /** Unix seconds. */
+  time: number;
+}
+
+export interface ChartSpec<Point> {
   title: string;
   series: Record<string, (point: Point) => number | null>;
   format: (value: number) => string;
   /** Ticks are at powers of two. */
   binary?: boolean;
+  /** Ticks are at whole numbers. */
+  whole?: boolean;
+  /** Points that are further apart are not joined. */
+  gapSeconds?: number;
 }
 
 const gapSeconds = 10;
@@ -17,9 +25,9 @@ const windowSecondsMin = 60;
 const clock = (seconds: number) => timestamp(seconds * 1e6).slice(11, 19);
 
 /** A null breaks the line where no node was running. */
-function columns(spec: ChartSpec, history: Point[]): uPlot.AlignedData {
+function columns<Point extends Timed>(spec: ChartSpec<Point>, history: Point[]): uPlot.AlignedData {
   const rows = history.flatMap((point, i) => {
-    const afterGap = point.time - (history[i - 1] ?? point).time > gapSeconds;
+    const afterGap = point.time - (history[i - 1] ?? point).time > (spec.gapSeconds ?? gapSeconds);
     return [...(afterGap ? [{ time: point.time - 1, point: undefined }] : []), { time: point.time, point }];
   });
   return [
@@ -40,7 +48,7 @@ function isolated(plot: uPlot, series: number): number[] {
   return [...values.keys()].filter((i) => has(i) && !has(i - 1) && !has(i + 1));
 }
 
-function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => void): uPlot.Options {
+function options<Point>(spec: ChartSpec<Point>, box: HTMLElement, onHover: (time?: number) => void): uPlot.Options {
   // uPlot calls these for each drawing, so they follow the theme.
   const color =
     (name: string, alpha = "") =>
@@ -70,6 +78,7 @@ function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => 
         ...axis,
         size: 72,
         grid: { stroke: color("--line"), width: 1 },
+        ...(spec.whole && { incrs: Array.from({ length: 16 }, (_, i) => [1, 2, 5].map((n) => n * 10 ** i)).flat() }),
         ...(spec.binary && { incrs: Array.from({ length: 44 }, (_, i) => 2 ** i) }),
         values: (_, ticks) => ticks.map(spec.format),
       },
@@ -88,7 +97,7 @@ function options(spec: ChartSpec, box: HTMLElement, onHover: (time?: number) => 
 }
 
 /** The legend has the latest values, or those under the pointer. */
-export function Chart({ spec, history }: { spec: ChartSpec; history: Point[] }) {
+export function Chart<Point extends Timed>({ spec, history, note }: { spec: ChartSpec<Point>; history: Point[]; note?: string }) {
   const box = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot>();
   const [hovered, setHovered] = useState<number>();
@@ -113,7 +122,7 @@ export function Chart({ spec, history }: { spec: ChartSpec; history: Point[] }) 
   const point = pointed ?? history.at(-1);
   const legend = (
     <div class="legend">
-      {pointed && <span class="muted">{clock(pointed.time)}</span>}
+      {(pointed ?? note) && <span class="muted">{pointed ? clock(pointed.time) : note}</span>}
       {Object.entries(spec.series).map(([name, get], i) => {
         const value = point ? get(point) : null;
         return (

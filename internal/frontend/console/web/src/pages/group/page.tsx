@@ -1,0 +1,114 @@
+import { useCallback, useMemo } from "preact/hooks";
+import { hasReason } from "../../api/errors";
+import { deleteGroup, getGroup, type GroupDetails, type GroupTopic } from "../../api/groups";
+import { Chart, type ChartSpec } from "../../components/chart";
+import { Dialog, DialogButton } from "../../components/dialog";
+import { Badge, Card, PageHeader } from "../../components/layout";
+import { Empty, Loaded } from "../../components/states";
+import { useQuery } from "../../hooks/use-query";
+import { compact, moment, plural } from "../../lib/format";
+import { href, navigate, type Params } from "../../lib/route";
+import { useCli } from "../../session";
+import { groupTitle, lagPoints, stateOf, type LagPoint } from "./model";
+import { HasMembers, ResetDialog } from "./reset-dialog";
+import { Members, Partitions, Topics } from "./tables";
+
+export function GroupPage({ name, params }: { name: string; params: Params }) {
+  const query = useQuery(useCallback((signal) => getGroup(name, signal), [name]));
+  const gone = hasReason(query.error, "NOT_FOUND");
+  return (
+    <>
+      {(gone || !query.data) && <PageHeader title={groupTitle(name)} />}
+      {gone ? (
+        <div class="card">
+          <Empty title="There is no group of this name">
+            It may have been deleted, or have expired. <a href={href("consumers")}>Go to the consumers</a>
+          </Empty>
+        </div>
+      ) : (
+        <Loaded query={query}>{(group) => <OneGroup group={group} params={params} reload={query.reload} />}</Loaded>
+      )}
+    </>
+  );
+}
+
+function OneGroup({ group, params, reload }: { group: GroupDetails; params: Params; reload: () => void }) {
+  const { tone, text } = stateOf(group);
+  const chosen = group.topics.find((t) => t.name === params.topic);
+  const topics = chosen ? [chosen] : group.topics;
+  const actions = (
+    <>
+      {topics.length > 0 && (
+        <DialogButton label="Reset offsets">
+          {(close) => <ResetDialog group={group} topic={chosen?.name} reload={reload} onClose={close} />}
+        </DialogButton>
+      )}
+      <DialogButton class="destructive" label="Delete">
+        {(close) => <DeleteDialog group={group} onClose={close} />}
+      </DialogButton>
+    </>
+  );
+  return (
+    <>
+      <PageHeader title={groupTitle(group.name)} actions={actions}>
+        <Badge tone={tone}>{text}</Badge>
+        <span>{plural(group.members.length, "member")}</span>
+        {group.protocolType && (
+          <span>
+            {group.type === "consumer" ? "Consumer protocol, epoch" : "Classic protocol, generation"} {group.generation}
+          </span>
+        )}
+        {!["", "consumer"].includes(group.protocolType) && <span>Type {group.protocolType}</span>}
+        {group.protocol && <span>Assignor {group.protocol}</span>}
+        <span>Coordinated by {group.coordinator}</span>
+        {group.expiresMicros !== "0" && <span>Expires at {moment(group.expiresMicros)}</span>}
+      </PageHeader>
+      {topics.length > 0 && <LagChart title={chosen ? `Lag in ${chosen.name}` : "Lag"} topics={topics} />}
+      <Topics group={group} params={params} />
+      <Members group={group} params={params} />
+      {topics.length > 0 && <Partitions group={{ ...group, topics }} params={params} />}
+    </>
+  );
+}
+
+function LagChart({ title, topics }: { title: string; topics: GroupTopic[] }) {
+  const spec = useMemo<ChartSpec<LagPoint>>(
+    () => ({ title, series: { records: (p) => p.lag }, format: compact, whole: true, gapSeconds: Infinity }),
+    [title],
+  );
+  const points = lagPoints(topics);
+  const lacking = topics.filter((t) => !t.history).length;
+  if (!points[0]) {
+    return (
+      <Card title={title}>
+        <Empty title="No samples yet">The coordinator samples the lag of committed offsets every 15 seconds.</Empty>
+      </Card>
+    );
+  }
+  return (
+    <Chart
+      spec={spec}
+      history={points}
+      note={`Since ${moment(points[0].time * 1e6).slice(11)}${lacking > 0 ? `; no samples of ${plural(lacking, "topic")}` : ""}`}
+    />
+  );
+}
+
+function DeleteDialog({ group, onClose }: { group: GroupDetails; onClose: () => void }) {
+  const cli = useCli();
+  const submit = () => deleteGroup(group.name).then(() => navigate(href("consumers")));
+  return (
+    <Dialog
+      title={`Delete ${groupTitle(group.name)}?`}
+      verb="Delete"
+      danger
+      disabled={group.members.length > 0}
+      command={cli("group delete", [group.name])}
+      submit={submit}
+      onClose={onClose}
+    >
+      <p>Its offsets in all topics are deleted. A consumer that joins later starts where its auto.offset.reset says.</p>
+      <HasMembers group={group} />
+    </Dialog>
+  );
+}
