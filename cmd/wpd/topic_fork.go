@@ -83,7 +83,7 @@ unknown, run the command again with --if-not-exists. -o json prints the new topi
 			return advised{exit.Advise(err, "the same command with --if-not-exists completes the fork")}
 		case errors.Is(err, wpd.ErrNotFound) && len(r.Groups) > 0:
 			return advised{exit.Advise(err, "wpd topic list and wpd group list show what is there")}
-		case errors.Is(err, wpd.ErrExists):
+		case errors.Is(err, wpd.ErrExists) && !*ifNotExists:
 			return exit.Advise(err, "choose another name; --if-not-exists accepts an earlier fork of the same topic")
 		case err != nil:
 			return err

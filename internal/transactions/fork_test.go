@@ -102,7 +102,7 @@ func TestTopicForkSplitsNoTransaction(t *testing.T) {
 				lowered := 0
 				for i := range testlevel.Pick(10, 40) { // the markers are written shortly before the acknowledgement
 					name, at := fmt.Sprint("then", i), acked[fmt.Sprint(i%4, "/", i/4)]-int64(10+i%5*5)*1000
-					warnings := len(must(w.forkTopic([]string{"s", "all"}[i%2], name, &at)).Warnings)
+					warnings := strings.Count(fmt.Sprint(must(w.forkTopic([]string{"s", "all"}[i%2], name, &at)).Warnings), "ends earlier")
 					asOf[name], lowered = at-int64(warnings)*1e6, lowered+warnings
 				}
 				require.Positive(w, lowered, "no time lay between two markers")
@@ -219,10 +219,14 @@ func TestTopicForkIsIndependent(t *testing.T) {
 		early := moment()
 		produce("t", 0, "a")
 		produce("t", 1, "b", "c")
+		require.Contains(w, fmt.Sprint(must(w.forkTopic("t", "empty", early)).Warnings), "The fork is empty")
 		w.ok(w.log("t~1").Trim(ctx, 2))
 		require.Contains(w, fmt.Sprint(must(w.forkTopic("t", "early", early)).Warnings), "trimmed in partition 1")
 		require.Equal(w, []uint64{1, 2, 0}, must(w.forkTopic("t", "f", nil)).EndOffsets)
 		require.Equal(w, []int64{1, 1}, []int64{produce("f", 0, "own"), produce("f", 0, "own")})
+		_, err := w.forkTopic("t", "f", early)
+		require.ErrorIs(w, err, api.ErrExists)
+		require.True(w, must(w.forkTopic("t", "early", early)).Existed)
 		bucket := w.bucket().Clone()
 
 		must(a.GrowTopic(ctx, "f", 4))

@@ -62,6 +62,8 @@ func (s *Service) Fork(ctx context.Context, source *topics.Topic, name string, r
 	}
 	if c.answer.Existed = fork != nil; err == nil && fork == nil {
 		fork, err = c.create(ctx, name, r.AtMicros)
+	} else if err == nil && r.AtMicros != nil {
+		err = c.checkExisting(ctx, fork, fragment.Micros(r.GetAtMicros()))
 	}
 	if err != nil {
 		return nil, nil, err

@@ -68,6 +68,28 @@ func (c *call) lowerTo(ctx context.Context, t fragment.Micros) error {
 	return err
 }
 
+// checkExisting refuses to take a fork that exists for one of a time, if it shares later records.
+func (c *call) checkExisting(ctx context.Context, fork *topics.Topic, t fragment.Micros) error {
+	logs, err := c.logsOf(fork)
+	if err != nil {
+		return err
+	}
+	for _, l := range logs {
+		c.partitions = append(c.partitions, &partition{log: l, at: max(l.Fork.Start(), 1)})
+	}
+	err = c.each(ctx, topics.ForksAtOnce, func(ctx context.Context, p *partition) (err error) {
+		p.asked, err = c.seek(ctx, p, t)
+		return err
+	})
+	if err == nil && slices.ContainsFunc(c.partitions, func(p *partition) bool {
+		base := p.log.Base
+		return p.asked < p.at || base != nil && base.To <= p.at && base.Appended >= t
+	}) {
+		return fmt.Errorf("the fork %q shares records from %s or later: %w", fork.Name, timeText(t), api.ErrExists)
+	}
+	return err
+}
+
 // searchFrom extends the known commits of all partitions back to a time. until is that of scan.
 func (c *call) searchFrom(ctx context.Context, since, until fragment.Micros, count *atomic.Int64) error {
 	err := c.each(ctx, topics.ForksAtOnce, func(ctx context.Context, p *partition) error {
@@ -164,6 +186,9 @@ func (c *call) checkRemoved(t fragment.Micros, out leftOut) error {
 	}
 	if len(lowered) > 0 {
 		c.warn("A transaction was being committed at that time. To leave all of it out, the fork ends earlier in %s (offsets left out: %d).", partitionsText(lowered), offsets)
+	}
+	if !slices.ContainsFunc(c.partitions, func(p *partition) bool { return p.at > 1 }) {
+		c.warn("The fork is empty: topic %q had no records before %s.", c.source.Name, timeText(t))
 	}
 	if len(trimmed) > 0 {
 		c.warn("All records before that time are trimmed in %s, so the fork has none there.", partitionsText(trimmed))
