@@ -107,7 +107,9 @@ type exportedTopic struct {
 }
 
 func (s exportedTopic) Partitions(ctx context.Context) (int, error) {
-	if err := s.topic.Refresh(ctx); err != nil {
+	if err := s.topic.Refresh(ctx); errors.Is(err, wpd.ErrDeleted) {
+		return 0, exit.WithCode(exit.NotFound, fmt.Errorf("topic %s was deleted", s.topic.Name))
+	} else if err != nil {
 		return 0, fmt.Errorf("topic %s: %w", s.topic.Name, err)
 	}
 	return len(s.topic.Partitions), nil

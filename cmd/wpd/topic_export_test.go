@@ -73,6 +73,9 @@ func TestTopicExport(t *testing.T) {
 		w.OK("topic", "export", "shop/t", "--to", other, flag)
 		require.Equal(t, want, exportedRecords(t, other), flag)
 	}
+	require.Contains(t, saidBy(w, run("--from", "9999")...), "beyond the end of every partition")
+	require.Empty(t, saidBy(w, run("--from", "2")...))
+	require.Contains(t, saidBy(w, "export", "shop/t~3", "--to", t.TempDir(), "--from", "3"), "end before LSN 2")
 	w.OK("log", "trim", "shop/t~3", "--before", "2", "--yes")
 	require.Regexp(t, `trimmed +partition 3, offsets 0 to 0`, w.OK("topic", "export", "shop/t", "--to", t.TempDir()))
 

@@ -119,6 +119,9 @@ func (x *Exporter) Pass(ctx context.Context) error {
 		}
 		if err = x.untilCurrent(ctx, bounds, x.tryPass); err == nil {
 			x.endPass(bounds)
+			if x.cfg.From > bounds.To {
+				x.once("from", fmt.Errorf("--from is LSN %d, but reads of the log end before LSN %d", x.cfg.From, bounds.To))
+			}
 			x.warnOfValues(x.dest.tally, x.dest.fileCount, logLayout, x.report.Columns)
 			x.warnOfFilter(x.cfg.Filter)
 			return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -89,6 +90,9 @@ func (t *TopicExporter) Pass(ctx context.Context) error {
 		sum, files := t.totals()
 		t.warnOfValues(sum, files, topicLayout, t.manifest.Columns)
 		t.warnOfFilter(t.cfg.Filter)
+	}
+	if !slices.ContainsFunc(t.parts, func(p partition) bool { return p.cfg.From <= p.bounds.To }) {
+		t.once("from", errors.New("--from lies beyond the end of every partition; a number is an offset, not a time"))
 	}
 	t.complete = true
 	return nil
