@@ -176,6 +176,10 @@ test("the first screen of 1,000 partitions", async ({ ui, page, cluster }) => {
     times.push(Math.round(Number(await shown.jsonValue())));
   }
   await expect(ui.rows("Records")).toHaveCount(100);
+  const calls = await page.evaluate(() =>
+    performance.getEntriesByType("resource").map(({ name, duration }) => `${name.replace(/.*\//, "")} ${Math.round(duration)}`),
+  );
+  console.log(`The requests of the last load, in ms: ${calls.join(", ")}`);
   console.log(`From navigation to the newest record, in ms: ${times.join(", ")}`);
   await cluster.call(topics + "DeleteTopic", { name: "wide" });
 });
