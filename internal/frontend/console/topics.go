@@ -86,7 +86,7 @@ func (c *console) topicRow(ctx context.Context, first *fsm.Log) foundLog {
 		sum.Config, sum.Tail, sum.Bytes, sum.Holds = l.Config, sum.Tail+fragment.LSN(jsonlines.EntryCount(l)), sum.Bytes+l.Bytes, append(l.Holds, sum.Holds...)
 		sum.Holds = sum.Holds[:min(1, len(sum.Holds))]
 		if l.ID == first.ID {
-			sum.Created = l.Created
+			sum.Created, sum.Fork.At = l.Created, l.Fork.At // not the source, which the caller may not see
 		}
 		if l.LastAppend.After(sum.LastAppend) {
 			sum.LastAppend = l.LastAppend

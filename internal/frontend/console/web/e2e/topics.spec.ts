@@ -161,6 +161,23 @@ test("create, change, fork and delete a topic", async ({ ui, page, cluster }) =>
   await expect(page.getByText("There is no topic of this name")).toBeVisible();
 });
 
+test("a fork at an earlier time shows its warnings", async ({ ui, cluster }) => {
+  await create(cluster, "visits", 2);
+  await cluster.append("visits~0", [record("k", "early")]);
+  await ui.open("topic?name=visits");
+  const at = new Date().toISOString();
+  await ui.button("Fork").click();
+  await cluster.append("visits~0", [record("k", "late")]);
+  await cluster.wpd(["group", "reset", "ahead", "--topic", "visits", "--to", "latest"]);
+  await ui.fill({ Name: "visits-then", At: at, "Groups to copy": "ahead=ahead-then" });
+  await ui.dialog().getByRole("button", { name: "Fork" }).click();
+  await expect(ui.dialog()).toContainText(/Created visits-then.*ahead/);
+  await ui.submit("Open it");
+  await expect(ui.rows("Records")).toHaveText([/early/]);
+  await ui.go("topics?q=visits");
+  await expect(ui.rows("Topics").filter({ hasText: "fork" })).toHaveText([/visits-then/]);
+});
+
 test("the first screen of 1,000 partitions", async ({ ui, page, cluster }) => {
   await create(cluster, "wide", 1000);
   await Promise.all(range(0, 999).map((p) => cluster.append(`wide~${p}`, purchases(1, 100))));
