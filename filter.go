@@ -63,7 +63,8 @@ func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, er
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}, nil
+	reader := &Reader{log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}
+	return reader.handingOn(ctx, stream), nil
 }
 
 // checkFilter has the service compile the expression, so that a wrong one fences no cursor.

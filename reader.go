@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -49,6 +50,7 @@ type Reader struct {
 
 	firstLoss   atomic.Pointer[DataLossError] // the first one returned; CursorReader.CommitTo reads it
 	incarnation atomic.Uint64                 // of the cluster that pos belongs to, also for CommitTo; 0: unknown
+	handOn      *uint64                       // see readopts.WithIncarnation; may be nil
 }
 
 func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader, error) {
@@ -58,6 +60,9 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 	case api.FromLSN:
 		if p.value == 0 {
 			return nil, fmt.Errorf("%w: From(0); LSNs start at 1", ErrInvalid)
+		}
+		if at := readopts.Incarnation(ctx); at != nil {
+			r.Level.Incarnation = *at
 		}
 	case api.FromTime:
 		r.Time = microsOf(p.time)
@@ -77,7 +82,7 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 			return l.client.service.Read(ctx, r)
 		}
 	}
-	return reader, nil
+	return reader.handingOn(ctx, stream), nil
 }
 
 // Next returns the next entry. It blocks while it fetches and, with Follow, until a new entry is
@@ -264,8 +269,18 @@ func (r *Reader) lost(to LSN, err error) error {
 // because a client in the node's process does not outlive a recovery.
 func (r *Reader) noteIncarnation(stream any) {
 	if s, ok := stream.(interface{ Incarnation() uint64 }); ok {
-		r.incarnation.Store(s.Incarnation())
+		if r.incarnation.Store(s.Incarnation()); r.handOn != nil {
+			*r.handOn = s.Incarnation()
+		}
 	}
+}
+
+// handingOn makes a new reader follow readopts.WithIncarnation.
+func (r *Reader) handingOn(ctx context.Context, stream any) *Reader {
+	if r.handOn = readopts.Incarnation(ctx); r.handOn != nil {
+		r.noteIncarnation(stream)
+	}
+	return r
 }
 
 // noteLoss remembers err if it is the first loss.

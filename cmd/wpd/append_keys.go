@@ -72,7 +72,9 @@ func (k *entryKeyFlags) apply(e wpd.Entry) (wpd.Entry, error) {
 		return e, nil
 	}
 	key, data, ok := bytes.Cut(e.Data, []byte(k.separator))
-	if !ok || len(key) == 0 { // as wpd read prints a tombstone, and an entry without a key
+	if ok && len(key) == 0 { // as wpd read prints an entry without a key
+		return e, exit.Advise(malformed("%s has an empty key", excerpt(e.Data)), "--format json tells an empty key from none")
+	} else if !ok { // as wpd read prints a tombstone
 		return e, exit.Advise(malformed("%s has no %q after a key; want a key, the separator and the data", excerpt(e.Data), string(k.separator)),
 			"--format json also takes tombstones, empty keys and entries without a key")
 	}

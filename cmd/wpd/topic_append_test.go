@@ -92,6 +92,7 @@ func TestTopicAppendInput(t *testing.T) {
 	}
 	require.Contains(t, w.Fails(exit.Usage, args(`{"key":1,"value":1,"partition":1}`, "--format json --keep-partitions")...), "no partition 1")
 	require.Contains(t, w.Fails(exit.Usage, args("\xff\xfea\x00", "--key k")...), "UTF-16")
+	require.Contains(t, w.Fails(exit.Usage, args("=v", "--key-separator =")...), "empty key")
 	require.Contains(t, w.Fails(exit.Limit, args(strings.Repeat("x", 1950), "--key k")...), "max.message.bytes is 2,000")
 
 	require.JSONEq(t, `{"partition":0,"first_offset":0,"count":2}`, w.OK(args("\ufeffa=1\r\nb=\r\n", "--key-separator = -o json")...))

@@ -87,6 +87,9 @@ func (o *topicOutput) Lost(err error) error { return o.lost(err) }
 func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
 	r, began := o.reader, time.Now()
 	defer func() { o.counts, o.warnings = r.Counts(), r.Warnings() }()
+	if o.selection.linearizable { // Merge will wait
+		o.noteTransactions()
+	}
 	if err := r.Merge(ctx); err != nil {
 		return err
 	}
@@ -94,7 +97,9 @@ func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
 		return err
 	}
 	o.progress.Clear()
-	o.noteTransactions()
+	if !o.selection.linearizable {
+		o.noteTransactions()
+	}
 	o.noteDeletions(ctx, began, resumes)
 	if !o.selection.follow {
 		return nil
@@ -110,11 +115,11 @@ func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
 	return err
 }
 
-// noteTransactions names the partitions in which the read has got to an open transaction.
+// noteTransactions names the partitions in which the read has got to, or will wait for, an open transaction.
 func (o *topicOutput) noteTransactions() {
 	var held []string
 	for _, p := range o.reader.Progress() {
-		if at := max(p.End, p.Start); at < p.Tail && p.Next >= at {
+		if at := max(p.Stable, p.Start); at < p.Tail && (p.Next >= at || o.selection.linearizable) {
 			held = append(held, fmt.Sprintf("partition %d at offset %d of %d", p.Partition, at-1, p.Tail-1))
 		}
 	}
@@ -150,13 +155,16 @@ func (o *topicOutput) noteDeletions(ctx context.Context, began time.Time, resume
 
 // stopped tells how far a read got that err ended.
 func (o *topicOutput) stopped(err error) error {
+	if o.w.Flush() != nil {
+		return err // it is not known how much stdout has taken
+	}
 	var offsets []string
 	for _, p := range o.reader.Progress() {
 		offsets = append(offsets, fmt.Sprintf("%d=%d", p.Partition, p.Next-1))
 	}
 	said := o.done()
-	// Offsets can't replace a start that has not come yet, and say nothing of what a failed stdout has taken.
-	if !errors.Is(err, wpd.ErrNotFound) && !o.selection.from.time.After(time.Now()) && o.w.Flush() == nil {
+	// Offsets can't replace a start that has not come yet, and stand for other records after a restore.
+	if !errors.Is(err, wpd.ErrNotFound) && !o.selection.from.time.After(time.Now()) && !errs.Has[*wpd.BeyondTailError](err) {
 		said += "; to go on: --from " + strings.Join(offsets, ",")
 	}
 	fmt.Fprintln(o.cmd.ErrOrStderr(), said)
@@ -170,7 +178,7 @@ func (o *topicOutput) stopped(err error) error {
 func adviseOnOffsets(t *topicio.Topic, err error) error {
 	beyond, isBeyond := errors.AsType[*wpd.BeyondTailError](err)
 	if isBeyond && beyond.Restored {
-		err = exit.WithCode(exit.DataLoss, err)
+		return exit.Advise(exit.WithCode(exit.DataLoss, err), "any partition may give its offsets out again; read on with --from and a time before the restore")
 	}
 	switch {
 	case isBeyond, errs.Has[*wpd.TrimmedError](err):

@@ -74,7 +74,8 @@ func TestTopicReadSelects(t *testing.T) {
 	require.Contains(t, saidBy(w.World, topicRead("--where json.n=='1'")...), "at offset 2 of partition 1 it is a number")
 	w.OK("log", "trim", "t~1", "--before", "2", "--yes")
 	for flags, want := range map[string]string{
-		"-p 3": "no partition 3", "--partition=": "want numbers", "--from 3=0": "no partition 3", "--from 1=0,1=1": "at most once", "--from x": "an offset",
+		"--where partition==1": "with --partition",
+		"-p 3":                 "no partition 3", "--partition=": "want numbers", "--from 3=0": "no partition 3", "--from 1=0,1=1": "at most once", "--from x": "an offset",
 		"--from 2 --to 1": "--to 1 lies before --from 2", "--from 1": "partition 2: offset 1 lies beyond the end offset 0",
 		"--from 0": "partition 1: offset 0 is trimmed; the first offset left is 1",
 	} {
@@ -96,6 +97,8 @@ func TestTopicTail(t *testing.T) {
 	require.Equal(t, "a\nb\n", w.OK(topicRead("")...))
 	require.Contains(t, saidBy(w.World, topicRead("")...), "open transaction holds back the read of partition 0 at offset 2 of 4")
 
+	waiting := w.Start(topicRead("--linearizable")...)
+	require.Eventually(t, func() bool { return strings.Contains(waiting.Said(), "open transaction") }, time.Minute, 10*time.Millisecond)
 	tail := w.Start("topic", "tail", "t", "-n", "1")
 	require.Equal(t, "b", strings.TrimSpace(tail.Line()))
 	w.OK("topic", "set", "t", "--partitions", "2")
@@ -103,6 +106,8 @@ func TestTopicTail(t *testing.T) {
 	require.Equal(t, "added", strings.TrimSpace(tail.Line()))
 	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
 	require.Equal(t, "c", strings.TrimSpace(tail.Line()))
+	_, all := waiting.End()
+	require.Equal(t, "a\nb\nc\n", all)
 	tail.Signal(os.Interrupt)
 	tail.End()
 
@@ -206,4 +211,35 @@ func TestTopicOrderIsTheSameForAnyBuffer(t *testing.T) {
 	require.NoError(t, cmp.Or(follower.Merge(ctx), follower.Follow(ctx, func() error { return nil })))
 	require.Equal(t, want[""], slices.Sorted(slices.Values(followed.lines)))
 	require.EqualValues(t, 500, follower.Counts().Scanned)
+}
+
+func TestTopicReadNoticesARestore(t *testing.T) {
+	t.Parallel()
+	server, restored, ctx := newDevServer(t), t.TempDir(), t.Context()
+	before, after := topicWorld{World: server.World}, topicWorld{World: embeddedWorld(t, restored)}
+	before.OK("topic", "create", "t", "--partitions", "2")
+	before.put("0", "kept")
+	before.OK("backup", "--to", after.Bucket)
+	before.put("0", "gone\ngone")
+	tail := before.Start("topic", "tail", "t", "-n", "1")
+	tail.Line()
+	// This reader has no stream open during the restore.
+	client, err := wpd.Dial(ctx, server.addr)
+	require.NoError(t, err)
+	defer client.Close()
+	topic, err := topicio.Open(ctx, client, "t")
+	require.NoError(t, err)
+	reader, err := topicio.NewReader(ctx, topic, topicio.Query{From: wpd.Last(1)}, &sortableOutput{})
+	require.NoError(t, err)
+
+	server.kill()
+	after.OK("cluster", "recover", "--yes")
+	after.put("0", "1\n2\n3\n4")
+	server.dir = restored
+	server.start()
+	code, rest := tail.End()
+	require.Equal(t, exit.DataLoss, code, tail.Said())
+	require.Empty(t, rest)
+	require.NotContains(t, tail.Said(), "--from 0=")
+	require.ErrorContains(t, reader.Merge(ctx), "restored from a copy that ends at offset 1")
 }

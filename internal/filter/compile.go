@@ -123,7 +123,9 @@ func check(env *cel.Env, expression string) (*cel.Ast, error) {
 func firstOf(issues *cel.Issues) *Error {
 	first := issues.Errors()[0]
 	reason := strings.TrimSuffix(first.Message, " (in container '')")
-	if strings.HasPrefix(reason, "undeclared reference") {
+	if strings.HasPrefix(reason, "undeclared reference to 'partition'") {
+		reason += "; a filter sees one partition at a time, and wpd topic read chooses them with --partition"
+	} else if strings.HasPrefix(reason, "undeclared reference") {
 		reason += "; an entry has lsn, time, size, headers, text, json, key, tombstone, offset and timestamp, and a string needs quotes"
 	}
 	return errorAt(first.Location, "%.300s", reason)

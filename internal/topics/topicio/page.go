@@ -106,7 +106,7 @@ func (r *Reader) open(ctx context.Context, p *partition, from wpd.Position, opts
 	if opts = append(opts, wpd.Where(r.q.Where)); r.q.CountOnly {
 		opts = append(opts, wpd.CountOnly())
 	}
-	return Await(ctx, patience, r.out.Unavailable, func() (*wpd.Reader, error) { return p.log.Reader(ctx, from, opts...) })
+	return Await(ctx, patience, r.out.Unavailable, func() (*wpd.Reader, error) { return p.reader(ctx, from, opts...) })
 }
 
 // next adds a stream's next records to a page, until that has so many bytes. A filter has counted all

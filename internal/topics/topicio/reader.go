@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/readopts"
 )
 
 // Query says what to read.
@@ -46,8 +47,8 @@ type Output interface {
 type Progress struct {
 	Partition   int
 	Start, Next wpd.LSN
-	// End is where Merge ends. It is below Tail if a transaction was open there.
-	End, Tail wpd.LSN
+	// End is where Merge ends. Stable is below Tail if a transaction was open there.
+	End, Stable, Tail wpd.LSN
 }
 
 // Reader reads the partitions of a topic as one sequence. Not safe for concurrent use.
@@ -66,13 +67,18 @@ type Reader struct {
 
 type partition struct {
 	Progress
-	log *wpd.Log
+	log         *wpd.Log
+	incarnation uint64 // of the cluster that its positions belong to
 
 	stream *wpd.Reader // unless nil, it gives all further pages
 	page   *page       // being written
 	spare  *page       // written, and kept for its memory
 	ahead  chan *page  // gets the next page; nil: that is not asked for yet
 	time   int64       // no record that is left was appended earlier
+}
+
+func (p *partition) reader(ctx context.Context, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
+	return p.log.Reader(readopts.WithIncarnation(ctx, &p.incarnation), from, opts...)
 }
 
 func (p *partition) release() {
@@ -114,7 +120,7 @@ func (r *Reader) locate(ctx context.Context, p *partition) (err error) {
 	if !ok {
 		from = r.q.From
 	}
-	empty, err := p.log.Reader(ctx, from, append(level, wpd.To(1))...)
+	empty, err := p.reader(ctx, from, append(level, wpd.To(1))...)
 	if err != nil {
 		return err
 	}
@@ -124,9 +130,9 @@ func (r *Reader) locate(ctx context.Context, p *partition) (err error) {
 		return err
 	}
 	p.Tail = min(p.Tail, cmp.Or(r.q.To, p.Tail))
+	p.Stable, err = p.log.Stable(ctx)
 	if p.End = p.Tail; !r.q.Linearizable { // which waits for open transactions
-		p.End, err = p.log.Stable(ctx)
-		p.End = min(p.End, p.Tail)
+		p.End = min(p.Stable, p.Tail)
 	}
 	return err
 }
