@@ -74,7 +74,7 @@ func (s *Service) describe(ctx context.Context, name string) (d Description, _ e
 func (t *table) describe(name string, offsets bool) Description {
 	d := Description{Name: name, State: Empty}
 	if g := t.groups[name]; g != nil {
-		d.Incremental, d.token, d.bytes, d.serial = g.generation.Incremental, g.token, g.usage(name), g.serial
+		d.Incremental, d.token, d.bytes, d.serial = g.generation.Incremental, g.token, g.usage(name), g.identity()
 		if d.Number, d.ProtocolType, d.used = g.generation.Number, g.generation.ProtocolType, g.used; offsets {
 			d.offsets = g.list()
 		}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,8 +29,18 @@ const (
 
 // pair is a group in a topic. It has no names, so a group or topic that is created again starts a new history.
 type pair struct {
-	group uint64         // see stored.serial
+	group uint64         // see stored.identity
 	topic fragment.LogID // of partition 0
+}
+
+var serials atomic.Uint64
+
+// identity tells a group from earlier ones of its name. It is not stored, so it is given on first use.
+func (g *stored) identity() uint64 {
+	if g.serial == 0 {
+		g.serial = serials.Add(1)
+	}
+	return g.serial
 }
 
 // history is the lag of this node's groups in the last hour.

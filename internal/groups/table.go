@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -30,7 +29,7 @@ type table struct {
 
 // stored is one group of a table.
 type stored struct {
-	serial     uint64          // tells it from earlier groups of its name; only in memory
+	serial     uint64          // see identity
 	used       fragment.Micros // at its last commit or rebalance
 	token      string          // that it counts against; empty: none
 	generation *Generation
@@ -165,10 +164,8 @@ func (t *table) putToken(name, token string) {
 	t.put(name, g)
 }
 
-var serials atomic.Uint64
-
 func newStored() *stored {
-	return &stored{serial: serials.Add(1), generation: &Generation{}, offsets: map[fragment.LogID]Offset{}}
+	return &stored{generation: &Generation{}, offsets: map[fragment.LogID]Offset{}}
 }
 
 // The methods from here to Changes make changes that the round stores or undoes.

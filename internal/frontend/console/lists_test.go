@@ -107,7 +107,7 @@ func TestGroups(t *testing.T) {
 	preview := w.text(w.post(200, root, service+"ResetGroup", `{"name":"shop-a","latest":true,"dryRun":true}`))
 	w.call(403, shop, service+"ResetGroup", `{"name":"shop-a","previewed":`+preview+`}`)
 	w.call(200, root, service+"ResetGroup", `{"name":"shop-a","previewed":`+preview+`}`)
-	require.Equal(t, []string{"shop-a [orders] 0"}, list(shop, "{}"))
+	require.Equal(t, "0", w.call(200, shop, service+"GetGroup", `{"name":"shop-a"}`).at("group", "topics", 0, "lag"))
 }
 
 func TestSingleNodeCountsAgreeWithLists(t *testing.T) {

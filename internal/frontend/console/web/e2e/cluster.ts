@@ -9,11 +9,12 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
+import { connect } from "node:tls";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
 const binary = resolve(process.env.WPD_BINARY ?? "../../../../bin/wpd");
-const portsPerNode = 4; // gRPC, Raft, gossip, HTTP
+const portsPerNode = 5; // gRPC, Raft, gossip, HTTP, Kafka
 
 export const names = ["n1", "n2", "n3"];
 
@@ -87,6 +88,11 @@ export class Cluster {
     return `https://${this.addr(name, 3)}`;
   }
 
+  dialKafka(name: string) {
+    const [host, port] = this.addr(name, 4).split(":");
+    return connect({ host, port: Number(port), ca: this.agent.options.ca });
+  }
+
   /** Starts the nodes that do not run, and waits until all are ready. */
   async startAll() {
     const stopped = names.filter((name) => !this.running.has(name));
@@ -104,6 +110,7 @@ export class Cluster {
       "raft-listen": this.addr(name, 1),
       "gossip-listen": this.addr(name, 2),
       "http-listen": this.addr(name, 3),
+      "kafka-listen": this.addr(name, 4),
       "http-api": true,
       join: names.map((other) => this.addr(other, 2)).join(),
       "bootstrap-expect": names.length,

@@ -26,3 +26,27 @@ test("a log that is compacted by key", async ({ ui, page, cluster }) => {
   await expect(ui.region("Compaction by key")).toContainText("kept 2 entries before LSN 1000");
   await ui.inspect("compacted-settings");
 });
+
+test("compaction is edited, and marked in the list", async ({ ui, cluster }) => {
+  await cluster.create("marked/accounts", [], { encrypt: true, retentionBytes: 1 << 30 });
+  await ui.open("log?name=marked/accounts&tab=settings");
+  await ui.button("Edit compaction").click();
+  await ui.field("Compact by key").selectOption("on");
+  await ui.fill({ "Dirty ratio": "half", "Minimum lag": "5m" });
+  await ui.button("Save").click();
+  await expect(ui.dialog().getByRole("alert")).toContainText("from 0 to 1");
+  await ui.fill({ "Dirty ratio": "0" });
+  await ui.inspect("compaction-dialog");
+  await ui.submit("Save");
+  await expect(ui.region("Compaction by key")).toContainText("Dirty ratio0Minimum lag5m");
+  await expect(ui.region("Settings")).toContainText("1GiB");
+  await ui.go("logs?q=marked/");
+  await expect(ui.rows("Logs")).toHaveText([/^marked\/accountscompactedencrypted/]);
+  await ui.inspect("logs-marked");
+
+  await ui.go("log?name=marked/accounts&tab=settings");
+  await ui.button("Edit compaction").click();
+  await ui.field("Compact by key").selectOption("off");
+  await ui.submit("Save");
+  await expect(ui.region("Compaction by key")).toContainText("Not compacted");
+});
