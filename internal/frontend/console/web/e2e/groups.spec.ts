@@ -120,6 +120,6 @@ test("open transactions", async ({ ui, cluster }) => {
   await ui.button("Details of transfer-a").click();
   await expect(ui.dialog()).toContainText("transfers~0");
   await ui.inspect("transaction-details");
-  await ui.submit("Abort");
+  await ui.submit("Abort transaction");
   await expect(ui.region("Open transactions")).toContainText("No open transactions");
 });

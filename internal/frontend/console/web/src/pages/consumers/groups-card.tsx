@@ -69,7 +69,7 @@ function GroupTable({ groups }: { groups: Group[] }) {
             </a>
           ),
         },
-        { title: "Topics", cell: topics },
+        { title: "Topics", cell: (g) => topics(g) || "–" },
         { title: "Lag", right: true, cell: (g) => (g.topicCount === 0 ? "–" : <GroupLag {...g} />) },
         { title: "Members", right: true, cell: (g) => count(g.members) },
         { title: "State", right: true, cell: (g) => <Badge tone={stateOf(g).tone}>{stateOf(g).text}</Badge> },

@@ -79,7 +79,7 @@ function TransactionDialog({ chosen, reload, onClose }: { chosen: Transaction; r
   return (
     <Dialog
       title={`Transaction of ${id}`}
-      verb="Abort"
+      verb="Abort transaction"
       dismiss="Close"
       danger
       disabled={query.data?.state !== "Ongoing" || query.data.beganMicros !== beganMicros}
