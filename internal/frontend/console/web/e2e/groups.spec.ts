@@ -12,19 +12,19 @@ const commit = (cluster: Cluster, name: string, offset: number, ...topics: strin
   cluster.call("wpd.log.v1.GroupService/ResetGroup", { name, offset, topics: topics.map((topic) => ({ topic })) });
 
 test("members of both protocols, lag and its history", async ({ ui, page, cluster }) => {
-  await createTopic(cluster, "payments", 4);
+  await createTopic(cluster, "invoices", 4);
   await createTopic(cluster, "refunds", 2);
-  await commit(cluster, "ledger", 40, "payments", "refunds");
-  await cluster.call("wpd.log.v1.LogService/TrimLog", { logId: (await cluster.log("payments~1")).id, beforeLsn: 51 });
-  await new KafkaClient(cluster, "ledger-1").joinClassic("ledger", "payments", [0, 1, 3]);
+  await commit(cluster, "ledger", 40, "invoices", "refunds");
+  await cluster.call("wpd.log.v1.LogService/TrimLog", { logId: (await cluster.log("invoices~1")).id, beforeLsn: 51 });
+  await new KafkaClient(cluster, "ledger-1").joinClassic("ledger", "invoices", [0, 1, 3]);
 
-  await ui.open("topic?name=payments&tab=groups", { node: "n2" });
+  await ui.open("topic?name=invoices&tab=groups", { node: "n2" });
   await expect(ui.rows("Kafka groups")).toHaveText([/^ledger.*trimmed840 records/]);
   await ui.link("ledger").click();
   await expect(page.getByText("Classic protocol")).toBeVisible();
-  await expect(ui.rows("Members")).toHaveText([/^ledger-1.*payments: 0-1, 3580$/]);
+  await expect(ui.rows("Members")).toHaveText([/^ledger-1.*invoices: 0-1, 3580$/]);
   await expect(ui.rows("Partitions").nth(1).getByRole("cell")).toHaveText([
-    "payments",
+    "invoices",
     "1",
     "ledger-1",
     "50",
@@ -42,10 +42,10 @@ test("members of both protocols, lag and its history", async ({ ui, page, cluste
   await expect(ui.dialog()).toContainText("Stop its consumers first");
   await ui.button("Cancel").click();
 
-  await new KafkaClient(cluster, "risk-1").joinConsumer("risk", "payments");
+  await new KafkaClient(cluster, "risk-1").joinConsumer("risk", "invoices");
   await ui.go("group?name=risk");
   await expect(page.getByText("Consumer protocol")).toBeVisible();
-  await expect(ui.rows("Members")).toHaveText([/^risk-1.*payments: 0-3/]);
+  await expect(ui.rows("Members")).toHaveText([/^risk-1.*invoices: 0-3/]);
   await expect(ui.rows("Topics")).toHaveText([/nothing committed/]);
   await ui.inspect("group-consumer-protocol");
 
@@ -54,7 +54,7 @@ test("members of both protocols, lag and its history", async ({ ui, page, cluste
   await expect(page.getByRole("alert")).toContainText("risk");
   await ui.go("group?name=ledger");
   await expect(ui.region("Lag")).toContainText("720");
-  await expect(page.getByRole("main")).not.toContainText("payments");
+  await expect(page.getByRole("main")).not.toContainText("invoices");
 });
 
 test("a reset applies its preview, whatever the group is called", async ({ ui, page, cluster }) => {
