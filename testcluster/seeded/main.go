@@ -30,7 +30,7 @@ func main() {
 	flag.StringVar(&o.output, "o", "table", "what is printed: table or json")
 	flag.BoolVar(&o.write, "write", false, "put the results into the table of README.md")
 	flag.IntVar(&o.parallel, "parallel", 2, "how many copies of the code are worked on at a time")
-	flag.DurationVar(&o.within, "within", 30*time.Minute, "the time for all")
+	flag.DurationVar(&o.within, "within", 90*time.Minute, "the time for all")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()

@@ -16,7 +16,7 @@ import (
 
 // trialMax bounds the run of a test. One that hits it has found nothing: its own
 // deadlines are shorter.
-const trialMax = 3 * time.Minute
+const trialMax = 10 * time.Minute
 
 // trial is what came of a test.
 type trial struct {
