@@ -52,6 +52,7 @@ func TestTopicRoundTripWithKafka(t *testing.T) {
 	for _, want := range []string{`"key":"gone","value":null,"tombstone":true,"headers":[]}`, `"key":"","value":"","tombstone":false`, `"key":null,"value":null,"tombstone":false`} {
 		require.Contains(t, printed, want)
 	}
+	require.Equal(t, "4\n", w.OK(topicRead("--count --where size(headers)==0")...))
 	file := clitest.InputFile(t, printed)
 	require.Contains(t, w.Fails(exit.Usage, "topic", "append", "t", file), "--format json")
 	w.OK("topic", "append", "t", file, "--format", "json")

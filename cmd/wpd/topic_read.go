@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/memory"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 )
@@ -146,7 +147,7 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s selection,
 		return s, q, err
 	}
 	q.From, q.Since, q.To, q.Until, q.Limit = s.from.position(), s.from.time, s.to, s.until, s.limit
-	q.Where, q.CountOnly, q.Follow, q.Linearizable = s.where, s.count, s.follow, s.linearizable
+	q.Where, q.CountOnly, q.Follow, q.Linearizable = filter.ForRecords(s.where), s.count, s.follow, s.linearizable
 	if cmd.Flags().Changed("partition") && len(c.partitions) == 0 {
 		c.partitions = []string{""}
 	}

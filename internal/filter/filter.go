@@ -30,6 +30,8 @@ type Filter struct {
 	work    uint64
 
 	usesClock bool
+	ofRecords bool              // see ForRecords
+	own       []fragment.Header // memory for the headers of a record
 }
 
 // UsesClock reports whether the expression calls now(), so that its results must not be cached.
@@ -42,6 +44,11 @@ func (f *Filter) Match(e api.Match) (bool, error) {
 	matched := f.program == nil
 	if !matched {
 		f.vars.reset(e)
+		if f.ofRecords {
+			clear(f.own)
+			f.own = appendRecordHeaders(f.own[:0], e.Headers)
+			f.vars.visible, e.Headers = f.own, f.own
+		}
 		f.meter.used = 0
 		result, _, err := f.program.Eval(&f.frame)
 		f.work += f.meter.used
@@ -79,6 +86,7 @@ func (f *Filter) Work() uint64 { return f.work }
 func (f *Filter) Release() {
 	f.vars.reset(api.Match{})
 	clear(f.vars.headers)
+	clear(f.own)
 	f.vars.decoder.reset(nil)
 }
 
@@ -96,6 +104,7 @@ var errNotJSON = errors.New("the entry is not JSON")
 // variables gives an expression the parts of an entry, each only when it asks.
 type variables struct {
 	entry      api.Match
+	visible    []fragment.Header // those that the expression sees
 	headers    map[string]string
 	hasHeaders bool // headers are those of entry
 	nullKey    bool // the expression has used the key, and entry has none
@@ -105,7 +114,7 @@ type variables struct {
 }
 
 func (v *variables) reset(e api.Match) {
-	v.entry, v.hasHeaders, v.nullKey, v.json = e, false, false, nil
+	v.entry, v.visible, v.hasHeaders, v.nullKey, v.json = e, e.Headers, false, false, nil
 }
 
 // ResolveName implements interpreter.Activation.
@@ -133,7 +142,7 @@ func (v *variables) ResolveName(name string) (any, bool) {
 		return types.Timestamp{Time: time.UnixMilli(v.entry.Timestamp(v.entry.Time)).UTC()}, true
 	case "headers":
 		if !v.hasHeaders {
-			v.setHeaders(v.entry.Headers)
+			v.setHeaders(v.visible)
 		}
 		return v.headers, true
 	case "json":

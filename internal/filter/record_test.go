@@ -29,6 +29,7 @@ func TestRecordVariables(t *testing.T) {
 		{`tombstone`, key("a", fragment.TombstoneHeader()), "true"},
 		{`offset == 6 && timestamp == timestamp("2023-11-14T22:13:20Z")`, nil, "true"},
 		{`timestamp == timestamp("1970-01-01T00:00:00.005Z")`, []fragment.Header{{Key: "kafka.time", Value: []byte("5")}}, "true"},
+		{ForRecords(`headers == {"kafka.key": "b"} && key == "a" && tombstone`), key("a", fragment.Header{Key: "kafka.kafka.key", Value: []byte("b")}, fragment.TombstoneHeader()), "true"},
 		// The variable of a loop hides the entry's.
 		{`headers.exists(key, key == "kafka.key") && [1].all(key, key == 1) && ["x"].all(offset, offset == "x")`, key("a"), "true"},
 	} {
