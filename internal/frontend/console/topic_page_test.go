@@ -206,6 +206,7 @@ func TestTopicRecordsCall(t *testing.T) {
 	}
 	reader := w.token("reader", wpd.TokenConfig{}, "read:t")
 	require.Len(t, call(200, reader, "t", "").at("records"), 2)
+	require.Len(t, call(200, reader, "t", `,"where":"size(headers) == 0"`).at("records"), 2, "a key is no header")
 	found := call(200, reader, "t", `,"key":""`)
 	require.Len(t, found.at("records"), 1)
 	require.Equal(t, "", found.at("records", 0, "data"))

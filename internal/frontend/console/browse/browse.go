@@ -71,6 +71,7 @@ type Query struct {
 
 // Read returns the page. It begins no further work after scanning for that long, but always makes progress.
 func Read(ctx context.Context, logs Logs, partitions []fragment.LogID, q Query, scanTime time.Duration) (*Page, error) {
+	q.Where = filter.ForRecords(q.Where)
 	if err := q.check(len(partitions)); err != nil {
 		return nil, err
 	}

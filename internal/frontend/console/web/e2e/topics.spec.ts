@@ -90,6 +90,14 @@ test("a live topic grows, gets a burst, and is created again", async ({ ui, page
   await create(cluster, "ticks", 2);
   await cluster.append("ticks~1", [record("k", "second life")]);
   await expect(ui.rows("Records")).toHaveText([/second life/]);
+  await expect(page.getByText("The topic that you opened was deleted.")).toBeVisible();
+
+  await ui.go("log?name=ticks~1");
+  await expect(ui.rows("Entries")).toHaveCount(1);
+  await expect(page.getByText("that you opened")).toBeHidden();
+  await cluster.call(topics + "DeleteTopic", { name: "ticks" });
+  await create(cluster, "ticks", 2);
+  await expect(page.getByText("The log that you opened was deleted.")).toBeVisible();
 });
 
 test("a live topic with journals outlasts a writer", async ({ ui, cluster }) => {
@@ -159,6 +167,19 @@ test("create, change, fork and delete a topic", async ({ ui, page, cluster }) =>
   await ui.inspect("topics");
   await ui.go("topic?name=carts-test");
   await expect(page.getByText("There is no topic of this name")).toBeVisible();
+});
+
+test("settings that were changed elsewhere are not overwritten", async ({ ui, cluster }) => {
+  await create(cluster, "contested", 1);
+  for (const [i, view] of ["topic", "log"].entries()) {
+    const link = `${view}?name=contested&tab=settings`;
+    await (i === 0 ? ui.open(link) : ui.go(link));
+    await ui.button("Edit settings").click();
+    await cluster.wpd(["topic", "set", "contested", "--retention-age", `${30 + i}d`]);
+    await ui.fill({ "Retention age": "1d" });
+    await ui.button("Save").click();
+    await expect(ui.dialog().getByRole("alert")).toContainText("changed elsewhere");
+  }
 });
 
 test("a fork at an earlier time shows its warnings", async ({ ui, cluster }) => {

@@ -4,9 +4,17 @@ import { sentence } from "../lib/sentence";
 export interface ErrorDetail {
   reason?: string;
   message?: string;
+  what?: string;
   from?: string;
   to?: string;
   conflict?: boolean;
+}
+
+function messageOf(status: number, { reason, what, message }: ErrorDetail): string {
+  if (reason === "ERROR_REASON_STALE" && what === "config version") {
+    return "The settings were changed elsewhere in the meantime, so nothing was saved. Close this dialog, and open it again.";
+  }
+  return message ? sentence(message) : `The node answered with status ${status}.`;
 }
 
 export class ApiError extends Error {
@@ -18,7 +26,7 @@ export class ApiError extends Error {
     readonly status: number,
     readonly detail: ErrorDetail,
   ) {
-    super(detail.message ? sentence(detail.message) : `The node answered with status ${status}.`);
+    super(messageOf(status, detail));
     this.reason = detail.reason?.replace(/^ERROR_REASON_(UNSPECIFIED)?/, "") ?? "";
   }
 }

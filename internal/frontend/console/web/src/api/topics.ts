@@ -20,7 +20,7 @@ export interface Topic {
   /** Those that are set. */
   settings: Setting[];
   createdMicros: string;
-  /** The name is empty if the source is deleted, or hidden from the caller. */
+  /** The name is empty if the source is hidden from the caller. */
   forkOf?: { name: string; id: string };
 }
 

@@ -7,6 +7,7 @@ import { PageHeader } from "../../components/layout";
 import { Empty, Loaded, Notice } from "../../components/states";
 import { Tabs } from "../../components/tabs";
 import { useQuery } from "../../hooks/use-query";
+import { useReplacedNotice } from "../../hooks/use-replaced";
 import { plural, size } from "../../lib/format";
 import { href, logHref, navigate, type Params } from "../../lib/route";
 import { useIdentity } from "../../session";
@@ -32,6 +33,7 @@ export function LogPage({ name, params }: { name: string; params: Params }) {
       [name],
     ),
   );
+  const replaced = useReplacedNotice("log", query.data?.log.id);
   const gone = hasReason(query.error, "NOT_FOUND", "DELETED");
   if (gone || !query.data) {
     return (
@@ -52,7 +54,10 @@ export function LogPage({ name, params }: { name: string; params: Params }) {
   return (
     <Loaded query={query}>
       {({ log, permissions }) => (
-        <OneLog key={log.id} view={{ log, can: (p) => permissions.includes(p), reload: query.reload }} params={params} />
+        <>
+          {replaced}
+          <OneLog key={log.id} view={{ log, can: (p) => permissions.includes(p), reload: query.reload }} params={params} />
+        </>
       )}
     </Loaded>
   );

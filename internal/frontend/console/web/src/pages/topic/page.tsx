@@ -8,6 +8,7 @@ import { PageHeader } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
 import { Tabs } from "../../components/tabs";
 import { useQuery } from "../../hooks/use-query";
+import { useReplacedNotice } from "../../hooks/use-replaced";
 import { visible } from "../../lib/bytes";
 import { plural, size } from "../../lib/format";
 import { href, type Params } from "../../lib/route";
@@ -24,6 +25,7 @@ import { recordCount, type TopicView } from "./view";
 export function TopicPage({ name: given, params }: { name: string; params: Params }) {
   const name = logNameOf(given);
   const query = useQuery(useCallback((signal) => Promise.all([getTopic(name, signal), whoAmI({ signal }, name)]), [name]));
+  const replaced = useReplacedNotice("topic", query.data?.[0].topic.id);
   const gone = hasReason(query.error, "NOT_FOUND", "DELETED");
   return (
     <>
@@ -37,11 +39,14 @@ export function TopicPage({ name: given, params }: { name: string; params: Param
       ) : (
         <Loaded query={query}>
           {([found, { can }]) => (
-            <OneTopic
-              key={found.topic.id}
-              view={{ ...found, can: (p) => can.includes(p), reload: query.reload }}
-              params={params}
-            />
+            <>
+              {replaced}
+              <OneTopic
+                key={found.topic.id}
+                view={{ ...found, can: (p) => can.includes(p), reload: query.reload }}
+                params={params}
+              />
+            </>
           )}
         </Loaded>
       )}
