@@ -12,8 +12,8 @@ import (
 // FilterCounts says what became of the entries that a filter has scanned.
 type FilterCounts = api.FilterCounts
 
-// Where returns only the entries for which a CEL expression over lsn, time, size, headers, text
-// and json is true, for example
+// Where returns only the entries for which a CEL expression over lsn, time, size, headers, text,
+// json, key, tombstone, offset and timestamp is true, for example
 //
 //	json.status >= 500 && headers["region"] == "eu"
 //

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/export"
+	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 )
@@ -65,6 +66,9 @@ func parseExportStart(s string, now time.Time) (place, error) {
 
 func (c *exportCommand) runTopic(cmd *cobra.Command, name string) (err error) {
 	cfg, err := c.parse(cmd, export.ParseTopicColumns)
+	if err == nil && cfg.Filter != nil {
+		cfg.Filter, err = filter.Compile(filter.ForRecords(c.where))
+	}
 	if err == nil {
 		c.start, err = parseExportStart(c.from, time.Now())
 	}

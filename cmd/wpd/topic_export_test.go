@@ -48,6 +48,7 @@ func TestTopicExport(t *testing.T) {
 	value := clitest.InputFile(t, "v\n")
 	w.OK("append", "shop/t", "--create", "--key", "first", value)
 	require.Regexp(t, `exported +1 record`, w.OK(run()...))
+	require.Regexp(t, `exported +1 record`, w.OK("topic", "export", "shop/t", "--to", t.TempDir(), "--where", `size(headers) == 0 && key == "first"`))
 	w.OK("topic", "set", "shop/t", "--partitions", "3")
 	p, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr().String()), kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	require.NoError(t, err)

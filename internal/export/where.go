@@ -102,7 +102,7 @@ func (w *warner) warnOfFilter(f *filter.Filter) {
 func (x *Exporter) sampled(bounds Range) span {
 	s := span{x.cfg.Source, Range{max(bounds.From, x.cfg.From), bounds.To}}
 	if x.cfg.Filter != nil {
-		s.log = firstMatches{s.log, x.cfg.Where}
+		s.log = firstMatches{s.log, x.cfg.Filter.Source()}
 	}
 	return s
 }

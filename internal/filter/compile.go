@@ -75,6 +75,7 @@ func Compile(expression string) (*Filter, error) {
 	if err != nil {
 		return nil, fmt.Errorf("set up CEL: %w", err)
 	}
+	f.source = expression
 	expression, f.ofRecords = strings.CutSuffix(expression, recordDirective)
 	checked, err := check(env, expression)
 	if err != nil {

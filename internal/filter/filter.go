@@ -29,10 +29,14 @@ type Filter struct {
 	counts  api.FilterCounts
 	work    uint64
 
+	source    string
 	usesClock bool
 	ofRecords bool              // see ForRecords
 	own       []fragment.Header // memory for the headers of a record
 }
+
+// Source returns what the filter was compiled from.
+func (f *Filter) Source() string { return f.source }
 
 // UsesClock reports whether the expression calls now(), so that its results must not be cached.
 func (f *Filter) UsesClock() bool { return f.usesClock }
