@@ -12,19 +12,19 @@ const commit = (cluster: Cluster, name: string, offset: number, ...topics: strin
   cluster.call("wpd.log.v1.GroupService/ResetGroup", { name, offset, topics: topics.map((topic) => ({ topic })) });
 
 test("members of both protocols, lag and its history", async ({ ui, page, cluster }) => {
-  await createTopic(cluster, "invoices", 4);
+  await createTopic(cluster, "charges", 4);
   await createTopic(cluster, "refunds", 2);
-  await commit(cluster, "ledger", 40, "invoices", "refunds");
-  await cluster.call("wpd.log.v1.LogService/TrimLog", { logId: (await cluster.log("invoices~1")).id, beforeLsn: 51 });
-  await new KafkaClient(cluster, "ledger-1").joinClassic("ledger", "invoices", [0, 1, 3]);
+  await commit(cluster, "ledger", 40, "charges", "refunds");
+  await cluster.call("wpd.log.v1.LogService/TrimLog", { logId: (await cluster.log("charges~1")).id, beforeLsn: 51 });
+  await new KafkaClient(cluster, "ledger-1").joinClassic("ledger", "charges", [0, 1, 3]);
 
-  await ui.open("topic?name=invoices&tab=groups", { node: "n2" });
+  await ui.open("topic?name=charges&tab=groups", { node: "n2" });
   await expect(ui.rows("Kafka groups")).toHaveText([/^ledger.*trimmed840 records/]);
   await ui.link("ledger").click();
   await expect(page.getByText("Classic protocol")).toBeVisible();
-  await expect(ui.rows("Members")).toHaveText([/^ledger-1.*invoices: 0-1, 3580$/]);
+  await expect(ui.rows("Members")).toHaveText([/^ledger-1.*charges: 0-1, 3580$/]);
   await expect(ui.rows("Partitions").nth(1).getByRole("cell")).toHaveText([
-    "invoices",
+    "charges",
     "1",
     "ledger-1",
     "50",
@@ -42,10 +42,10 @@ test("members of both protocols, lag and its history", async ({ ui, page, cluste
   await expect(ui.dialog()).toContainText("Stop its consumers first");
   await ui.button("Cancel").click();
 
-  await new KafkaClient(cluster, "risk-1").joinConsumer("risk", "invoices");
+  await new KafkaClient(cluster, "risk-1").joinConsumer("risk", "charges");
   await ui.go("group?name=risk");
   await expect(page.getByText("Consumer protocol")).toBeVisible();
-  await expect(ui.rows("Members")).toHaveText([/^risk-1.*invoices: 0-3/]);
+  await expect(ui.rows("Members")).toHaveText([/^risk-1.*charges: 0-3/]);
   await expect(ui.rows("Topics")).toHaveText([/nothing committed/]);
   await ui.inspect("group-consumer-protocol");
 
@@ -54,7 +54,7 @@ test("members of both protocols, lag and its history", async ({ ui, page, cluste
   await expect(page.getByRole("alert")).toContainText("risk");
   await ui.go("group?name=ledger");
   await expect(ui.region("Lag")).toContainText("720");
-  await expect(page.getByRole("main")).not.toContainText("invoices");
+  await expect(page.getByRole("main")).not.toContainText("charges");
 });
 
 test("a reset applies its preview, whatever the group is called", async ({ ui, page, cluster }) => {
@@ -101,7 +101,9 @@ test("a group with 1,000 partitions", async ({ ui, page, cluster }) => {
   await ui.button("Reset offsets").click();
   await ui.fill({ To: "latest" });
   await ui.button("Preview").click();
-  await expect(ui.dialog()).toContainText("skips 1,000 records");
+  await expect(ui.dialog()).toContainText("in 1,000 partitions. The group skips 1,000 records");
+  await page.setViewportSize({ width: 1280, height: 600 });
+  await expect(ui.button("Reset")).toBeInViewport({ ratio: 1 });
   await ui.submit("Reset");
   await expect(ui.row("Topics", "up to date")).toBeVisible();
   await cluster.call("wpd.log.v1.TopicService/DeleteTopic", { name: "meters" });

@@ -42,6 +42,9 @@ export function Dialog({
   const id = useId();
   const { busy, error, run } = useAction();
   useLayoutEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => {
+    if (error) dialog.current?.scrollTo(0, dialog.current.scrollHeight); // in a tall dialog it is out of view
+  }, [error]);
   const close = () => dialog.current?.close();
 
   function onSubmit(event: Event) {

@@ -81,7 +81,10 @@ function LagChart({ title, topics }: { title: string; topics: GroupTopic[] }) {
   if (!points[0]) {
     return (
       <Card title={title}>
-        <Empty title="No samples yet">The coordinator samples the lag of committed offsets every 15 seconds.</Empty>
+        <Empty title="No samples yet">
+          The coordinator samples the lag of committed offsets every 15 seconds. Of very many groups, it keeps those that lag the
+          most.
+        </Empty>
       </Card>
     );
   }

@@ -113,7 +113,8 @@ function Preview({ changes }: { changes: OffsetChange[] }) {
         ]}
       />
       <Notice tone="warn">
-        Reset sets exactly these offsets. The group skips {plural(total(1n), "record")} and reads {count(total(-1n))} again.
+        Reset sets exactly these offsets, in {plural(changes.length, "partition")}. The group skips {plural(total(1n), "record")}{" "}
+        and reads {count(total(-1n))} again.
         {first > 0 && ` It gets its first offset in ${plural(first, "partition")}.`}
       </Notice>
     </>
