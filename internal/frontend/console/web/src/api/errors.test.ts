@@ -12,3 +12,7 @@ test.each([
 ])("status %d with reason %s leaves the outcome unknown: %s", (status, reason, uncertain) => {
   expect(isUncertain(new ApiError(status, { reason }))).toBe(uncertain);
 });
+
+test.each(["config version", "config version of log 15"])("a stale %s says what to do", (what) => {
+  expect(new ApiError(409, { reason: "ERROR_REASON_STALE", what }).message).toContain("open it again");
+});

@@ -11,7 +11,7 @@ export interface ErrorDetail {
 }
 
 function messageOf(status: number, { reason, what, message }: ErrorDetail): string {
-  if (reason === "ERROR_REASON_STALE" && what === "config version") {
+  if (reason === "ERROR_REASON_STALE" && what?.startsWith("config version")) {
     return "The settings were changed elsewhere in the meantime, so nothing was saved. Close this dialog, and open it again.";
   }
   return message ? sentence(message) : `The node answered with status ${status}.`;
