@@ -174,9 +174,9 @@ func TestExportFollowsEncryptedBucket(t *testing.T) {
 	home, dir, bucket := t.TempDir(), t.TempDir(), connect.FileURL(t.TempDir())
 	master := filepath.Join(home, "master.key")
 	(&clitest.World{T: t}).OK("key", "generate", master)
-	alone := &clitest.World{T: t, Flags: []string{"--bucket", bucket, "--key-store", filepath.Join(home, "keys #1"), "--master-key-file", master}}
+	alone := &clitest.World{T: t, Flags: []string{"--bucket", bucket, "--key-store", connect.FileURL(filepath.Join(home, "keys #1")), "--master-key-file", master}}
 	server, ready := alone.Start("serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--data-dir", filepath.Join(home, "node")), regexp.MustCompile(`ready grpc=(\S+) `)
-	require.Eventually(t, func() bool { return ready.MatchString(server.Said()) }, time.Minute, 10*time.Millisecond, "serve takes a directory as its key store")
+	require.Eventually(t, func() bool { return ready.MatchString(server.Said()) }, time.Minute, 10*time.Millisecond)
 	w := &clitest.World{T: t, Flags: []string{"--addr", ready.FindStringSubmatch(server.Said())[1]}}
 	w.OK("log", "create", "orders", "--encrypt")
 	appended(w, "orders", 1, 2)
