@@ -32,7 +32,8 @@ type groupJSON struct {
 	MemberCount  uint32     `json:"member_count"`
 	Topics       []string   `json:"topics"`
 	Lag          uint64     `json:"lag"`
-	Unanswered   uint32     `json:"unanswered_partitions"` // whose lag is missing
+	Unanswered   uint32     `json:"unanswered_partitions"`            // whose lag is missing
+	Uncommitted  uint32     `json:"uncommitted_partitions,omitempty"` // with records, but no offset and so no lag
 	Trimmed      uint32     `json:"trimmed_partitions"`
 	Bytes        uint64     `json:"bytes"` // that count against the limits
 
@@ -78,6 +79,7 @@ func makeGroupJSON(g *logv1.Group) groupJSON {
 	for _, t := range g.GetTopics() {
 		j.Topics, j.Lag = append(j.Topics, t.GetName()), j.Lag+t.GetLag()
 		j.Unanswered, j.Trimmed = j.Unanswered+t.GetUnanswered(), j.Trimmed+t.GetTrimmed()
+		j.Uncommitted += t.GetUncommitted()
 		for _, p := range t.GetPartitions() {
 			row := groupPartitionJSON{Topic: t.GetName(), Partition: p.GetPartition(), Offset: p.Offset, FirstOffset: p.GetFirstOffset(), EndOffset: p.EndOffset}
 			if p.Offset != nil && p.EndOffset != nil {
@@ -116,6 +118,9 @@ func (j groupJSON) lagNote() string {
 	var notes []string
 	if j.Trimmed > 0 {
 		notes = append(notes, "unread records of "+output.Plural(int(j.Trimmed), "partition")+" are trimmed")
+	}
+	if j.Uncommitted > 0 {
+		notes = append(notes, "no commit in "+output.Plural(int(j.Uncommitted), "partition"))
 	}
 	if j.Unanswered > 0 {
 		notes = append(notes, "no answer from "+output.Plural(int(j.Unanswered), "partition"))

@@ -123,5 +123,7 @@ func addPartition(t *logv1.GroupTopic, p *logv1.GroupPartition, tail fragment.LS
 	if p.EndOffset = new(int64(tail) - 1); p.Offset != nil {
 		p.Lag = uint64(max(p.GetEndOffset()-p.GetOffset(), 0))
 		t.Lag += p.Lag
+	} else if p.GetEndOffset() > p.FirstOffset {
+		t.Uncommitted++
 	}
 }

@@ -217,3 +217,13 @@ func TestCopiedLeaderEpochsEndWithTheFirstMember(t *testing.T) {
 		}
 	})
 }
+
+// Without an offset there is no lag, which must not read as "up to date".
+func TestUncommittedPartitionsAreCounted(t *testing.T) {
+	inWorld(t, 1, nil, func(w *world) {
+		w.converge(w.consumer("g", "c"))
+		require.Zero(w, w.show(w.admin(0), "g").Topics[0].Uncommitted, "all partitions are empty")
+		w.produce(3)
+		require.EqualValues(w, 1, w.show(w.admin(0), "g").Topics[0].Uncommitted)
+	})
+}

@@ -32,6 +32,8 @@ type groupRow struct {
 	Lag        uint64   `json:"lag,string"`
 	Trimmed    uint32   `json:"trimmed"`    // partitions
 	Unanswered uint32   `json:"unanswered"` // partitions
+
+	Uncommitted uint32 `json:"uncommitted"` // partitions with records
 }
 
 // listGroups lists the caller's Kafka consumer groups, in the order of consumers.
@@ -54,6 +56,7 @@ func (c *console) listGroups(ctx context.Context, who caller, q groupsRequest) (
 		for _, t := range groups.Visible(g, sees).GetTopics() {
 			row.Topics, row.Lag = append(row.Topics, t.GetName()), row.Lag+t.GetLag()
 			row.Trimmed, row.Unanswered = row.Trimmed+t.GetTrimmed(), row.Unanswered+t.GetUnanswered()
+			row.Uncommitted += t.GetUncommitted()
 		}
 		if q.Topic != "" && len(row.Topics) == 0 {
 			continue

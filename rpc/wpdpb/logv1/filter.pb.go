@@ -41,7 +41,7 @@ type FilterEntriesRequest struct {
 	// Wait at the tail for more.
 	Follow bool   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"`
 	Level  *Level `protobuf:"bytes,10,opt,name=level,proto3" json:"level,omitempty"`
-	// A CEL expression over lsn, time, size, headers, text and json, of at most 4 KiB: see
+	// A CEL expression over variables such as key, headers and json, of at most 4 KiB: see
 	// docs/query.md. Empty: every entry matches.
 	Where string `protobuf:"bytes,11,opt,name=where,proto3" json:"where,omitempty"`
 	// Count the matches, and send no entries.

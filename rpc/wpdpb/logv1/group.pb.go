@@ -202,7 +202,9 @@ type GroupTopic struct {
 	// By number.
 	Partitions []*GroupPartition `protobuf:"bytes,5,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Only if the request asks for it, and the coordinator has samples.
-	History       *LagHistory `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
+	History *LagHistory `protobuf:"bytes,6,opt,name=history,proto3" json:"history,omitempty"`
+	// Assigned partitions that have records but no offset, so that lag lacks them.
+	Uncommitted   uint32 `protobuf:"varint,7,opt,name=uncommitted,proto3" json:"uncommitted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +279,13 @@ func (x *GroupTopic) GetHistory() *LagHistory {
 		return x.History
 	}
 	return nil
+}
+
+func (x *GroupTopic) GetUncommitted() uint32 {
+	if x != nil {
+		return x.Uncommitted
+	}
+	return 0
 }
 
 // LagHistory is a group's lag in one topic for up to an hour. It is in the coordinator's memory,
@@ -1299,7 +1308,7 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\x04type\x18\f \x01(\tR\x04type\x12\x14\n" +
 	"\x05bytes\x18\r \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05token\x18\x0e \x01(\tR\x05token\x12.\n" +
-	"\x13token_metrics_label\x18\x0f \x01(\tR\x11tokenMetricsLabel\"\xda\x01\n" +
+	"\x13token_metrics_label\x18\x0f \x01(\tR\x11tokenMetricsLabel\"\xfc\x01\n" +
 	"\n" +
 	"GroupTopic\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
@@ -1311,7 +1320,8 @@ const file_wpd_log_v1_group_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x03(\v2\x1a.wpd.log.v1.GroupPartitionR\n" +
 	"partitions\x120\n" +
-	"\ahistory\x18\x06 \x01(\v2\x16.wpd.log.v1.LagHistoryR\ahistory\"`\n" +
+	"\ahistory\x18\x06 \x01(\v2\x16.wpd.log.v1.LagHistoryR\ahistory\x12 \n" +
+	"\vuncommitted\x18\a \x01(\rR\vuncommitted\"`\n" +
 	"\n" +
 	"LagHistory\x12\x1d\n" +
 	"\n" +

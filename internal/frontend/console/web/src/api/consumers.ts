@@ -27,6 +27,7 @@ export interface Group {
   /** Numbers of partitions. */
   trimmed: number;
   unanswered: number;
+  uncommitted: number;
 }
 
 export const listGroups = (request: { query: string; topic?: string; offset: number; limit: number }, signal: AbortSignal) =>

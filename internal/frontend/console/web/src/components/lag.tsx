@@ -15,12 +15,18 @@ export function Lag({ cursor, known = true }: { cursor: Cursor; known?: boolean 
   );
 }
 
-export function GroupLag({ lag, trimmed, unanswered }: Pick<Group, "lag" | "trimmed" | "unanswered">) {
-  if (lag === "0" && trimmed + unanswered === 0) return <Badge tone="good">up to date</Badge>;
+export function GroupLag({
+  lag,
+  trimmed,
+  unanswered,
+  uncommitted,
+}: Pick<Group, "lag" | "trimmed" | "unanswered" | "uncommitted">) {
+  if (lag === "0" && trimmed + unanswered + uncommitted === 0) return <Badge tone="good">up to date</Badge>;
   return (
     <span class="lag">
       {trimmed > 0 && <Badge tone="bad">unread records were trimmed</Badge>}
       {unanswered > 0 && <Badge tone="warn">no answer from {plural(unanswered, "partition")}</Badge>}
+      {uncommitted > 0 && <Badge tone="warn">no commit in {plural(uncommitted, "partition")}</Badge>}
       {lag !== "0" && (unanswered > 0 ? "at least " : "") + plural(lag, "record")}
     </span>
   );
