@@ -15,7 +15,7 @@ export interface GroupDetails extends Pick<Group, "name" | "state"> {
   members: { id: string; instanceId: string; clientId: string; host: string }[];
 }
 
-export interface GroupTopic extends Pick<Group, "lag" | "trimmed" | "unanswered"> {
+export interface GroupTopic extends Pick<Group, "lag" | "trimmed" | "unanswered" | "uncommitted"> {
   /** In Kafka's form. */
   name: string;
   partitions: GroupPartition[];
