@@ -296,6 +296,57 @@ func TestPauseThatExpiresIsNoticed(t *testing.T) {
 	})
 }
 
+func TestPauseEndsWithItsCaller(t *testing.T) {
+	inWorld(t, 3, nil, func(w *world) {
+		p := w.producer("x", 2)
+		for i := range 3 {
+			w.ok(p.write(int64(i + 1)))
+			ctx, cancel := context.WithCancel(w.Context())
+			err := txn.BetweenCommits(ctx, w.Node(i).Node().PauseCommits, func() error {
+				cancel()
+				return ctx.Err()
+			})
+			require.ErrorIs(w, err, context.Canceled)
+			began := time.Now()
+			w.ok(p.end(true))
+			require.Less(w, time.Since(began), 5*time.Second, "in fake time, the commit waited for the pause to expire")
+		}
+	})
+}
+
+func TestOverlappingPausesLetCommitsPass(t *testing.T) {
+	inWorld(t, 1, nil, func(w *world) {
+		p := w.producer("x", 2)
+		w.ok(p.write(1))
+		var all errgroup.Group
+		var committed atomic.Bool
+		for i := range 20 {
+			all.Go(func() error {
+				before, after := committed.Load(), false
+				err := txn.BetweenCommits(w.Context(), w.Node(0).Node().PauseCommits, func() error {
+					time.Sleep(500 * time.Millisecond)
+					after = committed.Load()
+					return nil
+				})
+				if err == nil && before != after {
+					t.Errorf("pause %d did not notice the commit", i)
+				}
+				return err
+			})
+			if time.Sleep(200 * time.Millisecond); i == 0 {
+				all.Go(func() error {
+					defer committed.Store(true)
+					return p.end(true)
+				})
+			}
+		}
+		passed := committed.Load()
+		require.ErrorContains(w, all.Wait(), "during the pause")
+		require.True(w, passed)
+		w.agree(1)
+	})
+}
+
 func TestRecoveryCompletesOrAborts(t *testing.T) {
 	inWorld(t, 1, nil, func(w *world) {
 		decided, open, backup := w.producer("decided", 2), w.producer("open", 1), blobtest.NewMem()

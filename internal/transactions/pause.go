@@ -12,13 +12,17 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// pauseMax ends a pause whose caller has gone.
-const pauseMax = 10 * time.Second
+const (
+	// pauseMax ends a pause whose caller has gone.
+	pauseMax = 10 * time.Second
+	// overlapMax is how long a waiting commit also yields to later pauses, which could otherwise hold it forever.
+	overlapMax = time.Second
+)
 
-// admitCommit waits until commits are not paused, and counts one.
+// admitCommit waits for the pauses, and counts a commit. The caller of a pause that it passes sees that in the count.
 func (c *coordinator) admitCommit(ctx context.Context) error {
-	for len(c.pauses) > 0 {
-		for _, over := range c.pauses {
+	for until := time.Now().Add(overlapMax); len(c.pauses) > 0 && time.Now().Before(until); {
+		for _, over := range slices.Collect(maps.Values(c.pauses)) {
 			if err := c.wait(ctx, over); err != nil {
 				return err
 			}
