@@ -82,6 +82,9 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 			return l.client.service.Read(ctx, r)
 		}
 	}
+	if local, ok := l.client.service.(interface{ Incarnation() uint64 }); ok && readopts.Incarnation(ctx) != nil {
+		*readopts.Incarnation(ctx) = local.Incarnation() // the streams of an embedded node have none
+	}
 	return reader.handingOn(ctx, stream), nil
 }
 

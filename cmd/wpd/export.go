@@ -31,6 +31,7 @@ type exportCommand struct {
 	from, where         string
 	start               place // what from says
 	follow, skipLost    bool
+	acceptRecovery      bool
 	interval            time.Duration
 }
 
@@ -96,6 +97,7 @@ func (c *exportCommand) define(cmd *cobra.Command, run func(cmd *cobra.Command, 
 	f.StringVar(&c.where, "where", "", `only entries for which this CEL expression is true, such as 'json.status >= 500'`)
 	f.BoolVarP(&c.follow, "follow", "f", false, "keep exporting new entries")
 	f.BoolVar(&c.skipLost, "skip-lost", false, "finish the file of an interrupted run without its lost entries; no later run adds them")
+	f.BoolVar(&c.acceptRecovery, "accept-recovery", false, "go on after a recovery that has kept all exported entries, if the last one can no longer be compared")
 	f.DurationVar(&c.interval, "flush-interval", time.Minute, "with --follow, how often new entries are written")
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", "parquet")
@@ -139,7 +141,7 @@ func (c *exportCommand) parse(cmd *cobra.Command, parseColumns func(string) ([]e
 	if cfg.Filter != nil && cfg.Filter.UsesClock() {
 		return cfg, errors.New("--where uses now(), but every run must select the same entries; --from takes a time")
 	}
-	cfg.Where, cfg.SkipLost = c.where, c.skipLost
+	cfg.Where, cfg.SkipLost, cfg.AcceptRecovery = c.where, c.skipLost, c.acceptRecovery
 	c.to, err = export.URL(c.to)
 	return cfg, err
 }
@@ -176,9 +178,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 				return errors.Join(err, closeKeys())
 			}
 			cfg.Identity = export.Identity{Cluster: b.Cluster(), Log: log.Name, ID: log.ID}
-			cfg.Source = export.FromBucket(b, log, func(ctx context.Context) (*offline.Bucket, error) {
-				return offline.Open(ctx, store, offline.Options{Keys: keys})
-			})
+			cfg.Source = export.FromBucket(b, log, store, offline.Options{Keys: keys})
 			defer noteHeld(cmd, log.Name, log.Stable(), log.End)
 			return errors.Join(c.export(ctx, cmd, cfg, say), store.Close(), closeKeys())
 		})
@@ -248,6 +248,8 @@ func (c *exportCommand) withDestination(ctx context.Context, cmd *cobra.Command,
 			err = exit.Advise(exit.WithCode(exit.Conflict, err), "a new or empty directory or prefix for --to")
 		} else if errors.Is(err, export.ErrWouldSkip) {
 			err = exit.Advise(err, "wpd verify says what to repair; --skip-lost gives these entries up")
+		} else if errors.Is(err, export.ErrUnverified) {
+			err = exit.Advise(exit.WithCode(exit.Conflict, err), "--accept-recovery, once, if the recovery's report shows that it kept all that was exported")
 		}
 	}()
 	logger := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn}))

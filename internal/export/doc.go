@@ -6,11 +6,12 @@
 //	_wpd/claims/N                           the name of the Nth file that was begun
 //	_wpd/counts/FIRST-LAST_…                what the typed columns of that file lack; see tally.go
 //	_wpd/expired/…                          tombstones that expired unread; see deletions.go
+//	_wpd/incarnations/…                     the recoveries that the files have outlasted; see recovery.go
 //	day=YYYY-MM-DD/FIRST-LAST.parquet       the entries FIRST to LAST, all of that day in UTC
 //
 // Or it holds one topic. Each partition is then exported like a log, under the one export.json:
 //
-//	_wpd/partitions/PPPP/…                  its claims, counts and expired tombstones
+//	_wpd/partitions/PPPP/…                  its claims, counts, expired tombstones and incarnations
 //	part=P/day=YYYY-MM-DD/FIRST-LAST.parquet   named by offsets
 //
 // Every object is written by one conditional create, so it appears whole or not at all.

@@ -33,7 +33,8 @@ type Config struct {
 	Columns []Column
 	Infer   bool
 
-	SkipLost bool // write a file that was begun without its lost entries, instead of ErrWouldSkip
+	SkipLost       bool // write a file that was begun without its lost entries, instead of ErrWouldSkip
+	AcceptRecovery bool // the user knows that a recovery has kept all exported entries; see ErrUnverified
 
 	Progress func(Progress) // may be nil
 	Warn     func(error)    // is told at once of trimmed and lost entries, of outages, and after a pass of Values; may be nil
@@ -49,6 +50,7 @@ type Exporter struct {
 	dest        destination
 	listed      bool     // dest is current, unless another run has written since
 	surveyed    wpd.LSN  // the end of the log when the files were last compared with it
+	incarnation uint64   // of the cluster that the files are known to agree with; 0 before the first check
 	encoder     *encoder // nil until the destination has a manifest
 	trimmed     ranges   // reported
 	lost        ranges   // reported, and tried again in each pass
@@ -110,7 +112,7 @@ func (x *Exporter) Report() Report {
 
 // Pass exports what the log has now and the destination lacks. Trimmed and lost entries are no
 // error; see Report. It may be called again, also after an error.
-// Errors: ErrConflict; ErrWouldSkip; wpd.ErrInvalid if there is nothing to infer from; the log's and the store's.
+// Errors: ErrConflict; ErrWouldSkip; ErrUnverified; wpd.ErrInvalid if there is nothing to infer from; the log's and the store's.
 func (x *Exporter) Pass(ctx context.Context) error {
 	for {
 		bounds, err := x.cfg.Source.Bounds(ctx)
@@ -152,7 +154,7 @@ func (x *Exporter) endPass(bounds Range) {
 	x.tellProgress()
 }
 
-// survey learns what the destination has, and checks it against the log. It writes nothing.
+// survey learns what the destination has, and checks it against the log. It writes no file.
 func (x *Exporter) survey(ctx context.Context, bounds Range) error {
 	if !x.listed {
 		if err := x.dest.list(ctx); err != nil {
@@ -163,7 +165,7 @@ func (x *Exporter) survey(ctx context.Context, bounds Range) error {
 		}
 	}
 	if !x.listed || bounds.To != x.surveyed {
-		if err := x.checkHistory(ctx, bounds); err != nil {
+		if err := x.checkRecovery(ctx, bounds); err != nil {
 			return err
 		}
 	}

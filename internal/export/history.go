@@ -23,46 +23,49 @@ const pageReadBytes = 256 << 10
 // keeps a prefix of a log, so it is enough to compare the last exported entry.
 //
 // The files are not replaced, because they may be the only copy of those entries.
-func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
+func (x *Exporter) checkHistory(ctx context.Context, bounds Range) (comparison, error) {
 	f, l := x.dest.last, x.dest.layout()
-	if f.empty() || f.To <= bounds.From {
-		return nil
+	if f.empty() {
+		return agrees, nil
+	}
+	if f.To <= bounds.From {
+		return entryGone, nil
 	}
 	if f.To > bounds.To { // another run may have seen more of the log
 		now, err := x.cfg.Source.Bounds(ctx)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		if f.To > now.To {
 			ahead := fmt.Sprintf("it has entries up to %s, but the log ends before %s", l.name(f.To-1), l.name(now.To))
 			if _, lags := x.cfg.Source.(*bucketSource); !lags {
-				return l.restored(ahead)
+				return 0, l.restored(ahead)
 			}
 			if !x.warnedAhead { // a later pass compares, before it exports anything behind the file
 				x.warnedAhead = true
 				x.cfg.Warn(fmt.Errorf("the destination is ahead: %s; the bucket lacks entries that are only in journals, or is an older copy", ahead))
 			}
-			return nil
+			return postponed, nil
 		}
 	}
 	row, err := lastRow(ctx, x.dest.store, l, x.dest.fileKey(f))
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // it was removed since the listing
-		return errOvertaken
+		return 0, errOvertaken
 	case err != nil:
-		return err
+		return 0, err
 	}
 	lsn := wpd.LSN(row[l.position].Int64()) + l.shift
 	for e, err := range x.cfg.Source.Read(ctx, Range{lsn, lsn + 1}) {
 		switch {
 		case errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err): // there is nothing to compare
-			return nil
+			return entryGone, nil
 		case err != nil:
-			return err
+			return 0, err
 		case e.Time.UnixMicro() != row[l.time].Int64() || !bytes.Equal(e.Data, row[l.data].ByteArray()):
-			return l.restored(fmt.Sprintf("%s in %s is another entry than the log has there", l.name(lsn), x.dest.fileKey(f)))
+			return 0, l.restored(fmt.Sprintf("%s in %s is another entry than the log has there", l.name(lsn), x.dest.fileKey(f)))
 		default:
-			return nil
+			return agrees, nil
 		}
 	}
 	// Compaction by key has removed that entry. Times never decrease, so the closest one before it is no newer.
@@ -72,16 +75,16 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) error {
 			switch found = true; {
 			case errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err):
 			case err != nil:
-				return err
+				return 0, err
 			case e.Time.UnixMicro() > row[l.time].Int64():
-				return l.restored(fmt.Sprintf("%s of the log is newer than %s in %s", l.name(e.LSN), l.name(lsn), x.dest.fileKey(f)))
+				return 0, l.restored(fmt.Sprintf("%s of the log is newer than %s in %s", l.name(e.LSN), l.name(lsn), x.dest.fileKey(f)))
 			}
 		}
 		if to = from; found {
 			break
 		}
 	}
-	return nil
+	return entryCleaned, nil
 }
 
 func (l *layout) restored(evidence string) error {

@@ -6,6 +6,10 @@ import (
 	"iter"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
+	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -55,22 +59,31 @@ func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
 	return info.Cleaning, err
 }
 
+func (s *logSource) incarnation(ctx context.Context) (id uint64, _ error) {
+	r, err := s.log.Reader(readopts.WithIncarnation(ctx, &id), wpd.Tail)
+	if err != nil {
+		return 0, err
+	}
+	return id, r.Close()
+}
+
 // FromBucket reads a log of b without a node. A Bucket shows the logs as they were when it was
-// opened, so every Bounds after the first opens it again.
-func FromBucket(b *offline.Bucket, log *offline.Log, reopen func(context.Context) (*offline.Bucket, error)) Source {
-	return &bucketSource{bucket: b, log: log, reopen: reopen}
+// opened, so every Bounds after the first opens store again.
+func FromBucket(b *offline.Bucket, log *offline.Log, store *blobstore.Bucket, o offline.Options) Source {
+	return &bucketSource{bucket: b, log: log, store: store, opts: o}
 }
 
 type bucketSource struct {
 	bucket *offline.Bucket
 	log    *offline.Log
-	reopen func(context.Context) (*offline.Bucket, error)
+	store  *blobstore.Bucket
+	opts   offline.Options
 	used   bool
 }
 
 func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
 	if s.used {
-		b, err := s.reopen(ctx)
+		b, err := offline.Open(ctx, s.store, s.opts)
 		if err != nil {
 			return Range{}, err
 		}
@@ -85,6 +98,23 @@ func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
 	}
 	s.used = true
 	return Range{s.log.First, s.log.Stable()}, nil
+}
+
+func (s *bucketSource) incarnation(ctx context.Context) (uint64, error) {
+	var last uint64
+	for key, err := range s.store.List(ctx, fragment.IncarnationsPrefix(), "") {
+		if err != nil {
+			return 0, err
+		}
+		if n, err := fragment.ParseIncarnationKey(key); err == nil { // wpd verify reports the others
+			last = n
+		}
+	}
+	history, err := positions.ReadHistory(ctx, s.store, last)
+	if err != nil {
+		return 0, err
+	}
+	return history.Current(), nil
 }
 
 func (s *bucketSource) Cleaned(context.Context) (wpd.CleaningInfo, error) {
