@@ -42,6 +42,8 @@ type chaos struct {
 	kafka   map[string]int // what the Kafka clients did
 	replays int            // of the compacted log, over cleaned LSNs
 	late    time.Time      // for faults to end
+
+	topicReplays int // of the compacted topic, over cleaned offsets
 }
 
 // TestChaos kills, stops and cuts off whatever takes part, as a seed has it,
@@ -66,6 +68,7 @@ func (c *chaos) run() {
 		"late create behind a seal": figures.Scale(0, 1),
 		"kill of a client":          figures.Scale(1, 4),
 	}
+	topic := c.startTopic()
 	finishTable := c.startTable()
 	c.late = time.Now().Add(chaosMax)
 	stop := c.switchDurability("c")
@@ -77,6 +80,7 @@ func (c *chaos) run() {
 	c.steady()
 	c.finishKafka(kafka)
 	finishTable()
+	topic.finish()
 	for _, x := range c.users {
 		x.end()
 	}
@@ -100,6 +104,7 @@ func (c *chaos) record() {
 	figures.Record(c.T, figures.ChaosTxnCommitted, c.kafka[kafkaload.TxnCommitted])
 	figures.Record(c.T, figures.ChaosTxnAborted, c.kafka[kafkaload.TxnAborted])
 	figures.Record(c.T, figures.ChaosReplays, c.replays)
+	figures.Record(c.T, figures.ChaosTopicReplays, c.topicReplays)
 }
 
 // newChaos starts the store, the nodes and the clients. All that they leave is

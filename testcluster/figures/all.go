@@ -74,7 +74,8 @@ var (
 	ChaosTxnCommitted = Figure{Name: "real processes: committed transactions, checked to be whole", Min: 15, Test: chaos}
 	ChaosTxnAborted   = Figure{Name: "real processes: aborted transactions, checked to be unseen", Min: 4, Test: chaos}
 
-	ChaosReplays = Figure{Name: "real processes: replays of a cleaned log that gave the model's table", Min: 10, Test: chaos}
+	ChaosReplays      = Figure{Name: "real processes: replays of a cleaned log that gave the model's table", Min: 10, Test: chaos}
+	ChaosTopicReplays = Figure{Name: "real processes: replays of a cleaned topic that gave the committed table", Min: 3, Test: chaos}
 
 	// ChaosDeletions is counted by the soak test only, so All leaves it out.
 	ChaosDeletions = Figure{Name: "real processes: objects deleted during faults, with TLS and tokens", Test: chaos + "Secured"}
@@ -100,7 +101,7 @@ func All() []Figure {
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
 		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated, ChaosCommits,
-		ChaosTxnCommitted, ChaosTxnAborted, ChaosReplays,
+		ChaosTxnCommitted, ChaosTxnAborted, ChaosReplays, ChaosTopicReplays,
 	}
 }
 
