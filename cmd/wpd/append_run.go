@@ -325,7 +325,9 @@ func (a *appending) outcome(ctx, waiting context.Context, err error) error {
 func (a *appending) partly(err error) error {
 	c := a.tally.snapshot()
 	how := "; --producer and --resume find the place by themselves"
-	if a.ofTopic {
+	if a.ofTopic && c.unknown > 0 {
+		how = "; that can store the uncertain records twice, so look for them with wpd topic read first"
+	} else if a.ofTopic {
 		how = ""
 	}
 	switch {

@@ -243,3 +243,13 @@ func TestTopicReadNoticesARestore(t *testing.T) {
 	require.NotContains(t, tail.Said(), "--from 0=")
 	require.ErrorContains(t, reader.Merge(ctx), "restored from a copy that ends at offset 1")
 }
+
+func TestTopicTailNamesItsTimeout(t *testing.T) {
+	w := newTopicWorld(t, "2")
+	for timeout := 200 * time.Millisecond; ; timeout *= 2 { // until one lasts into the read
+		if said := w.Fails(exit.Unavailable, "topic", "tail", "t", "--timeout", timeout.String()); strings.Contains(said, "read 0 records") || timeout > 20*time.Second {
+			require.Contains(t, said, fmt.Sprintf("--timeout %v has passed", timeout))
+			return
+		}
+	}
+}

@@ -237,7 +237,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{"name", ink.Bold(t.Name)},
 		{"partitions", output.Count(uint64(t.Partitions))},
 		{"records", output.Count(records)},
-		{"bytes", output.Size(int64(bytes))},
+		{"bytes", output.Size(int64(bytes)) + map[bool]string{true: ", without what it shares"}[t.ForkOf != nil]},
 		{"created", momentText(t.Created)},
 		{"durability", config.Durability.String()},
 		{"encrypted", map[bool]string{false: "no", true: "yes"}[config.Encrypt]},

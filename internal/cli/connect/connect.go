@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -176,7 +177,7 @@ func (t Target) Context(ctx context.Context) (context.Context, context.CancelFun
 	if t.timeout == 0 {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, t.timeout)
+	return context.WithTimeoutCause(ctx, t.timeout, fmt.Errorf("--timeout %v has passed: %w", t.timeout, context.DeadlineExceeded))
 }
 
 // OfflineBucket opens a bucket for a command that reads it without a node. done closes it and ends ctx.
