@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -181,6 +182,7 @@ func formedWhole(t *testing.T, w *town, nodes []*townNode) {
 // there; it is started again, and the cluster comes to be. n1, whose identity is
 // the lowest, makes it; n2 follows.
 func TestFormCrashAtRequest(t *testing.T) {
+	testlevel.Slow(t)
 	for _, victim := range []string{"n1", "n2"} {
 		for _, late := range []bool{false, true} {
 			at := 1
@@ -211,6 +213,7 @@ func TestFormCrashAtRequest(t *testing.T) {
 
 // The same for each write to raft's store.
 func TestFormCrashAtWrite(t *testing.T) {
+	testlevel.Slow(t)
 	for _, victim := range []string{"n1", "n2"} {
 		for _, late := range []bool{false, true} {
 			at := 1

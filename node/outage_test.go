@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -68,6 +69,7 @@ func (b *blackout) stop() {
 
 // TestOutageBlackHole: a store answers nothing for five minutes.
 func TestOutageBlackHole(t *testing.T) {
+	testlevel.Slow(t)
 	bubble.Test(t, func(t *testing.T) {
 		b := newBlackout(t)
 		log := create(t, b.p, "asked")

@@ -92,6 +92,7 @@ func latency(s uint64) func(context.Context, blobtest.Op) error {
 // while a client that was dialled once appends and follows. Writers and
 // followers go on by themselves; nothing is lost, or there twice.
 func TestRestarts(t *testing.T) {
+	testlevel.Slow(t)
 	s := seed(t)
 	bubble.Test(t, func(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(s, 3))

@@ -222,6 +222,7 @@ func (s *storm) wireTrouble() {
 // without a gap; a linearizable tail hides nothing that was acknowledged before
 // it was asked for, and any other nothing that is older than it says.
 func TestFollowersInStorm(t *testing.T) {
+	testlevel.Slow(t)
 	s := seed(t)
 	rounds := testlevel.Pick(1, 4)
 	if testing.Short() {

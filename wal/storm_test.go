@@ -230,6 +230,7 @@ func (s *storm) toggle() {
 // late proposals, logs that get and lose chains of their own. The ledger
 // decides.
 func TestStorm(t *testing.T) {
+	testlevel.Slow(t)
 	s := seed(t)
 	events := []struct {
 		name string

@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // tourEnv makes the test binary run the script that it names, in a network of
@@ -21,6 +23,7 @@ const tourEnv = "WPD_TEST_TOUR"
 
 // TestTourNode runs the single node of docs/tour.md as it is written.
 func TestTourNode(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	out := runTourScript(t, "## Run it",
 		"wpd dev", "log create", "wpd append", "wpd tail", "kill -9", "--resume", "wpd read", "wpd verify", "wpd bench")
@@ -31,6 +34,7 @@ func TestTourNode(t *testing.T) {
 
 // TestTourCluster runs the tour's cluster as it is written.
 func TestTourCluster(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	out := runTourScript(t, "## Run several",
 		"wpd serve", "wpd cluster nodes", "wpd append", "kill -9", "wpd read", "wpd verify")
@@ -49,6 +53,7 @@ func TestTourCluster(t *testing.T) {
 
 // TestTourSecured runs the tour's secured cluster as it is written.
 func TestTourSecured(t *testing.T) {
+	testlevel.Slow(t)
 	t.Parallel()
 	out := runTourScript(t, "## Run it secured", "wpd cert ca", "--tls-cert", "--gossip-key-file", "wpd token create")
 	require.Contains(t, out, "\norder 1\n", "what read prints")

@@ -1,3 +1,5 @@
+//go:build slow
+
 package cursors_test
 
 import (

@@ -1,3 +1,5 @@
+//go:build slow
+
 package filter_test
 
 import (

@@ -25,6 +25,14 @@ func FullOnly(t testing.TB, reason string) {
 	}
 }
 
+// Slow leaves a test that takes seconds of CPU to the gate, which sets the build tag slow, and to the full run.
+func Slow(t testing.TB) {
+	t.Helper()
+	if !slow && !Full() {
+		t.Skip("takes seconds of CPU: runs with -tags slow")
+	}
+}
+
 // Pick returns full in the full run and quick otherwise, for example a number of seeds.
 // Call it inside a test, not for a package variable: go test's result cache notices only
 // the environment that a running test reads.

@@ -224,6 +224,7 @@ func (m *searchModel) recover() {
 }
 
 func TestSearchByTimeAgainstAModel(t *testing.T) {
+	testlevel.Slow(t)
 	for seed := range testlevel.Pick[uint64](4, 60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {

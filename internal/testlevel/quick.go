@@ -1,0 +1,5 @@
+//go:build !slow
+
+package testlevel
+
+const slow = false
