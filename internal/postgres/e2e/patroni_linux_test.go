@@ -97,7 +97,7 @@ func TestPatroniSwitchover(t *testing.T) {
 	_, recipe, _ = strings.Cut(recipe, "```sh\n")
 	recipe, _, _ = strings.Cut(recipe, "```")
 	w.env = append(w.env, "PATRONICTL_CONFIG_FILE="+one.config)
-	w.run("/bin/sh", "-ec", strings.ReplaceAll(recipe, "shop", "db"))
+	w.run("/bin/sh", "-ec", "export PGHOST=127.0.0.1 PGPORT="+one.port+"\n"+strings.ReplaceAll(recipe, "shop", "db"))
 	one.becomes(synchronous, "wpd")
 	receiver.shows("wpd_pg_synchronous", 1)
 	w.wpd("pg", "backup", "db", "--dsn", dsn)
