@@ -111,7 +111,9 @@ func TestDamagedBackup(t *testing.T) {
 	require.Equal(t, []string{first.ID}, expired.Removed)
 	require.Equal(t, []string{damaged.ID}, expired.Damaged)
 
+	w.nodes[0].stop() // which uploads its journals
 	w.restores("1 2 3", "--bucket", w.bucket)
+	w.restart(w.nodes[0])
 	data, r := w.restoreResult("--failover")
 	require.Equal(t, good.ID, r.Backup.ID)
 	require.Equal(t, []string{damaged.ID}, r.Damaged)
