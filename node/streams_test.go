@@ -97,7 +97,7 @@ func TestStreamCloseAcrossTakeover(t *testing.T) {
 		c := newStreamCluster(t, 3)
 		last := strings.Repeat("7,", 2499) + "7"
 		interrupted := 0
-		for _, after := range []time.Duration{100, 700, 1300, 2500, 50_000} {
+		for _, after := range []time.Duration{50, 100, 700, 1300, 2500, 50_000} {
 			name := fmt.Sprint("s", int(after))
 			writer, other := c.create(name, d)
 			c.want(200, other, "POST", name, "1", producerHeaders(3, 0, "Stream-Seq", "a")...)
