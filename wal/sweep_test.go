@@ -149,8 +149,10 @@ func (r *replay) requireCost(bytes, gets float64) {
 func noPause(wpd.LSN) {}
 
 func TestReplayReadsEachObjectOnce(t *testing.T) {
-	const rounds, size = 48, 4 << 10
-	logs := testlevel.Pick(50, 1000)
+	// A request also fetches gaps of up to 256 KiB, and the scheduler decides which slices become gaps. With few logs
+	// that would not average out, so their compacted slices are larger.
+	const rounds = 48
+	logs, size := testlevel.Pick(50, 1000), testlevel.Pick(6<<10, 4<<10)
 	fragmentBytes := int64(logs * size)
 	for _, c := range []struct {
 		name        string
