@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
 	"github.com/wpd-io/wpd/internal/testlevel"
@@ -65,6 +66,22 @@ func TestMarkerDataGolden(t *testing.T) {
 	require.Equal(t, "01000000000000000200000000000000030000000000000004000000000000000500000000000000", hex.EncodeToString(e.Data))
 }
 
+// betweenMarkers returns times before which a transaction had only one of its two markers.
+func (w *world) betweenMarkers(logs []*wpd.Log) (times []int64) {
+	first := map[txn.ID]fragment.Micros{}
+	for n, l := range logs { // node n writes it
+		tail := must(l.Tail(w.Context(), wpd.Linearizable()))
+		w.ok(txn.Markers(w.Context(), w.Node(n).Node().Logs().Read, l.ID(), 1, tail, func(b fragment.Batch, m txn.MarkerInfo) bool {
+			if other, seen := first[m.ID]; seen && other != b.Time() {
+				times = append(times, int64(max(other, b.Time())))
+			}
+			first[m.ID] = b.Time()
+			return true
+		}))
+	}
+	return times
+}
+
 func TestTopicForkSplitsNoTransaction(t *testing.T) {
 	for _, durability := range []string{"bucket", "journal"} {
 		t.Run(durability, func(t *testing.T) {
@@ -101,9 +118,12 @@ func TestTopicForkSplitsNoTransaction(t *testing.T) {
 				}
 				writers.Wait()
 				must(w.forkTopic("s", "all", nil))
-				lowered := 0
+				lowered, between := 0, w.betweenMarkers(logs)
 				for i := range testlevel.Pick(10, 40) { // the markers are written shortly before the acknowledgement
 					name, at := fmt.Sprint("then", i), acked[fmt.Sprint(i%4, "/", i/4)]-int64(10+i%5*5)*1000
+					if i%3 == 0 && i/3 < len(between) {
+						at = between[i/3]
+					}
 					warnings := strings.Count(fmt.Sprint(must(w.forkTopic([]string{"s", "all"}[i%2], name, &at)).Warnings), "ends earlier")
 					asOf[name], lowered = at-int64(warnings)*1e6, lowered+warnings
 				}
