@@ -42,6 +42,14 @@ func (c *chaos) startTopic() *chaosTopic {
 		t.brokers = append(t.brokers, x.kafka)
 	}
 	require.NoError(c, t.withClient(c.ctx, skyWait, t.create))
+	// A collection after the faults would delete the chains that the test counts and audits.
+	c.await("a replay over cleaned offsets", func() bool {
+		_, err := c.client.RunGC(c.ctx)
+		require.NoError(c, err)
+		require.NoError(c, t.round(c.ctx, skyWait))
+		return t.topicReplays > 0
+	})
+	t.topicReplays = 0
 	ctx, cancel := context.WithCancel(c.ctx)
 	var running sync.WaitGroup
 	t.stop = func() {
@@ -63,14 +71,7 @@ func (c *chaos) startTopic() *chaosTopic {
 // finish must follow the end of all faults.
 func (t *chaosTopic) finish() {
 	t.stop()
-	_, err := t.client.RunGC(t.ctx)
-	require.NoError(t, err)
-	before := t.topicReplays
-	t.await("a replay over cleaned offsets", func() bool {
-		require.NoError(t, t.round(t.ctx, skyWait))
-		t.areWell()
-		return t.topicReplays > before
-	})
+	require.NoError(t, t.round(t.ctx, skyWait))
 	// The audit needs a bucket that does not change.
 	require.NoError(t, t.withClient(t.ctx, skyWait, t.endCleaning))
 	t.Logf("topic %s: %d changes, %d replays over cleaned offsets", chaosTopicName, t.changes, t.topicReplays)
