@@ -126,10 +126,11 @@ test("open transactions", async ({ ui, cluster }) => {
   await expect(ui.region("Open transactions")).toContainText("No open transactions");
 });
 
-test("a group that has committed in only some partitions is not up to date", async ({ ui, cluster }) => {
+test("a group that has committed in only some assigned partitions is not up to date", async ({ ui, cluster }) => {
   await createTopic(cluster, "returns", 3);
   const topics = [{ topic: "returns", partitions: [0] }];
   await cluster.call("wpd.log.v1.GroupService/ResetGroup", { name: "restock", offset: 100, topics });
+  await new KafkaClient(cluster, "restock-1").joinClassic("restock", "returns", [0, 1, 2]);
   await ui.open("group?name=restock");
   await expect(ui.rows("Topics")).toHaveText([/no commit in 2 partitions/]);
   await expect(ui.region("Topics")).not.toContainText("up to date");
