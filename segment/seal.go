@@ -74,7 +74,6 @@ func Seal(ctx context.Context, store Store, r SealRequest) (Sealed, error) {
 type sealer struct {
 	SealRequest
 	store Store
-	from  uint64 // the first object after the last cut
 	found *findings
 	ahead map[uint64]link // read already, by number
 
@@ -88,16 +87,21 @@ func (s *sealer) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.from = base.To
-	s.found = newFindings(s.Chain.Epoch, s.from, base, s.Attached)
+	s.found = newFindings(s.Chain.Epoch, base.To, base, s.Attached)
 	if remade != nil {
 		s.found.carry(remade)
 	}
+	return s.skipDurable(ctx)
+}
+
+// skipDurable processes the next objects, as far as they were certainly durable. It reads about one in 64 of them.
+func (s *sealer) skipDurable(ctx context.Context) error {
+	from := s.found.next()
 	probed := s.Chain
 	if s.Tail != nil { // placeBeforeGap creates objects ahead of a hole, whatever the window
 		probed.Window = max(probed.Window, uint64(len(endAfterLoss))+1)
 	}
-	sure, err := gallop(ctx, s.store, probed, s.from)
+	sure, err := gallop(ctx, s.store, probed, from)
 	if err != nil {
 		return err
 	}
@@ -105,7 +109,7 @@ func (s *sealer) begin(ctx context.Context) error {
 	absent := func(ctx context.Context, n uint64) (link, error) {
 		return s.place(ctx, n, fragment.KindGap, fmt.Sprintf("objects are there that start only when %d is durable", n))
 	}
-	err = readSure(ctx, s.store, s.Chain, s.from, sure, absent, func(l link) {
+	err = readSure(ctx, s.store, s.Chain, from, sure, absent, func(l link) {
 		if failed == nil {
 			failed = s.take(l)
 		}
@@ -137,7 +141,17 @@ func (s *sealer) check(l link) error {
 // walk goes on object by object, and returns the number of the seal.
 func (s *sealer) walk(ctx context.Context) (uint64, error) {
 	s.ahead = make(map[uint64]link)
+	start := s.found.next()
 	for {
+		// A writer that still runs can add objects faster than they are read one by one. The object
+		// after a lost one describes it, and must not be skipped.
+		if s.found.next() >= start+fragment.SumEvery && !s.previous.lost() {
+			clear(s.ahead)
+			if err := s.skipDurable(ctx); err != nil {
+				return 0, err
+			}
+			start = s.found.next()
+		}
 		n := s.found.next()
 		l, ok, err := s.look(ctx, n)
 		if err != nil {
