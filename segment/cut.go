@@ -205,8 +205,11 @@ func loadIndex(ctx context.Context, store Store, c Chain, cuts []Cut, attached f
 		x, err = readIndex(ctx, store, last.Index)
 		return err
 	})
+	if err == nil {
+		return withoutOverlap(x, last), nil, nil
+	}
 	if !errs.Damaged(err) {
-		return x, nil, err
+		return nil, nil, err
 	}
 	base, remade, err := loadIndex(ctx, store, c, before, nil)
 	if err != nil {

@@ -28,6 +28,20 @@ func ReadIndex(ctx context.Context, store Store, c Chain, cuts []Cut) (*fragment
 	return x, err
 }
 
+// withoutOverlap returns the index of a cut without its rows from before that cut. A recovery by
+// a release up to feature level 5 can leave a seal whose index repeats the chain's last cuts.
+// Compaction would copy those rows twice.
+func withoutOverlap(x *fragment.Index, cut Cut) *fragment.Index {
+	if x.From >= cut.From || cut.From == cut.To {
+		return x // a seal whose range is compacted has an empty cut, and supplies only states
+	}
+	t := newTally(cut.From)
+	t.addRows(x, cut.From)
+	rest := t.index()
+	rest.To, rest.States = x.To, x.States
+	return rest
+}
+
 // readCompacted reads a compacted index from either of its copies.
 func readCompacted(ctx context.Context, store Store, ref Ref) (x *fragment.Index, err error) {
 	e, id, err := fragment.ParsePackKey(ref.Key)
