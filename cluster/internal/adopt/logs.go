@@ -154,9 +154,18 @@ func (a *adoption) put(l fsm.Log) error {
 // says that the log was detached.
 func (a *adoption) contradicted(l *fsm.Log, stays []offline.FoundStay) bool {
 	last, ok := l.Last()
-	return ok && last.End != 0 && slices.ContainsFunc(stays, func(s offline.FoundStay) bool {
-		return s.Attachment == last.Attachment && s.End > last.End || s.Attachment > last.Attachment && s.First > last.End && s.First > l.First
-	})
+	if !ok || last.End == 0 {
+		return false
+	}
+	for _, s := range stays {
+		switch {
+		case s.Attachment == last.Attachment && s.End > last.End:
+			return true
+		case s.Attachment > last.Attachment: // only the next stay must begin at that LSN
+			return s.First > max(last.End, l.First)
+		}
+	}
+	return false
 }
 
 // foundLog is a log as its stays in the bucket describe it.
