@@ -16,6 +16,9 @@ type Directory struct {
 	States    []LogState // of the logs that this fragment touched, by log
 	Index     *Index     // the sum of every 64th fragment; all that an index object is about
 	Recovered *Recovered // of a fragment that a sealer made from journals
+	// Journals is how many nodes keep a journal of the chain. Only the opening of a journal chain
+	// has it, from feature level 6 on; otherwise it is 0.
+	Journals int
 }
 
 // Opening is what object 0 says of its chain.
@@ -120,6 +123,7 @@ const (
 	sectionTimes     = 0x0f
 	sectionCleaning  = 0x90
 	sectionTxns      = 0x91
+	sectionJournals  = 0x12
 )
 
 func (d *Directory) encode() []byte {
@@ -147,6 +151,7 @@ func (d *Directory) encode() []byte {
 	section(sectionTimes, d.HasRecordTimes(), d.appendRecordTimes)
 	section(sectionCleaning, slices.ContainsFunc(d.Attached, hasCleaning), d.appendCleaning)
 	section(sectionTxns, d.hasTxns(), d.appendTxns)
+	section(sectionJournals, d.Journals > 0, func(b []byte) []byte { return appendUvarint(b, uint64(d.Journals)) })
 	return out
 }
 
@@ -166,7 +171,7 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns:
+		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
@@ -222,6 +227,11 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		d.decodeCleaning(c)
 	case sectionTxns:
 		d.decodeTxns(c)
+	case sectionJournals:
+		d.Journals = int(c.bounded(255))
+		if d.Journals == 0 || d.Opening == nil || d.Opening.Type != OpeningJournal {
+			c.fail("a number of journals that is zero, or outside the opening of a journal chain")
+		}
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

@@ -9,6 +9,9 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 )
 
+// LevelJournalCount is the feature level at which a chain's opening says how many journals it has.
+const LevelJournalCount uint64 = 6
+
 // NewGrantJournalChain is NewGrantChain for a KindJournal chain. journals names one node or
 // three, the writer first. It is also refused with *InvalidError, and with *RemovedError or
 // *NotFoundError for one of those nodes.

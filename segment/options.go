@@ -57,6 +57,9 @@ type Options struct {
 	// to a number are committed. Batches are acknowledged then, and FlushInterval paces their upload. Room must be at
 	// most 256 MiB, so that it holds fewer entries than a sealer skips for lost journals.
 	Journal func(committed func(record uint64)) Journal
+	// JournalCopies is recorded in the opening, for a recovery whose metadata lack the chain. It must be 0 without a
+	// Journal, and below feature level 6.
+	JournalCopies int
 	// A segment is cut at the first of these: default 1 GiB, 10 minutes,
 	// 4,096 fragments, 262,144 slices (which bounds its index object).
 	CutBytes     int64

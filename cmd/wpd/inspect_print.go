@@ -159,6 +159,9 @@ func (p *inspectPrinter) directory(d *fragment.Directory) {
 	if o := d.Opening; o != nil {
 		p.table("Opening", []string{"<node", "boot", "window", "type"}, [][]string{{o.Node, num(o.Boot), num(o.Window), num(o.Type)}})
 	}
+	if d.Journals > 0 {
+		p.table("Journals", []string{"copies"}, [][]string{{num(uint64(d.Journals))}})
+	}
 	if s := d.Seal; s != nil {
 		p.table("Sealer", []string{"<node", "boot"}, [][]string{{s.Node, num(s.Boot)}})
 	}

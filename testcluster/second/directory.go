@@ -89,6 +89,10 @@ func (o *Object) directory(b []byte) {
 			o.cleaning(s)
 		case 0x91:
 			o.transactions(s)
+		case 0x12:
+			o.Journals = s.uvarint()
+			must(o.Opening != nil && o.Opening.Type == 1, "a section for openings of journal chains")
+			must(o.Journals >= 1 && o.Journals <= 255, "%d journals", o.Journals)
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

@@ -38,6 +38,7 @@ type Object struct {
 	States    []State
 	Index     *Index
 	Recovered *Recovered
+	Journals  uint64 // how many the chain has; 0 if its opening does not say
 }
 
 // Sizes of the parts of an object.

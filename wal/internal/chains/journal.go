@@ -167,6 +167,11 @@ func (s *Set) withJournal(c *Chain, o segment.Options) segment.Options {
 	}
 	s.journals.inUse()
 	o.FlushInterval, o.Room = s.cfg.UploadInterval, s.journals.room
+	s.meta.View(func(st *fsm.State) {
+		if st.Require(fsm.LevelJournalCount) == nil {
+			o.JournalCopies = len(c.journal.members)
+		}
+	})
 	o.Journal = func(committed func(uint64)) segment.Journal {
 		c.journal.Sender = s.cfg.Journals.Store.NewSender(journal.SenderConfig{
 			Epoch: c.Epoch, Members: s.cfg.Journals.Members(c.journal.identities()), Committed: committed,
