@@ -49,6 +49,7 @@ Logs with durability journal may have entries that are only in the nodes' journa
 the journal directories of other stopped nodes with --journal-dir: each chain needs two of
 its three. With fewer, the command refuses unless --accept-journal-loss is given.
 The journals of a node that runs do not count, even with --force.
+If journals are lost, the command lists the cursors and groups that may be ahead of their results.
 
 Cursors and holds that are beyond the end of their log are set back to it, and listed.
 
@@ -175,12 +176,11 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if err := cmdline.Confirm(ctx, cmd, what, found.Node); err != nil {
 		return err
 	}
-	done, err := r.Run(ctx)
+	done, err := runAndStopNodes(ctx, r, running)
 	say.Clear()
 	if err != nil {
 		return runAdvice(err)
 	}
-	stopSuperseded(ctx, running)
 	lost := lossError(done, "the recovery is complete, so do not run it again; start the node, and wpd verify names the missing objects")
 	if output.WantsObjects(cmd) {
 		return cmp.Or(tellRecovery(cmd, done, c, true), lost)
@@ -218,12 +218,30 @@ func answers(ctx context.Context, clusterID, addr string) bool {
 	return err == nil && s.GetClusterId() == clusterID
 }
 
-// stopSuperseded asks nodes that a recovery has superseded for their health, until they have
-// stopped or supersededWait is over. A health check makes a node look at the bucket, which an
-// idle one does not do by itself. One that misses this stops at its next write.
+// runAndStopNodes runs a recovery, and then waits up to supersededWait for the running nodes to
+// stop. It checks their health from the start, because a seal cannot overtake a busy writer.
+func runAndStopNodes(ctx context.Context, r *node.Recovery, running []node.RunningNode) (*cluster.RecoveryReport, error) {
+	checking, cancel := context.WithCancel(ctx)
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		stopSuperseded(checking, running)
+	}()
+	report, err := r.Run(ctx)
+	if err == nil {
+		select {
+		case <-stopped:
+		case <-time.After(supersededWait):
+		}
+	}
+	cancel()
+	<-stopped
+	return report, err
+}
+
+// stopSuperseded asks nodes for their health until they have stopped or ctx ends. A health check
+// makes a node look for a later incarnation, which releases up to feature level 5 do not do by themselves.
 func stopSuperseded(ctx context.Context, nodes []node.RunningNode) {
-	ctx, cancel := context.WithTimeout(ctx, supersededWait)
-	defer cancel()
 	var asking sync.WaitGroup
 	for _, n := range nodes {
 		if n.Addr == "" {
