@@ -23,6 +23,8 @@ type (
 	LostRange = adopt.LostRange
 	// SetBack is a stored position that was beyond the end of its log after a recovery.
 	SetBack = adopt.SetBack
+	// AheadPosition is a cursor or a group's offset whose consumer's results may be lost.
+	AheadPosition = adopt.AheadPosition
 	// AbortedTransaction is a transaction that was open in what a recovery kept.
 	AbortedTransaction = adopt.AbortedTransaction
 )

@@ -81,6 +81,24 @@ func (r *Recovery) LastBoots(ctx context.Context) ([]LastBoot, error) {
 	return all, nil
 }
 
+// Identities returns the nodes that have started on the bucket and that the metadata have not
+// removed. Only these can have had a part in a chain that is newer than the metadata.
+func (r *Recovery) Identities(ctx context.Context) ([]string, error) {
+	boots, err := highestBoots(ctx, r.config.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	for n := range r.state.Nodes() {
+		if n.Removed {
+			delete(boots, n.Identity)
+		} else {
+			boots[n.Identity] = n.Boot
+		}
+	}
+	delete(boots, r.me.Identity)
+	return slices.Sorted(maps.Keys(boots)), nil
+}
+
 // holder returns p's process id if p still holds the lock on its data directory. It returns 0
 // if p does not, or if the lock cannot be inspected.
 func (r *Recovery) holder(p process) (int, error) {

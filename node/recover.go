@@ -83,6 +83,8 @@ type Recovery struct {
 	journals oldJournals
 	skipped  []cluster.LostRange // for lack of journals, by the seals so far
 	ends     chainEnds           // as Look left them
+
+	identities []string // see cluster.Recovery.Identities
 }
 
 // OpenRecovery takes a data directory, and reads the metadata that a cluster is
@@ -194,10 +196,12 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 		if err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
+		cuts := found.Cuts
 		if found, err = r.look(ctx); err != nil {
 			return nil, fmt.Errorf("recover: %w", err)
 		}
-		found.Seals = seals
+		// A seal's index begins where these cuts end. A cut that only this look finds would overlap it.
+		found.Cuts, found.Seals = cuts, seals
 		if !slices.ContainsFunc(found.Chains, func(x *offline.FoundChain) bool {
 			_, known := r.State().Chain(x.Epoch)
 			_, sealed := seals[x.Epoch]
@@ -252,6 +256,10 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 		return f, err
 	}
 	markShortChains(s, f.Chains)
+	if r.identities, err = r.Identities(ctx); err != nil { // after the chains, so that it has their members
+		return f, err
+	}
+	f.JournalsLostSince = r.journalsLostSince(f)
 	f.Cuts = make(map[fragment.Epoch][]fsm.Cut)
 	for _, x := range f.Chains {
 		from := uint64(1)
@@ -280,18 +288,12 @@ func (r *Recovery) look(ctx context.Context) (f cluster.Found, err error) {
 func markShortChains(s *fsm.State, found []*offline.FoundChain) {
 	unsealed := make(map[fragment.Epoch]*offline.FoundChain)
 	ends := make(map[fragment.Attachment]fragment.LSN)
-	type logOnChain struct {
-		log   fragment.LogID
-		chain fragment.Epoch
-	}
-	latest := make(map[logOnChain]fragment.Attachment)
 	for _, x := range found {
 		if c, ok := s.Chain(x.Epoch); ok && c.State != fsm.ChainSealed && !x.Sealed {
 			unsealed[x.Epoch] = x
 		}
 		for _, stay := range x.Stays {
 			ends[stay.Attachment] = stay.End
-			latest[logOnChain{stay.Log, x.Epoch}] = stay.Attachment // Stays is sorted by attachment
 		}
 	}
 	for l := range s.Logs("") {
@@ -304,7 +306,7 @@ func markShortChains(s *fsm.State, found []*offline.FoundChain) {
 			x := unsealed[e.Epoch]
 			// A compacted index has only the last stay of each log. That stay proves that the
 			// chain reaches beyond the earlier ones.
-			if x == nil || e.Attachment < latest[logOnChain{l.ID, e.Epoch}] {
+			if x == nil || e.Attachment < x.LastAttachments[l.ID] {
 				continue
 			}
 			// A log is attached only after the opening is durable, and is detached or

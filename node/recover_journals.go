@@ -104,17 +104,28 @@ func (r *Recovery) exposed(x *offline.FoundChain, f cluster.Found) []offline.Fou
 	})
 }
 
-// membersOf returns a chain's members, and how many of them have a usable journal here. Without
-// metadata the members are not known, and three are assumed.
-func (r *Recovery) membersOf(e fragment.Epoch) (members []journal.Member, present int) {
-	size := 3
-	if c, known := r.State().Chain(e); known {
-		size = len(c.Journals)
+// journalCount returns how many journals a chain has: one or three. In doubt it says three,
+// because one journal of three may lack acknowledged entries.
+func (r *Recovery) journalCount(x *offline.FoundChain) int {
+	if c, known := r.State().Chain(x.Epoch); known {
+		return len(c.Journals)
 	}
+	if x.Journals > 0 {
+		return x.Journals
+	}
+	if len(r.identities) < 3 && slices.Contains(r.identities, x.Opening.Node) {
+		return 1
+	}
+	return 3
+}
+
+// membersOf returns a chain's members, and how many of them have a usable journal here.
+func (r *Recovery) membersOf(x *offline.FoundChain) (members []journal.Member, present int) {
+	size := r.journalCount(x)
 	var inUse []journal.Member
 	for _, j := range r.journals {
 		switch {
-		case !slices.Contains(j.Epochs(), e):
+		case !slices.Contains(j.Epochs(), x.Epoch):
 		case j.user != "":
 			inUse = append(inUse, journal.Absent(fmt.Errorf("the journal in %s is in use by %s", j.dir, j.user)))
 		default:
@@ -135,7 +146,7 @@ func (r *Recovery) checkJournals(ctx context.Context) error {
 		if r.cfg.AcceptJournalLoss || !r.needsJournals(x, r.found) {
 			continue
 		}
-		members, _ := r.membersOf(x.Epoch)
+		members, _ := r.membersOf(x)
 		if _, err := journal.Recover(ctx, x.Epoch, members); err != nil {
 			short.Chains = append(short.Chains, err.Error())
 		}
@@ -158,7 +169,7 @@ func (r *Recovery) withJournals(ctx context.Context, q *segment.SealRequest, x *
 		return nil
 	}
 	if r.needsJournals(x, f) {
-		members, _ := r.membersOf(x.Epoch)
+		members, _ := r.membersOf(x)
 		held, _ := journal.Recover(ctx, x.Epoch, members) // held says whether it is intact
 		q.Tail = segment.TailOf(held)
 	}
@@ -171,14 +182,33 @@ func (r *Recovery) withJournals(ctx context.Context, q *segment.SealRequest, x *
 	return ctx.Err()
 }
 
-// previewJournalLoss lists the logs on chains of which too few journal files are here. It
-// writes nothing, so it does not find a damaged journal.
+// lacksJournals reports whether a chain needs more journal files than are here. It writes
+// nothing, so it does not find a damaged journal.
+func (r *Recovery) lacksJournals(x *offline.FoundChain, f cluster.Found) bool {
+	if !r.needsJournals(x, f) {
+		return false
+	}
+	members, present := r.membersOf(x)
+	return present < journal.Quorum(len(members))
+}
+
+// journalsLostSince returns the value of Found.JournalsLostSince. Once such a chain is sealed,
+// the gap at its end shows the loss, also to a recovery that is run again.
+func (r *Recovery) journalsLostSince(f cluster.Found) (since fragment.Micros) {
+	for _, x := range f.Chains {
+		hasGap := r.journaled(x) && x.Damaged
+		if hasGap || r.lacksJournals(x, f) {
+			covered := max(x.Covered, 1)
+			since = min(cmp.Or(since, covered), covered)
+		}
+	}
+	return since
+}
+
+// previewJournalLoss lists the logs on chains that lack journals.
 func (r *Recovery) previewJournalLoss() (lost []cluster.LostRange) {
 	for _, x := range r.found.Chains {
-		if !r.needsJournals(x, r.found) {
-			continue
-		}
-		if members, present := r.membersOf(x.Epoch); present < journal.Quorum(len(members)) {
+		if r.lacksJournals(x, r.found) {
 			for _, stay := range r.exposed(x, r.found) {
 				lost = append(lost, cluster.LostRange{ID: stay.Log, From: max(stay.End, stay.First)})
 			}

@@ -29,6 +29,7 @@ func TestChainIsNotShortIfCompactionHidesAnEarlierStay(t *testing.T) {
 	}
 	isShort := func(a fragment.Attachment, end fragment.LSN) bool {
 		x := &offline.FoundChain{Epoch: 1, End: 7, Stays: []offline.FoundStay{{Log: 1, Attachment: a, End: end}}}
+		x.LastAttachments = map[fragment.LogID]fragment.Attachment{1: a}
 		markShortChains(s, []*offline.FoundChain{x})
 		return x.Durable >= x.End
 	}

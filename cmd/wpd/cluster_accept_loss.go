@@ -66,6 +66,9 @@ The command asks for confirmation. Without a terminal it requires --yes.`,
 			for _, l := range result.Lost {
 				text += fmt.Sprintf("%slog %s is certain before LSN %d, and goes on at LSN %d\n", ink.Red("lost: "), l.Name, l.From, l.To)
 			}
+			if len(result.Lost) > 0 {
+				text += "a consumer that writes to these logs may have committed past its lost results: check wpd group list and wpd cursor list\n"
+			}
 			_, err := io.WriteString(w, text)
 			return err
 		})

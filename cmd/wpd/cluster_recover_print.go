@@ -5,6 +5,7 @@ import (
 	"io"
 	"reflect"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -78,6 +79,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	if left := len(r.SetBack) - recoverLogsShown; left > 0 {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more position"))
 	}
+	printAhead(w, ink, r)
 	for _, t := range r.Aborted {
 		fmt.Fprintf(w, "aborted: the open transaction of %q (producer %d, epoch %d), in logs %q and groups %q\n", t.ID, t.Producer, t.Epoch, t.Logs, t.Groups)
 	}
@@ -95,6 +97,28 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	}
 	_, err = fmt.Fprint(w, cantKnow(r))
 	return err
+}
+
+// printAhead names each consumer that may be ahead of its results once, however many logs it reads.
+func printAhead(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	if len(r.MayBeAhead) == 0 {
+		return
+	}
+	for rest := r.MayBeAhead; len(rest) > 0; {
+		p := rest[0]
+		logs := make(map[string]bool)
+		for len(rest) > 0 && rest[0].Kind == p.Kind && rest[0].Name == p.Name {
+			logs[rest[0].Log] = true
+			rest = rest[1:]
+		}
+		text := fmt.Sprintf("%s %q, in log %s", p.Kind, p.Name, p.Log)
+		if len(logs) > 1 {
+			text += " and " + output.Plural(len(logs)-1, "more log")
+		}
+		fmt.Fprintln(w, ink.Red("may be ahead: ")+text)
+	}
+	fmt.Fprintf(w, "results written since %s may be lost. If one of these consumers writes to a log that has lost entries, move it back before you start it\n",
+		r.JournalsLostSince.Format(time.RFC3339))
 }
 
 func lostText(l cluster.LostRange) string {

@@ -42,7 +42,7 @@ func Stored(ctx context.Context, logs positions.Offline) (all []positions.Positi
 	err := shardlog.Stored(ctx, logs, noun, newTable, func(t *table) {
 		for _, names := range t.logs {
 			for _, r := range names {
-				all = append(all, positions.Position{Kind: noun, Name: r.name, Log: r.log, LSN: r.next})
+				all = append(all, positions.Position{Kind: noun, Name: r.name, Log: r.log, LSN: r.next, Committed: r.updated})
 			}
 		}
 	})

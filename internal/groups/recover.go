@@ -52,7 +52,7 @@ func Stored(ctx context.Context, logs positions.Offline) (all []positions.Positi
 		}
 		for name, g := range t.groups {
 			for log, o := range g.offsets {
-				all = append(all, positions.Position{Kind: noun, Name: name, Log: log, LSN: o.LSN()})
+				all = append(all, positions.Position{Kind: noun, Name: name, Log: log, LSN: o.LSN(), Committed: o.Time})
 			}
 		}
 	})

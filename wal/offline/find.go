@@ -44,6 +44,14 @@ type FoundChain struct {
 	Kafka            bool        // a fragment has a topic or Kafka producers
 	RecordTimes      bool        // a fragment has bounds of timestamps, as it has for batches with fragment.CodecKafka
 
+	// LastAttachments has the highest attachment of each log on the chain, also if Stays leaves
+	// it out because the metadata have dropped its extent.
+	LastAttachments map[fragment.LogID]fragment.Attachment
+	// Journals is how many nodes keep a journal of the chain; 0 if its opening does not say.
+	Journals int
+	// Covered is a time before which the writer accepted no entry that lies beyond End.
+	Covered fragment.Micros
+
 	indexes []indexKey
 }
 
@@ -130,6 +138,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 			return // a seal or a gap describes its sealer, not the writer
 		}
 		x.StreamFloors = x.StreamFloors || o.Directory.HasStreamFloors()
+		x.Journals = max(x.Journals, o.Directory.Journals)
 		h := o.Head
 		if x.Incarnation == 0 {
 			x.Incarnation, x.Time = h.Incarnation, h.Time
@@ -146,6 +155,9 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 			x.RecordTimes = x.RecordTimes || o.Directory.HasRecordTimes()
 			for _, s := range o.Directory.Slices {
 				latest[s.Attachment] = o.N
+				if byWriter && s.TimeMax <= h.Time { // a log's time may be ahead of the writer's clock
+					x.Covered = max(x.Covered, s.TimeMax)
+				}
 			}
 		}
 	})
@@ -153,7 +165,10 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		return nil, err
 	}
 	x.Opening, x.Nonce, x.End, x.Sealed, x.indexes = c.opening, c.nonce, c.end, c.sealed, c.indexes
+	x.Covered = max(x.Covered, x.Time)
+	x.LastAttachments = make(map[fragment.LogID]fragment.Attachment)
 	for _, at := range places {
+		x.LastAttachments[at.log] = max(x.LastAttachments[at.log], at.attachment)
 		if c.start > 0 && at.attached == nil && f.bucket.meta.floor(at.log, at.attachment) == nothingNeeded {
 			continue // a compacted index keeps the states of deleted logs and dropped extents
 		}

@@ -41,6 +41,9 @@ type Found struct {
 	// Seals has the seal of each chain that the metadata does not record as sealed. It is nil
 	// in a preview.
 	Seals map[fragment.Epoch]fsm.Seal
+	// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
+	// journals, or 0 if none are.
+	JournalsLostSince fragment.Micros
 }
 
 // Input is what an adoption starts from.

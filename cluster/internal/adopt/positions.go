@@ -70,6 +70,7 @@ func (a *adoption) setBack(ctx context.Context) error {
 	slices.SortFunc(a.report.SetBack, func(x, y SetBack) int {
 		return cmp.Or(cmp.Compare(x.Log, y.Log), cmp.Compare(x.Kind, y.Kind), cmp.Compare(x.Name, y.Name))
 	})
+	a.listAhead(all)
 	return a.listAborts(ctx, logs, all)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -41,6 +42,10 @@ type Report struct {
 	Lost []LostRange `json:"lost"`
 	// SetBack are the cursors, offsets of groups and holds that were beyond the end of their log, by log name.
 	SetBack []SetBack `json:"set_back"`
+	// JournalsLostSince is the time from which acknowledged entries may be lost for lack of journals.
+	// MayBeAhead are the positions that were committed since, by kind and name.
+	JournalsLostSince time.Time       `json:"journals_lost_since,omitzero"`
+	MayBeAhead        []AheadPosition `json:"may_be_ahead,omitempty"`
 	// Aborted are the transactions that were open, by id.
 	Aborted []AbortedTransaction `json:"transactions_aborted,omitempty"`
 	// FeatureLevel is the cluster's feature level after the recovery.

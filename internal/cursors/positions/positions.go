@@ -30,6 +30,7 @@ type Position struct {
 	Kind, Name string // for example "cursor" and "billing"
 	Log        fragment.LogID
 	LSN        fragment.LSN
+	Committed  fragment.Micros  // when a consumer stored it; 0 for a hold
 	Pending    fragment.OpenTxn // the open transaction that has stored it; LSN is then 0
 }
 
