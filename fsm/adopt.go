@@ -131,6 +131,7 @@ func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
 				return Result{}, err
 			}
 		}
+		next.recoveredEnds = s.recoveredEndsWith(old, adopted...)
 		if err := next.goOn(adopted, c.GetBlank()); err != nil {
 			return Result{}, err
 		}

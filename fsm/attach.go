@@ -61,6 +61,7 @@ func (s *State) attach(c *fsmpb.Attach) (Result, error) {
 	x.Attachment = s.highestAttachment
 	next := *old
 	next.Attachment = x.Attachment
+	next.recoveredEnds = s.recoveredEndsWith(old, x)
 	next.Extents = untrimmed(extended(old.Extents, x, c.GetBlank()), old.First)
 	s.putLog(&next)
 	return Result{Log: &next, Epoch: x.Epoch, Attachment: x.Attachment}, nil

@@ -44,6 +44,7 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 	}
 	l := *r.Log
 	l.First, l.Fork, l.Base = source.First, f, source.Base
+	l.recoveredEnds = source.recoveredEndsUpTo(f.At)
 	s.putLog(&l)
 	return Result{Log: &l}, nil
 }

@@ -47,6 +47,7 @@ func (s *State) planTopicFork(c *fsmpb.ForkTopic) ([]*Log, error) {
 			return nil, err
 		}
 		l.First, l.Base = source.First, source.Base
+		l.recoveredEnds = source.recoveredEndsUpTo(l.Fork.At)
 		if shared += len(l.Fork.Shared); shared > topicSharedExtentsMax {
 			return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
 				"topic %q has more than %d extents, which is the limit: trim it, or fork at an earlier time", topic, topicSharedExtentsMax)}

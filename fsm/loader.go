@@ -187,6 +187,7 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Creator:       p.GetCreator(),
 		Fork:          forkOf(p.GetFork(), nil, nil),
 		Base:          baseOf(p.GetBase()),
+		recoveredEnds: recoveredEndsOf(p.GetRecoveredEnds()),
 	}
 	if last, ok := l.s.logs.Max(); ok && last.ID >= g.ID {
 		return errOrder

@@ -82,6 +82,7 @@ func (l *Log) proto() *fsmpb.Log {
 		Creator:       l.Creator,
 		Fork:          forkProto(l.Fork),
 		Base:          baseProto(l.Base),
+		RecoveredEnds: recoveredEndsProto(l.recoveredEnds),
 	}
 }
 

@@ -165,6 +165,8 @@ type Log struct {
 	Fork *fragment.Fork
 	// Base is nil unless the log has a cleaned part. That lies between Start and First.
 	Base *fragment.Base
+
+	recoveredEnds []recoveredEnd // oldest first; see State.EndAfter
 }
 
 // Last returns the extent that the log grows in, or grew in last.

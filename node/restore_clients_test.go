@@ -288,3 +288,25 @@ func TestPositionsOfAnotherRestoreAreRefused(t *testing.T) {
 		refused()
 	})
 }
+
+// Restarts and cleanings drop the extents from around the restore.
+func TestOffsetStaysRefusedAfterCleanings(t *testing.T) {
+	inRestoring(t, func(r *restoring) {
+		kept := nextOffset(r.http(200, "GET", "stream/a"))
+		r.backUp()
+		r.add("2", "3")
+		lost := nextOffset(r.http(200, "GET", "stream/a"))
+		r.restore()
+		require.NoError(r, r.log.Configure(r.Context(), func(c *wpd.LogConfig) { c.Compaction.Enabled = true }))
+		for range 4 {
+			r.add("7", "8", "9")
+			report, err := r.proc.Client().RunGC(r.Context())
+			require.NoError(r, err)
+			require.EqualValues(r, 1, report.CleanedLogs)
+			require.Contains(r, r.http(410, "GET", "stream/a?offset="+lost).Body.String(), "lacked LSNs [2, 4)")
+			r.http(200, "GET", "stream/a?offset="+kept)
+			r.proc.Crash()
+			r.proc = startUntilEnd(r.T, r.world)
+		}
+	})
+}

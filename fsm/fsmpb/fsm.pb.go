@@ -4939,8 +4939,9 @@ type Log struct {
 	ExpiredMicros int64                  `protobuf:"varint,9,opt,name=expired_micros,json=expiredMicros,proto3" json:"expired_micros,omitempty"`
 	Creator       string                 `protobuf:"bytes,32,opt,name=creator,proto3" json:"creator,omitempty"`
 	Released      bool                   `protobuf:"varint,53,opt,name=released,proto3" json:"released,omitempty"`
-	Fork          *Fork                  `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`  // absent unless it is one
-	Base          *Base                  `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"` // absent unless it has a cleaned part
+	Fork          *Fork                  `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`                                         // absent unless it is one
+	Base          *Base                  `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`                                        // absent unless it has a cleaned part
+	RecoveredEnds []*RecoveredEnd        `protobuf:"bytes,130,rep,name=recovered_ends,json=recoveredEnds,proto3" json:"recovered_ends,omitempty"` // oldest first; feature level 6
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5066,6 +5067,74 @@ func (x *Log) GetBase() *Base {
 	return nil
 }
 
+func (x *Log) GetRecoveredEnds() []*RecoveredEnd {
+	if x != nil {
+		return x.RecoveredEnds
+	}
+	return nil
+}
+
+// RecoveredEnd is the tail that a log had after the recoveries which ended the incarnations [from, to).
+type RecoveredEnd struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	End           uint64                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoveredEnd) Reset() {
+	*x = RecoveredEnd{}
+	mi := &file_fsm_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoveredEnd) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoveredEnd) ProtoMessage() {}
+
+func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
+func (*RecoveredEnd) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *RecoveredEnd) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *RecoveredEnd) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *RecoveredEnd) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
 type Fork struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	At            uint64                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`                                   // LSN of its first own entry
@@ -5076,7 +5145,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5088,7 +5157,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5101,7 +5170,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -5129,7 +5198,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5141,7 +5210,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5154,7 +5223,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -5186,7 +5255,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5198,7 +5267,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5211,7 +5280,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -5266,7 +5335,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5278,7 +5347,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5291,7 +5360,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Hold) GetName() string {
@@ -5321,7 +5390,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5333,7 +5402,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5346,7 +5415,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -5394,7 +5463,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5406,7 +5475,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5419,7 +5488,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -5838,7 +5907,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Cut\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12%\n" +
-	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xa5\x03\n" +
+	"\x05index\x18\x03 \x01(\v2\x0f.wpd.fsm.v1.RefR\x05index\"\xe7\x03\n" +
 	"\x03Log\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -5856,7 +5925,12 @@ const file_fsm_proto_rawDesc = "" +
 	"\acreator\x18  \x01(\tR\acreator\x12\x1a\n" +
 	"\breleased\x185 \x01(\bR\breleased\x12$\n" +
 	"\x04fork\x18A \x01(\v2\x10.wpd.fsm.v1.ForkR\x04fork\x12$\n" +
-	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\"7\n" +
+	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\x12@\n" +
+	"\x0erecovered_ends\x18\x82\x01 \x03(\v2\x18.wpd.fsm.v1.RecoveredEndR\rrecoveredEnds\"D\n" +
+	"\fRecoveredEnd\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end\"7\n" +
 	"\x04Fork\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x1f\n" +
 	"\vtime_micros\x18\x02 \x01(\x03R\n" +
@@ -5899,7 +5973,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -5958,12 +6032,13 @@ var file_fsm_proto_goTypes = []any{
 	(*Compaction)(nil),        // 54: wpd.fsm.v1.Compaction
 	(*Cut)(nil),               // 55: wpd.fsm.v1.Cut
 	(*Log)(nil),               // 56: wpd.fsm.v1.Log
-	(*Fork)(nil),              // 57: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),          // 58: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),      // 59: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),              // 60: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 61: wpd.fsm.v1.Extent
-	(*End)(nil),               // 62: wpd.fsm.v1.End
+	(*RecoveredEnd)(nil),      // 57: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),              // 58: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),          // 59: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),      // 60: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),              // 61: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 62: wpd.fsm.v1.Extent
+	(*End)(nil),               // 63: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -6023,12 +6098,12 @@ var file_fsm_proto_depIdxs = []int32{
 	12, // 54: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
 	55, // 55: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
 	12, // 56: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	61, // 57: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	57, // 58: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	58, // 59: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	59, // 60: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	62, // 57: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	58, // 58: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	59, // 59: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	60, // 60: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
 	14, // 61: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	61, // 62: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	62, // 62: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
 	35, // 63: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
 	36, // 64: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
 	11, // 65: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
@@ -6038,25 +6113,26 @@ var file_fsm_proto_depIdxs = []int32{
 	53, // 69: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
 	55, // 70: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
 	56, // 71: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	61, // 72: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	62, // 73: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	60, // 74: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	62, // 72: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	63, // 73: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	61, // 74: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
 	48, // 75: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	58, // 76: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	59, // 77: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	59, // 76: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	60, // 77: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
 	51, // 78: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
 	11, // 79: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
 	54, // 80: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
 	36, // 81: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
 	11, // 82: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
 	12, // 83: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	57, // 84: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	58, // 84: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
 	14, // 85: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	86, // [86:86] is the sub-list for method output_type
-	86, // [86:86] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	57, // 86: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	87, // [87:87] is the sub-list for method output_type
+	87, // [87:87] is the sub-list for method input_type
+	87, // [87:87] is the sub-list for extension type_name
+	87, // [87:87] is the sub-list for extension extendee
+	0,  // [0:87] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -6129,7 +6205,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   63,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

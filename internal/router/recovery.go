@@ -35,11 +35,7 @@ func (s *Router) checkPosition(ctx context.Context, log fragment.LogID, next fra
 		}
 		return nil
 	}
-	kept, err := positions.After(positions.Cluster{View: s.meta.View, Confirm: confirm, Tail: s.Tail}, number).Limit(ctx, log, next)
-	if err == nil && kept < next {
-		return &api.BeyondTailError{LSN: next, Tail: kept, Restored: true}
-	}
-	return err
+	return positions.After(positions.Cluster{View: s.meta.View, Confirm: confirm, Tail: s.Tail}, number).Check(ctx, log, next)
 }
 
 // CheckPosition implements httpapi.Logs.

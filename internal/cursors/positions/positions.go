@@ -10,7 +10,7 @@
 //   - Before it serves what it has loaded, it asks [Find] whether a recovery came after its last
 //     entry. If so, it lowers each position to [Recovery.Limit], in the next entry that it appends.
 //
-// Nothing else is stored. The metadata tell which incarnation wrote each extent, so the result is
+// The metadata tell where each recovery left a log (fsm.State.EndAfter), so the result is
 // the same however much was appended to the logs since, and after further recoveries.
 package positions
 
@@ -146,24 +146,40 @@ func (r *Recovery) Limit(ctx context.Context, log fragment.LogID, lsn fragment.L
 	return min(lsn, end), nil
 }
 
-// continuedAt returns where a log's first extent after the recovery begins; 0 if it has none.
+// ErrTooOld means that a position is from before a recovery, and that the metadata no longer tell
+// whether that recovery kept the entries before it. It is api.ErrInvalid too.
+var ErrTooOld = fmt.Errorf("%w: the position is from before a recovery of the cluster, and can no longer be checked: read the log from its start", api.ErrInvalid)
+
+// Check refuses a client's position unless the recovery kept all entries before it.
+// Errors: *api.BeyondTailError; ErrTooOld; those of the cluster.
+func (r *Recovery) Check(ctx context.Context, log fragment.LogID, next fragment.LSN) error {
+	kept, err := r.Limit(ctx, log, next)
+	if err != nil {
+		return err
+	}
+	uncertain := false
+	r.cluster.View(func(s *fsm.State) {
+		if l, ok := s.Log(log); ok {
+			_, exact := s.EndAfter(l, r.before)
+			uncertain = !exact && next > l.Start() // a read from the start skips nothing
+		}
+	})
+	switch {
+	case uncertain:
+		return ErrTooOld
+	case kept < next:
+		return &api.BeyondTailError{LSN: next, Tail: kept, Restored: true}
+	}
+	return nil
+}
+
+// continuedAt returns where a log went on after the recovery, or an upper bound of that. It is 0 if
+// the log has not gone on.
 func (r *Recovery) continuedAt(log fragment.LogID) (first fragment.LSN, exists bool) {
 	r.cluster.View(func(s *fsm.State) {
 		var l *fsm.Log
-		if l, exists = s.Log(log); !exists {
-			return
-		}
-		for _, x := range l.Shared() { // a fork takes positions in its source too
-			if incarnationOf(s, x.Epoch) > r.before {
-				first = x.First
-				return
-			}
-		}
-		for _, x := range l.Extents {
-			if incarnationOf(s, x.Epoch) > r.before {
-				first = x.First
-				return
-			}
+		if l, exists = s.Log(log); exists {
+			first, _ = s.EndAfter(l, r.before)
 		}
 	})
 	return first, exists

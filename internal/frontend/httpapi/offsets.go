@@ -135,6 +135,9 @@ func (s *Server) locate(ctx context.Context, st stream, p position) (fragment.LS
 	if errors.Is(err, positions.ErrOtherCopy) {
 		return 0, Errorf(http.StatusGone, "the offset belongs to another copy of the cluster, for example another restore of its backup: read from offset -1")
 	}
+	if errors.Is(err, positions.ErrTooOld) {
+		return 0, Errorf(http.StatusGone, "the offset is from before a recovery of the cluster, and can no longer be checked: read from offset -1")
+	}
 	return p.next, err
 }
 
