@@ -19,7 +19,7 @@ func TestEncryptAndErase(t *testing.T) {
 	root, audit, master := clitest.InputFile(t, "the-root-token-of-this-test\n"), filepath.Join(dir, "audit"), filepath.Join(dir, "master.key")
 	plain.OK("key", "generate", master)
 	server := plain.Start("serve", "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0", "--bucket", "mem://", "--root-token-file", root,
-		"--audit-log", audit, "--key-store", "file://"+filepath.Join(dir, "keys"), "--master-key-file", master)
+		"--audit-log", audit, "--key-store", filepath.Join(dir, "keys"), "--master-key-file", master)
 	var addrs []string
 	require.Eventually(t, func() bool {
 		addrs = regexp.MustCompile(`ready grpc=(\S+) `).FindStringSubmatch(server.Said())
