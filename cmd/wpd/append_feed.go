@@ -97,6 +97,9 @@ func (f *feeder) run() {
 	defer close(f.chunks)
 	for !f.stopped() {
 		e, number, err := f.in.next()
+		if err == nil && f.keys.skips(e.Data, number) {
+			continue
+		}
 		if err == nil {
 			e, err = f.keys.apply(e)
 		}

@@ -55,6 +55,18 @@ func (k *entryKeyFlags) check(cmd *cobra.Command, format string) error {
 	return nil
 }
 
+// skips reports whether a line is blank where each line must have a key. With --tombstone, a blank
+// first line is an error instead, because an unset shell variable gives that.
+func (k *entryKeyFlags) skips(line []byte, number uint64) bool {
+	switch {
+	case k.separator != "":
+		return len(bytes.TrimSpace(line)) == 0 && !bytes.Contains(line, []byte(k.separator))
+	case k.tombstone:
+		return len(line) == 0 && number > 1
+	}
+	return false
+}
+
 // apply gives an entry of the input its key. The headers of the result do not share the input's bytes.
 func (k *entryKeyFlags) apply(e wpd.Entry) (wpd.Entry, error) {
 	switch {

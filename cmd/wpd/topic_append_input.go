@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 )
@@ -58,19 +59,21 @@ func (d *recordDecoder) record() (r records.Record, number uint64, err error) {
 	if in, ok := d.in.(*jsonDecoder); ok {
 		line, err := in.object()
 		if err == nil {
-			if r, err = jsonlines.ParseRecord(line); err != nil {
+			if r, err = jsonlines.ParseRecord(line, d.parseTime); err != nil {
 				err = malformed("it is no record: %w", err)
 			}
 		}
 		return r, in.lines.number, err
 	}
 	e, number, err := d.in.next()
+	for err == nil && d.flags.keys.skips(trimLine(e.Data), number) {
+		e, number, err = d.in.next()
+	}
 	if err != nil {
 		return r, number, err
 	}
 	if d.flags.format == "lines" {
-		// A byte order mark would become part of a key, and change its partition.
-		e = wpd.Entry{Data: bytes.TrimSuffix(bytes.TrimPrefix(e.Data, []byte("\ufeff")), []byte("\r"))}
+		e = wpd.Entry{Data: trimLine(e.Data)}
 		switch {
 		case number > 1:
 		case jsonlines.LooksLikeUTF16(e.Data):
@@ -83,6 +86,26 @@ func (d *recordDecoder) record() (r records.Record, number uint64, err error) {
 	}
 	e, err = d.flags.keys.apply(e)
 	return topicio.RecordOf(-1, e), number, err
+}
+
+// trimLine removes the CR of a CRLF, and a byte order mark. That would become part of a key, and change its partition.
+func trimLine(line []byte) []byte {
+	return bytes.TrimSuffix(bytes.TrimPrefix(line, []byte("\ufeff")), []byte("\r"))
+}
+
+// parseTime reads a timestamp that is written as --from takes it.
+func (d *recordDecoder) parseTime(text string) (time.Time, error) {
+	t, err := parseTime(text, time.Now().Truncate(time.Millisecond))
+	if err != nil {
+		return t, err
+	}
+	if syntax.LacksZone(text) {
+		d.warn("timestamps without a zone are read in the local time zone, " + t.Format("MST"))
+	}
+	if !t.Equal(t.Truncate(time.Millisecond)) {
+		d.warn("a record's timestamp has whole milliseconds, so further digits are left out")
+	}
+	return t, nil
 }
 
 // admit applies the topic's settings.

@@ -119,3 +119,26 @@ func TestTopicAppendListsWhatAFailureLeft(t *testing.T) {
 	require.Contains(t, p.Said(), "\nstored: line "+listed+"\nthe rest")
 	require.Contains(t, p.Said(), "partition 1: ")
 }
+
+func TestBlankLinesAmongKeys(t *testing.T) {
+	w := newTopicWorld(t, "1")
+	for _, command := range []string{"append t", "topic append t"} {
+		w.OK(append(strings.Fields(command), "--key-separator", "=", clitest.InputFile(t, "a=1\n \r\nb=2\n\n"))...)
+		w.OK(append(strings.Fields(command), "--tombstone", clitest.InputFile(t, "a\n\n"))...)
+		w.Fails(exit.Usage, append(strings.Fields(command), "--tombstone", clitest.InputFile(t, "\n"))...)
+	}
+	require.Equal(t, strings.Repeat("a=1\nb=2\na\n", 2), w.OK(topicRead("--key-separator =")...))
+}
+
+func TestTopicAppendTimestamps(t *testing.T) {
+	w := newTopicWorld(t, "1")
+	at := time.Date(2026, 1, 31, 15, 4, 5, 0, time.UTC)
+	for text, want := range map[string]string{
+		"2026-01-31 15:04:05Z": "^appended", "2026-01-31T15:04:05+0000": "^appended", "2026-01-31 16:04:05 +01": "^appended",
+		"2026-01-31T15:04:05.000999Z": "further digits", at.Local().Format(time.DateTime): "local time zone",
+	} {
+		input := clitest.InputFile(t, fmt.Sprintf(`{"value":1,"timestamp":%q}`, text))
+		require.Regexp(t, want, saidBy(w.World, "topic", "append", "t", "--format", "json", input))
+		require.Contains(t, w.OK(topicRead("--from -1 -o json")...), fmt.Sprintf(`"timestamp":%d,`, at.UnixMilli()), text)
+	}
+}

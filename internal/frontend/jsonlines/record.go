@@ -96,7 +96,8 @@ func (n nullableInput) or(name string, b64 *[]byte) ([]byte, error) {
 }
 
 // ParseRecord reads one line of RecordOf's. The result has no offset, and the partition -1 if the line names none.
-func ParseRecord(line []byte) (r records.Record, err error) {
+// parseTime reads a timestamp that is not a number.
+func ParseRecord(line []byte, parseTime func(string) (time.Time, error)) (r records.Record, err error) {
 	var x recordInput
 	if err := decodeLine(line, &x, "value", `{"key":"k","value":"text","headers":{"name":"v"}}`); err != nil {
 		return r, err
@@ -117,7 +118,7 @@ func ParseRecord(line []byte) (r records.Record, err error) {
 		return r, fmt.Errorf("tombstone is %t, but a record is one exactly if it has a key and its value is null", deletes)
 	}
 	if r.CreateTime = x.Timestamp != nil; r.CreateTime {
-		if r.Timestamp, err = parseTimestamp(string(*x.Timestamp)); err != nil {
+		if r.Timestamp, err = parseTimestamp(string(*x.Timestamp), parseTime); err != nil {
 			return r, err
 		}
 	}
@@ -125,13 +126,13 @@ func ParseRecord(line []byte) (r records.Record, err error) {
 	return r, err
 }
 
-func parseTimestamp(text string) (int64, error) {
+func parseTimestamp(text string, parseTime func(string) (time.Time, error)) (int64, error) {
 	if millis, err := json.Number(text).Int64(); err == nil {
 		return millis, nil
 	}
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil || t.Nanosecond()%1e6 != 0 {
-		return 0, fmt.Errorf("timestamp is %.40q; want whole milliseconds since 1970, or a time such as 2026-01-31T15:04:05.123Z", text)
+	t, err := parseTime(text)
+	if err != nil {
+		return 0, fmt.Errorf("timestamp is %.40q, which is neither whole milliseconds since 1970 nor a time; %w", text, err)
 	}
 	return t.UnixMilli(), nil
 }
