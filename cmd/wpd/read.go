@@ -172,7 +172,7 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 	if s.filter, err = c.filter.compile(cmd); err != nil {
 		return s, err
 	}
-	if c.until != "" {
+	if c.until != "" || f.Changed("until") {
 		if s.until, err = parseTime(c.until, now); err != nil {
 			return s, fmt.Errorf("--until is %q; %w", c.until, err)
 		}
@@ -248,6 +248,7 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 	if err != nil {
 		return err
 	}
+	began := time.Now()
 	r, err := log.Reader(ctx, s.from.position(), s.options()...)
 	if err != nil {
 		return err
@@ -261,7 +262,12 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 		defer watchReaderOf(cmd.OutOrStdout(), cancel)()
 	}
 	out.deletions = deletionCheck{info: log.Info, from: r.Position(), began: time.Now(), resumes: s.from.kind == placeLSN}
-	if err = s.copy(ctx, r, out); err == nil && !s.follow {
+	from := r.Position()
+	err = s.copy(ctx, r, out)
+	if err == nil {
+		err = out.checkBound(ctx, log, r, from, began)
+	}
+	if err == nil && !s.follow {
 		defer noteHeldAt(ctx, cmd, log, r.Position())
 	}
 	next = r.Position()

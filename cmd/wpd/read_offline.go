@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -87,7 +88,15 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 		out.deletions = deletionCheck{
 			info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: true,
 		}
-		next, err := s.copyOffline(ctx, b, l, o, out)
+		var met wpd.CleaningInfo
+		next, err := s.copyOffline(readopts.WithCleaning(ctx, &met), b, l, o, out)
+		end := next
+		if s.until.IsZero() {
+			end = s.to
+		}
+		if err == nil && met.To > end && out.mayLackKeys(max(o.From, l.First), end) {
+			err = out.endedInCleanedPart(met.To > info.Cleaning.To)
+		}
 		if info.Config.Compaction.Enabled && next > info.Tail { // a cleaning has overtaken the read, and may have dropped any tombstone
 			info.Cleaning.Time, info.Cleaning.DroppedTombstone = time.Now(), next-1
 		}

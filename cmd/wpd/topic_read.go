@@ -208,12 +208,16 @@ func (c *topicReadCommand) run(cmd *cobra.Command, name string) error {
 		defer cancel(nil)
 		out := &topicOutput{readOutput: newReadOutput(cmd, &s), outageNotice: outageNotice{to: cmd}, topic: t}
 		out.noun = recordsText
+		began := time.Now()
 		if out.reader, err = topicio.NewReader(ctx, t, q, out); err != nil {
 			return adviseOnOffsets(t, err)
 		}
 		defer watchReaderOf(cmd.OutOrStdout(), cancel)()
 		if err = out.copy(ctx, s.from.kind == placeLSN || q.FromEach != nil); err != nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
+		}
+		if err == nil {
+			err = out.checkBounds(began)
 		}
 		return out.conclude("topic "+name, err, out.stopped)
 	})

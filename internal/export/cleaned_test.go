@@ -2,10 +2,13 @@ package export
 
 import (
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
 )
 
 func TestCleanedLSNs(t *testing.T) {
@@ -31,4 +34,28 @@ func TestCleanedLSNs(t *testing.T) {
 	w.log.lost = Range{}
 	require.Empty(t, w.run(Config{}).Lost)
 	require.Equal(t, ranges{{3, 4}, {6, 7}, {10, 11}}, w.exported())
+}
+
+// overtakenLog has four entries. While the first is read, the entry at an LSN is replaced twice, and the log is cleaned.
+func overtakenLog(replaced wpd.LSN) *fakeLog {
+	l := logOf("a", "b", "c", "d")
+	clean := sync.OnceFunc(func() {
+		l.add(noon, "newer")
+		l.add(noon, "newest")
+		l.cleaned.add(Range{replaced, replaced + 1})
+		l.cleaned.add(Range{5, 6})
+	})
+	l.onRead = func(wpd.LSN) { clean() }
+	return l
+}
+
+func TestCleaningOvertakesAnExport(t *testing.T) {
+	for replaced, want := range map[wpd.LSN]ranges{3: {{1, 3}, {4, 5}, {6, 7}}, 4: {{1, 4}, {6, 7}}} {
+		w := newWorld(t, overtakenLog(replaced))
+		require.EqualValues(t, 7, w.run(Config{}).Tail)
+		require.Equal(t, want, w.exported())
+
+		topic := newTopicWorld(t, logOf("z"), overtakenLog(replaced))
+		require.EqualValues(t, 5, topic.run(Config{}).Entries)
+	}
 }

@@ -74,8 +74,12 @@ func (x *Exporter) checkingDeletions(ctx context.Context, r Range, write func() 
 		return err
 	}
 	after, err := x.cfg.Source.Cleaned(ctx)
-	if err != nil || after.DroppedTombstone <= before.DroppedTombstone {
+	if err != nil {
 		return err
+	}
+	x.cleanedTo = max(x.cleanedTo, after.To)
+	if after.DroppedTombstone <= before.DroppedTombstone {
+		return nil
 	}
 	return note("missed", &e.missed, after.DroppedTombstone)
 }

@@ -61,7 +61,8 @@ type Exporter struct {
 	report      Report
 	upload      chan upload // of the file that is being stored; nil if none is
 	warnedAhead bool
-	metCleaned  bool // the last fill has passed cleaned LSNs
+	metCleaned  bool    // the last fill has passed cleaned LSNs
+	cleanedTo   wpd.LSN // the end of the cleaned part that was met since findBounds
 	progress    Progress
 	untold      int64 // bytes since the last Progress
 }
@@ -115,11 +116,14 @@ func (x *Exporter) Report() Report {
 // Errors: ErrConflict; ErrWouldSkip; ErrUnverified; wpd.ErrInvalid if there is nothing to infer from; the log's and the store's.
 func (x *Exporter) Pass(ctx context.Context) error {
 	for {
-		bounds, err := x.cfg.Source.Bounds(ctx)
+		bounds, err := x.findBounds(ctx)
 		if err != nil {
 			return err
 		}
 		if err = x.untilCurrent(ctx, bounds, x.tryPass); err == nil {
+			if x.cleanedPast(bounds) {
+				continue
+			}
 			x.endPass(bounds)
 			if x.cfg.From > bounds.To {
 				x.once("from", fmt.Errorf("--from is LSN %d, but reads of the log end before LSN %d", x.cfg.From, bounds.To))
@@ -134,6 +138,15 @@ func (x *Exporter) Pass(ctx context.Context) error {
 		}
 	}
 }
+
+func (x *Exporter) findBounds(ctx context.Context) (Range, error) {
+	x.cleanedTo = 0
+	return x.cfg.Source.Bounds(ctx)
+}
+
+// cleanedPast reports whether a cleaning has overtaken the export of bounds. Some keys may then have
+// their only value after its end, so the pass must go on.
+func (x *Exporter) cleanedPast(bounds Range) bool { return x.cleanedTo > bounds.To }
 
 // untilCurrent repeats a step while other runs overtake it. It leaves no upload running.
 func (x *Exporter) untilCurrent(ctx context.Context, bounds Range, step func(context.Context, Range) error) error {
@@ -351,6 +364,7 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 				x.passCleaned(r)
 				return nil
 			}
+			x.metCleaned = true
 			if cleaned, err := x.cfg.Source.Cleaned(ctx); err != nil || r.To <= cleaned.To {
 				return err
 			}

@@ -79,6 +79,7 @@ type bucketSource struct {
 	store  *blobstore.Bucket
 	opts   offline.Options
 	used   bool
+	met    wpd.CleaningInfo // by the reads since the last Bounds
 }
 
 func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
@@ -97,6 +98,7 @@ func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
 		s.bucket, s.log = b, log
 	}
 	s.used = true
+	s.met = wpd.CleaningInfo{}
 	return Range{s.log.First, s.log.Stable()}, nil
 }
 
@@ -118,8 +120,8 @@ func (s *bucketSource) incarnation(ctx context.Context) (uint64, error) {
 }
 
 func (s *bucketSource) Cleaned(context.Context) (wpd.CleaningInfo, error) {
-	if s.log.Base == nil {
-		return wpd.CleaningInfo{}, nil
+	if s.log.Base == nil || s.met.To >= s.log.Base.To {
+		return s.met, nil
 	}
 	return wpd.CleaningInfo{To: s.log.Base.To, DroppedTombstone: s.log.Base.Dropped}, nil
 }
@@ -130,7 +132,10 @@ func (s *bucketSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, e
 		o.To = 0 // only a read without an end reports that the end of the log is lost
 	}
 	return func(yield func(wpd.Entry, error) bool) {
-		for e, err := range s.bucket.Read(ctx, s.log, o) {
+		for e, err := range s.bucket.Read(readopts.WithCleaning(ctx, &s.met), s.log, o) {
+			if err == nil && e.LSN >= r.To { // a cleaning has moved the end
+				return
+			}
 			if !yield(wpd.Entry{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}, err) {
 				return
 			}

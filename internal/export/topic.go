@@ -69,6 +69,17 @@ func (t *TopicExporter) Follow(ctx context.Context, interval time.Duration) erro
 // which shows in one of them adds no records of the new history to the others.
 func (t *TopicExporter) Pass(ctx context.Context) error {
 	for {
+		if err := t.passOnce(ctx); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(t.parts, func(p partition) bool { return p.cleanedPast(p.bounds) }) {
+			return nil
+		}
+	}
+}
+
+func (t *TopicExporter) passOnce(ctx context.Context) error {
+	for {
 		if err := t.findBounds(ctx); err != nil {
 			return err
 		}
@@ -130,7 +141,7 @@ func (t *TopicExporter) findBounds(ctx context.Context) error {
 				return err
 			}
 		}
-		p.bounds, err = p.cfg.Source.Bounds(ctx)
+		p.bounds, err = p.findBounds(ctx)
 		return err
 	})
 }

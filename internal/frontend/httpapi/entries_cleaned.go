@@ -37,14 +37,15 @@ func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) 
 	return min(r.To, at+fragment.LSN(left)), nil
 }
 
-// checkOvertaken fails a read to the tail if a cleaning has passed its end meanwhile. The response then
-// lacks the keys whose values lie beyond that end, and must not be taken for the whole table.
+// checkOvertaken fails a read if a cleaning has passed its end meanwhile. The response then lacks
+// the keys whose values lie beyond that end, and must not be taken for the whole table. A page that
+// its limit has ended is not taken for that.
 func (e *entriesRead) checkOvertaken(ctx context.Context) error {
-	if e.toTail == "" || !e.scan.InCleanedPart() {
+	if e.paged || e.left == 0 || !e.scan.InCleanedPart() {
 		return nil
 	}
-	now, err := e.s.cfg.Logs.Find(ctx, e.toTail, false)
-	if err == nil && now.ID == e.st.ID && now.CleanedTo > e.to {
+	now, err := e.s.cfg.Logs.Find(ctx, e.name, false)
+	if err == nil && now.ID == e.st.ID && now.CleanedTo > max(e.to, e.st.CleanedTo) {
 		return conflict("compaction by key has overtaken this read, so some keys have their values after its end: read on from LSN %d", e.to)
 	}
 	return err

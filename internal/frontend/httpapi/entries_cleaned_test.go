@@ -63,10 +63,15 @@ func TestCleaningOvertakesARead(t *testing.T) {
 		_, err := w.AppendBatch(t.Context(), []wpd.Entry{wpd.Keyed(fmt.Append(nil, key), data)})
 		require.NoError(t, err)
 	}
-	response := a.open(200, "GET", "entries/t", "")
+	stalled := make(map[string]io.Reader)
+	for _, query := range []string{"", "to=65", "limit=100"} {
+		stalled[query] = a.open(200, "GET", "entries/t?"+query, "").Body
+	}
 	a.want(200, "POST", "entries/t", `{"key":"63","data":"moved"}`)
 	a.clean(1)
-	body, err := io.ReadAll(response.Body)
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-	require.Contains(t, string(body[len(body)-100:]), `"status":409,"next_lsn":65`)
+	for query, response := range stalled {
+		body, err := io.ReadAll(response)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF, query)
+		require.Contains(t, string(body[len(body)-100:]), `"status":409,"next_lsn":65`, query)
+	}
 }

@@ -51,7 +51,11 @@ func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err 
 		return q, err
 	}
 	q.where = query.Get("where")
-	if text := query.Get("life"); text != "" {
+	if query.Has("life") {
+		text := query.Get("life")
+		if text == "" {
+			return q, badRequest("life is empty; want the Log-Life of an earlier response, or leave it out")
+		}
 		var ok bool
 		if q.life, ok = parseLife(text); !ok {
 			return q, errOtherLife
@@ -122,7 +126,8 @@ type entriesRead struct {
 	to     fragment.LSN // where the read ends at the latest
 	left   uint64       // entries until the limit
 	follow bool
-	toTail string // the log's name, if the read has no end but the tail
+	name   string // of the log
+	paged  bool   // to is where the limit ends, and more entries follow
 
 	hold  *budget.Hold
 	held  int
@@ -136,12 +141,9 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	e := &entriesRead{s: s, follow: q.follow, left: cmp.Or(q.limit, math.MaxUint64), hold: s.holdResponse(r.Context())}
+	e := &entriesRead{s: s, name: r.PathValue("name"), follow: q.follow, left: cmp.Or(q.limit, math.MaxUint64), hold: s.holdResponse(r.Context())}
 	defer e.hold.Release()
-	if !q.follow && q.to == 0 && q.limit == 0 {
-		e.toTail = r.PathValue("name")
-	}
-	if err := s.on(r.Context(), r.PathValue("name"), func(ctx context.Context, st stream) error { return e.open(ctx, st, q) }); err != nil {
+	if err := s.on(r.Context(), e.name, func(ctx context.Context, st stream) error { return e.open(ctx, st, q) }); err != nil {
 		return err
 	}
 	defer e.scan.Close()
@@ -183,9 +185,11 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	}
 	read := q.read(st, e.state)
 	if (st.Compacted || e.state.Skips) && q.limit != 0 && q.where == "" && !q.follow {
+		end := read.To
 		if read.To, err = e.s.endOfLimit(ctx, read.ReadRequest, e.state.Skips); err != nil {
 			return err
 		}
+		e.paged = read.To < end
 	}
 	e.st, e.to = st, cmp.Or(read.To, math.MaxInt64)
 	e.scan, err = filter.Open(ctx, e.s.cfg.Logs, read)

@@ -120,6 +120,7 @@ func (f *following) stream(ctx context.Context, p *partition, from wpd.Position,
 	for records, bytes, pages := 0, 0, 1; ; pages++ {
 		g, before := &page{}, stream.Counts()
 		g.complete(before, f.next(ctx, p, stream, g, math.MaxInt))
+		f.askCleaning(ctx, p, g)
 		records, bytes = records+len(g.marks), bytes+g.size()
 		if !f.send(ctx, p, g) {
 			return false

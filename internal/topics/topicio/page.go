@@ -45,6 +45,7 @@ type page struct {
 	inBatch     bool // records of one append time have filled the page
 	recordBytes int  // on average; 0: unknown
 
+	cleaning wpd.CleaningInfo // see askCleaning
 	counts   wpd.FilterCounts
 	warnings []string
 }

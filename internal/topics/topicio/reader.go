@@ -49,6 +49,8 @@ type Progress struct {
 	Start, Next wpd.LSN
 	// End is where Merge ends. Stable is below Tail if a transaction was open there.
 	End, Stable, Tail wpd.LSN
+	// Cleaning is as of the moment when the read got to its end; zero if no record can be missing.
+	Cleaning wpd.CleaningInfo
 }
 
 // Reader reads the partitions of a topic as one sequence. Not safe for concurrent use.
@@ -69,6 +71,7 @@ type partition struct {
 	Progress
 	log         *wpd.Log
 	incarnation uint64 // of the cluster that its positions belong to
+	fetched     uint64 // records, also those that do not match
 
 	stream *wpd.Reader // unless nil, it gives all further pages
 	page   *page       // being written
@@ -111,22 +114,29 @@ func (r *Reader) add(n int) *partition {
 	return p
 }
 
-func (r *Reader) locate(ctx context.Context, p *partition) (err error) {
-	var level []wpd.ReadOption
+func (r *Reader) level() []wpd.ReadOption {
 	if r.q.Linearizable {
-		level = append(level, wpd.Linearizable())
+		return []wpd.ReadOption{wpd.Linearizable()}
 	}
+	return nil
+}
+
+func (r *Reader) locate(ctx context.Context, p *partition) error {
 	from, ok := r.q.FromEach[p.Partition]
 	if !ok {
 		from = r.q.From
 	}
-	empty, err := p.reader(ctx, from, append(level, wpd.To(1))...)
+	empty, err := p.reader(ctx, from, append(r.level(), wpd.To(1))...)
 	if err != nil {
 		return err
 	}
 	defer empty.Close() //nolint:errcheck // it only frees
 	p.Start, p.Next = empty.Position(), empty.Position()
-	if p.Tail, err = p.log.Tail(ctx, level...); err != nil {
+	return r.findEnd(ctx, p)
+}
+
+func (r *Reader) findEnd(ctx context.Context, p *partition) (err error) {
+	if p.Tail, err = p.log.Tail(ctx, r.level()...); err != nil {
 		return err
 	}
 	p.Tail = min(p.Tail, cmp.Or(r.q.To, p.Tail))
@@ -146,8 +156,9 @@ func (r *Reader) Progress() []Progress {
 	return all
 }
 
-// Merge writes the records that the topic had when the reader was made. Their order is by append
-// time, then partition, then offset. Errors: *PartitionError, and those of the Output.
+// Merge writes the records that the topic had when the reader was made, and later ones in a partition
+// where a cleaning overtakes it. Their order is by append time, then partition, then offset.
+// Errors: *PartitionError, and those of the Output.
 func (r *Reader) Merge(ctx context.Context) error {
 	defer func() {
 		r.tasks.Wait()
@@ -191,6 +202,8 @@ func (m *merge) step(ctx context.Context) error {
 		}
 	} else if err := m.finish(p, g); err != nil {
 		return err
+	} else if g.last && m.overtaken(p) {
+		return m.extend(ctx, p)
 	} else if g.last {
 		p.release()
 		heap.Pop(&m.queue)
@@ -236,6 +249,7 @@ func (m *merge) ask(ctx context.Context, p *partition) {
 	m.tasks.Go(func() {
 		m.streams <- struct{}{}
 		fetch(ctx, p, x, g)
+		m.askCleaning(ctx, p, g)
 		<-m.streams
 		ahead <- g
 	})
@@ -259,6 +273,7 @@ func (r *Reader) write(p *partition, g *page, n int) error {
 
 // finish handles what comes after the records of a page.
 func (r *Reader) finish(p *partition, g *page) error {
+	p.Cleaning = g.cleaning
 	switch p.Next = max(p.Next, g.next); {
 	case g.err == nil:
 		return r.out.Records(nil, 0)
