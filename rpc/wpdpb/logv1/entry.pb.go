@@ -506,7 +506,9 @@ type ReadEntriesResponse struct {
 	// The durable tail that the node knew; 0 in the first response.
 	TailLsn uint64 `protobuf:"varint,3,opt,name=tail_lsn,json=tailLsn,proto3" json:"tail_lsn,omitempty"`
 	// Of the cluster. Pass it in Level when you resume at next_lsn.
-	Incarnation   uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Set if compaction by key has passed these entries.
+	Cleaned       *CleanedPart `protobuf:"bytes,5,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -569,6 +571,13 @@ func (x *ReadEntriesResponse) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *ReadEntriesResponse) GetCleaned() *CleanedPart {
+	if x != nil {
+		return x.Cleaned
+	}
+	return nil
+}
+
 var File_wpd_log_v1_entry_proto protoreflect.FileDescriptor
 
 const file_wpd_log_v1_entry_proto_rawDesc = "" +
@@ -620,12 +629,13 @@ const file_wpd_log_v1_entry_proto_rawDesc = "" +
 	"\x05limit\x18\b \x01(\x04R\x05limit\x12\x16\n" +
 	"\x06follow\x18\t \x01(\bR\x06follow\x12'\n" +
 	"\x05level\x18\n" +
-	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\"\x9a\x01\n" +
+	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\"\xcd\x01\n" +
 	"\x13ReadEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
 	"\btail_lsn\x18\x03 \x01(\x04R\atailLsn\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation2\xb6\x01\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x121\n" +
+	"\acleaned\x18\x05 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned2\xb6\x01\n" +
 	"\fEntryService\x12T\n" +
 	"\rAppendEntries\x12 .wpd.log.v1.AppendEntriesRequest\x1a!.wpd.log.v1.AppendEntriesResponse\x12P\n" +
 	"\vReadEntries\x12\x1e.wpd.log.v1.ReadEntriesRequest\x1a\x1f.wpd.log.v1.ReadEntriesResponse0\x01B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
@@ -654,24 +664,26 @@ var file_wpd_log_v1_entry_proto_goTypes = []any{
 	(Durability)(0),               // 7: wpd.log.v1.Durability
 	(ReadFrom)(0),                 // 8: wpd.log.v1.ReadFrom
 	(*Level)(nil),                 // 9: wpd.log.v1.Level
+	(*CleanedPart)(nil),           // 10: wpd.log.v1.CleanedPart
 }
 var file_wpd_log_v1_entry_proto_depIdxs = []int32{
-	1, // 0: wpd.log.v1.Entry.headers:type_name -> wpd.log.v1.Header
-	0, // 1: wpd.log.v1.AppendEntriesRequest.entries:type_name -> wpd.log.v1.Entry
-	2, // 2: wpd.log.v1.AppendEntriesRequest.producer:type_name -> wpd.log.v1.ProducerSequence
-	7, // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
-	8, // 4: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
-	9, // 5: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
-	0, // 6: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
-	3, // 7: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
-	5, // 8: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
-	4, // 9: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
-	6, // 10: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
-	9, // [9:11] is the sub-list for method output_type
-	7, // [7:9] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	1,  // 0: wpd.log.v1.Entry.headers:type_name -> wpd.log.v1.Header
+	0,  // 1: wpd.log.v1.AppendEntriesRequest.entries:type_name -> wpd.log.v1.Entry
+	2,  // 2: wpd.log.v1.AppendEntriesRequest.producer:type_name -> wpd.log.v1.ProducerSequence
+	7,  // 3: wpd.log.v1.AppendEntriesResponse.durability:type_name -> wpd.log.v1.Durability
+	8,  // 4: wpd.log.v1.ReadEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
+	9,  // 5: wpd.log.v1.ReadEntriesRequest.level:type_name -> wpd.log.v1.Level
+	0,  // 6: wpd.log.v1.ReadEntriesResponse.entries:type_name -> wpd.log.v1.Entry
+	10, // 7: wpd.log.v1.ReadEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
+	3,  // 8: wpd.log.v1.EntryService.AppendEntries:input_type -> wpd.log.v1.AppendEntriesRequest
+	5,  // 9: wpd.log.v1.EntryService.ReadEntries:input_type -> wpd.log.v1.ReadEntriesRequest
+	4,  // 10: wpd.log.v1.EntryService.AppendEntries:output_type -> wpd.log.v1.AppendEntriesResponse
+	6,  // 11: wpd.log.v1.EntryService.ReadEntries:output_type -> wpd.log.v1.ReadEntriesResponse
+	10, // [10:12] is the sub-list for method output_type
+	8,  // [8:10] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_entry_proto_init() }

@@ -181,7 +181,9 @@ type FilterEntriesResponse struct {
 	// far, or a number that is compared with a string. Show them before you commit next_lsn.
 	Warnings []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Of the cluster. Pass it in Level when you resume at next_lsn.
-	Incarnation   uint64 `protobuf:"varint,7,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,7,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Set if compaction by key has passed these entries.
+	Cleaned       *CleanedPart `protobuf:"bytes,8,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -263,6 +265,13 @@ func (x *FilterEntriesResponse) GetIncarnation() uint64 {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *FilterEntriesResponse) GetCleaned() *CleanedPart {
+	if x != nil {
+		return x.Cleaned
+	}
+	return nil
 }
 
 // FilterCounts says what became of the scanned entries. Each is in at most one of matched,
@@ -376,7 +385,7 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	" \x01(\v2\x11.wpd.log.v1.LevelR\x05level\x12\x14\n" +
 	"\x05where\x18\v \x01(\tR\x05where\x12\x1d\n" +
 	"\n" +
-	"count_only\x18\f \x01(\bR\tcountOnly\"\x89\x02\n" +
+	"count_only\x18\f \x01(\bR\tcountOnly\"\xbc\x02\n" +
 	"\x15FilterEntriesResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x19\n" +
@@ -385,7 +394,8 @@ const file_wpd_log_v1_filter_proto_rawDesc = "" +
 	"\n" +
 	"age_micros\x18\x05 \x01(\x04R\tageMicros\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12 \n" +
-	"\vincarnation\x18\a \x01(\x04R\vincarnation\"\xbf\x01\n" +
+	"\vincarnation\x18\a \x01(\x04R\vincarnation\x121\n" +
+	"\acleaned\x18\b \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\"\xbf\x01\n" +
 	"\fFilterCounts\x12\x18\n" +
 	"\ascanned\x18\x01 \x01(\x04R\ascanned\x12#\n" +
 	"\rscanned_bytes\x18\x02 \x01(\x04R\fscannedBytes\x12\x18\n" +
@@ -416,19 +426,21 @@ var file_wpd_log_v1_filter_proto_goTypes = []any{
 	(ReadFrom)(0),                 // 3: wpd.log.v1.ReadFrom
 	(*Level)(nil),                 // 4: wpd.log.v1.Level
 	(*Entry)(nil),                 // 5: wpd.log.v1.Entry
+	(*CleanedPart)(nil),           // 6: wpd.log.v1.CleanedPart
 }
 var file_wpd_log_v1_filter_proto_depIdxs = []int32{
 	3, // 0: wpd.log.v1.FilterEntriesRequest.from:type_name -> wpd.log.v1.ReadFrom
 	4, // 1: wpd.log.v1.FilterEntriesRequest.level:type_name -> wpd.log.v1.Level
 	5, // 2: wpd.log.v1.FilterEntriesResponse.entries:type_name -> wpd.log.v1.Entry
 	2, // 3: wpd.log.v1.FilterEntriesResponse.counts:type_name -> wpd.log.v1.FilterCounts
-	0, // 4: wpd.log.v1.FilterService.FilterEntries:input_type -> wpd.log.v1.FilterEntriesRequest
-	1, // 5: wpd.log.v1.FilterService.FilterEntries:output_type -> wpd.log.v1.FilterEntriesResponse
-	5, // [5:6] is the sub-list for method output_type
-	4, // [4:5] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6, // 4: wpd.log.v1.FilterEntriesResponse.cleaned:type_name -> wpd.log.v1.CleanedPart
+	0, // 5: wpd.log.v1.FilterService.FilterEntries:input_type -> wpd.log.v1.FilterEntriesRequest
+	1, // 6: wpd.log.v1.FilterService.FilterEntries:output_type -> wpd.log.v1.FilterEntriesResponse
+	6, // [6:7] is the sub-list for method output_type
+	5, // [5:6] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_filter_proto_init() }

@@ -3409,7 +3409,9 @@ type ReadChunk struct {
 	AgeMicros uint64 `protobuf:"varint,4,opt,name=age_micros,json=ageMicros,proto3" json:"age_micros,omitempty"`
 	// Length of all batches of the chunk, in bytes; below 16 MiB. A sparse batch is alone in its
 	// chunk, and may have 68 MiB.
-	Bytes         uint32 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes uint32 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Set if compaction by key has passed these entries.
+	Cleaned       *CleanedPart `protobuf:"bytes,6,opt,name=cleaned,proto3" json:"cleaned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3475,6 +3477,77 @@ func (x *ReadChunk) GetAgeMicros() uint64 {
 func (x *ReadChunk) GetBytes() uint32 {
 	if x != nil {
 		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ReadChunk) GetCleaned() *CleanedPart {
+	if x != nil {
+		return x.Cleaned
+	}
+	return nil
+}
+
+// CleanedPart describes the cleaned part of a log at the moment when entries were read from it.
+type CleanedPart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It covers the LSNs from from_lsn up to, but not including, to_lsn.
+	FromLsn uint64 `protobuf:"varint,1,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
+	ToLsn   uint64 `protobuf:"varint,2,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	// The highest LSN of a tombstone that was removed for its age; 0: none. A reader that resumes
+	// at or below it may miss a deletion.
+	DroppedTombstoneLsn uint64 `protobuf:"varint,3,opt,name=dropped_tombstone_lsn,json=droppedTombstoneLsn,proto3" json:"dropped_tombstone_lsn,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *CleanedPart) Reset() {
+	*x = CleanedPart{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CleanedPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CleanedPart) ProtoMessage() {}
+
+func (x *CleanedPart) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
+func (*CleanedPart) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *CleanedPart) GetFromLsn() uint64 {
+	if x != nil {
+		return x.FromLsn
+	}
+	return 0
+}
+
+func (x *CleanedPart) GetToLsn() uint64 {
+	if x != nil {
+		return x.ToLsn
+	}
+	return 0
+}
+
+func (x *CleanedPart) GetDroppedTombstoneLsn() uint64 {
+	if x != nil {
+		return x.DroppedTombstoneLsn
 	}
 	return 0
 }
@@ -3763,14 +3836,19 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x1f\n" +
 	"\vwriter_addr\x18\x02 \x01(\tR\n" +
 	"writerAddr\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"\x8d\x01\n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"\xc0\x01\n" +
 	"\tReadChunk\x12\x19\n" +
 	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
 	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x12\x19\n" +
 	"\btail_lsn\x18\x03 \x01(\x04R\atailLsn\x12\x1d\n" +
 	"\n" +
 	"age_micros\x18\x04 \x01(\x04R\tageMicros\x12\x14\n" +
-	"\x05bytes\x18\x05 \x01(\rR\x05bytes*@\n" +
+	"\x05bytes\x18\x05 \x01(\rR\x05bytes\x121\n" +
+	"\acleaned\x18\x06 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\"s\n" +
+	"\vCleanedPart\x12\x19\n" +
+	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
+	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x122\n" +
+	"\x15dropped_tombstone_lsn\x18\x03 \x01(\x04R\x13droppedTombstoneLsn*@\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -3814,7 +3892,7 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_wpd_log_v1_log_proto_goTypes = []any{
 	(Durability)(0),                  // 0: wpd.log.v1.Durability
 	(ReadFrom)(0),                    // 1: wpd.log.v1.ReadFrom
@@ -3864,11 +3942,12 @@ var file_wpd_log_v1_log_proto_goTypes = []any{
 	(*ReadResponse)(nil),             // 45: wpd.log.v1.ReadResponse
 	(*ReadStart)(nil),                // 46: wpd.log.v1.ReadStart
 	(*ReadChunk)(nil),                // 47: wpd.log.v1.ReadChunk
-	nil,                              // 48: wpd.log.v1.HelloResponse.OtherZonesEntry
-	(*Error)(nil),                    // 49: wpd.log.v1.Error
+	(*CleanedPart)(nil),              // 48: wpd.log.v1.CleanedPart
+	nil,                              // 49: wpd.log.v1.HelloResponse.OtherZonesEntry
+	(*Error)(nil),                    // 50: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
-	48, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
+	49, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
 	0,  // 1: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
 	5,  // 2: wpd.log.v1.LogConfig.compaction:type_name -> wpd.log.v1.Compaction
 	4,  // 3: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
@@ -3888,50 +3967,51 @@ var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	40, // 17: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
 	43, // 18: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
 	42, // 19: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	49, // 20: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	50, // 20: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
 	0,  // 21: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
 	1,  // 22: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
 	25, // 23: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
 	46, // 24: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
 	47, // 25: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	49, // 26: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	2,  // 27: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
-	11, // 28: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
-	13, // 29: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
-	15, // 30: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
-	17, // 31: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
-	19, // 32: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
-	21, // 33: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
-	23, // 34: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
-	26, // 35: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
-	28, // 36: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
-	30, // 37: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
-	32, // 38: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
-	35, // 39: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
-	37, // 40: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	39, // 41: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	44, // 42: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	3,  // 43: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	12, // 44: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	14, // 45: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	16, // 46: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	18, // 47: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	20, // 48: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	22, // 49: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	24, // 50: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	27, // 51: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	29, // 52: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	31, // 53: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
-	33, // 54: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
-	36, // 55: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	38, // 56: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	41, // 57: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	45, // 58: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	43, // [43:59] is the sub-list for method output_type
-	27, // [27:43] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	50, // 26: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	48, // 27: wpd.log.v1.ReadChunk.cleaned:type_name -> wpd.log.v1.CleanedPart
+	2,  // 28: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
+	11, // 29: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
+	13, // 30: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
+	15, // 31: wpd.log.v1.LogService.ListLogs:input_type -> wpd.log.v1.ListLogsRequest
+	17, // 32: wpd.log.v1.LogService.ConfigureLog:input_type -> wpd.log.v1.ConfigureLogRequest
+	19, // 33: wpd.log.v1.LogService.DeleteLog:input_type -> wpd.log.v1.DeleteLogRequest
+	21, // 34: wpd.log.v1.LogService.TrimLog:input_type -> wpd.log.v1.TrimLogRequest
+	23, // 35: wpd.log.v1.LogService.GetWriter:input_type -> wpd.log.v1.GetWriterRequest
+	26, // 36: wpd.log.v1.LogService.GetTail:input_type -> wpd.log.v1.GetTailRequest
+	28, // 37: wpd.log.v1.LogService.OpenProducer:input_type -> wpd.log.v1.OpenProducerRequest
+	30, // 38: wpd.log.v1.LogService.CloseProducer:input_type -> wpd.log.v1.CloseProducerRequest
+	32, // 39: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
+	35, // 40: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
+	37, // 41: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
+	39, // 42: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	44, // 43: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	3,  // 44: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	12, // 45: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	14, // 46: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	16, // 47: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	18, // 48: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	20, // 49: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	22, // 50: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	24, // 51: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	27, // 52: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	29, // 53: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	31, // 54: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	33, // 55: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	36, // 56: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	38, // 57: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	41, // 58: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	45, // 59: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	44, // [44:60] is the sub-list for method output_type
+	28, // [28:44] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_log_proto_init() }
@@ -3957,7 +4037,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   47,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -51,6 +51,8 @@ const (
 // client of its own, and the node called does not pass it on to a third. A
 // failed call has one Error in its status details, if the node said so itself,
 // and the same Error in the trailer "wpd-error-bin".
+// A read that an open transaction cuts short ends with the status OK and the
+// trailer "wpd-open-transaction".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the
@@ -293,6 +295,8 @@ type LogService_ReadClient = grpc.ServerStreamingClient[ReadResponse]
 // client of its own, and the node called does not pass it on to a third. A
 // failed call has one Error in its status details, if the node said so itself,
 // and the same Error in the trailer "wpd-error-bin".
+// A read that an open transaction cuts short ends with the status OK and the
+// trailer "wpd-open-transaction".
 // An error without one leaves open whether the call was done.
 //
 // Any node takes any call. What only the node that writes a log can do, the
