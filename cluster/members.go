@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
+	"github.com/wpd-io/wpd/fsm"
 )
 
 // Role is what a member may do in the group.
@@ -100,13 +101,22 @@ func (m *Member) healthy(id raft.ServerID) bool {
 // Snapshot writes the metadata to w, with everything that was committed before the call. The
 // output ends in a checksum, and fsm.Restore reads it.
 func (m *Member) Snapshot(ctx context.Context, w io.Writer) error {
-	if err := m.Confirm(ctx); err != nil {
-		return err
-	}
-	snap, err := m.machine.Snapshot()
+	frozen, err := m.Freeze(ctx)
 	if err != nil {
 		return err
 	}
-	_, err = snap.(*snapshot).frozen.WriteTo(w)
+	_, err = frozen.WriteTo(w)
 	return err
+}
+
+// Freeze returns what Snapshot would write. Its time does not depend on the size of the metadata.
+func (m *Member) Freeze(ctx context.Context) (*fsm.Frozen, error) {
+	if err := m.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	snap, err := m.machine.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	return snap.(*snapshot).frozen, nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"iter"
 
 	"google.golang.org/protobuf/proto"
 
@@ -60,6 +61,9 @@ func (s *State) Freeze() *Frozen {
 	f.created = cloneTree(s.created)
 	return &Frozen{s: &f}
 }
+
+// Unsealed is State.Unsealed.
+func (f *Frozen) Unsealed() iter.Seq[*Chain] { return f.s.Unsealed() }
 
 // Snapshot writes the state to w, for Restore.
 func (s *State) Snapshot(w io.Writer) error {

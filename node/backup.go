@@ -13,7 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/backup"
-	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -45,6 +44,11 @@ type BackupSource interface {
 	SaveSnapshot(ctx context.Context, w io.Writer) error
 }
 
+// momentSaver is what a BackupSource needs besides for a backup of one moment.
+type momentSaver interface {
+	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
+}
+
 // commitPauser is what a BackupSource needs besides in a cluster with transactions.
 type commitPauser interface {
 	PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error)
@@ -70,6 +74,7 @@ type BackupConfig struct {
 
 // Backup makes a consistent, incremental, verified copy of a running cluster in another
 // bucket. It holds every entry that was acknowledged before the call; [OpenRecovery] opens it.
+// If the report has OneMoment, it also holds all that was acknowledged before any of its writes began.
 // The calling process copies, with its own credentials. The node supplies only the metadata.
 //
 // The report is not nil if the backup was committed, which it can be with an error too.
@@ -114,11 +119,14 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, closeTarget()) }()
-	var pause txn.Pauser
+	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger}
 	if p, ok := from.(commitPauser); ok {
-		pause = p.PauseCommits
+		run.Pause = p.PauseCommits
 	}
-	return backup.Run(ctx, backup.Config{Pause: pause, Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger})
+	if m, ok := from.(momentSaver); ok {
+		run.Moment = m.SaveMoment
+	}
+	return backup.Run(ctx, run)
 }
 
 // checkURLs refuses what the URLs alone show to be wrong. It comes before the buckets are

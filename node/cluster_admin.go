@@ -202,6 +202,19 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 // After an *api.IncompleteError the snapshot is written whole and can be restored, but the
 // logs that the error names may have acknowledged entries that are only in journals.
 func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
+	if err := n.cutForSnapshot(ctx); err != nil {
+		return err
+	}
+	var incomplete []string
+	n.member.View(func(s *fsm.State) { incomplete = backup.IncompleteLogs(s) })
+	if err := n.member.Snapshot(ctx, w); err != nil || len(incomplete) == 0 {
+		return refusal("save the metadata", err)
+	}
+	return &api.IncompleteError{Logs: incomplete}
+}
+
+// cutForSnapshot asks the writers to upload and cut, and waits up to snapshotCutsWait for them.
+func (n *Node) cutForSnapshot(ctx context.Context) error {
 	if err := n.member.Confirm(ctx); err != nil {
 		return refusal("save the metadata", err)
 	}
@@ -226,12 +239,7 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 			}
 		}
 	}
-	var incomplete []string
-	n.member.View(func(s *fsm.State) { incomplete = backup.IncompleteLogs(s) })
-	if err := n.member.Snapshot(ctx, w); err != nil || len(incomplete) == 0 {
-		return refusal("save the metadata", err)
-	}
-	return &api.IncompleteError{Logs: incomplete}
+	return nil
 }
 
 // snapshotCutsWait is short, because a snapshot is most wanted when a cluster is in trouble.

@@ -30,6 +30,10 @@ func newBackupCommand() *cobra.Command {
 log is in it. The copy holds every entry that was acknowledged before the command began.
 wpd cluster recover, wpd read --bucket and wpd verify --bucket open it.
 
+The copy is of one moment: with each write, it holds all that was acknowledged before that
+one began. Acknowledgements pause for a few round trips between the nodes for that. If a node
+cannot take part, the command still makes the copy, and warns (one_moment with -o json).
+
 The target must be empty, or hold an earlier backup of this cluster. Then only new
 objects are copied, and what the cluster has trimmed or deleted leaves the copy too. An
 interrupted run leaves the previous backup whole, and the next run resumes it.
@@ -118,6 +122,9 @@ func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) e
 		return err
 	}
 	fmt.Fprintln(w)
+	if !r.OneMoment {
+		fmt.Fprintln(w, ink.Red("not of one moment:"), r.OneMomentFailure)
+	}
 	for _, name := range r.Incomplete {
 		fmt.Fprintln(w, ink.Red("incomplete"), "log "+name+": its newest entries may be only in journals")
 	}

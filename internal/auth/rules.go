@@ -105,6 +105,7 @@ var rules = map[string]rule{
 	"wpd.peer.v1.PeerService/*":    nodesOnly,
 	"wpd.peer.v1.JournalService/*": nodesOnly,
 	"wpd.peer.v1.StreamService/*":  nodesOnly,
+	"wpd.peer.v1.PauseService/*":   nodesOnly,
 	"wpd.peer.v1.ProbeService/*":   nodesOnly,
 
 	"wpd.peer.v1.TransactionService/*": nodesOnly,

@@ -2,8 +2,8 @@
 //
 // A backup is a snapshot of the metadata and the objects that it needs. For each unsealed
 // chain it also holds the tail: the fragments behind the last cut. So it does not depend on
-// a writer that cuts in time. It pauses only the commits of transactions, while it takes the snapshot
-// and finds the ends of the tails. A killed one leaves nothing to undo.
+// a writer that cuts in time. A node finds the snapshot and the ends of the tails at one moment (package moment),
+// while the commits of transactions are paused. A killed backup leaves nothing to undo.
 //
 // Readers of a bucket look beyond its checkpoint, so a checkpoint alone cannot commit a
 // backup. A record in the copy does: it names the checkpoint and the end of each tail, and a
@@ -27,6 +27,7 @@ import (
 	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -49,12 +50,15 @@ type Target interface {
 type Config struct {
 	// Snapshot writes the metadata, with every command that was committed before the call.
 	Snapshot func(ctx context.Context, w io.Writer) error
+	// Moment is used in place of Snapshot, unless it is nil. It also says where the unsealed chains end.
+	Moment   func(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
 	Pause    txn.Pauser // may be nil for a cluster without transactions
 	Source   segment.Store
 	Target   Target
 	Progress func(Progress) // may be nil; calls do not overlap
 	Logger   *slog.Logger
 
+	moment  *adminv1.Moment          // of the last snapshot
 	reaches map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
 }
 
@@ -90,6 +94,9 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 		return nil, err
 	}
 	p.fill(report)
+	if !report.OneMoment {
+		c.Logger.Warn("the backup is not of one moment: it may hold a consumer's commit without the results before it", "reason", report.OneMomentFailure)
+	}
 	var incomplete error
 	if len(report.Incomplete) > 0 {
 		incomplete = &IncompleteError{Logs: report.Incomplete}
@@ -104,14 +111,37 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	return report, incomplete
 }
 
-// state returns the first snapshot without incomplete logs, or else the last.
+// state returns the first snapshot that another attempt would not improve, or else the last.
 func (c *Config) state(ctx context.Context) (*fsm.State, error) {
 	for attempt := 1; ; attempt++ {
 		s, err := c.snapshot(ctx)
-		if err != nil || attempt == UploadAttempts || len(IncompleteLogs(s)) == 0 {
+		if err != nil || attempt == UploadAttempts {
 			return s, err
 		}
+		if !c.moment.GetTemporary() && len(c.incompleteLogs(s)) == 0 {
+			return s, nil
+		}
 	}
+}
+
+// oneMoment reports whether the writers have told the ends of the last snapshot's chains.
+func (c *Config) oneMoment() bool { return c.moment.GetFailure() == "" }
+
+func (c *Config) incompleteLogs(s *fsm.State) []string {
+	if c.oneMoment() { // the writers have uploaded, even if their cuts are late
+		return []string{}
+	}
+	return IncompleteLogs(s)
+}
+
+func (c *Config) save(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
+	if c.Moment != nil {
+		return c.Moment(ctx, w)
+	}
+	if err := c.Snapshot(ctx, w); err != nil && !errs.Has[*IncompleteError](err) { // the state shows those logs
+		return nil, err
+	}
+	return &adminv1.Moment{Failure: "the source of the backup lacks the method SaveMoment"}, nil
 }
 
 func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
@@ -127,12 +157,12 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 	}
 }
 
-// capture takes a snapshot and finds the ends of its unsealed chains. Each chain ends at another moment, so
-// a commit in between could leave the copy with only some of its markers.
+// capture takes a snapshot and finds the ends of its unsealed chains. A commit
+// in progress could leave the copy with only some of its markers.
 func (c *Config) capture(ctx context.Context) (s *fsm.State, err error) {
 	take := func() (err error) {
 		var snapshot bytes.Buffer
-		if err := c.Snapshot(ctx, &snapshot); err != nil && !errs.Has[*IncompleteError](err) { // the caller finds those logs in the state
+		if c.moment, err = c.save(ctx, &snapshot); err != nil {
 			return err
 		}
 		if s, err = fsm.Restore(&snapshot); err != nil {

@@ -29,6 +29,10 @@ type Report struct {
 	Logs        []Range   `json:"logs"`       // every log, by name
 	// Incomplete names the logs that may lack acknowledged entries, which are only in journals.
 	Incomplete []string `json:"incomplete"`
+	// OneMoment says that the backup holds, with each write, all that was acknowledged before that one began.
+	OneMoment bool `json:"one_moment"`
+	// OneMomentFailure says why it may not.
+	OneMomentFailure string `json:"one_moment_failure,omitempty"`
 	// Keys has the ids of the keys that the backup needs and does not hold, each with its logs.
 	Keys map[string][]string `json:"keys,omitempty"`
 
@@ -90,7 +94,10 @@ func (p *pass) fill(r *Report) {
 		x, _ := l.Last()
 		r.Logs = append(r.Logs, Range{Log: l.Name, First: l.Start(), End: max(l.OwnFirst(), x.First, x.End, p.ends[x.Attachment])})
 	}
-	r.Incomplete, r.Keys = IncompleteLogs(p.state), p.state.KeyUsers()
+	r.Incomplete = p.incompleteLogs(p.state)
+	r.OneMoment = p.oneMoment()
+	r.OneMomentFailure = p.moment.GetFailure()
+	r.Keys = p.state.KeyUsers()
 	r.Damaged, r.DamagedTotal = append([]Damage{}, p.damaged...), p.damagedTotal
 	slices.SortFunc(r.Damaged, func(a, b Damage) int { return cmp.Compare(a.Object, b.Object) })
 }

@@ -21,8 +21,8 @@ const tailReadsAtOnce = 8
 
 // copyTail copies the fragments behind the last cut of an unsealed chain.
 //
-// The tail ends at the first hole or seal, or before the first fragment with an attachment
-// that the snapshot does not know. That fragment was frozen after the snapshot was taken.
+// The tail ends where its writer said. Without that, it ends at the first hole or seal, or before the first fragment
+// with an attachment that the snapshot does not know. That fragment was frozen after the snapshot was taken.
 // So the tail holds all that was acknowledged before, and every entry that a trim or the end
 // of an extent in the snapshot refers to. And no log goes on in the copy of one chain while
 // the copy of its previous chain lacks entries.
@@ -69,11 +69,18 @@ func (p *pass) copyTail(ctx context.Context, c *fsm.Chain) error {
 // reach is the result of reachOf.
 type reach struct{ last, durable uint64 }
 
+// findReaches takes the ends of the tails from the writers or, failing that, from the bucket, each at its own time.
 func (c *Config) findReaches(ctx context.Context, s *fsm.State) error {
+	c.reaches = map[fragment.Epoch]reach{}
+	if c.oneMoment() {
+		for epoch, last := range c.moment.GetLastFragments() {
+			c.reaches[fragment.Epoch(epoch)] = reach{last: last, durable: last}
+		}
+		return nil
+	}
 	var mu sync.Mutex
 	var g errgroup.Group
 	g.SetLimit(requestsAtOnce)
-	c.reaches = map[fragment.Epoch]reach{}
 	for chain := range s.Unsealed() {
 		g.Go(func() error {
 			last, durable, err := reachOf(ctx, c.Source, chain)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
 	"github.com/wpd-io/wpd/internal/groups"
@@ -266,19 +268,26 @@ func TestBackupUnderLoadHoldsWholeTransactions(t *testing.T) {
 					})
 				}
 				defer func() { stop.Store(true); w.ok(load.Wait()) }()
-				for range testlevel.Pick(2, 8) {
+				for round := range testlevel.Pick(4, 16) {
 					before, target := acked.Load()+6, blobtest.NewMem()
 					w.Await("commits", func() bool { return acked.Load() >= before })
-					var lists atomic.Int64 // each chain's end is found at another moment
+					var lists atomic.Int64 // as with older nodes, each chain's end is found at another moment
 					w.Node(0).Faults.Hook(func(_ context.Context, op blobtest.Op) error {
 						if op.Kind == blobtest.List && strings.HasPrefix(op.Key, "chains/") {
 							time.Sleep(time.Duration(lists.Add(1)%4) * 60 * time.Millisecond)
 						}
 						return nil
 					})
-					must(node.Backup(w.Context(), w.Node(0).Node(), node.BackupConfig{ToStore: blobstore.New(target, blobstore.Options{})}))
+					n, to := w.Node(0).Node(), blobstore.New(target, blobstore.Options{})
+					if round%2 == 0 {
+						require.True(w, must(node.Backup(w.Context(), n, node.BackupConfig{ToStore: to})).OneMoment)
+					} else {
+						from := blobstore.New(w.Node(0).Faults, blobstore.Options{})
+						c := backup.Config{Snapshot: n.SaveSnapshot, Pause: n.PauseCommits, Source: from, Target: to, Logger: slog.New(slog.DiscardHandler)}
+						require.False(w, must(backup.Run(w.Context(), c)).OneMoment)
+						require.GreaterOrEqual(w, lists.Load(), int64(3))
+					}
 					logs := decoded(target)
-					require.GreaterOrEqual(w, lists.Load(), int64(3))
 					require.GreaterOrEqual(w, len(logs["l0"]), int(before))
 					require.Len(w, logs["l1"], len(logs["l0"]))
 					require.Len(w, logs["l2"], len(logs["l0"]))

@@ -91,6 +91,24 @@ func (a *Admin) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return err
 }
 
+// SaveMoment is SaveSnapshot for node.Backup. It also returns where the chains ended at the moment of the
+// metadata, or why that is not known.
+func (a *Admin) SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
+	moment := &adminv1.Moment{Failure: "the node runs an older version, which cannot pause its writes"}
+	err := receiveFrom(ctx, a.pool, &adminv1.SaveSnapshotRequest{Moment: true}, clusterOf, adminv1.ClusterServiceClient.SaveSnapshot,
+		func(m *adminv1.SaveSnapshotResponse) error {
+			if m.GetMoment() != nil {
+				moment = m.GetMoment()
+			}
+			_, err := w.Write(m.GetData())
+			return err
+		})
+	if err != nil {
+		return nil, err
+	}
+	return moment, nil
+}
+
 // UpgradeCluster raises the feature level to the highest that all nodes support, and returns the old and the new level.
 func (a *Admin) UpgradeCluster(ctx context.Context) (from, level uint64, err error) {
 	r, err := askCluster(ctx, a, idempotent, &adminv1.UpgradeClusterRequest{}, adminv1.ClusterServiceClient.UpgradeCluster)

@@ -41,6 +41,11 @@ type Cluster interface {
 	UpgradeCluster(ctx context.Context) (from, level uint64, err error)
 }
 
+// momentSaver is a Cluster that can answer SaveSnapshotRequest.moment.
+type momentSaver interface {
+	SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
+}
+
 // clusterService is wpd.admin.v1.ClusterService.
 type clusterService struct {
 	adminv1.UnimplementedClusterServiceServer
@@ -100,7 +105,7 @@ func (c *clusterService) TransferLeader(ctx context.Context, r *adminv1.Transfer
 	return &adminv1.TransferLeaderResponse{LeaderNodeId: leader}, err
 }
 
-func (c *clusterService) SaveSnapshot(_ *adminv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[adminv1.SaveSnapshotResponse]) error {
+func (c *clusterService) SaveSnapshot(r *adminv1.SaveSnapshotRequest, stream grpc.ServerStreamingServer[adminv1.SaveSnapshotResponse]) error {
 	if !c.saving.TryLock() {
 		return &api.BusyError{What: "another snapshot of the metadata is being saved"}
 	}
@@ -110,6 +115,16 @@ func (c *clusterService) SaveSnapshot(_ *adminv1.SaveSnapshotRequest, stream grp
 	w := &pieces{send: func(b []byte) error {
 		return c.admin.sendSoon(ctx, stream, &adminv1.SaveSnapshotResponse{Data: b})
 	}}
+	if saver, ok := c.cluster.(momentSaver); ok && r.GetMoment() {
+		moment, err := saver.SaveMoment(ctx, w)
+		if err == nil {
+			err = w.flush()
+		}
+		if err == nil {
+			err = c.admin.sendSoon(ctx, stream, &adminv1.SaveSnapshotResponse{Moment: moment})
+		}
+		return endOf(ctx, err)
+	}
 	err := c.cluster.SaveSnapshot(ctx, w)
 	incomplete, saved := errors.AsType[*api.IncompleteError](err)
 	if err == nil || saved {

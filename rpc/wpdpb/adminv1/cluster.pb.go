@@ -940,7 +940,9 @@ func (x *TransferLeaderResponse) GetLeaderNodeId() string {
 }
 
 type SaveSnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For a backup: pause all writers briefly, and answer with a moment in place of incomplete_logs.
+	Moment        bool `protobuf:"varint,1,opt,name=moment,proto3" json:"moment,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -975,14 +977,23 @@ func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
 	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
+func (x *SaveSnapshotRequest) GetMoment() bool {
+	if x != nil {
+		return x.Moment
+	}
+	return false
+}
+
 type SaveSnapshotResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // at most 64 KiB
 	// Logs whose newest acknowledged entries may be only in journals, so that a restore from the
 	// snapshot and the bucket may lack them. They come after the data, in one or more responses.
 	IncompleteLogs []string `protobuf:"bytes,2,rep,name=incomplete_logs,json=incompleteLogs,proto3" json:"incomplete_logs,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// It comes last, if it was asked for. A node of an older version sends none.
+	Moment        *Moment `protobuf:"bytes,3,opt,name=moment,proto3" json:"moment,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SaveSnapshotResponse) Reset() {
@@ -1029,6 +1040,78 @@ func (x *SaveSnapshotResponse) GetIncompleteLogs() []string {
 	return nil
 }
 
+func (x *SaveSnapshotResponse) GetMoment() *Moment {
+	if x != nil {
+		return x.Moment
+	}
+	return nil
+}
+
+// Moment says where the unsealed chains of a snapshot end. The snapshot and the chains up to there have,
+// with each write, all that was acknowledged before that one began.
+type Moment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By the epoch of the chain; they are all in the bucket. A chain that is left out has no fragment.
+	LastFragments map[uint64]uint64 `protobuf:"bytes,1,rep,name=last_fragments,json=lastFragments,proto3" json:"last_fragments,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// Why the ends are not known; empty if they are.
+	Failure string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	// Another call may not have that failure.
+	Temporary     bool `protobuf:"varint,3,opt,name=temporary,proto3" json:"temporary,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Moment) Reset() {
+	*x = Moment{}
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Moment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Moment) ProtoMessage() {}
+
+func (x *Moment) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Moment.ProtoReflect.Descriptor instead.
+func (*Moment) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Moment) GetLastFragments() map[uint64]uint64 {
+	if x != nil {
+		return x.LastFragments
+	}
+	return nil
+}
+
+func (x *Moment) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *Moment) GetTemporary() bool {
+	if x != nil {
+		return x.Temporary
+	}
+	return false
+}
+
 type UpgradeClusterRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1037,7 +1120,7 @@ type UpgradeClusterRequest struct {
 
 func (x *UpgradeClusterRequest) Reset() {
 	*x = UpgradeClusterRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1049,7 +1132,7 @@ func (x *UpgradeClusterRequest) String() string {
 func (*UpgradeClusterRequest) ProtoMessage() {}
 
 func (x *UpgradeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[17]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1062,7 +1145,7 @@ func (x *UpgradeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeClusterRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 type UpgradeClusterResponse struct {
@@ -1075,7 +1158,7 @@ type UpgradeClusterResponse struct {
 
 func (x *UpgradeClusterResponse) Reset() {
 	*x = UpgradeClusterResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1087,7 +1170,7 @@ func (x *UpgradeClusterResponse) String() string {
 func (*UpgradeClusterResponse) ProtoMessage() {}
 
 func (x *UpgradeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[18]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1100,7 +1183,7 @@ func (x *UpgradeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeClusterResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *UpgradeClusterResponse) GetFromLevel() uint64 {
@@ -1126,7 +1209,7 @@ type AcceptJournalLossRequest struct {
 
 func (x *AcceptJournalLossRequest) Reset() {
 	*x = AcceptJournalLossRequest{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1221,7 @@ func (x *AcceptJournalLossRequest) String() string {
 func (*AcceptJournalLossRequest) ProtoMessage() {}
 
 func (x *AcceptJournalLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[19]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1234,7 @@ func (x *AcceptJournalLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptJournalLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptJournalLossRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AcceptJournalLossRequest) GetChainEpoch() uint64 {
@@ -1170,7 +1253,7 @@ type AcceptJournalLossResponse struct {
 
 func (x *AcceptJournalLossResponse) Reset() {
 	*x = AcceptJournalLossResponse{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1265,7 @@ func (x *AcceptJournalLossResponse) String() string {
 func (*AcceptJournalLossResponse) ProtoMessage() {}
 
 func (x *AcceptJournalLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[20]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1278,7 @@ func (x *AcceptJournalLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptJournalLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptJournalLossResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AcceptJournalLossResponse) GetLost() []*LostRange {
@@ -1218,7 +1301,7 @@ type LostRange struct {
 
 func (x *LostRange) Reset() {
 	*x = LostRange{}
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1313,7 @@ func (x *LostRange) String() string {
 func (*LostRange) ProtoMessage() {}
 
 func (x *LostRange) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[21]
+	mi := &file_wpd_admin_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1326,7 @@ func (x *LostRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRange.ProtoReflect.Descriptor instead.
 func (*LostRange) Descriptor() ([]byte, []int) {
-	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_wpd_admin_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LostRange) GetLogName() string {
@@ -1348,11 +1431,20 @@ const file_wpd_admin_v1_cluster_proto_rawDesc = "" +
 	"\x15TransferLeaderRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\">\n" +
 	"\x16TransferLeaderResponse\x12$\n" +
-	"\x0eleader_node_id\x18\x01 \x01(\tR\fleaderNodeId\"\x15\n" +
-	"\x13SaveSnapshotRequest\"S\n" +
+	"\x0eleader_node_id\x18\x01 \x01(\tR\fleaderNodeId\"-\n" +
+	"\x13SaveSnapshotRequest\x12\x16\n" +
+	"\x06moment\x18\x01 \x01(\bR\x06moment\"\x81\x01\n" +
 	"\x14SaveSnapshotResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12'\n" +
-	"\x0fincomplete_logs\x18\x02 \x03(\tR\x0eincompleteLogs\"\x17\n" +
+	"\x0fincomplete_logs\x18\x02 \x03(\tR\x0eincompleteLogs\x12,\n" +
+	"\x06moment\x18\x03 \x01(\v2\x14.wpd.admin.v1.MomentR\x06moment\"\xd2\x01\n" +
+	"\x06Moment\x12N\n" +
+	"\x0elast_fragments\x18\x01 \x03(\v2'.wpd.admin.v1.Moment.LastFragmentsEntryR\rlastFragments\x12\x18\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\x12\x1c\n" +
+	"\ttemporary\x18\x03 \x01(\bR\ttemporary\x1a@\n" +
+	"\x12LastFragmentsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x17\n" +
 	"\x15UpgradeClusterRequest\"M\n" +
 	"\x16UpgradeClusterResponse\x12\x1d\n" +
 	"\n" +
@@ -1394,7 +1486,7 @@ func file_wpd_admin_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_cluster_proto_rawDescData
 }
 
-var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_wpd_admin_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_wpd_admin_v1_cluster_proto_goTypes = []any{
 	(*GetClusterRequest)(nil),         // 0: wpd.admin.v1.GetClusterRequest
 	(*GetClusterResponse)(nil),        // 1: wpd.admin.v1.GetClusterResponse
@@ -1413,40 +1505,44 @@ var file_wpd_admin_v1_cluster_proto_goTypes = []any{
 	(*TransferLeaderResponse)(nil),    // 14: wpd.admin.v1.TransferLeaderResponse
 	(*SaveSnapshotRequest)(nil),       // 15: wpd.admin.v1.SaveSnapshotRequest
 	(*SaveSnapshotResponse)(nil),      // 16: wpd.admin.v1.SaveSnapshotResponse
-	(*UpgradeClusterRequest)(nil),     // 17: wpd.admin.v1.UpgradeClusterRequest
-	(*UpgradeClusterResponse)(nil),    // 18: wpd.admin.v1.UpgradeClusterResponse
-	(*AcceptJournalLossRequest)(nil),  // 19: wpd.admin.v1.AcceptJournalLossRequest
-	(*AcceptJournalLossResponse)(nil), // 20: wpd.admin.v1.AcceptJournalLossResponse
-	(*LostRange)(nil),                 // 21: wpd.admin.v1.LostRange
+	(*Moment)(nil),                    // 17: wpd.admin.v1.Moment
+	(*UpgradeClusterRequest)(nil),     // 18: wpd.admin.v1.UpgradeClusterRequest
+	(*UpgradeClusterResponse)(nil),    // 19: wpd.admin.v1.UpgradeClusterResponse
+	(*AcceptJournalLossRequest)(nil),  // 20: wpd.admin.v1.AcceptJournalLossRequest
+	(*AcceptJournalLossResponse)(nil), // 21: wpd.admin.v1.AcceptJournalLossResponse
+	(*LostRange)(nil),                 // 22: wpd.admin.v1.LostRange
+	nil,                               // 23: wpd.admin.v1.Moment.LastFragmentsEntry
 }
 var file_wpd_admin_v1_cluster_proto_depIdxs = []int32{
 	4,  // 0: wpd.admin.v1.ListNodesResponse.nodes:type_name -> wpd.admin.v1.Node
-	21, // 1: wpd.admin.v1.AcceptJournalLossResponse.lost:type_name -> wpd.admin.v1.LostRange
-	0,  // 2: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
-	2,  // 3: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
-	5,  // 4: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
-	7,  // 5: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
-	9,  // 6: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
-	11, // 7: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
-	13, // 8: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
-	15, // 9: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
-	17, // 10: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
-	19, // 11: wpd.admin.v1.ClusterService.AcceptJournalLoss:input_type -> wpd.admin.v1.AcceptJournalLossRequest
-	1,  // 12: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
-	3,  // 13: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
-	6,  // 14: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
-	8,  // 15: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
-	10, // 16: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
-	12, // 17: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
-	14, // 18: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
-	16, // 19: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
-	18, // 20: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
-	20, // 21: wpd.admin.v1.ClusterService.AcceptJournalLoss:output_type -> wpd.admin.v1.AcceptJournalLossResponse
-	12, // [12:22] is the sub-list for method output_type
-	2,  // [2:12] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	17, // 1: wpd.admin.v1.SaveSnapshotResponse.moment:type_name -> wpd.admin.v1.Moment
+	23, // 2: wpd.admin.v1.Moment.last_fragments:type_name -> wpd.admin.v1.Moment.LastFragmentsEntry
+	22, // 3: wpd.admin.v1.AcceptJournalLossResponse.lost:type_name -> wpd.admin.v1.LostRange
+	0,  // 4: wpd.admin.v1.ClusterService.GetCluster:input_type -> wpd.admin.v1.GetClusterRequest
+	2,  // 5: wpd.admin.v1.ClusterService.ListNodes:input_type -> wpd.admin.v1.ListNodesRequest
+	5,  // 6: wpd.admin.v1.ClusterService.MoveLog:input_type -> wpd.admin.v1.MoveLogRequest
+	7,  // 7: wpd.admin.v1.ClusterService.DrainNode:input_type -> wpd.admin.v1.DrainNodeRequest
+	9,  // 8: wpd.admin.v1.ClusterService.FillNode:input_type -> wpd.admin.v1.FillNodeRequest
+	11, // 9: wpd.admin.v1.ClusterService.RemoveNode:input_type -> wpd.admin.v1.RemoveNodeRequest
+	13, // 10: wpd.admin.v1.ClusterService.TransferLeader:input_type -> wpd.admin.v1.TransferLeaderRequest
+	15, // 11: wpd.admin.v1.ClusterService.SaveSnapshot:input_type -> wpd.admin.v1.SaveSnapshotRequest
+	18, // 12: wpd.admin.v1.ClusterService.UpgradeCluster:input_type -> wpd.admin.v1.UpgradeClusterRequest
+	20, // 13: wpd.admin.v1.ClusterService.AcceptJournalLoss:input_type -> wpd.admin.v1.AcceptJournalLossRequest
+	1,  // 14: wpd.admin.v1.ClusterService.GetCluster:output_type -> wpd.admin.v1.GetClusterResponse
+	3,  // 15: wpd.admin.v1.ClusterService.ListNodes:output_type -> wpd.admin.v1.ListNodesResponse
+	6,  // 16: wpd.admin.v1.ClusterService.MoveLog:output_type -> wpd.admin.v1.MoveLogResponse
+	8,  // 17: wpd.admin.v1.ClusterService.DrainNode:output_type -> wpd.admin.v1.DrainNodeResponse
+	10, // 18: wpd.admin.v1.ClusterService.FillNode:output_type -> wpd.admin.v1.FillNodeResponse
+	12, // 19: wpd.admin.v1.ClusterService.RemoveNode:output_type -> wpd.admin.v1.RemoveNodeResponse
+	14, // 20: wpd.admin.v1.ClusterService.TransferLeader:output_type -> wpd.admin.v1.TransferLeaderResponse
+	16, // 21: wpd.admin.v1.ClusterService.SaveSnapshot:output_type -> wpd.admin.v1.SaveSnapshotResponse
+	19, // 22: wpd.admin.v1.ClusterService.UpgradeCluster:output_type -> wpd.admin.v1.UpgradeClusterResponse
+	21, // 23: wpd.admin.v1.ClusterService.AcceptJournalLoss:output_type -> wpd.admin.v1.AcceptJournalLossResponse
+	14, // [14:24] is the sub-list for method output_type
+	4,  // [4:14] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_cluster_proto_init() }
@@ -1460,7 +1556,7 @@ func file_wpd_admin_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_cluster_proto_rawDesc), len(file_wpd_admin_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

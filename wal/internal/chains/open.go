@@ -154,6 +154,7 @@ func (s *Set) open(ctx context.Context, b *chainSlot) error {
 		return errors.Join(api.ErrClosed, c.Writer.Close(ctx))
 	}
 	s.chains[epoch] = c
+	c.listed.Store(true)
 	if s.failed != nil {
 		close(c.over)
 		return s.failed
@@ -175,7 +176,7 @@ func (s *Set) open(ctx context.Context, b *chainSlot) error {
 
 func (s *Set) segmentOptions(c *Chain) segment.Options {
 	o := s.cfg.Options
-	o.Lease = func() bool { return s.meta.LeaseHeld(c.Epoch) }
+	o.Lease = func() bool { return s.meta.LeaseHeld(c.Epoch) && !s.pauser.stops(c) }
 	o.Commit = func(ctx context.Context, cut segment.Cut) error { return s.commitCut(ctx, c.Epoch, cut) }
 	o.Merge = func(ctx context.Context, cut segment.Cut) error { return s.commitMerge(ctx, c.Epoch, cut) }
 	o.Over = func(err error) { s.Over(c, err) }

@@ -49,6 +49,7 @@ type Set struct {
 	granting  atomic.Int64  // chains that are being opened
 	fragments atomic.Uint64 // number of fragments that have become durable
 	journals  journals
+	pauser    Pauser
 	failure   chan struct{} // closed when failed is set
 
 	mu      sync.RWMutex
@@ -72,6 +73,7 @@ func New(meta *metadata.Client, cfg Config) *Set {
 		cfg.Durable(f)
 	}
 	s.journals.init(&cfg)
+	s.pauser.set = s
 	return s
 }
 

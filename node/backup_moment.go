@@ -1,0 +1,47 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/backup/moment"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+)
+
+// SaveMoment is SaveSnapshot for Backup. It pauses all writers briefly, and returns where their chains ended at the
+// moment of the metadata. If that fails, it still writes the metadata, and the result says why it has no ends.
+func (n *Node) SaveMoment(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
+	until := time.Now().Add(snapshotCutsWait)
+	if err := n.cutForSnapshot(ctx); err != nil {
+		return nil, err
+	}
+	m, err := moment.Cluster{Meta: n.member, Call: n.callPause}.Take(ctx, until)
+	if err != nil {
+		failed := &adminv1.Moment{Failure: err.Error(), Temporary: !errors.Is(err, moment.ErrOlderNode)}
+		return failed, refusal("save the metadata", n.member.Snapshot(ctx, w))
+	}
+	_, err = m.Metadata.WriteTo(w)
+	return &adminv1.Moment{LastFragments: m.LastFragments}, err
+}
+
+func (n *Node) callPause(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
+	if n.peers == nil || q.GetIdentity() == n.member.Identity() {
+		return n.servePause(ctx, q)
+	}
+	addr, err := n.peers.find(q.GetIdentity())
+	if err != nil {
+		return nil, err
+	}
+	return n.peers.client.PauseWrites(ctx, addr, q)
+}
+
+func (n *Node) servePause(ctx context.Context, q *peerv1.PauseWritesRequest) (*peerv1.PauseWritesResponse, error) {
+	logs, err := n.router.AwaitLocal(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return moment.Serve(ctx, logs.Pauser(), q)
+}
