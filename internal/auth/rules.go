@@ -32,6 +32,8 @@ var rules = map[string]rule{
 	"wpd.log.v1.EntryService/AppendEntries": onLog(Append, "log", "log_id"),
 	"wpd.log.v1.EntryService/ReadEntries":   onLog(Read, "log", "log_id"),
 
+	"wpd.log.v1.RecordService/AppendRecords": onLog(Append, "log_id"),
+
 	"wpd.log.v1.FilterService/FilterEntries": onLog(Read, "log", "log_id"),
 
 	"wpd.log.v1.CursorService/OpenCursor":   onLog(Read, "log", "log_id"),

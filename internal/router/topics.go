@@ -26,7 +26,7 @@ const (
 	deletesAtOnce = 16
 )
 
-// Topics implements topics.Service. Kafka clients find a partition's writer themselves, so it
+// Topics implements topics.Service. Kafka clients find a partition's writer themselves, so Append
 // forwards no batch.
 type Topics struct {
 	router  *Router

@@ -21,6 +21,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/frames"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -126,7 +127,11 @@ func New(c Config) (*Server, error) {
 	if s.logs.Forks != nil {
 		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs, sources: s.logs})
 	}
-	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: semaphore.NewWeighted(l.ReceiveBytes)})
+	appending := semaphore.NewWeighted(l.ReceiveBytes)
+	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: appending})
+	if forwarder, ok := c.Topics.(topics.Forwarder); ok {
+		logv1.RegisterRecordServiceServer(r, &recordService{limits: l, topics: forwarder, appending: appending})
+	}
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
 	if c.Cursors != nil {
 		logv1.RegisterCursorServiceServer(r, &cursorService{s: s, cursors: c.Cursors})

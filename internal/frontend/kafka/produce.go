@@ -114,11 +114,10 @@ func (s *Server) produceTopic(in *incoming, p *production, refused error) {
 		t, refused = p.writable(out, in.x.version)
 	}
 	if t != nil {
-		out.appendTime = t.Config.Settings[topics.TimestampType] == topics.LogAppendTime
+		o = records.OptionsOf(t.Config, o.AsSent)
 		o.InTransaction = p.txn != ""
-		o.AppendTime, o.NeedKeys = out.appendTime, t.Config.Compacts()
-		o.Limits.EntryBytesMax = int(cmp.Or(t.Config.EntryBytesMax, fragment.EntryBytesDefault))
-		limit = batchLimit(t.Config, o.AsSent)
+		out.appendTime = o.AppendTime
+		limit = records.BatchLimit(t.Config, o.AsSent)
 	}
 	for n := in.length(4); n > 0 && in.element(); n-- {
 		result := &outcome{partition: in.int32(), err: refused}
@@ -157,18 +156,6 @@ func (p *production) writable(asked producedTopic, version int16) (t *topics.Top
 		return nil, err
 	}
 	return t, topics.CheckUnreserved(t.Name)
-}
-
-// batchLimit returns the limit of a topic's batches as they are sent.
-func batchLimit(c topics.Config, asSent bool) api.LimitError {
-	switch n := c.MessageBytesMax(); {
-	case n > fragment.EntryBytesMax && !asSent:
-		return api.LimitError{What: "bytes of a batch, until wpd cluster upgrade raises the feature level to 5", Limit: fragment.EntryBytesMax}
-	case n > fragment.KafkaBytesMax:
-		return api.LimitError{What: "bytes of a batch (the most that wpd stores, whatever max.message.bytes is)", Limit: fragment.KafkaBytesMax}
-	default:
-		return api.LimitError{What: "bytes of a batch (max.message.bytes)", Limit: uint64(n)}
-	}
 }
 
 // produceBatch reads a batch and appends it. An error closes the connection: a batch that could
