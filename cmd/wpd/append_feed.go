@@ -21,7 +21,9 @@ type chunk struct {
 	size    int      // as limits count it
 	buf     []byte
 
-	partitions []int // of the entries, if they are records of a topic
+	// Of the entries, if they are records of a topic.
+	partitions []int
+	batches    [][]byte // see recordDecoder.batch
 }
 
 // fits says whether an entry can be added.
@@ -40,6 +42,8 @@ func (c *chunk) add(e wpd.Entry, number uint64, size int) {
 
 func (c *chunk) reset() {
 	clear(c.entries)
+	clear(c.batches)
+	c.batches = c.batches[:0]
 	c.partitions = c.partitions[:0]
 	c.entries, c.numbers, c.size, c.buf = c.entries[:0], c.numbers[:0], 0, c.buf[:0]
 }
@@ -129,6 +133,7 @@ func (f *feeder) add(e wpd.Entry, number uint64) {
 	f.current.add(e, number, size)
 	if d, ok := f.in.(*recordDecoder); ok {
 		f.current.partitions = append(f.current.partitions, d.partition)
+		f.current.batches = append(f.current.batches, d.batch)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/export"
+	"github.com/wpd-io/wpd/internal/topics/topicio"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -118,6 +119,27 @@ func TestCleaningOvertakesReads(t *testing.T) {
 		require.Contains(t, saidBy(from, "read", "t", "--from", "63", "--to", "65"), warning)
 		require.Empty(t, saidBy(from, "read", "t", "--from", "63", "--to", "64"))
 		require.Empty(t, saidBy(from, "read", "t", "--from", "63", "--to", "66"))
+	}
+}
+
+func TestCleaningOvertakesAReadInSmallPages(t *testing.T) {
+	w := newTopicWorld(t, "5")
+	w.OK("topic", "set", "t", "--compact", "--compact-dirty-ratio", "0")
+	w.OK("topic", "append", "t", "--key-separator", "=", keyLines(t, "%d=old", 0, 300))
+	topic, err := topicio.Open(t.Context(), w.node.Client(), "t")
+	require.NoError(t, err)
+	readers := make(map[*sortableOutput]*topicio.Reader)
+	for _, where := range []string{"", "true"} {
+		out := &sortableOutput{}
+		readers[out], err = topicio.NewReader(t.Context(), topic, topicio.Query{Where: where, BufferBytes: 5000}, out)
+		require.NoError(t, err)
+	}
+	w.OK("topic", "append", "t", "--key-separator", "=", keyLines(t, "%d=new", 200, 297))
+	require.Contains(t, w.OK("gc", "run", "--wait"), "removed 97 entries")
+	for out, r := range readers {
+		require.NoError(t, r.Merge(t.Context()))
+		require.Len(t, out.lines, 300)
+		require.IsIncreasing(t, out.lines)
 	}
 }
 

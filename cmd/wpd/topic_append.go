@@ -15,8 +15,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/topics/topicio"
 	"github.com/wpd-io/wpd/rpc"
-	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
 
 // topicAppendCommand is what the flags and arguments of wpd topic append say.
@@ -25,6 +25,9 @@ type topicAppendCommand struct {
 	partition      int // -1: any
 	keepPartitions bool
 	formatGiven    bool
+	partitioner    string
+	hash           topicio.Hash // what partitioner says
+	searchKeys     bool
 }
 
 func newTopicAppendCommand() *cobra.Command {
@@ -33,9 +36,13 @@ func newTopicAppendCommand() *cobra.Command {
 		Use:   "append TOPIC [FILE]",
 		Short: "Append records to a topic, partitioned by key",
 		Long: `Append records to a topic from FILE or stdin, by default one per line. A key goes to the
-partition that Kafka's Java client chooses. Records without a key go to one partition after
-another, 16 KiB at a time. Each partition keeps the order of the input. If the server goes
-away, the command waits up to --patience for it, and stores nothing twice.
+partition that --partitioner chooses, by default as in Kafka's Java client. Records without
+a key go to one partition after another, 16 KiB at a time. Each partition keeps the order
+of the input. If the server goes away, the command waits up to --patience for it, and
+stores nothing twice.
+
+A tombstone also goes to every other partition that holds a value of its key. The command
+reads the topic to find those, unless --partition or --keep-partitions is given.
 
 Formats:
   lines   each line is a value or, with --key-separator, a key and a value. A line ends
@@ -48,7 +55,8 @@ Formats:
   whole   the whole input is one value
 
 The topic's settings apply as to a Kafka producer: a compacted topic needs keys, and
-max.message.bytes and the limits on timestamps hold.
+max.message.bytes and the limits on timestamps hold. With --format json or --compress,
+a record only has to fit after compression.
 
 The command prints a summary on stderr. With -o json it prints what is acknowledged, as
 {"partition":…,"first_offset":…,"count":…}; first_offset is -1 if a retry has left it
@@ -75,38 +83,33 @@ may be.`,
 	f.StringArrayVarP(&c.headers, "header", "H", nil, "add the header KEY=VALUE to every record; may be repeated")
 	f.IntVarP(&c.partition, "partition", "p", 0, "append all records to this partition, whatever their keys")
 	f.BoolVar(&c.keepPartitions, "keep-partitions", false, `append each record to the "partition" that its JSON names`)
+	f.StringVar(&c.partitioner, "partitioner", "murmur2", "how a key chooses its partition: murmur2 (Java), crc32 (librdkafka, kcat) or fnv1a (Sarama)")
+	f.BoolVar(&c.searchKeys, "search-keys", true, "read the topic, and send each tombstone also to the other partitions that hold its key")
 	f.StringVar(&c.compress, "compress", "none", "compress batches: none, s2 (fast) or zstd (small)")
 	f.DurationVar(&c.patience, "patience", time.Minute, "give up after this long without an acknowledgement (0: never)")
 	c.keys.add(cmd)
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", appendFormats...)
 	cmdline.CompleteValues(cmd, "compress", "none", "s2", "zstd")
+	cmdline.CompleteValues(cmd, "partitioner", "murmur2", "crc32", "fnv1a")
 	return cmd
 }
 
-func (c *topicAppendCommand) checkPartitioning(cmd *cobra.Command) error {
+func (c *topicAppendCommand) checkPartitioning(cmd *cobra.Command) (err error) {
+	if c.hash, err = topicio.ParseHash(c.partitioner); err != nil {
+		return fmt.Errorf("--partitioner %w", err)
+	}
 	switch given := cmd.Flags().Changed("partition"); {
 	case c.partition < 0:
 		return fmt.Errorf("--partition is %d; want a number from 0", c.partition)
 	case c.keepPartitions && (given || c.format != "json"):
 		return errors.New("--keep-partitions needs --format json, and excludes --partition")
+	case cmd.Flags().Changed("partitioner") && (given || c.keepPartitions):
+		return errors.New("--partitioner excludes --partition and --keep-partitions")
 	case !given:
 		c.partition = -1
 	}
 	return nil
-}
-
-// describe fetches the topic's Kafka settings, which a wpd.Client does not tell.
-func (c *topicAppendCommand) describe(cmd *cobra.Command) (*logv1.Topic, error) {
-	ctx, admin, done, err := connect.Admin(cmd)
-	if err != nil {
-		return nil, err
-	}
-	t, _, err := admin.Topic(ctx, asLogName(c.log))
-	if errors.Is(err, wpd.ErrNotFound) {
-		err = exit.Advise(err, "wpd topic create "+c.log+" makes it")
-	}
-	return t, connect.JoinDone(err, done)
 }
 
 func (c *topicAppendCommand) run(cmd *cobra.Command) (err error) {
@@ -123,16 +126,18 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // it was read only
-	described, err := c.describe(cmd)
-	if err != nil {
-		return err
-	}
-	ctx, client, done, err := connect.Client(cmd)
+	ctx, client, admin, done, err := connect.ClientAndAdmin(cmd)
 	if err != nil {
 		return err
 	}
 	a := newTopicAppending(cmd, c, opts)
 	defer func() { err = a.disconnect(done, err) }()
+	described, _, err := admin.Topic(ctx, asLogName(c.log)) // a wpd.Client does not tell the Kafka settings
+	if errors.Is(err, wpd.ErrNotFound) {
+		return exit.Advise(err, "wpd topic create "+c.log+" makes it")
+	} else if err != nil {
+		return err
+	}
 	if a.topic, err = openTopic(ctx, cmd, client, c.log); err != nil {
 		return err
 	} else if uint64(a.topic.Info.ID) != described.GetId() {
@@ -140,6 +145,7 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) (err error) {
 	} else if err := checkPartitions(a.topic, max(c.partition, 0)); err != nil {
 		return err
 	}
+	a.producer = topicio.NewProducer(admin, a.topic)
 	config := topics.Config{LogConfig: rpc.ConfigFrom(described.GetConfig()), Settings: settingsOf(described)}
 	f := startFeeder(in, nil, entryKeyFlags{}, func(r io.Reader) decoder { return newRecordDecoder(r, c, config, headers, a.warnOnce) })
 	defer f.close()

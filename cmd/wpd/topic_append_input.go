@@ -2,8 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
-	"fmt"
 	"io"
 	"regexp"
 	"time"
@@ -11,7 +9,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
@@ -28,11 +25,15 @@ type recordDecoder struct {
 	headers []wpd.Header // by -H
 	warn    func(string)
 
-	partition int // that the last record has named; -1: none
+	partition int    // that the last record has named; -1: none
+	batch     []byte // the last record as a Kafka batch; nil if it fits an entry
 }
 
 func newRecordDecoder(r io.Reader, c *topicAppendCommand, config topics.Config, headers []wpd.Header, warn func(string)) *recordDecoder {
-	limit := int(cmp.Or(config.EntryBytesMax, fragment.EntryBytesDefault))
+	limit := batchBytesMax(config)
+	if c.compressesToFit() {
+		limit = fragment.KafkaRawBytesMax
+	}
 	return &recordDecoder{flags: c, in: newDecoder(r, c.format, limit), config: config, headers: headers, warn: warn}
 }
 
@@ -42,13 +43,16 @@ func (d *recordDecoder) next() (wpd.Entry, uint64, error) {
 		r.Headers = append(r.Headers, d.headers...)
 		err = d.admit(&r)
 	}
+	e := r.Entry()
+	if err == nil {
+		d.batch, err = d.batchOf(r, e)
+	}
 	if err != nil {
 		if code, _ := exit.Classify(err); code == exit.Limit {
-			err = exit.Advise(err, "wpd topic set "+d.flags.log+" --entry-bytes-max raises max.message.bytes; this command takes up to 8MiB")
+			err = exit.Advise(err, "wpd topic set "+d.flags.log+" --config max.message.bytes=N raises the limit, up to 16000000; with --compress, it counts compressed bytes")
 		}
 		return wpd.Entry{}, number, err
 	}
-	e := r.Entry()
 	d.partition = r.Partition
 	return wpd.Entry{Headers: e.Headers, Data: e.Data}, number, nil
 }
@@ -110,11 +114,9 @@ func (d *recordDecoder) parseTime(text string) (time.Time, error) {
 
 // admit applies the topic's settings.
 func (d *recordDecoder) admit(r *records.Record) error {
-	switch size, most := r.BatchLen(), d.config.MessageBytesMax(); {
+	switch {
 	case r.Key == nil && d.config.Compacts():
 		return exit.Advise(malformed("it has no key, and the topic's cleanup.policy is compact"), `give keys with --key, --key-separator, or "key" in --format json`)
-	case size > most:
-		return exit.WithCode(exit.Limit, fmt.Errorf("it takes %s bytes as a Kafka batch, and the topic's max.message.bytes is %s", output.Count(size), output.Count(most)))
 	case d.flags.keepPartitions && r.Partition < 0:
 		return malformed(`it has no "partition", which --keep-partitions needs`)
 	case d.flags.keys.tombstone && !d.config.Compaction.Enabled:

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
@@ -40,24 +41,39 @@ type topicAppending struct {
 	refreshed   time.Time
 	partitioner topicio.Partitioner
 	writers     [topics.PartitionsMax]*wpd.Writer // each is opened for its first record
+	producer    *topicio.Producer
+	search      keySearch
+	unpublished []sentRecord // not yet in sent
 
 	// Owned by collect.
 	stored, unknown numberRanges
-	previous        uint64       // the number of the last record with an outcome
+	previous        uint64 // the number of the last record with an outcome
+	item            itemOutcome
 	used            map[int]bool // the partitions that have stored something
 }
 
 type sentRecord struct {
-	pending          *wpd.Pending
+	pending interface {
+		Wait(context.Context) (wpd.LSN, error)
+	}
 	number           uint64
 	partition, bytes int
+	more             bool // the same item of the input goes to a further partition
+}
+
+// itemOutcome joins the outcomes of the records that one item of the input has become.
+type itemOutcome struct {
+	number uint64
+	failed bool // a record is not known to be stored
+	effect bool // a record is stored, or may be
 }
 
 func newTopicAppending(cmd *cobra.Command, c *topicAppendCommand, opts []wpd.WriterOption) *topicAppending {
 	a := &topicAppending{
 		appending: newAppending(cmd, &c.appendCommand, nil), outageNotice: outageNotice{to: cmd}, flags: c, opts: opts,
 		sent: make(chan []sentRecord, chunksInFlight), used: make(map[int]bool),
-		refreshed: time.Now(), partitioner: topicio.Partitioner{Sticky: rand.IntN(1 << 30)},
+		refreshed: time.Now(), partitioner: topicio.Partitioner{Hash: c.hash, Sticky: rand.IntN(1 << 30)},
+		search: keySearch{deleting: make(map[string]bool)},
 	}
 	a.ofTopic = true
 	return a
@@ -73,15 +89,15 @@ func (a *topicAppending) warnOnce(text string) {
 }
 
 func (a *topicAppending) run(ctx context.Context, f *feeder) error {
-	err := a.drive(ctx, func(feeding, _ context.Context) error {
+	err := a.drive(ctx, func(feeding, waiting context.Context) error {
 		defer close(a.sent)
-		return a.handOver(feeding, f)
+		return a.handOver(feeding, waiting, f)
 	}, a.collect)
 	a.tell(err)
 	return a.partly(err)
 }
 
-func (a *topicAppending) handOver(ctx context.Context, f *feeder) error {
+func (a *topicAppending) handOver(ctx, waiting context.Context, f *feeder) error {
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
@@ -90,10 +106,13 @@ func (a *topicAppending) handOver(ctx context.Context, f *feeder) error {
 				return a.inputEnded(f)
 			}
 			a.refresh(ctx)
+			if err := a.searchKeys(ctx, c); err != nil {
+				return err
+			}
 			wrong := a.route(c)
 			if err := a.openWriters(ctx, c.partitions); err != nil {
 				return err
-			} else if err := cmp.Or(a.send(ctx, c), wrong); err != nil {
+			} else if err := cmp.Or(a.send(ctx, waiting, c), wrong); err != nil {
 				return err
 			}
 			f.done(c)
@@ -111,6 +130,7 @@ func (a *topicAppending) refresh(ctx context.Context) {
 	defer cancel()
 	// After an error the known partitions stay in use. Their writers report an outage or a deletion.
 	if known := len(a.topic.Partitions); a.topic.Refresh(ctx) == nil && len(a.topic.Partitions) > known {
+		a.search.index = nil
 		a.warnOnce(fmt.Sprintf("the topic now has %d partitions, so a key may go to another partition than before", len(a.topic.Partitions)))
 	}
 	a.refreshed = time.Now()
@@ -154,22 +174,64 @@ func (a *topicAppending) openWriters(ctx context.Context, partitions []int) erro
 }
 
 // send appends the routed records of a chunk, without waiting for their outcomes.
-func (a *topicAppending) send(ctx context.Context, c *chunk) error {
-	sent := make([]sentRecord, 0, len(c.partitions))
-	defer func() {
-		a.tally.launchBatch(len(sent))
-		a.sent <- sent
-	}()
-	for i, p := range c.partitions {
-		pending, err := a.submit(ctx, a.writers[p], c, i)
-		if pending != nil {
-			sent = append(sent, sentRecord{pending, c.numbers[i], p, len(c.entries[i].Data)})
-		}
+func (a *topicAppending) send(ctx, waiting context.Context, c *chunk) error {
+	a.unpublished = make([]sentRecord, 0, len(c.partitions))
+	defer a.publish()
+	for i, own := range c.partitions {
+		others, err := a.otherPartitions(ctx, c.entries[i])
 		if err != nil {
+			return err
+		}
+		for _, p := range others {
+			if err := a.sendTo(ctx, waiting, c, i, p); err != nil {
+				return err
+			}
+		}
+		if err := a.sendTo(ctx, waiting, c, i, own); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// sendTo appends record i of a chunk to a partition. Its own partition must come last.
+func (a *topicAppending) sendTo(ctx, waiting context.Context, c *chunk, i, partition int) error {
+	r := sentRecord{number: c.numbers[i], partition: partition, bytes: len(c.entries[i].Data), more: partition != c.partitions[i]}
+	if c.batches[i] != nil {
+		return a.sendBatch(ctx, waiting, r, c.batches[i])
+	}
+	pending, err := a.submit(ctx, a.writers[partition], c, i)
+	if pending != nil {
+		r.pending = pending
+		a.unpublished = append(a.unpublished, r)
+	}
+	if len(a.unpublished) == fragment.BatchEntriesMax {
+		a.publish()
+	}
+	return err
+}
+
+// publish passes the sent records on to collect. From then on, --patience bounds the wait for them.
+func (a *topicAppending) publish() {
+	if len(a.unpublished) > 0 {
+		a.tally.launchBatch(len(a.unpublished))
+		a.sent <- a.unpublished
+		a.unpublished = nil
+	}
+}
+
+// flush waits until all sent records are stored.
+func (a *topicAppending) flush(ctx context.Context) error {
+	a.publish()
+	for p, w := range a.writers[:len(a.topic.Partitions)] {
+		if w == nil {
+			continue
+		}
+		if err := w.Flush(ctx); err != nil {
+			return cmp.Or(context.Cause(ctx), topicio.InPartition(p, err))
+		}
+	}
+	return context.Cause(ctx)
 }
 
 // topicAckJSON tells of acknowledged records with consecutive offsets.
@@ -181,6 +243,7 @@ type topicAckJSON struct {
 
 // collect waits for the outcomes. Once ctx has ended, those that have not come count as unknown.
 func (a *topicAppending) collect(ctx context.Context) {
+	defer a.endItem(false) // the rest of its records were not sent
 	prints := output.WantsObjects(a.cmd)
 	for sent := range a.sent {
 		var acks []*topicAckJSON
@@ -210,17 +273,29 @@ func (a *topicAppending) await(ctx context.Context, r sentRecord) (offset int64,
 	lsn, err := r.pending.Wait(ctx)
 	if err == nil || errors.Is(err, wpd.ErrStored) {
 		err, a.used[r.partition] = nil, true
-		a.stored.add(a.previous, r.number)
 	} else {
-		if errors.Is(err, wpd.ErrUncertain) {
-			a.unknown.add(a.previous, r.number)
-		}
 		err = topicio.InPartition(r.partition, err)
 		a.stop(err)
 	}
-	a.previous = r.number
+	a.item.number = r.number
+	a.item.failed = a.item.failed || err != nil
+	a.item.effect = a.item.effect || err == nil || errors.Is(err, wpd.ErrUncertain)
+	if !r.more {
+		a.endItem(!a.item.failed)
+	}
 	a.tally.settle(1, int64(r.bytes), 0, err)
 	return int64(lsn) - 1, err == nil
+}
+
+// endItem lists the current item of the input. One that is stored in part counts as unknown.
+func (a *topicAppending) endItem(stored bool) {
+	if stored {
+		a.stored.add(a.previous, a.item.number)
+	} else if a.item.effect {
+		a.unknown.add(a.previous, a.item.number)
+	}
+	a.previous = a.item.number
+	a.item = itemOutcome{}
 }
 
 // tell sums up on stderr. Partitions fail apart, so after an error the stored part of the input may have gaps.
@@ -240,10 +315,10 @@ func (a *topicAppending) tell(err error) {
 	if errs.Has[*wpd.DataLossError](err) || errors.Is(err, wpd.ErrDeleted) {
 		state = "acknowledged, but no longer all there"
 	}
-	if c.stored > 0 {
+	if len(a.stored) > 0 {
 		fmt.Fprintf(w, "%s: %s %v\n", state, noun, a.stored)
 	}
-	if c.unknown > 0 {
+	if len(a.unknown) > 0 {
 		fmt.Fprintf(w, "may or may not be stored: %s %v\n", noun, a.unknown)
 	}
 	fmt.Fprintln(w, "the rest of the input is not stored")

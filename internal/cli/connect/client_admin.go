@@ -1,0 +1,37 @@
+package connect
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+)
+
+// ClientAndAdmin is Client and Admin at once. They share an embedded node, which can be opened only once.
+func ClientAndAdmin(cmd *cobra.Command) (context.Context, *wpd.Client, *client.Admin, func() error, error) {
+	var server Target
+	ctx, c, done, err := connect(cmd, func(t Target, ctx context.Context) (*wpd.Client, error) {
+		server = t
+		return t.Dial(ctx)
+	}, func(t Target, ctx context.Context) (*node.Node, func() error, error) {
+		n, err := t.open(ctx, node.Config{Listen: "127.0.0.1:0"})
+		if err != nil {
+			return nil, nil, err
+		}
+		server = t
+		server.Addrs = n.Addr().String()
+		return n, n.Close, nil
+	})
+	if err != nil {
+		return nil, nil, nil, nil, err
+	}
+	admin, err := server.DialAdmin(ctx)
+	if err != nil {
+		return nil, nil, nil, nil, errors.Join(err, done())
+	}
+	return ctx, c, admin, func() error { return errors.Join(admin.Close(), done()) }, nil
+}
