@@ -65,6 +65,9 @@ type Member struct {
 	// slots bounds the proposals and confirmations under way.
 	slots chan struct{}
 
+	// registered is set once the metadata have caught up, so that their incarnation is final.
+	registered atomic.Bool
+
 	failed    chan struct{} // closed by the first fail
 	failOnce  sync.Once
 	cause     error // why it failed; set before failed is closed
@@ -118,6 +121,7 @@ func Open(ctx context.Context, c Config) (_ *Member, err error) {
 	if err := m.metrics.register(c.Registerer, m.machine); err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
+	m.registered.Store(true)
 	m.openSpace()
 	m.logger.Info("cluster member is ready", "identity", m.me.Identity, "boot", m.boot.Number, "cluster", m.me.Cluster)
 	return m, nil

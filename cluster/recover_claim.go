@@ -36,7 +36,8 @@ func highestIncarnation(ctx context.Context, o Objects, above uint64) (highest u
 
 // CheckIncarnation returns an *OverError if a later incarnation than this node's has been
 // claimed. A writer must call it after it has created a chain's opening, and before it writes
-// a fragment. If the check passes, any later recovery will find the chain.
+// a fragment. If the check passes, any later recovery will find the chain. An open member
+// also fails with the *OverError, so that it commits and confirms nothing more.
 func (m *Member) CheckIncarnation(ctx context.Context) error {
 	mine := m.Incarnation()
 	n, err := highestIncarnation(ctx, m.config.Bucket, mine)
@@ -47,6 +48,9 @@ func (m *Member) CheckIncarnation(ctx context.Context) error {
 	var there incarnationObject
 	if found, err := readJSON(ctx, m.config.Bucket, over.Key, &there); found && err == nil {
 		over.By = there.Identity // for the message only
+	}
+	if m.registered.Load() {
+		m.fail(over)
 	}
 	return over
 }

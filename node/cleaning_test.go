@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/idletest"
 	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/node"
@@ -164,9 +165,10 @@ func TestCleaningInTheBackground(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		l.has(l.all[2:])
 		time.Sleep(5 * time.Second)
-		before := node.StoreRequests(c.node)
+		var requests idletest.Requests
+		c.p.Faults.Hook(requests.Hook)
 		time.Sleep(5 * time.Second)
-		require.Equal(c, before, node.StoreRequests(c.node), "an idle log costs nothing")
+		require.Zero(c, requests.Load(), "an idle log costs nothing")
 	})
 }
 

@@ -26,7 +26,7 @@ func (n *Node) leave(ctx context.Context) {
 	default:
 		return // Open has failed
 	}
-	if n.peers == nil {
+	if n.peers == nil || superseded(n.member) != nil {
 		return
 	}
 	n.setDraining(true)
@@ -68,7 +68,7 @@ var errLeaderless = errors.New("no majority of the nodes is there any more")
 // closeLogs flushes and seals. A seal needs a majority, which the last nodes of a cluster
 // that stops do not have. That is no error if all entries are in the bucket: the next start seals.
 func (n *Node) closeLogs(ctx context.Context) error {
-	if n.alone() {
+	if n.alone() || superseded(n.member) != nil {
 		return n.logs.Close(ctx)
 	}
 	err := n.closeLogsWhileLed(ctx)

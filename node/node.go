@@ -202,6 +202,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	}
 	n.closers = append(n.closers, n.closeLogs)
 	n.wg.Go(n.watch)
+	n.wg.Go(func() { watchForRecovery(n.draining, n.store.Background(), n.member, c.Logger) })
 	n.wg.Go(n.sweepFirst)
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)
@@ -213,10 +214,16 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	return nil
 }
 
-// watch stops writing when the metadata has failed.
+// watch stops writing when the metadata has failed. After a recovery elsewhere it ends reads too,
+// because they would lack newer entries.
 func (n *Node) watch() {
 	select {
 	case <-n.member.Failed():
+		if err := superseded(n.member); err != nil {
+			n.router.Refuse(err)
+			n.logs.Fail(err)
+			return
+		}
 		n.logs.Fail(n.member.Err())
 	case <-n.draining.Done():
 	}
@@ -240,7 +247,8 @@ func (n *Node) Logs() *wal.Service { return n.logs }
 
 // Failed is closed when the node can't write any more: something foreign
 // stands in its chain, its metadata can't be trusted, or nobody can reach it.
-// Err says why. Close it then.
+// Err says why. Close it then. If its bucket was recovered elsewhere, Err is a
+// *cluster.OverError, and all calls fail with that cause, reads too.
 func (n *Node) Failed() <-chan struct{} { return n.logs.Failed() }
 
 // Err says why Failed is closed.

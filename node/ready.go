@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/cluster"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/router"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -74,23 +72,12 @@ func (n *Node) awaitsVote() bool {
 }
 
 // checkStore reads a byte of an object that must be there. It also stops a node that a
-// recovery has superseded, which would otherwise find that out only at its next write.
+// recovery has superseded.
 func (n *Node) checkStore(ctx context.Context) error {
 	if _, _, err := n.store.ReadRange(ctx, clusterKey, 0, 1); err != nil {
 		return err
 	}
-	// A read costs a tenth of the listing that CheckIncarnation makes.
-	_, _, err := n.store.ReadRange(ctx, fragment.IncarnationKey(n.member.Incarnation()+1), 0, 1)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err == nil {
-		err = n.member.CheckIncarnation(ctx)
-	}
-	if _, over := errors.AsType[*cluster.OverError](err); over {
-		n.logs.Fail(err)
-	}
-	return err
+	return checkForRecovery(ctx, n.store, n.member)
 }
 
 // storeCheck finds out whether the store answers, and remembers it for a while,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
+	"github.com/wpd-io/wpd/internal/idletest"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
@@ -266,19 +267,16 @@ func TestStreamIdleReaders(t *testing.T) {
 			readers.Go(func() { bodies[i] = c.do(other, "GET", "s?live=sse&offset=-1", "").Body.String() })
 		}
 		time.Sleep(5 * time.Second)
-		requests := func() (n uint64) {
-			for _, i := range c.All() {
-				n += node.StoreRequests(c.Node(i).Node())
-			}
-			return n
+		var requests idletest.Requests
+		for _, i := range c.All() {
+			c.Node(i).Faults.Hook(requests.Hook)
 		}
-		before := requests()
-		require.NotZero(t, before)
 		time.Sleep(45 * time.Second)
-		require.Equal(t, before, requests())
+		require.Zero(t, requests.Load())
 		c.Kill(c.Writer("s"))
 		c.want(200, other, "POST", "s", "1", producerHeaders(0, 0, "Stream-Closed", "true")...)
 		readers.Wait()
+		require.NotZero(t, requests.Load())
 		for _, body := range bodies {
 			require.Contains(t, body, "data:[0]\n")
 			require.Contains(t, body, "data:[1]\n")

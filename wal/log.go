@@ -224,8 +224,8 @@ func (s *Service) logHere(id fragment.LogID) (*log, error) {
 	s.mu.RLock()
 	l := s.logs[id]
 	s.mu.RUnlock()
-	if s.tasks.Closed() {
-		return nil, api.ErrClosed
+	if err := s.tasks.Err(); err != nil {
+		return nil, err
 	}
 	if l != nil {
 		return l, nil

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -120,10 +121,21 @@ func (s *Service) free() {
 	s.metrics.Unregister()
 }
 
-// Fail stops this node's writing, because a component that it depends on has failed.
-func (s *Service) Fail(err error) { s.chains.Fail(err) }
+// Fail stops this node's writing, because a component that it depends on has failed. If err matches api.ErrClosed,
+// reads end with it too, and batches whose create has not begun are given up.
+func (s *Service) Fail(err error) {
+	if !errors.Is(err, api.ErrClosed) {
+		s.chains.Fail(err)
+		return
+	}
+	s.tasks.Refuse(err)
+	for _, l := range s.allLogs() {
+		l.read.Wake()
+	}
+	s.chains.Abandon(err)
+}
 
-// Failed is closed when this node can't write any more; Err says why. Reads go on.
+// Failed is closed when this node can't write any more; Err says why. Reads go on, unless Fail has ended them.
 func (s *Service) Failed() <-chan struct{} { return s.chains.Failed() }
 
 // Err says why Failed is closed.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/idletest"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -26,15 +26,12 @@ func (w *world) lags(at int, group string) []int64 {
 // requireIdle lets the nodes take two samples.
 func (w *world) requireIdle() {
 	w.Helper()
-	requests := func() (n int) {
-		for _, i := range w.Up() {
-			n += w.Node(i).Faults.Count(blobtest.Any)
-		}
-		return n
+	var requests idletest.Requests
+	for _, i := range w.Up() {
+		w.Node(i).Faults.Hook(requests.Hook)
 	}
-	before := requests()
 	time.Sleep(2 * sampleEvery)
-	require.Equal(w, before, requests(), "requests to the bucket")
+	require.Zero(w, requests.Load(), "requests to the bucket")
 }
 
 func TestLagHistory(t *testing.T) {

@@ -41,7 +41,7 @@ func (s *Router) appendInOrder(ctx context.Context, r api.AppendRequest, done fu
 // Otherwise it does nothing and returns false.
 func (s *Router) appendNow(ctx context.Context, r api.AppendRequest, done func(api.Ack, error)) (bool, error) {
 	logs := s.Local()
-	if logs == nil {
+	if logs == nil || s.serving.Err() != nil {
 		return false, nil
 	}
 	addr, ok := s.knownWriter(ctx, r.Log)

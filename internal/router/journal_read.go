@@ -149,6 +149,8 @@ func (st *routedStream) openRemote(ctx context.Context) (done bool, err error) {
 			select {
 			case <-changed:
 			case <-left.Done():
+			case <-s.serving.Done():
+				return
 			}
 		}
 	}()

@@ -50,6 +50,9 @@ type Router struct {
 	logs    *wal.Service
 	started chan struct{} // closed once logs and history are set
 
+	serving context.Context // ends with Refuse, whose error is its cause
+	refuse  context.CancelCauseFunc
+
 	history     positions.History
 	incarnation uint64 // the id of the current one
 
@@ -65,6 +68,7 @@ type Router struct {
 // parts exist, so those are added by SetPeers, SetMeta and Start.
 func New(c Config) *Router {
 	s := &Router{cfg: c, started: make(chan struct{})}
+	s.serving, s.refuse = context.WithCancelCause(context.Background())
 	s.streams = &Streams{router: s, calls: make(chan struct{}, forwardedCallsMax), waits: make(chan struct{}, forwardedWaitsMax)}
 	s.topics = &Topics{router: s}
 	s.topics.queues.init()
@@ -88,6 +92,9 @@ func (s *Router) Start(logs *wal.Service, history positions.History) {
 	s.logs, s.history, s.incarnation = logs, history, history.Current()
 	s.topics.start(func() { close(s.started) })
 }
+
+// Refuse makes all further calls fail with err, and ends the reads at other nodes.
+func (s *Router) Refuse(err error) { s.refuse(err) }
 
 // Close ends the calls to other nodes. No new call may arrive.
 func (s *Router) Close() error {
@@ -121,6 +128,9 @@ func (s *Router) Local() *wal.Service {
 
 // AwaitLocal is Local, but waits for Start.
 func (s *Router) AwaitLocal(ctx context.Context) (*wal.Service, error) {
+	if s.serving.Err() != nil {
+		return nil, context.Cause(s.serving)
+	}
 	if logs := s.Local(); logs != nil {
 		return logs, nil
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/idletest"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
@@ -89,16 +89,13 @@ func TestIdleFollowers(t *testing.T) {
 		_, reads := w.Stats()
 		require.Equal(t, logs*(each+1), reads)
 
-		asked := 0
-		w.node.Faults.Hook(func(context.Context, blobtest.Op) error {
-			asked++
-			return nil
-		})
+		var asked idletest.Requests
+		w.node.Faults.Hook(asked.Hook)
 		bytes := func() float64 { return w.metric("wpd_rpc_received_bytes_total") + w.metric("wpd_rpc_sent_bytes_total") }
 		quiet := bytes()
 		time.Sleep(10 * time.Minute)
 		synctest.Wait()
-		require.Zero(t, asked, "requests to the store")
+		require.Zero(t, asked.Load(), "requests to the store")
 		pings := (bytes() - quiet) / w.metric("wpd_rpc_connections")
 		const ping = 9 + 8 // bytes, there and back
 		require.InDelta(t, 2*ping*float64(10*time.Minute/rpc.ServerPingEvery), pings, 2*ping, "bytes of keepalives on a connection")
@@ -113,7 +110,7 @@ func TestIdleFollowers(t *testing.T) {
 			got, _ := x.chunk().entries(t, ids[i%logs])
 			require.Equal(t, []string{"news"}, got)
 		}
-		require.Positive(t, asked)
+		require.Positive(t, asked.Load())
 		w.node.Faults.Hook(nil)
 	})
 }

@@ -21,7 +21,7 @@ const (
 )
 
 // healthService is gRPC's health service, brought up to date by Config.Health. It asks only
-// while a client does, so that an idle node makes no requests to its bucket.
+// while a client does, so that an idle node does not pay for its requests to the bucket.
 type healthService struct {
 	*health.Server
 	s *Server

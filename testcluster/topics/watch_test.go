@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/idletest"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -66,12 +66,13 @@ func TestNoWakeUpIsLost(t *testing.T) {
 				_, err := watcher.Bounds(w.Context(), p.Log)
 				require.NoError(w, err)
 			}
-			reads := w.Node(0).Faults.Count(blobtest.Read)
+			var requests idletest.Requests
+			w.Node(0).Faults.Hook(requests.Hook)
 			select {
 			case <-watcher.Changed():
 			case <-time.After(10 * time.Second):
 				quiet = true
-				require.Equal(w, reads, w.Node(0).Faults.Count(blobtest.Read))
+				require.Zero(w, requests.Load())
 			}
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -183,7 +184,7 @@ func serverCases(scale float64) []benchCase {
 		of(caseSync, "p50 ≤ 2 × a raw create", oneByOne(2)),
 		of(caseTail, "p50 ≤ append's + 1 ms; p99 ≤ 2 × a raw create's + 2 ms", tailed),
 		of(caseRead, "≥ 500 MB/s; RSS ≤ 450 MiB", readAt(500, rssGoalServer)),
-		of(caseFollowers, "≤ 64 KiB each; no store requests; RSS before ≤ 64 MiB", idleFollowers),
+		of(caseFollowers, "≤ 64 KiB each; only the check for a recovery at the store; RSS before ≤ 64 MiB", idleFollowers),
 		of(caseSiege, "p99s ≤ 2 × their usual; RSS + ≤ 64 MiB", besieged),
 	}
 }
@@ -206,10 +207,11 @@ func besieged(r caseResult, _ map[string]caseResult) (string, bool) {
 
 func idleFollowers(r caseResult, _ map[string]caseResult) (string, bool) {
 	f := r.followers
+	recoveryChecks := uint64(math.Ceil(f.Seconds / 3)) // every node makes one each 3 s
 	requests := "store requests not known"
 	if f.StoreRequests != nil {
 		requests = output.Plural(int(*f.StoreRequests), "store request") + " in " + output.Duration(output.Seconds(f.Seconds))
 	}
 	return fmt.Sprintf("%s each; %s; RSS before %s", output.Size(int64(f.BytesEach)), requests, output.Size(f.RSSBefore)),
-		f.BytesEach <= 64<<10 && f.StoreRequests != nil && *f.StoreRequests == 0 && f.RSSBefore <= rssGoalServerIdle
+		f.BytesEach <= 64<<10 && f.StoreRequests != nil && *f.StoreRequests <= recoveryChecks && f.RSSBefore <= rssGoalServerIdle
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records/recordtest"
+	"github.com/wpd-io/wpd/internal/idletest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -119,11 +120,12 @@ func TestFetchWaits(t *testing.T) {
 		req := kafkatest.FetchRequest("t", 0, make([]int64, 100)...)
 		req.MaxWaitMillis = 3000
 		kafkatest.Ask[*kmsg.FetchResponse](conn, req)
-		faults, began := c.Node(0).Faults, time.Now()
-		reads := faults.Count(blobtest.Read)
+		var requests idletest.Requests
+		c.Node(0).Faults.Hook(requests.Hook)
+		began := time.Now()
 		kafkatest.Ask[*kmsg.FetchResponse](conn, req)
 		require.InDelta(t, 3, time.Since(began).Seconds(), 0.1)
-		require.Equal(t, reads, faults.Count(blobtest.Read), "an idle consumer reads nothing")
+		require.Zero(t, requests.Load(), "an idle consumer reads nothing")
 
 		req.MinBytes, began = 100, time.Now()
 		require.NoError(t, conn.Send(req))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/idletest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal"
@@ -26,6 +27,7 @@ type world struct {
 	t     *testing.T
 	mem   *blobtest.Mem
 	world *testcluster.World
+	made  idletest.Requests
 }
 
 func newWorld(t *testing.T, cycles time.Duration) *world {
@@ -43,6 +45,7 @@ func (w *world) start() {
 	var err error
 	w.Proc, err = w.world.Start(w.t.Context())
 	require.NoError(w.t, err)
+	w.Faults.Hook(w.made.Hook)
 }
 
 func (w *world) restart() {
@@ -62,12 +65,7 @@ func (w *world) log(name string) *wpd.Log {
 	return log
 }
 
-func (w *world) requests() (n int) {
-	for _, k := range []blobtest.Kind{blobtest.Create, blobtest.Read, blobtest.List, blobtest.Delete} {
-		n += w.Faults.Count(k)
-	}
-	return n
-}
+func (w *world) requests() int { return int(w.made.Load()) }
 
 // stored is a batch as the log has it.
 type stored struct {

@@ -41,6 +41,18 @@ func (s *Set) Stop() (end func(context.Context) error) {
 	}
 }
 
+// Abandon is Fail for a node whose metadata will never show the seals of its chains. It starts no further create, and
+// answers the waiting appends.
+func (s *Set) Abandon(err error) {
+	s.Fail(err)
+	s.mu.RLock()
+	all := slices.Collect(maps.Values(s.chains))
+	s.mu.RUnlock()
+	for _, c := range all {
+		c.Writer.Stop()
+	}
+}
+
 // unsealedError says that all entries of a chain are in the bucket, but that it has no seal.
 type unsealedError struct{ error }
 

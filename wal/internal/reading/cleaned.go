@@ -101,7 +101,10 @@ type cleanedPart struct {
 
 // enterBase makes st.cleaned read the base that holds st.next.
 func (st *stream) enterBase(ctx context.Context, m *fsm.Log) error {
-	if st.ahead.closed || st.s.tasks.Closed() {
+	if err := st.s.tasks.Err(); err != nil {
+		return err
+	}
+	if st.ahead.closed {
 		return api.ErrClosed
 	}
 	if st.cleaned.log == m.Base.Log {

@@ -72,8 +72,8 @@ func (s *Service) awaitWatchedTail(ctx context.Context, l *Log, most time.Durati
 		durable, deleted, moved := l.durable, l.deleted, l.moved
 		l.mu.Unlock()
 		switch {
-		case s.tasks.Closed():
-			return api.ErrClosed
+		case s.tasks.Err() != nil:
+			return s.tasks.Err()
 		case deleted:
 			return fmt.Errorf("log %d: %w", l.id, api.ErrDeleted)
 		case enough(durable):

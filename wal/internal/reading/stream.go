@@ -168,8 +168,8 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 		return 0, 0, err
 	}
 	switch {
-	case s.tasks.Closed():
-		return 0, 0, api.ErrClosed
+	case s.tasks.Err() != nil:
+		return 0, 0, s.tasks.Err()
 	case behind(tail):
 	case st.r.Follow:
 		st.ahead.tailing = true

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Backoff paces the retries of a step that must succeed in the end.
@@ -15,11 +16,12 @@ var Backoff = retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
 
 // Group is a set of goroutines that end together. Safe for concurrent use.
 type Group struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	mu     sync.RWMutex // orders Go and Close
-	closed atomic.Bool
+	ctx     context.Context
+	cancel  context.CancelFunc
+	wg      sync.WaitGroup
+	mu      sync.RWMutex // orders Go and Close
+	closed  atomic.Bool
+	refusal atomic.Pointer[error]
 }
 
 // New returns an empty Group.
@@ -54,6 +56,20 @@ func (g *Group) Close() bool {
 
 // Closed reports whether Close was called.
 func (g *Group) Closed() bool { return g.closed.Load() }
+
+// Refuse sets what Err returns from now on. The goroutines go on.
+func (g *Group) Refuse(err error) { g.refusal.Store(&err) }
+
+// Err says why the service takes no more calls; nil while it does.
+func (g *Group) Err() error {
+	if err := g.refusal.Load(); err != nil {
+		return *err
+	}
+	if g.Closed() {
+		return api.ErrClosed
+	}
+	return nil
+}
 
 // Stop ends the context and waits for the goroutines.
 func (g *Group) Stop() {

@@ -1,0 +1,22 @@
+// Package idletest counts requests to the bucket, for tests of what an idle node costs.
+package idletest
+
+import (
+	"context"
+	"strings"
+	"sync/atomic"
+
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// Requests counts all requests but the read with which each node looks for a recovery.
+type Requests struct{ atomic.Int64 }
+
+// Hook is for blobtest.Faults.Hook.
+func (r *Requests) Hook(_ context.Context, op blobtest.Op) error {
+	if op.Kind != blobtest.Read || !strings.HasPrefix(op.Key, fragment.IncarnationsPrefix()) {
+		r.Add(1)
+	}
+	return nil
+}

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// recoveryCheckEvery leaves 2 s for the requests, of the 5 s in which a superseded node stops.
+	recoveryCheckEvery   = 3 * time.Second
+	recoveryCheckTimeout = 10 * time.Second
+)
+
+// watchForRecovery makes the member fail when a recovery has claimed the next incarnation. Only
+// the bucket tells: the recovery may be unable to reach this node, or to overtake its writes with
+// a seal. It returns when the member has failed or ctx ends.
+func watchForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.Member, logger *slog.Logger) {
+	tick := time.NewTicker(recoveryCheckEvery)
+	defer tick.Stop()
+	failing := false
+	for {
+		select {
+		case <-tick.C:
+		case <-m.Failed():
+			return
+		case <-ctx.Done():
+			return
+		}
+		err := checkForRecovery(ctx, store, m)
+		if ctx.Err() != nil || m.Err() != nil {
+			return
+		}
+		if err != nil && !failing {
+			logger.Warn("this node cannot check whether its bucket was recovered elsewhere", "err", err)
+		}
+		failing = err != nil
+	}
+}
+
+// checkForRecovery is Member.CheckIncarnation for the price of a read, a tenth of that of a listing.
+func checkForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.Member) error {
+	ctx, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
+	defer cancel()
+	_, _, err := store.ReadRange(ctx, fragment.IncarnationKey(m.Incarnation()+1), 0, 1)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return m.CheckIncarnation(ctx)
+}
+
+// superseded returns the error of all calls once a recovery has superseded the member, and
+// nil before. It matches ErrClosed, so that the node's own Writers and Readers do not retry.
+func superseded(m *cluster.Member) error {
+	over, ok := errors.AsType[*cluster.OverError](m.Err())
+	if !ok {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", api.ErrClosed, over)
+}
