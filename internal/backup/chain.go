@@ -107,8 +107,12 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 	if err != nil {
 		return err
 	}
+	_, unsealed := p.tails[uint64(have.epoch)]
 	for _, s := range x.States {
 		p.reach(s.Log, s.Attachment, s.End)
+		if unsealed {
+			p.latest[logOnChain{s.Log, have.epoch}] = s.Attachment
+		}
 	}
 	rows := make(map[fragment.ObjectID][]row)
 	for _, l := range x.Logs {

@@ -38,8 +38,9 @@ type pass struct {
 	suspect map[string]bool // objects that an earlier pass stored damaged; read-only
 
 	// These belong to the goroutine that walks.
-	tails map[uint64]uint64                    // see contents.Tails
-	ends  map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
+	tails  map[uint64]uint64                    // see contents.Tails
+	ends   map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
+	latest map[logOnChain]fragment.Attachment   // by the indexes of unsealed chains
 
 	mu           sync.Mutex // guards what follows
 	report       *Report
@@ -48,10 +49,16 @@ type pass struct {
 	damagedTotal uint64
 }
 
+type logOnChain struct {
+	log   fragment.LogID
+	chain fragment.Epoch
+}
+
 // run returns checkpoint.ErrStale if collection has deleted something that the pass needs.
 func (p *pass) run(ctx context.Context) error {
 	p.memory = semaphore.NewWeighted(bytesAtOnce)
 	p.suspect, p.tails, p.ends = make(map[string]bool), make(map[uint64]uint64), make(map[fragment.Attachment]fragment.LSN)
+	p.latest = make(map[logOnChain]fragment.Attachment)
 	for c := range p.state.Chains() {
 		p.ofCuts += uint64(len(cutsOf(c)))
 	}
@@ -174,6 +181,11 @@ func (p *pass) checkEnds() {
 			check(l, x.Epoch, x.Attachment, x.First, x.End)
 		}
 		for _, x := range l.Extents {
+			// Compaction drops a trimmed extent's rows, and keeps only a log's last state. That
+			// state proves that the chain reaches beyond the log's earlier extents.
+			if x.End <= l.First && x.Attachment < p.latest[logOnChain{l.ID, x.Epoch}] {
+				continue
+			}
 			check(l, x.Epoch, x.Attachment, x.First, cmp.Or(x.End, l.First))
 		}
 	}
