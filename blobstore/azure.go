@@ -2,8 +2,10 @@ package blobstore
 
 import (
 	"context"
+	"net/http"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/streaming"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/to"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blob"
@@ -23,13 +25,17 @@ func (s *azureStore) Create(ctx context.Context, key string, parts [][]byte) err
 	ctx, sending := withBodies(ctx)
 	defer sending.wait()
 	body := streaming.NopCloser(newPartsReader(parts))
-	_, err := s.client.NewBlockBlobClient(key).Upload(ctx, body, &blockblob.UploadOptions{
+	var res *http.Response
+	_, err := s.client.NewBlockBlobClient(key).Upload(policy.WithCaptureResponse(ctx, &res), body, &blockblob.UploadOptions{
 		HTTPHeaders: &blob.HTTPHeaders{BlobContentType: to.Ptr(contentType)},
 		AccessConditions: &blob.AccessConditions{
 			ModifiedAccessConditions: &blob.ModifiedAccessConditions{IfNoneMatch: to.Ptr(azcore.ETagAny)},
 		},
 	})
-	return classifyCreate(ctx, s, key, err)
+	if err != nil {
+		return classifyCreate(ctx, s, key, err)
+	}
+	return etagReceipt(res).confirm(ctx, s, key, parts)
 }
 
 func (s *azureStore) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/bits"
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
@@ -12,7 +13,8 @@ import (
 // Create stores the concatenation of parts under key, if nothing is there.
 //
 //   - nil: exactly these bytes are stored, and durable. An existing object with the same length and the same first and
-//     last 64 bytes counts as this call's own, from an attempt whose response was lost.
+//     last 64 bytes counts as this call's own, from an attempt whose response was lost. A response counts only with
+//     the store's proof, such as an ETag; without it the object is read back.
 //   - [ExistsError] (fs.ErrExist): a different object has the key, and nothing was stored.
 //   - [KeyError] ([ErrKey]), [ErrTooLarge]: nothing was done.
 //   - [UnknownError] ([ErrUnknown]): ctx ended first, or the outcome cannot be known until a restart
@@ -72,7 +74,7 @@ func (b *Bucket) create(ctx context.Context, a *attempts, key string, parts [][]
 		case throttled(err):
 			// Reading back would add load to the store. The next attempt reveals the outcome.
 		default:
-			settled, rerr := b.settle(ctx, a, key, parts)
+			settled, rerr := b.settle(ctx, a, key, parts, err)
 			if settled {
 				return rerr
 			}
@@ -99,8 +101,14 @@ func (b *Bucket) createOnce(ctx context.Context, key string, parts [][]byte) err
 
 // settle reads back the key after a failed create. The outcome is settled if it holds these bytes (a nil error) or
 // different ones (an *ExistsError). Otherwise err is the error of the read, if any.
-func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]byte) (settled bool, err error) {
-	switch state, exists, err := b.readBack(ctx, key, parts); {
+func (b *Bucket) settle(ctx context.Context, a *attempts, key string, parts [][]byte, failure error) (settled bool, err error) {
+	state, exists, err := readBack(ctx, b.readOnce, key, parts)
+	if state == keyOther && !errors.Is(failure, fs.ErrExist) {
+		// The store has not said that the key is taken, and a proxy may have answered the read. Its page
+		// passes for an object only at offset 0.
+		_, _, err = b.readOnce(ctx, key, 1, 1)
+	}
+	switch {
 	case err != nil:
 		return false, err
 	case state == keyOwn:

@@ -85,6 +85,9 @@ func (f *foreign) Create(ctx context.Context, key string, parts [][]byte) error 
 			err = cerr
 		}
 	}
+	if err == nil { // gocloud does not pass the store's proof on
+		return receiptBare.confirm(ctx, f, key, parts)
+	}
 	if _, answered := answerOf(err); answered {
 		return classifyCreate(ctx, f, key, err)
 	}

@@ -60,6 +60,7 @@ type flawed struct {
 	driver.Bucket
 	readsLost, listsLost bool // they fail with the code NotFound
 	writesFail           bool // after the first part
+	writesLost           bool // they succeed under another key
 }
 
 var errLost = errors.New("no such host")
@@ -86,6 +87,9 @@ func (f *flawed) ListPaged(ctx context.Context, o *driver.ListOptions) (*driver.
 }
 
 func (f *flawed) NewTypedWriter(ctx context.Context, key, contentType string, o *driver.WriterOptions) (driver.Writer, error) {
+	if f.writesLost {
+		key = "lost"
+	}
 	w, err := f.Bucket.NewTypedWriter(ctx, key, contentType, o)
 	if f.writesFail {
 		w = failingWriter{w}
@@ -108,6 +112,10 @@ func TestForeignDriverIsNotTrusted(t *testing.T) {
 	defer own.Close()
 	b := blobstore.FromGoCloud(own, blobstore.Options{MaxAttempts: 1})
 	require.NoError(t, b.Create(t.Context(), "k", []byte("x")))
+
+	f.writesLost = true
+	require.ErrorContains(t, b.Raw().Create(t.Context(), "absent", [][]byte{{1}}), "does not prove")
+	f.writesLost = false
 
 	f.writesFail = true
 	require.ErrorContains(t, b.Raw().Create(t.Context(), "part", [][]byte{{1}, {2}}), "no such host")

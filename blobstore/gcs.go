@@ -2,6 +2,7 @@ package blobstore
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"iter"
 	"net/http"
@@ -45,8 +46,25 @@ func (s *gcsStore) Create(ctx context.Context, key string, parts [][]byte) error
 	if err := googleapi.CheckResponse(res); err != nil {
 		return classifyCreate(ctx, s, key, err)
 	}
-	_, err = io.Copy(io.Discard, res.Body) // frees the connection for the next
-	return err
+	body, err := io.ReadAll(io.LimitReader(res.Body, gcsAnswerBytesMax))
+	if err != nil {
+		return err
+	}
+	return gcsReceipt(body).confirm(ctx, s, key, parts)
+}
+
+// gcsAnswerBytesMax is far more than an object's metadata takes.
+const gcsAnswerBytesMax = 64 << 10
+
+func gcsReceipt(body []byte) receipt {
+	if len(body) == 0 {
+		return receiptBare
+	}
+	var object struct{ Generation json.Number }
+	if err := json.Unmarshal(body, &object); err != nil || object.Generation == "" {
+		return receiptPage
+	}
+	return receiptProof
 }
 
 func (s *gcsStore) ReadRange(ctx context.Context, key string, offset, length int64) ([]byte, int64, error) {
@@ -114,8 +132,24 @@ func (s *gcsStore) List(ctx context.Context, prefix, after string) iter.Seq2[str
 	}
 }
 
+// Delete sends the request itself, because the SDK does not tell the status of a success.
 func (s *gcsStore) Delete(ctx context.Context, key string) error {
-	return classifyObject(s.service.Objects.Delete(s.bucket, key).Context(ctx).Do())
+	at := googleapi.ResolveRelative(s.service.BasePath, "b/{bucket}/o/{object}")
+	req, err := http.NewRequestWithContext(ctx, http.MethodDelete, at, nil)
+	if err != nil {
+		return err
+	}
+	googleapi.Expand(req.URL, map[string]string{"bucket": s.bucket, "object": key})
+	req.Header.Set("User-Agent", agent)
+	res, err := s.http.Do(req)
+	if err != nil {
+		return classify(err)
+	}
+	defer googleapi.CloseBody(res)
+	if err := googleapi.CheckResponse(res); err != nil {
+		return classifyObject(err)
+	}
+	return confirmDelete(ctx, s, key, res.StatusCode)
 }
 
 // Close ends the connections.

@@ -20,10 +20,13 @@ const (
 	keyOther
 )
 
+// readFunc is one attempt of a read, as [Raw.ReadRange].
+type readFunc func(ctx context.Context, key string, offset, length int64) ([]byte, int64, error)
+
 // readBack compares what is under key with parts: length and both ends.
-func (b *Bucket) readBack(ctx context.Context, key string, parts [][]byte) (keyState, *ExistsError, error) {
+func readBack(ctx context.Context, read readFunc, key string, parts [][]byte) (keyState, *ExistsError, error) {
 	n := size(parts)
-	got, has, err := b.readOnce(ctx, key, 0, endBytes)
+	got, has, err := read(ctx, key, 0, endBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return keyFree, nil, nil
 	}
@@ -35,7 +38,7 @@ func (b *Bucket) readBack(ctx context.Context, key string, parts [][]byte) (keyS
 		return keyOther, other, nil
 	}
 	if n > endBytes {
-		got, has, err = b.readOnce(ctx, key, n-endBytes, endBytes)
+		got, has, err = read(ctx, key, n-endBytes, endBytes)
 		if errors.Is(err, fs.ErrNotExist) {
 			return keyFree, nil, nil // deleted between the two reads
 		}

@@ -10,9 +10,12 @@ import (
 	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go/middleware"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
@@ -36,13 +39,16 @@ type s3Store struct {
 // later ones.
 func (s *s3Store) Create(ctx context.Context, key string, parts [][]byte) error {
 	withMD5 := s.needsMD5.Load()
-	err := s.put(ctx, key, parts, withMD5)
+	got, err := s.put(ctx, key, parts, withMD5)
 	if !withMD5 && mayNeedChecksum(err) {
-		if err = s.put(ctx, key, parts, true); !mayNeedChecksum(err) {
+		if got, err = s.put(ctx, key, parts, true); !mayNeedChecksum(err) {
 			s.needsMD5.Store(true)
 		}
 	}
-	return classify(err)
+	if err != nil {
+		return classify(err)
+	}
+	return got.confirm(ctx, s, key, parts)
 }
 
 // mayNeedChecksum reports whether a create was refused as S3 and compatible stores
@@ -52,7 +58,7 @@ func mayNeedChecksum(err error) bool {
 	return ok && a.status == http.StatusBadRequest && (a.code == "InvalidRequest" || a.code == "MissingContentMD5")
 }
 
-func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 bool) error {
+func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 bool) (receipt, error) {
 	ctx, sending := withBodies(ctx)
 	defer sending.wait()
 	in := &s3.PutObjectInput{
@@ -72,8 +78,16 @@ func (s *s3Store) put(ctx context.Context, key string, parts [][]byte, withMD5 b
 		}
 		in.ContentMD5 = aws.String(base64.StdEncoding.EncodeToString(sum.Sum(nil)))
 	}
-	_, err := s.client.PutObject(ctx, in, s.unsigned)
-	return err
+	out, err := s.client.PutObject(ctx, in, s.unsigned)
+	if err != nil {
+		return receiptBare, err
+	}
+	return etagReceipt(s3Response(out.ResultMetadata)), nil
+}
+
+// s3Response returns the response of a call that has succeeded.
+func s3Response(result middleware.Metadata) *http.Response {
+	return awsmiddleware.GetRawResponse(result).(*smithyhttp.Response).Response
 }
 
 // unsigned omits the hash of the body where TLS protects it. Over plain HTTP the body is signed, because nothing else
@@ -153,8 +167,11 @@ func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 
 // Delete does not check first whether the object exists, as gocloud would.
 func (s *s3Store) Delete(ctx context.Context, key string) error {
-	_, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: &key})
-	return classifyObject(err)
+	out, err := s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: &key})
+	if err != nil {
+		return classifyObject(err)
+	}
+	return confirmDelete(ctx, s, key, s3Response(out.ResultMetadata).StatusCode)
 }
 
 // Close ends the connections.

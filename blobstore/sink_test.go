@@ -158,6 +158,7 @@ func (s *sink) create(w http.ResponseWriter, r *http.Request, key string) {
 }
 
 func (s *sink) created(w http.ResponseWriter) {
+	w.Header().Set("ETag", `"1"`)
 	switch s.kind {
 	case "azblob":
 		w.WriteHeader(http.StatusCreated)

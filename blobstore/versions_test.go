@@ -30,6 +30,7 @@ func TestKeepsDeleted(t *testing.T) {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				switch q := r.URL.Query(); {
 				case r.Method == http.MethodPut:
+					w.Header().Set("ETag", `"1"`)
 					w.WriteHeader(http.StatusCreated)
 				case r.Method == http.MethodDelete:
 					w.WriteHeader(http.StatusAccepted)

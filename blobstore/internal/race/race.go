@@ -17,12 +17,16 @@ import (
 // object identify its sender.
 const HeadBytes = 64
 
+// ErrReplaced marks a create that the store accepted, but whose key held other bytes when it was read back.
+// It counts as won, or reading back would hide a store that accepts several creates of one key.
+var ErrReplaced = errors.New("the store accepted the create, and has other bytes")
+
 // Outcome is the result of one create.
 type Outcome string
 
 // The outcomes.
 const (
-	Won     Outcome = "won"     // no error
+	Won     Outcome = "won"     // no error, or ErrReplaced
 	Lost    Outcome = "lost"    // fs.ErrExist
 	Unknown Outcome = "unknown" // any other error: it may have been stored, or not
 )
@@ -54,7 +58,7 @@ func Run(ctx context.Context, create Create, key, name string, n, size int) []Cl
 			<-start
 			err := create(ctx, key, [][]byte{head, filler})
 			switch {
-			case err == nil:
+			case err == nil, errors.Is(err, ErrReplaced):
 				c.Outcome = Won
 			case errors.Is(err, fs.ErrExist):
 				c.Outcome = Lost

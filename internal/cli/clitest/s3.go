@@ -124,6 +124,7 @@ func (s *S3) put(w http.ResponseWriter, r *http.Request, key string, body []byte
 		return
 	}
 	s.objects[key] = unchunk(r, body)
+	w.Header().Set("ETag", `"x"`)
 }
 
 // unchunk takes the chunks apart in which a body with a trailing checksum

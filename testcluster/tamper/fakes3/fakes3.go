@@ -112,6 +112,7 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, name string) {
 		return
 	}
 	s.objects[name] = object{body, time.Now().UTC()}
+	w.Header().Set("ETag", `"stored"`)
 	w.WriteHeader(http.StatusOK)
 }
 
