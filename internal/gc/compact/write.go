@@ -3,7 +3,9 @@ package compact
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -138,5 +140,32 @@ func (j *job) create(ctx context.Context, key string, o fragment.Object) error {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
 	j.stats.WrittenBytes += uint64(o.Size)
+	return j.checkStored(ctx, key, int64(o.Size))
+}
+
+// checkStored makes sure that a new object is there. The commit of the job gives up the originals, so
+// it must not rest on one response of the store.
+func (j *job) checkStored(ctx context.Context, key string, size int64) error {
+	_, stored, err := j.cfg.Store.ReadRange(ctx, key, size-1, 1)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return j.explainMissing(ctx, key)
+	case err != nil:
+		return fmt.Errorf("read %s back: %w", key, err)
+	case stored != size:
+		return fmt.Errorf("the store acknowledged %d bytes as %s, but has %d; the originals are kept", size, key, stored)
+	}
 	return nil
+}
+
+// explainMissing returns the error for an object that the job has created, and does not find. It is
+// not an fs.ErrNotExist, because no log has lost anything.
+func (j *job) explainMissing(ctx context.Context, key string) error {
+	if err := j.overtaken(ctx, j.run.chain); err != nil {
+		return err
+	}
+	if chain, _, _ := j.look(j.epoch); chain.Compaction.Job != j.id { // which makes its objects garbage
+		return &fsm.CompactionError{Epoch: j.epoch, Reason: "the job was ended while it wrote " + key}
+	}
+	return fmt.Errorf("the store acknowledged %s, but does not have it; the originals are kept", key)
 }
