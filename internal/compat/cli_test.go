@@ -28,6 +28,7 @@ var samples = map[string]string{
 	"URL": "file:///some/bucket", "address": "127.0.0.1:1", "addresses": "127.0.0.1:1,127.0.0.1:2",
 	"file": "some/file", "origins": "https://app.example.com", "LSN": "10000000000000000000", "grant": "read:a/*", "optional": "text",
 	"dollars": "100", "directory": "some/dir", "TOPIC": "clicks:0,2", "KEY": "retention.ms", "KEY=VALUE": "retention.ms=1", "position": "1/A0000000",
+	"ratio": "0.5", "LOG": "orders~1", "setting": "wpd", "TIME": "-5m", "OLD=NEW": "/old=/new", "ID": "10000000000000000000",
 	"word": "journal", // of --durability; the other words are settings
 }
 

@@ -19,6 +19,9 @@ import (
 func TestReleasedClientOnCompactedLog(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released commits from git history")
 	eachRelease(t, func(t *testing.T, r compat.Release) {
+		if r.Data(t).Level >= 5 {
+			t.Skip("the release knows compaction by key")
+		}
 		dir, client := t.TempDir(), r.Binary(t)
 		input := filepath.Join(dir, "input")
 		require.NoError(t, os.WriteFile(input, []byte("old\nnew\n"), 0o644))

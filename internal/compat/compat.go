@@ -75,6 +75,9 @@ type Data struct {
 	KeyStore  string // a file:// URL
 	MasterKey string // a file
 	Kafka     Kafka  // the same in the backup
+
+	// The rest is empty below feature level 5.
+	TopicExport string // a directory with the first records of the topic "payments"
 }
 
 // Log is what a release acknowledged of one log.
@@ -89,8 +92,10 @@ type Log struct {
 	Cursors   []wpd.Cursor // without their lag
 	ForkOf    string
 	ForkAt    wpd.LSN
-	Stream    *Stream // nil unless the log was created over HTTP
-	Term      uint32  // of its exclusive writer
+	Stream    *Stream   // nil unless the log was created over HTTP
+	Term      uint32    // of its exclusive writer
+	Skipped   uint64    // LSNs from First on that have no entry: markers, and what cleaning has removed
+	Atomic    []wpd.LSN // of the entries that the atomic appends of one id have stored, by their sequence
 }
 
 // Stream is the state that requests over HTTP left in a log.
@@ -133,6 +138,9 @@ func (r Release) Data(t testing.TB) Data {
 	if data.Level >= 4 {
 		read("kafka.json", &data.Kafka)
 		data.KeyStore, data.MasterKey = bucket("keys"), filepath.Join(dir, "master.key")
+	}
+	if data.Level >= 5 {
+		data.TopicExport = filepath.Join(dir, "topic-export")
 	}
 	return data
 }

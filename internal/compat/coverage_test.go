@@ -37,6 +37,10 @@ func TestStoredObjects(t *testing.T) {
 			want = append(want, "encrypted batch", "Kafka producer in a fragment", "Kafka producer in an index",
 				"Kafka codec 1", "Kafka codec 2", "Kafka codec 3", "Kafka codec 4")
 		}
+		if data.Level >= 5 {
+			want = append(want, "Kafka batch", "encrypted Kafka batch", "later key version", "record times", "cleaning settings", "fork with a base",
+				"commit marker", "abort marker", "open transaction", "transactions in an index")
+		}
 		require.Subset(t, slices.Collect(maps.Keys(formatParts(t, data))), want)
 	})
 }
@@ -60,6 +64,11 @@ func formatParts(t *testing.T, data compat.Data) map[string]string {
 				has("codec "+batch.Codec().String(), true)
 				has(fmt.Sprint("Kafka codec ", batch.KafkaCodec()), batch.KafkaCodec() != 0)
 				has("encrypted batch", batch.Encrypted())
+				has("Kafka batch", batch.Codec() == fragment.CodecKafka)
+				has("encrypted Kafka batch", batch.Codec() == fragment.CodecKafka && batch.Encrypted())
+				has("later key version", batch.Encrypted() && batch.KeyVersion() != 0)
+				has("commit marker", batch.Marker() && batch.Commits())
+				has("abort marker", batch.Marker() && !batch.Commits())
 			}
 		}
 		kind, d := object.Head.Kind, object.Directory
@@ -74,6 +83,13 @@ func formatParts(t *testing.T, data compat.Data) map[string]string {
 		has("Kafka producer in an index", d.Index != nil && slices.ContainsFunc(d.Index.States, hasKafka))
 		has("stream state in a fragment", slices.ContainsFunc(d.States, hasStream))
 		has("stream state in an index", d.Index != nil && slices.ContainsFunc(d.Index.States, hasStream))
+		has("record times", d.HasRecordTimes())
+		for _, a := range d.Attached {
+			has("cleaning settings", a.Cleaning != nil)
+			has("fork with a base", a.Cleaning != nil && a.Cleaning.Base != nil)
+		}
+		has("open transaction", slices.ContainsFunc(d.States, func(s fragment.LogState) bool { return len(s.Txns.AllOpen()) > 0 }))
+		has("transactions in an index", d.Index != nil && slices.ContainsFunc(d.Index.States, func(s fragment.LogState) bool { return s.Txns != nil }))
 	}
 	return keys
 }
@@ -123,7 +139,7 @@ func TestStoredCluster(t *testing.T) {
 	})
 }
 
-func end(l *compat.Log) wpd.LSN { return l.First + wpd.LSN(len(l.Entries)) }
+func end(l *compat.Log) wpd.LSN { return l.First + wpd.LSN(len(l.Entries)) + wpd.LSN(l.Skipped) }
 
 // logEnds returns the LSN after the last entry that a bucket has of each log.
 func logEnds(t *testing.T, url string) map[string]wpd.LSN {

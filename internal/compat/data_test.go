@@ -43,6 +43,10 @@ func TestStoredData(t *testing.T) {
 		s.wpd(t, "backup", "--to", data.Backup)
 		copied := ofBackup(t, data)
 
+		if data.Level >= 5 {
+			continueTopicExport(t, s, data)
+			replaceKey(t, s, logNamed(data.Logs, "table"))
+		}
 		s.wpd(t, "gc", "run", "--wait")
 		useData(t, s, data)
 		s.stop()
@@ -138,6 +142,31 @@ func continueExport(t *testing.T, s server, data compat.Data) {
 	}
 	require.Equal(t, want, exported(t, data))
 	require.Equal(t, len(want)-len(before), report.Entries)
+}
+
+// continueTopicExport requires that the export has each committed record once after a further run.
+func continueTopicExport(t *testing.T, s server, data compat.Data) {
+	t.Helper()
+	type row struct {
+		Partition int32  `parquet:"partition"`
+		Offset    int64  `parquet:"offset"`
+		Value     []byte `parquet:"value,optional"`
+	}
+	const files = "part=*/day=*/*.parquet"
+	require.NotEmpty(t, glob(t, data.TopicExport, files))
+	s.wpd(t, "topic", "export", "payments", "--to", data.TopicExport)
+	var want, got []row
+	for p, records := range topicNamed(data.Kafka.Topics, "payments").Partitions {
+		for _, r := range records {
+			want = append(want, row{int32(p), r.Offset, r.Value})
+		}
+	}
+	for _, file := range glob(t, data.TopicExport, files) {
+		rows, err := parquet.ReadFile[row](file)
+		require.NoError(t, err)
+		got = append(got, rows...)
+	}
+	require.Equal(t, want, got)
 }
 
 type exportedRow struct {

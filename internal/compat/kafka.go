@@ -14,6 +14,7 @@ type Topic struct {
 	Name       string
 	Settings   map[string]string // those that were set
 	Partitions [][]Record        // from the first record that is not trimmed
+	Gaps       bool              // markers and aborted records take offsets too
 }
 
 // Record is a record as a consumer must get it. A nil slice is a null.
@@ -35,6 +36,7 @@ type Group struct {
 	Name, Topic, Metadata string
 	Offset                int64
 	// Member is a member that had not left when the nodes were killed, or empty.
-	Member     string
-	Generation int32
+	Member      string
+	Generation  int32
+	Incremental bool // the member uses KIP-848, and Generation is its epoch
 }

@@ -5,6 +5,7 @@ package compat_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,6 +37,10 @@ func ask[R kmsg.Response](t *testing.T, to kmsg.Requestor, request kmsg.Request)
 	return response.(R)
 }
 
+func topicNamed(topics []compat.Topic, name string) *compat.Topic {
+	return &topics[slices.IndexFunc(topics, func(x compat.Topic) bool { return x.Name == name })]
+}
+
 // useKafka requires the topics, groups and the producer of k. It adds a record to each partition
 // and moves each group's offset, and notes that in k.
 func useKafka(t *testing.T, s server, k compat.Kafka) {
@@ -50,7 +55,8 @@ func useKafka(t *testing.T, s server, k compat.Kafka) {
 			continue // a record that is much newer would make the producer expire
 		}
 		for p := range topic.Partitions {
-			produce(t, client, topic, p, compat.Record{Millis: 1e12, Key: []byte("new"), Value: []byte("produced by the current code")})
+			key := fmt.Append(nil, "new ", len(topic.Partitions[p])) // cleaning would remove a repeated key
+			produce(t, client, topic, p, compat.Record{Millis: 1e12, Key: key, Value: []byte("produced by the current code")})
 		}
 	}
 	requireRecords(t, s, k.Topics)
@@ -72,10 +78,29 @@ func useKafka(t *testing.T, s server, k compat.Kafka) {
 func requireMembers(t *testing.T, s server, k compat.Kafka) {
 	t.Helper()
 	for _, g := range k.Groups {
-		if g.Member != "" {
+		if g.Incremental {
+			request := &kmsg.ConsumerGroupHeartbeatRequest{Group: g.Name, MemberID: g.Member, MemberEpoch: g.Generation, RebalanceTimeoutMillis: -1}
+			require.Equal(t, g.Generation, heartbeat(t, s.kafkaClient(t), request))
+		} else if g.Member != "" {
 			beat := ask[*kmsg.HeartbeatResponse](t, s.kafkaClient(t), &kmsg.HeartbeatRequest{Group: g.Name, MemberID: g.Member, Generation: g.Generation})
 			require.NoError(t, kerr.ErrorForCode(beat.ErrorCode))
 		}
+	}
+}
+
+// heartbeat returns the member's epoch. The client does not route this request itself.
+func heartbeat(t *testing.T, client *kgo.Client, request *kmsg.ConsumerGroupHeartbeatRequest) int32 {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		coordinator := ask[*kmsg.FindCoordinatorResponse](t, client, &kmsg.FindCoordinatorRequest{CoordinatorKey: request.Group})
+		response, err := request.RequestWith(t.Context(), client.Broker(int(coordinator.NodeID)))
+		if err == nil {
+			if err = kerr.ErrorForCode(response.ErrorCode); !kerr.IsRetriable(err) {
+				require.NoError(t, err)
+				return response.MemberEpoch
+			}
+		}
+		require.True(t, time.Now().Before(deadline), "%v", err)
 	}
 }
 
@@ -83,14 +108,18 @@ func requireRecords(t *testing.T, s server, topics []compat.Topic) {
 	t.Helper()
 	want, got, missing := map[string][]compat.Record{}, map[string][]compat.Record{}, 0
 	var names []string
+	isolation := kgo.ReadUncommitted()
 	for _, topic := range topics {
+		if topic.Gaps {
+			isolation = kgo.ReadCommitted()
+		}
 		names = append(names, topic.Name)
 		for p, records := range topic.Partitions {
 			want[fmt.Sprint(topic.Name, "/", p)] = records
 			missing += len(records)
 		}
 	}
-	client := s.kafkaClient(t, kgo.ConsumeTopics(names...), kgo.FetchMaxWait(50*time.Millisecond))
+	client := s.kafkaClient(t, kgo.ConsumeTopics(names...), kgo.FetchIsolationLevel(isolation), kgo.FetchMaxWait(50*time.Millisecond))
 	defer client.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -125,6 +154,9 @@ func produce(t *testing.T, client *kgo.Client, topic *compat.Topic, partition in
 	for i, r := range records {
 		if before := topic.Partitions[partition]; len(before) > 0 {
 			r.Offset = before[len(before)-1].Offset + 1
+		}
+		if topic.Gaps {
+			r.Offset = max(r.Offset, sent[i].Offset)
 		}
 		require.Equal(t, r.Offset, sent[i].Offset)
 		r.Codec = sent[i].Attrs.CompressionType()

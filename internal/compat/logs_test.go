@@ -37,6 +37,9 @@ func continueLogs(t *testing.T, data compat.Data) {
 // with their producers, cursors and offsets, and notes the changes in data.
 func useData(t *testing.T, s server, data compat.Data) {
 	t.Helper()
+	if data.Level >= 5 {
+		continueTransactions(t, s, data)
+	}
 	if data.Kafka.Topics != nil {
 		useKafka(t, s, data.Kafka)
 	}
@@ -78,7 +81,7 @@ func requireLog(t *testing.T, log *wpd.Log, want *compat.Log) {
 	if want.Stream != nil { // the release told the content type only over HTTP
 		want.Config.ContentType = want.Stream.Headers["Content-Type"]
 	}
-	got := &compat.Log{Producers: map[string]uint64{}, Stream: want.Stream, Term: want.Term} // going on checks those
+	got := &compat.Log{Producers: map[string]uint64{}, Stream: want.Stream, Term: want.Term, Skipped: want.Skipped, Atomic: want.Atomic} // going on checks those
 	for entry, err := range log.Read(t.Context(), wpd.Earliest, wpd.Linearizable()) {
 		require.NoError(t, err, want.Name)
 		got.Entries = append(got.Entries, entry)
@@ -129,7 +132,7 @@ func appendEntries(t *testing.T, log *wpd.Log, l *compat.Log) {
 		require.NoError(t, err)
 		require.Equal(t, stored, w.Stored(), "producer %s of %s", name, l.Name)
 
-		entry := wpd.Entry{LSN: l.First + wpd.LSN(len(l.Entries)), Data: []byte("appended by the current code")}
+		entry := wpd.Entry{LSN: end(l), Data: []byte("appended by the current code")}
 		ack, err := w.AppendBatch(t.Context(), []wpd.Entry{entry})
 		require.NoError(t, err)
 		require.Equal(t, entry.LSN, ack.From)

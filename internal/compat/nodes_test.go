@@ -41,6 +41,8 @@ func serveAt(t *testing.T, host string, data compat.Data, flags ...string) serve
 	// Background work is off because it would make the results depend on timing.
 	flags = append([]string{"serve", "--bucket", data.Bucket, "--min-free=1", "--scrub-rate=0", "--gc-interval=0",
 		"--listen", anyPort, "--http-listen", anyPort, "--http-api", "--kafka-listen", anyPort, "--log-format=json", "--end-with-stdin"}, flags...)
+	// Groups must not expire, however old the data is and however slow the machine.
+	flags = append(flags, "--kafka-group-retention", century.String(), "--kafka-group-session-timeout=30m")
 	flags = append(flags, keyFlags(data)...)
 	if len(data.Peers) == 0 {
 		ready, stop := startNode(t, false, append(flags, "--data-dir", data.DataDir, "--journal-copies=1"))

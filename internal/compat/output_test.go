@@ -52,7 +52,7 @@ func checkOutput(t *testing.T, r compat.Release, client string) (server, compat.
 	}
 	o.ofBucket(r.Data(t))
 	if dir := t.TempDir(); r.UnpackPostgres(t, dir) {
-		o.ofPostgres(dir)
+		o.ofPostgres(dir, data.Level)
 	}
 	checkKept(t, r, "output.txt", o.fields)
 	return s, data
@@ -149,6 +149,27 @@ func (o *output) ofLevel4(data compat.Data) {
 	o.observe("key rotate", "--new-master-key-file", filepath.Join(dir, "new.key"), "--keep-old")
 }
 
+// ofLevel5 runs the commands for transactions, compaction by key and the records of topics.
+func (o *output) ofLevel5(s server, data compat.Data) {
+	input := filepath.Join(o.t.TempDir(), "input")
+	require.NoError(o.t, os.WriteFile(input, []byte(`{"log":"debit","data":"text"}`+"\n"), 0o644))
+	o.observe("append", "--multi", "--id=new", input)
+	o.observe("transaction show", "new")
+	beginTransaction(o.t, s.transactionalClient(o.t), topicNamed(data.Kafka.Topics, "payments"), "open")
+	o.observe("transaction list", "--open")
+	o.observe("transaction show", transactionalID)
+	o.observe("log show", "payments~0")
+	run(o.t, o.client, o.env, "transaction", "abort", transactionalID)
+	o.observe("group show", "incremental")
+	o.observe("log show", "table")
+	o.observe("read", "table", "--format=json")
+	o.observe("topic append", "compacted", "--key=a", "--tombstone")
+	o.observe("topic read", "codecs")
+	o.observe("topic fork", "payments", "copied", "--group=payer=copier")
+	o.observe("topic show", "copied")
+	o.observe("topic export", "codecs", "--to", o.t.TempDir())
+}
+
 // ofCluster runs the commands that need several nodes.
 func (o *output) ofCluster(data compat.Data) {
 	s := serve(o.t, data)
@@ -159,6 +180,9 @@ func (o *output) ofCluster(data compat.Data) {
 	o.observe("cluster nodes")
 	if data.Level >= 4 {
 		o.ofLevel4(data)
+	}
+	if data.Level >= 5 {
+		o.ofLevel5(s, data)
 	}
 	o.observe("cluster move", "orders", "n2")
 	o.observe("cluster transfer-leader")

@@ -73,11 +73,15 @@ func digestPostgres(t *testing.T, s server, wal map[string]string) postgresDiges
 }
 
 // ofPostgres runs the commands of wpd pg that need no PostgreSQL.
-func (o *output) ofPostgres(dir string) {
+func (o *output) ofPostgres(dir string, level uint64) {
 	s := servePostgres(o.t, dir)
 	defer s.stop()
 	o.env = []string{"WPD_ADDR=" + s.grpc}
 	o.observe("pg status", "db")
 	o.observe("pg restore", "db", "--to", o.t.TempDir())
+	if level >= 5 {
+		o.observe("pg backups", "db")
+		o.observe("pg verify", "db")
+	}
 	o.observe("pg expire", "db", "--keep=1")
 }

@@ -96,6 +96,9 @@ func TestRecordData(t *testing.T) {
 	r.token("certificate", wpd.TokenConfig{Allow: []string{"metrics"}, ClientCertificate: true})
 	r.token("reader", wpd.TokenConfig{Allow: []string{"read:orders"}})
 	r.wpd(t, "export", "events", "--to=export", "--json-columns")
+	r.fillTables()
+	r.beginTransactions()
+	r.wpd(t, "topic", "export", "payments", "--to=topic-export")
 	r.wpd(t, "gc", "run", "--wait")
 	r.append("journal", 2, "commits") // the second start takes these from the journals
 	r.append("secret-journal", 2, "commits")
@@ -103,17 +106,24 @@ func TestRecordData(t *testing.T) {
 	run(t, current(t), nil, append([]string{"key", "rotate", "--new-master-key-file=second.key"}, keyFlags(data)...)...)
 	require.NoError(t, os.Rename("second.key", "master.key"))
 
-	// What the second start changes is in fragments, and in the Raft log alone.
+	// What the second start changes is in fragments. What follows the fork of a topic is in no checkpoint.
 	start()
 	r.create("reused", wpd.LogConfig{})
 	r.append("reused", 1, "")
 	r.configure("orders", func(c *wpd.LogConfig) { c.EntryBytesMax = 2 << 20 })
 	r.appendToAll(22) // more than 64 fragments, so that the chain has a summary
+	r.wpd(t, "key", "generate", "third.key")
+	r.wpd(t, append([]string{"key", "rotate", "--new-master-key-file=third.key", "--new-data-keys"}, keyFlags(data)...)...)
+	require.NoError(t, os.Rename("third.key", "master.key"))
+	r.append("secret", 1, "doctor")
+	r.forkTable()
 	r.fork("orders", "fork", 8)
 	r.append("fork", 1, "")
 	r.append("secret-fork", 1, "")
 	r.configure("dedicated", func(c *wpd.LogConfig) { c.ContentType = "text/plain" })
 	r.finishTopics()
+	r.joinIncremental()
+	r.finishTransactions()
 	r.hold("trimmed", "late", 8)
 	r.token("revoked", wpd.TokenConfig{Allow: []string{"admin"}})
 	require.NoError(t, r.client.RevokeToken(t.Context(), "revoked"))
@@ -129,6 +139,7 @@ func TestRecordData(t *testing.T) {
 	r.append("journal", 2, "commits")
 	r.append("secret-journal", 2, "commits")
 	r.post("events")
+	require.Contains(t, r.wpd(t, "transaction", "list", "--open"), transactionalID)
 	r.stop()
 
 	r.saveLogs("logs.json")

@@ -147,6 +147,9 @@ func observeHTTP(t *testing.T, s server, level uint64) (lines []string) {
 		observe(http.StatusOK, "GET /v1/entries/web?from=1&to=4&limit=3")
 		observe(http.StatusOK, "GET /v1/logs?prefix=web&limit=1")
 	}
+	if level >= 5 {
+		observe(http.StatusOK, "GET /v1/entries/table?from=1")
+	}
 	observe(http.StatusNoContent, "POST /v1/stream/web", "Stream-Closed: true")
 	observe(http.StatusOK, "GET /v1/stream/web?offset=-1&live=sse")
 	observe(http.StatusNoContent, "OPTIONS /v1/stream/web")
