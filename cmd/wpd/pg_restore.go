@@ -129,6 +129,9 @@ func printPGRestored(w io.Writer, ink output.Ink, r *postgres.Restored) error {
 	if !r.LastCommit.IsZero() {
 		fields = append(fields, [2]string{"last commit", pgStamp(r.LastCommit)})
 	}
+	for _, name := range slices.Sorted(maps.Keys(r.Kept)) {
+		fields = append(fields, [2]string{"kept", name + " = " + r.Kept[name]})
+	}
 	next := output.ShellWords(r.Start...)
 	if r.Fenced {
 		fields = append(fields, [2]string{"commits", "wait for " + cmp.Or(r.StandbyNames, "no standby")})
@@ -166,8 +169,8 @@ func pgTarget(cmd *cobra.Command) (t postgres.Target, err error) {
 		}
 	case "target-xid":
 		xid, _ := f.GetUint64(name) // the flag has this type
-		// Like PostgreSQL, this ignores the epoch in the upper half.
-		if t.XID = uint32(xid); t.XID < firstXID {
+		t.XID = postgres.XID(xid)
+		if uint32(xid) < firstXID {
 			err = fmt.Errorf("%d is no transaction's ID; want one such as pg_current_xact_id() returns", xid)
 		}
 	case "target-immediate":

@@ -52,6 +52,8 @@ type Restored struct {
 	// StandbyNames is the successor's synchronous_standby_names.
 	StandbyNames string   `json:"synchronous_standby_names,omitempty"`
 	Start        []string `json:"start_command"`
+	// Kept has the settings with which the server uses the original's addresses and files.
+	Kept map[string]string `json:"kept_settings,omitempty"`
 	// LastCommit is the time of the last commit or abort that recovery replays. It is zero if none follows the backup's start.
 	LastCommit time.Time `json:"last_commit,omitzero"`
 
@@ -116,6 +118,7 @@ func Restore(ctx context.Context, source Source, cfg RestoreConfig) (_ *Restored
 			}
 		}
 		cfg.warnAbout(chain)
+		cfg.warnAboutKept(plan.Kept)
 		return plan, d.close()
 	}
 }
@@ -140,6 +143,7 @@ func (c *catalog) setUpRecovery(ctx context.Context, d *directory, cfg RestoreCo
 		return err
 	}
 	plan.Start = conf.start
+	plan.Kept = conf.keptSettings(cfg.Dir)
 	// A copy has no receiver to wait for, and must not write to another archive of the original either.
 	// Its subscriptions would advance the slots on their publishers, and the original would never get those rows.
 	role := []setting{{restoredSetting, "copy " + cfg.Name}, {"synchronous_standby_names", ""}, {"archive_mode", "off"}, {"max_logical_replication_workers", "0"}}

@@ -16,8 +16,8 @@ type Target struct {
 	Time      time.Time
 	Position  Position
 	Name      string // of a restore point
-	XID       uint32
-	Immediate bool // as soon as the backup is consistent
+	XID       XID    // without an epoch, as pg_waldump prints it, it matches in any
+	Immediate bool   // as soon as the backup is consistent
 }
 
 // setting returns PostgreSQL's setting for the target. Without a target its name is empty.
@@ -30,7 +30,7 @@ func (t Target) setting() setting {
 	case t.Name != "":
 		return setting{"recovery_target_name", t.Name}
 	case t.XID != 0:
-		return setting{"recovery_target_xid", fmt.Sprint(t.XID)}
+		return setting{"recovery_target_xid", fmt.Sprint(uint32(t.XID))}
 	case t.Immediate:
 		return setting{"recovery_target", "immediate"}
 	}
@@ -47,7 +47,7 @@ func (t Target) stopsAt(r *walRecord) bool {
 		return name == t.Name
 	}
 	xid, at, ok := r.transactionEnd()
-	return ok && (t.XID != 0 && xid == t.XID || t.XID == 0 && at.After(t.Time))
+	return ok && (t.XID != 0 && xid == uint32(t.XID) || t.XID == 0 && at.After(t.Time))
 }
 
 // planRestore picks the newest backup that leads to the target, and needs none of the damaged ones.
@@ -103,17 +103,27 @@ func (c *catalog) planRestore(ctx context.Context, cfg RestoreConfig, damaged ma
 		} else if target == (Target{}) || target.Immediate {
 			return nil, gap
 		}
-		found, lastCommit, err := c.findTarget(ctx, line, target, b, limit, searched)
+		found, err := c.findTarget(ctx, line, target, b, limit, searched)
+		otherEpoch := found.xid != 0 && found.xid != target.XID
 		switch {
 		case err != nil:
 			return nil, err
-		case found >= b.End:
+		case otherEpoch && target.XID.epoch() != 0:
+			refusal = refuse(wpd.ErrNotFound, "check the ID, or use --target-lsn",
+				"transaction %d is of epoch %d, but recovery from backup %s would stop at transaction %d of epoch %d, which has the same lower 32 bits",
+				target.XID, target.XID.epoch(), b.ID, found.xid, found.xid.epoch())
+			searched = b.Start
+			continue
+		case found.at >= b.End:
+			if otherEpoch {
+				cfg.Logger.Warn("the target has no epoch; recovery stops at the transaction with the same lower 32 bits", "transaction", found.xid, "epoch", found.xid.epoch())
+			}
 			return plan, nil
-		case found != 0:
+		case found.at != 0:
 			refusal = tooEarly
 			continue
 		}
-		refusal, searched = cmp.Or(gap, target.notFound(end, lastCommit, b)), b.Start
+		refusal, searched = cmp.Or(gap, target.notFound(end, found.lastCommit, b)), b.Start
 		if target.Name == "" && target.XID == 0 {
 			break // an older backup does not make the WAL longer
 		}
@@ -133,29 +143,42 @@ func (c *catalog) checkUsable(ctx context.Context, b Backup, damaged map[string]
 	return err
 }
 
-// findTarget returns the position of a record that stops a recovery from b, or 0 and the time of the last commit.
+// foundTarget is the result of findTarget.
+type foundTarget struct {
+	at         Position  // of the record; 0 if there is none
+	xid        XID       // for a Target.XID, the record's with its epoch; 0 before the backup's checkpoint
+	lastCommit time.Time // before the record
+}
+
+// findTarget looks for a record that stops a recovery from b.
 // The record ends by limit and starts before searched.
-func (c *catalog) findTarget(ctx context.Context, line *timeline, t Target, b Backup, limit, searched Position) (found Position, lastCommit time.Time, err error) {
+func (c *catalog) findTarget(ctx context.Context, line *timeline, t Target, b Backup, limit, searched Position) (found foundTarget, err error) {
+	var next XID // at the last checkpoint
 	scan := func(from Position) error {
 		return c.scanWAL(ctx, line, from, limit, func(r *walRecord) bool {
 			if t.stopsAt(r) {
-				found = r.start
+				found.at = r.start
 			} else if _, at, ok := r.transactionEnd(); ok {
-				lastCommit = at
+				found.lastCommit = at
+			} else if xid, ok := r.nextXID(); ok {
+				next = xid
 			}
-			return found == 0 && r.start < searched
+			return found.at == 0 && r.start < searched
 		})
 	}
 	from := max(b.Start, t.Position)
 	if !t.Time.IsZero() {
 		// Any later commit will do, and on a busy server the last segment has one.
-		if err := scan(max(b.End, (max(limit, 1) - 1).segmentStart(c.segmentSize()))); found != 0 || err != nil && !errors.Is(err, ErrGap) {
-			return found, lastCommit, err
+		if err := scan(max(b.End, (max(limit, 1) - 1).segmentStart(c.segmentSize()))); found.at != 0 || err != nil && !errors.Is(err, ErrGap) {
+			return found, err
 		}
 		from = b.End
 	}
 	err = scan(from)
-	return found, lastCommit, err
+	if found.at != 0 && t.XID != 0 && next != 0 {
+		found.xid = next.nearest(uint32(t.XID))
+	}
+	return found, err
 }
 
 // notFound is the error for a target that the WAL from b to end lacks.

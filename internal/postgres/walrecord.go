@@ -26,15 +26,17 @@ const (
 	recordCRCAt     = 20
 
 	// Resource managers, and the kinds of their records.
-	managerWAL         = 0
-	managerTransaction = 1
-	managerTablespace  = 5
-	kindRestorePoint   = 0x70
-	kindCommit         = 0x00
-	kindAbort          = 0x20
-	kindCommitPrepared = 0x30
-	kindAbortPrepared  = 0x40
-	kindCreate         = 0x00
+	managerWAL             = 0
+	managerTransaction     = 1
+	managerTablespace      = 5
+	kindShutdownCheckpoint = 0x00
+	kindCheckpoint         = 0x10
+	kindRestorePoint       = 0x70
+	kindCommit             = 0x00
+	kindAbort              = 0x20
+	kindCommitPrepared     = 0x30
+	kindAbortPrepared      = 0x40
+	kindCreate             = 0x00
 
 	magic18 = 0xD118 // the first two bytes of PostgreSQL 18's pages
 )

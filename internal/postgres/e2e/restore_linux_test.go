@@ -183,6 +183,41 @@ func TestBackupOfADelayedStandby(t *testing.T) {
 	require.Equal(t, standby.cmd.Process.Pid, number(t, w.readFile(pidFile)))
 }
 
+func TestTargetEpoch(t *testing.T) {
+	const epoch = 1 << 32
+	w := newWorld(t).startNodes(1)
+	s := w.initdb(1)
+	s.stop()
+	w.run("pg_resetwal", "--epoch=2", s.data)
+	s = w.open(s.data)
+	s.receive()
+	s.backup()
+	xid := number(t, s.sql("INSERT INTO t VALUES (1); SELECT pg_current_xact_id()"))
+	require.Equal(t, 2, xid/epoch)
+	s.insert(2)
+
+	w.restores("1", "--target-xid", fmt.Sprint(xid))
+	for _, other := range []int{xid - epoch, xid + epoch} {
+		w.refusesRestore(3, fmt.Sprintf("would stop at transaction %d of epoch 2", xid), "--target-xid", fmt.Sprint(other))
+	}
+	w.pg("restore", "--to", w.path("data"), "--target-xid", fmt.Sprint(xid%epoch)).fails(0, fmt.Sprint("transaction=", xid))
+}
+
+func TestKeptSettingsAreNamed(t *testing.T) {
+	w := newWorld(t).startNodes(1)
+	s := w.initdb(1)
+	s.receive()
+	hba := filepath.Join(s.data, "pg_hba.conf")
+	w.configure(s.data, fmt.Sprintf("port = 5440\nhba_file = '%s'", hba))
+	s.backup()
+
+	restore := w.pg("restore", "--to", w.path("data"))
+	restore.fails(0, "setting=hba_file")
+	restore.fails(0, "port=5440")
+	_, r := w.restoreResult()
+	require.Subset(t, r.Kept, map[string]string{"port": "5440", "hba_file": hba})
+}
+
 func TestGroupAccess(t *testing.T) {
 	w := newWorld(t).startNodes(1)
 	s := w.initdb(1)
