@@ -30,7 +30,9 @@ func etagReceipt(res *http.Response) receipt {
 	switch {
 	case res.ContentLength > 0:
 		return receiptPage
-	case res.ContentLength < 0, res.Header.Get("ETag") == "":
+	case res.Header.Get("ETag") == "":
+		return receiptBare
+	case res.ContentLength < 0 && res.StatusCode != http.StatusCreated: // it may be a page
 		return receiptBare
 	}
 	return receiptProof

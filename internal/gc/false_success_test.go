@@ -23,9 +23,9 @@ type pretender struct {
 	folder string
 	etag   bool // the response is that of a real success
 
-	on   atomic.Bool
-	seen sync.Map
-	hits atomic.Int32
+	on           atomic.Bool
+	seen         sync.Map
+	hits, resent atomic.Int32
 }
 
 func (p *pretender) drops(r *http.Request) bool {
@@ -33,6 +33,9 @@ func (p *pretender) drops(r *http.Request) bool {
 		return false
 	}
 	_, again := p.seen.LoadOrStore(r.URL.Path, true)
+	if again {
+		p.resent.Add(1)
+	}
 	return !again
 }
 
@@ -85,6 +88,7 @@ func TestFalseSuccessLosesNothing(t *testing.T) {
 				require.ErrorContains(t, err, "the originals are kept")
 			} else {
 				require.NoError(t, err)
+				require.Positive(t, store.resent.Load())
 			}
 			require.Positive(t, store.hits.Load())
 			require.NoError(t, n.Close())
