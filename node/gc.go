@@ -90,3 +90,8 @@ func (n *Node) scratchSpace() (dir string, bytes int64) {
 	reserved := max(cmp.Or(n.cfg.MinFree, diskspace.MinFreeDefault), 0)
 	return n.cfg.DataDir, (int64(min(free, math.MaxInt64)) - reserved) / 2
 }
+
+// checkpoint writes the metadata to the bucket now.
+func (n *Node) checkpoint(ctx context.Context) error {
+	return gc.Checkpoint(ctx, gc.Config{Meta: n.member, Store: n.store})
+}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth/tokenstore"
-	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/internal/topics/topicfork"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -30,7 +29,7 @@ func (n *Node) serveGRPC() (err error) {
 	}
 	c.TopicForks = &topicfork.Service{
 		View: m.View, Logs: n.router, Topics: c.Topics, Forker: n.router.Topics(), Groups: c.Groups, Pause: n.txns.PauseCommits,
-		Checkpoint: func(ctx context.Context) error { return gc.Checkpoint(ctx, gc.Config{Meta: m, Store: n.store}) },
+		Checkpoint: n.checkpoint,
 	}
 	if n.peers != nil {
 		c.Addr, c.Nodes, c.Writer, c.Starting = n.grpcAddr, n.otherAddrs, n.router.WriterAddr, true

@@ -92,6 +92,9 @@ func (w streamWriter) state(ctx context.Context, l *log) (streams.Result, error)
 	if err := w.s.current(ctx, l); err != nil {
 		return streams.Result{}, err
 	}
+	if err := w.s.reads.AwaitOrphans(ctx, l.read); err != nil {
+		return streams.Result{}, err
+	}
 	l.mu.Lock()
 	r, end, c, n := streams.Result{Tail: l.read.Durable(), Closed: l.stream.closed()}, l.assigned, l.chain, l.last
 	sealed := c == nil && !l.loaded // sealed in the meantime; what was not durable is gone

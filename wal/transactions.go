@@ -191,6 +191,9 @@ func (p participant) Open(ctx context.Context, id fragment.LogID) ([]fragment.Op
 	return l.read.Txns().AllOpen(), nil
 }
 
+// SetSettle implements txn.Logs.
+func (p participant) SetSettle(settle txn.Settle) { p.s.reads.SetSettle(settle) }
+
 // AllOpen implements txn.Participants.
 func (p participant) AllOpen(context.Context) map[fragment.LogID][]fragment.OpenTxn {
 	all := map[fragment.LogID][]fragment.OpenTxn{}

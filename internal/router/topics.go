@@ -201,7 +201,11 @@ func (t *Topics) StoresAsSent() (ok bool) {
 func (t *Topics) Append(ctx context.Context, b topics.Batch, done func(api.Ack, error)) {
 	resumes := func() bool { return t.refused.isOldest(b.Log, b.Producer) }
 	answer := func(ack api.Ack, err error) {
-		if err != nil {
+		switch {
+		case err == nil:
+		case b.GivesUp != nil && b.GivesUp(err):
+			t.refused.forget(b.Log, b.Producer)
+		default:
 			t.refused.note(b.Log, b.Producer)
 		}
 		done(ack, err)

@@ -21,7 +21,7 @@ const (
 // A log that does not know a producer cannot tell whether a batch above sequence 0 continues what
 // was forgotten or deleted, or has overtaken an earlier batch. So it refuses. Clients resend in order,
 // from their oldest unanswered batch: if that is the refused one, nothing earlier will follow.
-// Failures of every kind count, or a second batch would pass while the first fails for another reason.
+// All failures that a client retries count, or a second batch would pass while the first fails for another reason.
 type refusedBatches struct {
 	mu  sync.Mutex
 	all map[refusedKey]refusedBatch
@@ -40,6 +40,11 @@ type refusedBatch struct {
 
 func (b refusedBatch) expired() bool { return time.Since(b.at) > refusedFor }
 
+// precedes allows for sequences that wrap around.
+func (b refusedBatch) precedes(sequence int32) bool {
+	return (b.sequence-sequence)&math.MaxInt32 >= 1<<30
+}
+
 func (r *refusedBatches) note(log fragment.LogID, p topics.Producer) {
 	if p.ID < 0 {
 		return
@@ -48,7 +53,7 @@ func (r *refusedBatches) note(log fragment.LogID, p topics.Producer) {
 	defer r.mu.Unlock()
 	key := refusedKey{log, p.ID, p.Epoch}
 	old, ok := r.all[key]
-	if notNewer := (old.sequence-p.Sequence)&math.MaxInt32 < 1<<30; ok && !notNewer && !old.expired() {
+	if ok && old.precedes(p.Sequence) && !old.expired() {
 		return
 	}
 	if len(r.all) >= refusedMax {
@@ -61,6 +66,16 @@ func (r *refusedBatches) note(log fragment.LogID, p topics.Producer) {
 		r.all = make(map[refusedKey]refusedBatch)
 	}
 	r.all[key] = refusedBatch{p.Sequence, time.Now()}
+}
+
+// forget is for a batch that its client will not send again. The later ones must not wait for it.
+func (r *refusedBatches) forget(log fragment.LogID, p topics.Producer) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	key := refusedKey{log, p.ID, p.Epoch}
+	if !r.all[key].precedes(p.Sequence) {
+		delete(r.all, key)
+	}
 }
 
 // isOldest reports whether a batch has failed before, and no earlier one of its producer has.

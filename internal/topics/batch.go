@@ -28,6 +28,8 @@ type Batch struct {
 	Join txn.Join
 	// ReadyBytes is as in api.AppendRequest.
 	ReadyBytes int
+	// GivesUp reports whether the client drops the batch after an error. If it is nil, the client never does.
+	GivesUp func(error) bool
 }
 
 // Producer is the producer of a batch, as on the wire. A negative ID means that it is not

@@ -114,7 +114,11 @@ func (s *Service) serve(ctx context.Context, q *peerv1.TransactRequest) (_ *peer
 func (c *coordinator) serve(ctx context.Context, q *peerv1.TransactRequest, p txn.Producer, a *peerv1.TransactResponse) error {
 	switch call := q.GetCall().(type) {
 	case *peerv1.TransactRequest_Resolve:
-		a.Decision = decisionTo(c.resolve(p.ID, call.Resolve.GetSerial(), fragment.LogID(call.Resolve.GetParticipant())))
+		d, err := c.resolve(ctx, p.ID, call.Resolve.GetSerial(), fragment.LogID(call.Resolve.GetParticipant()))
+		a.Decision = decisionTo(d)
+		return err
+	case *peerv1.TransactRequest_CheckEpoch:
+		return c.checkEpoch(p)
 	case *peerv1.TransactRequest_Pause:
 		if a.Progress = []uint64{uint64(c.start), c.commits}; !call.Pause.GetResume() {
 			return c.pause(ctx, call.Pause.GetPause())

@@ -252,7 +252,8 @@ func (c *coordinator) store(x *state, next row) error {
 
 // newProducer returns a random id whose low bits name the shard.
 func (c *coordinator) newProducer() txn.Producer {
-	return txn.Producer{ID: (1+rand.Int64N(math.MaxInt64/shardlog.Count))*shardlog.Count + int64(c.index)}
+	random := rand.Int64N((math.MaxInt64 - idempotentIDs) / shardlog.Count)
+	return txn.Producer{ID: idempotentIDs + random*shardlog.Count + int64(c.index)}
 }
 
 // raised returns the row with the next epoch. As in Kafka, no client gets the highest.
@@ -365,19 +366,30 @@ func (c *coordinator) enlist(ctx context.Context, x *state, logs []fragment.LogI
 
 func (x *state) overdue() bool { return x.began != 0 && since(x.began) >= x.row.timeout }
 
+// orphaned reports whether an atomic append is open whose producer, an earlier coordinator, is gone.
+func (x *state) orphaned() bool { return x.row.atomic && x.inherited && x.began != 0 }
+
+// abortOrphan needs the id's gate. The cause is the same as if the append had been repeated.
+func (c *coordinator) abortOrphan(ctx context.Context, x *state) error {
+	if !x.orphaned() {
+		return nil
+	}
+	return c.decide(ctx, x, c.raised(x.row), false, byProducer)
+}
+
 // resting reports whether the row can do without its participants, so that a new coordinator asks none.
 func (x *state) resting() bool {
 	return x.began == 0 && x.delivery == nil && len(x.row.participants) > 0 && since(x.row.updated) >= participantIdle
 }
 
-// tend does what needs no client: it delivers decisions, ends transactions that time out, and fences after a recovery.
+// tend does what needs no client: it delivers decisions, ends transactions that time out or are orphaned, and fences after a recovery.
 func (c *coordinator) tend() {
 	for x := range c.active {
 		switch {
 		case x.tending:
 		case x.delivery != nil:
 			c.deliver(x)
-		case x.overdue(), x.resting(), x.row.restored:
+		case x.overdue(), x.orphaned(), x.resting(), x.row.restored:
 			x.users++
 			x.tending = c.service.shards.Go(func() { c.tendID(x) })
 		case x.began == 0 && len(x.row.participants) == 0:
@@ -400,7 +412,7 @@ func (c *coordinator) tendID(x *state) {
 			next.participants = nil
 			return c.store(x, next)
 		}
-		return nil
+		return c.abortOrphan(c.ctx, x)
 	})
 	if x.tending = false; err != nil {
 		c.service.cfg.Logger.Debug("the next coordinator looks after a transactional id", "id", x.row.id, "err", err)

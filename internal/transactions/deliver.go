@@ -60,6 +60,7 @@ func (c *coordinator) deliver(x *state) {
 	}
 	d.busy = c.service.shards.Go(func() {
 		answers := c.service.endAll(c.ctx, d.logs, d.End)
+		c.service.recordDeletions(c.ctx, d.logs, answers)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		warned := d.err != nil
@@ -156,18 +157,25 @@ func (s *Service) endOne(ctx context.Context, log fragment.LogID, e txn.End) (fr
 	return s.cfg.Router.Participant().End(ctx, log, e)
 }
 
-// resolve returns the decision about a transaction that is open at a participant; zero while there is none.
+// resolve returns the decision about a transaction that is open at a participant; zero while it may still be committed.
 // A transaction that no row knows has its markers already, or its row is lost.
-func (c *coordinator) resolve(producer int64, serial uint64, log fragment.LogID) txn.Decision {
+func (c *coordinator) resolve(ctx context.Context, producer int64, serial uint64, log fragment.LogID) (txn.Decision, error) {
 	for _, x := range c.byProducer(producer) {
 		if last := x.row.last; last.of.ID == producer && last.serial == serial {
-			return last.public()
+			return last.public(), nil
 		} else if x.row.producer.ID == producer && x.row.serial == serial {
 			c.note(x, log, now())
-			return txn.Decision{}
+			if !x.orphaned() && !x.row.restored {
+				return txn.Decision{}, nil
+			}
+			// exclusive itself aborts the transaction of a restored row.
+			if err := c.exclusive(ctx, x, func() error { return c.abortOrphan(ctx, x) }); err != nil {
+				return txn.Decision{}, err
+			}
+			return c.resolve(ctx, producer, serial, log)
 		}
 	}
-	return txn.Decision{Producer: producer, Serial: serial}
+	return txn.Decision{Producer: producer, Serial: serial}, nil
 }
 
 // byProducer returns the ids whose present or last transaction is of a producer.
@@ -199,7 +207,7 @@ func (s *Service) Resolve(ctx context.Context, log fragment.LogID, open []fragme
 	return g.Wait()
 }
 
-// Settle returns when a log has the markers of all transactions that were decided before the call.
+// Settle is a txn.Settle.
 func (s *Service) Settle(ctx context.Context, log fragment.LogID) error {
 	if !s.inUse() {
 		return nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -48,9 +49,11 @@ type Config struct {
 	Topics  topics.Service
 	Groups  txn.Participants
 	// Digest makes a digest of entries depend on the key of their log, if that is encrypted. A shard is not.
-	Digest  func(ctx context.Context, log fragment.LogID, digest string) (string, error)
-	Journal bool // the durability of the shards
-	Logger  *slog.Logger
+	Digest func(ctx context.Context, log fragment.LogID, digest string) (string, error)
+	// Checkpoint writes this node's metadata to the bucket.
+	Checkpoint func(context.Context) error
+	Journal    bool // the durability of the shards
+	Logger     *slog.Logger
 }
 
 // Service is one node's part in all transactions. Safe for concurrent use.
@@ -59,13 +62,16 @@ type Service struct {
 	shards *shardlog.Set[*table]
 	ended  *prometheus.CounterVec
 
+	checkpointing     *semaphore.Weighted // guards deletionsRecorded
+	deletionsRecorded uint64              // how many logs had been deleted at the last Config.Checkpoint
+
 	mu           sync.Mutex
 	coordinators [shardlog.Count]*coordinator
 }
 
 // New returns a Service that works until ctx ends.
 func New(ctx context.Context, c Config) *Service {
-	return &Service{cfg: c, ended: newEnded(), shards: shardlog.New(ctx, shardlog.Config[*table]{
+	return &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1), shards: shardlog.New(ctx, shardlog.Config[*table]{
 		Noun: noun, Meta: c.Meta, Logs: c.Router, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
 	})}
 }

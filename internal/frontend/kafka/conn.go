@@ -68,6 +68,8 @@ type conn struct {
 	unwatch   func()
 	expires   time.Time // of the login; zero: never
 
+	idempotent int64 // of the reader: the last producer id that was found to have no transactional id
+
 	fetches connFetches // of the writer
 }
 

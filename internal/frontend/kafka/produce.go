@@ -3,8 +3,6 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -15,9 +13,11 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/largebatch"
 	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/transactions"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -210,12 +210,18 @@ func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log 
 	if d.Bytes <= 2*size+smallBytes { // otherwise the slot stands for its memory while the log is full
 		leave()
 	}
+	if err := c.checkUnmarked(d); errs.Has[*api.FencedError](err) {
+		result.err = ofTxnError(kmsg.Produce, 0, err)
+		return nil
+	} else if err != nil {
+		return err
+	}
 	p.mu.Lock()
 	p.open++
 	p.mu.Unlock()
 	result.err = errNoAnswer
 	batch := topics.Batch{
-		Log: log, Batches: d.Batches, ReadyBytes: d.Bytes + in.left,
+		Log: log, Batches: d.Batches, ReadyBytes: d.Bytes + in.left, GivesUp: producerGivesUp,
 		Producer: topics.Producer{ID: d.Producer, Epoch: d.ProducerEpoch, Sequence: d.Sequence},
 	}
 	if d.Transactional {
@@ -224,6 +230,20 @@ func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log 
 	// The batch outlives its connection: with acks=0, a client closes that right after sending.
 	s.cfg.Topics.Append(s.closing, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
 	return nil
+}
+
+func producerGivesUp(err error) bool { return !codeOf(kmsg.Produce, err).Retriable }
+
+// checkUnmarked keeps a fenced transactional producer from writing outside of a transaction.
+func (c *conn) checkUnmarked(d records.Decoded) error {
+	if d.Transactional || d.Producer < 0 || d.Producer == c.idempotent {
+		return nil
+	}
+	transactional, err := c.server.cfg.Transactions.CheckUnmarked(c.waiting, txn.Producer{ID: d.Producer, Epoch: d.ProducerEpoch})
+	if !transactional {
+		c.idempotent = d.Producer
+	}
+	return err
 }
 
 func (p *production) settle(o *outcome, ack api.Ack, err error) {
@@ -274,14 +294,12 @@ func (p *production) answer(ctx context.Context) (kmsg.Response, error) {
 	return resp, nil
 }
 
-// initProducerID stores nothing for a producer without a transactional id: 63 random bits do not collide.
+// initProducerID stores nothing for a producer without a transactional id.
 func (s *Server) initProducerID(ctx context.Context, r *request, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	if req.TransactionalID != nil {
 		return s.initTransactions(ctx, r, req), nil
 	}
-	var id [8]byte
-	_, err := rand.Read(id[:])
-	resp.ProducerID = int64(binary.BigEndian.Uint64(id[:]) >> 1)
-	return resp, err
+	resp.ProducerID = transactions.NewIdempotentID()
+	return resp, nil
 }

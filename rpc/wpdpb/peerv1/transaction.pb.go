@@ -40,6 +40,7 @@ type TransactRequest struct {
 	//	*TransactRequest_Describe
 	//	*TransactRequest_Abort
 	//	*TransactRequest_Pause
+	//	*TransactRequest_CheckEpoch
 	//	*TransactRequest_End
 	//	*TransactRequest_Stage
 	//	*TransactRequest_Settle
@@ -183,6 +184,15 @@ func (x *TransactRequest) GetPause() *logv1.PauseCommitsRequest {
 	return nil
 }
 
+func (x *TransactRequest) GetCheckEpoch() bool {
+	if x != nil {
+		if x, ok := x.Call.(*TransactRequest_CheckEpoch); ok {
+			return x.CheckEpoch
+		}
+	}
+	return false
+}
+
 func (x *TransactRequest) GetEnd() *TxnEnd {
 	if x != nil {
 		if x, ok := x.Call.(*TransactRequest_End); ok {
@@ -244,6 +254,11 @@ type TransactRequest_Pause struct {
 	Pause *logv1.PauseCommitsRequest `protobuf:"bytes,12,opt,name=pause,proto3,oneof"`
 }
 
+type TransactRequest_CheckEpoch struct {
+	// Fails unless the producer and epoch are the present ones of some id.
+	CheckEpoch bool `protobuf:"varint,16,opt,name=check_epoch,json=checkEpoch,proto3,oneof"`
+}
+
 type TransactRequest_End struct {
 	// To a participant.
 	End *TxnEnd `protobuf:"bytes,13,opt,name=end,proto3,oneof"`
@@ -271,6 +286,8 @@ func (*TransactRequest_Describe) isTransactRequest_Call() {}
 func (*TransactRequest_Abort) isTransactRequest_Call() {}
 
 func (*TransactRequest_Pause) isTransactRequest_Call() {}
+
+func (*TransactRequest_CheckEpoch) isTransactRequest_Call() {}
 
 func (*TransactRequest_End) isTransactRequest_Call() {}
 
@@ -640,7 +657,7 @@ var File_wpd_peer_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_wpd_peer_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"\x1dwpd/peer/v1/transaction.proto\x12\vwpd.peer.v1\x1a\x16wpd/log/v1/error.proto\x1a\x1cwpd/log/v1/transaction.proto\"\xc0\x04\n" +
+	"\x1dwpd/peer/v1/transaction.proto\x12\vwpd.peer.v1\x1a\x16wpd/log/v1/error.proto\x1a\x1cwpd/log/v1/transaction.proto\"\xe3\x04\n" +
 	"\x0fTransactRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -654,7 +671,9 @@ const file_wpd_peer_v1_transaction_proto_rawDesc = "" +
 	"\bdescribe\x18\n" +
 	" \x01(\bH\x00R\bdescribe\x12\x16\n" +
 	"\x05abort\x18\v \x01(\bH\x00R\x05abort\x127\n" +
-	"\x05pause\x18\f \x01(\v2\x1f.wpd.log.v1.PauseCommitsRequestH\x00R\x05pause\x12'\n" +
+	"\x05pause\x18\f \x01(\v2\x1f.wpd.log.v1.PauseCommitsRequestH\x00R\x05pause\x12!\n" +
+	"\vcheck_epoch\x18\x10 \x01(\bH\x00R\n" +
+	"checkEpoch\x12'\n" +
 	"\x03end\x18\r \x01(\v2\x13.wpd.peer.v1.TxnEndH\x00R\x03end\x12.\n" +
 	"\x05stage\x18\x0e \x01(\v2\x16.wpd.log.v1.AtomicPartH\x00R\x05stage\x12\x18\n" +
 	"\x06settle\x18\x0f \x01(\x04H\x00R\x06settleB\x06\n" +
@@ -751,6 +770,7 @@ func file_wpd_peer_v1_transaction_proto_init() {
 		(*TransactRequest_Describe)(nil),
 		(*TransactRequest_Abort)(nil),
 		(*TransactRequest_Pause)(nil),
+		(*TransactRequest_CheckEpoch)(nil),
 		(*TransactRequest_End)(nil),
 		(*TransactRequest_Stage)(nil),
 		(*TransactRequest_Settle)(nil),

@@ -78,6 +78,9 @@ func (s *Service) stableTail(ctx context.Context, l *Log, level api.Level) (frag
 	if err != nil || l.Txns() == nil {
 		return tail, age, err
 	}
+	if err := s.AwaitOrphans(ctx, l); err != nil {
+		return 0, 0, err
+	}
 	m, err := s.meta.Log(l.id)
 	if err != nil {
 		return 0, 0, err
@@ -100,6 +103,9 @@ func promised(level api.Level, tail fragment.LSN) fragment.LSN {
 
 // lastCommitted is the position api.FromLast in a log that may skip LSNs.
 func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRequest, tail fragment.LSN) (fragment.LSN, error) {
+	if err := s.AwaitOrphans(ctx, l); err != nil {
+		return 0, err
+	}
 	end := max(l.Stable(m, tail), promised(r.Level, tail))
 	lsn, lacks, err := txn.Last(m.First, end, r.Value, func(from, to fragment.LSN, most uint64) (uint64, fragment.LSN, error) {
 		st, err := s.Read(ctx, l, api.ReadRequest{
@@ -124,6 +130,9 @@ func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 	st.have = nil
 	if !st.r.Follow && st.next >= st.promised {
 		err := st.s.Load(ctx, st.l) // the log may have moved to another node
+		if err == nil {
+			err = st.s.AwaitOrphans(ctx, st.l)
+		}
 		st.ended = err == nil && txn.Undecided(st.l.Txns(), first)
 		return err
 	}

@@ -54,6 +54,7 @@ type Log struct {
 	current time.Time  // the latest time at which durable was certainly the true tail
 
 	uploadedTxns *fragment.TxnState
+	orphans      *orphanCheck // the last one; nil: none
 }
 
 // NewLog returns a log whose tail is not known yet.

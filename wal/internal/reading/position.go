@@ -30,6 +30,9 @@ func (s *Service) position(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRe
 		return first, nil
 	case api.FromTail:
 		if !r.Uncommitted {
+			if err := s.AwaitOrphans(ctx, l); err != nil {
+				return 0, err
+			}
 			tail = l.Stable(m, tail)
 		}
 		return tail, nil

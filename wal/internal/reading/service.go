@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -49,6 +50,7 @@ type Service struct {
 	reader  *segment.Reader
 	sweep   *sweep
 	follows follows
+	settle  atomic.Pointer[txn.Settle] // nil until the node has started
 }
 
 // New returns a Service. The caller runs Watch, and calls Close after the tasks have stopped.
