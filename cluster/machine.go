@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 )
 
 // machine adapts fsm.State to raft.FSM. Raft calls ApplyBatch, Snapshot, Restore and
@@ -17,8 +18,9 @@ type machine struct {
 	metrics *metrics
 	applied watermark // everything up to this raft index has been applied
 
-	mu    sync.RWMutex
-	state *fsm.State // guarded by mu
+	mu     sync.RWMutex
+	state  *fsm.State // guarded by mu
+	urgent uint64     // see Member.LastUrgent; guarded by mu
 	// results is a ring of the latest responses, by Raft index. A follower looks up the
 	// results of its forwarded proposals here. It is empty on a node without a network.
 	// Guarded by mu.
@@ -112,9 +114,13 @@ func (m *machine) applyLocked(l *raft.Log) response {
 	if err != nil {
 		return response{err: m.breakLocked(err)}
 	}
+	urgent := checkpoint.Urgent(m.state, c)
 	r, err := m.state.Apply(l.Index, c)
 	if err != nil {
 		return response{err: m.breakLocked(err)}
+	}
+	if urgent && r.Err == nil {
+		m.urgent = l.Index
 	}
 	m.metrics.committed(c)
 	return response{result: r}
@@ -154,6 +160,7 @@ func (m *machine) Restore(r io.ReadCloser) error {
 		return m.broken
 	}
 	m.state = state
+	m.urgent = state.Collection().Changed // a snapshot does not tell which changes were urgent
 	m.applied.raise(state.AppliedIndex())
 	return nil
 }

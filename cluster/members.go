@@ -114,9 +114,22 @@ func (m *Member) Freeze(ctx context.Context) (*fsm.Frozen, error) {
 	if err := m.Confirm(ctx); err != nil {
 		return nil, err
 	}
+	return m.FreezeApplied()
+}
+
+// FreezeApplied is Freeze for what this member has applied. It needs no leader.
+func (m *Member) FreezeApplied() (*fsm.Frozen, error) {
 	snap, err := m.machine.Snapshot()
 	if err != nil {
 		return nil, err
 	}
 	return snap.(*snapshot).frozen, nil
+}
+
+// LastUrgent returns an applied raft index after which no command has protected data, as a hold
+// or a fork does. The bucket should soon have a checkpoint that reaches it.
+func (m *Member) LastUrgent() uint64 {
+	m.machine.mu.RLock()
+	defer m.machine.mu.RUnlock()
+	return m.machine.urgent
 }

@@ -59,7 +59,7 @@ func (r *Recovery) chooseBase(ctx context.Context) error {
 	}
 	switch {
 	case newest != nil:
-		err = r.preferCheckpoint(newest)
+		err = r.preferCheckpoint(newest, checkpoint.Of(newest).Key())
 	case collected:
 		err = r.checkPastPoint(ctx, damage)
 	case damage != nil:
@@ -68,6 +68,9 @@ func (r *Recovery) chooseBase(ctx context.Context) error {
 		r.why = "the bucket has no checkpoint"
 	}
 	if err != nil {
+		return err
+	}
+	if err := r.preferInterim(ctx, newest); err != nil {
 		return err
 	}
 	if damage != nil {
@@ -86,10 +89,10 @@ func (r *Recovery) committed() checkpoint.ID {
 }
 
 // preferCheckpoint makes the newest checkpoint the base, unless the base continues it.
-func (r *Recovery) preferCheckpoint(newest *fsm.State) error {
+func (r *Recovery) preferCheckpoint(newest *fsm.State, key string) error {
 	id := checkpoint.Of(newest)
 	if other := newest.Cluster().ID; other != r.me.cluster {
-		return &BucketError{Key: id.Key(), Reason: fmt.Sprintf("belongs to cluster %s, and the bucket to cluster %s", other, r.me.cluster)}
+		return &BucketError{Key: key, Reason: fmt.Sprintf("belongs to cluster %s, and the bucket to cluster %s", other, r.me.cluster)}
 	}
 	own := checkpoint.Of(r.state)
 	older := fmt.Sprintf("it replaces the %s, which is not newer (incarnation %d, raft index %d)", r.base, own.Incarnation, own.Index)
@@ -99,17 +102,45 @@ func (r *Recovery) preferCheckpoint(newest *fsm.State) error {
 	case own.Compare(id) < 0, own == id && r.base == baseSnapshot:
 		r.why = older
 	case r.committed().Compare(id) >= 0:
-		r.why = "it continues " + id.Key()
+		r.why = "it continues " + key
 		return nil
 	default:
 		same, err := r.leadsTo(newest)
 		if same || err != nil {
-			r.why = "it continues " + id.Key()
+			r.why = "it continues " + key
 			return err
 		}
 		r.why = "it replaces the data directory, whose raft log holds entries that were never committed"
 	}
 	r.state, r.base = newest, baseCheckpoint
+	return nil
+}
+
+// preferInterim makes the newest interim checkpoint the base, if it is newer. The base is not
+// older than the collection point, so neither is its replacement. ordinary may be nil.
+func (r *Recovery) preferInterim(ctx context.Context, ordinary *fsm.State) error {
+	interim, damage, err := checkpoint.Newest(ctx, checkpoint.Interim(r.config.Bucket))
+	if errs.Damaged(err) {
+		damage = err
+	} else if err != nil {
+		return err
+	}
+	known := r.committed()
+	if ordinary != nil && checkpoint.Of(ordinary).Compare(known) > 0 {
+		known = checkpoint.Of(ordinary)
+	}
+	if interim != nil && checkpoint.Of(interim).Compare(known) > 0 {
+		key := checkpoint.InterimPrefix + checkpoint.Of(interim).Key()
+		if err := r.preferCheckpoint(interim, key); err != nil {
+			return err
+		}
+		if r.base == baseCheckpoint {
+			r.why = key + " is the newest of all metadata"
+		}
+	}
+	if damage != nil {
+		r.why += fmt.Sprintf(" (skipped under %s: %v)", checkpoint.InterimPrefix, damage)
+	}
 	return nil
 }
 

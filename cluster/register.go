@@ -51,12 +51,11 @@ func (m *Member) register(ctx context.Context) error {
 // checkCheckpoints refuses metadata that is older than the bucket's checkpoints. With such
 // metadata, the node would seal a chain inside a range that was collected.
 func (m *Member) checkCheckpoints(ctx context.Context) error {
-	all, err := checkpoint.List(ctx, m.config.Bucket)
-	if err != nil || len(all) == 0 {
+	if _, err := m.checkNewest(ctx, checkpoint.Interim(m.config.Bucket), checkpoint.InterimPrefix); err != nil {
 		return err
 	}
-	newest := all[len(all)-1]
-	if err := m.CheckRaftIndex(ctx, newest.Key(), fragment.Nonce{}, newest.Incarnation, newest.Index); err != nil {
+	all, err := m.checkNewest(ctx, m.config.Bucket, "")
+	if err != nil {
 		return err
 	}
 	// Every refused start adds Raft entries, so a node that keeps restarting would eventually
@@ -79,6 +78,17 @@ func (m *Member) checkCheckpoints(ctx context.Context) error {
 		return &RolledBackError{What: "a change at raft index", Where: point.Key(), Found: found, Have: have}
 	}
 	return nil
+}
+
+// checkNewest lists the checkpoints of store, whose keys begin with root, and refuses metadata
+// that is older than the newest.
+func (m *Member) checkNewest(ctx context.Context, store checkpoint.Store, root string) ([]checkpoint.ID, error) {
+	all, err := checkpoint.List(ctx, store)
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+	newest := all[len(all)-1]
+	return all, m.CheckRaftIndex(ctx, root+newest.Key(), fragment.Nonce{}, newest.Incarnation, newest.Index)
 }
 
 func (m *Member) collection() (c fsm.Collection) {

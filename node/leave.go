@@ -21,12 +21,7 @@ import (
 // theirs, the others need a leader the more. What is left, others take over.
 // The node serves calls meanwhile, so a log pauses only for its own hand-over.
 func (n *Node) leave(ctx context.Context) {
-	select {
-	case <-n.served:
-	default:
-		return // Open has failed
-	}
-	if n.peers == nil || superseded(n.member) != nil {
+	if !n.opened() || n.peers == nil || superseded(n.member) != nil {
 		return
 	}
 	n.setDraining(true)

@@ -197,6 +197,7 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 		Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(),
 		Node: n.member.Identity(), Boot: n.member.Boot(), Nonce: n.member.Nonce(),
 	}
+	n.openSaver()
 	if n.logs, err = wal.Open(ctx, logs); err != nil {
 		return err
 	}
@@ -255,10 +256,10 @@ func (n *Node) Failed() <-chan struct{} { return n.logs.Failed() }
 func (n *Node) Err() error { return n.logs.Err() }
 
 // Close drains the node: it takes no new work from its listeners, answers what
-// it took, flushes, seals its chain, and stops, within CloseTimeout. One of
+// it took, flushes, seals its chain, saves the metadata in the bucket, and stops, within CloseTimeout. One of
 // several first hands over its logs and its part as the leader, while it still serves
 // calls but is no longer ready. An error
-// means that something was not flushed, or not sealed; then the next Open does
+// means that something was not flushed, sealed or saved; then the next run does
 // it. A seal that only lacks a majority is no error, so a whole cluster can stop.
 // Errors of earlier appends stay with their Writer. Idempotent.
 func (n *Node) Close() error {

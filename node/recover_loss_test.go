@@ -28,6 +28,9 @@ func worldAtLevel(t *testing.T, mem *blobtest.Mem, level uint64) *testcluster.Wo
 	w.Config.Log.CutFragments = 1 << 20
 	if level == 1 {
 		stop(t, start(t, w))
+		for _, key := range mem.Keys("checkpoint") {
+			mem.Lose(key)
+		}
 		w.Dir = filepath.Join(t.TempDir(), "recovered")
 		r := recovered(t, w, nil)
 		require.Equal(t, "none", r.Base)

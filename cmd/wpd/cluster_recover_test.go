@@ -174,6 +174,7 @@ func TestRestoreErrors(t *testing.T) {
 		require.Equal(t, c.code, code, "%v: %s", c.args, stderr)
 		require.Contains(t, stderr, c.says, c.args)
 	}
+	require.NoError(t, os.RemoveAll(filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), "checkpoints")))
 	// For people, it says what it found, and what it can't know.
 	code, stdout, stderr := clitest.Run("cluster", "recover", "--bucket", w.Bucket, "--data-dir", fresh, "--yes")
 	require.Zero(t, code, stderr)
@@ -199,7 +200,7 @@ func TestRestoreOntoIncompleteCopy(t *testing.T) {
 		code, stdout, stderr := clitest.Run(append(restore, x[0])...)
 		require.Equal(t, exit.DataLoss, code, stderr)
 		require.Contains(t, stdout, "lost: "+lost)
-		require.Contains(t, stdout, "the bucket has no checkpoint")
+		require.Contains(t, stdout, "it continues checkpoints/")
 		require.Contains(t, stderr, lost)
 		require.Contains(t, stderr, x[1])
 	}

@@ -192,7 +192,7 @@ func (in *inspection) isJSON() bool {
 }
 
 func (in *inspection) decode(batches, entries bool) {
-	if in.checkpoint != nil && in.key != in.checkpoint.Key() {
+	if in.checkpoint != nil && !strings.HasSuffix(in.key, in.checkpoint.Key()) {
 		return // a part has no structure of its own
 	}
 	if in.isJSON() || in.checkpoint != nil {

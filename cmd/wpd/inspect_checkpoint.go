@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"reflect"
 	"slices"
+	"strings"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
@@ -33,6 +34,9 @@ func (in *inspection) readCheckpoint(ctx context.Context, from checkpoint.Reader
 	id, ok := checkpoint.ParseKey(in.key)
 	if !ok {
 		return nil
+	}
+	if strings.HasPrefix(in.key, checkpoint.InterimPrefix) {
+		from = checkpoint.InterimReader(from)
 	}
 	s, err := checkpoint.Read(ctx, from, id)
 	if err != nil && !errs.Has[*fragment.VersionError](err) && !errs.Damaged(err) {

@@ -60,8 +60,9 @@ func (id ID) Key() string { return Prefix + id.String() }
 // PartKey is the key of part n, counted from 0.
 func (id ID) PartKey(n int) string { return fmt.Sprintf("%s%s-%016x", PartsPrefix, id, n) }
 
-// ParseKey returns the checkpoint that a manifest or a part belongs to.
+// ParseKey returns the checkpoint that a manifest or a part belongs to. It may be an interim one.
 func ParseKey(key string) (id ID, ok bool) {
+	key = strings.TrimPrefix(key, InterimPrefix)
 	if rest, isPart := strings.CutPrefix(key, PartsPrefix); isPart {
 		var n int
 		_, err := fmt.Sscanf(rest, "%16x-%16x-%16x", &id.Incarnation, &id.Index, &n)

@@ -85,7 +85,10 @@ func (f *finder) listings() (all []listing) {
 			all = append(all, listing{fragment.ChainPrefix(e), f.chainObject}, listing{fragment.IndexPrefix(e), f.index}, listing{fragment.PackPrefix(e), f.pack})
 		}
 	}
-	return append(all, listing{checkpoint.Prefix, f.checkpoint}, listing{checkpoint.PartsPrefix, f.checkpoint})
+	for _, prefix := range []string{checkpoint.InterimPrefix, checkpoint.Prefix, checkpoint.PartsPrefix} {
+		all = append(all, listing{prefix, f.checkpoint})
+	}
+	return all
 }
 
 func (f *finder) garbage(ctx context.Context) iter.Seq2[Object, error] {

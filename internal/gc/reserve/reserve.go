@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/rawlimit"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 )
 
 // ErrFull is wrapped by the errors of this package that report a full disk.
@@ -126,6 +127,9 @@ func (s *Store) borrow(c *call, key string, parts [][]byte, create func() error,
 		head = append(head, p[:min(len(p), fragment.HeadLen-len(head))]...)
 	}
 	if strings.HasPrefix(key, rawlimit.ScratchPrefix) || strings.HasPrefix(key, fragment.PacksPrefix()) && (c == nil || !c.packs) {
+		return refused
+	}
+	if strings.HasPrefix(key, checkpoint.InterimPrefix) { // it lets nothing be deleted
 		return refused
 	}
 	h, err := fragment.DecodeHead(head)

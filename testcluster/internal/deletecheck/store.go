@@ -120,9 +120,26 @@ func (s *Store) list(ctx context.Context) error {
 	return err
 }
 
+// needsInterim says why an interim checkpoint is needed, if it is.
+func (s *Store) needsInterim(ctx context.Context, id checkpoint.ID) (why string, err error) {
+	all, err := checkpoint.List(ctx, checkpoint.Interim(s.bucket()))
+	if err != nil {
+		return "", err
+	}
+	for _, other := range append(all, s.checkpoints...) {
+		if other.Compare(id) > 0 {
+			return "", nil
+		}
+	}
+	return "no checkpoint is newer", nil
+}
+
 // needs asks the two newest checkpoints and the current metadata.
 func (s *Store) needs(ctx context.Context, o object) (why string, err error) {
 	if id, ok := checkpoint.ParseKey(o.key); ok {
+		if strings.HasPrefix(o.key, checkpoint.InterimPrefix) {
+			return s.needsInterim(ctx, id)
+		}
 		if len(s.checkpoints) < 2 || id.Compare(s.checkpoints[0]) >= 0 {
 			return "it is not older than the two newest checkpoints", nil
 		}
