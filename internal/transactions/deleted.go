@@ -8,6 +8,17 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 )
 
+// mayReplaceDeleted reports whether a log is newer than a deleted participant of the open transaction. A producer announces
+// partitions by name, so it does not announce those of a re-created topic again. A deleted log's name is not known.
+func (s *Service) mayReplaceDeleted(x *state, log fragment.LogID) bool {
+	for joined := range x.joined {
+		if joined < log && s.shards.Deleted(joined) {
+			return true
+		}
+	}
+	return false
+}
+
 // recordDeletions gets the deletion of the participants that endAll has left out into the bucket, and fails them if it
 // cannot. A row forgets a delivered decision. So a recovery from an earlier checkpoint would revive such a log
 // without its marker, and abort its part of a commit.

@@ -20,11 +20,22 @@ func (w *world) deleteTopic() {
 	must(ask(w, req, func(r *kmsg.DeleteTopicsResponse) int16 { return r.Topics[0].ErrorCode }))
 }
 
+func TestTransactionGoesOnInARecreatedTopic(t *testing.T) {
+	inBothVersions(t, 3, func(w *world, p *producer) {
+		w.ok(p.send(0, "deleted"))
+		w.deleteTopic()
+		w.CreateTopic("t", 2)
+		_, err := ask(w, p.batch(0, "not-announced-again"), produceCode)
+		w.ok(err, p.end(true))
+		require.Equal(w, "not-announced-again", w.committed("t~0"))
+	})
+}
+
 // The producer acts like librdkafka: it drops a refused batch, and keeps its epoch and its count of sequences.
 func TestRecreatedTopicDoesNotWaitForADroppedBatch(t *testing.T) {
 	inWorld(t, 1, nil, func(w *world) {
 		p := w.producer("x", 1)
-		w.ok(p.send(0, "deleted"))
+		w.ok(p.send(0, "deleted"), p.end(true))
 		w.deleteTopic()
 		w.CreateTopic("t", 2)
 		began := time.Now()
@@ -33,7 +44,7 @@ func TestRecreatedTopicDoesNotWaitForADroppedBatch(t *testing.T) {
 			require.Equal(w, kerr.InvalidTxnState, err)
 			p.sequences[0]++
 		}
-		w.ok(p.end(false), p.write(1), p.end(true))
+		w.ok(p.write(1), p.end(true))
 		require.Less(w, time.Since(began), 5*time.Second)
 		w.agree(1)
 	})

@@ -120,7 +120,24 @@ func (s *Service) Join(id string, p txn.Producer, implicit bool) txn.Join {
 	}
 }
 
-func (s *Service) joinHere(ctx context.Context, id string, p txn.Producer, log fragment.LogID, implicit bool) (g txn.Grant, err error) {
+func (s *Service) joinHere(ctx context.Context, id string, p txn.Producer, log fragment.LogID, implicit bool) (txn.Grant, error) {
+	g, err := s.tryJoin(ctx, id, p, log, implicit)
+	if errors.Is(err, txn.ErrState) { // the refusal has brought the metadata up to date, which mayReplaceDeleted needs
+		return s.tryJoin(ctx, id, p, log, implicit)
+	}
+	return g, err
+}
+
+// mayJoin reports whether a log can be a participant of the producer's transaction.
+func (s *Service) mayJoin(x *state, log fragment.LogID, implicit bool) bool {
+	if x.joined[log] || x.row.atomic {
+		return x.joined[log]
+	}
+	announcedEarlier := x.inherited && x.row.announced
+	return implicit || announcedEarlier || s.mayReplaceDeleted(x, log)
+}
+
+func (s *Service) tryJoin(ctx context.Context, id string, p txn.Producer, log fragment.LogID, implicit bool) (g txn.Grant, err error) {
 	err = s.with(ctx, id, func(c *coordinator, x *state) error {
 		if implicit && p == x.row.producer && len(x.wanted) < participantsMax {
 			x.wanted = append(x.wanted, log)
@@ -129,7 +146,7 @@ func (s *Service) joinHere(ctx context.Context, id string, p txn.Producer, log f
 			if err := x.check(p); err != nil {
 				return err
 			}
-			if !x.joined[log] && (x.row.atomic || !implicit && !(x.inherited && x.row.announced)) {
+			if !s.mayJoin(x, log, implicit) {
 				return fmt.Errorf("%w: the partition or group was not added to an open transaction of %q", txn.ErrState, id)
 			}
 			g = txn.Grant{Serial: x.row.serial, Last: x.row.last.public()}
