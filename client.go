@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"log/slog"
 	"reflect"
 	"sync"
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
+	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -17,6 +19,11 @@ type Client struct {
 	service   api.Service
 	budget    byteBudget   // shared by all writers
 	submitted atomic.Int64 // the bytes of budget whose batches were passed to the service at least once
+
+	dialled  bool            // the service is in another process
+	logger   *slog.Logger    // for the warnings of readers; nil: none
+	reads    context.Context // ends when the client is closed
+	endReads context.CancelFunc
 
 	tracer atomic.Pointer[tracing.Tracer] // for new writers; nil: they do not trace
 
@@ -34,10 +41,16 @@ type Client struct {
 // NewClient returns a client of a service. Close calls the closers in reverse order. Most programs
 // get a client from Dial or from package node instead.
 func NewClient(s api.Service, closers ...func() error) *Client {
-	return &Client{
+	c := &Client{
 		service: s, budget: byteBudget{limit: clientBytes}, writers: map[*Writer]struct{}{},
 		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
 	}
+	_, c.dialled = s.(*client.Service)
+	c.reads, c.endReads = context.WithCancel(context.Background())
+	if node, ok := s.(interface{ ClientLogger() *slog.Logger }); ok {
+		c.logger = node.ClientLogger()
+	}
+	return c
 }
 
 // Create makes an empty log and returns its handle. Errors: ErrExists,
@@ -104,8 +117,8 @@ func (c *Client) Erase(ctx context.Context, name string) error {
 	return eraser.Erase(ctx, log.id)
 }
 
-// Close closes all open writers, as Writer.Close does, and then the client's connections or
-// embedded node. It returns their errors. Idempotent.
+// Close closes all open writers, as Writer.Close does, and then the client's connections. It returns
+// their errors. Readers end with ErrClosed. An embedded node runs until its own Close. Idempotent.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() { c.closeErr = c.close((*Writer).Close) })
 	return c.closeErr

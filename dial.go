@@ -1,6 +1,7 @@
 package wpd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -28,7 +29,8 @@ func WithDialer(dial func(ctx context.Context, addr string) (net.Conn, error)) O
 }
 
 // WithLogger logs broken connections. At level debug it also logs every batch, with the request id
-// that the node's own log uses for it. By default nothing is logged.
+// that the node's own log uses for it. It also gets the warnings of reads that have neither Strict
+// nor OnWarning. By default those go to slog.Default, and nothing else is logged.
 func WithLogger(l *slog.Logger) Option { return func(o *dialOptions) { o.config.Logger = l } }
 
 // WithZone names the zone that the program runs in, as the nodes' setting zone does. The client
@@ -92,5 +94,7 @@ func Dial(ctx context.Context, addrs string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return NewClient(s, s.Close), nil
+	c := NewClient(s, s.Close)
+	c.logger = cmp.Or(o.config.Logger, slog.Default())
+	return c, nil
 }

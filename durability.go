@@ -33,7 +33,7 @@ func (l *Log) WaitUploaded(ctx context.Context, lsn LSN) error {
 	if lsn == 0 {
 		return fmt.Errorf("%w: LSN 0: the first is 1", ErrInvalid)
 	}
-	_, err := l.client.service.Tail(ctx, l.id, api.Level{AtLeast: lsn, Uploaded: true})
+	_, err := l.awaitTail(ctx, api.Level{AtLeast: lsn, Uploaded: true})
 	return err
 }
 

@@ -37,15 +37,6 @@ func (r *Reader) Counts() FilterCounts {
 	return r.filter.page.Counts
 }
 
-// Warnings describes likely mistakes in the expression of Where, for people: a field that no entry
-// has had so far, or a number that is compared with a string. Check it before a commit.
-func (r *Reader) Warnings() []string {
-	if r.filter == nil {
-		return nil
-	}
-	return r.filter.page.Warnings
-}
-
 func (o readOptions) filters() bool { return o.where != "" || o.countOnly }
 
 // filtering is the source of a Reader with a filter.
@@ -63,7 +54,7 @@ func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, er
 	if err != nil {
 		return nil, err
 	}
-	reader := &Reader{log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}
+	reader := &Reader{client: l.client, log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}
 	return reader.handingOn(ctx, stream), nil
 }
 
@@ -109,6 +100,7 @@ func (r *Reader) takeMatch() Entry {
 	if page.Matches, r.pos = page.Matches[1:], m.LSN+1; len(page.Matches) == 0 {
 		r.pos = page.Next
 	}
+	m.Entry = r.client.ownEntry(m.Entry)
 	return Entry{LSN: m.LSN, Time: timeOf(m.Time), Headers: m.Headers, Data: m.Data}
 }
 
@@ -119,12 +111,16 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	page, err := r.filter.stream.Next(ctx)
+	page, err := whileOpen(ctx, r.client, r.filter.stream.Next)
 	r.noteIncarnation(r.filter.stream)
 	if err == nil {
+		if r.done = r.warner.checkDeletions(r.pos, page.Cleaned); r.done != nil {
+			return r.done
+		}
 		r.filter.page, r.tail, r.age = page, page.Tail, page.Age
 	} else if errors.Is(err, io.EOF) {
-		r.done = io.EOF
+		r.done = r.warner.end(r.pos, page.OpenTransaction)
+		err = r.done
 	}
 	r.noteLoss(err)
 	if len(page.Matches) == 0 {

@@ -16,6 +16,7 @@ type Log struct {
 	client *Client
 	name   string
 	id     LogID
+	warned warningTimes
 }
 
 // Name is the log's name.
@@ -73,7 +74,7 @@ func (l *Log) tail(ctx context.Context, stable bool, opts []ReadOption) (LSN, er
 		return 0, fmt.Errorf("%w: Tail takes only AtLeast, Linearizable and MaxLag", ErrInvalid)
 	}
 	level.Stable = stable
-	return l.client.service.Tail(ctx, l.id, level)
+	return l.awaitTail(ctx, level)
 }
 
 // Trim drops all entries before an LSN; it is durable on return. Trimming
@@ -129,14 +130,20 @@ func (l *Log) ReleaseExclusive(ctx context.Context) error {
 }
 
 // Reader opens a reader at a position; Close it when done. Without Follow it
-// ends at the durable tail. Errors: *TrimmedError,
+// ends at the durable tail, or at an open transaction (see Strict). Errors: *TrimmedError,
 // *BeyondTailError, ErrInvalid (position or option), ErrUnavailable (older
 // than MaxLag), ErrDeleted.
 func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Reader, error) {
 	if err := l.client.check(); err != nil {
 		return nil, err
 	}
-	return openReader(ctx, l, p, makeOptions(opts))
+	o := makeOptions(opts)
+	r, err := whileOpen(ctx, l.client, func(ctx context.Context) (*Reader, error) { return openReader(ctx, l, p, o) })
+	if err != nil {
+		return nil, err
+	}
+	r.warner = newWarner(ctx, l, p, o)
+	return r, nil
 }
 
 // Read returns the entries from a position on, as Reader does. It opens the reader when the loop

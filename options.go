@@ -40,6 +40,8 @@ type writerOptions struct {
 	linger    time.Duration
 	inFlight  int
 	codec     Codec
+
+	stopOnError bool
 }
 
 // Exclusive makes the writer the only one of its log. All earlier writers are fenced and get a
@@ -58,6 +60,7 @@ func ExclusiveAt(term uint32) WriterOption {
 // ProducerID names the producer, with at most 255 bytes. The log permanently remembers how many
 // entries a named producer has stored (Writer.Stored), so a program can resume exactly there after
 // a restart. Opening a name again fences the writer that had it. The empty name means none.
+// Use it with StopOnError.
 func ProducerID(name string) WriterOption { return func(o *writerOptions) { o.name = name } }
 
 // Linger bounds how long an entry waits for others to share its batch while earlier batches are in
@@ -86,7 +89,8 @@ type appendOptions struct {
 
 // IfTail stores the entries only if the first of them gets this LSN, and
 // refuses them with a *TailError otherwise. 1 asks for an empty log; 0 is
-// ErrInvalid.
+// ErrInvalid. After a read, pass Reader.Position: the LSN after the last entry may be taken by
+// a transaction's marker or aborted entries, which no reader gets.
 func IfTail(lsn LSN) AppendOption {
 	return func(o *appendOptions) { o.conditional, o.ifTail = true, lsn }
 }
@@ -99,15 +103,18 @@ type readOptions struct {
 	where     string
 	countOnly bool
 	skipLost  bool
+	strict    bool
+	onWarning *func(error) // a pointer keeps the options comparable
 }
 
 // To ends the read before this LSN. 0 means no end. Any read ends at the
-// durable tail, too, unless it follows.
+// durable tail, too, unless it follows. In a compacted log, a read that ends before
+// LogInfo.Cleaning.To lacks the keys that have a newer value after its end.
 func To(lsn LSN) ReadOption { return func(o *readOptions) { o.request.To = lsn } }
 
 // Until ends the read before the first entry that was appended at t or later.
 // A read that follows ends once the service's clock has reached t and all earlier
-// entries are returned. The zero time means no end.
+// entries are returned. The zero time means no end. For compacted logs, see To.
 func Until(t time.Time) ReadOption {
 	return func(o *readOptions) {
 		o.request.Until = 0

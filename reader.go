@@ -20,9 +20,11 @@ import (
 // The Reader verifies each batch's checksums again when it opens the batch, so it never returns
 // bytes that were damaged in transit or in memory.
 type Reader struct {
+	client *Client
 	log    LogID
 	stream api.Stream
 	filter *filtering // in the place of stream, with Where or CountOnly
+	warner warner
 
 	// A stream from a time beyond the log's last entry starts at the tail, and may
 	// bring entries from before that time. The reader skips them.
@@ -75,7 +77,7 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 	if err != nil {
 		return nil, err
 	}
-	reader := &Reader{log: l.id, stream: stream, since: r.Time, pos: stream.Position(), left: r.Limit, noLimit: r.Limit == 0}
+	reader := &Reader{client: l.client, log: l.id, stream: stream, since: r.Time, pos: stream.Position(), left: r.Limit, noLimit: r.Limit == 0}
 	if r.Limit != 0 {
 		reader.unlimited = func(ctx context.Context, at LSN) (api.Stream, error) {
 			r.From, r.Value, r.Time, r.Limit = api.FromLSN, uint64(at), 0, 0
@@ -93,7 +95,8 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 // *DataLossError, after which the next call continues after the lost entries; *TrimmedError (the
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
 // ends before the reader's position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
-// ErrClosed; ErrUnavailable and ctx.Err(), after which the call may be repeated.
+// ErrClosed; ErrUnavailable and ctx.Err(), after which the call may be repeated. With Strict,
+// also *OpenTransactionError and *MissedDeletionsError.
 func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	if r.filter != nil {
 		return r.nextMatch(ctx)
@@ -130,8 +133,8 @@ func (r *Reader) NextBatch(ctx context.Context) ([]Entry, error) {
 	return r.batch, nil
 }
 
-// Position is the LSN of the next entry. Pass it to From to resume the read. In a compacted log,
-// the entry at that LSN may have been removed.
+// Position is the LSN of the next entry. Pass it to From to resume the read, or to IfTail. In a
+// compacted log, the entry at that LSN may have been removed.
 func (r *Reader) Position() LSN { return r.pos }
 
 // Tail returns the durable tail as of the service's last response, and an upper bound on how old
@@ -228,16 +231,19 @@ var errMissing = errors.New("the answer left it out")
 
 // fetch asks for the next chunk.
 func (r *Reader) fetch(ctx context.Context) error {
-	c, err := r.stream.Next(ctx)
+	c, err := whileOpen(ctx, r.client, r.stream.Next)
 	r.noteIncarnation(r.stream)
 	switch {
 	case err == nil:
+		if r.done = r.warner.checkDeletions(r.pos, c.Cleaned); r.done != nil {
+			return r.done
+		}
 		r.chunk, r.tail, r.age = c, c.Tail, c.Age
 		if c.From > r.pos {
 			return r.lost(c.From, errMissing)
 		}
 	case errors.Is(err, io.EOF):
-		r.done = io.EOF
+		r.done = r.warner.end(r.pos, c.OpenTransaction)
 		return r.done
 	case errs.Has[*DataLossError](err):
 		r.pos = max(r.pos, r.stream.Position())
@@ -250,7 +256,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 func (r *Reader) open(b fragment.Batch, end LSN) error {
 	err := b.Verify(r.log)
 	if err == nil {
-		r.entries, err = b.Entries()
+		r.entries, err = r.client.ownBatch(r.log, b).Entries()
 	}
 	if err != nil {
 		return r.lost(end, err)

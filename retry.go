@@ -44,7 +44,7 @@ func (w *Writer) decideRetries(ctx context.Context) {
 		case b.unknown && b.refusalMayChange(): // refused
 			b.awaitsReopen, p.reopen = true, true
 		default:
-			w.settleLocked(b, api.Ack{}, b.answer)
+			w.failLocked(b, b.answer)
 			p.reopen = true
 		}
 		earlierFailed = true
@@ -80,7 +80,7 @@ func (w *Writer) forgetLocked() {
 		case b.stored:
 			w.settleLocked(b, api.Ack{}, ErrStored)
 		case b.unknown:
-			w.settleLocked(b, api.Ack{}, fmt.Errorf("append: %w: the log has forgotten the producer", ErrUncertain))
+			w.failLocked(b, fmt.Errorf("append: %w: the log has forgotten the producer", ErrUncertain))
 		}
 	}
 }
@@ -157,7 +157,7 @@ func (w *Writer) reopenedLocked(o api.Opened) {
 		case b.lastSeq() <= stored:
 			b.stored, b.awaitsReopen, b.answer = true, false, nil
 		case b.awaitsReopen:
-			w.settleLocked(b, api.Ack{}, b.answer)
+			w.failLocked(b, b.answer)
 		}
 	}
 	p.compact()

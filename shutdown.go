@@ -33,6 +33,7 @@ func (c *Client) close(closeWriter func(*Writer) error) error {
 		wg.Go(func() { errs[i] = closeWriter(w) })
 	}
 	wg.Wait()
+	c.endReads()
 	return errors.Join(append(errs, c.closeService())...)
 }
 

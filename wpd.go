@@ -48,7 +48,8 @@ func ParseCodec(name string) (Codec, error) { return fragment.ParseCodec(name) }
 //
 // To append one, set Headers and Data; LSN and Time are ignored. The caller may reuse its memory
 // once the call has returned. In an entry that was read, Data and the values of Headers share
-// memory with other entries. They may be kept, but must not be changed.
+// memory with other entries. They may be kept. A change to them reaches neither the log nor
+// another reader.
 type Entry struct {
 	LSN     LSN
 	Time    time.Time // when it was appended, by the service's clock, in microseconds; never decreases within a log

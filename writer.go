@@ -39,6 +39,8 @@ type Writer struct {
 	closable  bool // Close gives the producer back
 	limits    fragment.Limits
 
+	stopOnError bool
+
 	tracer *tracing.Tracer // nil: it does not trace
 	handle *Log
 
@@ -91,7 +93,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	w := &Writer{
 		client: l.client, service: service, log: l.id,
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
-		tracer: l.client.tracer.Load(), handle: l,
+		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError,
 		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}),
 		budget:  byteBudget{limit: o.inFlight},
 		stopped: make(chan struct{}),
@@ -128,14 +130,14 @@ const producerNameMax = 255
 //     service is slower than the appends, or unavailable.
 //   - ctx.Err() alone: ctx was cancelled before the entry was buffered.
 //   - *LimitError (the entry is too large), *TailError (IfTail), *FencedError, *SequenceError,
-//     *DataLossError, ErrUnknownProducer (only with a name), ErrDeleted, ErrClosed.
+//     *DataLossError, ErrUnknownProducer (only with a name), ErrDeleted, ErrClosed, ErrStopped.
 func (w *Writer) Append(ctx context.Context, data []byte, opts ...AppendOption) (LSN, error) {
 	if len(opts) > 0 {
 		ack, err := w.AppendBatch(ctx, []Entry{{Data: data}}, opts...)
 		return ack.From, err
 	}
 	if err := ctx.Err(); err != nil {
-		return 0, err
+		return 0, w.refuse(err)
 	}
 	b, i, err := w.collect(ctx, nil, data, false)
 	if err != nil {
@@ -152,20 +154,20 @@ func (w *Writer) Append(ctx context.Context, data []byte, opts ...AppendOption) 
 func (w *Writer) AppendBatch(ctx context.Context, entries []Entry, opts ...AppendOption) (Ack, error) {
 	o := makeOptions(opts)
 	if o.conditional && o.ifTail == 0 {
-		return Ack{}, fmt.Errorf("%w: IfTail(0); the tail of an empty log is 1", ErrInvalid)
+		return Ack{}, w.refuse(fmt.Errorf("%w: IfTail(0); the tail of an empty log is 1", ErrInvalid))
 	}
 	b, err := w.batcher.atomicBatch(entries)
 	if err == nil {
 		err = ctx.Err()
 	}
 	if err != nil {
-		return Ack{}, err
+		return Ack{}, w.refuse(err)
 	}
 	b.ifTail = o.ifTail
 	call := w.traceCall(ctx)
 	if err := w.admit(ctx, b.cost); err != nil {
 		call.refused(err)
-		return Ack{}, err
+		return Ack{}, w.refuse(err)
 	}
 	w.mu.Lock()
 	if err := w.err; err != nil {
@@ -217,6 +219,7 @@ func (w *Writer) collect(ctx context.Context, headers []Header, data []byte, asy
 		if async && w.failure == nil {
 			w.failure = err
 		}
+		w.refuseLocked(err)
 		w.mu.Unlock()
 		call.refused(err)
 		return nil, 0, err
@@ -325,7 +328,8 @@ func (w *Writer) takeFailure() error {
 
 // Stored returns how many entries the named producer had stored, through all its earlier writers,
 // when this writer was opened. It is 0 for a new or anonymous producer. A program that appends one
-// entry for each item of a source resumes by skipping the first Stored() items.
+// entry for each item of a source resumes by skipping the first Stored() items. It needs
+// StopOnError, because a refused entry is not counted.
 func (w *Writer) Stored() uint64 { return w.stored }
 
 // Close refuses further appends, waits until the earlier ones have their outcome, and frees the

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +30,14 @@ type (
 	}
 	cursorCalls = api.Cursors // as a field named Cursors, it would hide its own method
 )
+
+// ClientLogger tells wpd.NewClient where the warnings of readers go.
+func (s clientService) ClientLogger() *slog.Logger {
+	if logger := s.n.cfg.Logger; logger != noLogger {
+		return logger
+	}
+	return slog.Default()
+}
 
 // collector implements api.Collector for a node.
 type collector struct {

@@ -147,7 +147,7 @@ type Config struct {
 	// it can't.
 	Level *slog.LevelVar
 
-	Logger *slog.Logger // nil: silent
+	Logger *slog.Logger // nil: silent, except that the warnings of Client's readers go to slog.Default
 	// Registerer gets the metrics. nil: a node with HTTPListen makes a
 	// registry of its own, with Go's and the process's metrics beside ours;
 	// any other exports none. With HTTPListen it must be a
@@ -172,7 +172,7 @@ func (c *Config) validate() error {
 		c.CloseTimeout = 30 * time.Second
 	}
 	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
+		c.Logger = noLogger
 	}
 	if c.Registerer == nil && c.HTTPListen != "" {
 		r := prometheus.NewRegistry()
@@ -262,3 +262,6 @@ func readable(ctx context.Context, b *blobstore.Bucket) error {
 	}
 	return err
 }
+
+// noLogger stands for a nil Config.Logger.
+var noLogger = slog.New(slog.DiscardHandler)

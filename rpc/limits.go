@@ -12,6 +12,8 @@ const (
 	MetadataHealth = "wpd-health-bin"
 	// MetadataError is a trailer of a failed call of wpd.log.v1. It has the encoded Error.
 	MetadataError = "wpd-error-bin"
+	// MetadataOpenTransaction is in the trailer of a read that an open transaction has ended early.
+	MetadataOpenTransaction = "wpd-open-transaction"
 	// MetadataForwarded is "1" on a call that a node forwards for a client. The receiving node does not forward it
 	// again.
 	MetadataForwarded = "wpd-forwarded"

@@ -51,7 +51,8 @@ func (s *logSource) Bounds(ctx context.Context) (Range, error) {
 }
 
 func (s *logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
-	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1))
+	// Only the exporter knows which values its files hold: see checkingDeletions.
+	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1), wpd.OnWarning(func(error) {}))
 }
 
 func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {

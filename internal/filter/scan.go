@@ -83,13 +83,14 @@ func (s *Scan) Next(ctx context.Context) (api.FilterPage, error) {
 			s.pending = err
 			return api.FilterPage{
 				Matches: s.matches, Next: s.at, Counts: s.filter.Counts(), Warnings: s.filter.Warnings(), Tail: s.chunk.Tail, Age: s.chunk.Age,
+				Cleaned: s.chunk.Cleaned,
 			}, nil
 		}
 	}
 	if loss, ok := errors.AsType[*api.DataLossError](err); ok {
 		s.at, s.end = max(s.at, loss.To), 0
 	}
-	return api.FilterPage{}, err
+	return api.FilterPage{OpenTransaction: s.chunk.OpenTransaction}, err
 }
 
 // fetch makes sure that the chunk has the next entry.
@@ -232,6 +233,14 @@ func (s *Scan) Warnings() []string { return s.filter.Warnings() }
 // Rewind takes back the matches of the last page from the ith on, and calls Release. The counts keep them.
 func (s *Scan) Rewind(i int) {
 	s.at, s.left, s.pending = s.matches[i].LSN, s.left+uint64(len(s.matches)-i), nil
+	s.Release()
+}
+
+// RewindTo is Rewind for the whole last page, which began at an LSN.
+func (s *Scan) RewindTo(at fragment.LSN) {
+	s.at = at
+	s.left += uint64(len(s.matches))
+	s.pending = nil
 	s.Release()
 }
 

@@ -120,7 +120,7 @@ func (f *feed) end() {
 // receive receives the next item.
 func (f *feed) receive() item {
 	if err := f.in.RecvMsg(&f.frame); err != nil {
-		return item{err: err, last: true}
+		return item{chunk: api.Chunk{OpenTransaction: endedAtTransaction(f.in, err)}, err: err, last: true}
 	}
 	switch kind := f.frame.Message.GetKind().(type) {
 	case *logv1.ReadResponse_Chunk:
@@ -137,12 +137,18 @@ func (f *feed) receive() item {
 	return item{err: protocolErrorf("bytes that belong to no chunk"), last: true}
 }
 
+// endedAtTransaction reports whether a read whose call has ended with err was cut short by an open transaction.
+func endedAtTransaction(call grpc.ClientStream, err error) bool {
+	return errors.Is(err, io.EOF) && len(call.Trailer().Get(rpc.MetadataOpenTransaction)) > 0
+}
+
 // chunk receives the batches of a chunk, into one piece of memory, and checks
 // that they are what comes next.
 func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 	c := api.Chunk{
 		From: fragment.LSN(m.GetFromLsn()), To: fragment.LSN(m.GetToLsn()), Tail: fragment.LSN(m.GetTailLsn()),
-		Age: time.Duration(min(m.GetAgeMicros(), math.MaxInt64/1000)) * time.Microsecond,
+		Age:     time.Duration(min(m.GetAgeMicros(), math.MaxInt64/1000)) * time.Microsecond,
+		Cleaned: rpc.CleanedFrom(m.GetCleaned()),
 	}
 	switch size := m.GetBytes(); {
 	case c.From != f.next || c.To <= c.From || c.To > c.Tail:

@@ -51,6 +51,7 @@ type filterCall struct {
 	warnings  []string         // likewise; this call has not seen the entries that caused them
 	responses chan *logv1.FilterEntriesResponse
 	err       error // why responses is closed
+	held      bool  // an open transaction has ended the call; set with err
 }
 
 // Filter implements api.Filters.
@@ -101,6 +102,7 @@ func (st *filterStream) open(ctx context.Context, n *node) error {
 			defer end()
 			defer close(call.responses)
 			call.err = call.receive(life, in)
+			call.held = endedAtTransaction(in, call.err)
 		})
 	}
 	if err != nil {
@@ -177,8 +179,9 @@ func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
 			if ok {
 				return st.take(m)
 			}
+			end := api.FilterPage{OpenTransaction: st.call.held}
 			if again, err := st.callEnded(); !again {
-				return api.FilterPage{}, err
+				return end, err
 			}
 		case <-st.call.back:
 			st.cancelCall()
@@ -192,7 +195,7 @@ func (st *filterStream) Next(ctx context.Context) (api.FilterPage, error) {
 func (st *filterStream) take(m *logv1.FilterEntriesResponse) (api.FilterPage, error) {
 	before, c := st.call.before, m.GetCounts()
 	page := api.FilterPage{
-		Next: fragment.LSN(m.GetNextLsn()), Tail: fragment.LSN(m.GetTailLsn()),
+		Next: fragment.LSN(m.GetNextLsn()), Tail: fragment.LSN(m.GetTailLsn()), Cleaned: rpc.CleanedFrom(m.GetCleaned()),
 		Age: time.Duration(min(m.GetAgeMicros(), math.MaxInt64/1000)) * time.Microsecond,
 		Counts: api.FilterCounts{
 			Scanned: before.Scanned + c.GetScanned(), ScannedBytes: before.ScannedBytes + c.GetScannedBytes(), Matched: before.Matched + c.GetMatched(),

@@ -27,7 +27,10 @@ func (x *entryService) ReadEntries(m *logv1.ReadEntriesRequest, stream logv1.Ent
 		if first := p.Tail == 0; !first && len(p.Matches) == 0 {
 			return nil
 		}
-		return &logv1.ReadEntriesResponse{Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.incarnation()}
+		return &logv1.ReadEntriesResponse{
+			Entries: entriesTo(p.Matches), NextLsn: uint64(p.Next), TailLsn: uint64(p.Tail), Incarnation: x.s.logs.incarnation(),
+			Cleaned: rpc.CleanedTo(p.Cleaned),
+		}
 	})
 }
 
@@ -50,7 +53,7 @@ func (x *filterService) FilterEntries(m *logv1.FilterEntriesRequest, stream logv
 				Scanned: p.Counts.Scanned, ScannedBytes: p.Counts.ScannedBytes, Matched: p.Counts.Matched,
 				MissingField: p.Counts.MissingField, NotJson: p.Counts.NotJSON, Failed: p.Counts.Failed,
 			},
-			Warnings: p.Warnings, Incarnation: x.s.logs.incarnation(),
+			Warnings: p.Warnings, Incarnation: x.s.logs.incarnation(), Cleaned: rpc.CleanedTo(p.Cleaned),
 		}
 	})
 }
@@ -103,6 +106,9 @@ func (s *Server) scan(stream grpc.ServerStream, r api.FilterRequest, response fu
 			}
 			if err == nil {
 				page, err = scan.Next(ctx)
+			}
+			if page.OpenTransaction {
+				reportOpenTransaction(stream)
 			}
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/readopts"
@@ -151,7 +152,15 @@ func (x *reading) fetch() error {
 	}
 	c, err := x.src.Next(x.next)
 	x.rest, x.r.Level = c, txn.Resumed(x.r.Level, c.Tail)
+	if c.OpenTransaction {
+		reportOpenTransaction(x.stream)
+	}
 	return err
+}
+
+// reportOpenTransaction uses a trailer, because clients of earlier releases refuse a message that they do not know.
+func reportOpenTransaction(stream grpc.ServerStream) {
+	stream.SetTrailer(metadata.Pairs(rpc.MetadataOpenTransaction, "1"))
 }
 
 // open opens the source at an LSN. left is the number of entries until the limit.
@@ -186,6 +195,7 @@ func (x *reading) nextChunk() *logv1.ReadChunk {
 	}
 	return &logv1.ReadChunk{
 		FromLsn: uint64(c.From), ToLsn: uint64(to), TailLsn: uint64(c.Tail), AgeMicros: uint64(max(c.Age, 0).Microseconds()), Bytes: uint32(bytes),
+		Cleaned: rpc.CleanedTo(c.Cleaned),
 	}
 }
 

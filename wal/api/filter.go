@@ -45,6 +45,9 @@ type FilterPage struct {
 	// Warnings describe likely mistakes in the expression, judged by the entries since the stream
 	// was opened. They are for people. A later page withdraws one about a field that has appeared.
 	Warnings []string
+
+	Cleaned         CleanedPart // as in Chunk
+	OpenTransaction bool        // as in Chunk
 }
 
 // Match is an entry that a filter selected.

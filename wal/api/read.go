@@ -85,6 +85,16 @@ type Chunk struct {
 	Tail     fragment.LSN // the durable tail when the chunk was made
 	// Age is an upper bound of the time since Tail was known to be current. It is math.MaxInt64 if that is unknown.
 	Age time.Duration
+	// Cleaned is zero unless compaction by key has passed these entries.
+	Cleaned CleanedPart
+	// OpenTransaction comes only with io.EOF. It says that an open transaction has ended the stream early.
+	OpenTransaction bool
+}
+
+// CleanedPart describes the cleaned part of a log at the moment when entries were read from it.
+type CleanedPart struct {
+	From, To         fragment.LSN
+	DroppedTombstone fragment.LSN // as in CleaningInfo
 }
 
 // Count returns the number of entries in [From, To), which is what a Limit counts.

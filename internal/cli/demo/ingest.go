@@ -111,7 +111,7 @@ func (in *ingest) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	w, err := log.Writer(ctx, wpd.ProducerID(in.producer), wpd.InFlight(ingestInFlight))
+	w, err := log.Writer(ctx, wpd.ProducerID(in.producer), wpd.StopOnError(), wpd.InFlight(ingestInFlight))
 	if err != nil {
 		return err
 	}

@@ -155,7 +155,8 @@ func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 		return api.Chunk{}, io.EOF
 	}
 	st.next, st.left = b.To(), st.left-uint64(b.Count())
-	return api.Chunk{Batches: []fragment.Batch{b}, From: b.From(), To: b.To(), Age: st.s.age(st.l), Tail: st.l.tailBy(m)}, nil
+	part := api.CleanedPart{From: m.Base.Start, To: m.Base.To, DroppedTombstone: m.Base.Dropped}
+	return api.Chunk{Batches: []fragment.Batch{b}, From: b.From(), To: b.To(), Age: st.s.age(st.l), Tail: st.l.tailBy(m), Cleaned: part}, nil
 }
 
 // planBase is Plan for a stream whose next LSN is cleaned.

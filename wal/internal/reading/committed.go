@@ -134,6 +134,7 @@ func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 			err = st.s.AwaitOrphans(ctx, st.l)
 		}
 		st.ended = err == nil && txn.Undecided(st.l.Txns(), first)
+		st.held = st.ended
 		return err
 	}
 	return st.s.awaitTail(ctx, st.l, st.r.Level.MaxLag, func(fragment.LSN) bool { return !txn.Undecided(st.l.Txns(), first) })

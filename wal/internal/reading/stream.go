@@ -36,6 +36,7 @@ type stream struct {
 	counted fragment.LSN // the end of the last batch that the metrics include
 
 	promised  fragment.LSN   // before it, the stream waits for open transactions
+	held      bool           // an open transaction has ended the stream
 	scout     *stream        // see findMarker
 	lookahead *txn.Lookahead // what scout has seen
 
@@ -113,7 +114,7 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 	st.ahead.pass(st.next) // a follower may wait for long, and must not hold the last slice
 	for {
 		if st.ended || st.left == 0 || st.r.To != 0 && st.next >= st.r.To {
-			return api.Chunk{}, io.EOF
+			return api.Chunk{OpenTransaction: st.held}, io.EOF
 		}
 		m, err := st.s.meta.Log(st.l.id)
 		if err != nil {

@@ -1,0 +1,62 @@
+package readopts
+
+import (
+	"context"
+	"math"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// Deletions follows one read of a log, and notices tombstones that expire before it gets to them.
+// The zero value is for a reader that resumes, and so may hold any earlier value.
+//
+// A cleaned part has one entry for each key. A reader that has all its values from there therefore
+// needs none of the tombstones before that part's end, whenever they expire.
+type Deletions struct {
+	// NeededFrom is the lowest LSN of a tombstone that can delete a value which the reader holds.
+	NeededFrom fragment.LSN
+	// Missed is the highest LSN of a tombstone that the reader may have missed; 0: none.
+	Missed fragment.LSN
+	// Described says that a node has described a cleaned part. Those of earlier releases do not.
+	Described bool
+
+	begun bool
+}
+
+// Start takes the kind of position at which the read starts.
+func (d *Deletions) Start(from api.From) {
+	if from == api.FromEarliest || from == api.FromLast {
+		d.NeededFrom = math.MaxUint64
+	}
+}
+
+// Observe takes the origin of the entries from an LSN on, and reports whether Missed has risen.
+func (d *Deletions) Observe(at fragment.LSN, part api.CleanedPart) bool {
+	if !d.begun && at <= part.From {
+		d.Start(api.FromEarliest)
+	}
+	d.begun = true
+	d.Described = d.Described || part.To != 0
+	risen := part.DroppedTombstone >= max(at, d.NeededFrom, d.Missed+1)
+	if risen {
+		d.Missed = part.DroppedTombstone
+	}
+	d.NeededFrom = min(d.NeededFrom, part.To)
+	return risen
+}
+
+type deletionsKey struct{}
+
+// WithDeletions makes a wpd.Reader use d, so that a read can open one reader after another.
+func WithDeletions(ctx context.Context, d *Deletions) context.Context {
+	return context.WithValue(ctx, deletionsKey{}, d)
+}
+
+// DeletionsOf returns the value of WithDeletions, or else a new one.
+func DeletionsOf(ctx context.Context) *Deletions {
+	if d, ok := ctx.Value(deletionsKey{}).(*Deletions); ok {
+		return d
+	}
+	return &Deletions{}
+}

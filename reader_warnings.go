@@ -1,0 +1,127 @@
+package wpd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// OpenTransactionError says that a read has ended before the log's tail, because a transaction is
+// still open there. Later entries may be acknowledged already. A read with Linearizable or Follow
+// waits instead. It is a warning, unless the read is Strict.
+type OpenTransactionError struct {
+	LSN LSN // where the read has ended
+}
+
+func (e *OpenTransactionError) Error() string {
+	return fmt.Sprintf("the read ends at LSN %d, before an open transaction; a read that is linearizable or follows gets the later entries", e.LSN)
+}
+
+// MissedDeletionsError says that compaction by key has removed tombstones before a reader got to
+// them. A table that was built from the earlier entries may keep deleted keys, and must be built
+// anew from Earliest. It is a warning, unless the read is Strict.
+type MissedDeletionsError struct {
+	LSN       LSN // where the reader stood
+	Tombstone LSN // the last one that has expired
+}
+
+func (e *MissedDeletionsError) Error() string {
+	return fmt.Sprintf("the read may have missed deletions: it was at LSN %d, and tombstones up to LSN %d have expired; build the table anew from the earliest entry", e.LSN, e.Tombstone)
+}
+
+// Strict ends a read with an *OpenTransactionError or a *MissedDeletionsError where it would
+// otherwise only be warned. The reader's position stays before the entries that it lacks.
+func Strict() ReadOption { return func(o *readOptions) { o.strict = true } }
+
+// OnWarning has Next and NextBatch call f with each *OpenTransactionError and *MissedDeletionsError
+// of a read that is not Strict. Without it, they are in Reader.Warnings, and are logged: see WithLogger.
+func OnWarning(f func(error)) ReadOption { return func(o *readOptions) { o.onWarning = &f } }
+
+// Warnings says, for people, why the read may lack entries: an open transaction has ended it, or
+// tombstones have expired (see Strict). It also describes likely mistakes in the expression of Where: a
+// field that no entry has had so far, or a number that is compared with a string. Check it before a commit.
+func (r *Reader) Warnings() []string {
+	var all []string
+	if r.filter != nil {
+		all = slices.Clone(r.filter.page.Warnings)
+	}
+	for _, warning := range r.warner.last {
+		if warning != nil {
+			all = append(all, warning.Error())
+		}
+	}
+	return all
+}
+
+type warningKind int
+
+const (
+	missedDeletions warningKind = iota
+	openTransaction
+	warningKinds
+)
+
+// warningInterval is how often a Log logs each kind of warning at most. A program that polls
+// would otherwise log with each read.
+const warningInterval = time.Minute
+
+// warningTimes has the Unix time at which each kind of warning was last logged.
+type warningTimes [warningKinds]atomic.Int64
+
+// warner tells the caller of one read what that lacks.
+type warner struct {
+	log       *Log
+	options   readOptions
+	deletions *readopts.Deletions
+	last      [warningKinds]error
+}
+
+func newWarner(ctx context.Context, l *Log, p Position, o readOptions) warner {
+	deletions := readopts.DeletionsOf(ctx)
+	deletions.Start(p.from)
+	return warner{log: l, options: o, deletions: deletions}
+}
+
+// checkDeletions is called before the reader takes the entries from an LSN on. An error ends the read.
+func (w *warner) checkDeletions(at LSN, part api.CleanedPart) error {
+	if !w.deletions.Observe(at, part) {
+		return nil
+	}
+	return w.warn(missedDeletions, &MissedDeletionsError{LSN: at, Tombstone: part.DroppedTombstone})
+}
+
+// end returns the error for a read whose stream has ended at an LSN.
+func (w *warner) end(at LSN, atTransaction bool) error {
+	// A linearizable read has waited for all transactions but those that began after it.
+	if !atTransaction || w.options.request.Level.Linearizable {
+		return io.EOF
+	}
+	if err := w.warn(openTransaction, &OpenTransactionError{LSN: at}); err != nil {
+		return err
+	}
+	return io.EOF
+}
+
+// warn passes a warning on, or returns it if the read is strict.
+func (w *warner) warn(kind warningKind, warning error) error {
+	if w.options.strict {
+		return warning
+	}
+	if f := w.options.onWarning; f != nil && *f != nil {
+		(*f)(warning)
+		return nil
+	}
+	w.last[kind] = warning
+	logged := &w.log.warned[kind]
+	if logger := w.log.client.logger; logger != nil && time.Since(time.Unix(logged.Load(), 0)) >= warningInterval {
+		logged.Store(time.Now().Unix())
+		logger.Warn("a read may be incomplete", "log", w.log.name, "reason", warning)
+	}
+	return nil
+}

@@ -1,0 +1,179 @@
+package wpd_test
+
+import (
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// forgetful drops a tombstone at its second cleaning.
+var forgetful = wpd.Compaction{Enabled: true, DirtyRatio: 1e-9, TombstoneAge: time.Microsecond}
+
+// put appends each "key=value", or a tombstone for "key".
+func put(t *testing.T, log *wpd.Log, changes ...string) {
+	w, err := log.Writer(t.Context())
+	require.NoError(t, err)
+	for _, change := range changes {
+		entry := wpd.Tombstone([]byte(change))
+		if key, value, ok := strings.Cut(change, "="); ok {
+			entry = wpd.Keyed([]byte(key), []byte(value))
+		}
+		w.AppendAsync(t.Context(), entry)
+	}
+	require.NoError(t, w.Close())
+}
+
+// expireTombstones cleans until the tombstone at an LSN is gone.
+func expireTombstones(t *testing.T, c *wpd.Client, log *wpd.Log, last wpd.LSN) {
+	for range 2 {
+		_, err := c.RunGC(t.Context())
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+	}
+	info, err := log.Info(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, last, info.Cleaning.DroppedTombstone)
+}
+
+func readToEnd(t *testing.T, r *wpd.Reader) error {
+	for {
+		if _, err := r.NextBatch(t.Context()); err != nil {
+			return err
+		}
+	}
+}
+
+// wantWarning reads the log "t" at each node, embedded and dialled, with and without a filter.
+func wantWarning(t *testing.T, c *kafkatest.Cluster, want error, from wpd.Position, opts ...wpd.ReadOption) {
+	t.Helper()
+	for _, i := range c.All() {
+		for _, client := range []*wpd.Client{c.Node(i).Client(), c.Dial("reader", i)} {
+			log, err := client.Log(t.Context(), "t")
+			require.NoError(t, err)
+			for _, where := range []string{"", "false"} {
+				read := func(more ...wpd.ReadOption) ([]string, error) {
+					r, err := log.Reader(t.Context(), from, append(append(more, opts...), wpd.Where(where))...)
+					require.NoError(t, err)
+					defer r.Close()
+					err = readToEnd(t, r)
+					require.Equal(t, err, readToEnd(t, r))
+					return r.Warnings(), err
+				}
+				var told error
+				_, err := read(wpd.OnWarning(func(err error) { told = err }))
+				require.Equal(t, io.EOF, err)
+				require.Equal(t, want, told)
+				if want == nil {
+					continue
+				}
+				warnings, err := read()
+				require.Equal(t, io.EOF, err)
+				require.Equal(t, []string{want.Error()}, warnings)
+				_, err = read(wpd.Strict())
+				require.Equal(t, want, err)
+			}
+		}
+	}
+}
+
+// withBothDurabilities runs a test on three nodes. Those relay the reads of a journal log to its writer.
+func withBothDurabilities(t *testing.T, config wpd.LogConfig, test func(*testing.T, *kafkatest.Cluster, *wpd.Log)) {
+	for _, config.Durability = range []wpd.Durability{wpd.DurabilityBucket, wpd.DurabilityJournal} {
+		bubble.Test(t, func(t *testing.T) {
+			c := kafkatest.Start(t, 3, func(*node.Config) {})
+			log, err := c.Client().Create(t.Context(), "t", config)
+			require.NoError(t, err)
+			test(t, c, log)
+		})
+	}
+}
+
+func TestWarningOfOpenTransaction(t *testing.T) {
+	withBothDurabilities(t, wpd.LogConfig{}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
+		put(t, log, "a=1")
+		producer := c.Kafka(kgo.TransactionalID("x"))
+		require.NoError(t, producer.BeginTransaction())
+		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+		put(t, log, "b=2")
+		time.Sleep(time.Second)
+		held := &wpd.OpenTransactionError{LSN: 2}
+		wantWarning(t, c, held, wpd.Earliest)
+		wantWarning(t, c, held, wpd.From(2), wpd.Until(time.Now()))
+		wantWarning(t, c, nil, wpd.Earliest, wpd.To(2))
+		require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+		time.Sleep(time.Second)
+		wantWarning(t, c, nil, wpd.Earliest)
+	})
+}
+
+func TestWarningOfMissedDeletions(t *testing.T) {
+	withBothDurabilities(t, wpd.LogConfig{Compaction: forgetful}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
+		put(t, log, "a=1", "b=2", "a", "c=3")
+		require.NoError(t, log.WaitUploaded(t.Context(), 4))
+		expireTombstones(t, c.Client(), log, 3)
+		missed := &wpd.MissedDeletionsError{LSN: 3, Tombstone: 3}
+		wantWarning(t, c, missed, wpd.From(3))
+		for _, from := range []wpd.Position{wpd.Earliest, wpd.From(1), wpd.From(4), wpd.Last(2)} {
+			wantWarning(t, c, nil, from)
+		}
+		cursor, err := log.CursorReader(t.Context(), "c", wpd.From(3), wpd.Strict(), wpd.Where("true"))
+		require.NoError(t, err)
+		defer cursor.Close()
+		require.Equal(t, missed, readToEnd(t, cursor.Reader))
+		require.EqualValues(t, 3, cursor.Position())
+	})
+}
+
+func TestWarningOfOvertakenReader(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		logged, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		require.NoError(t, err)
+		defer logged.Close()
+		n, err := node.Open(ctx, node.Config{Bucket: "mem://", Logger: slog.New(slog.NewTextHandler(logged, nil))})
+		require.NoError(t, err)
+		defer n.Close()
+		log, err := n.Client().Create(ctx, "t", wpd.LogConfig{Compaction: forgetful})
+		require.NoError(t, err)
+		begin := func() *wpd.Reader {
+			r, err := log.Reader(ctx, wpd.Earliest)
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, r.Close()) })
+			_, err = r.Next(ctx)
+			require.NoError(t, err)
+			return r
+		}
+		put(t, log, "a=1")
+		holdsA := begin()
+		block := strings.Repeat("x", 900<<10)
+		put(t, log, "b="+block, "c="+block, "d="+block, "a", "e=1")
+		_, err = n.Client().RunGC(ctx)
+		require.NoError(t, err)
+		lacksA, holdsB := begin(), begin()
+		expireTombstones(t, n.Client(), log, 5)
+		require.Equal(t, io.EOF, readToEnd(t, lacksA))
+		require.Empty(t, lacksA.Warnings())
+
+		put(t, log, "b", "f=1")
+		expireTombstones(t, n.Client(), log, 7)
+		for _, r := range []*wpd.Reader{holdsA, holdsB} {
+			require.Equal(t, io.EOF, readToEnd(t, r))
+			require.Len(t, r.Warnings(), 1)
+		}
+		text, err := os.ReadFile(logged.Name())
+		require.NoError(t, err)
+		require.Equal(t, 1, strings.Count(string(text), "missed deletions"))
+	})
+}
