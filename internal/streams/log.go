@@ -17,6 +17,7 @@ const (
 	LevelPostHeaders   uint64 = 4 // Post.Headers, which an older writer would drop
 	LevelManyProducers uint64 = 4 // see fragment.StreamState.Floor
 	LevelIncarnations  uint64 = 5 // offsets that name the cluster's incarnation
+	LevelTombstones    uint64 = 6 // offsets that name the first tombstone that their reader needs
 )
 
 // Log is what the metadata say of a log.

@@ -37,7 +37,8 @@ const (
 	allowedHeaders = "Authorization, Content-Type, If-None-Match, Last-Event-ID, Stream-Seq, Stream-TTL, Stream-Expires-At, Stream-Closed, " +
 		"Stream-Forked-From, Stream-Fork-Offset, Stream-Fork-Sub-Offset, Producer-Id, Producer-Epoch, Producer-Seq, Traceparent, Tracestate, Wpd-Encrypt"
 	exposedHeaders = "ETag, Location, Retry-After, Stream-Next-Offset, Stream-Cursor, Stream-Up-To-Date, Stream-Closed, Stream-TTL, Stream-Expires-At, " +
-		"Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Filter-Counts, Filter-Warnings, Log-Life, Topic-Partitions, Link"
+		"Stream-SSE-Data-Encoding, Producer-Epoch, Producer-Seq, Producer-Expected-Seq, Producer-Received-Seq, Filter-Counts, Filter-Warnings, Log-Life, Topic-Partitions, Link, " +
+		"Log-Open-Transaction, Log-Missed-Deletions"
 )
 
 // safeHeaders keep a browser from running a response, or embedding it in another site's page.

@@ -36,6 +36,7 @@ type chunk struct {
 	cleaned  uint32         // sum of the checksums of its sparse batches
 	filter   *filter.Filter // nil: none
 	workEnd  uint64         // of the filter
+	warner   *warner
 
 	hold            *budget.Hold
 	held, allocated int // bytes of hold, and those of them that the pieces use
@@ -105,8 +106,9 @@ var errChunkFull = errors.New("the response is full")
 
 // read returns the first part of the entries [from, to), in at most about so many bytes.
 // from 0 is the first LSN left.
-func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, f *filter.Filter, most int) (*chunk, error) {
-	c := &chunk{from: from, to: from, isJSON: st.isJSON(), filter: f, hold: s.holdResponse(ctx), most: most}
+func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, q getRequest, most int) (*chunk, error) {
+	f := q.filter
+	c := &chunk{from: from, to: from, isJSON: st.isJSON(), filter: f, warner: q.warner, hold: s.holdResponse(ctx), most: most}
 	if from >= to { // an append can return an offset behind an open transaction
 		return c, nil
 	}
@@ -157,6 +159,9 @@ func (c *chunk) fill(ctx context.Context, s *Server, log fragment.LogID, to frag
 		if errors.Is(err, io.EOF) {
 			return fmt.Errorf("%w: this node is behind", api.ErrUnavailable)
 		} else if err != nil {
+			return err
+		}
+		if err := c.warner.checkDeletions(c.to, part.Cleaned); err != nil {
 			return err
 		}
 		for _, b := range part.Batches {

@@ -211,7 +211,7 @@ func (s *Server) forkPoint(ctx context.Context, q putRequest) (source stream, at
 	case source.isJSON():
 		return source, at + fragment.LSN(q.sub), nil, nil
 	}
-	c, err := s.read(ctx, source, at, at+1, nil, chunkBytesMax)
+	c, err := s.read(ctx, source, at, at+1, getRequest{warner: &warner{}}, chunkBytesMax)
 	if err != nil {
 		return source, 0, nil, err
 	}

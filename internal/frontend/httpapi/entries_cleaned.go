@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
@@ -49,4 +50,16 @@ func (e *entriesRead) checkOvertaken(ctx context.Context) error {
 		return conflict("compaction by key has overtaken this read, so some keys have their values after its end: read on from LSN %d", e.to)
 	}
 	return err
+}
+
+// checkDeletions is that of the warner. Once the headers are sent, only the last line can warn the client.
+func (e *entriesRead) checkDeletions(at fragment.LSN, part api.CleanedPart) error {
+	warned := e.warner.deletions.Missed != 0
+	if err := e.warner.checkDeletions(at, part); err != nil {
+		return err
+	}
+	if missed := e.warner.deletions.Missed; missed != 0 && !warned && e.headersSent {
+		return conflict("%v, or read on without them", &wpd.MissedDeletionsError{LSN: at, Tombstone: missed})
+	}
+	return nil
 }

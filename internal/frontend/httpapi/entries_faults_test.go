@@ -28,6 +28,8 @@ type faultyLogs struct {
 	level uint64
 	lost  fragment.LSN // the first of ten lost entries, at the start of a slice; 0: none
 	reads atomic.Int64
+
+	expired fragment.LSN // a tombstone that expires when a read gets to it, at the start of a slice; 0: none
 }
 
 func (l *faultyLogs) Find(context.Context, string, bool) (streams.Log, error) {
@@ -41,19 +43,23 @@ func (l *faultyLogs) Do(ctx context.Context, r streams.Request) (streams.Result,
 func (l *faultyLogs) Read(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
 	l.reads.Add(1)
 	s, err := l.a.Logs().Read(ctx, r)
-	return losingStream{s, l.lost}, err
+	return losingStream{s, l.lost, l.expired}, err
 }
 
 type losingStream struct {
 	api.Stream
-	lost fragment.LSN
+	lost, expired fragment.LSN
 }
 
 func (s losingStream) Next(ctx context.Context) (api.Chunk, error) {
 	if s.Position() == s.lost {
 		return api.Chunk{}, &api.DataLossError{From: s.lost, To: s.lost + 10, Err: io.ErrUnexpectedEOF}
 	}
-	return s.Stream.Next(ctx)
+	c, err := s.Stream.Next(ctx)
+	if c.From == s.expired {
+		c.Cleaned = api.CleanedPart{From: 1, To: c.To, DroppedTombstone: s.expired}
+	}
+	return c, err
 }
 
 // serve returns a function that makes a request of /v1/entries/a, and reads what it can of the response.

@@ -9,7 +9,6 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -43,10 +42,11 @@ type entriesRequest struct {
 	limit  uint64
 	where  string
 	follow bool
+	warner warner
 }
 
 func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err error) {
-	query, err := parseParameters(rawQuery, "from", "life", "to", "limit", "where", "follow")
+	query, err := parseParameters(rawQuery, "from", "life", "to", "limit", "where", "follow", "strict")
 	if err != nil {
 		return q, err
 	}
@@ -64,6 +64,7 @@ func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err 
 	from := query.Get("from")
 	if p, err := parsePosition(from); err == nil {
 		q.start, q.life = syntax.Start{From: api.FromLSN, N: uint64(p.next)}, cmp.Or(p.life, q.life)
+		q.warner.deletions.NeededFrom = p.neededFrom
 	} else if query.Has("from") {
 		if q.start, err = syntax.ParseStart(from, now.UTC()); err != nil {
 			return q, badRequest("from is %.80q; %s; or a Stream-Next-Offset. In a URL, + is written %%2B", from, strings.Replace(err.Error(), "local time", "UTC", 1))
@@ -76,9 +77,13 @@ func parseEntriesRequest(rawQuery string, now time.Time) (q entriesRequest, err 
 	if err != nil {
 		return q, err
 	}
-	if q.follow, err = strconv.ParseBool(cmp.Or(query.Get("follow"), strconv.FormatBool(query.Has("follow")))); err != nil {
-		return q, badRequest("follow is %.40q; want true or false", query.Get("follow"))
+	if q.follow, err = parseSwitch(query, "follow"); err != nil {
+		return q, err
 	}
+	if q.warner.strict, err = parseSwitch(query, "strict"); err != nil {
+		return q, err
+	}
+	q.warner.deletions.Start(q.start.From)
 	switch q.to = fragment.LSN(to); {
 	case query.Has("where") && q.where == "":
 		return q, badRequest("where is empty; want an expression such as json.status >= 500")
@@ -129,6 +134,10 @@ type entriesRead struct {
 	name   string // of the log
 	paged  bool   // to is where the limit ends, and more entries follow
 
+	warner      warner
+	toStable    bool // the read was to go on where an open transaction ends it
+	headersSent bool
+
 	hold  *budget.Hold
 	held  int
 	lines bytes.Buffer
@@ -151,18 +160,26 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 	if q.limit != 0 && !e.st.Compacted && !e.state.Skips { // otherwise e.to is the end of the limit
 		next = min(next, e.scan.Position()+fragment.LSN(q.limit))
 	}
-	if r.Method == http.MethodHead {
+	headOnly := r.Method == http.MethodHead
+	if headOnly {
 		e.left = 0
 	}
 	// An error before the first entry gets its status.
-	if err = e.fill(r.Context(), openPartBytes); err != nil && e.lines.Len() == 0 {
+	err = e.fill(r.Context(), openPartBytes)
+	if err == nil && e.done() {
+		err = e.checkCutShort()
+	}
+	if err != nil && e.lines.Len() == 0 {
 		return e.st.explain(err)
 	}
 	h := w.Header()
 	e.st.setLife(h)
 	if !q.follow && (q.limit == 0 || q.where == "") { // else the end is not known yet
 		e.st.setPosition(h, next, e.state.Closed && next >= e.state.Tail)
+		h.Set("Stream-Next-Offset", e.warner.offset(e.st, next))
 	}
+	e.warner.setHeaders(h, e.toStable && (e.left > 0 || headOnly), e.state)
+	e.headersSent = true
 	if warnings := warningsOf(e.scan); warnings != "" && e.done() { // later entries might withdraw them
 		h.Set("Filter-Warnings", warnings)
 	}
@@ -171,9 +188,9 @@ func (s *Server) getEntries(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (err error) {
-	from := position{fragment.LSN(q.start.N), q.life}
+	from := position{next: fragment.LSN(q.start.N), life: q.life}
 	if q.start.From != api.FromLSN { // only an LSN can be known to lie before a fork point or a restore
-		from = position{math.MaxInt64, life{log: q.life.log}}
+		from = position{next: math.MaxInt64, life: life{log: q.life.log}}
 	}
 	if _, err := e.s.locate(ctx, st, from); errors.Is(err, errOtherLife) {
 		return fmt.Errorf("%w, which here is from=earliest", err)
@@ -192,6 +209,9 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 		e.paged = read.To < end
 	}
 	e.st, e.to = st, cmp.Or(read.To, math.MaxInt64)
+	e.warner = q.warner
+	wantsMore := q.to == 0 || q.to > e.to
+	e.toStable = wantsMore && heldAt(e.to, e.state) && !q.follow
 	e.scan, err = filter.Open(ctx, e.s.cfg.Logs, read)
 	if q.start.From == api.FromLast && errs.Has[*api.TrimmedError](err) { // since the log was found
 		read.From, read.Value = api.FromEarliest, 0
@@ -210,6 +230,14 @@ func (e *entriesRead) done() bool {
 	return e.left == 0 || e.scan.Position() >= e.to || e.state.Closed && e.caughtUp()
 }
 
+// checkCutShort fails a strict read that is done because of an open transaction.
+func (e *entriesRead) checkCutShort() error {
+	if e.warner.strict && e.toStable && e.left > 0 {
+		return errOpenTransaction(e.state)
+	}
+	return nil
+}
+
 // serve sends the lines that fill has made, and all that follow. err is what fill has returned.
 func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
 	ctx := r.Context()
@@ -219,7 +247,7 @@ func (e *entriesRead) serve(r *http.Request, out *linesWriter, err error) {
 			return
 		}
 		if err == nil && e.done() {
-			err = e.checkOvertaken(ctx)
+			err = cmp.Or(e.checkOvertaken(ctx), e.checkCutShort())
 		}
 		if err == nil && e.s.ctx.Err() != nil && !e.done() {
 			err = errShutdown
@@ -301,10 +329,15 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 	defer releaseFetch()
 	encoder := jsonlines.NewEncoder(&e.lines)
 	for !e.done() && !e.caughtUp() && e.lines.Len() < most && time.Since(began) < heartbeat && e.s.ctx.Err() == nil {
+		at := e.scan.Position()
 		page, err := e.scan.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			return fmt.Errorf("%w: this node is behind", api.ErrUnavailable)
 		} else if err != nil {
+			return err
+		}
+		if err := e.checkDeletions(at, page.Cleaned); err != nil {
+			e.scan.RewindTo(at)
 			return err
 		}
 		for i, m := range page.Matches {

@@ -28,7 +28,7 @@ const (
 // events serves a read as server-sent events.
 func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state streams.Result, q getRequest) error {
 	ctx, most := r.Context(), eventsChunkMin
-	c, err := s.read(ctx, st, q.from.next, state.Tail, q.filter, most)
+	c, err := s.read(ctx, st, q.from.next, state.Tail, q, most)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request, st stream, state
 			return nil
 		}
 		if err == nil {
-			c, err = s.read(ctx, st, at, state.Tail, q.filter, most)
+			c, err = s.read(ctx, st, at, state.Tail, q, most)
 		}
 		if s.ctx.Err() != nil && err == nil {
 			c.release()
@@ -96,7 +96,7 @@ func writeEvents(w io.Writer, st stream, c *chunk, text bool, state streams.Resu
 		if len(c.pieces) == 1 {
 			p.to = c.to
 		}
-		writeData(w, p.data, text, st.offset(p.to))
+		writeData(w, p.data, text, c.warner.offset(st, p.to))
 		if len(c.pieces) > 1 {
 			writeControl(w, st, c, p.to, state, cursor)
 		}
@@ -121,13 +121,14 @@ func writeData(w io.Writer, data []byte, text bool, id string) {
 }
 
 func writeControl(w io.Writer, st stream, c *chunk, next fragment.LSN, state streams.Result, cursor string) {
-	offset, fields := st.offset(next), `"streamCursor":"`+cursor+`"`
+	offset, fields := c.warner.offset(st, next), `"streamCursor":"`+cursor+`"`
 	switch {
 	case next >= state.Tail && state.Closed:
 		fields = `"streamClosed":true,"upToDate":true`
 	case next >= state.Tail:
 		fields += `,"upToDate":true`
 	}
+	fields += c.warner.controlFields(heldAt(next, state), state)
 	if c.filter != nil {
 		fields += `,"filterCounts":` + countsOf(c.filter)
 		if warnings := warningsOf(c.filter); warnings != "" {

@@ -49,7 +49,7 @@ func warningsOf(f interface{ Warnings() []string }) string {
 // poll reads from an offset. At the tail, it waits for an entry that matches, or until a long
 // poll's time is over. It returns the log's last known state too.
 func (s *Server) poll(ctx context.Context, st stream, state streams.Result, q getRequest) (*chunk, streams.Result, error) {
-	c, err := s.read(ctx, st, q.from.next, state.Tail, q.filter, chunkBytesMax)
+	c, err := s.read(ctx, st, q.from.next, state.Tail, q, chunkBytesMax)
 	waits := func() bool {
 		return err == nil && q.live == liveLongPoll && len(c.pieces) == 0 && c.to >= state.Tail && !state.Closed
 	}
@@ -65,7 +65,7 @@ func (s *Server) poll(ctx context.Context, st stream, state streams.Result, q ge
 			return nil, state, err
 		}
 		over = err != nil || !time.Now().Before(end)
-		if c, err = s.read(ctx, st, at, state.Tail, q.filter, chunkBytesMax); err == nil && at > from {
+		if c, err = s.read(ctx, st, at, state.Tail, q, chunkBytesMax); err == nil && at > from {
 			c.from = from
 		}
 	}

@@ -34,7 +34,7 @@ func FuzzOffset(f *testing.F) {
 		require.Equal(t, a < b, st.offset(a) < st.offset(b))
 		back, err := parsePosition(st.offset(a))
 		require.NoError(t, err)
-		require.Equal(t, position{a, st.life()}, back)
+		require.Equal(t, position{next: a, life: st.life()}, back)
 	})
 }
 

@@ -36,8 +36,9 @@ func Offset(next fragment.LSN) string {
 
 // position is an offset that a client has sent.
 type position struct {
-	next fragment.LSN
-	life life
+	next       fragment.LSN
+	life       life
+	neededFrom fragment.LSN // see warner.offset
 }
 
 // life says which entries the LSNs of an offset or a response stand for.
@@ -64,11 +65,22 @@ func parsePosition(s string) (position, error) {
 	if len(s) >= offsetBytes && s[offsetDigits] == '_' {
 		n, err := strconv.ParseUint(s[:offsetDigits]+s[offsetDigits+1:offsetBytes], 10, 63)
 		rest, has := strings.CutPrefix(s[offsetBytes:], "_")
+		rest, needed := cutNeededFrom(rest)
 		if life, ok := parseLife(rest); err == nil && (has && ok || len(s) == offsetBytes) {
-			return position{fragment.LSN(n + 1), life}, nil
+			return position{fragment.LSN(n + 1), life, needed}, nil
 		}
 	}
 	return position{}, badRequest("%.80q is no offset of this server: use the Stream-Next-Offset of a response", s)
+}
+
+// cutNeededFrom splits off what warner.offset has added. A malformed ending stays in rest.
+func cutNeededFrom(s string) (rest string, needed fragment.LSN) {
+	rest, digits, _ := strings.Cut(s, "t")
+	n, err := strconv.ParseUint(digits, 10, 63)
+	if err != nil {
+		return s, 0
+	}
+	return rest, fragment.LSN(n)
 }
 
 // lifeOf tells a log from all others that have had its URL. A cluster never reuses an id, not

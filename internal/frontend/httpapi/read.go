@@ -20,6 +20,7 @@ type getRequest struct {
 	now    bool     // from the tail
 	live   string   // empty, liveLongPoll or liveEvents
 	cursor uint64
+	warner *warner
 
 	filter    *filter.Filter // nil: none
 	filterTag string
@@ -36,6 +37,10 @@ func parseGet(rawQuery string, header http.Header) (q getRequest, err error) {
 		return q, badRequest("the query is malformed: %.200v", err)
 	}
 	if q.filter, q.filterTag, err = parseWhere(query); err != nil {
+		return q, err
+	}
+	q.warner = &warner{}
+	if q.warner.strict, err = parseSwitch(query, "strict"); err != nil {
 		return q, err
 	}
 	q.live = query.Get("live")
@@ -56,6 +61,7 @@ func parseGet(rawQuery string, header http.Header) (q getRequest, err error) {
 		q.now = true
 	default:
 		q.from, err = parsePosition(offsets[0])
+		q.warner.deletions.NeededFrom = q.from.neededFrom
 	}
 	return q, err
 }
@@ -90,6 +96,9 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer c.release()
+	if q.warner.strict && q.live == "" && heldAt(c.to, state) {
+		return errOpenTransaction(state)
+	}
 	s.answerRead(w, r, st, state, q, c)
 	return nil
 }
@@ -97,7 +106,10 @@ func (s *Server) get(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, state streams.Result, q getRequest, c *chunk) {
 	h, atEnd := w.Header(), c.to >= state.Tail
 	closed := atEnd && state.Closed
+	held := heldAt(c.to, state)
 	st.setPosition(h, c.to, closed)
+	h.Set("Stream-Next-Offset", q.warner.offset(st, c.to))
+	q.warner.setHeaders(h, held, state)
 	if atEnd {
 		h.Set("Stream-Up-To-Date", "true")
 	}
@@ -124,6 +136,9 @@ func (s *Server) answerRead(w http.ResponseWriter, r *http.Request, st stream, s
 		}
 		if c.cleaned != 0 { // each cleaning can leave fewer entries in the same LSNs
 			q.filterTag += fmt.Sprintf(":c%x", c.cleaned)
+		}
+		if held { // a 304 would not take the warning out of a cached response
+			q.filterTag += ":held"
 		}
 		// The time of creation tells apart the logs of two clusters that had the same address.
 		tag := fmt.Sprintf(`"%d-%x:%d:%d:%.1s%.1s%s"`, st.ID, st.Created, c.from, c.to, strconv.FormatBool(atEnd), strconv.FormatBool(closed), q.filterTag)
@@ -161,6 +176,7 @@ func (s *Server) head(w http.ResponseWriter, r *http.Request) error {
 	}
 	h := w.Header()
 	st.setPosition(h, state.Tail, state.Closed)
+	new(warner).setHeaders(h, heldAt(state.Tail, state), state)
 	h.Set("Content-Type", cmp.Or(st.ContentType, defaultType))
 	h.Set("Cache-Control", "no-store")
 	if st.TTL != nil {

@@ -1,0 +1,80 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// warner tells a client that its read lacks entries: in headers or, if it is strict, with an error.
+type warner struct {
+	strict    bool
+	deletions readopts.Deletions
+}
+
+// parseSwitch reads a parameter that is true if it has no value.
+func parseSwitch(query url.Values, name string) (bool, error) {
+	on, err := strconv.ParseBool(cmp.Or(query.Get(name), strconv.FormatBool(query.Has(name))))
+	if err != nil {
+		return false, badRequest("%s is %.40q; want true or false", name, query.Get(name))
+	}
+	return on, nil
+}
+
+// checkDeletions is called before a response takes the entries from an LSN on.
+func (w *warner) checkDeletions(at fragment.LSN, part api.CleanedPart) error {
+	w.deletions.Observe(at, part)
+	if !w.strict || w.deletions.Missed == 0 {
+		return nil
+	}
+	return Errorf(http.StatusGone, "%v", &wpd.MissedDeletionsError{LSN: at, Tombstone: w.deletions.Missed})
+}
+
+// heldAt reports whether an open transaction holds back a reader that has got to an LSN.
+func heldAt(next fragment.LSN, state streams.Result) bool {
+	return state.Tail <= next && next < state.Tail+state.Unstable
+}
+
+func errOpenTransaction(state streams.Result) error {
+	return conflict("an open transaction holds back the entries from LSN %d on: try again when it has ended, or follow the log", state.Tail)
+}
+
+// setHeaders warns the client of a response.
+func (w *warner) setHeaders(h http.Header, held bool, state streams.Result) {
+	if held {
+		h.Set("Log-Open-Transaction", fmt.Sprint(state.Tail))
+	}
+	if w.deletions.Missed != 0 {
+		h.Set("Log-Missed-Deletions", fmt.Sprint(w.deletions.Missed))
+	}
+}
+
+// controlFields is setHeaders for a control event.
+func (w *warner) controlFields(held bool, state streams.Result) (fields string) {
+	if held {
+		fields += fmt.Sprintf(`,"openTransaction":%d`, state.Tail)
+	}
+	if w.deletions.Missed != 0 {
+		fields += fmt.Sprintf(`,"missedDeletions":%d`, w.deletions.Missed)
+	}
+	return fields
+}
+
+// offset is stream.offset for this read. While a read from the start is in the cleaned part, its
+// offsets say which tombstones it needs. Otherwise each further page would look like a late reader.
+func (w *warner) offset(st stream, next fragment.LSN) string {
+	needed := w.deletions.NeededFrom
+	if st.Level < streams.LevelTombstones || needed <= next || needed == math.MaxUint64 {
+		return st.offset(next)
+	}
+	return fmt.Sprintf("%st%d", st.offset(next), needed)
+}
