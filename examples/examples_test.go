@@ -4,6 +4,7 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -76,6 +77,41 @@ func TestKVStoreIsCompacted(t *testing.T) {
 				require.Equal(t, want, value)
 			}
 		}
+	})
+}
+
+func TestKVStoreAfterMarkerAndExpiredTombstone(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		n, err := node.Open(ctx, node.Config{Bucket: "mem://"})
+		require.NoError(t, err)
+		defer n.Close()
+		config := kvstore.Config
+		config.Compaction.TombstoneAge = time.Millisecond
+		log, err := n.Client().Create(ctx, "store", config)
+		require.NoError(t, err)
+		store, err := kvstore.Open(ctx, log)
+		require.NoError(t, err)
+		defer store.Close()
+		_, err = n.Client().AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: log, Entries: []wpd.Entry{wpd.Keyed([]byte("k"), []byte("x"))}}}})
+		require.NoError(t, err)
+		tries := 0
+		require.NoError(t, store.Update(ctx, "k", func(old string) string {
+			tries++
+			require.Less(t, tries, 10)
+			return old + "x"
+		}))
+
+		require.NoError(t, errors.Join(store.Delete(ctx, "k"), store.Delete(ctx, "last")))
+		for range 2 {
+			report, err := n.Client().RunGC(ctx)
+			require.NoError(t, err)
+			require.NotZero(t, report.RemovedEntries)
+			time.Sleep(time.Second)
+		}
+		value, err := store.Get(ctx, "k")
+		require.NoError(t, err)
+		require.Empty(t, value)
 	})
 }
 

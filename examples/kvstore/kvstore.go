@@ -7,17 +7,14 @@ package kvstore
 import (
 	"context"
 	"errors"
+	"io"
 	"sync"
-	"time"
 
 	"github.com/wpd-io/wpd"
 )
 
-// tombstoneAge is how long the log remembers a deletion.
-const tombstoneAge = 24 * time.Hour
-
 // Config is the configuration for a store's log.
-var Config = wpd.LogConfig{Compaction: wpd.Compaction{Enabled: true, TombstoneAge: tombstoneAge}}
+var Config = wpd.LogConfig{Compaction: wpd.Compaction{Enabled: true}}
 
 // Store is a map that is rebuilt from its log. Safe for concurrent use.
 type Store struct {
@@ -26,8 +23,7 @@ type Store struct {
 
 	mu     sync.Mutex
 	values map[string]string
-	next   wpd.LSN   // values has all entries before it
-	asOf   time.Time // when the last complete read began
+	next   wpd.LSN // values has all entries before it
 }
 
 // Open opens the store in a log that was created with Config.
@@ -36,7 +32,7 @@ func Open(ctx context.Context, log *wpd.Log) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{log: log, writer: writer, values: map[string]string{}, next: 1, asOf: time.Now()}, nil
+	return &Store{log: log, writer: writer, values: map[string]string{}, next: 1}, nil
 }
 
 // Close closes the store.
@@ -75,19 +71,36 @@ func (s *Store) read(ctx context.Context, key string) (string, wpd.LSN, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
-		began := time.Now().Round(0) // the wall clock also counts the time that the machine sleeps
-		for entry, err := range s.log.Read(ctx, wpd.From(s.next), wpd.Linearizable()) {
-			if err != nil {
-				return "", 0, err
-			}
-			s.apply(entry)
-		}
-		if time.Since(s.asOf) < tombstoneAge/2 {
-			s.asOf = began
+		err := s.catchUp(ctx)
+		if err == nil {
 			return s.values[key], s.next, nil
 		}
-		// The log may have dropped a tombstone that this store has not seen.
-		s.values, s.next, s.asOf = map[string]string{}, 1, time.Now()
+		if _, missed := errors.AsType[*wpd.MissedDeletionsError](err); !missed {
+			return "", 0, err
+		}
+		// The log has dropped a tombstone that this store has not seen.
+		clear(s.values)
+		s.next = 1
+	}
+}
+
+func (s *Store) catchUp(ctx context.Context) error {
+	reader, err := s.log.Reader(ctx, wpd.From(s.next), wpd.Linearizable(), wpd.Strict())
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	for {
+		entry, err := reader.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			s.next = reader.Position() // a transaction's marker may follow the last entry
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		s.apply(entry)
+		s.next = reader.Position()
 	}
 }
 
@@ -99,5 +112,4 @@ func (s *Store) apply(entry wpd.Entry) {
 	} else if len(entry.Headers) > 0 && entry.Headers[0].Key == "key" { // as earlier versions wrote it
 		s.values[string(entry.Headers[0].Value)] = string(entry.Data)
 	}
-	s.next = entry.LSN + 1
 }
