@@ -146,7 +146,7 @@ func (c *appendCommand) options(cmd *cobra.Command) ([]wpd.WriterOption, error) 
 	if err != nil {
 		return nil, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
 	}
-	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec)}
+	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec), wpd.StopOnError()}
 	if c.exclusive || cmd.Flags().Changed("term") {
 		opts = append(opts, wpd.ExclusiveAt(c.term))
 	}

@@ -114,12 +114,19 @@ func TestExpiredTombstonesAreReported(t *testing.T) {
 	for range 2 {
 		w.OK("gc", "run", "--wait")
 	}
+	require.Contains(t, w.Fails(exit.Conflict, "read", "p", "--cursor", "late", "--strict"), "wpd cursor set p late earliest")
+	require.Contains(t, w.Fails(exit.Conflict, "topic", "tail", "p", "--from", "1", "--strict"), "may have missed deletions")
+	require.Contains(t, saidBy(w, "topic", "read", "p", "--from", "1"), "may have missed deletions")
+	require.Empty(t, saidBy(w, "topic", "read", "p", "--strict"))
 	require.Contains(t, saidBy(w, "read", "p", "--cursor", "late"), "may have missed deletions")
 	require.Empty(t, saidBy(w, "read", "p", "--cursor", "new"))
 	bucket := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket}}
 	for _, from := range []*clitest.World{w, bucket} {
 		require.Contains(t, saidBy(from, "read", "p", "--from", "2"), "may have missed deletions")
 		require.Empty(t, saidBy(from, "read", "p"))
+		from.OK("read", "p", "--strict")
+		code, _, _ := from.Run("read", "p", "--from", "2", "--strict")
+		require.Equal(t, exit.Conflict, code)
 	}
 	require.Contains(t, saidBy(w, "export", "p", "--to", lake), "may have missed deletions")
 	require.NotContains(t, saidBy(w, "export", "p", "--to", t.TempDir()), "missed")

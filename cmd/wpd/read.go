@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/filter"
+	"github.com/wpd-io/wpd/internal/readopts"
 )
 
 // readCommand is what the flags of wpd read and wpd tail say.
@@ -25,6 +26,7 @@ type readCommand struct {
 	from, until, format  string
 	to, limit            uint64
 	follow, linearizable bool
+	strict               bool
 	maxLag               time.Duration
 	separator            separatorFlag
 	cursor               cursorFlags
@@ -128,6 +130,7 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	f.DurationVar(&c.maxLag, "max-lag", 0, "refuse to read from a node that may lack entries acknowledged longer ago than this; with --follow, warn and wait (0: no limit)")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(readFormats))
 	f.Var(&c.separator, "key-separator", `begin each line with the entry's key and this text; \t is a tab`)
+	f.BoolVar(&c.strict, "strict", false, strictUsage)
 	c.filter.add(cmd)
 	c.cursor.add(cmd)
 	connect.AddFlags(cmd)
@@ -142,6 +145,7 @@ type selection struct {
 	until        time.Time // zero: no end
 	limit        uint64    // 0: no end
 	follow       bool
+	strict       bool
 	linearizable bool
 	maxLag       time.Duration // 0: any
 	format       string
@@ -154,6 +158,7 @@ type selection struct {
 func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error) {
 	f := cmd.Flags()
 	s := selection{to: wpd.LSN(c.to), limit: c.limit, follow: c.follow, linearizable: c.linearizable, maxLag: c.maxLag, format: c.format, filterFlags: c.filter}
+	s.strict = c.strict
 	switch {
 	case !slices.Contains(readFormats, c.format):
 		return s, fmt.Errorf("--format is %q; want %s", c.format, output.OneOf(readFormats))
@@ -215,8 +220,11 @@ func (c *readCommand) run(cmd *cobra.Command, log string) error {
 }
 
 // options are those of a reader.
-func (s *selection) options() []wpd.ReadOption {
-	opts := []wpd.ReadOption{wpd.To(s.to), wpd.Until(s.until), wpd.Limit(s.limit), wpd.Where(s.where), wpd.MaxLag(s.maxLag)}
+func (s *selection) options(out *readOutput) []wpd.ReadOption {
+	opts := []wpd.ReadOption{wpd.To(s.to), wpd.Until(s.until), wpd.Limit(s.limit), wpd.Where(s.where), wpd.MaxLag(s.maxLag), wpd.OnWarning(out.readerWarns)}
+	if s.strict {
+		opts = append(opts, wpd.Strict())
+	}
 	if s.count {
 		opts = append(opts, wpd.CountOnly())
 	}
@@ -249,7 +257,7 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	began := time.Now()
-	r, err := log.Reader(ctx, s.from.position(), s.options()...)
+	r, err := log.Reader(readopts.WithDeletions(ctx, &out.tracked), s.from.position(), s.options(out)...)
 	if err != nil {
 		return err
 	}
@@ -268,7 +276,7 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 		err = out.checkBound(ctx, log, r, from, began)
 	}
 	if err == nil && !s.follow {
-		defer noteHeldAt(ctx, cmd, log, r.Position())
+		defer out.noteTransaction(ctx, log, r.Position())
 	}
 	next = r.Position()
 	return out.end(name, next, err)

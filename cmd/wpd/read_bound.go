@@ -17,8 +17,13 @@ import (
 // is not taken for a whole table.
 func (o *readOutput) bounded() bool {
 	s := o.selection
-	limited := s.limit != 0 && (o.count >= s.limit || s.count && o.counts.Matched >= s.limit)
-	return !limited && (s.to != 0 || !s.until.IsZero())
+	return !o.limited() && (s.to != 0 || !s.until.IsZero())
+}
+
+// limited reports whether the read has reached its --limit.
+func (o *readOutput) limited() bool {
+	s := o.selection
+	return s.limit != 0 && (o.count >= s.limit || s.count && o.counts.Matched >= s.limit)
 }
 
 // mayLackKeys reports whether a bounded read of the LSNs [from, next) may have passed a removed entry.

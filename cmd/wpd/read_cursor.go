@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 
@@ -99,11 +100,11 @@ func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlag
 			return err
 		}
 		c := &cursorRead{cursorFlags: flags, selection: s, cmd: cmd, log: name, out: newReadOutput(cmd, s)}
-		opts := s.options()
+		opts := s.options(c.out)
 		if flags.skipLost {
 			opts = append(opts, wpd.SkipLost())
 		}
-		if c.r, err = log.CursorReader(ctx, flags.name, s.from.position(), opts...); err != nil {
+		if c.r, err = log.CursorReader(readopts.WithDeletions(ctx, &c.out.tracked), flags.name, s.from.position(), opts...); err != nil {
 			return c.advise(err)
 		}
 		defer c.r.Close() //nolint:errcheck // it only frees
@@ -114,7 +115,7 @@ func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlag
 			c.out.summarize()
 			return c.advise(err)
 		}
-		defer noteHeldAt(ctx, cmd, log, c.r.Position())
+		defer c.out.noteTransaction(ctx, log, c.r.Position())
 		return c.out.end(name, c.r.Position(), nil)
 	})
 }
@@ -305,6 +306,8 @@ func (c *cursorRead) advise(err error) error {
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "the same command goes on at the cursor as the backup has it")
 	case errs.Has[*wpd.TrimmedError](err):
 		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.log, c.name))
+	case errs.Has[*wpd.MissedDeletionsError](err):
+		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest starts anew; a read without --strict goes on", c.log, c.name))
 	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "the cursor stays before these entries; wpd verify says what to repair, and --skip-lost gives them up")
 	case errs.Has[*wpd.FencedError](err):

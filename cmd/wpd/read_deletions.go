@@ -10,7 +10,8 @@ import (
 )
 
 // deletionCheck tells whether tombstones have expired before a read got to them. It asks about the
-// log only if the read has passed LSNs without an entry, so other logs pay nothing.
+// log only if the read has passed LSNs without an entry, so other logs pay nothing. It is for
+// the bucket and for nodes of earlier releases. Other nodes tell the reader, which is exact.
 type deletionCheck struct {
 	info func(context.Context) (wpd.LogInfo, error)
 
@@ -29,6 +30,9 @@ func (c deletionCheck) missed(info wpd.LogInfo) bool {
 
 // checkDeletions checks the read up to an LSN. All entries before it must have been written.
 func (o *readOutput) checkDeletions(ctx context.Context, next wpd.LSN) {
+	if o.tracked.Described {
+		return
+	}
 	c, seen := o.deletions, max(o.count, o.counts.Scanned)
 	o.deletions = deletionCheck{info: c.info, from: next, began: time.Now(), seen: seen, resumes: true}
 	if next <= c.from+wpd.LSN(seen-c.seen) || o.losses > 0 { // a loss is reported already
@@ -39,7 +43,6 @@ func (o *readOutput) checkDeletions(ctx context.Context, next wpd.LSN) {
 	if w := o.cmd.ErrOrStderr(); err != nil {
 		fmt.Fprintf(w, "warning: it is not known whether this read has missed deletions: %v\n", err)
 	} else if c.missed(info) {
-		fmt.Fprintf(w, "warning: this read may have missed deletions: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age\n",
-			info.Cleaning.DroppedTombstone)
+		o.missedDeletions(info.Cleaning.DroppedTombstone)
 	}
 }

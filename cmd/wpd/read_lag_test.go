@@ -27,7 +27,7 @@ func TestReadMaxLag(t *testing.T) {
 			read := readCommand{from: "earliest", format: "lines", maxLag: maxLag}
 			s, err := read.parse(newReadCommand(), time.Now())
 			require.NoError(t, err)
-			r, err := log.Reader(t.Context(), wpd.Earliest, s.options()...)
+			r, err := log.Reader(t.Context(), wpd.Earliest, s.options(&readOutput{})...)
 			if err == nil {
 				require.NoError(t, r.Close())
 			}

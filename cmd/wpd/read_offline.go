@@ -102,6 +102,9 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 		}
 		out.checkDeletions(ctx, next)
 		if err == nil && s.limit == 0 && s.until.IsZero() && (s.to == 0 || s.to > l.Stable()) {
+			if max(next, l.Stable()) < l.End {
+				out.failIfStrict(errCutShort)
+			}
 			defer noteHeld(cmd, l.Name, max(next, l.Stable()), l.End)
 		}
 		if s.filter != nil {

@@ -12,6 +12,8 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readopts"
 )
 
 // readOutput is where the entries go that wpd read reads, and what it has to
@@ -26,7 +28,10 @@ type readOutput struct {
 
 	warnings, warned []string // of the filter: the current ones, and those that were printed
 
-	deletions deletionCheck
+	deletions  deletionCheck
+	tracked    readopts.Deletions // by the reader
+	held       bool               // the reader has ended at an open transaction
+	incomplete error              // why a read with --strict fails at its end
 
 	counts wpd.FilterCounts
 	count  uint64
@@ -138,7 +143,7 @@ func (o *readOutput) conclude(what string, err error, stopped func(error) error)
 		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s: %s could not be read", what, output.Plural(o.losses, "range"))),
 			"wpd verify says what is damaged; all around it was read")
 	}
-	return nil
+	return o.incomplete
 }
 
 // stopped tells how far a read got that err ended, and adds advice that can work.
@@ -152,7 +157,7 @@ func (o *readOutput) stopped(next wpd.LSN, err error) error {
 		err = exit.Advise(err, o.resume(trimmed.First)+" starts at the first LSN left")
 	case errors.Is(err, wpd.ErrNotFound):
 		err = exit.Advise(err, "wpd log list shows the logs that exist; a new log of the same name starts at LSN 1")
-	case beyond != nil, o.byTime && o.count == 0 && o.counts.Scanned == 0:
+	case beyond != nil, errs.Has[*wpd.MissedDeletionsError](err), o.byTime && o.count == 0 && o.counts.Scanned == 0:
 	default:
 		said += "; to go on: " + o.resume(next)
 	}

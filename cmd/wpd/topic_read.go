@@ -119,6 +119,7 @@ func (c *topicReadCommand) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&c.linearizable, "linearizable", false, "include every record acknowledged to any client before the read started, and wait for open transactions")
 	f.StringVar(&c.format, "format", "lines", "output format: "+output.OneOf(readFormats))
 	f.Var(&c.separator, "key-separator", `begin each line with the record's key and this text; \t is a tab`)
+	f.BoolVar(&c.strict, "strict", false, strictUsage)
 	c.filter.add(cmd)
 	connect.AddFlags(cmd)
 	cmdline.CompleteValues(cmd, "format", readFormats...)
@@ -208,6 +209,7 @@ func (c *topicReadCommand) run(cmd *cobra.Command, name string) error {
 		defer cancel(nil)
 		out := &topicOutput{readOutput: newReadOutput(cmd, &s), outageNotice: outageNotice{to: cmd}, topic: t}
 		out.noun = recordsText
+		q.MissedDeletions = out.missedInPartition
 		began := time.Now()
 		if out.reader, err = topicio.NewReader(ctx, t, q, out); err != nil {
 			return adviseOnOffsets(t, err)

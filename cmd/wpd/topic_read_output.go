@@ -128,6 +128,9 @@ func (o *topicOutput) noteTransactions() {
 	}
 	if held != nil {
 		fmt.Fprintf(o.cmd.ErrOrStderr(), "note: an open transaction holds back the read of %s; see wpd transaction list --open\n", strings.Join(held, ", "))
+		if !o.selection.linearizable && !o.selection.follow && !o.limited() {
+			o.failIfStrict(errCutShort)
+		}
 	}
 }
 
@@ -139,17 +142,18 @@ func (o *topicOutput) noteDeletions(ctx context.Context, began time.Time, resume
 	all := o.reader.Progress()
 	err := topicio.Each(ctx, len(all), func(ctx context.Context, i int) error {
 		p := all[i]
-		if p.Next == p.Start {
+		if p.Next == p.Start || p.Deletions.Described {
 			return nil
 		}
 		info, err := o.topic.Partitions[p.Partition].Info(ctx)
 		if err == nil && (deletionCheck{from: p.Start, began: began, resumes: resumes}).missed(info) {
-			err = fmt.Errorf("tombstones up to offset %d have expired; to build a table, read from the earliest record within the topic's --tombstone-age", info.Cleaning.DroppedTombstone-1)
+			err = expiredInPartition(info.Cleaning.DroppedTombstone)
 		}
 		return topicio.InPartition(p.Partition, err)
 	})
 	if err != nil {
 		fmt.Fprintf(o.cmd.ErrOrStderr(), "warning: this read may have missed deletions: %v\n", err)
+		o.failIfStrict(errMissedDeletions)
 	}
 }
 

@@ -52,6 +52,10 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"log", "show", "a"}, {"export", "a", "--to", files}} {
 		require.Contains(t, saidBy(w, args...), "LSN 3, before an open transaction")
 	}
+	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"topic", "read", "a"}} {
+		code, _, said := w.Run(append(args, "--strict")...)
+		require.Equal(t, exit.Conflict, code, said)
+	}
 	require.Regexp(t, `\nx +Ongoing .*\n$`, w.OK("transaction", "list", "--log", "a"))
 	require.Empty(t, w.OK("transaction", "list", "--log", "b"))
 	body, next := get("stream/a")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readopts"
 )
 
 const (
@@ -45,9 +46,10 @@ type page struct {
 	inBatch     bool // records of one append time have filled the page
 	recordBytes int  // on average; 0: unknown
 
-	cleaning wpd.CleaningInfo // see askCleaning
-	counts   wpd.FilterCounts
-	warnings []string
+	cleaning  wpd.CleaningInfo // see askCleaning
+	deletions readopts.Deletions
+	counts    wpd.FilterCounts
+	warnings  []string
 }
 
 // mark describes a record of a page.
@@ -119,6 +121,7 @@ func (r *Reader) next(ctx context.Context, p *partition, stream *wpd.Reader, g *
 	} else {
 		entries, err = stream.NextBatch(ctx)
 	}
+	g.deletions = p.tracked
 	for i := range entries {
 		if g.size() > bytes && r.q.Where == "" {
 			return nil

@@ -27,6 +27,10 @@ type Query struct {
 
 	CountOnly, Follow, Linearizable bool
 
+	// MissedDeletions, unless nil, is told that tombstones up to an LSN have expired before the
+	// reader got to them. An error ends the read.
+	MissedDeletions func(partition int, tombstone wpd.LSN) error
+
 	// BufferBytes is the memory for records that are read ahead; 0: 128 MiB.
 	BufferBytes int
 }
@@ -51,6 +55,8 @@ type Progress struct {
 	End, Stable, Tail wpd.LSN
 	// Cleaning is as of the moment when the read got to its end; zero if no record can be missing.
 	Cleaning wpd.CleaningInfo
+	// Deletions is as of the last page that was written.
+	Deletions readopts.Deletions
 }
 
 // Reader reads the partitions of a topic as one sequence. Not safe for concurrent use.
@@ -70,8 +76,9 @@ type Reader struct {
 type partition struct {
 	Progress
 	log         *wpd.Log
-	incarnation uint64 // of the cluster that its positions belong to
-	fetched     uint64 // records, also those that do not match
+	incarnation uint64             // of the cluster that its positions belong to
+	fetched     uint64             // records, also those that do not match
+	tracked     readopts.Deletions // by its readers, which are ahead of Progress
 
 	stream *wpd.Reader // unless nil, it gives all further pages
 	page   *page       // being written
@@ -81,6 +88,8 @@ type partition struct {
 }
 
 func (p *partition) reader(ctx context.Context, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
+	ctx = readopts.WithDeletions(ctx, &p.tracked)
+	opts = append(opts, wpd.OnWarning(func(error) {})) // Progress has both kinds
 	return p.log.Reader(readopts.WithIncarnation(ctx, &p.incarnation), from, opts...)
 }
 
@@ -257,6 +266,9 @@ func (m *merge) ask(ctx context.Context, p *partition) {
 
 // write writes the next n records of a page, as far as the limit allows.
 func (r *Reader) write(p *partition, g *page, n int) error {
+	if err := r.checkDeletions(p, g); err != nil {
+		return err
+	}
 	if n = int(min(uint64(n), r.left)); n == 0 {
 		return nil
 	}
@@ -271,8 +283,24 @@ func (r *Reader) write(p *partition, g *page, n int) error {
 	return nil
 }
 
+// checkDeletions reports the tombstones that have expired ahead of a page.
+func (r *Reader) checkDeletions(p *partition, g *page) error {
+	if !g.deletions.Described {
+		return nil
+	}
+	risen := g.deletions.Missed > p.Deletions.Missed
+	p.Deletions = g.deletions
+	if !risen || r.q.MissedDeletions == nil {
+		return nil
+	}
+	return r.q.MissedDeletions(p.Partition, g.deletions.Missed)
+}
+
 // finish handles what comes after the records of a page.
 func (r *Reader) finish(p *partition, g *page) error {
+	if err := r.checkDeletions(p, g); err != nil {
+		return err
+	}
 	p.Cleaning = g.cleaning
 	switch p.Next = max(p.Next, g.next); {
 	case g.err == nil:

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/topics/topicio"
+)
+
+const strictUsage = "fail with exit code 4, instead of warning, if an open transaction ends the read early or tombstones have expired ahead of it"
+
+var (
+	errCutShort        = exit.WithCode(exit.Conflict, errors.New("an open transaction has ended the read early"))
+	errMissedDeletions = exit.WithCode(exit.Conflict, errors.New("this read may have missed deletions"))
+)
+
+// failIfStrict is for what the command finds out by itself. A strict wpd.Reader fails at once.
+func (o *readOutput) failIfStrict(err error) {
+	if o.selection.strict {
+		o.incomplete = err
+	}
+}
+
+// readerWarns is for wpd.OnWarning.
+func (o *readOutput) readerWarns(warning error) {
+	if missed, ok := errors.AsType[*wpd.MissedDeletionsError](warning); ok {
+		o.missedDeletions(missed.Tombstone)
+	}
+	o.held = errs.Has[*wpd.OpenTransactionError](warning)
+}
+
+// noteTransaction is noteHeldAt for a read. The transaction that has ended it may be over by now.
+func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd.LSN) {
+	if !o.held { // a node of an earlier release does not tell the reader
+		noteHeldAt(ctx, o.cmd, log, next)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, showPatience)
+	defer cancel()
+	if tail, err := log.Tail(ctx); err == nil && tail > next {
+		noteHeld(o.cmd, log.Name(), next, tail)
+	} else {
+		fmt.Fprintln(o.cmd.ErrOrStderr(), "note:", &wpd.OpenTransactionError{LSN: next})
+	}
+}
+
+func (o *readOutput) missedDeletions(tombstone wpd.LSN) {
+	o.progress.Clear()
+	fmt.Fprintf(o.cmd.ErrOrStderr(), "warning: %v: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age\n",
+		errMissedDeletions, tombstone)
+	o.failIfStrict(errMissedDeletions)
+}
+
+// missedInPartition is for topicio.Query.MissedDeletions.
+func (o *topicOutput) missedInPartition(partition int, tombstone wpd.LSN) error {
+	err := fmt.Errorf("%w: %v", errMissedDeletions, topicio.InPartition(partition, expiredInPartition(tombstone)))
+	if o.selection.strict {
+		return err
+	}
+	o.progress.Clear()
+	fmt.Fprintln(o.cmd.ErrOrStderr(), "warning:", err)
+	return nil
+}
+
+func expiredInPartition(tombstone wpd.LSN) error {
+	return fmt.Errorf("tombstones up to offset %d have expired; to build a table, read from the earliest record within the topic's --tombstone-age", tombstone-1)
+}
