@@ -2,7 +2,12 @@ package wpd
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -36,4 +41,48 @@ func (l *Log) Release(ctx context.Context, name string) error {
 		return err
 	}
 	return r.ReleaseHold(ctx, l.id, name)
+}
+
+// RecoveryHold is the name of the hold with which a recovery pauses retention. If it finds expired
+// entries, it puts the hold on every log that has a limit or an expiry, or is compacted by key.
+const RecoveryHold = api.RecoveryHold
+
+// releasesAtOnce lets the releases of many holds share their writes of the metadata.
+const releasesAtOnce = 32
+
+// ResumeRetention releases RecoveryHold on all logs, and returns their number. The next cycle
+// removes what has expired. After an error, call it again. Errors: ErrNotAllowed, *LevelError.
+func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
+	r, err := serviceAs[api.Retention](c)
+	if err != nil {
+		return 0, err
+	}
+	var releases errgroup.Group
+	releases.SetLimit(releasesAtOnce)
+	for info, err := range c.Logs(ctx, "") {
+		if err != nil {
+			return 0, errors.Join(err, releases.Wait())
+		}
+		if !slices.ContainsFunc(info.Holds, func(h Hold) bool { return h.Name == RecoveryHold }) {
+			continue
+		}
+		logs++
+		releases.Go(func() error {
+			if err := r.ReleaseHold(ctx, info.ID, RecoveryHold); err != nil && !errors.Is(err, ErrNotFound) {
+				return fmt.Errorf("resume the retention of log %q: %w", info.Name, err)
+			}
+			return nil
+		})
+	}
+	if err := releases.Wait(); err != nil {
+		return 0, err
+	}
+	status, err := c.GCStatus(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("check that no log's retention is still paused: %w", err)
+	}
+	if status.RetentionPaused > 0 {
+		return 0, fmt.Errorf("%w: retention stays paused for logs that the caller may not list (%d)", ErrNotAllowed, status.RetentionPaused)
+	}
+	return logs, nil
 }

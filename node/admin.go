@@ -34,7 +34,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		Bucket: n.store.URL(), DataDir: n.cfg.DataDir,
 		Boot: n.member.Boot(), Incarnation: n.member.Incarnation(), RaftIndex: n.member.Applied(),
 		Draining: n.isDraining(), Stats: n.Stats(), History: n.requests.activity.Intervals(),
-		RequestBudgetDollars: uint32(n.cfg.RequestBudget), Keys: n.keyStore.status(),
+		RequestBudgetDollars: uint32(n.cfg.RequestBudget), Keys: n.keyStore.status(), RetentionPausedLogs: n.retentionPaused(),
 	}
 	if err := n.member.Space(); err != nil {
 		s.Refusal = err.Error()

@@ -169,6 +169,7 @@ func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 		var x fsm.Collection
 		c.n.member.View(func(m *fsm.State) { x = m.Collection() })
 		s.Paused, s.Pending, s.DeletedObjects, s.DeletedBytes = x.Paused, x.Pending(), x.Objects, x.Bytes
+		s.RetentionPaused = c.n.retentionPaused()
 		if x.Time != 0 {
 			s.Collected = time.UnixMicro(int64(x.Time)).UTC()
 		}

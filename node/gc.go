@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/disk/diskspace"
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/gc/clean"
@@ -70,6 +71,11 @@ func (n *Node) openGC() error {
 		return nil
 	})
 	return nil
+}
+
+func (n *Node) retentionPaused() (logs uint64) {
+	n.member.View(func(s *fsm.State) { logs = retention.PausedLogs(s) })
+	return logs
 }
 
 // scratchSpace lets a compaction use half of what the data directory's disk can spare, so

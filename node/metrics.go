@@ -34,6 +34,8 @@ func (n *Node) registerMetrics() error {
 	set.Flag("wpd_node_ready", "1 while nothing that the node knows speaks against appends; 0 for long is an alarm, /readyz says why.",
 		func() bool { return n.logs.Ready() == nil && !n.isDraining() })
 	set.Flag("wpd_cluster_zone_majority", "1 while the nodes are in several zones, and one of them holds a majority of the voters. Its loss stops the cluster.", n.zonesAtRisk)
+	set.GaugeFunc("wpd_gc_retention_paused_logs", "Logs of the whole cluster whose retention a recovery has paused. They grow until wpd gc resume --retention.",
+		func() float64 { return float64(n.retentionPaused()) })
 	set.Flag("wpd_node_draining", "1 once the node is about to stop.", n.isDraining)
 	return n.register(set.All...)
 }

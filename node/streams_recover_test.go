@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -98,6 +99,40 @@ func TestStreamStateIsRecovered(t *testing.T) {
 				require.Equal(t, "[2]", want(200, "GET", "open?offset="+offset, "").Body.String())
 				stop(t, p)
 			})
+		})
+	}
+}
+
+func TestExpiredStreamOutlastsRecovery(t *testing.T) {
+	for _, checkpoint := range []bool{false, true} {
+		bubble.Test(t, func(t *testing.T) {
+			w := quietWorld(t, blobtest.NewMem())
+			p := start(t, w)
+			api := node.APIHandler(p.Node)
+			do := func(method string) int {
+				got, r := httptest.NewRecorder(), httptest.NewRequest(method, "http://localhost/v1/stream/s", strings.NewReader("x"))
+				r.Header.Set("Stream-TTL", "60")
+				api.ServeHTTP(got, r)
+				return got.Code
+			}
+			require.Equal(t, 201, do("PUT"))
+			if checkpoint {
+				stop(t, p)
+			} else {
+				p.Crash()
+			}
+			time.Sleep(time.Hour)
+
+			w.Dir = filepath.Join(t.TempDir(), "recovered")
+			require.Equal(t, []string{"s"}, recovered(t, w, nil).Expired)
+			p = startUntilEnd(t, w)
+			api = node.APIHandler(p.Node)
+			_, _, err := p.Node.UpgradeCluster(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, 200, do("HEAD"))
+			_, err = p.Client().ResumeRetention(t.Context())
+			require.NoError(t, err)
+			require.Equal(t, 404, do("HEAD"))
 		})
 	}
 }

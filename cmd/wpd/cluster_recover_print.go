@@ -89,6 +89,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	case r.CollectionPaused:
 		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
 	}
+	printExpired(w, ink, r)
 	if r.TokensSuspended > 0 {
 		fmt.Fprintf(w, "%s suspended, because these metadata may lack a revocation: with the root token, run wpd token list, then wpd token resume NAME\n", output.Plural(r.TokensSuspended, "token"))
 	}
@@ -182,6 +183,18 @@ func cantKnow(r *cluster.RecoveryReport) string {
   - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own, no zone, no retention and durability bucket
   - new holds and longer retention: set them again at once, before the old retention trims those entries
 `
+}
+
+func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	for _, name := range r.Expired[:min(len(r.Expired), recoverLogsShown)] {
+		fmt.Fprintf(w, "%slog %s is older than its retention or expiry allows\n", ink.Red("expired: "), name)
+	}
+	if left := len(r.Expired) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
+	}
+	if r.RetentionPaused > 0 {
+		fmt.Fprintln(w, "retention is "+retentionPausedText(r.RetentionPaused))
+	}
 }
 
 func sameFindings(a, b *cluster.RecoveryReport) bool { return reflect.DeepEqual(a, b) }

@@ -30,23 +30,7 @@ on a single node that is stopped. docs/retention.md has the rules.`,
 		Args: cmdline.KnownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newGCStatusCommand(), newGCRunCommand(),
-		newGCPauseCommand(true, &cobra.Command{
-			Use:   "pause",
-			Short: "Stop compaction and deletion on all nodes",
-			Long: `Stop compaction and the deletion of objects on all nodes, until wpd gc resume. The pause
-outlasts restarts. Requests to the bucket that are under way still complete: wait until
-wpd gc status shows no running cycle before you copy the bucket.
-
-Retention goes on trimming logs, but their space is not freed.`,
-			Example: "  wpd gc pause",
-		}),
-		newGCPauseCommand(false, &cobra.Command{
-			Use:     "resume",
-			Short:   "Let compaction and deletion go on",
-			Long:    "End a pause. The next background cycle, or wpd gc run, frees what has accumulated.",
-			Example: "  wpd gc resume",
-		}))
+	cmd.AddCommand(newGCStatusCommand(), newGCRunCommand(), newGCPauseCommand(), newGCResumeCommand())
 	return cmd
 }
 
@@ -67,15 +51,29 @@ func onCluster(cmd *cobra.Command, readOnly *bool, f func(context.Context, *wpd.
 	return cmd
 }
 
-func newGCPauseCommand(paused bool, cmd *cobra.Command) *cobra.Command {
+func newGCPauseCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "pause",
+		Short: "Stop compaction and deletion on all nodes",
+		Long: `Stop compaction and the deletion of objects on all nodes, until wpd gc resume. The pause
+outlasts restarts. Requests to the bucket that are under way still complete: wait until
+wpd gc status shows no running cycle before you copy the bucket.
+
+Retention goes on trimming logs, but their space is not freed.`,
+		Example: "  wpd gc pause",
+	}
 	return onCluster(cmd, new(false), func(ctx context.Context, c *wpd.Client, _ []string) error {
-		if err := c.SetGCPaused(ctx, paused); err != nil {
-			return err
-		}
-		return output.Result(cmd, map[string]bool{"paused": paused}, func(w io.Writer, _ output.Ink) error {
-			_, err := fmt.Fprintln(w, "garbage collection is "+pausedText(paused))
-			return err
-		})
+		return setGCPaused(ctx, cmd, c, true)
+	})
+}
+
+func setGCPaused(ctx context.Context, cmd *cobra.Command, c *wpd.Client, paused bool) error {
+	if err := c.SetGCPaused(ctx, paused); err != nil {
+		return err
+	}
+	return output.Result(cmd, map[string]bool{"paused": paused}, func(w io.Writer, _ output.Ink) error {
+		_, err := fmt.Fprintln(w, "garbage collection is "+pausedText(paused))
+		return err
 	})
 }
 
@@ -95,6 +93,8 @@ type gcStatus struct {
 	DeletedBytes   uint64     `json:"deleted_bytes"`
 	Checkpoints    []string   `json:"checkpoints"`
 	Nodes          []gcNode   `json:"nodes"`
+
+	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
 }
 
 type gcNode struct {
@@ -124,7 +124,7 @@ For each node, the command shows whether a cycle runs there, and why its last on
 		}
 		v := &gcStatus{
 			Paused: s.Paused, Pending: s.Pending, DeletedObjects: s.DeletedObjects, DeletedBytes: s.DeletedBytes,
-			Checkpoints: append([]string{}, s.Checkpoints...),
+			Checkpoints: append([]string{}, s.Checkpoints...), RetentionPaused: s.RetentionPaused,
 		}
 		if !s.Collected.IsZero() {
 			v.Collected = &s.Collected
@@ -151,6 +151,9 @@ func (s *gcStatus) print(w io.Writer, ink output.Ink) error {
 	fields := [][2]string{
 		{"state", pausedText(s.Paused)}, {"last collection", last}, {"deleted in all", objectsText(s.DeletedObjects, s.DeletedBytes)},
 		{"pending", pending}, {"checkpoints", checkpoints},
+	}
+	if s.RetentionPaused > 0 {
+		fields = append(fields, [2]string{"retention", ink.Red(retentionPausedText(s.RetentionPaused))})
 	}
 	for _, n := range s.Nodes {
 		state := "idle"

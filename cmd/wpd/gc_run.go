@@ -38,19 +38,28 @@ during a pause. It does not foresee what cleaning frees.`,
 	cmd.Flags().BoolVar(&wait, "wait", false, "return when the space is free")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would be deleted, and change nothing")
 	return onCluster(cmd, &dryRun, func(ctx context.Context, c *wpd.Client, _ []string) error {
+		run := startGC
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
 		case dryRun:
-			return planGC(ctx, cmd, c)
+			run = planGC
 		case wait || bucket != "": // an embedded node ends with the command
-			return runGC(ctx, cmd, c)
+			run = runGC
 		}
-		if err := c.StartGC(ctx); err != nil {
+		if err := run(ctx, cmd, c); err != nil {
 			return err
 		}
-		return output.Result(cmd, map[string]bool{"started": true}, func(w io.Writer, _ output.Ink) error {
-			_, err := fmt.Fprintln(w, "started a cycle; wpd gc status shows how it ends")
-			return err
-		})
+		warnOfPausedRetention(ctx, cmd, c)
+		return nil
+	})
+}
+
+func startGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
+	if err := c.StartGC(ctx); err != nil {
+		return err
+	}
+	return output.Result(cmd, map[string]bool{"started": true}, func(w io.Writer, _ output.Ink) error {
+		_, err := fmt.Fprintln(w, "started a cycle; wpd gc status shows how it ends")
+		return err
 	})
 }
 

@@ -235,7 +235,11 @@ func retentionFields(info wpd.LogInfo) [][2]string {
 		fields = append(fields, [2]string{"last expiry", momentText(info.Expired)})
 	}
 	for _, h := range info.Holds {
-		fields = append(fields, [2]string{"hold", fmt.Sprintf("%s, from LSN %d", h.Name, h.From)})
+		text := fmt.Sprintf("%s, from LSN %d", h.Name, h.From)
+		if h.Name == wpd.RecoveryHold {
+			text += ": retention is paused until wpd gc resume --retention"
+		}
+		fields = append(fields, [2]string{"hold", text})
 	}
 	return fields
 }

@@ -53,6 +53,8 @@ type nodeStatus struct {
 	Totals      statusTotals    `json:"since_start"`
 	Rates       nodestats.Rates `json:"now"`
 	Cost        *requestCost    `json:"cost,omitempty"`
+
+	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
 }
 
 type listenerJSON struct {
@@ -143,7 +145,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		Started: time.UnixMicro(s.GetStartedMicros()).UTC(), UptimeS: output.Round(float64(s.GetNowMicros()-s.GetStartedMicros()) / 1e6),
 		Bucket: s.GetBucket(), DataDir: s.GetDataDir(), Listeners: []listenerJSON{}, Boot: s.GetBoot(), Incarnation: s.GetIncarnation(),
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub()), Rates: r,
-		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()),
+		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
 	}
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
@@ -191,6 +193,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	line("chain", "%s", chain)
 	line("logs", "%s", output.Count(s.Logs))
+	if s.RetentionPaused > 0 {
+		line("retention", "%s", ink.Red(retentionPausedText(s.RetentionPaused)))
+	}
 	for _, l := range s.Keys.lines() {
 		line("keys", "%s", ink.Red(l))
 	}

@@ -245,6 +245,14 @@ groups:
           summary: Garbage collection in {{ $labels.job }} has been paused for a day.
           runbook: docs/operations/monitor.md#wpdcollectionpaused
 
+      - alert: WpdRetentionPaused
+        expr: max by (job) (wpd_gc_retention_paused_logs) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A recovery has paused retention in {{ $labels.job }}.
+          runbook: docs/operations/monitor.md#wpdretentionpaused
+
       - alert: WpdCleaningStuck
         expr: wpd_clean_overdue_seconds > 3600 unless on (job, instance) wpd_gc_paused == 1
         for: 5m

@@ -621,6 +621,25 @@ tests:
     alert_rule_test:
       - {alertname: WpdCollectionPaused, eval_time: 1450m, exp_alerts: []}
 
+  - name: WpdRetentionPaused fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_gc_retention_paused_logs{job="wpd", instance="n1"}', values: '3x10'}
+    alert_rule_test:
+      - alertname: WpdRetentionPaused
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd}
+            exp_annotations:
+              summary: A recovery has paused retention in wpd.
+              runbook: docs/operations/monitor.md#wpdretentionpaused
+  - name: WpdRetentionPaused ends when retention is resumed
+    interval: 1m
+    input_series:
+      - {series: 'wpd_gc_retention_paused_logs{job="wpd", instance="n1"}', values: '3x7 0x3'}
+    alert_rule_test:
+      - {alertname: WpdRetentionPaused, eval_time: 10m, exp_alerts: []}
+
   - name: WpdCleaningStuck fires
     interval: 1m
     input_series:

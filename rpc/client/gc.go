@@ -21,6 +21,7 @@ func (s *Service) GCStatus(ctx context.Context) (api.GCStatus, error) {
 	m, err := ask(ctx, s.pool, idempotent, &adminv1.GetGCStatusRequest{}, gcOf, adminv1.GCServiceClient.GetGCStatus)
 	status := api.GCStatus{
 		Paused: m.GetPaused(), Pending: m.GetPending(), DeletedObjects: m.GetDeletedObjects(), DeletedBytes: m.GetDeletedBytes(), Checkpoints: m.GetCheckpoints(),
+		RetentionPaused: m.GetRetentionPausedLogs(),
 	}
 	if us := m.GetCollectedMicros(); us != 0 {
 		status.Collected = time.UnixMicro(us).UTC()

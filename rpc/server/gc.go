@@ -30,6 +30,7 @@ func (g *gcService) GetGCStatus(ctx context.Context, _ *adminv1.GetGCStatusReque
 	}
 	m := &adminv1.GetGCStatusResponse{
 		Paused: s.Paused, Pending: s.Pending, DeletedObjects: s.DeletedObjects, DeletedBytes: s.DeletedBytes, Checkpoints: s.Checkpoints,
+		RetentionPausedLogs: s.RetentionPaused,
 	}
 	if !s.Collected.IsZero() {
 		m.CollectedMicros = s.Collected.UnixMicro()

@@ -31,6 +31,8 @@ type Collector interface {
 // GCStatus is the state of garbage collection in a cluster.
 type GCStatus struct {
 	Paused bool
+	// RetentionPaused counts the logs that have RecoveryHold.
+	RetentionPaused uint64
 	// Pending says that the metadata have changed since the last collection point, so that
 	// the next cycles may have something to delete.
 	Pending bool

@@ -19,6 +19,9 @@ type Retention interface {
 	TrimBefore(ctx context.Context, log fragment.LogID, t fragment.Micros) (fragment.LSN, error)
 }
 
+// RecoveryHold is the name of the hold with which a recovery pauses a log's retention.
+const RecoveryHold = "wpd.recovery"
+
 // Hold keeps a log's entries from an LSN on from being trimmed, and the log from being deleted.
 type Hold struct {
 	Name string // follows the rules for a log's name

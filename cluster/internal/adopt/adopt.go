@@ -105,6 +105,7 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 	for _, step := range []func() error{
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.logs, a.topics, a.bases, a.pause, a.Check,
 		func() error { return a.losses(ctx) }, func() error { return a.setBack(ctx) },
+		func() error { return a.pauseRetention(ctx) },
 	} {
 		if err := step(); err != nil {
 			return nil, nil, fmt.Errorf("recover: %w", err)

@@ -30,10 +30,7 @@ type SetBack struct {
 // among them back to that end. The nodes move the other positions later: see package
 // positions. All chains must be sealed.
 func (a *adoption) setBack(ctx context.Context) error {
-	logs := &sealedLogs{
-		adoption: a, reader: segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes)),
-		views: make(map[fragment.Epoch]segment.View),
-	}
+	logs := a.sealedLogs()
 	defer logs.reader.Close()
 	var all []positions.Position
 	for l := range a.Logs("") {
@@ -79,6 +76,14 @@ type sealedLogs struct {
 	*adoption
 	reader *segment.Reader
 	views  map[fragment.Epoch]segment.View
+}
+
+// sealedLogs returns a reader of the adopted logs. The caller closes its field reader.
+func (a *adoption) sealedLogs() *sealedLogs {
+	return &sealedLogs{
+		adoption: a, reader: segment.NewReader(a.in.Bucket, segment.NewCache(lossCacheBytes)),
+		views: make(map[fragment.Epoch]segment.View),
+	}
 }
 
 func (s *sealedLogs) viewOf(e fragment.Epoch) (segment.View, bool) {

@@ -53,6 +53,10 @@ type Report struct {
 	// CollectionPaused says that garbage collection is paused, either as before the recovery
 	// or because of conflicts.
 	CollectionPaused bool `json:"collection_paused"`
+	// Expired names the logs that have entries beyond their age limit, or have expired as streams.
+	// RetentionPaused counts the logs that have api.RecoveryHold, from this recovery or an earlier one.
+	Expired         []string `json:"logs_expired,omitempty"`
+	RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
 	// TokensSuspended counts the tokens that are not valid until an admin resumes them.
 	TokensSuspended int `json:"tokens_suspended"`
 	// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.

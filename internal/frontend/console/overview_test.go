@@ -120,6 +120,7 @@ func TestProblems(t *testing.T) {
 		"Node n2 does not answer": {warning, surveyOf(dead)},
 		"n1, does not answer. If": {critical, silentLeader},
 		"Zone a holds a majority": {warning, oneZone},
+		"has paused retention":    {warning, one(&status{RetentionPausedLogs: 2})},
 		"has no leader":           {critical, noLeader},
 		"for now: the disk is":    {warning, one(&status{Refusal: "the disk is nearly full"})},
 		"stopped writing: why":    {critical, one(&status{Failure: "why", Refusal: "less severe"})},

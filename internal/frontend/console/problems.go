@@ -55,6 +55,13 @@ func clusterProblems(s Survey) (all []problem) {
 	if zone := s.Cluster.GetMajorityZone(); zone != "" && s.Cluster.GetZones() > 1 {
 		add(warning, "Zone %s holds a majority of the voters, so its loss stops the cluster. Run nodes in three zones.", zone)
 	}
+	var paused uint64
+	for _, m := range s.Members {
+		paused = max(paused, m.Status.GetRetentionPausedLogs())
+	}
+	if paused > 0 {
+		add(warning, "A recovery has paused retention and cleaning for %d of the logs. Check their limits, then run wpd gc resume --retention.", paused)
+	}
 	// Every node lists the chains that are being sealed, but only a chain's sealer knows its problem.
 	for _, m := range s.Members {
 		for _, c := range m.Status.GetJournals().GetSealing() {

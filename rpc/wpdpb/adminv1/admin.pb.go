@@ -94,9 +94,11 @@ type GetStatusResponse struct {
 	// The setting request_budget, in dollars a month; 0: none.
 	RequestBudgetDollars uint32 `protobuf:"varint,38,opt,name=request_budget_dollars,json=requestBudgetDollars,proto3" json:"request_budget_dollars,omitempty"`
 	// Absent if the node has no key store and needs none.
-	Keys          *Keys `protobuf:"bytes,60,opt,name=keys,proto3" json:"keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Keys *Keys `protobuf:"bytes,60,opt,name=keys,proto3" json:"keys,omitempty"`
+	// Logs that have the hold "wpd.recovery", with which a recovery pauses retention.
+	RetentionPausedLogs uint64 `protobuf:"varint,61,opt,name=retention_paused_logs,json=retentionPausedLogs,proto3" json:"retention_paused_logs,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -302,6 +304,13 @@ func (x *GetStatusResponse) GetKeys() *Keys {
 		return x.Keys
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetRetentionPausedLogs() uint64 {
+	if x != nil {
+		return x.RetentionPausedLogs
+	}
+	return 0
 }
 
 // Keys tells whether a node can serve encrypted logs.
@@ -2024,7 +2033,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\"\x12\n" +
-	"\x10GetStatusRequest\"\xf3\x06\n" +
+	"\x10GetStatusRequest\"\xa7\a\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -2056,7 +2065,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"logs_ahead\x18- \x03(\v2\x16.wpd.admin.v1.LogAheadR\tlogsAhead\x120\n" +
 	"\ahistory\x18% \x03(\v2\x16.wpd.admin.v1.ActivityR\ahistory\x124\n" +
 	"\x16request_budget_dollars\x18& \x01(\rR\x14requestBudgetDollars\x12&\n" +
-	"\x04keys\x18< \x01(\v2\x12.wpd.admin.v1.KeysR\x04keys\"]\n" +
+	"\x04keys\x18< \x01(\v2\x12.wpd.admin.v1.KeysR\x04keys\x122\n" +
+	"\x15retention_paused_logs\x18= \x01(\x04R\x13retentionPausedLogs\"]\n" +
 	"\x04Keys\x12\x16\n" +
 	"\x06locked\x18\x01 \x01(\tR\x06locked\x12 \n" +
 	"\vunavailable\x18\x02 \x01(\x04R\vunavailable\x12\x1b\n" +

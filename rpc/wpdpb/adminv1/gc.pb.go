@@ -75,9 +75,11 @@ type GetGCStatusResponse struct {
 	// Keys of the checkpoints in the bucket, the oldest first.
 	Checkpoints []string `protobuf:"bytes,6,rep,name=checkpoints,proto3" json:"checkpoints,omitempty"`
 	// By name.
-	Nodes         []*GCNode `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Nodes []*GCNode `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// Logs that have the hold "wpd.recovery", with which a recovery pauses retention.
+	RetentionPausedLogs uint64 `protobuf:"varint,8,opt,name=retention_paused_logs,json=retentionPausedLogs,proto3" json:"retention_paused_logs,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetGCStatusResponse) Reset() {
@@ -157,6 +159,13 @@ func (x *GetGCStatusResponse) GetNodes() []*GCNode {
 		return x.Nodes
 	}
 	return nil
+}
+
+func (x *GetGCStatusResponse) GetRetentionPausedLogs() uint64 {
+	if x != nil {
+		return x.RetentionPausedLogs
+	}
+	return 0
 }
 
 // GCNode is one node's part of the status.
@@ -1213,7 +1222,7 @@ var File_wpd_admin_v1_gc_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\n" +
 	"\x15wpd/admin/v1/gc.proto\x12\fwpd.admin.v1\x1a\x16wpd/log/v1/error.proto\"\x14\n" +
-	"\x12GetGCStatusRequest\"\x8e\x02\n" +
+	"\x12GetGCStatusRequest\"\xc2\x02\n" +
 	"\x13GetGCStatusResponse\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\x12)\n" +
@@ -1221,7 +1230,8 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x0fdeleted_objects\x18\x04 \x01(\x04R\x0edeletedObjects\x12#\n" +
 	"\rdeleted_bytes\x18\x05 \x01(\x04R\fdeletedBytes\x12 \n" +
 	"\vcheckpoints\x18\x06 \x03(\tR\vcheckpoints\x12*\n" +
-	"\x05nodes\x18\a \x03(\v2\x14.wpd.admin.v1.GCNodeR\x05nodes\"\xd5\x01\n" +
+	"\x05nodes\x18\a \x03(\v2\x14.wpd.admin.v1.GCNodeR\x05nodes\x122\n" +
+	"\x15retention_paused_logs\x18\b \x01(\x04R\x13retentionPausedLogs\"\xd5\x01\n" +
 	"\x06GCNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vunreachable\x18\x02 \x01(\tR\vunreachable\x12\x18\n" +
