@@ -197,11 +197,10 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 		Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(),
 		Node: n.member.Identity(), Boot: n.member.Boot(), Nonce: n.member.Nonce(),
 	}
-	n.openSaver()
 	if n.logs, err = wal.Open(ctx, logs); err != nil {
 		return err
 	}
-	n.closers = append(n.closers, n.closeLogs)
+	n.closers = append(n.closers, n.withSaver(n.closeLogs))
 	n.wg.Go(n.watch)
 	n.wg.Go(func() { watchForRecovery(n.draining, n.store.Background(), n.member, c.Logger) })
 	n.wg.Go(n.sweepFirst)

@@ -2,13 +2,15 @@ package node
 
 import (
 	"context"
+	"errors"
 
 	"github.com/wpd-io/wpd/internal/gc/save"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
-// openSaver keeps the bucket's metadata current. Call it before the logs are opened, so that the
-// last checkpoint is written after they have closed, and has their seals.
-func (n *Node) openSaver() {
+// withSaver starts to keep the bucket's metadata current. The closer that it returns writes the
+// last checkpoint after closeLogs, so that it has the seals.
+func (n *Node) withSaver(closeLogs func(context.Context) error) func(context.Context) error {
 	saver := &save.Saver{Store: n.store.Background(), Meta: n.member, Full: n.reserve.Full, Logger: n.cfg.Logger}
 	ran := make(chan struct{})
 	n.wg.Go(func() {
@@ -19,20 +21,23 @@ func (n *Node) openSaver() {
 		}
 		close(ran)
 	})
-	n.closers = append(n.closers, func(ctx context.Context) error {
+	return func(ctx context.Context) error {
+		// A node whose logs were closed under it, as by a simulated crash, does not stop cleanly.
+		clean := n.opened() && !errors.Is(n.logs.Ready(), api.ErrClosed)
+		closeErr := closeLogs(ctx)
 		<-ran
 		// A node may have failed because its metadata do not fit the bucket.
-		if !n.opened() || n.Err() != nil {
-			return nil
+		if !clean || n.Err() != nil {
+			return closeErr
 		}
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/2)
 		defer cancel()
-		err := saver.Final(ctx)
+		saveErr := saver.Final(ctx)
 		if superseded(n.member) != nil {
-			return nil // the recovery's metadata count
+			return closeErr // the recovery's metadata count
 		}
-		return err
-	})
+		return errors.Join(closeErr, saveErr)
+	}
 }
 
 // opened reports whether Open has succeeded.
