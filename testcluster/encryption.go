@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/second"
 )
 
@@ -18,6 +19,15 @@ var masterKey = []byte("the master key of a test cluster")
 // WithEncryption gives the nodes a master key, and a key store in memory on StoreHost. So they can
 // have encrypted logs, which Audit reads too.
 func WithEncryption() Option { return func(o *options) { o.keyStore = blobtest.NewMem() } }
+
+// CopyKeys returns the master key and a copy of the key store, for a node that is recovered from
+// a copy of the bucket. Without WithEncryption it returns the zero value. Safe for concurrent use.
+func (c *Cluster) CopyKeys() node.EncryptionConfig {
+	if c.opts.keyStore == nil {
+		return node.EncryptionConfig{}
+	}
+	return node.EncryptionConfig{Store: blobstore.New(c.opts.keyStore.Clone(), blobstore.Options{}), MasterKey: masterKey}
+}
 
 // keys opens the key store for a reader of the bucket; nil without WithEncryption.
 func (c *Cluster) keys(ctx context.Context) (keys.Store, error) {

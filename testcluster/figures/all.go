@@ -45,6 +45,17 @@ var (
 	SimCleaned = Figure{Name: "simulation: entries removed by key", Min: 60_000, Test: simulation}
 	SimReplays = Figure{Name: "simulation: replays of a cleaned log that gave the model's table", Min: 3000, Test: simulation}
 
+	SimWithJournals    = Figure{Name: "simulation: copies recovered with their journals", Min: 800, Test: simulation}
+	SimWithoutJournals = Figure{Name: "simulation: copies recovered without journals", Min: 800, Test: simulation}
+	SimGivenUp         = Figure{Name: "simulation: losses that those reported, each with a cause", Min: 500, Test: simulation}
+	SimBackups         = Figure{Name: "simulation: backups of one moment recovered", Min: 500, Test: simulation}
+
+	QuietRecoveries   = Figure{Name: "quiet runs: recoveries", Min: 3000, Test: quietRuns}
+	QuietFiveNodes    = Figure{Name: "quiet runs: recoveries of five nodes", Min: 500, Test: quietRuns}
+	QuietOneJournal   = Figure{Name: "quiet runs: recoveries with one journal copy", Min: 500, Test: quietRuns}
+	QuietNoCheckpoint = Figure{Name: "quiet runs: recoveries before the first checkpoint", Min: 100, Test: quietRuns}
+	QuietIdleMoves    = Figure{Name: "quiet runs: moves without an append", Min: 600, Test: quietRuns}
+
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
 	Undecided = Figure{Name: "linearizability: undecided", Zero: true, Test: linear}
@@ -84,6 +95,7 @@ var (
 // The tests behind them.
 const (
 	simulation = "./testcluster/sim TestSimulation"
+	quietRuns  = "./testcluster/sim TestQuietRuns"
 	linear     = "./testcluster/linear TestHistories"
 	planted    = "./testcluster/linear TestPlanted"
 	crashes    = "./testcluster/crash TestCrashPoints"
@@ -98,6 +110,8 @@ func All() []Figure {
 		Seeds, Minutes, SimFaults, SimInstalls, SimAcked, SimExpired, SimCompactions, SimDeletions,
 		SimJournaled, SimRecovered, SimRuined, SimKafka, SimKafkaRepeated, SimKafkaAbandoned,
 		SimGenerations, SimCommits, SimStaleCommits, SimTxnCommitted, SimTxnAborted, SimTxnFenced, SimEncrypted, SimCleaned, SimReplays,
+		SimWithJournals, SimWithoutJournals, SimGivenUp, SimBackups,
+		QuietRecoveries, QuietFiveNodes, QuietOneJournal, QuietNoCheckpoint, QuietIdleMoves,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
 		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated, ChaosCommits,

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 
 // caller makes calls of every kind, each with a deadline that it has to keep. It makes
@@ -211,6 +212,27 @@ func (c *caller) delete(ctx context.Context) error {
 	}
 	x.gone = err == nil
 	return err
+}
+
+// deleteErased deletes the erased logs that a recovery has brought back without their keys, as
+// an operator must.
+func (c *caller) deleteErased(ctx context.Context, r *recoveries.Recovered) error {
+	for _, x := range c.own {
+		if !x.encrypted || !x.doomed {
+			continue
+		}
+		log, err := r.Client().Log(ctx, x.name)
+		if err == nil {
+			err = recoveries.Resume(ctx, log)
+		}
+		if err == nil {
+			err = r.Client().Delete(ctx, x.name)
+		}
+		if err != nil && !errors.Is(err, wpd.ErrNotFound) {
+			return fmt.Errorf("delete the erased log %s: %w", x.name, err)
+		}
+	}
+	return nil
 }
 
 // judge looks whether the caller's own logs are as they should be: what was deleted

@@ -23,6 +23,10 @@
 // any report of damage or data loss. Then all faults end, the cluster must make progress, and package
 // testcluster audits it. A fault counts only if it provably had an effect.
 //
+// At random moments a run copies the bucket and the journals, and makes backups. After the audit it
+// recovers each copy, with and without its journals; see package recoveries. A quiet run has no storms
+// and no load. It takes one step at a time, such as a move or a cycle, and makes its copies between steps.
+//
 // The seed does not decide goroutine scheduling, retry jitter, or the ids of nodes and requests. A
 // seed that failed once may therefore pass the next time. The test reports how often it fails.
 package sim

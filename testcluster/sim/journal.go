@@ -133,7 +133,7 @@ func (d dice) damagedJournals() fault {
 					continue
 				}
 				epoch, bad := strconv.ParseUint(strings.TrimSuffix(filepath.Base(path), ".journal"), 16, 64)
-				x.w.ruined.Store(fragment.Epoch(epoch), true)
+				x.w.ruined.Store(fragment.Epoch(epoch), filepath.Base(filepath.Dir(path)))
 				err = errors.Join(err, bad, k.ruin(path))
 				x.hits.Add(1)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 
 const kafkaRecordsMin = 20
@@ -84,4 +85,13 @@ func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 	for what, n := range counts {
 		w.did(what, n)
 	}
+}
+
+// checkTransactions checks a recovered cluster. Only missing journals may tear a transaction.
+func (w *world) checkTransactions(ctx context.Context, r *recoveries.Recovered) error {
+	incomplete := r.Backup != nil && len(r.Backup.Incomplete) > 0
+	if incomplete || len(r.Report.Lost) > 0 {
+		return nil
+	}
+	return w.kafka.AuditCopy(ctx, r.Client())
 }

@@ -3,11 +3,13 @@ package sim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"strings"
 	"time"
 
+	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/membership/nodestate"
@@ -32,6 +34,20 @@ func (w *world) operate(ctx context.Context, rnd *rand.Rand) {
 		for !w.onSomeNode(ctx, rnd, "resume", resume) && sleepUpTo(ctx, rnd, restartPause) {
 			continue
 		}
+	}
+}
+
+// moveIdleLogs moves the relay's logs, which get entries only during backups, until ctx ends.
+func (w *world) moveIdleLogs(ctx context.Context, rnd *rand.Rand) {
+	for sleepUpTo(ctx, rnd, operatorPause/2) {
+		w.onSomeNode(ctx, rnd, moves, func(ctx context.Context, n *node.Node) error {
+			to := name(rnd.IntN(len(w.keepers)))
+			_, err := n.MoveLog(ctx, oneOf(rnd, inputs, results), to)
+			if errors.Is(err, wpd.ErrNotFound) { // it would pass for a missing object
+				return fmt.Errorf("%s may have been removed: %v", to, err)
+			}
+			return err
+		})
 	}
 }
 

@@ -33,7 +33,7 @@ const (
 )
 
 // simulate runs a seed. The error is what was wrong.
-func simulate(t *testing.T, seed uint64) (r Result, err error) {
+func simulate(t *testing.T, seed uint64, run func(testcluster.TB, uint64, *Result)) (r Result, err error) {
 	bubble.Test(t, func(t *testing.T) {
 		err = testcluster.Run(fmt.Sprintf("seed %d", seed), func(t testcluster.TB) { run(t, seed, &r) })
 	})
@@ -87,7 +87,7 @@ func TestSimulation(t *testing.T) {
 		for _, seed := range seeds() {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
-				r, err := simulate(t, seed)
+				r, err := simulate(t, seed, run)
 				if err != nil {
 					t.Errorf("run it again with -seed %d; what went wrong, and when:\n%s\n%v", seed, r.Events, err)
 					all.fail(seed)
@@ -117,7 +117,7 @@ func TestSimulation(t *testing.T) {
 		}
 		require.Positive(t, all.merges, "no cuts were merged")
 		require.GreaterOrEqual(t, all.space[upgraded], all.seeds/8, upgraded)
-		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, switches, verdicts, encryptedLogs} {
+		for _, what := range []string{"whole cycle", "pause", "resume", holdsReached, retired, wholeReads, forksMade, forkReads, switches, verdicts, encryptedLogs, moves, withBase + "data directory"} {
 			require.GreaterOrEqual(t, all.space[what], all.seeds/3, what)
 		}
 	}
@@ -144,6 +144,34 @@ func TestSimulation(t *testing.T) {
 	figures.Record(t, figures.SimEncrypted, all.space[encryptedLogs])
 	figures.Record(t, figures.SimCleaned, all.space[cleanedEntries])
 	figures.Record(t, figures.SimReplays, all.space[tableReplays])
+	figures.Record(t, figures.SimWithJournals, all.space[withJournals])
+	figures.Record(t, figures.SimWithoutJournals, all.space[withoutJournals])
+	figures.Record(t, figures.SimBackups, all.space[ofOneMoment])
+	figures.Record(t, figures.SimGivenUp, all.space[givenUp])
+}
+
+// TestQuietRuns runs seeds without storms: see the package comment.
+func TestQuietRuns(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	all := sum{space: make(map[string]int)}
+	t.Run("seed", func(t *testing.T) {
+		for _, seed := range seeds() {
+			t.Run(fmt.Sprint(seed), func(t *testing.T) {
+				t.Parallel()
+				r, err := simulate(t, seed, runQuiet)
+				if err != nil {
+					t.Fatalf("run it again with -seed %d; its steps:\n%s\n%v", seed, r.Events, err)
+				}
+				all.add(r)
+			})
+		}
+	})
+	t.Log(all.space)
+	figures.Record(t, figures.QuietRecoveries, all.space[withJournals]+all.space[withoutJournals]+all.space[fromBackup])
+	figures.Record(t, figures.QuietFiveNodes, all.space[ofFiveNodes])
+	figures.Record(t, figures.QuietOneJournal, all.space[ofOneJournal])
+	figures.Record(t, figures.QuietNoCheckpoint, all.space[withBase+"none"])
+	figures.Record(t, figures.QuietIdleMoves, all.space[idleMoves])
 }
 
 // seeds are those to run.
@@ -174,7 +202,7 @@ func again(t *testing.T, seed uint64) string {
 	end, ends := t.Deadline()
 	failed, runs := 0, 0
 	for ; runs < againMax && (!ends || time.Until(end) > againSpared); runs++ {
-		if _, err := simulate(t, seed); err != nil {
+		if _, err := simulate(t, seed, run); err != nil {
 			failed++
 		}
 	}

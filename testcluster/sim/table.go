@@ -3,12 +3,14 @@ package sim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/gc/tableload"
+	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 
 // The keys of Result.Space for compaction by key.
@@ -73,6 +75,34 @@ func (t *table) replay(ctx context.Context, rnd *rand.Rand) {
 			t.w.Errorf("replay log %s through %s: %v", t.Name, through, err)
 		}
 	}
+}
+
+// checkCopy replays the log in a recovered cluster, which may be older than the log.
+func (t *table) checkCopy(ctx context.Context, r *recoveries.Recovered) error {
+	if r.HasLost(t.Name) {
+		return t.giveUp(ctx, r.Client())
+	}
+	_, err := t.Replay(ctx, r.Client(), false, 0)
+	if err != nil && !errors.Is(err, wpd.ErrNotFound) {
+		return fmt.Errorf("replay log %s: %w", t.Name, err)
+	}
+	return nil
+}
+
+// giveUp trims the log past a loss, as an operator must: cleaning refuses to pass one.
+func (t *table) giveUp(ctx context.Context, client *wpd.Client) error {
+	log, err := client.Log(ctx, t.Name)
+	if err != nil {
+		return err
+	}
+	if err := recoveries.Resume(ctx, log); err != nil {
+		return err
+	}
+	tail, err := log.Tail(ctx, wpd.Linearizable())
+	if err != nil {
+		return err
+	}
+	return log.Trim(ctx, tail)
 }
 
 // end stops the cleaning, so that the audit finds the logs at rest, and replays the log through every node.

@@ -74,12 +74,17 @@ type world struct {
 	keepers []*keeper
 	result  *Result
 
+	caller    *caller
+	kafka     *kafkaload.Running
 	retention *retention
 	forks     *forks
 	consumer  *consumer
 	table     *table
+	relay     *relay
+	copier    *copier
+	bucket    *blobtest.Mem
 	seals     *recoveries.Store
-	ruined    sync.Map // the epochs of the chains of which a fault has damaged a journal
+	ruined    sync.Map // by epoch, the node's directory in which a fault has damaged the chain's journal
 
 	closing sync.WaitGroup // of writers
 
@@ -89,20 +94,31 @@ type world struct {
 	metrics []*prometheus.Registry // of each life of each node
 }
 
+func newWorld(t testcluster.TB, seed uint64, result *Result) *world {
+	*result = Result{Faults: make(map[string]int), Vain: make(map[string]int), Space: make(map[string]int)}
+	bucket := blobtest.NewMem()
+	return &world{
+		TB: t, seed: seed, ledger: testcluster.NewLedger(seed, nil), start: time.Now(), result: result, nonces: rand.New(rand.NewPCG(seed, 1<<63)),
+		bucket: bucket, seals: recoveries.Watch(bucket),
+	}
+}
+
+func (w *world) startCluster(nodes int, configure func(int, *node.Config)) {
+	w.result.Nodes = nodes
+	w.Cluster = testcluster.New(w.TB, nodes, testcluster.WithSeed(w.seed), testcluster.WithConfig(configure), testcluster.WithStore(w.seals),
+		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithLogger(slog.New(alarms{w})), testcluster.WithEncryption())
+}
+
 // run runs a cluster through everything that a seed has in store for it, and
 // fails t if a promise was broken. It is to be called in a bubble.
 func run(t testcluster.TB, seed uint64, result *Result) {
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	nodes := []int{3, 3, 3, 3, 3, 3, 4, 5}[rnd.IntN(8)]
-	w := &world{
-		TB: t, seed: seed, ledger: testcluster.NewLedger(seed, nil), start: time.Now(), result: result, nonces: rand.New(rand.NewPCG(seed, 1<<63)),
-	}
-	w.seals = recoveries.Watch(blobtest.NewMem())
-	w.Cluster = testcluster.New(t, nodes, testcluster.WithSeed(seed), testcluster.WithConfig(w.configure), testcluster.WithStore(w.seals),
-		testcluster.WithLinks(peers, store), testcluster.WithBackoff(backoff), testcluster.WithLogger(slog.New(alarms{w})), testcluster.WithEncryption())
-	result.Nodes, result.Faults, result.Vain, result.Space = nodes, make(map[string]int), make(map[string]int), make(map[string]int)
+	w := newWorld(t, seed, result)
+	w.startCluster(nodes, w.configure)
+	w.copier = newCopier(w, 3)
 	defer func() {
-		result.Time, result.Acked, result.Events = time.Since(w.start), w.ledger.Entries(testcluster.Acknowledged)-result.Space[kafkaload.Produced], w.told()
+		result.Acked, result.Events = w.ledger.Entries(testcluster.Acknowledged)-result.Space[kafkaload.Produced], w.told()
 		result.Merges, result.Installs = w.count("wpd_segment_merges_total"), w.count("wpd_cluster_snapshots_received_total")
 	}()
 	for i := range nodes {
@@ -118,6 +134,8 @@ func run(t testcluster.TB, seed uint64, result *Result) {
 	}
 	w.logf("audited: %d entries of %d logs", report.Entries, report.Logs)
 	w.tally()
+	result.Time = time.Since(w.start)
+	w.copier.recoverAll(w.table.checkCopy, w.checkTransactions, w.caller.deleteErased)
 }
 
 // tally checks that the run has compacted, deleted and used journals, and that no reader was told of a loss.
@@ -245,11 +263,11 @@ func (w *world) live(events []event) {
 		all.Wait()
 		w.closing.Wait()
 	}()
-	kafka := w.startKafka(w.Context())
-	defer kafka.Stop()
-	calls := w.clients(ctx, &all)
+	w.kafka = w.startKafka(w.Context())
+	defer w.kafka.Stop()
+	w.clients(ctx, &all)
 	if w.upgrades() {
-		all.Go(func() { w.upgrade(ctx, rand.New(rand.NewPCG(w.seed, 1<<61)), kafka) })
+		all.Go(func() { w.upgrade(ctx, rand.New(rand.NewPCG(w.seed, 1<<61)), w.kafka) })
 	}
 	for _, k := range w.keepers {
 		all.Go(func() { k.run(ctx) })
@@ -260,9 +278,9 @@ func (w *world) live(events []event) {
 	w.recover(ctx)
 	cancel()
 	all.Wait()
-	w.finishKafka(w.Context(), kafka)
+	w.finishKafka(w.Context(), w.kafka)
 	for _, k := range w.keepers {
-		if err := calls.judge(w.Context(), k.node); err != nil {
+		if err := w.caller.judge(w.Context(), k.node); err != nil {
 			w.Errorf("%v", err)
 		}
 	}
@@ -291,13 +309,16 @@ func (w *world) live(events []event) {
 var logs = []string{"a", "b", expiring, "c"}
 
 // clients starts those who use the cluster, until ctx ends. The logs are there then.
-func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
+func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	var err error
 	if w.retention, err = newRetention(ctx, w); err != nil {
 		w.Fatalf("create log %s: %v", expiring, err)
 	}
 	if w.consumer, err = newConsumer(ctx, w); err != nil {
 		w.Fatalf("create log %s and its cursor: %v", consumed, err)
+	}
+	if w.relay, err = newRelay(ctx, w); err != nil {
+		w.Fatalf("create the relay's logs: %v", err)
 	}
 	for _, name := range logs {
 		if _, err := testcluster.OpenLog(ctx, w.Client(), name); err != nil {
@@ -315,18 +336,18 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) *caller {
 			w.Errorf("the load: %v", err)
 		}
 	})
-	calls := &caller{w: w, client: w.Dial("caller"), rnd: rand.New(rand.NewPCG(w.seed, 1<<63|1))}
-	all.Go(func() { calls.run(ctx) })
+	w.caller = &caller{w: w, client: w.Dial("caller"), rnd: rand.New(rand.NewPCG(w.seed, 1<<63|1))}
+	all.Go(func() { w.caller.run(ctx) })
 	w.forks = &forks{w: w, client: w.Dial("forker")}
 	w.table = newTable(w)
 	switcher := w.Dial("switcher") // before the first fault, which may stop all nodes
 	switching := func(ctx context.Context, rnd *rand.Rand) { w.switchDurability(ctx, switcher, rnd) }
 	for i, f := range []func(context.Context, *rand.Rand){
 		w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, switching, w.forks.run, w.consumer.run, w.table.write, w.table.replay,
+		w.copier.copyAtRandom, w.copier.backUpAtRandom, w.moveIdleLogs,
 	} {
 		all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|uint64(2+i)))) })
 	}
-	return calls
 }
 
 // recover waits until all nodes run, and every log takes entries again.
@@ -363,13 +384,19 @@ func (w *world) appendOne(ctx context.Context, name string) error {
 
 // appendTo appends the only entry of a producer.
 func (w *world) appendTo(ctx context.Context, out *wpd.Writer, log, producer string) error {
+	_, err := w.appendEntry(ctx, out, log, producer)
+	return err
+}
+
+// appendEntry is appendTo, and returns the entry's LSN.
+func (w *world) appendEntry(ctx context.Context, out *wpd.Writer, log, producer string) (wpd.LSN, error) {
 	w.mu.Lock()
 	nonce := w.nonces.Uint64()
 	w.mu.Unlock()
 	a := w.ledger.Intend(testcluster.Append{Nonce: nonce, Log: log, Producer: producer, Seq: 1, Count: 1})
 	lsn, err := out.Append(ctx, a.Entry(w.seed, 0).Data())
 	w.ledger.Settle(nonce, lsn, err)
-	return err
+	return lsn, err
 }
 
 // logf tells of an event.

@@ -1,17 +1,21 @@
-// Package recoveries counts the journal chains that were sealed while entries were not uploaded.
-// It watches what is created in the bucket, because collection may delete the evidence later.
+// Package recoveries checks what the random tests recover.
+//
+// A [Copy] of a cluster is recovered, started, and compared with the original's history. A [Store]
+// knows which logs depend on journals, and which chains were sealed from them. It watches what is
+// created in the bucket, because collection may delete the evidence later.
 package recoveries
 
 import (
 	"bytes"
 	"context"
+	"maps"
 	"sync"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 )
 
-// Store is a store that notes the fragments which sealers create. Safe for concurrent use.
+// Store is a store that notes the objects of chains. Safe for concurrent use.
 type Store struct {
 	blobstore.Raw
 
@@ -19,6 +23,13 @@ type Store struct {
 	writers  map[fragment.Epoch]fragment.Opening // of journal chains
 	journals map[fragment.Epoch]bool
 	memory   map[fragment.Epoch]bool
+	chains   map[fragment.Epoch]map[uint64]object // the first object under each number
+}
+
+// object is what Exposed needs of a chain's object.
+type object struct {
+	seal     bool
+	attached []fragment.Attached
 }
 
 // Watch wraps a store that has no chains yet.
@@ -26,6 +37,7 @@ func Watch(raw blobstore.Raw) *Store {
 	return &Store{
 		Raw: raw, writers: make(map[fragment.Epoch]fragment.Opening),
 		journals: make(map[fragment.Epoch]bool), memory: make(map[fragment.Epoch]bool),
+		chains: make(map[fragment.Epoch]map[uint64]object),
 	}
 }
 
@@ -43,24 +55,57 @@ func (s *Store) Create(ctx context.Context, key string, parts [][]byte) error {
 func (s *Store) note(epoch fragment.Epoch, n uint64, parts [][]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	writer, journaled := s.writers[epoch]
-	if n > 0 && !journaled {
-		return nil
-	}
 	o, err := fragment.Decode(bytes.Join(parts, nil))
 	if err != nil {
 		return err
 	}
+	if s.chains[epoch] == nil {
+		s.chains[epoch] = make(map[uint64]object)
+	}
+	if _, collected := s.chains[epoch][n]; !collected {
+		s.chains[epoch][n] = object{seal: o.Head.Kind == fragment.KindSeal, attached: o.Directory.Attached}
+	}
+	writer, journaled := s.writers[epoch]
 	switch d := o.Directory; {
 	case d.Opening != nil && d.Opening.Type == fragment.OpeningJournal:
 		s.writers[epoch] = *d.Opening
-	case d.Recovered == nil || len(d.Slices) == 0:
+	case !journaled || d.Recovered == nil || len(d.Slices) == 0:
 	case d.Recovered.Node == writer.Node && d.Recovered.Boot == writer.Boot:
 		s.memory[epoch] = true
 	default:
 		s.journals[epoch] = true
 	}
 	return nil
+}
+
+// Exposed returns the logs that may have entries only in journals, each with its chain: the last
+// attach record of such a log is on a journal chain without a seal.
+func (s *Store) Exposed() map[fragment.LogID]fragment.Epoch {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := make(map[fragment.LogID]fragment.Attachment)
+	logs := make(map[fragment.LogID]fragment.Epoch)
+	sealed := make(map[fragment.Epoch]bool)
+	for epoch, objects := range s.chains {
+		for n := uint64(0); !sealed[epoch]; n++ {
+			o, there := objects[n]
+			if !there {
+				break // objects beyond a hole do not count yet
+			}
+			sealed[epoch] = o.seal
+			for _, a := range o.attached {
+				if a.Attachment > last[a.Log] {
+					last[a.Log] = a.Attachment
+					logs[a.Log] = epoch
+				}
+			}
+		}
+	}
+	maps.DeleteFunc(logs, func(_ fragment.LogID, epoch fragment.Epoch) bool {
+		_, journaled := s.writers[epoch]
+		return !journaled || sealed[epoch]
+	})
+	return logs
 }
 
 // Chains returns how many chains got entries from their journals at a seal, and how many from

@@ -87,3 +87,25 @@ func (r *Running) AuditTransactions(ctx context.Context, through *wpd.Client) er
 	}
 	return err
 }
+
+// AuditCopy checks that a cluster which was recovered from a copy has each transaction whole or
+// not at all. The read waits for a transaction that the recovery has left open.
+func (r *Running) AuditCopy(ctx context.Context, recovered *wpd.Client) error {
+	logs, err := r.txnLogs(ctx, recovered)
+	if errors.Is(err, wpd.ErrNotFound) {
+		return nil // the topic had no records yet
+	}
+	if err != nil {
+		return err
+	}
+	values := make(map[string]bool)
+	for _, log := range logs {
+		for e, err := range log.Read(ctx, wpd.Earliest, wpd.Linearizable()) {
+			if err != nil {
+				return fmt.Errorf("read %s: %w", log.Name(), err)
+			}
+			values[string(e.Data)] = true
+		}
+	}
+	return r.outcomes.whole(values)
+}

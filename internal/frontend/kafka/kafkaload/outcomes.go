@@ -112,6 +112,26 @@ func (o *outcomes) read(partition int32, from, to, stable int64, values map[int6
 	return err
 }
 
+// whole takes all values that a committed reader got from a copy of the cluster.
+func (o *outcomes) whole(values map[string]bool) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	shown := make(map[*transaction]string)
+	for value := range values {
+		w := o.writes[value]
+		if w == nil || !w.mayCommit {
+			return fmt.Errorf("a reader got record %q, for which no commit was asked", value)
+		}
+		shown[w.transaction] = value
+	}
+	for _, w := range o.writes {
+		if other, ok := shown[w.transaction]; ok && w.offset >= 0 && !values[w.value] {
+			return fmt.Errorf("transaction %d of %s is torn: a reader got record %s, but not %s", w.number, w.id, other, w.value)
+		}
+	}
+	return nil
+}
+
 // fetched takes the group's offset for an id, at a time when all its transactions have ended.
 func (o *outcomes) fetched(id string, offset int64) (err error) {
 	o.mu.Lock()

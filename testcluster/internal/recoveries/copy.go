@@ -1,0 +1,105 @@
+package recoveries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster"
+)
+
+// Copy is what is left of a cluster after a disaster, and what its recovery must bring back.
+type Copy struct {
+	Bucket      blobstore.Raw
+	Keys        node.EncryptionConfig
+	DataDir     string // for the recovered node
+	JournalDirs []string
+
+	// Ledger is the original's. Moment was its Now when the copy began.
+	Ledger *testcluster.Ledger
+	Moment int
+	// MayLose are the logs that depend on journals which the copy lacks.
+	MayLose []fragment.LogID
+	// Backup is nil unless the copy is a backup.
+	Backup *node.BackupReport
+}
+
+// Recovered is the cluster that was recovered from a Copy. It has one node.
+type Recovered struct {
+	*node.Node
+	Copy
+	Report *cluster.RecoveryReport
+
+	logs []testcluster.Contents // those of the ledger, as the node had them at its start
+}
+
+// A Check compares a recovered cluster with a part of the history that the ledger does not know.
+type Check func(context.Context, *Recovered) error
+
+// Recover recovers the copy, starts a node on it, and checks that node. It uses the copy up.
+func (c Copy) Recover(ctx context.Context, checks ...Check) (*cluster.RecoveryReport, error) {
+	store := blobstore.New(c.Bucket, blobstore.Options{})
+	report, err := c.run(ctx, store, false)
+	if errs.Has[*node.JournalLossError](err) && len(c.MayLose) > 0 {
+		report, err = c.run(ctx, store, true)
+	}
+	if err != nil {
+		return nil, err
+	}
+	n, err := node.Open(ctx, node.Config{Store: store, DataDir: c.DataDir, Encryption: c.Keys, NoSync: true, MinFree: -1, GC: node.GCConfig{Interval: -1}})
+	if err != nil {
+		return nil, fmt.Errorf("start the recovered node: %w", err)
+	}
+	r := &Recovered{Node: n, Copy: c, Report: report}
+	return report, errors.Join(r.check(ctx, checks), n.Close())
+}
+
+func (c Copy) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool) (_ *cluster.RecoveryReport, err error) {
+	r, err := node.OpenRecovery(ctx, node.RecoverConfig{Store: store, DataDir: c.DataDir, JournalDirs: c.JournalDirs, AcceptJournalLoss: acceptLoss})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	preview, err := r.Look(ctx)
+	if err != nil {
+		return nil, err
+	}
+	report, err := r.Run(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.checkReport(report); err != nil {
+		return nil, fmt.Errorf("the recovery (base: %s) %w", report.Base, err)
+	}
+	if err := c.checkReport(preview); err != nil {
+		return nil, fmt.Errorf("the dry run (base: %s) %w", preview.Base, err)
+	}
+	if len(report.Lost) > 0 && !acceptLoss {
+		return nil, fmt.Errorf("the recovery gave up %+v without being allowed to", report.Lost)
+	}
+	return report, nil
+}
+
+// checkReport allows only the loss of a log's end, for lack of journals. No object of a copy is missing.
+func (c Copy) checkReport(report *cluster.RecoveryReport) error {
+	for _, lost := range report.Lost {
+		if lost.To != 0 || !slices.Contains(c.MayLose, lost.ID) {
+			return fmt.Errorf("invents a loss: %+v; only the logs %v lack journals", lost, c.MayLose)
+		}
+	}
+	if len(report.Conflicts) > 0 {
+		return fmt.Errorf("invents conflicts: %q", report.Conflicts)
+	}
+	return nil
+}
+
+// HasLost reports whether the recovery has given up the end of a log.
+func (r *Recovered) HasLost(log string) bool {
+	return slices.ContainsFunc(r.Report.Lost, func(lost cluster.LostRange) bool { return lost.Name == log })
+}
