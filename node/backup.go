@@ -124,7 +124,10 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 		run.Pause = p.PauseCommits
 	}
 	if m, ok := from.(momentSaver); ok {
-		run.Moment = m.SaveMoment
+		run.Moment = func(ctx context.Context, w io.Writer) (backup.Moment, error) {
+			saved, err := m.SaveMoment(ctx, w)
+			return backup.Moment{LastFragments: saved.GetLastFragments(), Failure: saved.GetFailure(), Temporary: saved.GetTemporary()}, err
+		}
 	}
 	return backup.Run(ctx, run)
 }

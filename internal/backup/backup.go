@@ -27,7 +27,6 @@ import (
 	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/txn"
-	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -46,19 +45,26 @@ type Target interface {
 	Probe(ctx context.Context) error
 }
 
+// Moment says where the unsealed chains ended when a snapshot was taken, or why that is not known.
+type Moment struct {
+	LastFragments map[uint64]uint64 // by epoch
+	Failure       string
+	Temporary     bool // another attempt may succeed
+}
+
 // Config says what is copied, and where to.
 type Config struct {
 	// Snapshot writes the metadata, with every command that was committed before the call.
 	Snapshot func(ctx context.Context, w io.Writer) error
 	// Moment is used in place of Snapshot, unless it is nil. It also says where the unsealed chains end.
-	Moment   func(ctx context.Context, w io.Writer) (*adminv1.Moment, error)
+	Moment   func(ctx context.Context, w io.Writer) (Moment, error)
 	Pause    txn.Pauser // may be nil for a cluster without transactions
 	Source   segment.Store
 	Target   Target
 	Progress func(Progress) // may be nil; calls do not overlap
 	Logger   *slog.Logger
 
-	moment  *adminv1.Moment          // of the last snapshot
+	moment  Moment                   // of the last snapshot
 	reaches map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
 }
 
@@ -118,14 +124,14 @@ func (c *Config) state(ctx context.Context) (*fsm.State, error) {
 		if err != nil || attempt == UploadAttempts {
 			return s, err
 		}
-		if !c.moment.GetTemporary() && len(c.incompleteLogs(s)) == 0 {
+		if !c.moment.Temporary && len(c.incompleteLogs(s)) == 0 {
 			return s, nil
 		}
 	}
 }
 
 // oneMoment reports whether the writers have told the ends of the last snapshot's chains.
-func (c *Config) oneMoment() bool { return c.moment.GetFailure() == "" }
+func (c *Config) oneMoment() bool { return c.moment.Failure == "" }
 
 func (c *Config) incompleteLogs(s *fsm.State) []string {
 	if c.oneMoment() { // the writers have uploaded, even if their cuts are late
@@ -134,14 +140,14 @@ func (c *Config) incompleteLogs(s *fsm.State) []string {
 	return IncompleteLogs(s)
 }
 
-func (c *Config) save(ctx context.Context, w io.Writer) (*adminv1.Moment, error) {
+func (c *Config) save(ctx context.Context, w io.Writer) (Moment, error) {
 	if c.Moment != nil {
 		return c.Moment(ctx, w)
 	}
 	if err := c.Snapshot(ctx, w); err != nil && !errs.Has[*IncompleteError](err) { // the state shows those logs
-		return nil, err
+		return Moment{}, err
 	}
-	return &adminv1.Moment{Failure: "the source of the backup lacks the method SaveMoment"}, nil
+	return Moment{Failure: "the source of the backup lacks the method SaveMoment"}, nil
 }
 
 func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {

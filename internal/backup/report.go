@@ -96,7 +96,7 @@ func (p *pass) fill(r *Report) {
 	}
 	r.Incomplete = p.incompleteLogs(p.state)
 	r.OneMoment = p.oneMoment()
-	r.OneMomentFailure = p.moment.GetFailure()
+	r.OneMomentFailure = p.moment.Failure
 	r.Keys = p.state.KeyUsers()
 	r.Damaged, r.DamagedTotal = append([]Damage{}, p.damaged...), p.damagedTotal
 	slices.SortFunc(r.Damaged, func(a, b Damage) int { return cmp.Compare(a.Object, b.Object) })

@@ -73,7 +73,7 @@ type reach struct{ last, durable uint64 }
 func (c *Config) findReaches(ctx context.Context, s *fsm.State) error {
 	c.reaches = map[fragment.Epoch]reach{}
 	if c.oneMoment() {
-		for epoch, last := range c.moment.GetLastFragments() {
+		for epoch, last := range c.moment.LastFragments {
 			c.reaches[fragment.Epoch(epoch)] = reach{last: last, durable: last}
 		}
 		return nil
