@@ -36,6 +36,8 @@ const (
 	snapshotsMax = 100
 	// snapshotAttempts covers an election, and another client that saves a snapshot.
 	snapshotAttempts = 8
+	// writersWait ends the attempts to get a better snapshot, each of which may wait long for a stalled writer.
+	writersWait = 12 * time.Second
 )
 
 // Target is the bucket that holds the copy.
@@ -119,9 +121,10 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 
 // state returns the first snapshot that another attempt would not improve, or else the last.
 func (c *Config) state(ctx context.Context) (*fsm.State, error) {
+	began := time.Now()
 	for attempt := 1; ; attempt++ {
 		s, err := c.snapshot(ctx)
-		if err != nil || attempt == UploadAttempts {
+		if err != nil || attempt == UploadAttempts || time.Since(began) >= writersWait {
 			return s, err
 		}
 		if !c.moment.Temporary && len(c.incompleteLogs(s)) == 0 {
