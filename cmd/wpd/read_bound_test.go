@@ -74,11 +74,11 @@ func TestCleaningOvertakesReads(t *testing.T) {
 	w := serverWorld(t)
 	w.OK("topic", "create", "t", "--compact", "--compact-dirty-ratio", "0")
 	const keys = 64 // their values are more than the buffers of a stream hold
-	var table strings.Builder
+	// A read of the bucket fetches a few fragments ahead, so each key gets its own.
+	value := clitest.InputFile(t, strings.Repeat("x", 512<<10)+"\n")
 	for key := range keys {
-		fmt.Fprintf(&table, "%d=%s\n", key, strings.Repeat("x", 512<<10))
+		w.OK("topic", "append", "t", "--key", fmt.Sprint(key), value)
 	}
-	w.OK("topic", "append", "t", "--key-separator", "=", clitest.InputFile(t, table.String()))
 
 	codes := map[string]int{
 		"topic read t": exit.Done, "topic read t --to 99 --where size>0": exit.Done, "read t --until 2999-01-01T00:00Z": exit.Done,
