@@ -36,6 +36,8 @@ type RecoveryConfig struct {
 	Positions []positions.Lister
 	// Transactions lets the report list the transactions that the recovery aborts.
 	Transactions positions.TransactionLister
+	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
+	PauseRetention bool
 
 	// wrap lets tests inject faults into the stores.
 	wrap func(*raftstore.Stores)

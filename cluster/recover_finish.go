@@ -65,7 +65,7 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 	return adopt.Run(ctx, adopt.Input{
 		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f,
 		Base: r.state, BaseName: r.base, BaseReason: r.why, Fresh: r.Fresh(),
-		Local: r.local, RaftIndex: r.index, Level: r.level,
+		Local: r.local, RaftIndex: r.index, Level: r.level, PauseRetention: r.config.PauseRetention,
 		Incarnation: r.goal(f), Boots: boots, Positions: r.config.Positions, Transactions: r.config.Transactions, Preview: preview,
 		Node: fsm.Node{Identity: r.me.Identity, Name: r.me.Name, Boot: r.boot.Number, Nonce: r.boot.nonce, Feature: fsm.FeatureLevel},
 	})

@@ -54,6 +54,9 @@ type RecoverConfig struct {
 	// AcceptJournalLoss goes on with too few journals, and gives up what they alone held.
 	// Without it, Run returns a *JournalLossError.
 	AcceptJournalLoss bool
+	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
+	// See wpd.Client.ResumeRetention.
+	PauseRetention bool
 	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud];
 	// the caller closes it.
 	Store *blobstore.Bucket
@@ -111,6 +114,7 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error)
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: r.view, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
 		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: transactions.Stored,
+		PauseRetention: c.PauseRetention,
 	})
 	if err != nil {
 		return nil, err

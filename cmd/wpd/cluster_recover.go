@@ -99,6 +99,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	force := f.Bool("force", false, "go on although nodes of the cluster are running; they stop, and must rejoin as new nodes")
 	journals := f.StringArray("journal-dir", nil, "journal directory of a stopped node, beside the one in the data directory; may be repeated")
 	acceptLoss := f.Bool("accept-journal-loss", false, "go on with too few journals, and give up the entries that were not uploaded")
+	pauseRetention := f.Bool("pause-retention", false, "pause retention and cleaning until wpd gc resume --retention, even if no entry has expired yet")
 	cmdline.AddYesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -109,7 +110,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		}
 		return recoverCluster(cmd, node.RecoverConfig{
 			Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry,
-			JournalDirs: *journals, AcceptJournalLoss: *acceptLoss,
+			JournalDirs: *journals, AcceptJournalLoss: *acceptLoss, PauseRetention: *pauseRetention,
 		}, args, *dry)
 	}
 	return cmd

@@ -181,16 +181,19 @@ func cantKnow(r *cluster.RecoveryReport) string {
   - which logs were deleted: they are back
   - how far logs were trimmed since a node took them last: that is readable again
   - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own, no zone, no retention and durability bucket
-  - new holds and longer retention: set them again at once, before the old retention trims those entries
+  - new holds and longer retention: set them again at once, before the old retention trims those entries, or add --pause-retention
 `
 }
 
 func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	for _, name := range r.Expired[:min(len(r.Expired), recoverLogsShown)] {
-		fmt.Fprintf(w, "%slog %s is older than its retention or expiry allows\n", ink.Red("expired: "), name)
+		fmt.Fprintf(w, "%slog %s may lose entries at once to its retention or expiry\n", ink.Red("expired: "), name)
 	}
 	if left := len(r.Expired) - recoverLogsShown; left > 0 {
 		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
+	}
+	if len(r.Expired) > 0 {
+		fmt.Fprintln(w, "to keep such a log, raise its limit with wpd log set. An HTTP stream's expiry cannot be raised: use wpd log hold")
 	}
 	if r.RetentionPaused > 0 {
 		fmt.Fprintln(w, "retention is "+retentionPausedText(r.RetentionPaused))

@@ -19,7 +19,8 @@ func newGCResumeCommand() *cobra.Command {
 
 A recovery that finds expired entries pauses retention, with the hold ` + wpd.RecoveryHold + ` on
 each log that has a limit. --retention releases these holds instead. The expired entries
-are then removed for good, so first raise the limits of the logs that you want to keep.`,
+are then removed for good, so first raise the limits of the logs that you want to keep.
+An expired HTTP stream is deleted unless it has a hold of your own.`,
 		Example: `  wpd gc resume
   wpd gc resume --retention`,
 	}

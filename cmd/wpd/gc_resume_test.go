@@ -37,6 +37,8 @@ func TestResumeRetention(t *testing.T) {
 	}
 	require.Contains(t, w.OK("log", "show", "orders"), "wpd gc resume --retention")
 	holds(w, "orders", 5)
+	require.Contains(t, saidBy(w, "log", "fork", "orders", "copy"), "not for its fork")
+	w.OK("log", "set", "copy", "--retention-age", "0")
 
 	require.JSONEq(t, `{"resumed_logs": 1}`, w.OK("gc", "resume", "--retention", "-o", "json"))
 	require.Contains(t, w.OK("gc", "run", "--wait"), "1 log by retention")

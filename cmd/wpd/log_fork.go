@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -57,11 +58,11 @@ where flags say otherwise. -o json prints the new log.`,
 			if o.At, err = at.lsnIn(ctx, source); err != nil {
 				return err
 			}
+			info, err := source.Info(ctx)
+			if err != nil {
+				return err
+			}
 			if flags.given(cmd) {
-				info, err := source.Info(ctx)
-				if err != nil {
-					return err
-				}
 				o.Config = &info.Config
 				flags.apply(cmd, o.Config)
 			}
@@ -78,6 +79,7 @@ where flags say otherwise. -o json prints the new log.`,
 			if o.Config != nil {
 				echoCompaction(cmd, args[1], *o.Config)
 			}
+			warnOfUnpausedFork(cmd, info, args[1])
 			said := fmt.Sprintf("forked log %s as %s, id %d", source.Name(), log.Name(), log.ID())
 			if at.kind == placeTime {
 				said += fmt.Sprintf(", at LSN %d", o.At)
@@ -87,6 +89,15 @@ where flags say otherwise. -o json prints the new log.`,
 	}
 	connect.AddFlags(cmd)
 	return cmd
+}
+
+// warnOfUnpausedFork takes the source's holds with the fork's configuration.
+func warnOfUnpausedFork(cmd *cobra.Command, info wpd.LogInfo, fork string) {
+	paused := slices.ContainsFunc(info.Holds, func(h wpd.Hold) bool { return h.Name == wpd.RecoveryHold })
+	limited := info.Config.RetentionAge > 0 || info.Config.RetentionBytes > 0 || info.Config.Compaction.Enabled
+	if paused && limited {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: retention is paused for %s, but not for its fork: lift the limits of %s with wpd log set to keep its entries\n", info.Name, fork)
+	}
 }
 
 // forkFields are the lines of wpd log show about a fork.

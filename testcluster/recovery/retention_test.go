@@ -107,3 +107,21 @@ func TestRecoveryPausesNothingUnlessEntriesHaveExpired(t *testing.T) {
 		require.Zero(w, report.RetentionPaused)
 	})
 }
+
+func TestRetentionIsPausedOnRequest(t *testing.T) {
+	inWorld(t, 1, nil, func(w *world) {
+		w.append(w.create("a", wpd.LogConfig{RetentionAge: time.Hour}))
+		w.gc()
+		w.loseAll()
+		_, report, err := w.recover(node.RecoverConfig{PauseRetention: true})
+		require.NoError(w, err)
+		require.Empty(w, report.Expired)
+		time.Sleep(2 * time.Hour)
+
+		w.Start(0)
+		client := w.Node(0).Client()
+		require.Equal(w, map[string]int{"a": 1}, w.leftByGC(client))
+		require.NoError(w, errorOf(client.ResumeRetention(w.Context())))
+		require.Empty(w, w.leftByGC(client))
+	})
+}

@@ -74,6 +74,8 @@ type Input struct {
 	Positions []positions.Lister
 	// Transactions lets the report list the transactions that the recovery aborts.
 	Transactions positions.TransactionLister
+	// PauseRetention pauses retention and cleaning even if no entry has expired yet.
+	PauseRetention bool
 	// Preview says that the chains are not sealed yet, and that nothing may be written.
 	Preview bool
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// pauseRetention names the logs that have expired entries. If there are any, it puts a hold on
+// pauseRetention names the logs that have expired entries. If there are any, or on request, it puts a hold on
 // every log that loses entries by itself. Unlike a new flag, a hold works at every feature level
 // that has retention, and nodes of earlier releases obey it.
 func (a *adoption) pauseRetention(ctx context.Context) error {
@@ -35,7 +35,8 @@ func (a *adoption) pauseRetention(ctx context.Context) error {
 			a.report.Expired = append(a.report.Expired, l.Name)
 		}
 	}
-	if len(a.report.Expired) > 0 {
+	wanted := a.in.PauseRetention || len(a.report.Expired) > 0
+	if wanted && len(limited) > 0 {
 		if err := a.holdAll(limited); err != nil {
 			return err
 		}

@@ -64,6 +64,7 @@ type Saver struct {
 func (s *Saver) Run(ctx context.Context) {
 	ordinary := rate.NewLimiter(rate.Every(ordinaryEvery), ordinaryBurst)
 	var saved uint64
+	delayed := false
 	for pause := lookEvery; retry.Sleep(ctx, pause) == nil; {
 		pause = lookEvery
 		urgent := s.Meta.LastUrgent()
@@ -73,8 +74,13 @@ func (s *Saver) Run(ctx context.Context) {
 		}
 		interim := cluster.Feature >= checkpoint.LevelInterim
 		if !interim && !ordinary.Allow() {
+			if !delayed {
+				s.Logger.Warn("the latest holds, forks and settings reach the bucket late; wpd gc run saves them now, and wpd cluster upgrade ends such delays", "within", ordinaryEvery)
+			}
+			delayed = true
 			continue
 		}
+		delayed = false
 		err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: urgent}, interim)
 		switch {
 		case err == nil:
