@@ -43,6 +43,7 @@ type topicAppending struct {
 	writers     [topics.PartitionsMax]*wpd.Writer // each is opened for its first record
 	producer    *topicio.Producer
 	search      keySearch
+	order       keyOrder
 	unpublished []sentRecord // not yet in sent
 
 	// Owned by collect.
@@ -73,7 +74,7 @@ func newTopicAppending(cmd *cobra.Command, c *topicAppendCommand, opts []wpd.Wri
 		appending: newAppending(cmd, &c.appendCommand, nil), outageNotice: outageNotice{to: cmd}, flags: c, opts: opts,
 		sent: make(chan []sentRecord, chunksInFlight), used: make(map[int]bool),
 		refreshed: time.Now(), partitioner: topicio.Partitioner{Hash: c.hash, Sticky: rand.IntN(1 << 30)},
-		search: keySearch{deleting: make(map[string]bool)},
+		search: keySearch{deleting: make(map[string]bool)}, order: newKeyOrder(),
 	}
 	a.ofTopic = true
 	return a
@@ -178,6 +179,9 @@ func (a *topicAppending) send(ctx, waiting context.Context, c *chunk) error {
 	a.unpublished = make([]sentRecord, 0, len(c.partitions))
 	defer a.publish()
 	for i, own := range c.partitions {
+		if err := a.keepKeyOrder(ctx, c.entries[i], own); err != nil {
+			return err
+		}
 		others, err := a.otherPartitions(ctx, c.entries[i])
 		if err != nil {
 			return err

@@ -1,0 +1,18 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestKeptPartitionsKeepTheOrderOfAKey(t *testing.T) {
+	w := newTopicWorld(t, "2")
+	const moves = `{"key":"k","partition":1,"value":"old %d"}` + "\n" + `{"key":"k","partition":0,"value":"new %[1]d"}`
+	copyLines := func(n int) string {
+		return saidBy(w.World, "topic", "append", "t", "--format", "json", "--keep-partitions", keyLines(t, moves, 0, n))
+	}
+	require.NotContains(t, copyLines(3), "too often")
+	require.Equal(t, "old 0\nnew 0\nold 1\nnew 1\nold 2\nnew 2\n", w.OK(topicRead("")...))
+	require.Contains(t, copyLines(orderWaitsMax), "too often")
+}
