@@ -216,6 +216,9 @@ func (w *Writer) collect(ctx context.Context, headers []Header, data []byte, asy
 		w.release(costOf(size))
 	}
 	if err != nil {
+		if errors.Is(w.err, ErrStopped) { // this entry's own fault must not hide the first refusal
+			err = w.err
+		}
 		if async && w.failure == nil {
 			w.failure = err
 		}

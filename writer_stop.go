@@ -28,6 +28,9 @@ func stoppedBy(cause error) error { return fmt.Errorf("%w: %v", ErrStopped, caus
 func (w *Writer) refuse(err error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if errors.Is(w.err, ErrStopped) {
+		return w.err
+	}
 	w.refuseLocked(err)
 	return err
 }

@@ -42,6 +42,10 @@ func TestStopOnErrorCountsEveryRefusal(t *testing.T) {
 			require.Error(t, err)
 			_, err = writer.Append(t.Context(), nil)
 			require.ErrorIs(t, err, wpd.ErrStopped)
+			_, err = call(writer)
+			require.ErrorIs(t, err, wpd.ErrStopped)
+			w.async(writer, strings.Repeat("x", 2<<20))
+			require.ErrorIs(t, writer.Close(), wpd.ErrStopped)
 		}
 		w.wantContents()
 	})
