@@ -305,7 +305,7 @@ func FromStatus(err error, sent bool) error {
 	case s.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("%w: %w", outcome, context.DeadlineExceeded)
 	case s.Code() == codes.Unimplemented:
-		return fmt.Errorf("%w: the node does not know this call: %s", api.ErrInvalid, text)
+		return fmt.Errorf("%w: the node does not know this call: %s; if it runs an earlier release, upgrade it", api.ErrInvalid, text)
 	}
 	return fmt.Errorf("%w: %s: %s", outcome, s.Code(), text)
 }

@@ -40,6 +40,7 @@ func (a *topicAppending) searchKeys(ctx context.Context, c *chunk) error {
 			return err
 		}
 		s.index = topicio.NewKeyIndex(a.topic, a.partitioner.Hash)
+		s.index.Patience = a.patience
 	case c.size >= bulkBytes && time.Since(s.updated) < topicio.RefreshEvery:
 		return nil
 	}

@@ -50,6 +50,8 @@ type Report struct {
 	Lost    []Range `json:"lost,omitempty"`
 	// MissedDeletions says that tombstones expired before this run or an earlier one read them.
 	MissedDeletions bool `json:"missed_deletions,omitempty"`
+	// OpenTransaction says that one begins at Tail, and holds back the later entries.
+	OpenTransaction bool `json:"open_transaction,omitempty"`
 }
 
 // Progress is how far a run has got.

@@ -31,6 +31,17 @@ func (*logSource) skips() bool { return true }
 
 func (s *bucketSource) skips() bool { return s.log.Transactional() }
 
+// endsAtTransaction reports whether an open transaction has ended a source's last Bounds.
+func endsAtTransaction(source Source) bool {
+	switch s := source.(type) {
+	case *logSource:
+		return s.held
+	case *bucketSource:
+		return s.log.Stable() < s.log.End
+	}
+	return false
+}
+
 // FromLog reads through a node. It sees every entry that was acknowledged before Bounds was called,
 // up to the oldest open transaction.
 func FromLog(log *wpd.Log) Source { return &logSource{log: log} }

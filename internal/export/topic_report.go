@@ -63,8 +63,7 @@ func (t *TopicExporter) Report() TopicReport {
 			stored.add(p.tally)
 			part.Entries, part.Trimmed, part.Lost, part.MissedDeletions = log.Entries, offsetsOf(log.Trimmed), offsetsOf(log.Lost), log.MissedDeletions
 			if log.Tail > 0 {
-				source, ok := p.cfg.Source.(*logSource)
-				part.End, part.OpenTransaction = new(log.Tail-1), ok && source.held
+				part.End, part.OpenTransaction = new(log.Tail-1), log.OpenTransaction
 			}
 		}
 		r.Partitions = append(r.Partitions, part)

@@ -1,11 +1,14 @@
 package topicio
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
 	"io"
+	"math"
+	"time"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/errs"
@@ -20,6 +23,9 @@ const indexedKeysMax = 4_000_000
 //
 // Not safe for concurrent use.
 type KeyIndex struct {
+	// Patience is how long Update waits for a partition's next record; 0: no limit.
+	Patience time.Duration
+
 	hash       Hash
 	seed       maphash.Seed
 	keysMax    int // of one partition
@@ -71,13 +77,21 @@ func (x *KeyIndex) read(ctx context.Context, partition int) error {
 		return err
 	}
 	defer r.Close() //nolint:errcheck // it only frees
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	patience := cmp.Or(x.Patience, math.MaxInt64)
+	stalled := time.AfterFunc(patience, func() {
+		cancel(fmt.Errorf("%w: no record came for %v; an open transaction may hold it back", wpd.ErrUnavailable, patience))
+	})
+	defer stalled.Stop()
 	for len(p.keys) <= x.keysMax {
+		stalled.Reset(patience)
 		e, err := r.Next(ctx)
 		p.from = wpd.From(r.Position())
 		if errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
-			return err
+			return cmp.Or(context.Cause(ctx), err)
 		}
 		switch key, keyed := e.Key(); {
 		case !keyed, x.hash.Partition(key, len(x.partitions)) == partition:
