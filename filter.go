@@ -117,10 +117,10 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 		if r.done = r.warner.checkDeletions(r.pos, page.Cleaned); r.done != nil {
 			return r.done
 		}
+		r.warner.notePassed(page.Next-r.pos, page.Counts.Scanned-r.filter.page.Counts.Scanned, page.Cleaned)
 		r.filter.page, r.tail, r.age = page, page.Tail, page.Age
 	} else if errors.Is(err, io.EOF) {
-		r.done = r.warner.end(r.pos, page.OpenTransaction)
-		err = r.done
+		err = r.finish(ctx, page.OpenTransaction)
 	}
 	r.noteLoss(err)
 	if len(page.Matches) == 0 {

@@ -109,7 +109,7 @@ type readOptions struct {
 
 // To ends the read before this LSN. 0 means no end. Any read ends at the
 // durable tail, too, unless it follows. In a compacted log, a read that ends before
-// LogInfo.Cleaning.To lacks the keys that have a newer value after its end.
+// LogInfo.Cleaning.To lacks the keys that have a newer value after its end: see ReplacedValuesError.
 func To(lsn LSN) ReadOption { return func(o *readOptions) { o.request.To = lsn } }
 
 // Until ends the read before the first entry that was appended at t or later.

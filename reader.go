@@ -96,7 +96,7 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
 // ends before the reader's position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
 // ErrClosed; ErrUnavailable and ctx.Err(), after which the call may be repeated. With Strict,
-// also *OpenTransactionError and *MissedDeletionsError.
+// also *OpenTransactionError, *MissedDeletionsError and *ReplacedValuesError.
 func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	if r.filter != nil {
 		return r.nextMatch(ctx)
@@ -238,13 +238,13 @@ func (r *Reader) fetch(ctx context.Context) error {
 		if r.done = r.warner.checkDeletions(r.pos, c.Cleaned); r.done != nil {
 			return r.done
 		}
+		r.warner.notePassed(c.To-c.From, c.Count(), c.Cleaned)
 		r.chunk, r.tail, r.age = c, c.Tail, c.Age
 		if c.From > r.pos {
 			return r.lost(c.From, errMissing)
 		}
 	case errors.Is(err, io.EOF):
-		r.done = r.warner.end(r.pos, c.OpenTransaction)
-		return r.done
+		return r.finish(ctx, c.OpenTransaction)
 	case errs.Has[*DataLossError](err):
 		r.pos = max(r.pos, r.stream.Position())
 		r.noteLoss(err)

@@ -35,16 +35,16 @@ func (e *MissedDeletionsError) Error() string {
 	return fmt.Sprintf("the read may have missed deletions: it was at LSN %d, and tombstones up to LSN %d have expired; build the table anew from the earliest entry", e.LSN, e.Tombstone)
 }
 
-// Strict ends a read with an *OpenTransactionError or a *MissedDeletionsError where it would
-// otherwise only be warned. The reader's position stays before the entries that it lacks.
+// Strict ends a read with an *OpenTransactionError, a *MissedDeletionsError or a *ReplacedValuesError
+// where it would otherwise only be warned. The reader's position stays before the entries that it lacks.
 func Strict() ReadOption { return func(o *readOptions) { o.strict = true } }
 
-// OnWarning has Next and NextBatch call f with each *OpenTransactionError and *MissedDeletionsError
-// of a read that is not Strict. Without it, they are in Reader.Warnings, and are logged: see WithLogger.
+// OnWarning has Next and NextBatch call f with each warning of a read that is not Strict.
+// Without it, they are in Reader.Warnings, and are logged: see WithLogger.
 func OnWarning(f func(error)) ReadOption { return func(o *readOptions) { o.onWarning = &f } }
 
 // Warnings says, for people, why the read may lack entries: an open transaction has ended it, or
-// tombstones have expired (see Strict). It also describes likely mistakes in the expression of Where: a
+// compaction has removed them (see Strict). It also describes likely mistakes in the expression of Where: a
 // field that no entry has had so far, or a number that is compared with a string. Check it before a commit.
 func (r *Reader) Warnings() []string {
 	var all []string
@@ -64,6 +64,7 @@ type warningKind int
 const (
 	missedDeletions warningKind = iota
 	openTransaction
+	replacedValues
 	warningKinds
 )
 
@@ -80,12 +81,15 @@ type warner struct {
 	options   readOptions
 	deletions *readopts.Deletions
 	last      [warningKinds]error
+
+	cleanedTo       LSN  // the end of the cleaned part, if the read has passed a removed entry
+	callerChecksEnd bool // see readopts.WithDeletions
 }
 
 func newWarner(ctx context.Context, l *Log, p Position, o readOptions) warner {
 	deletions := readopts.DeletionsOf(ctx)
 	deletions.Start(p.from)
-	return warner{log: l, options: o, deletions: deletions}
+	return warner{log: l, options: o, deletions: deletions, callerChecksEnd: readopts.HasDeletions(ctx)}
 }
 
 // checkDeletions is called before the reader takes the entries from an LSN on. An error ends the read.

@@ -136,6 +136,43 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	})
 }
 
+func TestWarningOfMissedDeletionsSinceATime(t *testing.T) {
+	withBothDurabilities(t, wpd.LogConfig{Compaction: forgetful}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
+		var after []wpd.Position
+		for _, change := range []string{"a=1", "b=2", "a", "c=3", "d=4"} {
+			put(t, log, change)
+			after = append(after, wpd.At(time.Now().Add(time.Millisecond)))
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, log.WaitUploaded(t.Context(), 5))
+		expireTombstones(t, c.Client(), log, 3)
+		wantWarning(t, c, &wpd.MissedDeletionsError{LSN: 2, Tombstone: 3}, after[0])
+		wantWarning(t, c, &wpd.MissedDeletionsError{LSN: 3, Tombstone: 3}, after[1])
+		for _, from := range []wpd.Position{after[3], after[4], wpd.At(time.Unix(1, 0))} {
+			wantWarning(t, c, nil, from)
+		}
+	})
+}
+
+func TestWarningOfReplacedValues(t *testing.T) {
+	withBothDurabilities(t, wpd.LogConfig{Compaction: forgetful}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
+		put(t, log, "a=1")
+		put(t, log, "b=1")
+		until := wpd.Until(time.Now().Add(time.Millisecond))
+		time.Sleep(time.Second)
+		put(t, log, "b=2")
+		require.NoError(t, log.WaitUploaded(t.Context(), 3))
+		expireTombstones(t, c.Client(), log, 0)
+		wantWarning(t, c, &wpd.ReplacedValuesError{LSN: 3, CleanedTo: 4}, wpd.Earliest, wpd.To(3))
+		for _, from := range []wpd.Position{wpd.Earliest, wpd.From(2)} {
+			wantWarning(t, c, &wpd.ReplacedValuesError{LSN: 2, CleanedTo: 4}, from, until)
+		}
+		for _, end := range []wpd.ReadOption{wpd.To(2), wpd.To(4), wpd.Until(time.Now()), wpd.Limit(1)} {
+			wantWarning(t, c, nil, wpd.Earliest, end)
+		}
+	})
+}
+
 func TestWarningOfOvertakenReader(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
@@ -166,8 +203,12 @@ func TestWarningOfOvertakenReader(t *testing.T) {
 		require.Equal(t, io.EOF, readToEnd(t, lacksA))
 		require.Empty(t, lacksA.Warnings())
 
+		bounded, err := log.CursorReader(ctx, "c", wpd.Earliest, wpd.To(7), wpd.Strict())
+		require.NoError(t, err)
+		defer bounded.Close()
 		put(t, log, "b", "f=1")
 		expireTombstones(t, n.Client(), log, 7)
+		require.Equal(t, &wpd.ReplacedValuesError{LSN: 7, CleanedTo: 9}, readToEnd(t, bounded.Reader))
 		for _, r := range []*wpd.Reader{holdsA, holdsB} {
 			require.Equal(t, io.EOF, readToEnd(t, r))
 			require.Len(t, r.Warnings(), 1)

@@ -46,6 +46,6 @@ func (s *Service) ReleaseHold(ctx context.Context, id fragment.LogID, name strin
 // TrimBefore implements api.Retention.
 func (s *Service) TrimBefore(ctx context.Context, id fragment.LogID, t fragment.Micros) (fragment.LSN, error) {
 	return s.trim(ctx, id, 0, func(l *log, tail fragment.LSN) (fragment.LSN, error) {
-		return s.reads.Position(ctx, l.read, api.ReadRequest{From: api.FromTime, Time: t}, tail)
+		return s.reads.Position(ctx, l.read, api.ReadRequest{From: api.FromTime, Time: t, Uncommitted: true}, tail)
 	})
 }

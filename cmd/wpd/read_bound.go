@@ -11,7 +11,7 @@ import (
 )
 
 // A read that --to or --until ends inside the cleaned part of a log lacks the keys that have a newer
-// value after that end. That is an error if the cleaning came during the read, and else a warning.
+// value after that end. That is an error if the cleaning came during the read or with --strict, and else a warning.
 
 // bounded reports whether --to or --until may have ended the read. A read that has reached its --limit
 // is not taken for a whole table.
@@ -70,6 +70,7 @@ func (o *readOutput) endedInCleanedPart(overtaken bool) error {
 	if err := o.w.Flush(); err != nil {
 		return err
 	}
+	o.failIfStrict(errReplacedValues)
 	o.progress.Clear()
 	_, err := fmt.Fprintln(o.cmd.ErrOrStderr(), "warning: this read ends in the cleaned part, so it lacks the values that later ones have replaced;", advice)
 	return err

@@ -116,7 +116,9 @@ func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlag
 			return c.advise(err)
 		}
 		defer c.out.noteTransaction(ctx, log, c.r.Position())
-		return c.out.end(name, c.r.Position(), nil)
+		// A cleaning during the read counts as an earlier one, because the cursor's next read gets the newer values.
+		err = c.out.checkBound(ctx, log, c.r.Reader, c.start, time.Now())
+		return c.out.end(name, c.r.Position(), err)
 	})
 }
 

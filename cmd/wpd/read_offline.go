@@ -86,7 +86,7 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 		}
 		info := offlineLogInfo(l)
 		out.deletions = deletionCheck{
-			info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: true,
+			info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.from.kind != placeTime,
 		}
 		var met wpd.CleaningInfo
 		next, err := s.copyOffline(readopts.WithCleaning(ctx, &met), b, l, o, out)
@@ -97,10 +97,14 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 		if err == nil && met.To > end && out.mayLackKeys(max(o.From, l.First), end) {
 			err = out.endedInCleanedPart(met.To > info.Cleaning.To)
 		}
-		if info.Config.Compaction.Enabled && next > info.Tail { // a cleaning has overtaken the read, and may have dropped any tombstone
-			info.Cleaning.Time, info.Cleaning.DroppedTombstone = time.Now(), next-1
+		if met.DroppedTombstone > info.Cleaning.DroppedTombstone { // a cleaning has overtaken the read
+			info.Cleaning.Time, info.Cleaning.DroppedTombstone = time.Now(), met.DroppedTombstone
 		}
-		out.checkDeletions(ctx, next)
+		if s.from.kind == placeTime && out.deletions.missedSince(s.from.time, info) {
+			out.missedDeletions(info.Cleaning.DroppedTombstone)
+		} else {
+			out.checkDeletions(ctx, next)
+		}
 		if err == nil && s.limit == 0 && s.until.IsZero() && (s.to == 0 || s.to > l.Stable()) {
 			if max(next, l.Stable()) < l.End {
 				out.failIfStrict(errCutShort)
@@ -136,7 +140,10 @@ func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offli
 			return next, errors.Join(err, tell())
 		case s.from.kind == placeTime && e.Time.Before(s.from.time):
 			losses = nil
+			out.deletions.from = e.LSN + 1
 			continue
+		case e.LSN == l.First:
+			out.deletions.hasFirst = true
 		}
 		if err := tell(); err != nil {
 			return next, err

@@ -11,10 +11,11 @@ import (
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 )
 
-const strictUsage = "fail with exit code 4, instead of warning, if an open transaction ends the read early or tombstones have expired ahead of it"
+const strictUsage = "fail with exit code 4, instead of warning, if an open transaction ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part"
 
 var (
 	errCutShort        = exit.WithCode(exit.Conflict, errors.New("an open transaction has ended the read early"))
+	errReplacedValues  = exit.WithCode(exit.Conflict, errors.New("this read may lack keys"))
 	errMissedDeletions = exit.WithCode(exit.Conflict, errors.New("this read may have missed deletions"))
 )
 

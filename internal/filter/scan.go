@@ -38,12 +38,13 @@ type Scan struct {
 	pending   error // comes after the last page
 	closed    bool
 
-	source  api.Stream       // nil: to be opened again
-	chunk   api.Chunk        // with the batches that are not opened yet
-	entries fragment.Entries // of the open batch
-	end     fragment.LSN     // of the open batch; none is open if at >= end
-	sparse  bool             // of the last batch that was opened
-	turn    largebatch.Turn  // for the open batch
+	source     api.Stream       // nil: to be opened again
+	chunk      api.Chunk        // with the batches that are not opened yet
+	entries    fragment.Entries // of the open batch
+	end        fragment.LSN     // of the open batch; none is open if at >= end
+	sparse     bool             // of the last batch that was opened
+	replacedTo fragment.LSN     // see ReplacedTo
+	turn       largebatch.Turn  // for the open batch
 }
 
 // Open compiles the request's expression, and then opens the log. Errors: those of api.Filters.
@@ -201,6 +202,9 @@ func (s *Scan) openBatch(ctx context.Context) error {
 		return s.lost(end, err)
 	}
 	s.end, s.sparse = end, b.Sparse()
+	if fragment.LSN(b.Count()) < b.To()-b.From() {
+		s.replacedTo = max(s.replacedTo, s.chunk.Cleaned.To)
+	}
 	return nil
 }
 
@@ -223,6 +227,10 @@ func (s *Scan) Release() {
 	s.source, s.matches = nil, nil
 	s.dropChunk()
 }
+
+// ReplacedTo returns the end of the cleaned part if the scan has met a removed entry, and else 0.
+// The entry that has replaced it lies before that LSN.
+func (s *Scan) ReplacedTo() fragment.LSN { return s.replacedTo }
 
 // InCleanedPart reports whether compaction by key had passed the last entries when they were scanned.
 func (s *Scan) InCleanedPart() bool { return s.sparse }

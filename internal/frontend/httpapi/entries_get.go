@@ -230,10 +230,14 @@ func (e *entriesRead) done() bool {
 	return e.left == 0 || e.scan.Position() >= e.to || e.state.Closed && e.caughtUp()
 }
 
-// checkCutShort fails a strict read that is done because of an open transaction.
+// checkCutShort fails a strict read that is done because of an open transaction, or inside the cleaned part.
 func (e *entriesRead) checkCutShort() error {
-	if e.warner.strict && e.toStable && e.left > 0 {
+	switch {
+	case !e.warner.strict || e.left == 0:
+	case e.toStable:
 		return errOpenTransaction(e.state)
+	case !e.paged && e.scan.ReplacedTo() > e.to:
+		return conflict("%v", &wpd.ReplacedValuesError{LSN: e.to, CleanedTo: e.scan.ReplacedTo()})
 	}
 	return nil
 }

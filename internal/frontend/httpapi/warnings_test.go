@@ -53,6 +53,23 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	a.want(410, "GET", "entries/t?strict&from="+secondPage, "")
 }
 
+func TestStrictReadsOfTheCleanedPart(t *testing.T) {
+	a := newLinesAPI(t, node.Config{})
+	config := compacted
+	config.Compaction.TombstoneAge = time.Microsecond
+	a.create("t", config)
+	a.want(200, "POST", "entries/t", `{"key":"a","data":1}`+"\n"+`{"key":"b","data":2}`)
+	since := time.Now().UTC().Format(time.RFC3339Nano)
+	a.want(200, "POST", "entries/t", `{"key":"a","tombstone":true}`+"\n"+`{"key":"c","data":3}`)
+	a.clean(1)
+	a.says(409, "GET", "entries/t?strict&to=2", "", "in the cleaned part")
+	for _, query := range []string{"to=2", "strict&to=5", "strict&from=2&to=3", "strict&limit=1"} {
+		a.want(200, "GET", "entries/t?"+query, "")
+	}
+	a.clean(1)
+	a.want(410, "GET", "entries/t?strict&from="+since, "")
+}
+
 func TestWarningAfterTheHeaders(t *testing.T) {
 	l := &faultyLogs{a: newLinesAPI(t, node.Config{}), expired: 2}
 	l.a.want(200, "POST", "entries/a", `{"data":"`+strings.Repeat("x", 300<<10)+`"}`)

@@ -84,6 +84,15 @@ func (s *Service) cleanedRows(ctx context.Context, l *Log, m *fsm.Log, from frag
 	return rows, nil
 }
 
+// cleanedAtTime is Position for a time in the cleaned part.
+func (s *Service) cleanedAtTime(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRequest) (fragment.LSN, error) {
+	// Uncommitted is for trims and forks, which build no table. A fork has entries from before its creation.
+	if r.Uncommitted || r.Time <= m.Created && m.Fork == nil {
+		return s.baseOf(l, m).AtTime(ctx, r.Time)
+	}
+	return s.baseOf(l, m).ResumeAt(ctx, r.Time)
+}
+
 // unlessSparse refuses a read at a cleaned LSN, unless the reader knows sparse batches.
 func unlessSparse(m *fsm.Log, r api.ReadRequest, lsn fragment.LSN) error {
 	if r.Sparse || !m.Base.Holds(lsn) {

@@ -59,7 +59,7 @@ func (s *Service) position(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRe
 	case api.FromTime:
 		lsn, err := s.atTime(ctx, l, m.First, tail, r.Time)
 		if err == nil && lsn == m.First && m.Base != nil {
-			lsn, err = s.baseOf(l, m).AtTime(ctx, r.Time)
+			lsn, err = s.cleanedAtTime(ctx, l, m, r)
 		}
 		return max(lsn, first), err
 	}
