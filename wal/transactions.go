@@ -191,8 +191,8 @@ func (p participant) Open(ctx context.Context, id fragment.LogID) ([]fragment.Op
 	return l.read.Txns().AllOpen(), nil
 }
 
-// SetSettle implements txn.Logs.
-func (p participant) SetSettle(settle txn.Settle) { p.s.reads.SetSettle(settle) }
+// SetSettle lets readers end the transactions that an earlier coordinator has left open. It is for the router.
+func (s *Service) SetSettle(settle txn.Settle) { s.reads.SetSettle(settle) }
 
 // AllOpen implements txn.Participants.
 func (p participant) AllOpen(context.Context) map[fragment.LogID][]fragment.OpenTxn {

@@ -90,7 +90,7 @@ func (s *Router) SetMeta(m Meta) { s.meta = m }
 // Start lets calls through to the node's logs.
 func (s *Router) Start(logs *wal.Service, history positions.History) {
 	s.logs, s.history, s.incarnation = logs, history, history.Current()
-	logs.Transactions().SetSettle(s.txns.settle)
+	logs.SetSettle(s.txns.settle)
 	s.topics.start(func() { close(s.started) })
 }
 

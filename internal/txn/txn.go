@@ -66,8 +66,6 @@ type Logs interface {
 	Stage(ctx context.Context, p Producer, join Join, part api.AtomicPart) (api.Ack, error)
 	// Open returns the open transactions of a log that no other node writes, as of the call.
 	Open(ctx context.Context, log fragment.LogID) ([]fragment.OpenTxn, error)
-	// SetSettle lets readers end the transactions that an earlier coordinator has left open.
-	SetSettle(Settle)
 }
 
 // Settle returns when a log has the markers of all transactions that were decided before the call, or can only be aborted.
