@@ -74,8 +74,12 @@ func (n *Node) closeLogs(ctx context.Context) error {
 	if n.member.Leader() != "" {
 		return err
 	}
-	if e, ok := errors.AsType[flushedError](err); !ok || !e.Flushed() {
+	flushed, ok := errors.AsType[flushedError](err)
+	if !ok || !flushed.Flushed() {
 		return fmt.Errorf("%w: %w", errLeaderless, err)
+	}
+	if err := flushed.SealInBucket(ctx); err != nil {
+		return fmt.Errorf("%w, and a recovery would need the journals: %w", errLeaderless, err)
 	}
 	n.cfg.Logger.Info("all entries are in the bucket; without a majority, the seal is left to the next start", "err", err)
 	return nil
@@ -85,6 +89,7 @@ func (n *Node) closeLogs(ctx context.Context) error {
 type flushedError interface {
 	error
 	Flushed() bool
+	SealInBucket(context.Context) error
 }
 
 // closeLogsWhileLed gives up before ctx ends if there is no leader for leaderlessMax.

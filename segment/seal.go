@@ -54,20 +54,39 @@ type Sealed struct {
 // A hole that once was durable is not the end: the sealer creates a gap there and continues (docs/architecture.md,
 // "Sealing a chain").
 func Seal(ctx context.Context, store Store, r SealRequest) (Sealed, error) {
+	s := newSealer(store, r)
+	at, err := s.createSeal(ctx)
+	if err != nil {
+		return Sealed{}, err
+	}
+	return s.finish(ctx, at)
+}
+
+// CreateSeal is Seal without the index. The next Seal finds the same end.
+func CreateSeal(ctx context.Context, store Store, r SealRequest) error {
+	_, err := newSealer(store, r).createSeal(ctx)
+	return err
+}
+
+func newSealer(store Store, r SealRequest) *sealer {
 	if r.Logger == nil {
 		r.Logger = slog.New(slog.DiscardHandler)
 	}
 	r.Chain = r.Chain.valid()
 	r.Durable = max(r.Durable, r.Tail.uploaded())
-	s := &sealer{SealRequest: r, store: store}
+	return &sealer{SealRequest: r, store: store}
+}
+
+// createSeal returns the number of the seal.
+func (s *sealer) createSeal(ctx context.Context) (uint64, error) {
 	if err := s.begin(ctx); err != nil {
-		return Sealed{}, fmt.Errorf("seal chain %d: %w", uint64(r.Chain.Epoch), err)
+		return 0, fmt.Errorf("seal chain %d: %w", uint64(s.Chain.Epoch), err)
 	}
 	at, err := s.walk(ctx)
 	if err != nil {
-		return Sealed{}, fmt.Errorf("seal chain %d: %w", uint64(r.Chain.Epoch), err)
+		return 0, fmt.Errorf("seal chain %d: %w", uint64(s.Chain.Epoch), err)
 	}
-	return s.finish(ctx, at)
+	return at, nil
 }
 
 // sealer holds what a seal has found so far.

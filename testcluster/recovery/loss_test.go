@@ -35,6 +35,35 @@ func TestMoveWithoutAppendIsNoLoss(t *testing.T) {
 	})
 }
 
+// The last node has no majority, so only the bucket can show that its journal chain has ended.
+func TestStopOneByOneNeedsNoJournals(t *testing.T) {
+	for name, goOn := range map[string]func(*world){
+		"recovery": func(w *world) {
+			for _, i := range w.All() {
+				w.Wipe(i)
+			}
+			w.recoverWhole(node.RecoverConfig{})
+		},
+		"start": func(w *world) {
+			w.Start(w.All()...)
+			log, err := w.Client().Log(w.Context(), "a")
+			require.NoError(w, err)
+			w.append(log)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 3, nil, func(w *world) {
+				log := w.create("a", journalLog)
+				w.move(log, 2)
+				w.append(log)
+				w.append(log)
+				w.Stop(0, 1, 2)
+				goOn(w)
+			})
+		})
+	}
+}
+
 // unknownJournalChain loses a cluster whose journal chain is in no checkpoint, and returns its journals.
 func (w *world) unknownJournalChain() []string {
 	log := w.create("a", journalLog)

@@ -59,12 +59,28 @@ type unsealedError struct{ error }
 func (e unsealedError) Unwrap() error { return e.error }
 
 // flushedError is the error of a Close that flushed everything, and failed only to seal.
-type flushedError struct{ error }
+type flushedError struct {
+	error
+	set    *Set
+	chains []*Chain
+}
 
 func (e flushedError) Unwrap() error { return e.error }
 
 // Flushed tells package node that no entry depends on this process any more.
 func (flushedError) Flushed() bool { return true }
+
+// SealInBucket creates the seals of the journal chains, which needs no majority. Only a seal shows a recovery
+// that the journals have no further entries.
+func (e flushedError) SealInBucket(ctx context.Context) error {
+	var failures []error
+	for _, c := range e.chains {
+		if c.journal != nil {
+			failures = append(failures, e.set.createSeal(ctx, c))
+		}
+	}
+	return errors.Join(failures...)
+}
 
 // closeError joins the errors of closing chains, and marks them if all entries are in the bucket.
 func (s *Set) closeError(chains []*Chain, failures []error) error {
@@ -79,7 +95,7 @@ func (s *Set) closeError(chains []*Chain, failures []error) error {
 	if slices.ContainsFunc(failures, func(err error) bool { return err != nil && !errs.Has[unsealedError](err) }) {
 		return errors.Join(failures...)
 	}
-	return flushedError{errors.Join(failures...)}
+	return flushedError{error: errors.Join(failures...), set: s, chains: chains}
 }
 
 // restsOnJournals reports whether a stopped chain has entries that only its seal would upload.

@@ -24,11 +24,9 @@ func (s *Set) seal(ctx context.Context, c *fsm.Chain) error {
 	return s.meta.RetryStale(ctx, func() error { return s.trySeal(ctx, c.Epoch) })
 }
 
-// trySeal walks a chain that is being sealed, and commits its seal. Another sealer may finish
-// first, and the chain may then be collected under this one. The walk would find a different
-// seal, so it is proposed only after the staleness check.
-func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
-	request := segment.SealRequest{
+// sealRequest returns nil if the chain is sealed.
+func (s *Set) sealRequest(ctx context.Context, e fragment.Epoch) (*segment.SealRequest, error) {
+	request := &segment.SealRequest{
 		Sealer: s.identity(0),
 		Logger: s.cfg.Logger,
 		Check: func(key string, h fragment.Head) error {
@@ -41,7 +39,7 @@ func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
 	var c metadata.NotedChain
 	s.meta.View(func(m *fsm.State) { c, request.Attached = metadata.NoteIn(m, e), chainmeta.Attachments(m, e) })
 	if c.State == fsm.ChainSealed {
-		return nil
+		return nil, nil
 	}
 	request.Applied = c.At.Index
 	request.Chain = chainmeta.Chain(s.meta.Self.Cluster, c.Chain)
@@ -50,24 +48,46 @@ func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
 	request.Fresh = func(ctx context.Context) error { return s.meta.CheckFresh(ctx, c) }
 	var err error
 	if request.Tail, err = s.journalTail(ctx, c.Chain, len(request.Attached) > 0); err != nil {
+		return nil, err
+	}
+	return request, nil
+}
+
+// trySeal walks a chain that is being sealed, and commits its seal. Another sealer may finish
+// first, and the chain may then be collected under this one. The walk would find a different
+// seal, so it is proposed only after the staleness check.
+func (s *Set) trySeal(ctx context.Context, e fragment.Epoch) error {
+	request, err := s.sealRequest(ctx, e)
+	if request == nil {
 		return err
 	}
-	sealed, err := segment.Seal(ctx, s.meta.Store, request)
+	sealed, err := segment.Seal(ctx, s.meta.Store, *request)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(request.Fresh(ctx), err)
 	}
 	if err != nil {
 		return err
 	}
-	_, err = s.meta.Propose(ctx, fsm.NewSeal(c.Epoch, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
+	_, err = s.meta.Propose(ctx, fsm.NewSeal(e, fsm.Seal{At: sealed.At, Index: fsm.Ref(sealed.Index)}))
 	if errs.Has[*fsm.StaleSealError](err) {
 		return nil // it is sealed
 	}
 	if err != nil {
-		return fmt.Errorf("commit the seal of chain %d: %w", uint64(c.Epoch), err)
+		return fmt.Errorf("commit the seal of chain %d: %w", uint64(e), err)
 	}
-	s.cfg.Logger.Info("sealed chain", "chain", c.Epoch, "at", sealed.At, "lost", len(sealed.Lost))
+	s.cfg.Logger.Info("sealed chain", "chain", e, "at", sealed.At, "lost", len(sealed.Lost))
 	return nil
+}
+
+// createSeal ends a stopped chain of this node in the bucket alone. It writes no index, because the metadata
+// can still attach logs to the chain, and all sealers must arrive at the same one.
+func (s *Set) createSeal(ctx context.Context, c *Chain) error {
+	request, err := s.sealRequest(ctx, c.Epoch)
+	if request == nil {
+		return err
+	}
+	request.Durable = max(request.Durable, c.Writer.Durable())
+	return segment.CreateSeal(ctx, s.meta.Store, *request)
 }
 
 // beginSeal commits that a chain is being sealed, and how far its writer knows it to be durable, unless the metadata
