@@ -64,6 +64,13 @@ func (s *azureStore) ReadRange(ctx context.Context, key string, offset, length i
 	if out.ContentRange != nil {
 		contentRange = *out.ContentRange
 	}
+	var version azcore.ETag
+	if out.ETag != nil {
+		version = *out.ETag
+	}
+	if err := checkRead(out.Body, contentRange, string(version)); err != nil {
+		return nil, 0, err
+	}
 	return readBody(ctx, out.Body, contentRange, bodyBytes, offset, length)
 }
 

@@ -1,6 +1,7 @@
 package blobstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -92,7 +93,12 @@ func (s *gcsStore) ReadRange(ctx context.Context, key string, offset, length int
 	if err != nil {
 		return pastEnd(err, offset, size)
 	}
-	return readBody(ctx, res.Body, res.Header.Get("Content-Range"), res.ContentLength, offset, length)
+	contentRange := res.Header.Get("Content-Range")
+	version := cmp.Or(res.Header.Get("X-Goog-Generation"), res.Header.Get("ETag"))
+	if err := checkRead(res.Body, contentRange, version); err != nil {
+		return nil, 0, err
+	}
+	return readBody(ctx, res.Body, contentRange, res.ContentLength, offset, length)
 }
 
 func (s *gcsStore) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net/http"
 
@@ -54,6 +55,18 @@ func (r receipt) confirm(ctx context.Context, raw Raw, key string, parts [][]byt
 		return fmt.Errorf("%w: %w", errNoProof, race.ErrReplaced)
 	}
 	return errNoProof
+}
+
+// errNotAnObject fails a read, which is then retried. Taking a page for the object would make that look damaged,
+// and a sealer would record the loss for good.
+var errNotAnObject = errors.New("the response to a read has neither a Content-Range nor the object's version; check the endpoint and any proxy")
+
+// checkRead refuses a response with a status of success that does not show that its body is of an object.
+func checkRead(body io.Closer, contentRange, version string) error {
+	if contentRange != "" || version != "" {
+		return nil
+	}
+	return errors.Join(errNotAnObject, body.Close())
 }
 
 // confirmDelete checks a deletion that S3 or GCS answered with a status of success. Theirs is 204, which cannot

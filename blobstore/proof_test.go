@@ -88,3 +88,26 @@ func TestPageSettlesNothing(t *testing.T) {
 		require.Error(t, b.Delete(t.Context(), "k"))
 	})
 }
+
+func TestReadWithoutProofIsSentAgain(t *testing.T) {
+	for name, page := range map[string]string{"error": errorPage, "empty": ""} {
+		t.Run(name, func(t *testing.T) {
+			forSinks(t, func(t *testing.T, s *sink) {
+				var reads atomic.Int32
+				s.answer = func(w http.ResponseWriter, r *http.Request) bool {
+					if isCreate(r) || reads.Add(1) > 2 {
+						return false
+					}
+					s.pretend(w, r, page)
+					return true
+				}
+				b := s.open(t, blobstore.Options{})
+				require.NoError(t, b.Create(t.Context(), "k", []byte("ours")))
+				data, _, err := b.ReadRange(t.Context(), "k", 0, 100)
+				require.NoError(t, err)
+				require.Equal(t, "ours", string(data))
+				require.EqualValues(t, 3, reads.Load())
+			})
+		})
+	}
+}

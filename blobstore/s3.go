@@ -113,6 +113,9 @@ func (s *s3Store) ReadRange(ctx context.Context, key string, offset, length int6
 			return aws.ToInt64(head.ContentLength), nil
 		})
 	}
+	if err := checkRead(out.Body, aws.ToString(out.ContentRange), aws.ToString(out.ETag)); err != nil {
+		return nil, 0, err
+	}
 	bodyBytes := int64(-1)
 	if out.ContentLength != nil {
 		bodyBytes = *out.ContentLength

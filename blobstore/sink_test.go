@@ -121,6 +121,7 @@ func (s *sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if v := r.Header.Get("X-Ms-Range"); v != "" {
 			r.Header.Set("Range", v)
 		}
+		w.Header().Set("ETag", `"x"`)
 		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
 	}
 }

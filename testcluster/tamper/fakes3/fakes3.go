@@ -83,6 +83,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		w.Header().Set("Content-Type", "application/octet-stream")
+		w.Header().Set("ETag", `"x"`)
 		http.ServeContent(w, r, "", o.at, bytes.NewReader(o.body))
 	case r.Method == http.MethodDelete:
 		s.mu.Lock()
