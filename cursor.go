@@ -47,6 +47,9 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if err != nil {
 		return nil, fmt.Errorf("cursor %s: %w", name, err)
 	}
+	if c.Created {
+		r.warner.deletions.Start(start.from)
+	}
 	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch, skipLost: o.skipLost}, nil
 }
 

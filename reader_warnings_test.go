@@ -136,6 +136,37 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	})
 }
 
+// Retention trims to just where a reader stands that had caught up.
+func TestWarningOfMissedDeletionsAtTheTrimPoint(t *testing.T) {
+	withBothDurabilities(t, wpd.LogConfig{Compaction: forgetful}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
+		put(t, log, "a=1", "b=2")
+		stopped := wpd.At(time.Now().Add(time.Millisecond))
+		_, err := log.SetCursor(t.Context(), "old", wpd.From(3))
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		put(t, log, "c=3", "a", "d=4")
+		require.NoError(t, log.WaitUploaded(t.Context(), 5))
+		expireTombstones(t, c.Client(), log, 4)
+		require.NoError(t, log.Trim(t.Context(), 3))
+		time.Sleep(time.Second)
+
+		missed := &wpd.MissedDeletionsError{LSN: 3, Tombstone: 4}
+		wantWarning(t, c, missed, wpd.From(3))
+		wantWarning(t, c, missed, stopped)
+		wantWarning(t, c, nil, wpd.Earliest)
+		for _, i := range c.All() {
+			dialled, err := c.Dial("reader", i).Log(t.Context(), "t")
+			require.NoError(t, err)
+			for name, want := range map[string]error{"old": missed, c.Node(i).Name: io.EOF} {
+				cursor, err := dialled.CursorReader(t.Context(), name, wpd.Earliest, wpd.Strict())
+				require.NoError(t, err)
+				require.Equal(t, want, readToEnd(t, cursor.Reader), name)
+				require.NoError(t, cursor.Close())
+			}
+		}
+	})
+}
+
 func TestWarningOfMissedDeletionsSinceATime(t *testing.T) {
 	withBothDurabilities(t, wpd.LogConfig{Compaction: forgetful}, func(t *testing.T, c *kafkatest.Cluster, log *wpd.Log) {
 		var after []wpd.Position

@@ -11,10 +11,10 @@ func CleanedTo(p api.CleanedPart) *logv1.CleanedPart {
 	if p.To == 0 {
 		return nil
 	}
-	return &logv1.CleanedPart{FromLsn: uint64(p.From), ToLsn: uint64(p.To), DroppedTombstoneLsn: uint64(p.DroppedTombstone)}
+	return &logv1.CleanedPart{ToLsn: uint64(p.To), DroppedTombstoneLsn: uint64(p.DroppedTombstone)}
 }
 
 // CleanedFrom is the inverse of CleanedTo.
 func CleanedFrom(m *logv1.CleanedPart) api.CleanedPart {
-	return api.CleanedPart{From: fragment.LSN(m.GetFromLsn()), To: fragment.LSN(m.GetToLsn()), DroppedTombstone: fragment.LSN(m.GetDroppedTombstoneLsn())}
+	return api.CleanedPart{To: fragment.LSN(m.GetToLsn()), DroppedTombstone: fragment.LSN(m.GetDroppedTombstoneLsn())}
 }

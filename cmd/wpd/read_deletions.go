@@ -27,14 +27,15 @@ type deletionCheck struct {
 // missed reports whether a deletion may be missing from that part, which ends now.
 func (c deletionCheck) missed(info wpd.LogInfo) bool {
 	overtaken := info.Cleaning.Time.After(c.began) && time.Since(c.began) > jsonlines.AsEntered(info.Config.Compaction).TombstoneAge
-	return c.from <= info.Cleaning.DroppedTombstone && (overtaken || c.resumes && info.First < c.from)
+	return c.from <= info.Cleaning.DroppedTombstone && (overtaken || c.resumes && c.from > 1)
 }
 
 // missedSince reports whether a read of the bucket that resumes at a time may lack a deletion. c.from
 // follows the last entry before that time. A node decides the same with base.Base.ResumeAt.
 func (c deletionCheck) missedSince(t time.Time, info wpd.LogInfo) bool {
 	fromStart := c.hasFirst || !t.After(info.Created) && info.Fork.At == 0
-	return !fromStart && !t.After(info.Cleaning.Time) && max(c.from, info.First+1) <= info.Cleaning.DroppedTombstone
+	holdsNothing := fromStart && info.First <= 1
+	return !holdsNothing && !t.After(info.Cleaning.Time) && max(c.from, 2) <= info.Cleaning.DroppedTombstone
 }
 
 // checkDeletions checks the read up to an LSN. All entries before it must have been written.

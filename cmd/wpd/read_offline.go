@@ -86,7 +86,7 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 		}
 		info := offlineLogInfo(l)
 		out.deletions = deletionCheck{
-			info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.from.kind != placeTime,
+			info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.from.kind == placeLSN,
 		}
 		var met wpd.CleaningInfo
 		next, err := s.copyOffline(readopts.WithCleaning(ctx, &met), b, l, o, out)

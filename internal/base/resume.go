@@ -12,12 +12,13 @@ import (
 // so t can lie anywhere in a gap. ResumeAt chooses an LSN in that gap from which the reader is warned of
 // the expired tombstones that it may need. The same entries follow.
 func (b *Base) ResumeAt(ctx context.Context, t fragment.Micros) (fragment.LSN, error) {
+	lowest := max(b.Start, 2) // a reader at LSN 1 holds no values
 	lsn, err := b.AtTime(ctx, t)
-	if err != nil || b.Dropped <= b.Start || t > b.Time {
+	if err != nil || b.Dropped < lowest || t > b.Time {
 		return lsn, err
 	}
 	lsn = max(lsn, b.Start)
-	warned := min(max(lsn, b.Start+1), b.Dropped) // a reader at the start counts as one without values
+	warned := min(max(lsn, lowest), b.Dropped)
 	empty, err := b.isGap(ctx, min(lsn, warned), max(lsn, warned))
 	if err != nil || !empty {
 		return lsn, err

@@ -129,13 +129,16 @@ func (s *Service) open(ctx context.Context, k key, start fragment.LSN) (api.Curs
 				if err != nil {
 					return api.Cursor{}, err
 				}
-				if r.next == 0 {
+				created := r.next == 0
+				if created {
 					r.next, r.updated = start, now()
 				}
 				t.epoch++
 				r.epoch = t.epoch
 				t.change(r)
-				return r.public(), nil
+				c := r.public()
+				c.Created = created
+				return c, nil
 			})
 		},
 	})

@@ -20,8 +20,6 @@ type Deletions struct {
 	Missed fragment.LSN
 	// Described says that a node has described a cleaned part. Those of earlier releases do not.
 	Described bool
-
-	begun bool
 }
 
 // Start takes the kind of position at which the read starts.
@@ -33,10 +31,10 @@ func (d *Deletions) Start(from api.From) {
 
 // Observe takes the origin of the entries from an LSN on, and reports whether Missed has risen.
 func (d *Deletions) Observe(at fragment.LSN, part api.CleanedPart) bool {
-	if !d.begun && at <= part.From {
+	// A reader at the first LSN that a trim has left may hold the trimmed values.
+	if at <= 1 {
 		d.Start(api.FromEarliest)
 	}
-	d.begun = true
 	d.Described = d.Described || part.To != 0
 	risen := part.DroppedTombstone >= max(at, d.NeededFrom, d.Missed+1)
 	if risen {

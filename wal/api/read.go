@@ -93,7 +93,7 @@ type Chunk struct {
 
 // CleanedPart describes the cleaned part of a log at the moment when entries were read from it.
 type CleanedPart struct {
-	From, To         fragment.LSN
+	To               fragment.LSN // its end
 	DroppedTombstone fragment.LSN // as in CleaningInfo
 }
 

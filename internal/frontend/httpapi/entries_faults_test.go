@@ -57,7 +57,7 @@ func (s losingStream) Next(ctx context.Context) (api.Chunk, error) {
 	}
 	c, err := s.Stream.Next(ctx)
 	if c.From == s.expired {
-		c.Cleaned = api.CleanedPart{From: 1, To: c.To, DroppedTombstone: s.expired}
+		c.Cleaned = api.CleanedPart{To: c.To, DroppedTombstone: s.expired}
 	}
 	return c, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/internal/filter"
 	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // getRequest is the query of a read.
@@ -57,6 +58,7 @@ func parseGet(rawQuery string, header http.Header) (q getRequest, err error) {
 	case len(offsets) == 0 && q.live != "":
 		return q, badRequest("a live read needs an offset: -1 for the beginning, now for the end, or a Stream-Next-Offset")
 	case len(offsets) == 0, offsets[0] == "-1":
+		q.warner.deletions.Start(api.FromEarliest)
 	case offsets[0] == "now":
 		q.now = true
 	default:

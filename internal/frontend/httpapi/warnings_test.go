@@ -29,7 +29,7 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	a := newLinesAPI(t, node.Config{})
 	config := compacted
 	config.Compaction.TombstoneAge = time.Microsecond
-	a.create("t", config)
+	log := a.create("t", config)
 	a.want(200, "POST", "entries/t", `{"key":"a","data":1}`+"\n"+`{"key":"b","data":2}`)
 	_, h := a.want(200, "GET", "entries/t", "")
 	late := h.Get("Stream-Next-Offset")
@@ -51,6 +51,12 @@ func TestWarningOfMissedDeletions(t *testing.T) {
 	a.clean(1)
 	a.clean(1)
 	a.want(410, "GET", "entries/t?strict&from="+secondPage, "")
+
+	require.NoError(t, log.Trim(t.Context(), 3))
+	for path, earliest := range map[string]string{"entries/t?from=": "earliest", "stream/t?offset=": "-1"} {
+		a.says(410, "GET", path+late+"&strict", "", "missed deletions")
+		a.want(200, "GET", path+earliest+"&strict", "")
+	}
 }
 
 func TestStrictReadsOfTheCleanedPart(t *testing.T) {

@@ -36,7 +36,9 @@ type Cursor struct {
 	// Entries from next_lsn to the tail. Only GetCursor and ListCursors set it.
 	Lag uint64 `protobuf:"varint,6,opt,name=lag,proto3" json:"lag,omitempty"`
 	// next_lsn lies below the first LSN left. Only GetCursor and ListCursors set it.
-	Trimmed       bool `protobuf:"varint,7,opt,name=trimmed,proto3" json:"trimmed,omitempty"`
+	Trimmed bool `protobuf:"varint,7,opt,name=trimmed,proto3" json:"trimmed,omitempty"`
+	// This call has created the cursor. Only OpenCursor sets it.
+	Created       bool `protobuf:"varint,8,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -116,6 +118,13 @@ func (x *Cursor) GetLag() uint64 {
 func (x *Cursor) GetTrimmed() bool {
 	if x != nil {
 		return x.Trimmed
+	}
+	return false
+}
+
+func (x *Cursor) GetCreated() bool {
+	if x != nil {
+		return x.Created
 	}
 	return false
 }
@@ -867,7 +876,7 @@ var File_wpd_log_v1_cursor_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_cursor_proto_rawDesc = "" +
 	"\n" +
 	"\x17wpd/log/v1/cursor.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xb4\x01\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"\xce\x01\n" +
 	"\x06Cursor\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x19\n" +
 	"\bnext_lsn\x18\x02 \x01(\x04R\anextLsn\x12\x14\n" +
@@ -875,7 +884,8 @@ const file_wpd_log_v1_cursor_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\bR\x04hold\x12%\n" +
 	"\x0eupdated_micros\x18\x05 \x01(\x03R\rupdatedMicros\x12\x10\n" +
 	"\x03lag\x18\x06 \x01(\x04R\x03lag\x12\x18\n" +
-	"\atrimmed\x18\a \x01(\bR\atrimmed\"n\n" +
+	"\atrimmed\x18\a \x01(\bR\atrimmed\x12\x18\n" +
+	"\acreated\x18\b \x01(\bR\acreated\"n\n" +
 	"\vCursorStart\x12(\n" +
 	"\x04from\x18\x01 \x01(\x0e2\x14.wpd.log.v1.ReadFromR\x04from\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\x12\x1f\n" +

@@ -3491,12 +3491,11 @@ func (x *ReadChunk) GetCleaned() *CleanedPart {
 // CleanedPart describes the cleaned part of a log at the moment when entries were read from it.
 type CleanedPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// It covers the LSNs from from_lsn up to, but not including, to_lsn.
-	FromLsn uint64 `protobuf:"varint,1,opt,name=from_lsn,json=fromLsn,proto3" json:"from_lsn,omitempty"`
-	ToLsn   uint64 `protobuf:"varint,2,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
+	// It covers the LSNs below this one.
+	ToLsn uint64 `protobuf:"varint,1,opt,name=to_lsn,json=toLsn,proto3" json:"to_lsn,omitempty"`
 	// The highest LSN of a tombstone that was removed for its age; 0: none. A reader that resumes
 	// at or below it may miss a deletion.
-	DroppedTombstoneLsn uint64 `protobuf:"varint,3,opt,name=dropped_tombstone_lsn,json=droppedTombstoneLsn,proto3" json:"dropped_tombstone_lsn,omitempty"`
+	DroppedTombstoneLsn uint64 `protobuf:"varint,2,opt,name=dropped_tombstone_lsn,json=droppedTombstoneLsn,proto3" json:"dropped_tombstone_lsn,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -3529,13 +3528,6 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
 	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
-}
-
-func (x *CleanedPart) GetFromLsn() uint64 {
-	if x != nil {
-		return x.FromLsn
-	}
-	return 0
 }
 
 func (x *CleanedPart) GetToLsn() uint64 {
@@ -3844,11 +3836,10 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"age_micros\x18\x04 \x01(\x04R\tageMicros\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\rR\x05bytes\x121\n" +
-	"\acleaned\x18\x06 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\"s\n" +
-	"\vCleanedPart\x12\x19\n" +
-	"\bfrom_lsn\x18\x01 \x01(\x04R\afromLsn\x12\x15\n" +
-	"\x06to_lsn\x18\x02 \x01(\x04R\x05toLsn\x122\n" +
-	"\x15dropped_tombstone_lsn\x18\x03 \x01(\x04R\x13droppedTombstoneLsn*@\n" +
+	"\acleaned\x18\x06 \x01(\v2\x17.wpd.log.v1.CleanedPartR\acleaned\"X\n" +
+	"\vCleanedPart\x12\x15\n" +
+	"\x06to_lsn\x18\x01 \x01(\x04R\x05toLsn\x122\n" +
+	"\x15dropped_tombstone_lsn\x18\x02 \x01(\x04R\x13droppedTombstoneLsn*@\n" +
 	"\n" +
 	"Durability\x12\x1a\n" +
 	"\x16DURABILITY_UNSPECIFIED\x10\x00\x12\x16\n" +

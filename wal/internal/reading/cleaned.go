@@ -164,7 +164,7 @@ func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 		return api.Chunk{}, io.EOF
 	}
 	st.next, st.left = b.To(), st.left-uint64(b.Count())
-	part := api.CleanedPart{From: m.Base.Start, To: m.Base.To, DroppedTombstone: m.Base.Dropped}
+	part := api.CleanedPart{To: m.Base.To, DroppedTombstone: m.Base.Dropped}
 	return api.Chunk{Batches: []fragment.Batch{b}, From: b.From(), To: b.To(), Age: st.s.age(st.l), Tail: st.l.tailBy(m), Cleaned: part}, nil
 }
 
