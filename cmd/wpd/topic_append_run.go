@@ -130,11 +130,19 @@ func (a *topicAppending) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, topicio.RefreshEvery)
 	defer cancel()
 	// After an error the known partitions stay in use. Their writers report an outage or a deletion.
-	if known := len(a.topic.Partitions); a.topic.Refresh(ctx) == nil && len(a.topic.Partitions) > known {
+	_ = a.countPartitions(ctx)
+}
+
+func (a *topicAppending) countPartitions(ctx context.Context) error {
+	known := len(a.topic.Partitions)
+	err := a.topic.Refresh(ctx)
+	a.refreshed = time.Now()
+	if len(a.topic.Partitions) > known {
 		a.search.index = nil
+		a.search.updated = time.Time{}
 		a.warnOnce(fmt.Sprintf("the topic now has %d partitions, so a key may go to another partition than before", len(a.topic.Partitions)))
 	}
-	a.refreshed = time.Now()
+	return err
 }
 
 // route replaces the partitions that the input names by those that the records go to. After an error,

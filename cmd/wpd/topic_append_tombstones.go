@@ -32,23 +32,30 @@ type keySearch struct {
 func (a *topicAppending) searchKeys(ctx context.Context, c *chunk) error {
 	s := &a.search
 	chosen := a.flags.partition >= 0 || a.flags.keepPartitions || !a.flags.searchKeys
-	switch {
-	case chosen, len(a.topic.Partitions) == 1, !slices.ContainsFunc(c.entries, wpd.Entry.IsTombstone):
+	notDue := c.size >= bulkBytes && time.Since(s.updated) < topicio.RefreshEvery
+	if chosen || notDue || !slices.ContainsFunc(c.entries, wpd.Entry.IsTombstone) {
 		return nil
-	case s.index == nil:
+	}
+	_, err := topicio.Await(ctx, a.patience, a.Unavailable, func() (struct{}, error) { return struct{}{}, a.countPartitions(ctx) })
+	if err != nil {
+		return fmt.Errorf("search for the keys to delete: %w", err)
+	}
+	if len(a.topic.Partitions) == 1 {
+		s.updated = time.Now()
+		return nil
+	}
+	if s.index == nil {
 		if err := a.flush(ctx); err != nil { // the index must see what was sent before the topic grew
 			return err
 		}
 		s.index = topicio.NewKeyIndex(a.topic, a.partitioner.Hash)
 		s.index.Patience = a.patience
-	case c.size >= bulkBytes && time.Since(s.updated) < topicio.RefreshEvery:
-		return nil
 	}
 	slow := time.AfterFunc(stallNotice, func() {
 		a.warnOnce("the search for the keys to delete reads the whole topic, and waits for open transactions; --search-keys=false leaves it out")
 	})
 	defer slow.Stop()
-	_, err := topicio.Await(ctx, a.patience, a.Unavailable, func() (struct{}, error) { return struct{}{}, s.index.Update(ctx) })
+	_, err = topicio.Await(ctx, a.patience, a.Unavailable, func() (struct{}, error) { return struct{}{}, s.index.Update(ctx) })
 	if err != nil {
 		return fmt.Errorf("search for the keys to delete: %w", err)
 	}

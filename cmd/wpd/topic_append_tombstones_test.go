@@ -52,6 +52,24 @@ func TestTombstonesFindTheirKeys(t *testing.T) {
 	w.Fails(exit.Usage, "topic", "append", "t", first, "--partitioner", "crc32", "-p", "1")
 }
 
+func TestTombstoneFindsAPartitionThatWasJustAdded(t *testing.T) {
+	for _, before := range []string{"1", "2"} {
+		t.Run(before, func(t *testing.T) {
+			w := newTopicWorld(t, before)
+			p := w.Start("topic", "append", "t", "--tombstone", "-o", "json")
+			p.Send("other\n")
+			p.Line()
+			w.OK("topic", "set", "t", "--partitions", "3")
+			w.OK("topic", "append", "t", "-p", "2", "--key", "a", clitest.InputFile(t, "value\n"))
+			p.Send("a\n")
+			require.NoError(t, p.In.Close())
+			code, rest := p.End()
+			require.Zero(t, code, p.Said())
+			require.Contains(t, rest, `"partition":2`)
+		})
+	}
+}
+
 func TestTombstoneThatIsStoredInPart(t *testing.T) {
 	w := newTopicWorld(t, "2")
 	p := w.Start("topic", "append", "t", "--tombstone", "-o", "json")
