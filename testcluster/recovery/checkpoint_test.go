@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 func atLevel(level uint64) func(*node.Config) {
@@ -173,6 +174,10 @@ func TestDamagedInterimCheckpointIsSkipped(t *testing.T) {
 		w.loseAll()
 		id := checkpoint.ID{Incarnation: 1, Index: 100}
 		require.NoError(w, checkpoint.Interim(w.bucket()).Create(w.Context(), id.Key(), []byte("x")))
+		verified, err := offline.Verify(w.Context(), w.bucket(), offline.VerifyOptions{})
+		require.NoError(w, err)
+		require.Len(w, verified.Problems, 1)
+		require.Equal(w, checkpoint.InterimPrefix+id.Key(), verified.Problems[0].Object)
 		require.Contains(w, w.recoverWhole(node.RecoverConfig{}).BaseReason, "skipped under interim/")
 	})
 }

@@ -102,14 +102,27 @@ func (b *Bucket) reopen(ctx context.Context, stale *Bucket) (*Bucket, error) {
 	return b.newer, nil
 }
 
-// checkpoints verifies the two checkpoints that a recovery may start from.
+// checkpoints verifies the checkpoints that a recovery may start from.
 func (v *verifier) checkpoints(ctx context.Context) error {
+	found, err := v.newestCheckpoints(ctx, v.store, "")
+	if err != nil {
+		return err
+	}
+	if !found && v.meta.collection.Point > 0 {
+		v.r.problem(Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: "holds no checkpoint, though garbage was collected: the bucket alone cannot be read or recovered"})
+	}
+	_, err = v.newestCheckpoints(ctx, checkpoint.Interim(v.store), checkpoint.InterimPrefix)
+	return err
+}
+
+// newestCheckpoints verifies the two newest checkpoints of a store whose keys begin with root.
+func (v *verifier) newestCheckpoints(ctx context.Context, store checkpoint.Store, root string) (found bool, _ error) {
 	var listed []checkpoint.ID
 	var problems []Problem
 	for first := true; first || len(problems) > 0; first = false {
-		all, err := checkpoint.List(ctx, v.store)
+		all, err := checkpoint.List(ctx, store)
 		if err != nil {
-			return err
+			return false, err
 		}
 		usable := all[max(len(all)-2, 0):]
 		if !first && slices.Equal(usable, listed) {
@@ -117,25 +130,22 @@ func (v *verifier) checkpoints(ctx context.Context) error {
 		}
 		listed, problems = usable, nil
 		for _, id := range listed {
-			s, err := checkpoint.Read(ctx, v.store, id)
+			s, err := checkpoint.Read(ctx, store, id)
 			if err == nil {
 				err = v.ownCheckpoint(s)
 			}
 			switch {
 			case errs.Damaged(err) || isNewer(err):
-				problems = append(problems, Problem{Kind: kindOf(err), Object: id.Key(), Detail: "the checkpoint cannot be read: " + err.Error()})
+				problems = append(problems, Problem{Kind: kindOf(err), Object: root + id.Key(), Detail: "the checkpoint cannot be read: " + err.Error()})
 			case err != nil:
-				return err
+				return false, err
 			}
 		}
-	}
-	if len(listed) == 0 && v.meta.collection.Point > 0 {
-		problems = append(problems, Problem{Kind: KindMissing, Object: checkpoint.Prefix, Detail: "holds no checkpoint, though garbage was collected: the bucket alone cannot be read or recovered"})
 	}
 	for _, p := range problems {
 		v.r.problem(p)
 	}
-	return nil
+	return len(listed) > 0, nil
 }
 
 func isStale(err error) bool { return errors.Is(err, checkpoint.ErrStale) }
