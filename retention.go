@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -50,39 +51,51 @@ const RecoveryHold = api.RecoveryHold
 // releasesAtOnce lets the releases of many holds share their writes of the metadata.
 const releasesAtOnce = 32
 
-// ResumeRetention releases RecoveryHold on all logs, and returns their number. The next cycle
-// removes what has expired. After an error, call it again. Errors: ErrNotAllowed, *LevelError.
+// ResumeRetention releases RecoveryHold on all logs, and returns their number. The next cycle removes what has
+// expired. It needs the permission metrics, and trim on those logs. With an error, the number is of the logs
+// that are known to be resumed, and the call can be repeated. Errors: ErrNotAllowed, *LevelError.
 func (c *Client) ResumeRetention(ctx context.Context) (logs int, _ error) {
 	r, err := serviceAs[api.Retention](c)
 	if err != nil {
 		return 0, err
 	}
+	paused, err := c.pausedLogs(ctx)
+	if err != nil {
+		return 0, err
+	}
+	var resumed atomic.Int64
 	var releases errgroup.Group
 	releases.SetLimit(releasesAtOnce)
-	for info, err := range c.Logs(ctx, "") {
-		if err != nil {
-			return 0, errors.Join(err, releases.Wait())
-		}
-		if !slices.ContainsFunc(info.Holds, func(h Hold) bool { return h.Name == RecoveryHold }) {
-			continue
-		}
-		logs++
+	for id, name := range paused {
 		releases.Go(func() error {
-			if err := r.ReleaseHold(ctx, info.ID, RecoveryHold); err != nil && !errors.Is(err, ErrNotFound) {
-				return fmt.Errorf("resume the retention of log %q: %w", info.Name, err)
+			if err := r.ReleaseHold(ctx, id, RecoveryHold); err != nil && !errors.Is(err, ErrNotFound) {
+				return fmt.Errorf("resume the retention of log %q: %w", name, err)
 			}
+			resumed.Add(1)
 			return nil
 		})
 	}
-	if err := releases.Wait(); err != nil {
-		return 0, err
+	err = releases.Wait()
+	return int(resumed.Load()), err
+}
+
+// pausedLogs returns the names of the logs that have RecoveryHold. It fails unless the caller may list them all.
+func (c *Client) pausedLogs(ctx context.Context) (map[LogID]string, error) {
+	paused := make(map[LogID]string)
+	for info, err := range c.Logs(ctx, "") {
+		if err != nil {
+			return nil, err
+		}
+		if slices.ContainsFunc(info.Holds, func(h Hold) bool { return h.Name == RecoveryHold }) {
+			paused[info.ID] = info.Name
+		}
 	}
 	status, err := c.GCStatus(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("check that no log's retention is still paused: %w", err)
+		return nil, fmt.Errorf("count the logs whose retention is paused: %w", err)
 	}
-	if status.RetentionPaused > 0 {
-		return 0, fmt.Errorf("%w: retention stays paused for logs that the caller may not list (%d)", ErrNotAllowed, status.RetentionPaused)
+	if status.RetentionPaused > uint64(len(paused)) {
+		return nil, fmt.Errorf("%w: retention is paused for %d logs, of which the caller may list %d", ErrNotAllowed, status.RetentionPaused, len(paused))
 	}
-	return logs, nil
+	return paused, nil
 }

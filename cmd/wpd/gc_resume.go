@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
@@ -39,6 +40,9 @@ An expired HTTP stream is deleted unless it has a hold of your own.`,
 
 func resumeRetention(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
 	logs, err := c.ResumeRetention(ctx)
+	if err != nil && logs > 0 {
+		return exit.WithCode(exit.Unknown, fmt.Errorf("resumed the retention of %s, but not of all: %w", output.Plural(logs, "log"), err))
+	}
 	if err != nil {
 		return err
 	}

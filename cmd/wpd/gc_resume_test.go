@@ -39,6 +39,9 @@ func TestResumeRetention(t *testing.T) {
 	holds(w, "orders", 5)
 	require.Contains(t, saidBy(w, "log", "fork", "orders", "copy"), "not for its fork")
 	w.OK("log", "set", "copy", "--retention-age", "0")
+	require.Contains(t, w.OK("topic", "show", "orders"), "wpd.recovery, on 1 partition: retention is paused")
+	require.Contains(t, saidBy(w, "topic", "fork", "orders", "topic-copy"), "not for its fork")
+	w.OK("topic", "delete", "topic-copy", "--yes")
 
 	require.JSONEq(t, `{"resumed_logs": 1}`, w.OK("gc", "resume", "--retention", "-o", "json"))
 	require.Contains(t, w.OK("gc", "run", "--wait"), "1 log by retention")

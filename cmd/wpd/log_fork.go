@@ -58,11 +58,11 @@ where flags say otherwise. -o json prints the new log.`,
 			if o.At, err = at.lsnIn(ctx, source); err != nil {
 				return err
 			}
-			info, err := source.Info(ctx)
-			if err != nil {
-				return err
-			}
+			info, infoErr := source.Info(ctx)
 			if flags.given(cmd) {
+				if infoErr != nil {
+					return infoErr
+				}
 				o.Config = &info.Config
 				flags.apply(cmd, o.Config)
 			}
@@ -78,6 +78,9 @@ where flags say otherwise. -o json prints the new log.`,
 			flags.echoRetention(cmd, args[1])
 			if o.Config != nil {
 				echoCompaction(cmd, args[1], *o.Config)
+			}
+			if infoErr != nil { // Info reads the source's indexes, which a fork does not need
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: cannot tell whether the source's retention is paused:", infoErr)
 			}
 			warnOfUnpausedFork(cmd, info, args[1])
 			said := fmt.Sprintf("forked log %s as %s, id %d", source.Name(), log.Name(), log.ID())

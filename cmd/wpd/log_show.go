@@ -235,13 +235,17 @@ func retentionFields(info wpd.LogInfo) [][2]string {
 		fields = append(fields, [2]string{"last expiry", momentText(info.Expired)})
 	}
 	for _, h := range info.Holds {
-		text := fmt.Sprintf("%s, from LSN %d", h.Name, h.From)
-		if h.Name == wpd.RecoveryHold {
-			text += ": retention is paused until wpd gc resume --retention"
-		}
-		fields = append(fields, [2]string{"hold", text})
+		fields = append(fields, holdField(h.Name, fmt.Sprintf("from LSN %d", h.From)))
 	}
 	return fields
+}
+
+func holdField(name, where string) [2]string {
+	text := name + ", " + where
+	if name == wpd.RecoveryHold {
+		text += ": retention is paused until wpd gc resume --retention"
+	}
+	return [2]string{"hold", text}
 }
 
 func newLogProducersCommand() *cobra.Command {

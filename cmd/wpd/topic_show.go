@@ -56,6 +56,7 @@ type partitionJSON struct {
 	Cleaning *jsonlines.Cleaning `json:"cleaning,omitempty"`
 
 	ForkOffset *uint64 `json:"fork_offset,omitempty"` // where the shared records end
+	Hold       string  `json:"lowest_hold,omitempty"` // the name of the hold that keeps the most records
 }
 
 func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
@@ -65,6 +66,7 @@ func makeTopicJSON(t *logv1.Topic, partitions []*logv1.Partition) topicJSON {
 		info := rpc.LogFrom(&logv1.Log{Config: t.GetConfig(), FirstLsn: p.GetFirstLsn(), TailLsn: p.GetTailLsn(), Cleaning: p.GetCleaning()})
 		j.Logs = append(j.Logs, partitionJSON{
 			i, p.GetLog(), p.GetLogId(), p.GetFirstLsn() - 1, p.GetTailLsn() - 1, p.GetBytes(), p.GetWriter(), jsonlines.EntryCount(info), jsonlines.CleaningOf(info), nil,
+			p.GetLowestHold().GetName(),
 		})
 		if at := p.GetForkLsn(); at != 0 {
 			j.Logs[i].ForkOffset = new(at - 1)
@@ -242,7 +244,7 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		{"durability", config.Durability.String()},
 		{"encrypted", map[bool]string{false: "no", true: "yes"}[config.Encrypt]},
 		{"cleanup policy", policy},
-	}, compactionFields(all), retentionFields(all))
+	}, compactionFields(all), retentionFields(all), holdFields(t.Logs))
 	columns := []output.Column{
 		{Title: "partition"}, {Title: "log", Left: true}, {Title: "first"}, {Title: "end"}, {Title: "bytes"}, {Title: "writer", Left: true},
 	}
@@ -267,4 +269,18 @@ func printTopic(w io.Writer, ink output.Ink, t topicJSON, config wpd.LogConfig) 
 		return err
 	}
 	return output.Table(w, ink, columns, rows)
+}
+
+// holdFields has a line for each hold that is the lowest of some partition.
+func holdFields(partitions []partitionJSON) (fields [][2]string) {
+	counts := make(map[string]int)
+	for _, p := range partitions {
+		if p.Hold != "" {
+			counts[p.Hold]++
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(counts)) {
+		fields = append(fields, holdField(name, "on "+output.Plural(counts[name], "partition")))
+	}
+	return fields
 }

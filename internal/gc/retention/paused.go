@@ -7,13 +7,18 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
+// Paused reports whether a recovery has paused a log's retention.
+func Paused(l *fsm.Log) bool {
+	return slices.ContainsFunc(l.Holds, func(h fsm.Hold) bool { return h.Name == api.RecoveryHold })
+}
+
 // PausedLogs counts the logs whose retention a recovery has paused.
 func PausedLogs(s *fsm.State) (count uint64) {
 	if s.Cluster().Incarnation <= 1 {
 		return 0
 	}
 	for l := range s.Logs("") {
-		if slices.ContainsFunc(l.Holds, func(h fsm.Hold) bool { return h.Name == api.RecoveryHold }) {
+		if Paused(l) {
 			count++
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/gc/retention"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -106,6 +107,9 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 	}
 	if err != nil {
 		return nil, err
+	}
+	if slices.ContainsFunc(logs, retention.Paused) {
+		c.warn("retention is paused for %s, but not for its fork: lift the limits of %s with wpd topic set to keep its records", c.source.Name, name)
 	}
 	var points []fragment.LSN
 	for _, p := range c.partitions {
