@@ -234,17 +234,26 @@ func (r *Recovery) omitJournaled(preview *cluster.RecoveryReport) {
 	preview.SetBack = slices.DeleteFunc(preview.SetBack, func(p cluster.SetBack) bool { return longer[p.LogID] })
 }
 
-// skippedIn lists where the seal of a journal chain made logs skip LSNs.
+// skippedIn lists where the seal of a journal chain made logs skip LSNs: at their ends, and in
+// the fragments whose upload a later one had overtaken.
 func skippedIn(s segment.Sealed) (lost []cluster.LostRange) {
 	for _, l := range s.Content.Logs {
-		if n := len(l.Rows); n > 0 && l.Rows[n-1].Lost {
-			lost = append(lost, cluster.LostRange{ID: l.Log, From: l.Rows[n-1].First})
+		for i, row := range l.Rows {
+			if !row.Lost {
+				continue
+			}
+			if i == 0 || !l.Rows[i-1].Lost {
+				lost = append(lost, cluster.LostRange{ID: l.Log, From: row.First})
+			}
+			if next := i + 1; next < len(l.Rows) && !l.Rows[next].Lost {
+				lost[len(lost)-1].To = row.End()
+			}
 		}
 	}
 	return lost
 }
 
-// addLost adds ranges without an end to a report, unless it has them.
+// addLost adds ranges to a report, unless it has a range of the log with the same end.
 func addLost(report *cluster.RecoveryReport, lost []cluster.LostRange) {
 	if report == nil || len(lost) == 0 {
 		return
@@ -253,15 +262,19 @@ func addLost(report *cluster.RecoveryReport, lost []cluster.LostRange) {
 	for _, l := range report.Logs {
 		names[l.ID] = l.Name
 	}
+	type end struct {
+		log fragment.LogID
+		to  fragment.LSN
+	}
+	listed := make(map[end]bool)
 	for _, l := range report.Lost {
-		if l.To == 0 {
-			delete(names, l.ID)
-		}
+		listed[end{l.ID, l.To}] = true
 	}
 	for _, l := range lost {
-		if l.Name = names[l.ID]; l.Name != "" {
+		l.Name = names[l.ID]
+		if l.Name != "" && !listed[end{l.ID, l.To}] {
 			report.Lost = append(report.Lost, l)
-			delete(names, l.ID)
+			listed[end{l.ID, l.To}] = true
 		}
 	}
 	slices.SortFunc(report.Lost, func(a, b cluster.LostRange) int {

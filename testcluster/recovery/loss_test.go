@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/checkpoint"
@@ -127,6 +128,39 @@ func TestOneJournalOfThreeIsNotEnough(t *testing.T) {
 		require.ErrorAs(w, err, new(*node.JournalLossError))
 		w.recoverWhole(node.RecoverConfig{JournalDirs: journals[:2]})
 	})
+}
+
+// An upload overtakes another, so the entries that are only in the journal are not the last ones.
+func TestOvertakenUploadIsReportedAsLost(t *testing.T) {
+	config := func(c *node.Config) {
+		c.JournalCopies = 1
+		c.Log.UploadInterval = time.Second
+	}
+	for name, before := range map[string]func(*world){"in a checkpoint": (*world).gc, "in no checkpoint": func(*world) {}} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, 1, config, func(w *world) {
+				log := w.create("a", journalLog)
+				w.append(log)
+				require.NoError(w, log.WaitUploaded(w.Context(), 1))
+				before(w)
+				epoch, last, err := fragment.ParseChainKey(slices.Max(w.keys("chains/")))
+				require.NoError(w, err)
+				w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: fragment.ChainKey(epoch, last+1), Hang: true})
+				beforeLoss := time.Now()
+				for range 2 {
+					w.append(log)
+					time.Sleep(2 * time.Second)
+				}
+				w.loseAll()
+				require.NotContains(w, w.keys("chains/"), fragment.ChainKey(epoch, last+1))
+				require.Contains(w, w.keys("chains/"), fragment.ChainKey(epoch, last+2))
+				_, report, err := w.recover(node.RecoverConfig{AcceptJournalLoss: true})
+				require.NoError(w, err)
+				require.Equal(w, []cluster.LostRange{{Name: "a", ID: log.ID(), From: 2, To: 3}, {Name: "a", ID: log.ID(), From: 4}}, report.Lost)
+				require.LessOrEqual(w, report.JournalsLostSince, beforeLoss)
+			})
+		})
+	}
 }
 
 // The chain is cut up to its end in the bucket, and the journal has one more fragment.

@@ -49,7 +49,7 @@ type FoundChain struct {
 	LastAttachments map[fragment.LogID]fragment.Attachment
 	// Journals is how many nodes keep a journal of the chain; 0 if its opening does not say.
 	Journals int
-	// Covered is a time before which the writer accepted no entry that lies beyond End.
+	// Covered is a time before which the writer accepted no entry that lies beyond End, or in a damaged object.
 	Covered fragment.Micros
 
 	indexes []indexKey
@@ -155,7 +155,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 			x.RecordTimes = x.RecordTimes || o.Directory.HasRecordTimes()
 			for _, s := range o.Directory.Slices {
 				latest[s.Attachment] = o.N
-				if byWriter && s.TimeMax <= h.Time { // a log's time may be ahead of the writer's clock
+				if byWriter && !x.Damaged && s.TimeMax <= h.Time { // a log's time may be ahead of the writer's clock
 					x.Covered = max(x.Covered, s.TimeMax)
 				}
 			}
