@@ -130,7 +130,11 @@ func (c *copier) copyCluster(rnd *rand.Rand, checks ...recoveries.Check) {
 		if c.intactJournals(dir, chain) <= c.journalCopies/2 {
 			whole.MayLose = append(whole.MayLose, log)
 		}
+		if c.w.seals.HasHole(chain) {
+			bare.WithHole = append(bare.WithHole, log)
+		}
 	}
+	whole.WithHole = bare.WithHole
 	c.keep(whole, c.w.bucket)
 	c.keep(bare, c.w.bucket)
 }

@@ -1,6 +1,7 @@
 package recoveries
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,7 +73,8 @@ func (r *Recovered) LastSent() int { return r.Ledger.LastSent(r.logs) }
 func (r *Recovered) HoldsAllUntil(moment int) error {
 	expect := testcluster.Expect{Lost: make(map[string][]testcluster.Range)}
 	for _, lost := range r.Report.Lost {
-		expect.Lost[lost.Name] = []testcluster.Range{{From: lost.From, To: math.MaxUint64}}
+		given := testcluster.Range{From: lost.From, To: cmp.Or(lost.To, math.MaxUint64)}
+		expect.Lost[lost.Name] = append(expect.Lost[lost.Name], given)
 	}
 	var incomplete []string
 	if !r.OneMoment() {

@@ -26,6 +26,8 @@ type Copy struct {
 	Moment int
 	// MayLose are the logs that depend on journals which the copy lacks.
 	MayLose []fragment.LogID
+	// WithHole are the logs on a journal chain of which the bucket has a fragment, but not an earlier one.
+	WithHole []fragment.LogID
 	// Backup is nil unless the copy is a backup.
 	Backup *node.BackupReport
 }
@@ -86,10 +88,11 @@ func (c Copy) run(ctx context.Context, store *blobstore.Bucket, acceptLoss bool)
 	return report, nil
 }
 
-// checkReport allows only the loss of a log's end, for lack of journals. No object of a copy is missing.
+// checkReport allows only losses for lack of journals: a log's end, and what a hole in its chain stands for.
 func (c Copy) checkReport(report *cluster.RecoveryReport) error {
 	for _, lost := range report.Lost {
-		if lost.To != 0 || !slices.Contains(c.MayLose, lost.ID) {
+		notUploaded := lost.To == 0 || slices.Contains(c.WithHole, lost.ID)
+		if !notUploaded || !slices.Contains(c.MayLose, lost.ID) {
 			return fmt.Errorf("invents a loss: %+v; only the logs %v lack journals", lost, c.MayLose)
 		}
 	}
@@ -99,7 +102,7 @@ func (c Copy) checkReport(report *cluster.RecoveryReport) error {
 	return nil
 }
 
-// HasLost reports whether the recovery has given up the end of a log.
+// HasLost reports whether the recovery has given up entries of a log.
 func (r *Recovered) HasLost(log string) bool {
 	return slices.ContainsFunc(r.Report.Lost, func(lost cluster.LostRange) bool { return lost.Name == log })
 }

@@ -108,6 +108,18 @@ func (s *Store) Exposed() map[fragment.LogID]fragment.Epoch {
 	return logs
 }
 
+// HasHole reports whether the upload of a chain's object has overtaken that of an earlier one.
+func (s *Store) HasHole(epoch fragment.Epoch) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for n := range s.chains[epoch] {
+		if n >= uint64(len(s.chains[epoch])) {
+			return true
+		}
+	}
+	return false
+}
+
 // Chains returns how many chains got entries from their journals at a seal, and how many from
 // the memory of a writer that sealed its own chain.
 func (s *Store) Chains() (fromJournals, fromMemory int) {
