@@ -177,7 +177,10 @@ func (r *Recovery) withJournals(ctx context.Context, q *segment.SealRequest, x *
 	exposed := r.exposed(x, f)
 	q.Attached = slices.DeleteFunc(q.Attached, func(k segment.Stay) bool {
 		is := func(stay offline.FoundStay) bool { return stay.Attachment == k.Attachment }
-		return slices.ContainsFunc(x.Stays, is) && !slices.ContainsFunc(exposed, is)
+		if !slices.ContainsFunc(x.Stays, is) {
+			return !x.Incomplete // without its attach record, the log has taken no append here
+		}
+		return !slices.ContainsFunc(exposed, is)
 	})
 	return ctx.Err()
 }

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -161,6 +162,28 @@ func TestOvertakenUploadIsReportedAsLost(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The checkpoint has log b on a journal chain. The bucket lacks its attach record, so it has taken no append there.
+func TestLogWithoutAttachRecordLosesNothing(t *testing.T) {
+	inWorld(t, 1, oneCopy, func(w *world) {
+		a := w.create("a", journalLog)
+		w.append(a)
+		b := w.create("b", journalLog)
+		stuck := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "chains/", Hang: true})
+		ctx, cancel := context.WithTimeout(w.Context(), time.Second)
+		defer cancel()
+		writer, err := b.Writer(ctx)
+		require.NoError(w, err)
+		require.ErrorIs(w, errorOf(writer.Append(ctx, []byte("1"))), context.DeadlineExceeded)
+		w.hold(b, "h", 0) // causes an interim checkpoint
+		time.Sleep(3 * time.Second)
+		require.Positive(w, stuck.Hits())
+		w.loseAll()
+		_, report, err := w.recover(node.RecoverConfig{AcceptJournalLoss: true})
+		require.NoError(w, err)
+		require.Equal(w, []cluster.LostRange{{Name: "a", ID: a.ID(), From: 1}}, report.Lost)
+	})
 }
 
 // The chain is cut up to its end in the bucket, and the journal has one more fragment.

@@ -37,6 +37,8 @@ type chain struct {
 	sealed  bool              // object end is its seal
 	holes   bool              // an object before its end is missing
 	lost    string            // key of the first lost object at its end whose content is unknown
+
+	unseeded bool // the index of the last compacted cut cannot be read
 }
 
 // indexKey is the parsed key of an index object.
@@ -153,6 +155,7 @@ func (c *chain) survey(ctx context.Context, b *Bucket, each func(*segment.Scanne
 		s.see(g, x)
 	}
 	if s.unseeded != nil {
+		c.unseeded = true
 		g.losses = slices.Insert(g.losses, 0, s.unseeded)
 	}
 	return s.finish(g, c, c.closing(ctx, b, g)), nil

@@ -49,6 +49,9 @@ type FoundChain struct {
 	LastAttachments map[fragment.LogID]fragment.Attachment
 	// Journals is how many nodes keep a journal of the chain; 0 if its opening does not say.
 	Journals int
+	// Incomplete says that the chain may have lost an attach record. A gap at its end does not
+	// count unless that object was durable: it may stand for the entries of lost journals.
+	Incomplete bool
 	// Covered is a time before which the writer accepted no entry that lies beyond End, or in a damaged object.
 	Covered fragment.Micros
 
@@ -133,7 +136,9 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		if p.Objects++; p.Objects%progressEvery == 0 {
 			f.opts.reportProgress(*p)
 		}
-		x.Damaged = x.Damaged || !o.Beyond && (o.Damage != nil || o.Kind == fragment.KindGap)
+		if !o.Beyond {
+			x.noteDamage(o, c.knownDurable())
+		}
 		if o.Damage != nil || o.Kind != fragment.KindOpening && o.Kind != fragment.KindFragment {
 			return // a seal or a gap describes its sealer, not the writer
 		}
@@ -165,6 +170,7 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 		return nil, err
 	}
 	x.Opening, x.Nonce, x.End, x.Sealed, x.indexes = c.opening, c.nonce, c.end, c.sealed, c.indexes
+	x.Incomplete = x.Incomplete || c.unseeded
 	x.Covered = max(x.Covered, x.Time)
 	x.LastAttachments = make(map[fragment.LogID]fragment.Attachment)
 	for _, at := range places {
@@ -188,6 +194,18 @@ func (f *Finder) find(ctx context.Context, c *chain, p *Progress) (*FoundChain, 
 	}
 	slices.SortFunc(x.Stays, func(a, b FoundStay) int { return cmp.Compare(a.Attachment, b.Attachment) })
 	return x, nil
+}
+
+// noteDamage takes the chain's next object.
+func (x *FoundChain) noteDamage(o *segment.Scanned, durable uint64) {
+	gap := o.Kind == fragment.KindGap
+	followsDamage := x.Damaged && o.Kind != fragment.KindSeal
+	if o.Damage != nil || followsDamage || gap && o.N <= durable {
+		x.Incomplete = true
+	}
+	if o.Damage != nil || gap {
+		x.Damaged = true
+	}
 }
 
 // lastBatches completes s from its last batches, which are in object n. They have the highest generation, which no
