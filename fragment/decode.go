@@ -72,10 +72,12 @@ func (d *Directory) check(h Head) error {
 		ok = h.N > 0 && d.Seal != nil && d.Slices == nil
 	case KindIndex:
 		ok = d.Index != nil && d.Slices == nil && h.N == d.Index.To
+	case KindRoot:
+		ok = d.Root != nil && d.Index == nil && d.Slices == nil
 	case KindPack:
 		ok = h.N > 0 && d.Slices != nil && d.Opening == nil && d.Seal == nil && d.Index == nil
 	}
-	if !ok || h.Kind != KindIndex && d.Index != nil && d.Index.Compacted || h.Kind != KindFragment && d.Recovered != nil {
+	if !ok || h.Kind != KindRoot && d.Root != nil || h.Kind != KindIndex && d.Index != nil && d.Index.Compacted || h.Kind != KindFragment && d.Recovered != nil {
 		return corrupt(h.dirOffset, "directory: its parts do not fit a %s", h.Kind)
 	}
 	return nil

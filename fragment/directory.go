@@ -19,6 +19,8 @@ type Directory struct {
 	// Journals is how many nodes keep a journal of the chain. Only the opening of a journal chain
 	// has it, from feature level 6 on; otherwise it is 0.
 	Journals int
+	// Root is all that an index root holds: the list of its blocks, as docs/format.md describes it.
+	Root []byte
 }
 
 // Opening is what object 0 says of its chain.
@@ -124,6 +126,8 @@ const (
 	sectionCleaning  = 0x90
 	sectionTxns      = 0x91
 	sectionJournals  = 0x12
+	sectionRoot      = 0x93
+	sectionDeleted   = 0x94
 )
 
 func (d *Directory) encode() []byte {
@@ -152,6 +156,8 @@ func (d *Directory) encode() []byte {
 	section(sectionCleaning, slices.ContainsFunc(d.Attached, hasCleaning), d.appendCleaning)
 	section(sectionTxns, d.hasTxns(), d.appendTxns)
 	section(sectionJournals, d.Journals > 0, func(b []byte) []byte { return appendUvarint(b, uint64(d.Journals)) })
+	section(sectionRoot, d.Root != nil, func(b []byte) []byte { return append(b, d.Root...) })
+	section(sectionDeleted, d.hasDeleted(), d.appendDeleted)
 	return out
 }
 
@@ -171,11 +177,12 @@ func decodeDirectory(b []byte, base int) (*Directory, error) {
 		last = tag & 0x7f
 		c := newCursor(body, base+len(b)-len(rest)-len(body))
 		switch {
-		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals:
+		case tag >= sectionOpening && tag <= sectionKeys, tag == sectionTimes, tag == sectionCleaning, tag == sectionTxns, tag == sectionJournals,
+			tag == sectionRoot, tag == sectionDeleted:
 			d.decodeSection(tag, c)
 			c.end()
 		case tag&0x80 != 0:
-			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionTxns, Offset: int64(base)}
+			return nil, &VersionError{What: "directory section", Have: uint64(tag), Know: sectionDeleted, Offset: int64(base)}
 		}
 		if c.err != nil {
 			return nil, c.err
@@ -232,6 +239,13 @@ func (d *Directory) decodeSection(tag byte, c *cursor) {
 		if d.Journals == 0 || d.Opening == nil || d.Opening.Type != OpeningJournal {
 			c.fail("a number of journals that is zero, or outside the opening of a journal chain")
 		}
+	case sectionRoot:
+		if len(c.b) == 0 {
+			c.fail("an empty section")
+		}
+		d.Root, c.b = c.b, nil
+	case sectionDeleted:
+		d.decodeDeleted(c)
 	case sectionRecovered:
 		d.Recovered = &Recovered{Node: c.string(textBytesMax), Boot: c.uvarint(), Final: c.bounded(1) == 1}
 	}

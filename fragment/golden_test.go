@@ -144,8 +144,11 @@ func goldens(t testing.TB) map[string]Frozen {
 		Attached: []Attached{attached[0], {Log: 2, Attachment: 12, Name: "t~1", First: 1, Trim: 1, Topic: &Topic{1, 300, `{"cleanup.policy":"compact"}`}}},
 		States:   produced, Index: &Index{From: 1, To: 65, States: produced[1:]},
 	}
+	deleted := goldenStates(t)
+	deleted[1].Deleted = []ProducerID{3, 12<<32 | 1}
 	return map[string]Frozen{
 		"times":     goldenTimes(t),
+		"deleted":   {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: deleted, Index: &Index{From: 1, To: 65, States: deleted[1:]}})},
 		"kafka":     {Object: Encode(goldenHead(KindFragment, 64), kafka)},
 		"floors":    {Object: Encode(goldenHead(KindFragment, 64), &Directory{States: crowded, Index: &Index{From: 1, To: 65, States: crowded[1:]}})},
 		"streams":   {Object: Encode(goldenHead(KindFragment, 64), streams)},
@@ -314,6 +317,9 @@ func dumpStates(out *bytes.Buffer, states []LogState) {
 		fmt.Fprintf(out, "state log=%d attachment=%d end=%d time=%d dropped=%#x\n", s.Log, s.Attachment, s.End, s.Time, uint64(s.Dropped))
 		if s.Stream != nil {
 			fmt.Fprintln(out, strings.Replace(fmt.Sprintf("  stream %+v", *s.Stream), " Floor:0}", "}", 1))
+		}
+		if s.Deleted != nil {
+			fmt.Fprintf(out, "  deleted %#x\n", s.Deleted)
 		}
 		if s.RecordTimes != nil {
 			fmt.Fprintf(out, "  record times %+v\n", s.RecordTimes)

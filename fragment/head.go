@@ -127,7 +127,7 @@ func DecodeHead(b []byte) (Head, error) {
 	}
 	h.dirOffset = int(offset)
 	if _, ok := kindNames[h.Kind]; !ok {
-		return Head{}, &VersionError{What: "fragment kind", Have: uint64(h.Kind), Know: uint64(KindPack), Offset: offHeadKind}
+		return Head{}, &VersionError{What: "fragment kind", Have: uint64(h.Kind), Know: uint64(KindRoot), Offset: offHeadKind}
 	}
 	return h, nil
 }

@@ -13,10 +13,12 @@ const (
 	KindGap      Kind = 4 // stands where the store lost a fragment
 	KindIndex    Kind = 5 // where the slices of a cut or sealed segment are, and the logs' states at its end
 	KindPack     Kind = 6 // slices that a compaction copied from fragments or other packs
+	KindRoot     Kind = 7 // where the blocks of an index are that is stored in parts
 )
 
 var kindNames = map[Kind]string{
 	KindFragment: "fragment", KindOpening: "opening", KindSeal: "seal", KindGap: "gap", KindIndex: "index", KindPack: "pack",
+	KindRoot: "index root",
 }
 
 func (k Kind) String() string {

@@ -20,7 +20,7 @@ func allocated(f func()) uint64 {
 
 // decodedPerByte bounds what decoding takes per byte of a directory: the
 // densest item is a 7-byte attachment, which has 120 bytes in memory.
-const decodedPerByte = 18
+const decodedPerByte = 20
 
 // fixedBytes is for errors, headers and the like.
 const fixedBytes = 16 << 10

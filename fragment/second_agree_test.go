@@ -109,6 +109,9 @@ func statesInSecond(states []fragment.LogState) (all []second.State) {
 			}
 			x.Producers = append(x.Producers, y)
 		}
+		for _, id := range s.Deleted {
+			x.Deleted = append(x.Deleted, uint64(id))
+		}
 		for _, step := range s.RecordTimes {
 			x.Steps = append(x.Steps, second.Step{End: uint64(step.End), Millis: step.Bound.Millis()})
 		}

@@ -15,13 +15,16 @@ type LogState struct {
 	Attachment Attachment
 	End        LSN        // after the last entry
 	Time       Micros     // of the last batch
-	Dropped    ProducerID // the highest anonymous producer forgotten so far
+	Dropped    ProducerID // the highest producer that was forgotten or deleted so far
 	Producers  []ProducerState
 	Stream     *StreamState // nil: appends over HTTP left nothing
 	Kafka      *KafkaState  // nil: no idempotent Kafka producer wrote
 	Txns       *TxnState    // nil: no transaction wrote
 	// RecordTimes grows with each index object. A fragment has it only where an attachment begins.
 	RecordTimes TimeSteps
+	// Deleted are named producers that Merge removes from an earlier state, in ascending order. An
+	// index object has none, because nothing earlier is merged with it. They need feature level 6.
+	Deleted []ProducerID
 }
 
 // ProducerState is where a producer stands in a log.
@@ -61,7 +64,7 @@ func (s LogState) Merge(later LogState) LogState {
 	s.Txns = s.Txns.Merge(later.Txns)
 	s.RecordTimes = s.RecordTimes.Merge(later.RecordTimes)
 	if len(later.Producers) == 0 {
-		return s
+		return s.withDeleted(later.Deleted)
 	}
 	merged := make([]ProducerState, 0, len(s.Producers)+len(later.Producers))
 	old := s.Producers
@@ -79,7 +82,7 @@ func (s LogState) Merge(later LogState) LogState {
 	for i := range s.Producers { // so that Remember does not append to what is shared
 		s.Producers[i].Batches = slices.Clip(s.Producers[i].Batches)
 	}
-	return s
+	return s.withDeleted(later.Deleted)
 }
 
 func compareProducer(p ProducerState, id ProducerID) int { return cmp.Compare(p.ID, id) }
@@ -134,6 +137,7 @@ func (p *ProducerState) Remember(b Batch) {
 
 // Clone returns a copy that shares nothing.
 func (s LogState) Clone() LogState {
+	s.Deleted = slices.Clone(s.Deleted)
 	s.Producers = slices.Clone(s.Producers)
 	for i := range s.Producers {
 		s.Producers[i].Batches = slices.Clone(s.Producers[i].Batches)

@@ -100,7 +100,7 @@ func (b *bucket) cluster() error {
 	return nil
 }
 
-// sort puts a key where it belongs. Packs and the parts of checkpoints are found through
+// sort puts a key where it belongs. Packs and the parts of indexes and checkpoints are found through
 // what names them, and other keys tell nothing of logs.
 func (b *bucket) sort(key string) {
 	part := strings.Split(key, "/")
@@ -116,6 +116,9 @@ func (b *bucket) sort(key string) {
 	c := b.chain(number(part[1]))
 	if part[0] == "chains" {
 		c.keys[number(part[2])] = key
+		return
+	}
+	if strings.HasPrefix(part[2], "part-") {
 		return
 	}
 	x := strings.Split(part[2], "-")

@@ -130,10 +130,11 @@ func (c *chain) close(b *bucket) error {
 			continue
 		}
 		if err := b.use(k.key, c.epoch, k.to, func(o *Object, body []byte) {
-			must(o.Kind == IndexObject && !o.Index.Compacted && o.Index.From == k.from && fmt.Sprintf("%08x", crc(body)) == k.sum, "the index of another range")
+			index := indexOf(o, b.get)
+			must(!index.Compacted && index.From == k.from && fmt.Sprintf("%08x", crc(body)) == k.sum, "the index of another range")
 			must(k.to <= c.end, "it speaks of object %d, and the chain ends at %d", k.to-1, c.end)
-			c.compare(o.Index)
-			for _, s := range o.Index.States {
+			c.compare(index)
+			for _, s := range index.States {
 				if x := b.stay(c, s.Log, s.Attachment); len(c.gaps) > 0 && s.End > x.next {
 					x.reach(s.End)
 				}

@@ -76,8 +76,8 @@ func (c *chain) compactedIndex(b *bucket, k cut) (x *Index, err error) {
 	for _, key := range []string{k.key, strings.TrimSuffix(k.key, "index-a") + "index-b"} {
 		err := b.use(key, c.epoch, k.to, func(o *Object, body []byte) {
 			must(uint64(len(body)) == k.size && crc(body) == k.sum, "not the index that the checkpoint names")
-			must(o.Kind == IndexObject && o.Index.Compacted && o.Index.From == k.from, "the index of another range")
-			x = o.Index
+			x = indexOf(o, b.get)
+			must(x.Compacted && x.From == k.from, "the index of another range")
 		})
 		if err == nil {
 			return x, nil

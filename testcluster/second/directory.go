@@ -93,6 +93,10 @@ func (o *Object) directory(b []byte) {
 			o.Journals = s.uvarint()
 			must(o.Opening != nil && o.Opening.Type == 1, "a section for openings of journal chains")
 			must(o.Journals >= 1 && o.Journals <= 255, "%d journals", o.Journals)
+		case 0x93:
+			o.Root = s.root()
+		case 0x94:
+			o.deleted(s)
 		default:
 			must(tag < 0x80, "unknown section %#x", tag)
 			continue

@@ -17,6 +17,7 @@ const (
 	Gap
 	IndexObject
 	Pack
+	RootObject
 )
 
 // Object is one object of a chain, an index object or a pack. Its fields have the names,
@@ -39,6 +40,7 @@ type Object struct {
 	Index     *Index
 	Recovered *Recovered
 	Journals  uint64 // how many the chain has; 0 if its opening does not say
+	Root      *Root
 }
 
 // Sizes of the parts of an object.
@@ -127,11 +129,12 @@ func (o *Object) decode(b []byte, keys Keys) {
 
 // checkKind holds an object against the table of kinds.
 func (o *Object) checkKind() {
-	must(o.Kind >= Fragment && o.Kind <= Pack, "kind %d", o.Kind)
+	must(o.Kind >= Fragment && o.Kind <= RootObject, "kind %d", o.Kind)
+	must((o.Kind == RootObject) == (o.Root != nil) && (o.Root == nil || o.Index == nil), "a section for roots")
 	must((o.Kind == Opening) == (o.Opening != nil), "a section for openings")
 	must((o.Kind == Seal || o.Kind == Gap) == (o.Seal != nil), "a section for seals")
 	must(o.Kind == Fragment || (o.Kind == Pack) == (o.Slices != nil), "slices")
 	must(o.Index == nil || o.Kind == IndexObject || o.Kind != Pack && !o.Index.Compacted, "an index in kind %d", o.Kind)
-	must((o.Kind == Opening) == (o.N == 0), "number %d", o.N)
+	must((o.Kind == Opening) == (o.N == 0) || o.Kind == IndexObject, "number %d", o.N)
 	must(o.Kind != IndexObject || o.Index != nil && o.Index.To == o.N, "index")
 }

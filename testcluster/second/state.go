@@ -11,6 +11,7 @@ type (
 		Kafka                *Kafka
 		Txns                 *Txns
 		Steps                []Step
+		Deleted              []uint64
 	}
 	// Producer is how far one producer was.
 	Producer struct {
