@@ -207,7 +207,7 @@ func (r *Recovery) checkCompactions(ctx context.Context, newest *fsm.State) erro
 			if !cut.Compacted() || slices.Contains(recorded, cut) {
 				continue
 			}
-			if _, err := adopt.CompactedIndex(ctx, r.config.Bucket, r.me.cluster, c.Epoch, cut); errs.Damaged(err) {
+			if _, err := adopt.CompactedIndex(ctx, r.config.Bucket, cut); errs.Damaged(err) {
 				return &BaseError{Reason: fmt.Sprintf("the %s knows of more than %s holds: %v. Copy the missing objects, or recover from the bucket alone, "+
 					"with wpd cluster recover and a new data directory", r.base, r.config.BucketURL, err)}
 			} else if err != nil {

@@ -362,6 +362,7 @@ func (r *Recovery) seal(ctx context.Context, f cluster.Found) (map[fragment.Epoc
 		q.Chain.Cluster = r.ClusterID()
 		q.Sealer = segment.Chain{Cluster: r.ClusterID(), Incarnation: r.Incarnation(), Node: r.Identity(), Boot: 1, Nonce: r.Nonce()}
 		q.Applied, q.Logger = r.Applied(), r.cfg.Logger
+		q.SplitIndex = r.State().Require(fsm.LevelSplitIndexes) == nil
 		if err := r.withJournals(ctx, &q, x, f); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 )
 
 // Cache holds slices of fragments and indexes in memory, up to a number of
@@ -52,13 +53,18 @@ type queue struct {
 	bytes int64
 }
 
-// cacheKey names a fragment, a slice of a pack, or (by its key) an index.
+// cacheKey names a fragment, a slice of a pack, an index (by its key), or a block of one.
 type cacheKey struct {
 	epoch  fragment.Epoch
 	n      uint64
 	job    fragment.Job // of a pack; packs and fragments are numbered alike
 	offset uint32       // of the slice in the pack, where a log may have several
 	index  string
+	part   indexstore.Digest // with epoch and offset, of a block
+}
+
+func blockKey(e fragment.Epoch, id indexstore.PartID, b indexstore.Block) cacheKey {
+	return cacheKey{epoch: e, part: id.Digest, offset: b.Offset}
 }
 
 func keyOf(e fragment.Epoch, row fragment.Row) cacheKey {
@@ -74,7 +80,7 @@ type cached struct {
 	slices map[fragment.LogID][]fragment.Batch
 	whole  bool // all slices are here
 	ranges int  // the range requests that slices came from
-	index  *fragment.Index
+	index  *indexstore.Index
 
 	// Guarded by the cache's mutex.
 	class class
@@ -117,9 +123,9 @@ func (c *Cache) putSlice(k cacheKey, log fragment.LogID, batches []fragment.Batc
 		slices: map[fragment.LogID][]fragment.Batch{log: batches}})
 }
 
-func (c *Cache) putIndex(key string, x *fragment.Index, bytes int) {
+func (c *Cache) putIndex(key cacheKey, x indexstore.Index, bytes int) {
 	// Decoded rows are about four times their encoding.
-	c.insert(&cached{key: cacheKey{index: key}, bytes: 4 * int64(bytes), index: x, class: classIndex})
+	c.insert(&cached{key: key, bytes: 4 * int64(bytes), index: &x, class: classIndex})
 }
 
 func (c *Cache) insert(x *cached) {
@@ -258,11 +264,11 @@ func (c *Cache) peek(e fragment.Epoch, n uint64) *cached {
 	return nil
 }
 
-func (c *Cache) index(key string) *fragment.Index {
-	if x := c.get(cacheKey{index: key}); x != nil {
-		return x.index
+func (c *Cache) index(key cacheKey) (indexstore.Index, bool) {
+	if x := c.get(key); x != nil {
+		return *x.index, true
 	}
-	return nil
+	return indexstore.Index{}, false
 }
 
 func (c *Cache) get(k cacheKey) *cached {

@@ -91,33 +91,39 @@ func (r *Reader) decodeFragment(e fragment.Epoch, k Stay, row fragment.Row, data
 	return all, nil
 }
 
-// indexStore returns the store to load the index ref from.
-func (r *Reader) indexStore(ref Ref) Store {
+// throughDisk returns the store from which to load an index, a root or a block. ref has the size and the
+// checksum of its bytes, which lie at offset.
+func (r *Reader) throughDisk(ref Ref, offset int64) Store {
 	if r.disk == nil {
 		return r.store
 	}
-	return diskIndex{Store: r.store, disk: r.disk, ref: ref}
+	return diskIndex{Store: r.store, disk: r.disk, ref: ref, offset: offset}
 }
 
-// diskIndex is a Store that keeps one index object in the disk cache. All other reads, for
-// example those that rebuild a lost index, go to the store.
+// diskIndex is a Store that keeps one range of one object in the disk cache. All other reads, for
+// example of a second copy, go to the store.
 type diskIndex struct {
 	Store
-	disk DiskCache
-	ref  Ref
+	disk   DiskCache
+	ref    Ref
+	offset int64
 }
 
 // ReadRange implements Store.
 func (d diskIndex) ReadRange(ctx context.Context, key string, offset, length int64) (data []byte, size int64, err error) {
-	if key != d.ref.Key || offset != 0 || uint64(length) < d.ref.Size {
+	if key != d.ref.Key || offset != d.offset || uint64(length) < d.ref.Size {
 		return d.Store.ReadRange(ctx, key, offset, length)
 	}
-	if d.disk.Get(key, func(b []byte) error { data = b; return d.check(b) }) {
+	name := key
+	if offset > 0 {
+		name = fmt.Sprintf("%s@%d", key, offset)
+	}
+	if d.disk.Get(name, func(b []byte) error { data = b; return d.check(b) }) {
 		return data, int64(len(data)), nil
 	}
 	data, size, err = d.Store.ReadRange(ctx, key, offset, length)
 	if err == nil && d.check(data) == nil {
-		d.disk.Put(key, data)
+		d.disk.Put(name, data)
 	}
 	return data, size, err
 }

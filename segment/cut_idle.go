@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/wpd-io/wpd/fragment"
 )
 
 // The last cut of an open chain is never compacted, because sealers start from it. So
@@ -82,19 +80,4 @@ func (s *openSegment) lastCutHoldsSlicesBefore(n uint64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.lastSlices > 0 && s.cuts[len(s.cuts)-1].From < n
-}
-
-// StateBytes returns how many bytes the states of some logs take in the index of the last
-// cut. Every later index repeats the state of every log that the chain ever held.
-func (w *Writer) StateBytes(of func(fragment.LogID) bool) int {
-	w.segment.mu.RLock()
-	states := w.segment.base // a cut replaces the map and does not change it
-	w.segment.mu.RUnlock()
-	t := newTally(1)
-	for id, s := range states {
-		if of(id) {
-			t.states[id] = s
-		}
-	}
-	return encodeIndex(w.chain.Cluster, w.chain.Epoch, t.index(), fragment.ObjectBytesMax).Size
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -262,9 +263,9 @@ func TestProducersExpireAtCuts(t *testing.T) {
 		require.NoError(t, err)
 		s.mem.Lose(made.all()[2].Index.Key)
 		s.mem.Lose(made.all()[1].Index.Key)
-		got, remade, err := loadIndex(t.Context(), s, testChain, made.all(), nil)
+		got, err := loadIndex(t.Context(), s, testChain, made.all(), indexstore.Index.Read)
 		require.NoError(t, err)
-		require.NotNil(t, remade)
-		requireSame(t, want, got)
+		require.NotNil(t, got.rebuilt)
+		requireSame(t, want, got.Index)
 	})
 }

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -13,6 +14,7 @@ const (
 	stateBytesMax    = 60
 	producerBytesMax = 80
 	storedBytesMax   = 40
+	deletedBytesMax  = 10
 )
 
 // partBytes bounds the items of one part, so that the part fits a frame.
@@ -74,8 +76,23 @@ func (p *splitter) log(l fragment.IndexLog) bool {
 	return true
 }
 
+// deleted gives the deleted producers of a state parts of their own.
+func (p *splitter) deleted(s fragment.LogState) bool {
+	for ids := range slices.Chunk(s.Deleted, (partBytes-stateBytesMax)/deletedBytesMax) {
+		piece := fragment.LogState{Log: s.Log, Attachment: s.Attachment, Deleted: ids}
+		if !p.yield(&fragment.Index{From: p.all.From, To: p.all.To, States: []fragment.LogState{piece}}) {
+			return false
+		}
+	}
+	return true
+}
+
 // state splits a state by producers; merged, the pieces are the whole.
 func (p *splitter) state(s fragment.LogState) bool {
+	if len(s.Deleted) > 0 && !p.deleted(s) {
+		return false
+	}
+	s.Deleted = nil
 	if s.Kafka != nil && s.Stream != nil && stateBytesMax+s.Stream.EncodedMax()+s.Kafka.EncodedMax()+s.Txns.EncodedMax() > partBytes {
 		alone := s // the rest cannot fit behind it, so it begins the next part
 		alone.Producers, alone.Kafka, alone.Txns, s.Stream = nil, nil, nil, nil

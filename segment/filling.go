@@ -140,12 +140,18 @@ func (f *filling) note(s fragment.LogState) {
 		have.Name, have.Epoch = cmp.Or(p.Name, have.Name), max(have.Epoch, p.Epoch)
 		have.Last, have.Lowest, have.Time = max(have.Last, p.Last), max(have.Lowest, p.Lowest), max(have.Time, p.Time)
 	}
+	if len(s.Deleted) > 0 {
+		t.state.Deleted = fragment.LogState{Deleted: t.state.Deleted}.Merge(fragment.LogState{Deleted: s.Deleted}).Deleted
+		for _, id := range s.Deleted {
+			delete(t.producers, id)
+		}
+	}
 	f.extra += noteBytes(s)
 }
 
 // noteBytes is about how much a state takes in a directory.
 func noteBytes(s fragment.LogState) int {
-	n := 32 + s.Stream.EncodedMax() + s.Kafka.EncodedMax() + s.Txns.EncodedMax() + s.RecordTimes.EncodedMax()
+	n := 32 + deletedBytesMax*len(s.Deleted) + s.Stream.EncodedMax() + s.Kafka.EncodedMax() + s.Txns.EncodedMax() + s.RecordTimes.EncodedMax()
 	for _, p := range s.Producers {
 		n += 64 + len(p.Name) + 16*len(p.Batches)
 	}

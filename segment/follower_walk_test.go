@@ -253,13 +253,13 @@ func TestCommittedCuts(t *testing.T) {
 	require.NoError(t, late.Walk(t.Context(), b.store))
 	requireWalked(t, b, late)
 
-	var all []*fragment.Index
+	var all []loadedIndex
 	for _, c := range b.cuts[:2] {
 		x, err := readIndex(t.Context(), b.store, c.Index)
 		require.NoError(t, err)
-		all = append(all, x)
+		all = append(all, loadedIndex{Index: x})
 	}
-	ref, err := writeIndex(t.Context(), b.store, testChain.Cluster, testChain.Epoch, joined(all))
+	ref, _, err := writeIndex(t.Context(), b.store, testChain, false, joined(all), nil)
 	require.NoError(t, err)
 	fewer := Cut{From: 1, To: 101, Index: ref}
 	f.Committed([]Cut{fewer})

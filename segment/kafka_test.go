@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 func kafkaChange(id int64, from fragment.LSN) *fragment.KafkaState {
@@ -56,28 +55,4 @@ func TestSealersAgreeOnKafkaProducers(t *testing.T) {
 		require.Len(t, s.Kafka.Producers, min(int(next[s.Log]), fragment.KafkaProducersMax))
 	}
 	require.EqualValues(t, producers-fragment.KafkaProducersMax, first.Content.States[0].Kafka.Producers[0].ID)
-}
-
-// An index in which every partition has all producers fits into an object, and keeps the newest.
-func TestIndexForgetsKafkaProducersToFit(t *testing.T) {
-	partitions := testlevel.Pick(50, 1000)
-	all := &fragment.KafkaState{}
-	for id := range int64(fragment.KafkaProducersMax) {
-		all.Producers = append(all.Producers, kafkaChange(id, fragment.LSN(id+1)).Producers...)
-	}
-	x := &fragment.Index{From: 1, To: 2}
-	for log := range fragment.LogID(partitions) {
-		x.States = append(x.States, fragment.LogState{Log: log + 1, Attachment: 1, End: 5000, Kafka: all})
-	}
-	most := fragment.ObjectBytesMax / 1000 * partitions
-	o := encodeIndex(testChain.Cluster, testChain.Epoch, x, most)
-	require.LessOrEqual(t, o.Size, most)
-	var stored []byte
-	for _, part := range o.Parts {
-		stored = append(stored, part...)
-	}
-	f, err := fragment.Decode(stored)
-	require.NoError(t, err)
-	require.Equal(t, all.Newest(512), f.Directory.Index.States[partitions-1].Kafka)
-	require.Len(t, all.Producers, fragment.KafkaProducersMax)
 }

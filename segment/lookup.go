@@ -8,7 +8,6 @@ import (
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // View is the readable part of a chain: its cuts, and either its seal or its open part.
@@ -87,8 +86,8 @@ func (r *Reader) Rows(ctx context.Context, v View, k Stay, from fragment.LSN, mo
 	return []fragment.Row{hole}, nil
 }
 
-// search finds cuts[j], the first cut with a readable index at whose end the attachment is past lsn. It returns that
-// index, or nil if there is none. The indexes of cuts[i:j] are lost, so lsn may lie in those cuts too.
+// search finds cuts[j], the first cut with a readable index at whose end the attachment is past lsn. It returns what
+// rowsAt has of that index, or nil if there is none. The indexes of cuts[i:j] are lost, so lsn may lie in those cuts too.
 func (r *Reader) search(ctx context.Context, v View, cuts []Cut, k Stay, lsn fragment.LSN) (found *fragment.Index, i, j int, err error) {
 	var lost error
 	j = len(cuts)
@@ -96,7 +95,7 @@ func (r *Reader) search(ctx context.Context, v View, cuts []Cut, k Stay, lsn fra
 		mid := (i + hi) / 2
 		at, x := mid, (*fragment.Index)(nil)
 		for ; at < hi; at++ {
-			if x, err = r.index(ctx, v, cuts[:at+1]); !errors.Is(err, fragment.ErrCorrupt) {
+			if x, err = r.rowsAt(ctx, v, cuts[:at+1], k, lsn); !errors.Is(err, fragment.ErrCorrupt) {
 				break
 			}
 			lost = err
@@ -123,18 +122,13 @@ func (r *Reader) search(ctx context.Context, v View, cuts []Cut, k Stay, lsn fra
 // Final returns the index at the end of a sealed chain, which knows where all
 // its logs ended.
 func (r *Reader) Final(ctx context.Context, v View) (*fragment.Index, error) {
-	return r.index(ctx, v, append(slices.Clip(v.Cuts), *v.Sealed))
+	return r.wholeIndex(ctx, v, append(slices.Clip(v.Cuts), *v.Sealed))
 }
 
 // State returns a log's state at the known end of a chain. False means that the chain holds nothing of the log.
 func (r *Reader) State(ctx context.Context, v View, log fragment.LogID) (fragment.LogState, bool, error) {
 	if v.Sealed != nil {
-		x, err := r.Final(ctx, v)
-		if err != nil {
-			return fragment.LogState{}, false, err
-		}
-		s, ok := x.State(log)
-		return s, ok, nil
+		return r.stateAt(ctx, v, append(slices.Clip(v.Cuts), *v.Sealed), log)
 	}
 	s, ok, err := r.openState(ctx, v, log)
 	s.RecordTimes = withOpenRows(v.Open, s)
@@ -148,66 +142,14 @@ func (r *Reader) openState(ctx context.Context, v View, log fragment.LogID) (fra
 	if len(cuts) == 0 {
 		return s, ok, nil
 	}
-	x, err := r.index(ctx, v, cuts)
-	if err != nil {
-		return fragment.LogState{}, false, err
-	}
-	before, found := x.State(log)
+	before, found, err := r.stateAt(ctx, v, cuts, log)
 	switch {
+	case err != nil:
+		return fragment.LogState{}, false, err
 	case !found:
 		return s, ok, nil
 	case ok && s.Attachment >= before.Attachment:
 		return before.Merge(s), true, nil
 	}
 	return before, true, nil
-}
-
-// index returns the index of the last of cuts, of which there must be one. If its object is damaged or missing, the
-// index is rebuilt from the chain. An error that matches fragment.ErrCorrupt means that it is lost and cannot be
-// rebuilt.
-func (r *Reader) index(ctx context.Context, v View, cuts []Cut) (*fragment.Index, error) {
-	cut := cuts[len(cuts)-1]
-	if x := r.cache.index(cut.Index.Key); x != nil {
-		return x, nil
-	}
-	// From is part of the name: the range of a seal's index shrinks when it is compacted.
-	got, err := r.once(ctx, fmt.Sprintf("%s@%d", cut.Index.Key, cut.From), func(ctx context.Context) (any, error) {
-		if x := r.cache.index(cut.Index.Key); x != nil { // cached in the meantime
-			return x, nil
-		}
-		return r.load(ctx, v, cuts)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return got.(*fragment.Index), nil
-}
-
-// load is index without the cache. The staleness check is made here, with the view that led
-// the rebuild, because callers with other views share the result.
-func (r *Reader) load(ctx context.Context, v View, cuts []Cut) (*fragment.Index, error) {
-	cut := cuts[len(cuts)-1]
-	var attached func() []Stay
-	if v.Sealed != nil && len(cuts) > len(v.Cuts) {
-		attached = v.Attached
-	}
-	x, rebuilt, err := loadIndex(ctx, r.indexStore(cut.Index), v.Chain, cuts, attached)
-	lost := errs.Damaged(err)
-	if (lost || rebuilt != nil) && v.Fresh != nil {
-		if err := v.Fresh(ctx); err != nil {
-			return nil, err
-		}
-	}
-	switch {
-	case lost: // not wrapped: to callers, fs.ErrNotExist means that the log does not exist
-		return nil, &fragment.CorruptError{Object: cut.Index.Key, Reason: err.Error()}
-	case err != nil:
-		return nil, err
-	}
-	// An incomplete index is not cached, so that objects which are put back can be read at
-	// once. Neither is a seal's index that was rebuilt without its compacted range.
-	if rebuilt == nil || !rebuilt.incomplete() && cut.From < cut.To {
-		r.cache.putIndex(cut.Index.Key, x, int(cut.Index.Size))
-	}
-	return x, nil
 }

@@ -22,12 +22,12 @@ func TestRowsAroundLostIndexes(t *testing.T) {
 		mem := blobtest.NewMem()
 		v := View{Chain: testChain}
 		for n := uint64(1); n <= count; n++ {
-			b := slices.Concat(encodeIndex(testChain.Cluster, testChain.Epoch, &fragment.Index{
+			b := slices.Concat(encodeIndex(testChain, &fragment.Index{
 				From: n, To: n + 1, Compacted: true,
 				Objects: []fragment.IndexObject{{ID: fragment.ObjectID{N: n}, Bytes: 100}},
 				Logs:    []fragment.IndexLog{{Log: 1, Attachment: 1, Rows: []fragment.Row{{N: n, Offset: fragment.HeadLen, Length: 100, First: fragment.LSN(n), Count: 1}}}},
 				States:  []fragment.LogState{{Log: 1, Attachment: 1, End: fragment.LSN(n + 1)}},
-			}, fragment.ObjectBytesMax).Parts...)
+			}).Parts...)
 			keys := fragment.CompactedIndexKeys(testChain.Epoch, fragment.Job{Incarnation: 1, Index: n})
 			v.Cuts = append(v.Cuts, Cut{From: n, To: n + 1, Index: Ref{Key: keys[0], Size: uint64(len(b)), Checksum: fragment.Checksum(b)}})
 			if !isLost(n) {

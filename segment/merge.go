@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/indexstore"
 )
 
 // A chain that lives for a year has a hundred thousand cuts, and every node would keep each of them in its metadata. So
@@ -23,8 +24,8 @@ import (
 const (
 	// mergeRun cuts of one rank are merged into one of the next.
 	mergeRun = 16
-	// mergeBytesDefault is the default of Options.MergeBytes. A reader fetches a whole index to find a row, so an index
-	// should be no larger than a fragment.
+	// mergeBytesDefault is the default of Options.MergeBytes. A merge and a compaction read all rows of an index, and
+	// so does a reader unless the index is split. So it should be no larger than a fragment.
 	mergeBytesDefault = 2 << 20
 	// mergeRead bounds the total size of the indexes that a merge reads, as a multiple of MergeBytes. They are all in
 	// memory at once, at about four times their encoded size.
@@ -68,26 +69,21 @@ func (w *Writer) mergeCuts(ctx context.Context) {
 
 // merge replaces cuts [i, j) with one cut, or only the first of them if the index would be too large.
 func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
-	var bytes uint64
-	for k := i; k < j; k++ {
-		if bytes += cuts[k].Index.Size; bytes > mergeRead*uint64(w.opts.MergeBytes) {
-			j = k
-		}
-	}
-	var all []*fragment.Index
-	for k := i; k < j && j-i > 1; k++ {
-		x, err := w.committedIndex(ctx, cuts[:k+1])
-		if err != nil {
-			return err
-		}
-		all = append(all, x)
+	all, err := w.mergeInputs(ctx, cuts, i, j)
+	if err != nil {
+		return err
 	}
 	for ; len(all) > 1; all = all[:len(all)/2] {
 		x := joined(all)
-		if encodeIndex(w.chain.Cluster, w.chain.Epoch, x, fragment.ObjectBytesMax).Size > w.opts.MergeBytes {
+		if encodeIndex(w.chain, x).Size > w.opts.MergeBytes {
 			continue
 		}
-		ref, err := writeIndex(ctx, w.store, w.chain.Cluster, w.chain.Epoch, x)
+		states := all[len(all)-1].root.StateParts()
+		_, o, err := indexWriter(w.store, w.chain, w.opts.SplitIndexes()).WriteRows(ctx, x, states)
+		if err != nil {
+			return err
+		}
+		ref, err := createIndex(ctx, w.store, x, o)
 		if err != nil {
 			return err
 		}
@@ -107,22 +103,41 @@ func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
 	return nil
 }
 
-// committedIndex is the index of the last of cuts.
-func (w *Writer) committedIndex(ctx context.Context, cuts []Cut) (*fragment.Index, error) {
-	if c := w.opts.Cache; c != nil {
-		if x := c.index(cuts[len(cuts)-1].Index.Key); x != nil {
-			return x, nil
+// mergeInputs returns the indexes of cuts [i, j) without their state parts, or of as many as mergeRead allows.
+func (w *Writer) mergeInputs(ctx context.Context, cuts []Cut, i, j int) (all []loadedIndex, err error) {
+	left := mergeRead * w.opts.MergeBytes
+	for k := i; k < j; k++ {
+		if left -= int(cuts[k].Index.Size); left < 0 {
+			break
+		}
+		x, err := w.committedIndex(ctx, cuts[:k+1])
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, x)
+		if x.root != nil {
+			left -= indexstore.Size(x.root.Rows)
 		}
 	}
-	return ReadIndex(ctx, w.store, w.chain, cuts)
+	return all, nil
+}
+
+// committedIndex is the index of the last of cuts, without its state parts.
+func (w *Writer) committedIndex(ctx context.Context, cuts []Cut) (loadedIndex, error) {
+	if c := w.opts.Cache; c != nil {
+		if x, _ := c.index(cacheKey{index: cuts[len(cuts)-1].Index.Key}); x.Whole != nil {
+			return loadedIndex{Index: x.Whole}, nil
+		}
+	}
+	return loadComplete(ctx, w.store, w.chain, cuts, indexstore.Index.ReadRows)
 }
 
 // joined returns the index of a run of consecutive cuts.
-func joined(run []*fragment.Index) *fragment.Index {
+func joined(run []loadedIndex) *fragment.Index {
 	first, last := run[0], run[len(run)-1]
 	t := newTally(first.From)
 	for _, x := range run {
-		t.addRows(x, 0)
+		t.addRows(x.Index, 0)
 	}
 	x := t.index()
 	x.To, x.States = last.To, last.States

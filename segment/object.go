@@ -107,12 +107,14 @@ func readLink(ctx context.Context, store Store, c Chain, n uint64) (link, error)
 		return link{}, fmt.Errorf("read %s: %w", key, err)
 	}
 	l := link{n: n, head: head, directory: d}
-	if head.Epoch != c.Epoch || head.N != n || head.Cluster != c.Cluster || head.Kind == fragment.KindIndex || head.Kind == fragment.KindPack {
+	if head.Epoch != c.Epoch || head.N != n || head.Cluster != c.Cluster || isIndex(head.Kind) || head.Kind == fragment.KindPack {
 		l.damage = &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(
 			"is a %s, object %d of chain %d of cluster %s: it is stored under the wrong key", head.Kind, head.N, uint64(head.Epoch), head.Cluster)}
 	}
 	return l, nil
 }
+
+func isIndex(k fragment.Kind) bool { return k == fragment.KindIndex || k == fragment.KindRoot }
 
 // readKind learns what a damaged object is, from its head or, if that is
 // damaged, from its footer.

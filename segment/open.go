@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 )
 
 // Open is the durable part of an unsealed chain. Writer and Follower implement it. It is safe for concurrent use. Its
@@ -39,15 +40,17 @@ type openSegment struct {
 	mu      sync.RWMutex
 	fresh   *tally
 	cutting *tally                               // being cut; nil if none
-	planned *fragment.Index                      // the content of cutting's index object; set once
-	after   map[fragment.LogID]fragment.LogState // states of all logs at the end of cutting; set with planned
+	planned *plannedCut                          // of cutting; set once
 	working chan struct{}                        // closed when the goroutine that makes the cut stops; nil if there is none
 	base    map[fragment.LogID]fragment.LogState // states of all logs at the last cut
 	cuts    []Cut                                // committed; see Writer.Compacted
 	ranks   []uint8                              // how often each of cuts was merged; see mergeRun
 	begun   time.Time                            // when fresh began
 
-	lastSlices int // how many slices the last cut holds
+	lastSlices int               // how many slices the last cut holds
+	lastBytes  int               // of its index, with the parts
+	lastStates []indexstore.Part // its state parts
+	stateSize  stateSize
 
 	opened time.Time          // when the chain was opened
 	feeds  map[*feed]struct{} // get what changes from now on
@@ -72,7 +75,8 @@ func (s *openSegment) due(o *Options) bool {
 	defer s.mu.RUnlock()
 	t := s.fresh
 	return s.working == nil && (s.cutting != nil || t.to > t.from &&
-		(t.bytes >= o.CutBytes || t.to-t.from >= o.CutFragments || t.slices >= o.CutSlices || time.Since(s.begun) >= o.CutAge))
+		(t.bytes >= o.CutBytes || t.to-t.from >= o.CutFragments || t.slices >= o.CutSlices || time.Since(s.begun) >= o.CutAge ||
+			s.stateSize.fills(t.slices)))
 }
 
 // from and to are the numbers of the objects in it, [from, to).
@@ -104,6 +108,7 @@ func (s *openSegment) rotate() (t *tally, busy <-chan struct{}) {
 			return nil, nil
 		}
 		s.cutting, s.fresh, s.begun = s.fresh, newTally(s.fresh.to), time.Now()
+		s.stateSize.cutting, s.stateSize.fresh = s.stateSize.fresh, 0
 	}
 	s.working = make(chan struct{})
 	return s.cutting, nil
@@ -116,17 +121,19 @@ func (s *openSegment) release() {
 	s.working = nil
 }
 
-// plan returns the content of the cut's index object, and the states of all logs at its end. Only the caller of rotate
-// may call it. It does not block readers.
-func (s *openSegment) plan() (*fragment.Index, map[fragment.LogID]fragment.LogState) {
-	if s.planned == nil {
-		after := mergeStates(s.base, s.cutting.states)
-		expire(after)
-		x := s.cutting.index()
-		addRecordTimes(x, after)
-		s.planned, s.after = x, after
+// plan returns the cut that rotate began. Only the caller of rotate may call it. It does not block readers.
+func (s *openSegment) plan(split bool) *plannedCut {
+	if s.planned != nil {
+		return s.planned
 	}
-	return s.planned, s.after
+	p := &plannedCut{index: s.cutting.index(), states: mergeStates(s.base, s.cutting.states), split: split, before: s.lastStates}
+	expire(p.states)
+	addRecordTimes(p.index, p.states)
+	if !split {
+		p.stateBytes = encodedStates(p.index.States...)
+	}
+	s.planned = p
+	return p
 }
 
 func mergeStates(base, later map[fragment.LogID]fragment.LogState) map[fragment.LogID]fragment.LogState {
@@ -144,11 +151,15 @@ func mergeStates(base, later map[fragment.LogID]fragment.LogState) map[fragment.
 }
 
 // committed ends a cut: its slices are found through its index from now on.
-func (s *openSegment) committed(c Cut, states map[fragment.LogID]fragment.LogState) {
+func (s *openSegment) committed(c Cut, p *plannedCut) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lastSlices = s.cutting.slices
-	s.cutting, s.planned, s.after, s.base = nil, nil, nil, states
+	s.lastBytes = int(c.Index.Size) + indexstore.Size(p.stored.Root.Parts())
+	s.lastStates = p.stored.Root.StateParts()
+	s.stateSize.measured, s.stateSize.cutting = p.stateBytes, 0
+	s.base = p.states
+	s.cutting, s.planned = nil, nil
 	s.cuts, s.ranks = append(s.cuts, c), append(s.ranks, 0)
 	s.publishLocked(func(at uint64) [][]byte { return frames(feedCut, appendCut(appendNumbers(nil, at), c)) })
 }

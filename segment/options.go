@@ -75,8 +75,11 @@ type Options struct {
 	// Merge replaces the cuts in the metadata that cover c's range exactly with c. It must be idempotent. ErrStale
 	// means that compaction has taken some of them. nil: cuts are not merged.
 	Merge func(ctx context.Context, c Cut) error
-	// MergeBytes bounds the index object of a merged cut; default 2 MiB.
+	// MergeBytes bounds the index of a merged cut, apart from its state parts; default 2 MiB.
 	MergeBytes int
+	// SplitIndexes reports whether large indexes may be stored in parts, which needs feature level 6. It must not
+	// block or call the Writer. While it is false, only an index that no object can hold is split. nil: always false.
+	SplitIndexes func() bool
 	// Applied is the raft index that this node has applied. nil: 0.
 	Applied func() uint64
 	// Over is called once, from a goroutine of its own, when the chain ends
@@ -112,6 +115,9 @@ func (o Options) withDefaults(c Chain) Options {
 	}
 	if o.Lease == nil {
 		o.Lease = func() bool { return true }
+	}
+	if o.SplitIndexes == nil {
+		o.SplitIndexes = func() bool { return false }
 	}
 	if o.Applied == nil {
 		o.Applied = func() uint64 { return 0 }

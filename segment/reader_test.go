@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -367,16 +368,16 @@ func TestCacheIsBounded(t *testing.T) {
 	require.NotNil(t, c.Slice(7, 20, 2))
 	c.putSlice(cacheKey{epoch: 7, n: 30}, 1, slice, 2000)
 	require.Nil(t, c.Slice(7, 30, 1))
-	c.putIndex("a", &fragment.Index{}, 250)
-	require.NotNil(t, c.index("a"))
+	c.putIndex(cacheKey{index: "a"}, indexstore.Index{}, 250)
+	require.NotNil(t, c.get(cacheKey{index: "a"}))
 	require.Nil(t, c.Slice(7, 20, 1))
-	c.putIndex("b", &fragment.Index{}, 251)
-	require.Nil(t, c.index("b"))
+	c.putIndex(cacheKey{index: "b"}, indexstore.Index{}, 251)
+	require.Nil(t, c.get(cacheKey{index: "b"}))
 	hits, misses, _ := c.Stats()
 	require.NotZero(t, hits)
 	require.NotZero(t, misses)
 	c.Close()
-	require.Nil(t, c.index("a"))
+	require.Nil(t, c.get(cacheKey{index: "a"}))
 	c.putSlice(cacheKey{epoch: 7, n: 1}, 1, slice, size)
 	require.Nil(t, c.Slice(7, 1, 1), "it is closed")
 	_, _, bytes := c.Stats()

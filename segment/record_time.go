@@ -58,7 +58,7 @@ func (r *Reader) SkipEarlier(ctx context.Context, v View, k Stay, from fragment.
 	cuts, next := v.cuts(), from
 	for lo, hi := 0, len(cuts); lo < hi; {
 		mid := (lo + hi) / 2
-		x, err := r.index(ctx, v, cuts[:mid+1])
+		x, err := r.rowsAt(ctx, v, cuts[:mid+1], k, from)
 		if errors.Is(err, fragment.ErrCorrupt) {
 			hi = mid // a lost index allows no skip, and Rows reports it
 			continue

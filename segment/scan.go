@@ -198,7 +198,7 @@ func (l loader) read(ctx context.Context, x *Scanned) error {
 	if err != nil {
 		return errors.Join(err, l.footKind(ctx, x))
 	}
-	if head.Epoch != l.chain.Epoch || head.N != x.N || head.Kind == fragment.KindIndex ||
+	if head.Epoch != l.chain.Epoch || head.N != x.N || isIndex(head.Kind) ||
 		(head.Kind == fragment.KindPack) == l.job.IsZero() || head.Job() != l.job ||
 		!l.chain.Cluster.IsZero() && head.Cluster != l.chain.Cluster {
 		return &MisplacedError{x.Key, head.Kind, head.Epoch, head.N, head.Cluster}

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 )
 
 // SealRequest says which chain to end, and what is known of it.
@@ -27,6 +28,8 @@ type SealRequest struct {
 	Fresh func(ctx context.Context) error
 	// Tail is required for a chain that was written with a Journal, and nil for others.
 	Tail *Tail
+	// SplitIndex is what Options.SplitIndexes returns.
+	SplitIndex bool
 }
 
 // Stay identifies one attachment of a log to a chain.
@@ -95,6 +98,8 @@ type sealer struct {
 	store Store
 	found *findings
 	ahead map[uint64]link // read already, by number
+	// states are the state parts of the last cut, if they could be read.
+	states []indexstore.Part
 
 	previous link // the last link processed; zero right after a cut
 }
@@ -102,13 +107,14 @@ type sealer struct {
 // begin processes the part that needs no decisions about the end: the last cut, and all objects that were certainly
 // durable.
 func (s *sealer) begin(ctx context.Context) error {
-	base, remade, err := loadIndex(ctx, s.store, s.Chain, s.Cuts, nil)
+	base, err := loadIndex(ctx, s.store, s.Chain, s.Cuts, indexstore.Index.Read)
 	if err != nil {
 		return err
 	}
-	s.found = newFindings(s.Chain.Epoch, base.To, base, s.Attached)
-	if remade != nil {
-		s.found.carry(remade)
+	s.states = base.root.StateParts()
+	s.found = newFindings(s.Chain.Epoch, base.To, base.Index, s.Attached)
+	if base.rebuilt != nil {
+		s.found.carry(base.rebuilt)
 	}
 	return s.skipDurable(ctx)
 }
@@ -299,7 +305,7 @@ func (s *sealer) wasDurable(n uint64) string {
 func (s *sealer) finish(ctx context.Context, at uint64) (Sealed, error) {
 	s.found.skipUnaccounted()
 	x := s.found.index(at)
-	ref, err := writeIndex(ctx, s.store, s.Chain.Cluster, s.Chain.Epoch, x)
+	ref, _, err := writeIndex(ctx, s.store, s.Chain, s.SplitIndex, x, s.states)
 	if err != nil {
 		return Sealed{}, fmt.Errorf("seal chain %d: %w", uint64(s.Chain.Epoch), err)
 	}

@@ -96,7 +96,7 @@ func (b *built) check(x Sealed, at uint64, exact bool) {
 			t.Fatalf("no seal at %d", at)
 		}
 	}
-	base, _, err := loadIndex(t.Context(), b.store, testChain, b.cuts, nil)
+	base, err := ReadIndex(t.Context(), b.store, testChain, b.cuts)
 	require.NoError(t, err)
 	for log, batches := range b.sent {
 		want := fragment.LSN(1)

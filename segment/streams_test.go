@@ -2,7 +2,6 @@ package segment
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,15 +16,6 @@ func crowdedStream() *fragment.StreamState {
 		s.Producers = append(s.Producers, fragment.StreamProducer{Name: fmt.Sprintf("%036d", v), Version: v + 1})
 	}
 	return s
-}
-
-func TestIndexForgetsStreamProducersToFit(t *testing.T) {
-	all := crowdedStream()
-	x := &fragment.Index{From: 1, To: 2, States: []fragment.LogState{{Log: 1, Attachment: 1, End: 1, Stream: all}}}
-	f, err := fragment.Decode(slices.Concat(encodeIndex(testChain.Cluster, testChain.Epoch, x, 400<<10).Parts...))
-	require.NoError(t, err)
-	kept := all.Producers[len(all.Producers)-8192:]
-	require.Equal(t, &fragment.StreamState{Version: all.Version, Producers: kept, Floor: kept[0].Version}, f.Directory.Index.States[0].Stream)
 }
 
 func TestFeedSplitsStreamAndKafkaProducers(t *testing.T) {

@@ -131,7 +131,7 @@ func (t *tally) clone() *tally {
 func (t *tally) encodedMax() int {
 	n := 32*t.slices + 16*len(t.rows)
 	for _, s := range t.states {
-		n += 48 + s.Stream.EncodedMax() + s.Kafka.EncodedMax() + s.Txns.EncodedMax() + s.RecordTimes.EncodedMax()
+		n += 48 + deletedBytesMax*len(s.Deleted) + s.Stream.EncodedMax() + s.Kafka.EncodedMax() + s.Txns.EncodedMax() + s.RecordTimes.EncodedMax()
 		for _, p := range s.Producers {
 			n += 48 + len(p.Name) + 24*len(p.Batches)
 		}

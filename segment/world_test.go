@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 )
 
 // store is a Store over a faulty one: creates go on until their ctx ends, as
@@ -191,10 +192,19 @@ func requireRoom(t testing.TB, w *Writer) {
 	require.Empty(t, w.unsettled)
 }
 
+// readIndex reads all of a stored index, and does not rebuild it.
+func readIndex(ctx context.Context, s Store, ref Ref) (*fragment.Index, error) {
+	x, err := indexstore.Open(ctx, s, indexstore.Ref(ref))
+	if err != nil {
+		return nil, err
+	}
+	return x.Read(ctx, s)
+}
+
 // requireSame checks that two indexes are the same, to the byte.
 func requireSame(t testing.TB, want, got *fragment.Index, what ...any) {
 	t.Helper()
-	a, b := encodeIndex(testChain.Cluster, 1, want, 1<<30), encodeIndex(testChain.Cluster, 1, got, 1<<30)
+	a, b := encodeIndex(testChain, want), encodeIndex(testChain, got)
 	if bytes.Equal(bytes.Join(a.Parts, nil), bytes.Join(b.Parts, nil)) {
 		return
 	}

@@ -73,7 +73,7 @@ func checkProducer(w *write) verdict {
 	case w.ifTail != 0 && w.ifTail != l.assigned:
 		w.err = &api.TailError{Want: w.ifTail, Tail: l.assigned}
 	default:
-		if w.err = l.producers.Admit(b.Producer()); w.err == nil {
+		if w.err = l.producers.AdmitBatch(b); w.err == nil {
 			return verdictStore
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -111,7 +112,7 @@ func (l *log) find(r api.OpenRequest, namedMax int) (*fragment.ProducerState, er
 		if n := p.NamedLen(); n >= namedMax {
 			return nil, &api.LimitError{What: "named producers of a log", Limit: uint64(namedMax), Value: uint64(n) + 1}
 		}
-		return &fragment.ProducerState{Name: r.Name}, nil
+		return &fragment.ProducerState{Name: r.Name}, p.AdmitBytes()
 	case r.ID == 0:
 		return nil, nil
 	case r.ID <= p.Dropped() || r.ID > p.Highest(l.attachment):
@@ -142,6 +143,9 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 			o.ID, o.Epoch, o.Last = p.ID, p.Epoch, p.Last
 			return o, 0, false, nil
 		}
+	}
+	if err == nil && old != nil && old.ID == 0 { // a new named one
+		err = l.admitProducer(c, indexstore.ProducerBytes(old))
 	}
 	switch {
 	case err != nil:

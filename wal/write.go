@@ -174,7 +174,13 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 		return decidedKeyless, nil
 	}
 	w.ack, w.err = api.Ack{}, nil
-	switch v := w.check(w); {
+	v := w.check(w)
+	if v == verdictStore {
+		if err := l.admitProducer(c, w.newProducerBytes()); err != nil {
+			v, w.err = verdictRefuse, err
+		}
+	}
+	switch {
 	case v == verdictStore:
 		return w.commit(c)
 	case v == verdictDefer:

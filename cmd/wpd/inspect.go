@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -175,6 +176,10 @@ type inspection struct {
 	checkpoint *checkpoint.ID // that the object belongs to; nil if it is no part of one
 	metadata   *fsm.State     // of that checkpoint; nil if it is damaged
 	err        error          // what is wrong; nil: it is whole
+
+	root   *indexstore.Root  // of an index that is stored in parts
+	isPart bool              // of such an index
+	blocks []*fragment.Index // of a part
 }
 
 type inspectedSlice struct {
@@ -199,6 +204,9 @@ func (in *inspection) decode(batches, entries bool) {
 		if err := json.Unmarshal(in.bytes, &in.own); err != nil {
 			in.err = &fragment.CorruptError{Object: in.Object, Reason: err.Error()}
 		}
+		return
+	}
+	if in.decodePart() {
 		return
 	}
 	in.x = fragment.Examine(in.bytes)
@@ -232,18 +240,28 @@ func (in *inspection) decode(batches, entries bool) {
 func (in *inspection) misplaced() error {
 	h := in.x.Head
 	wrong := &segment.MisplacedError{Object: in.Object, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
+	isIndex := h.Kind == fragment.KindIndex || h.Kind == fragment.KindRoot
+	var from, to uint64
+	var compacted bool
+	if isIndex {
+		x, err := in.storedIndex()
+		if err != nil {
+			return err
+		}
+		in.root = x.Root
+		from, to, compacted = x.Range()
+	}
 	if e, n, err := fragment.ParseChainKey(in.key); err == nil {
-		if h.Kind == fragment.KindIndex || h.Kind == fragment.KindPack || h.Epoch != e || h.N != n {
+		if isIndex || h.Kind == fragment.KindPack || h.Epoch != e || h.N != n {
 			return wrong
 		}
 	} else if e, id, err := fragment.ParsePackKey(in.key); err == nil {
-		isIndex := id.N == 0 && h.Kind == fragment.KindIndex && in.x.Directory.Index.Compacted
-		if h.Epoch != e || !isIndex && (h.Job() != id.Job || h.N != id.N) {
+		isCompactedIndex := id.N == 0 && compacted
+		if h.Epoch != e || !isCompactedIndex && (h.Job() != id.Job || h.N != id.N) {
 			return wrong
 		}
 	} else if strings.HasPrefix(in.key, "index/") {
-		x := in.x.Directory.Index
-		if h.Kind != fragment.KindIndex || fragment.IndexKey(h.Epoch, x.From, x.To, fragment.Checksum(in.bytes)) != in.key {
+		if !isIndex || fragment.IndexKey(h.Epoch, from, to, fragment.Checksum(in.bytes)) != in.key {
 			return wrong
 		}
 	}

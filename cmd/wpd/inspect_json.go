@@ -26,6 +26,8 @@ type inspectionJSON struct {
 	Directory any            `json:"directory,omitempty"`
 	Batches   []batchJSON    `json:"batches,omitempty"`
 	Metadata  any            `json:"metadata,omitempty"` // of a checkpoint
+	Root      []listedBlock  `json:"root,omitempty"`
+	Blocks    any            `json:"blocks,omitempty"` // of an index part
 }
 
 type checkJSON struct {
@@ -84,6 +86,10 @@ func (in *inspection) json() inspectionJSON {
 	}
 	if in.x.Directory != nil {
 		j.Directory = plain(reflect.ValueOf(*in.x.Directory))
+	}
+	j.Root = listedBlocks(in.root)
+	if in.isPart {
+		j.Kind, j.Blocks = "index part", plain(reflect.ValueOf(in.blocks))
 	}
 	for _, s := range in.batches {
 		for _, b := range s.batches {

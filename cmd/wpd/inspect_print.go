@@ -87,6 +87,13 @@ func (p *inspectPrinter) print(in *inspection) {
 	if d := in.x.Directory; d != nil {
 		p.directory(d)
 	}
+	if in.root != nil {
+		p.root(in.root)
+	}
+	if in.isPart {
+		p.field("kind", "index part")
+		p.blocks(in.blocks)
+	}
 	for _, s := range in.batches {
 		p.batches(s)
 	}
@@ -105,15 +112,15 @@ func what(k fragment.Kind, e fragment.Epoch, n uint64) string {
 	switch k {
 	case fragment.KindOpening:
 		return fmt.Sprintf("opening of chain %d", uint64(e))
-	case fragment.KindIndex:
-		return fmt.Sprintf("index of chain %d, up to object %d", uint64(e), n)
+	case fragment.KindIndex, fragment.KindRoot:
+		return fmt.Sprintf("%s of chain %d, up to object %d", k, uint64(e), n)
 	}
 	return fmt.Sprintf("%s %d of chain %d", k, n, uint64(e))
 }
 
 func (p *inspectPrinter) head(h *fragment.Head) {
 	p.field("kind", "%s", what(h.Kind, h.Epoch, h.N))
-	if h.Kind == fragment.KindIndex {
+	if h.Kind == fragment.KindIndex || h.Kind == fragment.KindRoot {
 		p.field("cluster", "%s", h.Cluster)
 		return // the rest is the same whoever writes it, and when
 	}
@@ -198,8 +205,11 @@ func after(from, to fragment.Micros) string {
 }
 
 func (p *inspectPrinter) states(of string, states []fragment.LogState) {
-	var logs, producers [][]string
+	var logs, producers, deleted [][]string
 	for _, s := range states {
+		for _, id := range s.Deleted {
+			deleted = append(deleted, []string{num(s.Log), dash(id)})
+		}
 		logs = append(logs, []string{num(s.Log), num(s.Attachment), num(s.End), timestamp(s.Time), dash(s.Dropped), num(uint32(len(s.Producers)))})
 		for _, x := range s.Producers {
 			remembered := "-"
@@ -211,6 +221,7 @@ func (p *inspectPrinter) states(of string, states []fragment.LogState) {
 	}
 	p.table("States"+of, []string{"log", "attachment", "end", "<last appended", "<producers forgotten up to", "producers"}, logs)
 	p.table("Producers"+of, []string{"log", "<id", "<name", "epoch", "last", "waits for", "<last appended", "<batches remembered"}, producers)
+	p.table("Deleted producers"+of, []string{"log", "<id"}, deleted)
 }
 
 // dash is a producer id, in its two halves.

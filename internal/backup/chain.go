@@ -3,13 +3,11 @@ package backup
 import (
 	"context"
 	"errors"
-	"slices"
 	"sort"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/chainmeta"
-	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -157,79 +155,4 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 		}
 	}
 	return nil
-}
-
-// copyIndex stores the index of the last of cuts and returns it. It is empty if it is lost.
-func (p *pass) copyIndex(ctx context.Context, have *inventory, cuts []segment.Cut) (*fragment.Index, error) {
-	ref := cuts[len(cuts)-1].Index
-	keys := []string{ref.Key}
-	if e, id, err := fragment.ParsePackKey(ref.Key); err == nil {
-		both := fragment.CompactedIndexKeys(e, id.Job)
-		keys = both[:]
-	}
-	var b []byte
-	var lacking []string
-	for _, key := range keys {
-		var there []byte
-		if have.keys[key] {
-			var err error
-			if there, err = read(ctx, p.Target, key); err != nil && !errs.Damaged(err) {
-				return nil, err
-			}
-		}
-		if matches(there, ref) {
-			b = there
-		} else {
-			lacking = append(lacking, key)
-		}
-	}
-	if b == nil {
-		var err error
-		if b, err = p.readIndex(ctx, have.epoch, cuts); errs.Damaged(err) {
-			return &fragment.Index{}, p.salvage(ctx, ref.Key, nil, err, nil)
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	f, err := fragment.Decode(b)
-	switch {
-	case err != nil:
-		return nil, fragment.At(err, ref.Key, 0)
-	case f.Directory.Index == nil:
-		return nil, &fragment.CorruptError{Object: ref.Key, Reason: "the metadata call it an index, but it is a " + f.Head.Kind.String()}
-	}
-	for _, key := range lacking {
-		if err := p.spawn(ctx, len(b), func() error { return p.store(ctx, key, b, have.keys[key]) }); err != nil {
-			return nil, err
-		}
-	}
-	return f.Directory.Index, nil
-}
-
-func matches(b []byte, ref segment.Ref) bool {
-	return uint64(len(b)) == ref.Size && fragment.Checksum(b) == ref.Checksum
-}
-
-// readIndex reads an index from the source. A damaged one is encoded again from its second
-// copy or from its fragments, which gives the same bytes.
-func (p *pass) readIndex(ctx context.Context, e fragment.Epoch, cuts []segment.Cut) ([]byte, error) {
-	ref, cluster := cuts[len(cuts)-1].Index, p.state.Cluster().ID
-	if b, err := read(ctx, p.Source, ref.Key); matches(b, ref) || err != nil && !errs.Damaged(err) {
-		return b, err
-	}
-	// Collection is the likely reason, and much cheaper to rule out than a rebuild.
-	if err := p.checkFresh(ctx); err != nil {
-		return nil, err
-	}
-	x, err := segment.ReadIndex(ctx, p.Source, segment.Chain{Cluster: cluster, Epoch: e}, cuts)
-	if err != nil {
-		return nil, err
-	}
-	o := fragment.Encode(fragment.Head{Kind: fragment.KindIndex, Epoch: e, N: x.To, Cluster: cluster}, &fragment.Directory{Index: x})
-	b := slices.Concat(o.Parts...)
-	if !matches(b, ref) {
-		return nil, &fragment.CorruptError{Object: ref.Key, Reason: "it is damaged or missing, and its fragments give another index"}
-	}
-	p.Logger.Warn("an index is damaged or missing in the cluster's bucket; the backup has rebuilt it", "object", ref.Key)
-	return b, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/collect"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -118,6 +119,12 @@ func (r *record) uncommitted(key string) bool {
 	}
 	if e, _, to, _, err := fragment.ParseIndexKey(key); err == nil {
 		return beyond(e, to)
+	}
+	if e, id, ok := indexstore.ParsePartKey(key); ok {
+		if id.Job.IsZero() {
+			return beyond(e, id.To)
+		}
+		return checkpoint.ID(id.Job).Compare(committed) > 0
 	}
 	if _, id, err := fragment.ParsePackKey(key); err == nil {
 		return checkpoint.ID(id.Job).Compare(committed) > 0

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -88,7 +89,7 @@ func listIndexes(ctx context.Context, store segment.Store, e fragment.Epoch) (al
 		}
 		if k, ok := parseIndexKey(e, key); ok {
 			all = append(all, k)
-		} else {
+		} else if _, _, isPart := indexstore.ParsePartKey(key); !isPart {
 			strays = append(strays, key)
 		}
 	}
@@ -215,7 +216,7 @@ func (c *chain) closing(ctx context.Context, b *Bucket, g *ledger) *fragment.Ind
 	last := g.losses[len(g.losses)-1]
 	if c.sealAt() > 0 {
 		if x, err := namedIndex(ctx, b.store, b.segment(c.epoch), segment.Ref(c.meta.Seal.Index)); err == nil {
-			return x
+			return x.Index
 		}
 	}
 	for _, k := range slices.Backward(c.indexes) {
@@ -223,29 +224,47 @@ func (c *chain) closing(ctx context.Context, b *Bucket, g *ledger) *fragment.Ind
 			continue
 		}
 		if x, _, err := readIndex(ctx, b.store, b.segment(c.epoch), k); err == nil {
-			return x
+			return x.Index
 		}
 	}
 	return nil
 }
 
-// readIndex reads an index object and checks it against its key.
-func readIndex(ctx context.Context, store segment.Store, c segment.Chain, k indexKey) (x *fragment.Index, size int64, err error) {
+// storedIndex is the rows and ends of an index, and its root if it has one.
+type storedIndex struct {
+	*fragment.Index
+	root *indexstore.Root
+}
+
+// readIndex reads an index and checks it against its key. size is that of the object at the key. If only
+// parts cannot be read, it returns the root with the error.
+func readIndex(ctx context.Context, store segment.Store, c segment.Chain, k indexKey) (x storedIndex, size int64, err error) {
 	b, size, err := store.ReadRange(ctx, k.key, 0, fragment.ObjectBytesMax+1)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read %s: %w", k.key, err)
+		return x, 0, fmt.Errorf("read %s: %w", k.key, err)
 	}
 	f, err := fragment.Decode(b)
 	if err != nil {
-		return nil, size, fragment.At(err, k.key, 0)
+		return x, size, fragment.At(err, k.key, 0)
 	}
-	x = f.Directory.Index
-	switch h := f.Head; {
-	case h.Kind != fragment.KindIndex || h.Epoch != c.Epoch || x.From != k.from || x.To != k.to ||
-		!c.Cluster.IsZero() && h.Cluster != c.Cluster:
-		return nil, size, &segment.MisplacedError{Object: k.key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
+	h := f.Head
+	misplaced := &segment.MisplacedError{Object: k.key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
+	if !isIndex(h.Kind) || h.Epoch != c.Epoch || !c.Cluster.IsZero() && h.Cluster != c.Cluster {
+		return x, size, misplaced
+	}
+	stored, err := indexstore.Of(f.Object)
+	if err != nil {
+		return x, size, fragment.At(err, k.key, 0)
+	}
+	switch from, to, _ := stored.Range(); {
+	case from != k.from || to != k.to:
+		return x, size, misplaced
 	case fragment.Checksum(b) != k.sum:
-		return nil, size, &fragment.CorruptError{Object: k.key, Reason: fmt.Sprintf("its key ends in the checksum of other bytes; these have %08x", fragment.Checksum(b))}
+		return x, size, &fragment.CorruptError{Object: k.key, Reason: fmt.Sprintf("its key ends in the checksum of other bytes; these have %08x", fragment.Checksum(b))}
 	}
-	return x, size, nil
+	x.root = stored.Root
+	x.Index, err = stored.ReadRows(ctx, store)
+	return x, size, err
 }
+
+func isIndex(k fragment.Kind) bool { return k == fragment.KindIndex || k == fragment.KindRoot }

@@ -7,9 +7,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 )
 
 // metadata is what a checkpoint, or a node, knows of chains and logs. It never changes.
@@ -127,7 +126,8 @@ func (c *chain) knownDurable() uint64 {
 	return c.meta.DurableHint
 }
 
-// compactedIndex reads the index of a compacted cut from either copy.
-func (b *Bucket) compactedIndex(ctx context.Context, e fragment.Epoch, cut fsm.Cut) (*fragment.Index, error) {
-	return segment.ReadIndex(ctx, b.store, b.segment(e), []segment.Cut{chainmeta.Cut(cut)})
+// compactedIndex reads the rows and ends of a compacted cut from either copy.
+func (b *Bucket) compactedIndex(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
+	x, _, err := indexstore.ReadRows(ctx, b.store, indexstore.Ref(cut.Index))
+	return x, err
 }

@@ -3,9 +3,11 @@ package offline
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -17,15 +19,46 @@ type CompactedPart struct {
 	Sure  func(ctx context.Context) (bool, error) // as in Part; nil: all must be there
 }
 
-// CheckIndex reads both copies of the cut's index, and returns a problem for each that is
-// damaged or missing. The index is nil if neither can be read. Errors: those of Sure; the store's.
+// CheckIndex reads both copies of the cut's index and of its parts, and returns a problem for each that is damaged or
+// missing. The index is nil if it cannot be read. If it is stored in parts, its states lack the producers.
+// Errors: those of Sure; the store's.
 func (p CompactedPart) CheckIndex(ctx context.Context, store segment.Store) (x *fragment.Index, found []Problem, err error) {
-	_, id, err := fragment.ParsePackKey(p.Cut.Index.Key)
+	return p.checkIndex(ctx, &partChecks{store: store, sure: p.Sure})
+}
+
+func (p CompactedPart) checkIndex(ctx context.Context, parts *partChecks) (*fragment.Index, []Problem, error) {
+	stored, found, err := p.checkCopies(ctx, parts.store)
+	if err != nil || stored == (indexstore.Index{}) {
+		return nil, found, err
+	}
+	if parts.count != nil {
+		for range 2 - len(found) {
+			parts.count(int64(p.Cut.Index.Size))
+		}
+	}
+	ofParts, err := parts.check(ctx, stored.Root)
 	if err != nil {
 		return nil, nil, err
 	}
+	var x *fragment.Index
+	lost, err := confirmed(ctx, p.Sure, func() (_ []Problem, err error) {
+		x, err = stored.ReadRows(ctx, parts.store)
+		return objectProblem(p.Cut.Index.Key, err)
+	})
+	for i := range lost {
+		lost[i].Detail += fmt.Sprintf("; a part of the index of objects [%d, %d) is lost, and with it the entries of its logs", p.Cut.From, p.Cut.To)
+	}
+	return x, slices.Concat(found, ofParts, lost), err
+}
+
+// checkCopies reads the two objects that the cut names. The index is zero if neither can be read.
+func (p CompactedPart) checkCopies(ctx context.Context, store segment.Store) (x indexstore.Index, found []Problem, err error) {
+	_, id, err := fragment.ParsePackKey(p.Cut.Index.Key)
+	if err != nil {
+		return x, nil, err
+	}
 	for _, key := range fragment.CompactedIndexKeys(p.Chain.Epoch, id.Job) {
-		problems, err := p.confirmed(ctx, func() ([]Problem, error) {
+		problems, err := confirmed(ctx, p.Sure, func() ([]Problem, error) {
 			good, err := p.readCopy(ctx, store, key)
 			if err == nil {
 				x = good
@@ -33,7 +66,7 @@ func (p CompactedPart) CheckIndex(ctx context.Context, store segment.Store) (x *
 			return objectProblem(key, err)
 		})
 		if err != nil {
-			return nil, nil, err
+			return x, nil, err
 		}
 		found = append(found, problems...)
 	}
@@ -47,23 +80,26 @@ func (p CompactedPart) CheckIndex(ctx context.Context, store segment.Store) (x *
 	return x, found, nil
 }
 
-func (p CompactedPart) readCopy(ctx context.Context, store segment.Store, key string) (*fragment.Index, error) {
+func (p CompactedPart) readCopy(ctx context.Context, store segment.Store, key string) (x indexstore.Index, err error) {
 	b, size, err := store.ReadRange(ctx, key, 0, fragment.ObjectBytesMax)
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", key, err)
+		return x, fmt.Errorf("read %s: %w", key, err)
 	}
 	if ref, sum := p.Cut.Index, fragment.Checksum(b); uint64(size) != ref.Size || sum != ref.Checksum {
-		return nil, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(
+		return x, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf(
 			"%d bytes with checksum %08x, the metadata say %d with %08x", size, sum, ref.Size, ref.Checksum)}
 	}
 	f, err := p.decode(key, b, fragment.KindIndex, fragment.ObjectID{N: p.Cut.To})
 	if err != nil {
-		return nil, err
+		return x, err
 	}
-	if x := f.Directory.Index; x.Compacted && x.From == p.Cut.From {
+	if x, err = indexstore.Of(f.Object); err != nil {
+		return x, fragment.At(err, key, 0)
+	}
+	if from, _, compacted := x.Range(); compacted && from == p.Cut.From {
 		return x, nil
 	}
-	return nil, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("is not a compacted index of objects [%d, %d)", p.Cut.From, p.Cut.To)}
+	return x, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("is not a compacted index of objects [%d, %d)", p.Cut.From, p.Cut.To)}
 }
 
 // Check reads every byte of x.Objects[from:], one object at a time, and checks them against the rows of x, the cut's
@@ -89,7 +125,7 @@ func (p CompactedPart) Check(ctx context.Context, store segment.Store, x *fragme
 	}
 	for next = from; next < len(x.Objects); next++ {
 		id := x.Objects[next].ID
-		problems, err := p.confirmed(ctx, func() ([]Problem, error) { return p.checkObject(ctx, store, id, rows[id]) })
+		problems, err := confirmed(ctx, p.Sure, func() ([]Problem, error) { return p.checkObject(ctx, store, id, rows[id]) })
 		if err != nil {
 			return found, next, fmt.Errorf("check %s: %w", id.Key(p.Chain.Epoch), err)
 		}
@@ -143,7 +179,9 @@ func (p CompactedPart) decode(key string, b []byte, kind fragment.Kind, id fragm
 	if err != nil {
 		return f, fragment.At(err, key, 0)
 	}
-	if h := f.Head; h.Kind != kind || h.Epoch != p.Chain.Epoch || h.N != id.N || h.Job() != id.Job || !p.Chain.Cluster.IsZero() && h.Cluster != p.Chain.Cluster {
+	h := f.Head
+	sameKind := h.Kind == kind || isIndex(h.Kind) && isIndex(kind)
+	if !sameKind || h.Epoch != p.Chain.Epoch || h.N != id.N || h.Job() != id.Job || !p.Chain.Cluster.IsZero() && h.Cluster != p.Chain.Cluster {
 		return f, &segment.MisplacedError{Object: key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
 	}
 	return f, nil
@@ -151,12 +189,12 @@ func (p CompactedPart) decode(key string, b []byte, kind fragment.Kind, id fragm
 
 // confirmed returns the problems of an object only if it must still be there, and a second
 // read finds them too.
-func (p CompactedPart) confirmed(ctx context.Context, check func() ([]Problem, error)) ([]Problem, error) {
+func confirmed(ctx context.Context, sure func(context.Context) (bool, error), check func() ([]Problem, error)) ([]Problem, error) {
 	found, err := check()
-	if found == nil || err != nil || p.Sure == nil {
+	if found == nil || err != nil || sure == nil {
 		return found, err
 	}
-	if must, err := p.Sure(ctx); !must || err != nil {
+	if must, err := sure(ctx); !must || err != nil {
 		return nil, err
 	}
 	return check()

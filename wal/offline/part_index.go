@@ -13,13 +13,17 @@ import (
 
 // CheckIndex reads the index object that ref names, and checks it against ref. If it is damaged, missing or a different
 // one, it returns a problem. sure is as in Part; if the index need not exist any more, both index and problem are nil.
+// Of an index that is stored in parts, it checks both copies of each, and returns the states without producers.
 // Errors: those of sure; the store's.
 func CheckIndex(ctx context.Context, store segment.Store, c segment.Chain, ref segment.Ref, sure func(ctx context.Context) (bool, error)) (*fragment.Index, *Problem, error) {
 	for again := false; ; again = true {
 		x, err := namedIndex(ctx, store, c, ref)
 		switch damaged := errs.Damaged(err) || isNewer(err); {
-		case err == nil || !damaged:
-			return x, nil, err
+		case err == nil:
+			problem, err := firstPartProblem(ctx, store, x, sure)
+			return x.Index, problem, err
+		case !damaged:
+			return nil, nil, err
 		case again:
 			return nil, &Problem{Kind: kindOf(err), Object: ref.Key, Detail: reason(err) + "; it is an index: it is rebuilt from its chain, as long as the chain is intact"}, nil
 		}
@@ -29,10 +33,21 @@ func CheckIndex(ctx context.Context, store segment.Store, c segment.Chain, ref s
 	}
 }
 
-func namedIndex(ctx context.Context, store segment.Store, c segment.Chain, ref segment.Ref) (*fragment.Index, error) {
+func firstPartProblem(ctx context.Context, store segment.Store, x storedIndex, sure func(ctx context.Context) (bool, error)) (*Problem, error) {
+	found, err := (&partChecks{store: store, sure: sure}).check(ctx, x.root)
+	if len(found) == 0 {
+		return nil, err
+	}
+	if more := len(found) - 1; more > 0 {
+		found[0].Detail += fmt.Sprintf("; wpd verify lists %d more such copies", more)
+	}
+	return &found[0], nil
+}
+
+func namedIndex(ctx context.Context, store segment.Store, c segment.Chain, ref segment.Ref) (storedIndex, error) {
 	k, ok := parseIndexKey(c.Epoch, ref.Key)
 	if !ok || k.sum != ref.Checksum {
-		return nil, &fragment.CorruptError{Object: ref.Key, Reason: fmt.Sprintf("the metadata name it as an index of chain %d with checksum %08x", uint64(c.Epoch), ref.Checksum)}
+		return storedIndex{}, &fragment.CorruptError{Object: ref.Key, Reason: fmt.Sprintf("the metadata name it as an index of chain %d with checksum %08x", uint64(c.Epoch), ref.Checksum)}
 	}
 	x, size, err := readIndex(ctx, store, c, k)
 	if err == nil && uint64(size) != ref.Size {

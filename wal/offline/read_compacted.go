@@ -37,7 +37,7 @@ func (r *reading) firstCut(ctx context.Context, st *position) int {
 		if !cuts[i].Compacted() {
 			return true
 		}
-		x, err := r.bucket.compactedIndex(ctx, r.chain.epoch, cuts[i])
+		x, err := r.bucket.compactedIndex(ctx, cuts[i])
 		if err != nil {
 			return true
 		}
@@ -48,7 +48,7 @@ func (r *reading) firstCut(ctx context.Context, st *position) int {
 
 // compacted reads an attachment's rows of one compacted cut.
 func (r *reading) compacted(ctx context.Context, g *ledger, st *position, cut fsm.Cut) error {
-	x, err := r.bucket.compactedIndex(ctx, r.chain.epoch, cut)
+	x, err := r.bucket.compactedIndex(ctx, cut)
 	if errs.Damaged(err) {
 		g.losses = append(g.losses, cutLoss(cut, err))
 		return nil

@@ -63,7 +63,7 @@ func (s *surveyor) seed(ctx context.Context, b *Bucket, c *chain, g *ledger) err
 		return nil
 	}
 	cut := c.cuts[len(c.cuts)-1]
-	x, err := b.compactedIndex(ctx, c.epoch, cut)
+	x, err := b.compactedIndex(ctx, cut)
 	if errs.Damaged(err) {
 		s.unseeded = cutLoss(cut, err)
 		return nil

@@ -19,6 +19,7 @@ type chainCheck struct {
 	g       *ledger
 	sums    segment.SumCheck
 	indexes *indexChecks
+	parts   *partChecks    // see partChecks
 	next    uint64         // the first object after the opening that is not verified yet
 	opened  bool           // the opening is verified
 	at      string         // key of the object being checked

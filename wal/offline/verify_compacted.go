@@ -46,6 +46,7 @@ func (cc *chainCheck) compacted(ctx context.Context, cut fsm.Cut) error {
 	}
 	if err != nil {
 		*cc.r = before
+		cc.parts = nil
 		return err
 	}
 	cc.at, cc.next, cc.sums = cut.Index.Key, cut.To, segment.SumCheck{}
@@ -60,13 +61,10 @@ var errIndexLost = errors.New("neither copy of this compacted index can be read"
 // compactedIndexes checks both copies of a compacted index. If neither can be read, it
 // enters the cut as lost and returns nil.
 func (cc *chainCheck) compactedIndexes(ctx context.Context, cut fsm.Cut) (*fragment.Index, error) {
-	p := CompactedPart{Chain: cc.segment(cc.c.epoch), Cut: chainmeta.Cut(cut), Sure: func(ctx context.Context) (bool, error) { return true, cc.checkFresh(ctx) }}
-	x, problems, err := p.CheckIndex(ctx, cc.store)
+	p := CompactedPart{Chain: cc.segment(cc.c.epoch), Cut: chainmeta.Cut(cut), Sure: cc.mustExist}
+	x, problems, err := p.checkIndex(ctx, cc.partChecks())
 	if err != nil {
 		return nil, err
-	}
-	for range 2 - len(problems) {
-		cc.count(int64(cut.Index.Size))
 	}
 	for _, p := range problems {
 		cc.r.problem(p)
@@ -77,6 +75,16 @@ func (cc *chainCheck) compactedIndexes(ctx context.Context, cut fsm.Cut) (*fragm
 		cc.g.all, cc.g.losses = append(cc.g.all, l), append(cc.g.losses, l)
 	}
 	return x, nil
+}
+
+// mustExist is Part.Sure for objects that the verifier's metadata name.
+func (cc *chainCheck) mustExist(ctx context.Context) (bool, error) { return true, cc.checkFresh(ctx) }
+
+func (cc *chainCheck) partChecks() *partChecks {
+	if cc.parts == nil {
+		cc.parts = &partChecks{store: cc.store, sure: cc.mustExist, count: cc.count}
+	}
+	return cc.parts
 }
 
 // positionRow is a row of a compacted index, with the position of its attachment.

@@ -46,6 +46,9 @@ func (k *indexChecks) begin(ctx context.Context, n uint64) error {
 		k.waiting = k.waiting[1:]
 		x, size, err := readIndex(ctx, k.cc.store, k.cc.segment(k.cc.c.epoch), key)
 		k.read[key.key] = true
+		if err := k.parts(ctx, x); err != nil {
+			return err
+		}
 		if err != nil {
 			if err := k.unreadable(ctx, key.key, err); err != nil {
 				return err
@@ -54,7 +57,7 @@ func (k *indexChecks) begin(ctx context.Context, n uint64) error {
 			continue
 		}
 		k.cc.count(size)
-		c := &indexCheck{key: key, x: x, rows: make(map[fragment.Attachment]*indexRows)}
+		c := &indexCheck{key: key, x: x.Index, rows: make(map[fragment.Attachment]*indexRows)}
 		for _, l := range x.Logs {
 			c.rows[l.Attachment] = &indexRows{l.Log, l.Rows}
 		}
@@ -65,6 +68,15 @@ func (k *indexChecks) begin(ctx context.Context, n uint64) error {
 		k.active = append(k.active, c)
 	}
 	return nil
+}
+
+// parts reports the copies of an index's parts that cannot be read.
+func (k *indexChecks) parts(ctx context.Context, x storedIndex) error {
+	problems, err := k.cc.partChecks().check(ctx, x.root)
+	for _, p := range problems {
+		k.cc.r.problem(p)
+	}
+	return err
 }
 
 // unreadable reports an index that could not be read, unless the store or a collection is the cause.
@@ -91,7 +103,12 @@ func (k *indexChecks) named(ctx context.Context) (final *fragment.Index, err err
 		if final = nil; cut.Index.Key == "" || cut.Compacted() || k.read[cut.Index.Key] {
 			continue
 		}
-		if final, err = namedIndex(ctx, k.cc.store, k.cc.segment(c.epoch), segment.Ref(cut.Index)); err == nil {
+		x, err := namedIndex(ctx, k.cc.store, k.cc.segment(c.epoch), segment.Ref(cut.Index))
+		if err := k.parts(ctx, x); err != nil {
+			return nil, err
+		}
+		if err == nil {
+			final = x.Index
 			k.cc.count(int64(cut.Index.Size))
 		} else if err := k.unreadable(ctx, cut.Index.Key, err); err != nil {
 			return nil, err

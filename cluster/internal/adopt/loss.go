@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -134,7 +135,7 @@ func (a *adoption) whole(ctx context.Context, c *fsm.Chain, there inventory) (bo
 			}
 			continue
 		}
-		x, err := CompactedIndex(ctx, a.in.Bucket, a.in.Cluster, c.Epoch, cut)
+		x, err := CompactedIndex(ctx, a.in.Bucket, cut)
 		if errs.Damaged(err) {
 			return false, nil
 		}
@@ -145,9 +146,10 @@ func (a *adoption) whole(ctx context.Context, c *fsm.Chain, there inventory) (bo
 	return true, nil
 }
 
-// CompactedIndex reads the index of a compacted cut of chain e.
-func CompactedIndex(ctx context.Context, bucket segment.Store, cluster fragment.ClusterID, e fragment.Epoch, cut fsm.Cut) (*fragment.Index, error) {
-	return segment.ReadIndex(ctx, bucket, segment.Chain{Cluster: cluster, Epoch: e}, []segment.Cut{chainmeta.Cut(cut)})
+// CompactedIndex reads the rows and ends of a compacted cut.
+func CompactedIndex(ctx context.Context, bucket segment.Store, cut fsm.Cut) (*fragment.Index, error) {
+	x, _, err := indexstore.ReadRows(ctx, bucket, indexstore.Ref(cut.Index))
+	return x, err
 }
 
 func (a *adoption) view(c *fsm.Chain) segment.View {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -20,10 +21,11 @@ const (
 )
 
 // Collector sweeps one bucket repeatedly, and remembers enough that a sweep's requests follow what
-// has changed. What it remembers only ever keeps objects: each deletion rests on reads of the same
-// sweep. The zero value is ready. One sweep may run at a time.
+// has changed. What it remembers never condemns a fragment or a pack: each such deletion rests on reads of
+// the same sweep. The zero value is ready. One sweep may run at a time.
 type Collector struct {
 	needed map[fsm.Ref][]fragment.ObjectID // by compacted index: the objects that it keeps
+	parts  map[fsm.Ref][]indexstore.PartID // by any index
 	gaps   sync.Map                        // keys of gaps and seals that a state showed to be dead
 
 	swept     map[fragment.Epoch]chainMark // at the last sweep without errors
@@ -58,11 +60,12 @@ func (c *Collector) done(f *finder) {
 	named := make(map[fsm.Ref]bool)
 	for x := range f.state.Chains() {
 		c.swept[x.Epoch] = markOf(x)
-		for _, cut := range x.Cuts {
-			named[cut.Index] = true
+		for _, ref := range indexesOf(x) {
+			named[ref] = true
 		}
 	}
 	maps.DeleteFunc(c.needed, func(ref fsm.Ref, _ []fragment.ObjectID) bool { return !named[ref] })
+	maps.DeleteFunc(c.parts, func(ref fsm.Ref, _ []indexstore.PartID) bool { return !named[ref] })
 	if f.all {
 		c.listedAll, c.keys = time.Now(), f.keys
 	}

@@ -14,9 +14,9 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -70,6 +70,9 @@ type finder struct {
 	loaded scope                      // what kept is about
 	kept   map[fragment.ObjectID]bool // nil: an index is lost, so all is kept
 	fresh  bool                       // kept comes from indexes in read
+
+	partsOf    fragment.Epoch             // the chain that namedParts is about
+	namedParts map[indexstore.PartID]bool // nil: a root is lost, so all are kept
 }
 
 type listing struct {
@@ -95,6 +98,7 @@ func (f *finder) garbage(ctx context.Context) iter.Seq2[Object, error] {
 	f.read = make(map[fsm.Ref]bool)
 	if f.needed == nil {
 		f.needed = make(map[fsm.Ref][]fragment.ObjectID)
+		f.parts = make(map[fsm.Ref][]indexstore.PartID)
 	}
 	return func(yield func(Object, error) bool) {
 		for _, l := range f.listings() {
@@ -149,7 +153,10 @@ func cutAt(c *fsm.Chain, n uint64) int {
 
 // index judges the index of a cut, a merge or a seal. One that the metadata do not name may
 // yet be committed, unless its range is compacted.
-func (f *finder) index(_ context.Context, key string) (Reason, error) {
+func (f *finder) index(ctx context.Context, key string) (Reason, error) {
+	if e, id, ok := indexstore.ParsePartKey(key); ok {
+		return f.part(ctx, e, id)
+	}
 	e, from, to, _, err := fragment.ParseIndexKey(key)
 	c, known := f.state.Chain(e)
 	switch {
@@ -170,8 +177,8 @@ func (f *finder) index(_ context.Context, key string) (Reason, error) {
 func (f *finder) pack(ctx context.Context, key string) (Reason, error) {
 	e, id, err := fragment.ParsePackKey(key)
 	c, known := f.state.Chain(e)
-	switch newest := fragment.Job(checkpoint.Of(f.state)); {
-	case err != nil || !known || id.Job.Compare(newest) > 0 || id.Job == c.Compaction.Job:
+	switch {
+	case err != nil || !known || f.unfinished(c, id.Job):
 		return "", nil
 	case c.Retired:
 		return Retired, nil
@@ -236,16 +243,11 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) error {
 	if err != nil {
 		return err
 	}
-	chain := segment.Chain{Cluster: f.state.Cluster().ID, Epoch: e}
-	x, err := segment.ReadIndex(ctx, f.store, chain, []segment.Cut{chainmeta.Cut(c)})
+	x, root, err := indexstore.ReadRows(ctx, f.store, indexstore.Ref(c.Index))
 	if err != nil {
-		if !errs.Damaged(err) {
-			if f.unread++; f.unread >= unreadIndexesMax || ctx.Err() != nil {
-				return err
-			}
-		}
-		return &IndexError{fmt.Errorf("objects [%d, %d) of chain %d are not collected: %w", c.From, c.To, uint64(e), err)}
+		return f.unreadIndex(ctx, err, fmt.Sprintf("objects [%d, %d) of chain %d", c.From, c.To, uint64(e)))
 	}
+	f.noteRoot(c.Index, root)
 	ids := append(make([]fragment.ObjectID, 0, 1+len(x.Objects)), index)
 	for _, o := range x.Objects {
 		ids = append(ids, o.ID)
@@ -258,6 +260,16 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) error {
 			}
 		}
 	}
-	f.needed[c.Index], f.read[c.Index], f.unread = ids, true, 0
+	f.needed[c.Index], f.read[c.Index] = ids, true
 	return nil
+}
+
+// unreadIndex returns an *IndexError about some objects, or err itself once the store seems to be down.
+func (f *finder) unreadIndex(ctx context.Context, err error, objects string) error {
+	if !errs.Damaged(err) {
+		if f.unread++; f.unread >= unreadIndexesMax || ctx.Err() != nil {
+			return err
+		}
+	}
+	return &IndexError{fmt.Errorf("%s are not collected: %w", objects, err)}
 }

@@ -193,7 +193,7 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		if err := p.wait(ctx, int(cut.Index.Size)); err != nil {
 			return nil, err
 		}
-		x, err := segment.ReadIndex(ctx, p.cfg.Store, segment.Chain{Cluster: cluster, Epoch: chain.Epoch, Window: uint64(chain.Window)}, cuts[:i+1])
+		x, err := readIndex(ctx, p.cfg.Store, segment.Chain{Cluster: cluster, Epoch: chain.Epoch, Window: uint64(chain.Window)}, cuts[:i+1])
 		switch {
 		case errs.Damaged(err) && r != nil:
 			r.full = true
@@ -209,8 +209,8 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		case r == nil:
 			r = newRun(cluster, chain, cut)
 		}
-		needs := needsOf(p.cfg.Meta.View, x)
-		p.note(x, needs)
+		needs := needsOf(p.cfg.Meta.View, x.Index)
+		p.note(x.Index, needs)
 		if !r.add(cut, x, needs) {
 			break
 		}

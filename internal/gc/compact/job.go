@@ -25,6 +25,7 @@ type job struct {
 	stays   []*stay   // in the order of the packs
 	chosen  []*object // to be copied
 	scratch scratch
+	split   bool // large indexes are stored in parts
 }
 
 // compact does what the policy asks for on a run. more says that it committed a job and left
@@ -33,7 +34,10 @@ type job struct {
 // The inputs are read before the job begins, so a run that gains nothing writes nothing.
 func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 	j := &job{pass: p, run: r}
-	p.cfg.Meta.View(func(s *fsm.State) { j.policy = newPolicy(s, r, p.eager) })
+	p.cfg.Meta.View(func(s *fsm.State) {
+		j.policy = newPolicy(s, r, p.eager)
+		j.split = s.Require(fsm.LevelSplitIndexes) == nil
+	})
 	dir, budget := p.scratchSpace()
 	dropped, left := j.choose(budget)
 	if j.scratch, err = newScratch(dir, j.layOut()); err != nil {
@@ -43,7 +47,9 @@ func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
 	if err := j.read(ctx); err != nil {
 		return false, err
 	}
-	if r.compacted && r.cuts == 1 && !dropped && !slices.ContainsFunc(j.chosen, func(o *object) bool { return o.copied }) {
+	copied := slices.ContainsFunc(j.chosen, func(o *object) bool { return o.copied })
+	frees := dropped || copied || j.dropsStateParts()
+	if r.compacted && r.cuts == 1 && !frees {
 		return left, nil // those that were read are now known as futile
 	}
 	began, err := p.cfg.Meta.Propose(ctx, fsm.NewBeginCompaction(p.epoch, r.from, r.to, r.chain.Compaction.Version))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -29,6 +30,8 @@ type run struct {
 	stays   map[stayKey]*stay
 	objects map[fragment.ObjectID]*object
 	states  []fragment.LogState // at to
+	// stateParts have the producers at to, if states lack them.
+	stateParts []indexstore.Part
 
 	rows        int
 	bytes, live uint64          // of all objects
@@ -70,7 +73,7 @@ func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *ru
 
 // add takes in the next cut, whose index is x. It reports false, and marks the run as full,
 // if the cut does not fit.
-func (r *run) add(cut segment.Cut, x *fragment.Index, needs []need) bool {
+func (r *run) add(cut segment.Cut, x cutIndex, needs []need) bool {
 	rows := 0
 	for i, l := range x.Logs {
 		if x.Compacted {
@@ -83,6 +86,7 @@ func (r *run) add(cut segment.Cut, x *fragment.Index, needs []need) bool {
 		return false
 	}
 	r.cuts, r.rows, r.to, r.states = r.cuts+1, r.rows+rows, cut.To, x.States
+	r.stateParts = x.root.StateParts()
 	for _, o := range x.Objects {
 		r.object(o.ID).bytes = uint64(o.Bytes)
 		r.bytes += uint64(o.Bytes)

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -66,11 +67,15 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 		return nil
 	}
 	c := &chainSurvey{Survey: s, chain: chain, id: segment.Chain{Cluster: s.State.Cluster().ID, Epoch: chain.Epoch, Window: uint64(chain.Window)}}
+	c.parts = make(map[indexstore.PartID]partFate)
 	cuts := chain.Cuts // a whole cycle has the writer cut again, so the last cut counts too
 	if chain.State == fsm.ChainSealed {
 		cuts = chain.Compactable()
 		// The seal's index stays, whatever becomes of its rows.
 		if err := s.Visit(Forecast{Key: chain.Seal.Index.Key, Bytes: chain.Seal.Index.Size}); err != nil {
+			return err
+		}
+		if err := c.noteSeal(ctx); err != nil {
 			return err
 		}
 	}
@@ -84,7 +89,10 @@ func (s *Survey) Chain(ctx context.Context, chain *fsm.Chain) error {
 	if err := c.round(ctx, false); err != nil {
 		return err
 	}
-	if err := c.round(ctx, true); err != nil || len(c.fresh) == 0 {
+	if err := c.round(ctx, true); err != nil {
+		return err
+	}
+	if err := c.visitParts(); err != nil || len(c.fresh) == 0 {
 		return err
 	}
 	return c.unnamedIndexes(ctx)
@@ -98,11 +106,13 @@ type chainSurvey struct {
 
 	run     *run
 	indexes []segment.Cut                 // of the run
+	roots   []*indexstore.Root            // of those that are split
 	slices  map[fragment.ObjectID][]Slice // of the run
 	rows    int                           // in slices
 
 	fresh  []segment.Run // the ranges of the runs of new cuts
 	copied uint64        // from those runs
+	parts  map[indexstore.PartID]partFate
 }
 
 // uncut surveys the fragments behind the last cut of an unsealed chain, up to the first hole.
@@ -126,7 +136,7 @@ func (c *chainSurvey) uncut(ctx context.Context) error {
 		if !ok || f.applied > c.Applied {
 			break
 		}
-		if err := c.add(segment.Cut{From: from, To: from + 1}, &fragment.Index{From: from, To: from + 1, Logs: f.logs}); err != nil {
+		if err := c.add(segment.Cut{From: from, To: from + 1}, cutIndex{Index: &fragment.Index{From: from, To: from + 1, Logs: f.logs}}); err != nil {
 			return err
 		}
 	}
@@ -151,7 +161,7 @@ func (c *chainSurvey) uncut(ctx context.Context) error {
 			}}})
 		}
 		c.Uncut.put(chainObject{c.id.Epoch, o.N}, uncutFragment{o.Head.Applied, x.Logs})
-		if err := c.add(segment.Cut{From: x.From, To: x.To}, x); err != nil {
+		if err := c.add(segment.Cut{From: x.From, To: x.To}, cutIndex{Index: x}); err != nil {
 			return err
 		}
 	}
@@ -164,7 +174,7 @@ func (c *chainSurvey) round(ctx context.Context, compacted bool) error {
 		if cut.Compacted() != compacted {
 			continue
 		}
-		x, err := segment.ReadIndex(ctx, c.Store, c.id, c.cuts[:i+1])
+		x, err := readIndex(ctx, c.Store, c.id, c.cuts[:i+1])
 		switch {
 		case errs.Damaged(err):
 			c.Damaged(fmt.Errorf("objects [%d, %d) of chain %d: %w", cut.From, cut.To, uint64(c.id.Epoch), err))
@@ -173,6 +183,7 @@ func (c *chainSurvey) round(ctx context.Context, compacted bool) error {
 			return err
 		case c.chain.State != fsm.ChainSealed && i == len(c.cuts)-1 && len(c.fresh) == 0 && len(x.Logs) == 0:
 			// The writer does not cut again behind a last cut that has no entries.
+			c.noteParts(x.root.Parts(), true)
 			err = c.Visit(Forecast{Key: cut.Index.Key, Bytes: cut.Index.Size})
 		default:
 			err = c.add(cut, x)
@@ -199,8 +210,8 @@ func (c *chainSurvey) unnamedIndexes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		_, from, to, _, err := fragment.ParseIndexKey(key)
-		if err != nil || named[key] || overlap(c.fresh, from, to) == 0 || overlap(compacted, from, to) < to-from {
+		from, to, unnamed := c.unnamed(key)
+		if !unnamed || named[key] || overlap(c.fresh, from, to) == 0 || overlap(compacted, from, to) < to-from {
 			continue
 		}
 		if err := c.Visit(Forecast{Key: key, Fate: Replaced}); err != nil {
@@ -222,8 +233,8 @@ func overlap(ranges []segment.Run, from, to uint64) (n uint64) {
 
 // add takes a cut into the run, or begins a new run with it. A job holds no dead rows, but a
 // survey does, so they count towards the size of a run here.
-func (c *chainSurvey) add(cut segment.Cut, x *fragment.Index) error {
-	needs := needsOf(func(f func(*fsm.State)) { f(c.State) }, x)
+func (c *chainSurvey) add(cut segment.Cut, x cutIndex) error {
+	needs := needsOf(func(f func(*fsm.State)) { f(c.State) }, x.Index)
 	if c.run == nil || c.run.to != cut.From || c.rows > 2*runRowsMax || !c.run.add(cut, x, needs) {
 		if err := c.flush(); err != nil {
 			return err
@@ -233,6 +244,9 @@ func (c *chainSurvey) add(cut segment.Cut, x *fragment.Index) error {
 	}
 	if cut.Index.Key != "" && cut.Index.Key != c.chain.Seal.Index.Key {
 		c.indexes = append(c.indexes, cut)
+	}
+	if x.root != nil {
+		c.roots = append(c.roots, x.root)
 	}
 	for i, l := range x.Logs {
 		for _, row := range l.Rows {
@@ -283,6 +297,7 @@ func (c *chainSurvey) flush() error {
 			return err
 		}
 	}
+	c.noteRoots(rewritten)
 	return c.visitIndexes(indexes, rewritten)
 }
 
@@ -308,12 +323,7 @@ func (c *chainSurvey) visitIndexes(cuts []segment.Cut, rewritten bool) error {
 		fate = Replaced
 	}
 	for _, cut := range cuts {
-		keys := []string{cut.Index.Key}
-		if e, id, err := fragment.ParsePackKey(cut.Index.Key); err == nil {
-			both := fragment.CompactedIndexKeys(e, id.Job)
-			keys = both[:]
-		}
-		for _, key := range keys {
+		for _, key := range indexstore.Ref(cut.Index).Keys() {
 			if err := c.Visit(Forecast{Key: key, Fate: fate, Bytes: cut.Index.Size}); err != nil {
 				return err
 			}

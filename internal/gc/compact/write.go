@@ -101,8 +101,8 @@ func (w *packWriter) flush(ctx context.Context) error {
 	return nil
 }
 
-// index carries the states over unchanged, those of deleted logs too. A missing state would
-// be taken for an extent that was never written, and sealers must all start from the same.
+// index has a state for each log that the run's last index has one for, deleted logs too. A missing state
+// would be taken for an extent that was never written, and sealers must all start from the same.
 func (w *packWriter) index() *fragment.Index {
 	x := &fragment.Index{From: w.run.from, To: w.run.to, Compacted: true, States: w.run.states, Objects: w.objects}
 	slices.SortFunc(x.Objects, func(a, b fragment.IndexObject) int { return a.ID.Compare(b.ID) })
@@ -114,22 +114,6 @@ func (w *packWriter) index() *fragment.Index {
 		return cmp.Or(cmp.Compare(a.Log, b.Log), cmp.Compare(a.Attachment, b.Attachment))
 	})
 	return x
-}
-
-// writeIndex stores both copies of the index, after it has made sure that they decode: the
-// fragments that the index replaces will be deleted.
-func (j *job) writeIndex(ctx context.Context, x *fragment.Index) (fsm.Ref, error) {
-	keys := fragment.CompactedIndexKeys(j.epoch, j.id)
-	o := fragment.Encode(fragment.Head{Kind: fragment.KindIndex, Epoch: j.epoch, N: x.To, Cluster: j.run.cluster}, &fragment.Directory{Index: x})
-	if _, err := fragment.Decode(slices.Concat(o.Parts...)); err != nil {
-		return fsm.Ref{}, fmt.Errorf("encode %s: %w", keys[0], err)
-	}
-	for _, key := range keys {
-		if err := j.create(ctx, key, o); err != nil {
-			return fsm.Ref{}, err
-		}
-	}
-	return fsm.Ref{Key: keys[0], Size: uint64(o.Size), Checksum: fragment.Checksum(o.Parts...)}, nil
 }
 
 func (j *job) create(ctx context.Context, key string, o fragment.Object) error {

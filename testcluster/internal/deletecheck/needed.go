@@ -2,13 +2,13 @@ package deletecheck
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/indexstore"
 )
 
 // object is what is about to be deleted.
@@ -17,7 +17,8 @@ type object struct {
 	epoch   fragment.Epoch // 0: it belongs to no chain
 	inChain bool           // it lies under chains/
 	n       uint64         // its number there
-	job     fragment.Job   // that wrote it, if it lies under packs/
+	job     fragment.Job   // that wrote it, if it lies under packs/ or is a part
+	isPart  bool           // of an index
 	// permanent says that it is not a readable fragment, and the first object under its key.
 	// A slow sealer may put a false seal or gap where a fragment was collected.
 	permanent bool
@@ -37,6 +38,8 @@ func describe(key string, body []byte, deletedBefore bool) object {
 		o.epoch, o.job = e, id.Job
 	} else if e, _, _, _, err := fragment.ParseIndexKey(key); err == nil {
 		o.epoch = e
+	} else if e, id, ok := indexstore.ParsePartKey(key); ok {
+		o.epoch, o.job, o.isPart = e, id.Job, true
 	}
 	return o
 }
@@ -101,14 +104,33 @@ func (s *Store) neededIn(ctx context.Context, v view, o object) (string, error) 
 			return "it lies in no compacted cut", nil
 		}
 		cuts = cuts[i : i+1]
-	case o.key == c.Seal.Index.Key || slices.ContainsFunc(cuts, func(x fsm.Cut) bool { return slices.Contains(copies(x.Index), o.key) }):
+	case o.key == c.Seal.Index.Key || slices.ContainsFunc(cuts, func(x fsm.Cut) bool { return slices.Contains(indexstore.Ref(x.Index).Keys(), o.key) }):
 		return "it is the index of a cut or of the seal", nil
 	case !o.job.IsZero() && (o.job == c.Compaction.Job || o.job.Compare(fragment.Job(v.id)) > 0):
 		return "its compaction has not ended", nil
+	case o.isPart:
+		return s.listedBy(ctx, append(slices.Clip(c.Cuts), fsm.Cut{Index: c.Seal.Index}), o)
 	case !o.inChain && o.job.IsZero():
 		return "", nil // an index that nothing names
 	}
 	return s.neededBy(ctx, cuts, v.live, o)
+}
+
+// listedBy returns which root of cuts has a part, or "".
+func (s *Store) listedBy(ctx context.Context, cuts []fsm.Cut, o object) (string, error) {
+	for _, c := range cuts {
+		if c.Index.Key == "" {
+			continue
+		}
+		x, err := s.index(ctx, c.Index, o.epoch)
+		if err != nil {
+			return "", err
+		}
+		if x.objects[o.key] {
+			return fmt.Sprintf("root %s has it", c.Index.Key), nil
+		}
+	}
+	return "", nil
 }
 
 // neededBy returns why the indexes of cuts need an object that holds live, or "".
@@ -146,37 +168,20 @@ type index struct {
 	spans   map[fragment.LogID][]span // in order; adjacent ones are joined
 }
 
-// copies returns the keys under which an index is stored.
-func copies(ref fsm.Ref) []string {
-	e, id, err := fragment.ParsePackKey(ref.Key)
-	if err != nil {
-		return []string{ref.Key}
-	}
-	keys := fragment.CompactedIndexKeys(e, id.Job)
-	return keys[:]
-}
-
 func (s *Store) index(ctx context.Context, ref fsm.Ref, e fragment.Epoch) (*index, error) {
 	if x := s.indexes[ref]; x != nil {
 		return x, nil
 	}
-	var errs []error
-	for _, key := range copies(ref) {
-		var f fragment.Frozen
-		body, err := s.read(ctx, key)
-		if err == nil {
-			f, err = fragment.Decode(body)
-		}
-		if err == nil && f.Directory.Index == nil {
-			err = errors.New("it is no index")
-		}
-		if err == nil {
-			s.indexes[ref] = summarize(f.Directory.Index, e)
-			return s.indexes[ref], nil
-		}
-		errs = append(errs, fmt.Errorf("read %s: %w", key, err))
+	rows, root, err := indexstore.ReadRows(ctx, s, indexstore.Ref(ref))
+	if err != nil {
+		return nil, err
 	}
-	return nil, errors.Join(errs...)
+	x := summarize(rows, e)
+	for c := range root.Copies() {
+		x.objects[c.Key] = true
+	}
+	s.indexes[ref] = x
+	return x, nil
 }
 
 func summarize(x *fragment.Index, e fragment.Epoch) *index {

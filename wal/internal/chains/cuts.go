@@ -12,10 +12,14 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// Every index repeats the state of every log that its chain ever held, and an index has at most 16 MiB. So a writer
-// replaces its chain once the states pass StateBytesMax, if that sheds at least half as much. The states of logs that
-// are still attached would reappear on the new chain.
+// Every index has the state of every log that its chain ever held. So a writer replaces its chain once the states pass
+// StateBytesMax, if that sheds at least half as much, and a fifth of them. The states of logs that are still attached
+// reappear on the new chain.
 var StateBytesMax = 4 << 20 // tests lower it
+
+// UnsplitStateBytesMax is the size of a chain's states from which on its logs take no new producers, while an index
+// must be one object. The rest of that object is for the rows, and for the producers that exist to grow.
+var UnsplitStateBytesMax = 12 << 20 // tests lower it
 
 // tendCuts makes the cuts that the metadata requests or that are due by age, as long as the chain accepts batches.
 // lookAtChains wakes it when the chain's metadata changes.
@@ -34,7 +38,7 @@ func (s *Set) tendCuts(c *Chain) {
 		if m != nil && m.State == fsm.ChainOpen {
 			if m != seen {
 				c.Writer.Compacted(c.cuts(m))
-				s.replaceIfBloated(c, m)
+				s.replaceIfBloated(c)
 				seen = m
 			}
 			var err error
@@ -106,8 +110,8 @@ func (c *Chain) upload(ctx context.Context) error {
 
 // replaceIfBloated ends a chain whose indexes carry too many states of logs that were
 // deleted or have moved. Its logs attach to the next chain with their next append.
-func (s *Set) replaceIfBloated(c *Chain, m *fsm.Chain) {
-	if n := len(m.Cuts); n == 0 || m.Cuts[n-1].Index.Size <= uint64(StateBytesMax) {
+func (s *Set) replaceIfBloated(c *Chain) {
+	if c.Writer.LastIndexBytes() <= StateBytesMax {
 		return
 	}
 	attached := make(map[fragment.LogID]bool)
@@ -115,7 +119,11 @@ func (s *Set) replaceIfBloated(c *Chain, m *fsm.Chain) {
 		attached[k.Log] = true
 	}
 	gone := c.Writer.StateBytes(func(id fragment.LogID) bool { return !attached[id] })
-	if gone < StateBytesMax/2 || gone+c.Writer.StateBytes(func(id fragment.LogID) bool { return attached[id] }) <= StateBytesMax {
+	if gone < StateBytesMax/2 {
+		return
+	}
+	all := gone + c.Writer.StateBytes(func(id fragment.LogID) bool { return attached[id] })
+	if all <= StateBytesMax || gone < all/5 {
 		return
 	}
 	s.cfg.Logger.Info("replace a chain to drop the states of logs that have left it", "chain", c.Epoch, "bytes", gone)

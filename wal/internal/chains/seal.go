@@ -37,7 +37,11 @@ func (s *Set) sealRequest(ctx context.Context, e fragment.Epoch) (*segment.SealR
 		},
 	}
 	var c metadata.NotedChain
-	s.meta.View(func(m *fsm.State) { c, request.Attached = metadata.NoteIn(m, e), chainmeta.Attachments(m, e) })
+	s.meta.View(func(m *fsm.State) {
+		c = metadata.NoteIn(m, e)
+		request.Attached = chainmeta.Attachments(m, e)
+		request.SplitIndex = m.Require(fsm.LevelSplitIndexes) == nil
+	})
 	if c.State == fsm.ChainSealed {
 		return nil, nil
 	}

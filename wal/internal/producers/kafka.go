@@ -28,6 +28,12 @@ func cloneKafka(s *fragment.KafkaState) *fragment.KafkaState {
 // State returns a copy of the table; nil if no such producer ever wrote.
 func (k *Kafka) State() *fragment.KafkaState { return cloneKafka(k.state) }
 
+// Has reports whether the table knows a producer.
+func (k *Kafka) Has(id int64) bool {
+	_, known := k.state.Find(id)
+	return known
+}
+
 // Check applies Kafka's rules to a batch of count records. With neither an ack nor an error,
 // the batch is the producer's next. An ack is that of the stored original.
 // Errors: *api.FencedError, *api.SequenceError, topics.ErrUnknownProducer.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -13,12 +14,20 @@ import (
 // batch.
 const idleMax = fragment.Micros(10 * time.Minute / time.Microsecond)
 
+// A log's attach record has its whole table, and must fit into one fragment. So from newBytesMax on the table takes
+// no new producer, and from bytesMax on no producer may have more batches remembered than before.
+const (
+	newBytesMax = 7 << 20
+	bytesMax    = 8 << 20
+)
+
 // Table is a log's producer table as of its assigned tail. The zero value is an
 // empty table that can only be read. Not safe for concurrent use.
 type Table struct {
 	byID    map[fragment.ProducerID]*fragment.ProducerState
 	byName  map[string]fragment.ProducerID
 	dropped fragment.ProducerID   // the highest anonymous one forgotten
+	bytes   int                   // about what the states take when they are stored
 	given   uint64                // ids given out under the present attachment
 	most    int                   // bounds the anonymous ones
 	closed  []fragment.ProducerID // anonymous ones that wait for Reuse, oldest first
@@ -41,6 +50,10 @@ func New(s fragment.LogState, anonymousMax int) Table {
 
 // Put adds or replaces a producer, and takes ownership of s.
 func (p *Table) Put(s *fragment.ProducerState) {
+	if old := p.byID[s.ID]; old != nil {
+		p.bytes -= indexstore.ProducerBytes(old)
+	}
+	p.bytes += indexstore.ProducerBytes(s)
 	p.byID[s.ID] = s
 	if s.Name != "" {
 		p.byName[s.Name] = s.ID
@@ -93,12 +106,22 @@ func (p *Table) Find(name string, id fragment.ProducerID) *fragment.ProducerStat
 	return p.byID[id]
 }
 
+// Delete forgets a producer that is in the table. Its id is refused from then on.
+func (p *Table) Delete(id fragment.ProducerID) {
+	s := p.byID[id]
+	p.bytes -= indexstore.ProducerBytes(s)
+	p.dropped = max(p.dropped, id)
+	delete(p.byID, id)
+	if p.byName[s.Name] == id {
+		delete(p.byName, s.Name)
+	}
+}
+
 // expire forgets the anonymous producers that have sent nothing since the given time.
 func (p *Table) expire(since fragment.Micros) {
 	for id, s := range p.byID {
 		if s.Name == "" && s.Time < since {
-			delete(p.byID, id)
-			p.dropped = max(p.dropped, id)
+			p.Delete(id)
 		}
 	}
 	p.closed = slices.DeleteFunc(p.closed, func(id fragment.ProducerID) bool { return p.byID[id] == nil })
@@ -112,14 +135,46 @@ func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 // Admit returns an *api.LimitError if id is new and the table has no place for
 // another anonymous producer. It drops idle producers first if it must.
 func (p *Table) Admit(id fragment.ProducerID) error {
-	if p.byID[id] != nil || p.inUse() < p.most {
+	if p.byID[id] != nil {
 		return nil
 	}
-	if p.expire(now() - idleMax); p.inUse() < p.most {
-		return nil
+	if p.inUse() >= p.most {
+		p.expire(now() - idleMax)
 	}
-	return &api.LimitError{What: "anonymous producers of a log in 10 minutes", Limit: uint64(p.most), Value: uint64(p.most) + 1}
+	if p.inUse() >= p.most {
+		return &api.LimitError{What: "anonymous producers of a log in 10 minutes", Limit: uint64(p.most), Value: uint64(p.most) + 1}
+	}
+	return p.AdmitBytes()
 }
+
+// AdmitBytes returns an *api.LimitError if the table is too large for another producer of any kind.
+func (p *Table) AdmitBytes() error { return p.checkBytes(newBytesMax) }
+
+// AdmitBatch is Admit for a batch's producer. It also refuses a batch that makes a full table larger.
+func (p *Table) AdmitBatch(b fragment.Batch) error {
+	s := p.byID[b.Producer()]
+	if s == nil {
+		return p.Admit(b.Producer())
+	}
+	replacesOne := len(s.Batches) == fragment.InFlightMax || len(s.Batches) > 0 && s.Batches[0].End() <= b.LowestSeq()
+	if replacesOne {
+		return nil
+	}
+	return p.checkBytes(bytesMax)
+}
+
+func (p *Table) checkBytes(limit int) error {
+	if p.bytes >= limit {
+		p.expire(now() - idleMax)
+	}
+	if p.bytes >= limit {
+		return &api.LimitError{What: "bytes of a log's producers", Limit: uint64(limit), Value: uint64(p.bytes)}
+	}
+	return nil
+}
+
+// Used returns how near the table is to the size at which it takes no new producer; 1 at that size.
+func (p *Table) Used() float64 { return float64(p.bytes) / newBytesMax }
 
 // Verdict is what becomes of a batch.
 type Verdict int
@@ -164,7 +219,9 @@ func (p *Table) Remember(b fragment.Batch) {
 	s := p.byID[b.Producer()]
 	if s == nil {
 		s = &fragment.ProducerState{ID: b.Producer()}
-		p.byID[s.ID] = s
+		p.Put(s)
 	}
+	p.bytes -= indexstore.ProducerBytes(s)
 	s.Remember(b)
+	p.bytes += indexstore.ProducerBytes(s)
 }
