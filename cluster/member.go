@@ -142,6 +142,9 @@ func newMember(c Config) *Member {
 	}
 	m.life, m.endLife = context.WithCancel(context.Background())
 	m.machine = newMachine(m.fail, m.metrics)
+	if m.config.PackExtents {
+		m.machine.packExtents()
+	}
 	m.initLeases()
 	return m
 }

@@ -76,6 +76,7 @@ func (r *Recovery) chooseBase(ctx context.Context) error {
 	if damage != nil {
 		r.why += fmt.Sprintf(" (skipped: %v)", damage)
 	}
+	r.state = r.state.Unpacked() // State hands it out
 	return r.checkCompactions(ctx, newest)
 }
 

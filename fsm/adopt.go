@@ -94,8 +94,8 @@ func (s *State) taken(l *Log) (*Log, bool) {
 
 func (l *Log) equal(o *Log) bool {
 	return l.ID == o.ID && l.Name == o.Name && l.Config == o.Config && l.ConfigVersion == o.ConfigVersion &&
-		l.Generation == o.Generation && l.First == o.First && l.Created == o.Created && slices.Equal(l.Extents, o.Extents) && l.Fork.Equal(o.Fork) &&
-		sameBase(l.Base, o.Base)
+		l.Generation == o.Generation && l.First == o.First && l.Created == o.Created && slices.Equal(l.AllExtents(), o.AllExtents()) &&
+		l.Fork.Equal(o.Fork) && sameBase(l.Base, o.Base)
 }
 
 func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
@@ -147,6 +147,7 @@ func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {
 
 // goOn adds extents behind the last one, or in its place if that is blank.
 func (l *Log) goOn(adopted []Extent, blank bool) error {
+	l.Extents = slices.Clone(l.Extents)
 	for i, x := range adopted {
 		before, _ := l.Last()
 		switch known := i > 0 || before.End != 0; {

@@ -62,7 +62,8 @@ func (s *State) attach(c *fsmpb.Attach) (Result, error) {
 	next := *old
 	next.Attachment = x.Attachment
 	next.recoveredEnds = s.recoveredEndsWith(old, x)
-	next.Extents = untrimmed(extended(old.Extents, x, c.GetBlank()), old.First)
+	next.Extents = extended(slices.Clone(old.Extents), x, c.GetBlank())
+	next.dropTrimmed()
 	s.putLog(&next)
 	return Result{Log: &next, Epoch: x.Epoch, Attachment: x.Attachment}, nil
 }
@@ -103,14 +104,13 @@ func (s *State) checkBlank(l *Log, last Extent, first fragment.LSN) error {
 	return nil
 }
 
-// extended returns a copy of the extents with x at the end. The last one is
+// extended changes the extents so that x is at their end. The last one is
 // replaced by x if it is blank. Otherwise it stays, even without an entry, as
 // its chain may be the only one that holds where the producers stand; its end
 // is now known to be where x begins. An empty one before it was kept for the
 // same reason. It goes, for what its chain holds was noted again in the chain
 // of the one that stays.
 func extended(extents []Extent, x Extent, blank bool) []Extent {
-	extents = slices.Clone(extents)
 	n := len(extents)
 	if blank {
 		extents[n-1] = x

@@ -50,7 +50,7 @@ func NewAdoptLog(l Log) *fsmpb.Command {
 	ancestors, shared := forkLists(l.Fork)
 	return &fsmpb.Command{Command: &fsmpb.Command_AdoptLog{AdoptLog: &fsmpb.AdoptLog{
 		Log: uint64(l.ID), Name: l.Name, Config: l.Config.proto(),
-		First: uint64(l.First), CreatedMicros: int64(l.Created), Generation: uint64(l.Generation), Extents: extentsProto(l.Extents),
+		First: uint64(l.First), CreatedMicros: int64(l.Created), Generation: uint64(l.Generation), Extents: extentsProto(l.AllExtents()),
 		Fork: forkProto(l.Fork), Ancestors: ancestors, Shared: shared, Base: baseProto(l.Base),
 	}}}
 }
@@ -68,6 +68,6 @@ func NewAdoptLog(l Log) *fsmpb.Command {
 func NewAdoptExtents(l Log, previous fragment.Attachment, blank bool) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_AdoptExtents{AdoptExtents: &fsmpb.AdoptExtents{
 		Log: uint64(l.ID), Previous: uint64(previous), Blank: blank,
-		First: uint64(l.First), Generation: uint64(l.Generation), Extents: extentsProto(l.Extents),
+		First: uint64(l.First), Generation: uint64(l.Generation), Extents: extentsProto(l.AllExtents()),
 	}}}
 }

@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -149,24 +150,28 @@ func (s *State) abandonJobs() {
 }
 
 // Retirable returns, in order, the sealed chains that are not retired and that no log has
-// an extent on. It looks at every log.
+// an extent on. Unless there are none, it looks at every log.
 func (s *State) Retirable() []fragment.Epoch {
-	named := make(map[fragment.Epoch]bool)
+	unused := make(map[fragment.Epoch]bool)
+	for c := range s.Chains() {
+		if c.State == ChainSealed && !c.Retired {
+			unused[c.Epoch] = true
+		}
+	}
+	var extents []Extent
 	for l := range ascend(s.logs) {
-		for _, x := range l.Extents {
-			named[x.Epoch] = true
+		if len(unused) == 0 {
+			break
+		}
+		extents = l.appendExtents(extents[:0])
+		for _, x := range extents {
+			delete(unused, x.Epoch)
 		}
 		for _, x := range l.Shared() {
-			named[x.Epoch] = true
+			delete(unused, x.Epoch)
 		}
 	}
-	var epochs []fragment.Epoch
-	for c := range s.Chains() {
-		if c.State == ChainSealed && !c.Retired && !named[c.Epoch] {
-			epochs = append(epochs, c.Epoch)
-		}
-	}
-	return epochs
+	return slices.Sorted(maps.Keys(unused))
 }
 
 func (s *State) retireChains(c *fsmpb.RetireChains) (Result, error) {

@@ -40,6 +40,9 @@
 // one after they release the lock that guards the State, and must not modify it. The
 // State itself is not safe for concurrent use.
 //
+// A node's State is packed: see NewPacked. Code that may get such a State reads
+// extents through Log.Last, Log.ExtentAt or Log.AllExtents.
+//
 // # Recovery
 //
 // After a restore or a recovery, the metadata may be older than the bucket.

@@ -63,17 +63,20 @@ func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID) (*fragment.Fork, er
 	if older := l.Fork; older != nil {
 		f.Ancestors = append(f.Ancestors, older.Ancestors[:min(len(older.Ancestors), AncestorsMax-1)]...)
 	}
+	own := l.AllExtents()
+	shared := make([]fragment.SharedExtent, 0, len(l.Shared())+len(own))
 	share := func(x fragment.SharedExtent) {
 		if x.End = min(x.End, at); x.End > max(x.First, l.First) {
-			f.Shared = append(f.Shared, x)
+			shared = append(shared, x)
 		}
 	}
 	for _, x := range l.Shared() {
 		share(x)
 	}
-	for _, x := range l.Extents {
+	for _, x := range own {
 		share(fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at), Key: l.Config.Key})
 	}
+	f.Shared = slices.Concat(shared) // without spare capacity
 	if !l.Config.Key.IsZero() && (key.IsZero() || key == l.Config.Key) {
 		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %q is encrypted, so its fork needs a key of its own", l.Name)}
 	}
@@ -142,10 +145,8 @@ type Use struct {
 // Uses returns who needs what a log stored under an attachment: first the log itself, whose range
 // has no end, then its forks by id. The union of the ranges never grows.
 func (s *State) Uses(id fragment.LogID, a fragment.Attachment) (uses []Use) {
-	if l, ok := s.Log(id); ok {
-		if _, ok := slices.BinarySearchFunc(l.Extents, a, func(x Extent, a fragment.Attachment) int { return cmp.Compare(x.Attachment, a) }); ok {
-			uses = append(uses, Use{l, Range{l.First, NoEnd}})
-		}
+	if l, ok := s.Log(id); ok && l.hasAttachment(a) {
+		uses = append(uses, Use{l, Range{l.First, NoEnd}})
 	}
 	s.forks.AscendRange(forkLink{log: id}, forkLink{log: id + 1}, func(k forkLink) bool {
 		l, _ := s.Log(k.fork)

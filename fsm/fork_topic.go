@@ -9,8 +9,14 @@ import (
 // LevelTopicForks is the feature level at which all partitions of a topic are forked at once.
 const LevelTopicForks uint64 = 5
 
-// topicSharedExtentsMax bounds what one command adds to the metadata; see limits.go for what it takes to change it.
-const topicSharedExtentsMax = 256 * PartitionsMax
+// These bound what one command adds to the metadata; see limits.go for what it takes to change them.
+const (
+	topicSharedExtentsMax = 256 * PartitionsMax
+	// From levelOldTopicForks on, the largest topic can be forked after nine years of weekly restarts.
+	oldTopicSharedExtentsMax = 1024 * PartitionsMax
+
+	levelOldTopicForks uint64 = 6
+)
 
 // NewForkTopic creates a topic whose partitions are forks of all partitions of another. Each is described as by
 // NewForkLog, without Create. version is that of the source's partition 0. Result.Log is the fork's partition 0.
@@ -48,10 +54,22 @@ func (s *State) planTopicFork(c *fsmpb.ForkTopic) ([]*Log, error) {
 		}
 		l.First, l.Base = source.First, source.Base
 		l.recoveredEnds = source.recoveredEndsUpTo(l.Fork.At)
-		if shared += len(l.Fork.Shared); shared > topicSharedExtentsMax {
-			return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
-				"topic %q has more than %d extents, which is the limit: trim it, or fork at an earlier time", topic, topicSharedExtentsMax)}
+		shared += len(l.Fork.Shared)
+		if err := s.checkTopicSharedExtents(topic, shared); err != nil {
+			return nil, err
 		}
 	}
 	return logs, nil
+}
+
+func (s *State) checkTopicSharedExtents(topic string, shared int) error {
+	limit, remedy := oldTopicSharedExtentsMax, "trim it"
+	if s.cluster.Feature < levelOldTopicForks {
+		limit, remedy = topicSharedExtentsMax, "raise it with wpd cluster upgrade, trim the topic"
+	}
+	if shared <= limit {
+		return nil
+	}
+	return &InvalidError{Field: "fork", Reason: fmt.Sprintf(
+		"topic %q has more than %d extents, which is the limit: %s, or fork at an earlier time", topic, limit, remedy)}
 }

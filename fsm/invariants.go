@@ -21,7 +21,9 @@ func (s *State) Check() error {
 		}
 	}
 	unsealed := 0
+	chains := make(map[fragment.Epoch]*Chain) // for the extents: ten times as fast as the tree
 	for c := range s.Chains() {
+		chains[c.Epoch] = c
 		if err := s.checkChain(c); err != nil {
 			return fmt.Errorf("chain %s: %w", c.Epoch, err)
 		}
@@ -32,9 +34,10 @@ func (s *State) Check() error {
 	if s.unsealed.Len() != unsealed {
 		return fmt.Errorf("%d chains are listed as unsealed, %d are", s.unsealed.Len(), unsealed)
 	}
-	seen := make(map[fragment.Attachment]fragment.LogID)
+	seen := make(attachmentSet)
+	chainOf := func(e fragment.Epoch) *Chain { return chains[e] }
 	for l := range ascend(s.logs) {
-		if err := cmp.Or(s.checkLog(l, seen), s.checkPartition(l)); err != nil {
+		if err := cmp.Or(s.checkLog(l, seen, chainOf), s.checkPartition(l)); err != nil {
 			return fmt.Errorf("log %d: %w", l.ID, err)
 		}
 	}
@@ -42,7 +45,7 @@ func (s *State) Check() error {
 		return fmt.Errorf("%d names for %d logs", s.names.Len(), s.logs.Len())
 	}
 	if s.holders != nil && !maps.Equal(s.holders, seen) {
-		return fmt.Errorf("%d attachments are listed with logs that may not be theirs, there are %d", len(s.holders), len(seen))
+		return errors.New("the attachments that are listed as in use are not those of the logs")
 	}
 	return s.checkTokens()
 }
@@ -156,23 +159,25 @@ func (c *Chain) checkSegments() error {
 	return checkRef("seal index", c.Seal.Index)
 }
 
-func (s *State) checkLog(l *Log, seen map[fragment.Attachment]fragment.LogID) error {
+func (s *State) checkLog(l *Log, seen attachmentSet, chainOf func(fragment.Epoch) *Chain) error {
 	named, ok := s.LogByName(l.Name)
 	switch {
 	case !ok || named != l:
 		return fmt.Errorf("its name %.300q does not lead to it", l.Name)
 	}
+	l = l.Unpacked()
 	for _, x := range l.Extents {
-		if other, ok := seen[x.Attachment]; ok {
-			return fmt.Errorf("attachment %d is also one of log %d", x.Attachment, other)
+		if seen.has(x.Attachment) {
+			return s.takenAttachment(x.Attachment)
 		}
-		seen[x.Attachment] = l.ID
+		seen.add(x.Attachment)
 	}
-	return s.checkFacts(l)
+	return s.checkFacts(l, chainOf)
 }
 
-// checkFacts checks all that a log says but what other logs may say as well.
-func (s *State) checkFacts(l *Log) error {
+// checkFacts checks all that an unpacked log says but what other logs may say as well.
+// chainOf returns nil for an unknown chain.
+func (s *State) checkFacts(l *Log, chainOf func(fragment.Epoch) *Chain) error {
 	switch {
 	case l.ID == 0 || l.ID > s.highestLog:
 		return fmt.Errorf("its id is not in [1, %d]", s.highestLog)
@@ -185,7 +190,7 @@ func (s *State) checkFacts(l *Log) error {
 		return err
 	}
 	for i, x := range l.Extents {
-		if err := s.checkExtent(l, i); err != nil {
+		if err := s.checkExtent(l, i, chainOf(x.Epoch)); err != nil {
 			return fmt.Errorf("extent %d (attachment %d): %w", i, x.Attachment, err)
 		}
 	}
@@ -203,12 +208,12 @@ func (s *State) checkFacts(l *Log) error {
 	return nil
 }
 
-// checkExtent checks one extent and how it meets the one before it.
-func (s *State) checkExtent(l *Log, i int) error {
+// checkExtent checks one extent, whose chain is c, and how it meets the one before it.
+func (s *State) checkExtent(l *Log, i int, c *Chain) error {
 	// The last two stay in any case.
 	x, last, stays := l.Extents[i], i == len(l.Extents)-1, i >= len(l.Extents)-2
-	switch c, ok := s.Chain(x.Epoch); {
-	case !ok:
+	switch {
+	case c == nil:
 		return fmt.Errorf("its chain %s is unknown", x.Epoch)
 	case c.Retired:
 		return fmt.Errorf("its chain %s is retired", x.Epoch)
@@ -247,7 +252,11 @@ func (s *State) checkExtent(l *Log, i int) error {
 // checkAdopted tells whether the log may be put in, with extents that no log
 // had before.
 func (s *State) checkAdopted(l *Log, adopted []Extent) error {
-	if err := s.checkFacts(l); err != nil {
+	chainOf := func(e fragment.Epoch) *Chain {
+		c, _ := s.Chain(e)
+		return c
+	}
+	if err := s.checkFacts(l.Unpacked(), chainOf); err != nil {
 		return err
 	}
 	if _, c, ok := s.Attached(l); ok && c.State == ChainOpen {
@@ -257,14 +266,14 @@ func (s *State) checkAdopted(l *Log, adopted []Extent) error {
 		return nil
 	}
 	if s.holders == nil {
-		s.holders = make(map[fragment.Attachment]fragment.LogID)
+		s.holders = make(attachmentSet)
 		for other := range ascend(s.logs) {
 			s.hold(other)
 		}
 	}
 	for _, x := range adopted {
-		if other, ok := s.holders[x.Attachment]; ok {
-			return fmt.Errorf("attachment %d is also one of log %d", x.Attachment, other)
+		if s.holders.has(x.Attachment) {
+			return s.takenAttachment(x.Attachment)
 		}
 	}
 	return nil

@@ -12,7 +12,7 @@ const (
 	RefKeyBytesMax     = 1024 // what the large object stores take
 	WindowMax          = 1024 // a sealer looks at twice as many objects
 	EntryBytesMaxLimit = fragment.EntryBytesMax
-	CommandBytesMax    = 256 << 10 // enough for an AdoptLog with thousands of extents
+	CommandBytesMax    = 256 << 10 // of what is proposed; a recovery applies its commands directly
 	HoldsMax           = 256       // of one log
 	ExpiriesMax        = 4096      // of one Expire; that many fit into CommandBytesMax
 	AttachmentMax      = 1<<32 - 1 // the highest: the upper half of a producer id holds it

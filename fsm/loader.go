@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
@@ -13,9 +14,10 @@ import (
 type loader struct {
 	s       *State
 	records uint64
-	chain   *Chain // takes the cuts that follow
-	log     *Log   // takes the extents that follow
-	stage   int    // of the last record
+	chain   *Chain   // takes the cuts that follow
+	log     *Log     // takes the extents that follow
+	extents []Extent // of log, so far
+	stage   int      // of the last record
 	ended   bool
 }
 
@@ -46,6 +48,10 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.beginLog(k.Log)
 	case *fsmpb.Record_Extent:
 		err = l.extent(k.Extent)
+	case *fsmpb.Record_ExtentRun:
+		err = l.extentRun(k.ExtentRun)
+	case *fsmpb.Record_CutRun:
+		err = l.cutRun(k.CutRun)
 	case *fsmpb.Record_Hold:
 		err = l.hold(k.Hold)
 	case *fsmpb.Record_Ancestor:
@@ -76,10 +82,14 @@ func (l *loader) enter(stage int) error {
 }
 
 func (l *loader) flush() {
+	// The copies have no spare capacity.
 	if l.chain != nil {
+		l.chain.Cuts = slices.Clone(l.chain.Cuts)
 		l.s.putChain(l.chain)
 	}
 	if l.log != nil {
+		l.log.Extents = slices.Concat(l.extents)
+		l.extents = l.extents[:0]
 		l.s.putLog(l.log)
 	}
 	l.chain, l.log = nil, nil
@@ -203,7 +213,7 @@ func (l *loader) extent(p *fsmpb.Extent) error {
 	if l.log == nil || len(l.log.Holds) > 0 {
 		return errOrder
 	}
-	l.log.Extents = append(l.log.Extents, extentOf(p))
+	l.extents = append(l.extents, extentOf(p))
 	return nil
 }
 

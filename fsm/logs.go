@@ -156,19 +156,9 @@ func (l *Log) trimmed(first fragment.LSN) *Log {
 	next.Base = l.Base.Trimmed(first)
 	first = max(first, l.First)
 	next.First = first
-	next.Extents = untrimmed(l.Extents, first)
+	next.dropTrimmed()
 	next.Fork = l.Fork.Trimmed(first)
 	return &next
-}
-
-// untrimmed returns the extents without those that lie wholly below first,
-// except for the last two: the last one may turn out blank, and then the chain
-// of the one before holds where the producers stand. It writes to nothing.
-func untrimmed(extents []Extent, first fragment.LSN) []Extent {
-	for len(extents) > 2 && extents[0].End <= first {
-		extents = extents[1:]
-	}
-	return extents
 }
 
 // of names the log in an error.

@@ -37,7 +37,7 @@ func (s *State) EndAfter(l *Log, incarnation uint64) (end fragment.LSN, exact bo
 			return x.First, i > 0 || x.First == 1
 		}
 	}
-	for i, x := range l.Extents {
+	for i, x := range l.AllExtents() {
 		if s.incarnationOf(x.Epoch) > incarnation {
 			return x.First, i > 0 || x.First == l.Fork.Start()
 		}

@@ -40,12 +40,17 @@ func (e *CorruptError) Unwrap() error { return e.Err }
 // Restore reads what Snapshot wrote, to the end of r. A *VersionError and a
 // *CorruptError speak of the snapshot; any other error is that of r. What it
 // allocates is bounded by what it has read.
-func Restore(r io.Reader) (*State, error) {
+func Restore(r io.Reader) (*State, error) { return restore(New(), r) }
+
+// RestorePacked is Restore for the kind of State that NewPacked returns.
+func RestorePacked(r io.Reader) (*State, error) { return restore(NewPacked(), r) }
+
+func restore(empty *State, r io.Reader) (*State, error) {
 	sr := &snapshotReader{buf: bufio.NewReaderSize(r, 64<<10)}
 	if err := sr.header(); err != nil {
 		return nil, err
 	}
-	l := &loader{s: New()}
+	l := &loader{s: empty}
 	for !l.ended {
 		rec, err := sr.record()
 		if err != nil {

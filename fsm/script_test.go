@@ -319,7 +319,7 @@ func dump(s *State) string {
 		for _, h := range l.Holds {
 			fmt.Fprintf(&b, " hold(%s)=%d", h.Name, h.From)
 		}
-		for _, x := range l.Extents {
+		for _, x := range l.AllExtents() {
 			fmt.Fprintf(&b, " %d:%d(after %d)[%d,%d)", x.Epoch, x.Attachment, x.Previous, x.First, x.End)
 		}
 		b.WriteString("\n")

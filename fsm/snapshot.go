@@ -94,20 +94,18 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 		if !put(&fsmpb.Record{Record: &fsmpb.Record_Chain{Chain: c.proto()}}) {
 			return
 		}
-		for _, cut := range c.Cuts {
-			if !put(&fsmpb.Record{Record: &fsmpb.Record_Cut{Cut: cut.proto()}}) {
-				return
-			}
+		if !f.putCuts(c, put) {
+			return
 		}
 	}
+	var extents []Extent
 	for l := range ascend(s.logs) {
 		if !put(&fsmpb.Record{Record: &fsmpb.Record_Log{Log: l.proto()}}) {
 			return
 		}
-		for _, x := range l.Extents {
-			if !put(&fsmpb.Record{Record: &fsmpb.Record_Extent{Extent: x.proto()}}) {
-				return
-			}
+		extents = l.appendExtents(extents[:0])
+		if !f.putExtents(extents, put) {
+			return
 		}
 		for _, h := range l.Holds {
 			if !put(&fsmpb.Record{Record: &fsmpb.Record_Hold{Hold: &fsmpb.Hold{Name: h.Name, From: uint64(h.From)}}}) {

@@ -230,7 +230,7 @@ func framed(t require.TestingT, records ...*fsmpb.Record) []byte {
 // FuzzRestore feeds whole frames (the checksum is put right) with arbitrary
 // content: a typed error or a state that keeps its invariants, no panic.
 func FuzzRestore(f *testing.F) {
-	for _, s := range []*State{New(), populated(f, 0), populated(f, 2)} {
+	for _, s := range []*State{New(), populated(f, 0), populated(f, 2), withRuns(f, 6)} {
 		b := snapshotOf(f, s)
 		f.Add(b[:len(b)-4])
 	}

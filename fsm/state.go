@@ -30,11 +30,13 @@ type State struct {
 	created tree[createdLogs] // derived from logs, for the tokens' quotas
 	forks   tree[forkLink]    // derived from logs
 
-	// holders says which log has an extent under an attachment, so that what
+	packs bool // see NewPacked
+
+	// holders has the attachments under which a log has an extent, so that what
 	// adopts logs one by one need not look at all of them each time. The first
 	// adoption makes it, then it follows the logs; nil: it is not made. What a
 	// command does never depends on whether it is, and no snapshot has it.
-	holders map[fragment.Attachment]fragment.LogID
+	holders attachmentSet
 }
 
 // New returns the state before the first command.
@@ -215,6 +217,9 @@ func (s *State) putChain(c *Chain) {
 
 // putLog puts a log in, or in the place of what it was.
 func (s *State) putLog(l *Log) {
+	if s.packs {
+		l.pack()
+	}
 	if old, ok := s.logs.ReplaceOrInsert(l); ok {
 		s.release(old)
 		old.eachLink(s.forks.Delete)
@@ -239,8 +244,8 @@ func (s *State) hold(l *Log) {
 	if s.holders == nil {
 		return
 	}
-	for _, x := range l.Extents {
-		s.holders[x.Attachment] = l.ID
+	for _, x := range l.AllExtents() {
+		s.holders.add(x.Attachment)
 	}
 }
 
@@ -248,7 +253,7 @@ func (s *State) release(l *Log) {
 	if s.holders == nil {
 		return
 	}
-	for _, x := range l.Extents {
-		delete(s.holders, x.Attachment)
+	for _, x := range l.AllExtents() {
+		s.holders.remove(x.Attachment)
 	}
 }

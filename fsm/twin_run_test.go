@@ -223,8 +223,9 @@ func (w *twin) randomRecovery(r *rand.Rand, id fragment.LogID, node string, blan
 func TestTwin(t *testing.T) {
 	r := seeded(t)
 	accepted := map[string]int{}
-	for range *roundFlag {
+	for round := range *roundFlag {
 		s := New()
+		s.packs = round%2 == 1
 		w := newTwin()
 		mustApply(t, s, NewInitCluster(fragment.ClusterID{15: 7}, 1))
 		var commands []*fsmpb.Command

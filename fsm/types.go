@@ -155,6 +155,8 @@ type Log struct {
 	// blank (its writer stopped before anything of the log was durable
 	// there), by the chain of the one before. A blank one never becomes the
 	// one before: the next attach says so and replaces it.
+	//
+	// In a State of NewPacked or RestorePacked, these are only the last two.
 	Extents []Extent
 	First   fragment.LSN // the first LSN left in the extents; starts at 1
 	Created fragment.Micros
@@ -167,6 +169,7 @@ type Log struct {
 	Base *fragment.Base
 
 	recoveredEnds []recoveredEnd // oldest first; see State.EndAfter
+	packed        extentRuns     // the extents before Extents
 }
 
 // Last returns the extent that the log grows in, or grew in last.

@@ -26,6 +26,7 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 		member.Addr = dialable(at)
 	}
 	member.FoundingLevel = x.FoundingLevel
+	member.PackExtents = true
 	if x.on() {
 		if err := n.openCompany(&member); err != nil {
 			return err

@@ -93,7 +93,7 @@ func saveSnapshot(ctx context.Context, a *client.Admin, path string) (size int64
 			return 0, nil, err
 		}
 		var s *fsm.State
-		if s, unreadable = fsm.Restore(bytes.NewReader(snapshot.Bytes())); unreadable != nil {
+		if s, unreadable = fsm.RestorePacked(bytes.NewReader(snapshot.Bytes())); unreadable != nil {
 			break // a newer version may read it, so it is saved
 		}
 		if incomplete = backup.IncompleteLogs(s); len(incomplete) == 0 {
@@ -155,11 +155,11 @@ func prepareReplacing(f *os.File, path string) error {
 		return err
 	}
 	defer old.Close() //nolint:errcheck // it was only read
-	was, err := fsm.Restore(old)
+	was, err := fsm.RestorePacked(old)
 	if err != nil {
 		return refuse("is not a snapshot that this version can read: " + err.Error())
 	}
-	is, err := fsm.Restore(io.NewSectionReader(f, 0, 1<<62))
+	is, err := fsm.RestorePacked(io.NewSectionReader(f, 0, 1<<62))
 	if err != nil {
 		return fmt.Errorf("%s is kept, because this version cannot read the new snapshot: %w", path, err)
 	}

@@ -58,7 +58,7 @@ func metadataJSON(s *fsm.State) any {
 		Nodes      []*fsm.Node
 		Chains     []*fsm.Chain
 		Logs       []*fsm.Log
-	}{s.Cluster(), s.AppliedIndex(), s.Collection(), slices.Collect(s.Nodes()), slices.Collect(s.Chains()), slices.Collect(s.Logs(""))}))
+	}{s.Cluster(), s.AppliedIndex(), s.Collection(), slices.Collect(s.Nodes()), slices.Collect(s.Chains()), slices.Collect(s.Unpacked().Logs(""))}))
 }
 
 func (p *inspectPrinter) metadata(s *fsm.State) {
@@ -83,7 +83,7 @@ func (p *inspectPrinter) metadata(s *fsm.State) {
 			shared = append(shared, []string{num(l.ID), num(x.Log), num(x.Attachment), num(x.Epoch), num(x.First), num(x.End)})
 		}
 		logs = append(logs, []string{num(l.ID), l.Name, num(l.First), num(l.Generation), num(uint64(len(l.Holds))), timestamp(l.Created)})
-		for _, x := range l.Extents {
+		for _, x := range l.AllExtents() {
 			end := "-"
 			if x.End != 0 {
 				end = num(x.End)

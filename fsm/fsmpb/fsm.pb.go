@@ -4075,6 +4075,8 @@ type Record struct {
 	//	*Record_Token
 	//	*Record_Ancestor
 	//	*Record_SharedExtent
+	//	*Record_ExtentRun
+	//	*Record_CutRun
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4216,6 +4218,24 @@ func (x *Record) GetSharedExtent() *SharedExtent {
 	return nil
 }
 
+func (x *Record) GetExtentRun() *Run {
+	if x != nil {
+		if x, ok := x.Record.(*Record_ExtentRun); ok {
+			return x.ExtentRun
+		}
+	}
+	return nil
+}
+
+func (x *Record) GetCutRun() *Run {
+	if x != nil {
+		if x, ok := x.Record.(*Record_CutRun); ok {
+			return x.CutRun
+		}
+	}
+	return nil
+}
+
 type isRecord_Record interface {
 	isRecord_Record()
 }
@@ -4264,6 +4284,14 @@ type Record_SharedExtent struct {
 	SharedExtent *SharedExtent `protobuf:"bytes,13,opt,name=shared_extent,json=sharedExtent,proto3,oneof"`
 }
 
+type Record_ExtentRun struct {
+	ExtentRun *Run `protobuf:"bytes,14,opt,name=extent_run,json=extentRun,proto3,oneof"` // feature level 6; in the place of extents
+}
+
+type Record_CutRun struct {
+	CutRun *Run `protobuf:"bytes,15,opt,name=cut_run,json=cutRun,proto3,oneof"` // feature level 6; in the place of cuts
+}
+
 func (*Record_Head) isRecord_Record() {}
 
 func (*Record_Node) isRecord_Record() {}
@@ -4286,6 +4314,55 @@ func (*Record_Ancestor) isRecord_Record() {}
 
 func (*Record_SharedExtent) isRecord_Record() {}
 
+func (*Record_ExtentRun) isRecord_Record() {}
+
+func (*Record_CutRun) isRecord_Record() {}
+
+// Run is 1 to 64 consecutive extents or cuts. docs/format.md specifies the bytes.
+type Run struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Items         []byte                 `protobuf:"bytes,1,opt,name=items,proto3" json:"items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Run) Reset() {
+	*x = Run{}
+	mi := &file_fsm_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Run) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Run) ProtoMessage() {}
+
+func (x *Run) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Run.ProtoReflect.Descriptor instead.
+func (*Run) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *Run) GetItems() []byte {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
 type Head struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Applied           uint64                 `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
@@ -4302,7 +4379,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4314,7 +4391,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4327,7 +4404,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -4401,7 +4478,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4490,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4503,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -4500,7 +4577,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +4589,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +4602,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{52}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Node) GetIdentity() string {
@@ -4651,7 +4728,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4663,7 +4740,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4676,7 +4753,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{53}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -4810,7 +4887,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4899,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4912,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{54}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -4877,7 +4954,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4889,7 +4966,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4902,7 +4979,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{55}
+	return file_fsm_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -4948,7 +5025,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4960,7 +5037,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4973,7 +5050,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{56}
+	return file_fsm_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Log) GetId() uint64 {
@@ -5086,7 +5163,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5098,7 +5175,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5111,7 +5188,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -5145,7 +5222,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5157,7 +5234,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5170,7 +5247,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -5198,7 +5275,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5210,7 +5287,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5223,7 +5300,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -5255,7 +5332,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5267,7 +5344,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5280,7 +5357,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -5335,7 +5412,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5424,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5437,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Hold) GetName() string {
@@ -5390,7 +5467,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5402,7 +5479,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5415,7 +5492,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -5463,7 +5540,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5475,7 +5552,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5488,7 +5565,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -5824,7 +5901,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\x05 \x01(\x03R\rexpiresMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\x06 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
 	"\blogs_max\x18\a \x01(\x04R\alogsMax\x12\x14\n" +
-	"\x05state\x18\b \x01(\rR\x05state\"\xf2\x03\n" +
+	"\x05state\x18\b \x01(\rR\x05state\"\xd0\x04\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -5836,8 +5913,13 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04hold\x18\b \x01(\v2\x10.wpd.fsm.v1.HoldH\x00R\x04hold\x12)\n" +
 	"\x05token\x18\t \x01(\v2\x11.wpd.fsm.v1.TokenH\x00R\x05token\x122\n" +
 	"\bancestor\x18\f \x01(\v2\x14.wpd.fsm.v1.AncestorH\x00R\bancestor\x12?\n" +
-	"\rshared_extent\x18\r \x01(\v2\x18.wpd.fsm.v1.SharedExtentH\x00R\fsharedExtentB\b\n" +
-	"\x06record\"\xa3\x02\n" +
+	"\rshared_extent\x18\r \x01(\v2\x18.wpd.fsm.v1.SharedExtentH\x00R\fsharedExtent\x120\n" +
+	"\n" +
+	"extent_run\x18\x0e \x01(\v2\x0f.wpd.fsm.v1.RunH\x00R\textentRun\x12*\n" +
+	"\acut_run\x18\x0f \x01(\v2\x0f.wpd.fsm.v1.RunH\x00R\x06cutRunB\b\n" +
+	"\x06record\"\x1b\n" +
+	"\x03Run\x12\x14\n" +
+	"\x05items\x18\x01 \x01(\fR\x05items\"\xa3\x02\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12 \n" +
@@ -5973,7 +6055,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -6025,20 +6107,21 @@ var file_fsm_proto_goTypes = []any{
 	(*ResumeToken)(nil),       // 47: wpd.fsm.v1.ResumeToken
 	(*Token)(nil),             // 48: wpd.fsm.v1.Token
 	(*Record)(nil),            // 49: wpd.fsm.v1.Record
-	(*Head)(nil),              // 50: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 51: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 52: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 53: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 54: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 55: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 56: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),      // 57: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),              // 58: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),          // 59: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),      // 60: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),              // 61: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 62: wpd.fsm.v1.Extent
-	(*End)(nil),               // 63: wpd.fsm.v1.End
+	(*Run)(nil),               // 50: wpd.fsm.v1.Run
+	(*Head)(nil),              // 51: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 52: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 53: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 54: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 55: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 56: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 57: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),      // 58: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),              // 59: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),          // 60: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),      // 61: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),              // 62: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 63: wpd.fsm.v1.Extent
+	(*End)(nil),               // 64: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -6096,43 +6179,45 @@ var file_fsm_proto_depIdxs = []int32{
 	19, // 52: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
 	20, // 53: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
 	12, // 54: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	55, // 55: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	56, // 55: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
 	12, // 56: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	62, // 57: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	58, // 58: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	59, // 59: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	60, // 60: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	63, // 57: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	59, // 58: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	60, // 59: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	61, // 60: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
 	14, // 61: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	62, // 62: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	63, // 62: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
 	35, // 63: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
 	36, // 64: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
 	11, // 65: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
 	48, // 66: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	50, // 67: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	52, // 68: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	53, // 69: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	55, // 70: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	56, // 71: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	62, // 72: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	63, // 73: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	61, // 74: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	51, // 67: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	53, // 68: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	54, // 69: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	56, // 70: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	57, // 71: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	63, // 72: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	64, // 73: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	62, // 74: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
 	48, // 75: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	59, // 76: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	60, // 77: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	51, // 78: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	11, // 79: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	54, // 80: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	36, // 81: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11, // 82: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12, // 83: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	58, // 84: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14, // 85: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	57, // 86: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	87, // [87:87] is the sub-list for method output_type
-	87, // [87:87] is the sub-list for method input_type
-	87, // [87:87] is the sub-list for extension type_name
-	87, // [87:87] is the sub-list for extension extendee
-	0,  // [0:87] is the sub-list for field type_name
+	60, // 76: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	61, // 77: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	50, // 78: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	50, // 79: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	52, // 80: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	11, // 81: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	55, // 82: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	36, // 83: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 84: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 85: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	59, // 86: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14, // 87: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	58, // 88: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	89, // [89:89] is the sub-list for method output_type
+	89, // [89:89] is the sub-list for method input_type
+	89, // [89:89] is the sub-list for extension type_name
+	89, // [89:89] is the sub-list for extension extendee
+	0,  // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -6198,6 +6283,8 @@ func file_fsm_proto_init() {
 		(*Record_Token)(nil),
 		(*Record_Ancestor)(nil),
 		(*Record_SharedExtent)(nil),
+		(*Record_ExtentRun)(nil),
+		(*Record_CutRun)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6205,7 +6292,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   64,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -174,7 +174,7 @@ func (c *Config) capture(ctx context.Context) (s *fsm.State, err error) {
 		if c.moment, err = c.save(ctx, &snapshot); err != nil {
 			return err
 		}
-		if s, err = fsm.Restore(&snapshot); err != nil {
+		if s, err = fsm.RestorePacked(&snapshot); err != nil {
 			return err
 		}
 		return c.findReaches(ctx, s)

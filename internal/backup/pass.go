@@ -180,7 +180,7 @@ func (p *pass) checkEnds() {
 		for _, x := range l.Shared() {
 			check(l, x.Epoch, x.Attachment, x.First, x.End)
 		}
-		for _, x := range l.Extents {
+		for _, x := range l.AllExtents() {
 			// Compaction drops a trimmed extent's rows, and keeps only a log's last state. That
 			// state proves that the chain reaches beyond the log's earlier extents.
 			if x.End <= l.First && x.Attachment < p.latest[logOnChain{l.ID, x.Epoch}] {

@@ -171,8 +171,9 @@ func (p *pass) lostRows(ctx context.Context, c *fsm.Chain, n uint64) (rows []row
 		}
 		first := max(needed[0].From, p.ends[e.Attachment])
 		if l, live := p.state.Log(e.Log); live {
-			if i := slices.IndexFunc(l.Extents, func(x fsm.Extent) bool { return x.Attachment == e.Attachment }); i >= 0 {
-				first = max(l.Extents[i].First, p.ends[e.Attachment])
+			extents := l.AllExtents()
+			if i := slices.IndexFunc(extents, func(x fsm.Extent) bool { return x.Attachment == e.Attachment }); i >= 0 {
+				first = max(extents[i].First, p.ends[e.Attachment])
 			}
 		}
 		if first < e.LSN {

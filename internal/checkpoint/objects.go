@@ -56,7 +56,7 @@ func Write(ctx context.Context, store Store, s *fsm.State) (ID, error) {
 	return id, nil
 }
 
-// Read returns the state of a checkpoint. Errors: fs.ErrNotExist if an object of it is
+// Read returns the packed state of a checkpoint. Errors: fs.ErrNotExist if an object of it is
 // missing, *fragment.CorruptError, *fragment.VersionError, or the store's.
 func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
 	m, err := readManifest(ctx, store, id)
@@ -75,7 +75,7 @@ func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
 		}
 		snapshot.Write(b)
 	}
-	s, err := fsm.Restore(&snapshot)
+	s, err := fsm.RestorePacked(&snapshot)
 	switch {
 	case err != nil:
 		return nil, corrupt(id.Key(), "%v", err)

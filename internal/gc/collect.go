@@ -20,7 +20,7 @@ func (s *Service) state(ctx context.Context) (*fsm.State, error) {
 	if err := s.cfg.Meta.Snapshot(ctx, &snapshot); err != nil {
 		return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
 	}
-	return fsm.Restore(&snapshot)
+	return fsm.RestorePacked(&snapshot)
 }
 
 // checkpoint writes the metadata to the bucket, under an index that no checkpoint had before.

@@ -99,8 +99,10 @@ const (
 	recordEnd
 	recordHold
 	recordToken
-	recordAncestor = 12
-	recordShared   = 13
+	recordAncestor  = 12
+	recordShared    = 13
+	recordExtentRun = 14
+	recordCutRun    = 15
 )
 
 type record struct {
@@ -133,6 +135,7 @@ func newCheckpoint(head message, records []record) *checkpoint {
 		chains: make(map[uint64]*chainRecord), logs: make(map[uint64]*logRecord),
 	}
 	var chain *chainRecord
+	var epoch uint64
 	var log *logRecord
 	for _, r := range records {
 		switch r.kind {
@@ -140,7 +143,8 @@ func newCheckpoint(head message, records []record) *checkpoint {
 		case recordChain:
 			chain = &chainRecord{durable: r.number(8), sealAt: r.number(10), retired: r.number(13) == 1}
 			must((r.number(7) == 3) == (chain.sealAt > 0), "state and seal of chain %d", r.number(1))
-			c.chains[r.number(1)] = chain
+			epoch = r.number(1)
+			c.chains[epoch] = chain
 		case recordCut:
 			must(chain != nil && r.number(1) == chain.cutEnd(), "a cut from %d", r.number(1))
 			ref := r.nested(3)
@@ -157,11 +161,52 @@ func newCheckpoint(head message, records []record) *checkpoint {
 		case recordExtent:
 			must(log != nil, "an extent of no log")
 			log.extents = append(log.extents, extent{r.number(1), r.number(2), r.number(4), r.number(5)})
+		case recordExtentRun:
+			must(log != nil && head.number(4) >= 6, "a run of extents of no log, or below level 6")
+			log.addRun(&cursor{r.message[1].bytes})
+		case recordCutRun:
+			must(chain != nil && head.number(4) >= 6, "a run of cuts of no chain, or below level 6")
+			chain.addRun(epoch, &cursor{r.message[1].bytes})
 		default:
 			must(false, "a record of type %d", r.kind)
 		}
 	}
 	return c
+}
+
+const runItemsMax = 64
+
+func (l *logRecord) addRun(c *cursor) {
+	irregular := c.uvarint()
+	var x extent
+	for i := 0; i == 0 || len(c.b) > 0; i++ {
+		must(i < runItemsMax, "too many extents in a run")
+		x.epoch += uint64(c.zigzag())
+		x.attachment += c.uvarint()
+		entries := c.uvarint()
+		x.first = x.end
+		if irregular>>i&1 == 1 {
+			c.uvarint() // leads to the attachment before it
+			x.first += c.uvarint()
+		}
+		x.end = x.first + entries
+		l.extents = append(l.extents, x)
+	}
+}
+
+func (r *chainRecord) addRun(epoch uint64, c *cursor) {
+	for i := 0; i == 0 || len(c.b) > 0; i++ {
+		must(i < runItemsMax, "too many cuts in a run")
+		x := cut{from: r.cutEnd()}
+		x.to = x.from + c.uvarint()
+		x.size = c.uvarint()
+		x.sum = c.u32()
+		x.key = fmt.Sprintf("index/%016x/%016x-%016x-%08x", epoch, x.from, x.to, x.sum)
+		if incarnation := c.uvarint(); incarnation != 0 {
+			x.key = fmt.Sprintf("packs/%016x/%s-index-a", epoch, Job{incarnation, c.uvarint()}.name())
+		}
+		r.cuts = append(r.cuts, x)
+	}
 }
 
 // cutEnd is the first object that no cut covers.

@@ -38,6 +38,7 @@ func metadataOf(s *fsm.State) metadata {
 		m.chains[c.Epoch] = c
 	}
 	for l := range s.Logs("") {
+		l = l.Unpacked() // Log.Metadata hands it out
 		m.logs[l.ID] = l
 		for _, x := range l.Extents {
 			m.extents[x.Attachment] = x

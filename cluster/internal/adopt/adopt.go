@@ -117,14 +117,14 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 	return a.State, a.report, nil
 }
 
-// clone returns a deep copy of a state.
+// clone returns a deep, packed copy of a state.
 func clone(s *fsm.State) (copied *fsm.State, err error) {
 	out, in := io.Pipe()
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = in.CloseWithError(s.Snapshot(in)) }) // Restore receives the error
 	defer wg.Wait()
 	defer out.Close() //nolint:errcheck // it never fails
-	return fsm.Restore(out)
+	return fsm.RestorePacked(out)
 }
 
 // do applies a command at the next index. A refusal is returned as an error.

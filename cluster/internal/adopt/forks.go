@@ -10,7 +10,7 @@ import (
 // storedExtents returns a log's shared extents and its own, each with the log that stored it.
 func storedExtents(l *fsm.Log) []fragment.SharedExtent {
 	all := slices.Clone(l.Shared())
-	for _, x := range l.Extents {
+	for _, x := range l.AllExtents() {
 		all = append(all, fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: x.End})
 	}
 	return all

@@ -16,7 +16,7 @@ import (
 // older one was deleted.
 func (a *adoption) logs() error {
 	for _, l := range slices.Collect(a.Logs("")) {
-		if err := a.dropUncommitted(l); err != nil {
+		if err := a.dropUncommitted(l.Unpacked()); err != nil {
 			return fmt.Errorf("log %d: %w", l.ID, err)
 		}
 	}
@@ -101,7 +101,7 @@ func (a *adoption) wasEmpty(last fsm.Extent, since []offline.FoundStay) bool {
 
 // dropUncommitted removes a log's first extent whose attachment the bucket assigns to another
 // log or chain, and all later extents. Such extents come from entries of the Raft log that
-// were never committed.
+// were never committed. l must be unpacked.
 func (a *adoption) dropUncommitted(l *fsm.Log) error {
 	i := slices.IndexFunc(l.Extents, func(x fsm.Extent) bool {
 		s, ok := a.byAttachment[x.Attachment]
@@ -259,6 +259,7 @@ func keptExtents(all []fsm.Extent, first fragment.LSN) (out []fsm.Extent) {
 // rebuild replaces a log with a merge of its extents in the metadata and its stays in the
 // bucket. Where they disagree, the bucket wins.
 func (a *adoption) rebuild(known *fsm.Log, f foundLog, stays []offline.FoundStay) error {
+	known = known.Unpacked()
 	merged := make(map[fragment.Attachment]offline.FoundStay)
 	for _, x := range known.Extents {
 		merged[x.Attachment] = offline.FoundStay{Log: known.ID, Attachment: x.Attachment, Epoch: x.Epoch, First: x.First, End: x.End}

@@ -71,7 +71,7 @@ func (a *adoption) listAborts(ctx context.Context, logs *sealedLogs, stored []po
 
 // txns returns the transactions of a log, from the last chain that holds anything of it.
 func (s *sealedLogs) txns(ctx context.Context, l *fsm.Log) (*fragment.TxnState, error) {
-	for _, x := range slices.Backward(l.Extents) {
+	for _, x := range slices.Backward(l.AllExtents()) {
 		if v, stored := s.viewOf(x.Epoch); stored {
 			st, ok, err := s.reader.State(ctx, v, l.ID)
 			if err != nil && !errs.Damaged(err) { // losses has reported damage

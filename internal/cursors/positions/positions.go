@@ -84,10 +84,8 @@ func Find(ctx context.Context, c Cluster, log fragment.LogID, lsn fragment.LSN) 
 		c.View(func(s *fsm.State) {
 			now = s.Cluster().Incarnation
 			if l, ok := s.Log(log); ok {
-				for _, x := range l.Extents {
-					if x.First <= lsn {
-						wrote = incarnationOf(s, x.Epoch)
-					}
+				if x, ok := l.ExtentAt(lsn); ok {
+					wrote = incarnationOf(s, x.Epoch)
 				}
 			}
 		})

@@ -166,7 +166,7 @@ func (s *Saver) write(ctx context.Context, store checkpoint.Store) error {
 	if _, err := frozen.WriteTo(&snapshot); err != nil {
 		return err
 	}
-	state, err := fsm.Restore(&snapshot)
+	state, err := fsm.RestorePacked(&snapshot)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) ap
 	if err != nil {
 		return api.LogInfo{}, err
 	}
-	m, info := st.Log, infoOf(st.Log)
+	m, info := st.Log.Unpacked(), infoOf(st.Log)
 	if st.Chain != nil && st.Chain.State == fsm.ChainOpen && st.Node != nil {
 		info.Writer, info.Epoch = st.Node.Name, st.Chain.Epoch
 		info.Fallback = m.Config.Journal && st.Chain.Kind != fsm.KindJournal

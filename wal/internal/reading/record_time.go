@@ -92,10 +92,11 @@ func (s *Service) earlierExtents(ctx context.Context, extents []fragment.SharedE
 // extentsFrom returns the extents of a log, shared or not, from the one that holds lsn on. The End of the last own one is 0.
 func extentsFrom(m *fsm.Log, lsn fragment.LSN) []fragment.SharedExtent {
 	all := slices.Clone(m.Fork.From(lsn))
-	for i, x := range m.Extents {
+	own := m.AllExtents()
+	for i, x := range own {
 		var end fragment.LSN
-		if i+1 < len(m.Extents) {
-			end = m.Extents[i+1].First
+		if i+1 < len(own) {
+			end = own[i+1].First
 		}
 		if end == 0 || end > lsn {
 			all = append(all, fragment.SharedExtent{Log: m.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: end})

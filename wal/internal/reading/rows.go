@@ -111,13 +111,11 @@ func (s *Service) rowsAt(ctx context.Context, at *place, e fragment.Epoch, lsn f
 
 // extentOf finds the extent that holds lsn, and where the next begins.
 func extentOf(m *fsm.Log, lsn fragment.LSN) (x fsm.Extent, to fragment.LSN, ok bool) {
-	for i := len(m.Extents) - 1; i >= 0; i-- {
-		if m.Extents[i].First <= lsn {
-			return m.Extents[i], to, true
-		}
-		to = m.Extents[i].First
+	x, ok = m.ExtentAt(lsn)
+	if last, _ := m.Last(); x == last {
+		return x, 0, ok
 	}
-	return fsm.Extent{}, 0, false
+	return x, x.End, ok
 }
 
 // readSlice reads the slice of a row. Damage in the result is real. Errors: metadata.ErrStale if the

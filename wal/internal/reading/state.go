@@ -58,6 +58,7 @@ func (s *Service) tryLoad(ctx context.Context, l *Log) error {
 // extent of a detached log may replace it.
 func (s *Service) StateOf(ctx context.Context, m *fsm.Log) (state fragment.LogState, empty bool, err error) {
 	end := m.OwnFirst()
+	m = m.Unpacked()
 	for i := len(m.Extents) - 1; i >= 0; i-- {
 		x := m.Extents[i]
 		end = max(end, x.First, x.End)
