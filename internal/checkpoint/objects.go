@@ -1,7 +1,6 @@
 package checkpoint
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,25 +34,43 @@ type part struct {
 // the same state again succeeds.
 func Write(ctx context.Context, store Store, s *fsm.State) (ID, error) {
 	id := Of(s)
-	var snapshot bytes.Buffer
-	if err := s.Snapshot(&snapshot); err != nil {
-		return ID{}, err
-	}
-	m := manifest{Version: int(fsm.SnapshotVersion(s.Cluster().Feature)), Cluster: s.Cluster().ID.String(), Incarnation: id.Incarnation, Index: id.Index}
-	for b := range slices.Chunk(snapshot.Bytes(), partBytes) {
-		if err := store.Create(ctx, id.PartKey(len(m.Parts)), b); err != nil {
-			return ID{}, fmt.Errorf("write checkpoint %s: %w", id, err)
-		}
-		m.Parts = append(m.Parts, part{Size: int64(len(b)), Checksum: fragment.Checksum(b)})
-	}
-	b, err := json.Marshal(m)
-	if err == nil {
-		err = store.Create(ctx, id.Key(), append(b, '\n'))
-	}
-	if err != nil {
+	if err := write(ctx, store, s, id); err != nil {
 		return ID{}, fmt.Errorf("write checkpoint %s: %w", id, err)
 	}
 	return id, nil
+}
+
+func write(ctx context.Context, store Store, s *fsm.State, id ID) error {
+	w := &partWriter{create: func(n int, b []byte) error { return store.Create(ctx, id.PartKey(n), b) }}
+	if err := s.Snapshot(w); err != nil {
+		return err
+	}
+	if err := w.flush(); err != nil {
+		return err
+	}
+	m := manifest{
+		Version: int(fsm.SnapshotVersion(s.Cluster().Feature)), Cluster: s.Cluster().ID.String(),
+		Incarnation: id.Incarnation, Index: id.Index, Parts: w.parts,
+	}
+	b, err := m.encode()
+	if err != nil {
+		return err
+	}
+	return store.Create(ctx, id.Key(), b)
+}
+
+// encode refuses a manifest that no reader would accept, which takes over 12 GiB of metadata. The
+// collector would count it as a checkpoint, and delete the readable ones.
+func (m manifest) encode() ([]byte, error) {
+	b, err := json.Marshal(m)
+	if err != nil {
+		return nil, err
+	}
+	b = append(b, '\n')
+	if len(b) > fragment.OwnBytesMax {
+		return nil, fmt.Errorf("the manifest of its %d parts has %d bytes, the limit is %d: delete or trim logs", len(m.Parts), len(b), fragment.OwnBytesMax)
+	}
+	return b, nil
 }
 
 // Read returns the packed state of a checkpoint. Errors: fs.ErrNotExist if an object of it is
@@ -63,20 +80,11 @@ func Read(ctx context.Context, store Reader, id ID) (*fsm.State, error) {
 	if err != nil {
 		return nil, err
 	}
-	var snapshot bytes.Buffer
-	for n, p := range m.Parts {
-		key := id.PartKey(n)
-		b, size, err := store.ReadRange(ctx, key, 0, partBytes)
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", key, err)
-		}
-		if sum := fragment.Checksum(b); size != p.Size || sum != p.Checksum {
-			return nil, corrupt(key, "%d bytes with checksum %08x, its manifest says %d with %08x", size, sum, p.Size, p.Checksum)
-		}
-		snapshot.Write(b)
-	}
-	s, err := fsm.RestorePacked(&snapshot)
+	parts := &partReader{count: len(m.Parts), read: func(n int) ([]byte, error) { return readPart(ctx, store, id.PartKey(n), m.Parts[n]) }}
+	s, err := fsm.RestorePacked(parts)
 	switch {
+	case parts.err != nil:
+		return nil, parts.err
 	case err != nil:
 		return nil, corrupt(id.Key(), "%v", err)
 	case Of(s) != id || s.Cluster().ID.String() != m.Cluster:
