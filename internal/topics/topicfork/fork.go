@@ -25,6 +25,10 @@ import (
 // finishTimeout bounds the steps that follow the creation of the fork. They go on if the caller leaves.
 const finishTimeout = time.Minute
 
+// pausedTailsAtOnce is how many tails are read at a time while commits wait. The partitions are loaded by then,
+// so each is only a question to its writer, and the largest topic takes four rounds.
+const pausedTailsAtOnce = 256
+
 // Service forks topics. Safe for concurrent use.
 type Service struct {
 	View       func(func(*fsm.State))
@@ -127,13 +131,13 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 // findTails sets the fork points to tails between which no commit is split. It pauses commits only if that may matter,
 // and only when all partitions have just answered, so that the pause is short.
 func (c *call) findTails(ctx context.Context) error {
-	tails := func() error {
-		return c.each(ctx, topics.ForksAtOnce, func(ctx context.Context, p *partition) (err error) {
+	tails := func(atOnce int) error {
+		return c.each(ctx, atOnce, func(ctx context.Context, p *partition) (err error) {
 			p.at, err = c.Logs.Tail(ctx, p.log.ID, api.Level{Linearizable: true})
 			return err
 		})
 	}
-	if err := tails(); err != nil {
+	if err := tails(topics.ForksAtOnce); err != nil {
 		return err
 	}
 	if err := c.each(ctx, topics.ForksAtOnce, c.upload); err != nil {
@@ -143,7 +147,7 @@ func (c *call) findTails(ctx context.Context) error {
 		return nil
 	}
 	// Offsets come first, so that none lies beyond its tail.
-	if err := txn.BetweenCommits(ctx, c.Pause, func() error { return cmp.Or(c.readOffsets(ctx), tails()) }); err != nil {
+	if err := txn.BetweenCommits(ctx, c.Pause, func() error { return cmp.Or(c.readOffsets(ctx), tails(pausedTailsAtOnce)) }); err != nil {
 		return err
 	}
 	return c.each(ctx, topics.ForksAtOnce, c.upload)
