@@ -169,6 +169,11 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 // capture takes a snapshot and finds the ends of its unsealed chains. A commit
 // in progress could leave the copy with only some of its markers.
 func (c *Config) capture(ctx context.Context) (s *fsm.State, err error) {
+	if c.Moment != nil && c.Pause != nil {
+		if s, err = c.captureMoment(ctx); s != nil || err != nil {
+			return s, err
+		}
+	}
 	take := func() (err error) {
 		var snapshot bytes.Buffer
 		if c.moment, err = c.save(ctx, &snapshot); err != nil {
