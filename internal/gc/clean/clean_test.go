@@ -22,7 +22,8 @@ func TestMoreKeysThanTheMapHolds(t *testing.T) {
 		keys = append(keys, fmt.Append(nil, rnd.IntN(10*slots)))
 		last[string(keys[n])] = n
 	}
-	for room, scansMax := range map[int64]int{0: 40, entries * slotBytes: 2} {
+	// The last size is nearly enough: it takes one scan in vain, and one for each half of the hashes.
+	for room, scansMax := range map[int64]int{0: 40, entries * slotBytes: 1, entries * slotBytes * 2 / 3: 3} {
 		dir, scans := t.TempDir(), 0
 		replaced, err := findReplaced(t.Context(), entries, slots, func() (string, int64) { return dir, room }, func(f func(uint64, []byte) error) error {
 			scans++
@@ -37,7 +38,7 @@ func TestMoreKeysThanTheMapHolds(t *testing.T) {
 		for n, key := range keys {
 			require.Equal(t, last[string(key)] != n, replaced.has(uint64(n)))
 		}
-		require.True(t, 1 < scans && scans <= scansMax, "%d scans", scans)
+		require.True(t, scansMax/4 < scans && scans <= scansMax, "%d scans with %d bytes", scans, room)
 		files, err := os.ReadDir(dir)
 		require.NoError(t, err)
 		require.Empty(t, files)

@@ -1,29 +1,23 @@
 package clean
 
 import (
-	"bufio"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"io"
 	"math"
 	"math/bits"
-	"os"
-
-	"github.com/wpd-io/wpd/internal/gc/compact"
 )
 
 const (
 	slotBytes = 24
 	slotsMin  = 16
-	// spillBytes is the size of a read or write of the scratch file.
-	spillBytes = 4096 * slotBytes
 )
 
 // bitmap is a set of entries, by their number in a run's input.
 type bitmap []uint64
+
+func (b bitmap) add(n uint64) { b[n/64] |= 1 << (n % 64) }
 
 func (b bitmap) has(n uint64) bool { return n/64 < uint64(len(b)) && b[n/64]>>(n%64)&1 != 0 }
 
@@ -68,7 +62,7 @@ func (m *keyMap) put(s slot) error {
 			*at, m.used = s, m.used+1
 			return nil
 		case at.hi == s.hi && at.lo == s.lo:
-			m.replaced[(at.after-1)/64] |= 1 << ((at.after - 1) % 64)
+			m.replaced.add(at.after - 1)
 			at.after = s.after
 			return nil
 		}
@@ -76,9 +70,9 @@ func (m *keyMap) put(s slot) error {
 }
 
 // findReplaced returns the entries that a later one with the same key follows. scan gives the keys in order,
-// with numbers below entries. If they do not fit into the map, it goes over one range of hashes at a time,
-// which it reads from a scratch file or, without space for that, from the log again.
-func findReplaced(ctx context.Context, entries, slots uint64, scratch func() (string, int64), scan func(func(n uint64, key []byte) error) error) (_ bitmap, err error) {
+// with numbers below entries. Keys that do not fit into the map are sorted in a scratch file. If they do not
+// fit there either, it scans once for each range of hashes that does.
+func findReplaced(ctx context.Context, entries, slots uint64, scratch func() (string, int64), scan func(func(n uint64, key []byte) error) error) (bitmap, error) {
 	hi, lo := maphash.MakeSeed(), maphash.MakeSeed()
 	hashes := func(f func(slot) error) error {
 		return scan(func(n uint64, key []byte) error {
@@ -89,24 +83,8 @@ func findReplaced(ctx context.Context, entries, slots uint64, scratch func() (st
 		})
 	}
 	m := &keyMap{slots: make([]slot, slots), width: math.MaxUint64, replaced: make(bitmap, entries/64+1)}
-	if err := hashes(m.put); err != errFull {
-		return m.replaced, err
-	}
-	if dir, room := scratch(); dir != "" && room >= int64(entries*slotBytes) {
-		var file *os.File
-		if file, err = compact.ScratchFile(dir); err != nil {
-			return nil, err
-		}
-		defer func() { err = errors.Join(err, file.Close()) }()
-		if err := spill(file, hashes); err != nil {
-			return nil, err
-		}
-		hashes = func(f func(slot) error) error { return readSpilled(ctx, file, f) }
-	}
-	for m.width /= 2; ; {
-		clear(m.slots)
-		m.used = 0
-		switch err := hashes(m.put); {
+	for {
+		switch err := m.markRange(ctx, &spill{scratch: scratch}, hashes); {
 		case err == errFull: // what it has marked is still true
 			m.width /= 2
 		case err != nil || m.from+m.width == math.MaxUint64:
@@ -114,38 +92,36 @@ func findReplaced(ctx context.Context, entries, slots uint64, scratch func() (st
 		default:
 			m.from += m.width + 1
 		}
+		m.reset()
 	}
 }
 
-var le = binary.LittleEndian
-
-func spill(file io.Writer, hashes func(func(slot) error) error) error {
-	w := bufio.NewWriterSize(file, spillBytes)
-	err := hashes(func(s slot) error {
-		_, err := w.Write(le.AppendUint64(le.AppendUint64(le.AppendUint64(w.AvailableBuffer(), s.hi), s.lo), s.after))
-		return err
+// markRange marks the replaced entries of the map's range, and closes file. Errors: errFull.
+func (m *keyMap) markRange(ctx context.Context, file *spill, hashes func(func(slot) error) error) (err error) {
+	defer func() {
+		if failed := file.close(); failed != nil {
+			err = errors.Join(err, failed)
+		}
+	}()
+	err = hashes(func(s slot) error {
+		if err := m.put(s); err != errFull {
+			return err
+		}
+		if err := file.add(m); err != nil {
+			return err
+		}
+		return m.put(s)
 	})
-	if err != nil {
+	if err != nil || len(file.ends) == 0 {
 		return err
 	}
-	return w.Flush()
+	if err := file.add(m); err != nil {
+		return err
+	}
+	return file.merge(ctx, m.replaced)
 }
 
-func readSpilled(ctx context.Context, file io.ReaderAt, f func(slot) error) error {
-	buf := make([]byte, spillBytes)
-	for at := int64(0); ctx.Err() == nil; at += spillBytes {
-		n, err := file.ReadAt(buf, at)
-		if err != nil && err != io.EOF {
-			return fmt.Errorf("read the scratch file: %w", err)
-		}
-		for b := buf[:n]; len(b) >= slotBytes; b = b[slotBytes:] {
-			if err := f(slot{le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:])}); err != nil {
-				return err
-			}
-		}
-		if n < spillBytes {
-			return nil
-		}
-	}
-	return context.Cause(ctx)
+func (m *keyMap) reset() {
+	clear(m.slots)
+	m.used = 0
 }
