@@ -525,3 +525,37 @@ func TestCleaningInACluster(t *testing.T) {
 		require.Zero(t, c.bases())
 	})
 }
+
+// The cleaner reads at the rate limit, and takes minutes for its table.
+func TestSpaceIsFreedDuringACleaning(t *testing.T) {
+	for name, interval := range map[string]time.Duration{"background": 5 * time.Second, "on request": -1} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := &cleaning{T: t, mem: blobtest.NewMem()}
+				c.w = worldOn(t, c.mem)
+				c.w.Config.GC = node.GCConfig{Interval: interval, CompactionBytesPerSec: 256 << 10}
+				c.start()
+				table := c.create("table", api.LogConfig{Compaction: alwaysDue})
+				table.padding = 600_000 // compaction leaves such fragments alone
+				table.fill(16)
+				require.NoError(c, c.node.Client().StartGC(c.Context()))
+				time.Sleep(time.Second)
+
+				events := c.create("events", api.LogConfig{RetentionAge: time.Second, Dedicated: true})
+				events.put("", "expires")
+				require.NotEmpty(c, c.objectsWith("expires"))
+				require.NoError(c, c.node.Logs().Release(c.Context(), events.log().ID()))
+				time.Sleep(2 * time.Second)
+				if interval < 0 {
+					require.NoError(c, c.node.Client().StartGC(c.Context()))
+				}
+				time.Sleep(20 * time.Second)
+				require.Zero(c, table.info().Cleaning.To, "the cleaning still runs")
+				require.Empty(c, c.objectsWith("expires"))
+
+				c.gc()
+				table.has(survivors(table.all))
+			})
+		})
+	}
+}

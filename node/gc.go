@@ -49,7 +49,7 @@ func (n *Node) openGC() error {
 	}
 	n.retention = retention.New(n.member, n.logs)
 	cleaner := clean.New(clean.Config{
-		Meta: n.member, Logs: n.logs, Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Full: n.reserve.Full,
+		Meta: n.member, Logs: n.logs, Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve,
 		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace, TopicSettings: n.logs.Topics().(topics.LocalDetails).Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
@@ -93,8 +93,7 @@ func (n *Node) scratchSpace() (dir string, bytes int64) {
 		n.cfg.Logger.Debug("compaction uses no scratch file", "err", err)
 		return "", 0
 	}
-	reserved := max(cmp.Or(n.cfg.MinFree, diskspace.MinFreeDefault), 0)
-	return n.cfg.DataDir, (int64(min(free, math.MaxInt64)) - reserved) / 2
+	return n.cfg.DataDir, (int64(min(free, math.MaxInt64)) - n.minFree()) / 2
 }
 
 // checkpoint writes the metadata to the bucket now.

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/disk/diskspace"
 	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -24,9 +26,28 @@ func (n *Node) admit() error {
 
 // reserveSpace returns the view of the bucket that keeps space for garbage collection.
 func (n *Node) reserveSpace(b *blobstore.Bucket) *blobstore.Bucket {
-	b, n.reserve = reserve.Wrap(b, n.awaitedByCut, n.cfg.Logger)
+	b, n.reserve = reserve.Wrap(b, reserve.Config{
+		Awaited: n.awaitedByCut, HoldsBase: n.holdsBase, DataDir: n.cfg.DataDir, MinFree: n.minFree(), Logger: n.cfg.Logger,
+	})
 	n.closers = append(n.closers, func(context.Context) error { return n.reserve.Release() })
 	return b
+}
+
+// minFree returns how many bytes must stay free in the data directory.
+func (n *Node) minFree() int64 { return max(cmp.Or(n.cfg.MinFree, diskspace.MinFreeDefault), 0) }
+
+// holdsBase reports whether a chain is dedicated to the output of a cleaning.
+func (n *Node) holdsBase(e fragment.Epoch) (holds bool) {
+	if n.router.Local() == nil {
+		return false
+	}
+	n.member.View(func(m *fsm.State) {
+		if c, ok := m.Chain(e); ok {
+			l, ok := m.Log(c.Log)
+			holds = ok && fsm.IsBase(l.Name)
+		}
+	})
+	return holds
 }
 
 // awaitedByCut reports whether a requested cut waits for a fragment. The last cut of an open

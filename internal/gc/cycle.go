@@ -21,6 +21,8 @@ const (
 	retiredAtOnce = 4096
 )
 
+var errShort = errors.New("some objects are not compacted, because their copies would fill the bucket's disk; delete or trim logs, or free space on the disk")
+
 // background is this node's share of a cycle. A step that fails does not hold up the others.
 func (s *Service) background(ctx context.Context, r *Report) error {
 	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
@@ -29,6 +31,7 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 	if leads {
 		errs = append(errs, s.retire(ctx, r))
 	}
+	s.compactor.Allow(s.headroom() / 2) // its copies must not stop appends
 	errs = append(errs, s.compact(ctx, r, s.purgeDue(), func(c *fsm.Chain) bool {
 		return c.State == fsm.ChainOpen && c.Node == me || c.State == fsm.ChainSealed && leads
 	}))
@@ -44,21 +47,51 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 	return errors.Join(errs...)
 }
 
-// whole is a cycle over all chains. It writes two checkpoints, so that the first is the
-// collection point and shows all that the cycle has released.
-func (s *Service) whole(ctx context.Context, r *Report) error {
-	errs := []error{
-		s.expire(ctx, r, true), s.clean(ctx, r, true), s.CutOpenChains(ctx), s.retire(ctx, r),
-		s.compact(ctx, r, true, func(*fsm.Chain) bool { return true }),
+// cleanAndFree is the cycle that an operator asks for. Other cycles can run while it cleans.
+func (s *Service) cleanAndFree(ctx context.Context, r *Report) error {
+	var noRoom error
+	if s.isFull() {
+		noRoom = s.inTurn(ctx, r, s.makeRoom)
+	}
+	errs := []error{s.inTurn(ctx, r, func(ctx context.Context, r *Report) error { return s.expire(ctx, r, true) })}
+	if noRoom == nil && s.cleanerStaysBusy(ctx) { // what can be freed now does not wait for it
+		errs = append(errs, s.inTurn(ctx, r, s.withRoom(s.whole)))
+	}
+	errs = append(errs, s.clean(ctx, r, true))
+	if noRoom != nil && s.isFull() {
+		errs = append(errs, noRoom)
+	} else {
+		errs = append(errs, s.inTurn(ctx, r, s.withRoom(s.whole)))
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	err := s.checkpoint(ctx)
-	if err == nil {
-		err = s.collect(ctx, r, true)
+	return errors.Join(errs...)
+}
+
+// whole compacts and collects all chains. It writes two checkpoints, so that the first is the
+// collection point and shows all that the cycle has released. On a short disk it takes several
+// rounds, and deletes the originals of each before the next.
+func (s *Service) whole(ctx context.Context, r *Report) error {
+	errs := []error{s.CutOpenChains(ctx), s.retire(ctx, r)}
+	for first := true; ; first = false {
+		packs := r.Compaction.Packs
+		s.compactor.Allow(s.headroom() / 2)
+		compacted := s.compact(ctx, r, true, func(*fsm.Chain) bool { return true })
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		err := s.checkpoint(ctx)
+		if err == nil {
+			err = s.collect(ctx, r, true)
+		}
+		switch {
+		case err != nil || !s.compactor.HeldBack():
+			return errors.Join(append(errs, compacted, err)...)
+		case compacted != nil, !first && r.Compaction.Packs == packs:
+			return errors.Join(append(errs, compacted, errShort)...)
+		}
 	}
-	return errors.Join(append(errs, err)...)
 }
 
 // expire applies retention. It goes on while collection is paused.

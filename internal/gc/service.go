@@ -25,6 +25,7 @@ import (
 	"github.com/wpd-io/wpd/internal/gc/clean"
 	"github.com/wpd-io/wpd/internal/gc/collect"
 	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -82,6 +83,10 @@ type Service struct {
 	metrics *metrics
 	uncut   compact.Uncut // for surveys
 
+	store *countingStore
+	// cleaning holds one while the Cleaner runs. That can take hours, so it does not take the turn.
+	cleaning chan struct{}
+
 	turn      chan struct{}      // holds one while a cycle runs
 	compactor *compact.Compactor // belongs to that cycle
 	collector collect.Collector  // as does this
@@ -89,7 +94,8 @@ type Service struct {
 	guarded   bool               // and this: the guard is in the bucket
 	purged    time.Time          // and this: see purgeDue
 
-	madeRoom atomic.Uint64 // Collection.Changed at the last attempt to free a full disk
+	// stayedFull is Collection.Changed at the last attempt to make room, if the disk is full ever since; otherwise 0.
+	stayedFull atomic.Uint64
 
 	mu      sync.Mutex
 	lastErr error
@@ -98,7 +104,8 @@ type Service struct {
 // New returns a Service. It does nothing in the background before Run.
 func New(c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	c.Store = failFast{c.Store}
+	store := &countingStore{Store: reserve.FailFast(c.Store)}
+	c.Store = store
 	c.Compaction.Store, c.Compaction.Meta, c.Compaction.Logger = c.Store, c.Meta, c.Logger
 	limit := rate.Inf
 	if c.DeletesPerSec > 0 {
@@ -106,7 +113,7 @@ func New(c Config) *Service {
 	}
 	return &Service{
 		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(),
-		turn: make(chan struct{}, 1), compactor: compact.New(c.Compaction),
+		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1), compactor: compact.New(c.Compaction),
 	}
 }
 
@@ -121,13 +128,19 @@ func (s *Service) Collectors() []prometheus.Collector {
 func (s *Service) Run(ctx context.Context) {
 	var cleaner sync.WaitGroup
 	defer cleaner.Wait()
-	cleaner.Go(func() { s.runCleaner(ctx) })
+	wake := make(chan struct{}, 1)
+	cleaner.Go(func() { s.runCleaner(ctx, wake) })
 	for pause := min(s.cfg.Interval, firstCycle); s.sleep(ctx, pause) == nil; pause = s.cfg.Interval {
 		if s.require() != nil {
 			continue
 		}
-		if _, err := s.cycle(ctx, s.background); err != nil && ctx.Err() == nil {
+		err := s.inTurn(ctx, &Report{}, s.withRoom(s.background))
+		s.record(ctx, err)
+		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("garbage collection", "err", err)
+		}
+		if s.staysFull() && len(wake) == 0 {
+			wake <- struct{}{}
 		}
 	}
 }
@@ -138,7 +151,10 @@ func (s *Service) Collect(ctx context.Context) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {
 		return Report{}, err
 	}
-	return s.cycle(ctx, s.whole)
+	var r Report
+	err := s.cleanAndFree(ctx, &r)
+	s.record(ctx, err)
+	return r, err
 }
 
 // CanCollect returns the error with which Collect would refuse to begin.
@@ -167,32 +183,36 @@ func (s *Service) SetPaused(ctx context.Context, paused bool) error {
 	return err
 }
 
-// Status says whether a cycle runs on this node, and why its last one failed, if it did.
+// Status says whether a cycle or a cleaning runs on this node, and why its last one failed, if it did.
 func (s *Service) Status() (running bool, lastErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if lastErr = s.lastErr; lastErr == nil && s.cfg.Cleaner != nil {
 		lastErr = s.cfg.Cleaner.Err()
 	}
-	return len(s.turn) > 0, lastErr
+	return len(s.turn) > 0 || len(s.cleaning) > 0, lastErr
 }
 
-// cycle runs steps once no other cycle does, and records the outcome.
-func (s *Service) cycle(ctx context.Context, steps func(context.Context, *Report) error) (r Report, err error) {
+// inTurn runs steps once no other cycle does.
+func (s *Service) inTurn(ctx context.Context, r *Report, steps func(context.Context, *Report) error) error {
 	select {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
 	case <-ctx.Done():
-		return r, context.Cause(ctx)
+		return context.Cause(ctx)
 	}
-	err = s.withRoom(steps)(ctx, &r)
-	if ctx.Err() == nil {
-		s.metrics.ended(err)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.lastErr = err
+	return steps(ctx, r)
+}
+
+// record notes the outcome of a cycle, unless ctx has ended it.
+func (s *Service) record(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
 	}
-	return r, err
+	s.metrics.ended(err)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastErr = err
 }
 
 func (s *Service) require() (err error) {

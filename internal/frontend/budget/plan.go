@@ -44,7 +44,7 @@ type Wants struct {
 type Plan struct {
 	Cache, Prefetch int64
 	// Cleaner is for compaction by key. It comes out of baseBytes, like the memory of the compaction of
-	// objects, which never runs at the same time.
+	// objects, which may run at the same time.
 	Cleaner int64
 
 	GRPCClients, GRPCPeers, GRPCTrials int

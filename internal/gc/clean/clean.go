@@ -47,8 +47,8 @@ type Config struct {
 	MemoryBytes int64
 	// BytesPerSec bounds what is read and written together; 0: no limit.
 	BytesPerSec int64
-	// Full says why the bucket takes no entries for lack of space; nil if it does.
-	Full func() error
+	// Disk is the one under the bucket.
+	Disk Disk
 	// Scratch returns a directory for a temporary file, and how large that may be.
 	Scratch func() (dir string, bytes int64)
 	Logger  *slog.Logger
@@ -56,6 +56,21 @@ type Config struct {
 
 // Stats counts what a pass did.
 type Stats struct{ Logs, Removed, ReadBytes, WrittenBytes uint64 }
+
+// Add adds o to s.
+func (s *Stats) Add(o Stats) {
+	*s = Stats{s.Logs + o.Logs, s.Removed + o.Removed, s.ReadBytes + o.ReadBytes, s.WrittenBytes + o.WrittenBytes}
+}
+
+// Pass says what a call of Run cleans. The zero value is a pass of the background: it handles the logs that
+// this node writes and, on the leader, those that no node writes.
+type Pass struct {
+	// Eager handles every log, and waits for nothing to accumulate.
+	Eager bool
+	// OnReserve is for a full disk. It handles every log that would shrink, and writes to the disk's reserve.
+	// The caller must have had the chains cut, or the reserve may be too small to free the input afterwards.
+	OnReserve bool
+}
 
 const (
 	logsAtOnce = 8
@@ -71,6 +86,7 @@ type Cleaner struct {
 	limiter *rate.Limiter
 	memory  *semaphore.Weighted
 	metrics metrics
+	large   chan struct{} // holds one while a run writes a base that is large for the disk
 
 	unused map[fragment.LogID]time.Time // since when a base has had neither a user nor a writer
 
@@ -82,30 +98,29 @@ type Cleaner struct {
 func New(cfg Config) *Cleaner {
 	c := &Cleaner{
 		cfg: cfg, limiter: rate.NewLimiter(cmp.Or(rate.Limit(cfg.BytesPerSec), rate.Inf), fragment.ObjectBytesMax),
-		memory: semaphore.NewWeighted(cfg.MemoryBytes), logs: map[fragment.LogID]known{},
+		memory: semaphore.NewWeighted(cfg.MemoryBytes), large: make(chan struct{}, 1), logs: map[fragment.LogID]known{},
 	}
 	c.metrics.init(c)
 	return c
 }
 
-// Run cleans the logs that are due. An eager pass handles every log, and waits for nothing to accumulate.
-// Any other handles those that this node writes and, on the leader, those that no node writes.
-// A log that fails does not hold up the others.
-func (c *Cleaner) Run(ctx context.Context, eager bool) (total Stats, _ error) {
-	swept := c.sweep(ctx, eager)
+// Run cleans the logs that are due. A log that fails does not hold up the others.
+func (c *Cleaner) Run(ctx context.Context, p Pass) (total Stats, _ error) {
+	swept := c.sweep(ctx, p.Eager)
 	var g errgroup.Group
 	g.SetLimit(logsAtOnce)
-	for _, id := range c.choose(eager) {
+	for _, id := range c.choose(p.Eager || p.OnReserve) {
 		g.Go(func() error {
-			s := c.visit(ctx, id, eager)
+			s := c.visit(ctx, id, p)
 			c.metrics.add(s)
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			total = Stats{total.Logs + s.Logs, total.Removed + s.Removed, total.ReadBytes + s.ReadBytes, total.WrittenBytes + s.WrittenBytes}
+			total.Add(s)
 			return context.Cause(ctx)
 		})
 	}
-	return total, errors.Join(swept, g.Wait(), c.Err())
+	stopped := g.Wait()
+	return total, errors.Join(swept, stopped, c.Err())
 }
 
 // Err says why logs of the last pass cannot be cleaned; nil if all can.
@@ -145,22 +160,23 @@ func (c *Cleaner) choose(all bool) (ids []fragment.LogID) {
 }
 
 // visit cleans a log if that is due, and records the outcome.
-func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, eager bool) Stats {
+func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
 	c.mu.Lock()
-	v := &visit{Cleaner: c, id: id, eager: eager, known: c.logs[id]}
+	v := &visit{Cleaner: c, id: id, pass: p, eager: p.Eager || p.OnReserve, known: c.logs[id]}
 	c.mu.Unlock()
 	err := v.clean(ctx)
-	for n := 1; eager && n < attemptsMax && overtaken(err); n++ {
+	for n := 1; v.eager && n < attemptsMax && overtaken(err); n++ {
 		err = v.clean(ctx)
 	}
 	switch {
-	case err == nil:
-		v.err, v.dueSince = nil, time.Time{}
-	case ctx.Err() != nil, errors.Is(err, api.ErrGCPaused), err == errBackoff, overtaken(err) && !eager:
+	case err == nil, err == errNoGain:
+		v.err, v.dueSince, v.lacked = nil, time.Time{}, 0
+	case ctx.Err() != nil, errors.Is(err, api.ErrGCPaused), err == errBackoff, overtaken(err) && !p.Eager:
 	default:
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
 			err = fmt.Errorf("%w; put the object back if a backup has it, or give up all keys that were last written before LSN %d by trimming the log there", err, loss.To)
 		}
+		v.lacked = v.lackedBy(err)
 		v.err, v.failed, v.dueSince = fmt.Errorf("log %q: %w", v.log.Name, err), time.Now(), cmp.Or(v.dueSince, time.Now())
 		c.metrics.failures.Inc()
 	}

@@ -38,9 +38,11 @@ type known struct {
 	dirty, cleanable meter
 	baseBytes        uint64
 	blank            fragment.LSN // the uncleaned part has no committed entry before it
+	noGain           fragment.LSN // cleaning up to it frees too little to use the reserve
 
 	dueSince, failed time.Time
 	err              error
+	lacked           int64 // if err is a lack of space: the bytes that the run needed, at least
 }
 
 // meter adds up a log's stored bytes before an LSN.
@@ -54,7 +56,8 @@ type meter struct {
 type visit struct {
 	*Cleaner
 	id    fragment.LogID
-	eager bool
+	pass  Pass
+	eager bool // it waits for nothing to accumulate
 	known
 	log   *fsm.Log // as the current run began
 	now   fragment.Micros
@@ -88,7 +91,7 @@ func (v *visit) clean(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !v.eager && v.err != nil && time.Since(v.failed) < v.cfg.Interval {
+	if v.backsOff() {
 		return errBackoff
 	}
 	end, err := v.due(ctx, tail)
@@ -100,7 +103,7 @@ func (v *visit) clean(ctx context.Context) error {
 	if err := v.unchanged(); err != nil {
 		return err
 	}
-	if err := v.cfg.Full(); err != nil {
+	if err := v.checkDisk(end); err != nil {
 		return err
 	}
 	if skew, ok := v.cfg.Meta.ClockSkew(); !ok {
@@ -114,13 +117,23 @@ func (v *visit) clean(ctx context.Context) error {
 	return v.measure(ctx, tail)
 }
 
+// backsOff reports whether the background leaves a log alone after a failure. One that has lacked space is
+// tried again as soon as there is enough.
+func (v *visit) backsOff() bool {
+	if v.pass.Eager || v.err == nil || time.Since(v.failed) >= v.cfg.Interval {
+		return false
+	}
+	return v.lacked == 0 || v.lacked > v.room()
+}
+
 // tail returns the end of the entries that are in the bucket. Those in journals may still be lost,
-// and must not replace any, like those of open transactions. An eager pass has them uploaded.
+// and must not replace any, like those of open transactions. An eager pass has them uploaded, unless
+// the disk is full.
 func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	level := api.Level{Uploaded: true, Stable: true}
-	if v.eager {
+	if v.pass.Eager && !v.pass.OnReserve {
 		tail, err := v.cfg.Router.Tail(ctx, v.id, api.Level{Linearizable: true})
 		if err != nil {
 			return 0, err
@@ -137,6 +150,7 @@ func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 func (v *visit) measure(ctx context.Context, tail fragment.LSN) error {
 	if first := v.log.First; v.first != first {
 		v.first, v.oldest, v.dirty, v.cleanable = first, 0, meter{to: first}, meter{to: first}
+		v.noGain = 0
 	}
 	v.baseBytes = v.base().Bytes
 	return v.advance(ctx, &v.dirty, tail, noCutoff)
@@ -268,7 +282,7 @@ func (v *visit) dueUpTo(ctx context.Context, end fragment.LSN, cutoff fragment.M
 	if outdated := v.baseOutdated(); outdated || end == v.first {
 		return outdated, nil
 	}
-	if c.MaxLag != 0 && age >= c.MaxLag {
+	if v.pass.OnReserve || c.MaxLag != 0 && age >= c.MaxLag {
 		return true, nil
 	}
 	if v.cleanable.to > end { // a hold or a longer lag was set since

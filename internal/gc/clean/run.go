@@ -21,8 +21,8 @@ import (
 const (
 	// bufferBytesMax stands for the slices and batches that a run holds.
 	bufferBytesMax = 16 << 20
-	// storeTimeout bounds a wait for a chain. On a full disk that has no end, and the cycle that would
-	// make room waits for the cleaner.
+	// storeTimeout bounds a wait for a chain. On a full disk that has no end, and the pass that would
+	// make room waits for this one.
 	storeTimeout = 30 * time.Second
 	// marksMax bounds the marks of a base. Beyond it, neighbours share the later time.
 	marksMax = 1024
@@ -65,12 +65,18 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 	if err != nil {
 		return err
 	}
-	config := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: v.log.Config.Key}
+	space, err := v.claimSpace(ctx, end, replaced)
+	if err != nil {
+		return err
+	}
+	defer space.release()
+	// On a full disk, the shared chain is held up by the appends that wait.
+	config := fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault, Key: v.log.Config.Key, Dedicated: v.pass.OnReserve}
 	created, err := v.cfg.Meta.Propose(ctx, fsm.NewCreateInternalLog(fsm.BaseName(v.id, uint64(rand.Uint32())), config, v.now))
 	if err != nil {
 		return fmt.Errorf("create a base: %w", err)
 	}
-	if err := v.replace(ctx, created.Log.ID, end, replaced); err != nil {
+	if err := v.replace(ctx, created.Log.ID, end, replaced, space); err != nil {
 		gone, failed := v.discard(ctx, created.Log.ID)
 		if gone { // that explains any error
 			return errChanged
@@ -85,27 +91,33 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 	return v.cfg.Logs.Release(ctx, created.Log.ID)
 }
 
-// replace fills a new base with the entries before end that stay, and sets it.
-func (v *visit) replace(ctx context.Context, id fragment.LogID, end fragment.LSN, replaced bitmap) error {
-	t := tombstones{expired: v.expired, dropped: v.base().Dropped}
+// encode passes the pieces of a base to store. It has the entries before end that stay.
+func (v *visit) encode(ctx context.Context, id fragment.LogID, end fragment.LSN, replaced bitmap, store func(piece []byte) error) (fragment.Base, *tombstones, error) {
+	t := &tombstones{expired: v.expired, dropped: v.base().Dropped}
 	if old := v.log.Base; old != nil {
 		t.old = append(v.old.Marks, base.Mark{To: old.To, Time: old.Time})
 	}
-	out, err := v.openOutput(ctx, id)
-	if err != nil {
-		return fmt.Errorf("open the new base: %w", err)
-	}
-	w := base.NewWriter(id, v.log.Start(), func(piece []byte) error { return out.add(ctx, piece) })
-	err = v.scan(ctx, end, replaced, func(e *entry) error {
+	w := base.NewWriter(id, v.log.Start(), store)
+	err := v.scan(ctx, end, replaced, func(e *entry) error {
 		if e.Tombstone() && !t.keep(e.lsn, e.lsn == end-1) {
 			return nil
 		}
 		return w.Add(e.batch, e.lsn, e.time, e.Entry)
 	})
 	if err != nil {
-		return err
+		return fragment.Base{}, nil, err
 	}
 	b, err := w.Finish(t.marks)
+	return b, t, err
+}
+
+// replace fills a new base with the entries before end that stay, and sets it.
+func (v *visit) replace(ctx context.Context, id fragment.LogID, end fragment.LSN, replaced bitmap, space *claim) error {
+	out, err := v.openOutput(ctx, id, space)
+	if err != nil {
+		return fmt.Errorf("open the new base: %w", err)
+	}
+	b, t, err := v.encode(ctx, id, end, replaced, func(piece []byte) error { return out.add(ctx, piece) })
 	if err == nil {
 		err = out.flush(ctx)
 	}
@@ -304,19 +316,20 @@ func (c *Cleaner) pace(ctx context.Context, bytes int) error {
 // wait for the fragments that it makes larger.
 type output struct {
 	v       *visit
+	space   *claim
 	request logcall.Request
 	meta    fragment.BatchMeta
 	bytes   int
 }
 
-func (v *visit) openOutput(ctx context.Context, id fragment.LogID) (*output, error) {
+func (v *visit) openOutput(ctx context.Context, id fragment.LogID, space *claim) (*output, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	if err := v.cfg.Logs.Take(ctx, id); err != nil {
 		v.cfg.Logger.Debug("another node writes the new base", "log", v.log.Name, "err", err)
 	}
 	o, err := v.cfg.Router.OpenProducer(ctx, api.OpenRequest{Log: id})
-	return &output{v: v, request: logcall.Request{Log: id, IfTail: 1}, meta: fragment.BatchMeta{Producer: o.ID, ProducerEpoch: o.Epoch}}, err
+	return &output{v: v, space: space, request: logcall.Request{Log: id, IfTail: 1}, meta: fragment.BatchMeta{Producer: o.ID, ProducerEpoch: o.Epoch}}, err
 }
 
 func (o *output) add(ctx context.Context, piece []byte) error {
@@ -331,6 +344,9 @@ func (o *output) add(ctx context.Context, piece []byte) error {
 
 func (o *output) flush(ctx context.Context) error {
 	if err := o.v.pace(ctx, o.bytes); err != nil {
+		return err
+	}
+	if err := o.space.take(int64(o.bytes)); err != nil {
 		return err
 	}
 	o.meta.FirstSeq, o.meta.LowestSeq = uint64(o.request.IfTail), uint64(o.request.IfTail)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -59,8 +60,9 @@ type Compactor struct {
 	limiter *rate.Limiter
 	chains  map[fragment.Epoch]*visit
 
-	limited bool  // see Limit
-	budget  int64 // the bytes that may still be copied then
+	limited  bool  // see Limit
+	budget   int64 // the bytes that may still be copied
+	heldBack bool  // see HeldBack
 }
 
 // New returns a Compactor.
@@ -70,15 +72,18 @@ func New(c Config) *Compactor {
 	if c.BytesPerSec > 0 {
 		limit = rate.Limit(c.BytesPerSec)
 	}
-	return &Compactor{cfg: c, limiter: rate.NewLimiter(limit, fragment.ObjectBytesMax), chains: make(map[fragment.Epoch]*visit)}
+	return &Compactor{cfg: c, limiter: rate.NewLimiter(limit, fragment.ObjectBytesMax), chains: make(map[fragment.Epoch]*visit), budget: math.MaxInt64}
 }
 
-// Limit is for a bucket that is short of space. Until Unlimit, all jobs together copy at most so many
+// Limit is for a bucket that is short of space. Until Allow, all jobs together copy at most so many
 // bytes, and only from objects of which at least a tenth is dead.
 func (c *Compactor) Limit(bytes int64) { c.limited, c.budget = true, bytes }
 
-// Unlimit ends a Limit.
-func (c *Compactor) Unlimit() { c.limited = false }
+// Allow ends a Limit, and lets all later jobs together copy at most so many bytes.
+func (c *Compactor) Allow(bytes int64) { c.limited, c.budget, c.heldBack = false, bytes, false }
+
+// HeldBack reports whether an object was not copied since Allow, because it was too large for what is allowed.
+func (c *Compactor) HeldBack() bool { return c.heldBack }
 
 // Chain runs the jobs that are due on a chain. With eager set, it waits for nothing to
 // accumulate or to expire, and frees smaller amounts too. It stops early if collection is paused.
@@ -110,7 +115,7 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	if err := errors.Join(p.skipped...); err != nil {
 		return p.stats, fmt.Errorf("compact chain %d: %w", uint64(e), err)
 	}
-	if !c.limited && !p.stopped {
+	if !c.limited && !c.heldBack && !p.stopped {
 		c.chains[e] = p.visit(before)
 	}
 	return p.stats, nil

@@ -89,7 +89,9 @@ func (j *job) choose(budget int64) (dropped, left bool) {
 			j.returnAt(time.Now().Add(waitRecheck))
 		case copySmall, copySparse:
 			switch {
-			case j.isFutile(o), j.limited && (o.live*10 >= o.bytes*9 || int64(o.rowBytes) > j.budget):
+			case j.isFutile(o), j.limited && o.live*10 >= o.bytes*9:
+			case int64(o.rowBytes) > j.budget:
+				j.heldBack = true
 			case int64(o.rowBytes) > budget:
 				left = true
 			default:

@@ -11,13 +11,16 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/disk/diskspace"
 )
 
 const (
-	// bytesMax holds a fragment, the checkpoints and a small compaction. A node takes at most a
-	// quarter of the disk.
-	bytesMax = 32 << 20
+	// bytesMax holds a fragment, the checkpoints and a small compaction or cleaning. A node takes a
+	// quarter of a small disk, or up to half for bytesEnough: without space for a whole fragment, the
+	// last cut of a chain could never be freed.
+	bytesMax    = 32 << 20
+	bytesEnough = fragment.FragmentBytes + 4<<20
 	// bytesMin is what a node holds while more than lowBytes are free. It is for a disk that
 	// another program fills between two creates.
 	bytesMin = 4 << 20
@@ -51,6 +54,14 @@ func (b *ballast) fill() error {
 func (b *ballast) free() (bytes int64, known bool) {
 	free, err := diskspace.Free(b.dir)
 	return int64(min(free, math.MaxInt64/2)), err == nil
+}
+
+// lacks reports whether less than so many bytes are known to be free.
+func (b *ballast) lacks(bytes int64) bool {
+	free, known := b.free()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return known && b.size > 0 && free < bytes
 }
 
 // check is fill, and also fails if nothing is left beside the reserve.
@@ -91,7 +102,7 @@ func (b *ballast) grow(free int64) error {
 		if err != nil {
 			return err
 		}
-		b.want = int64(min(total/4, bytesMax))
+		b.want = int64(min(max(total/4, bytesEnough), total/2, bytesMax))
 	}
 	want := b.want
 	if free > lowBytes {
@@ -131,11 +142,12 @@ func (b *ballast) open() error {
 }
 
 // lend gives up space for an object, and runs create. It returns refused if it has none to give.
-// Entries get space only while over half of the reserve is left, since they free nothing.
+// Entries get only a part of the reserve, since they free nothing.
 func (b *ballast) lend(size int64, entries bool, create func() error, refused error) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.off || b.file == nil || entries && b.size <= b.want/2 {
+	free, _ := b.free()
+	if b.off || b.file == nil || entries && b.size+free-size < b.keptFromEntriesLocked() {
 		return refused
 	}
 	keep := max(b.size-size-slackBytes, 0)
@@ -151,11 +163,36 @@ func (b *ballast) lend(size int64, entries bool, create func() error, refused er
 	return err
 }
 
+// keptFromEntriesLocked returns half of the reserve, or less if a whole fragment needs more than the other half.
+func (b *ballast) keptFromEntriesLocked() int64 {
+	return max(min(b.want/2, b.want-fragment.FragmentBytes-slackBytes), slackBytes)
+}
+
 func (b *ballast) spare() int64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	free, _ := b.free()
 	return b.size + free
+}
+
+// forBases returns how much of the spare space cleaning may use. Half of what entries must leave stays
+// for the checkpoints that free what it has replaced.
+func (b *ballast) forBases() int64 {
+	spare := b.spare()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return max(spare-b.keptFromEntriesLocked()/2, 0)
+}
+
+// headroom returns how much is free beside the whole reserve; math.MaxInt64 if the system does not tell.
+func (b *ballast) headroom() int64 {
+	free, known := b.free()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !known || b.want == 0 {
+		return math.MaxInt64
+	}
+	return max(free+b.size-b.want, 0)
 }
 
 func (b *ballast) close() error {

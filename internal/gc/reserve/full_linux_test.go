@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,9 +24,11 @@ import (
 
 const diskBytes = 64 << 20
 
-// smallDisk returns a file system of diskBytes. To mount it, the test runs again in namespaces
+func smallDisk(t *testing.T) string { return diskOf(t, diskBytes) }
+
+// diskOf returns a file system of a size. To mount it, the test runs again in namespaces
 // of its own; the result is "" in the outer run.
-func smallDisk(t *testing.T) string {
+func diskOf(t *testing.T, bytes int) string {
 	const inside = "WPD_TEST_SMALL_DISK"
 	if os.Getenv(inside) == "" {
 		t.Parallel()
@@ -44,7 +47,7 @@ func smallDisk(t *testing.T) string {
 		return ""
 	}
 	dir := t.TempDir()
-	if err := syscall.Mount("none", dir, "tmpfs", 0, "size=64m"); err != nil {
+	if err := syscall.Mount("none", dir, "tmpfs", 0, fmt.Sprint("size=", bytes)); err != nil {
 		t.Log(err)
 		os.Exit(noMount)
 	}
@@ -55,11 +58,15 @@ func smallDisk(t *testing.T) string {
 // noMount is the exit code of an inner run that may not mount.
 const noMount = 77
 
-func open(t *testing.T, dir string, interval time.Duration) *node.Node {
-	n, err := node.Open(t.Context(), node.Config{
+func open(t *testing.T, dir string, interval time.Duration, changes ...func(*node.Config)) *node.Node {
+	c := node.Config{
 		Bucket: "file://" + dir, DataDir: t.TempDir(), NoSync: true, MinFree: -1, JournalCopies: 1, JournalBytes: 128 << 20,
 		GC: node.GCConfig{Interval: interval},
-	})
+	}
+	for _, change := range changes {
+		change(&c)
+	}
+	n, err := node.Open(t.Context(), c)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	return n
@@ -144,6 +151,38 @@ func TestDiskThatAppendsHaveFilled(t *testing.T) {
 		deleteAndCollect(t, n, diskBytes/2)
 		check()
 	}
+}
+
+// The fragments that wait are larger than the disk, and each is as large as a quarter of it.
+func TestWaitingFragmentsOfADeletedLog(t *testing.T) {
+	const disk = 32 << 20
+	dir := diskOf(t, disk)
+	if dir == "" {
+		return
+	}
+	n := open(t, dir, -1, func(c *node.Config) { c.Log.FlushInterval = time.Second })
+	data := random(500_000)
+	log, err := n.Client().Create(t.Context(), "big", wpd.LogConfig{})
+	require.NoError(t, err)
+	var appends sync.WaitGroup
+	for range 5 {
+		w, err := log.Writer(t.Context())
+		require.NoError(t, err)
+		appends.Go(func() {
+			for range 20 {
+				w.AppendAsync(t.Context(), wpd.Entry{Data: data})
+			}
+		})
+	}
+	appends.Wait()
+	awaitFull(t, n, true)
+	deleteAndCollect(t, n, disk)
+
+	free, err := diskspace.Free(dir)
+	require.NoError(t, err)
+	require.Greater(t, free, uint64(disk/2))
+	_, err = writer(t, n, "next", wpd.DurabilityBucket).Append(t.Context(), data)
+	require.NoError(t, err)
 }
 
 func TestDiskThatAJournalHasFilled(t *testing.T) {

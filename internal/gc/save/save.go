@@ -118,7 +118,7 @@ func (s *Saver) current() (cluster fsm.Cluster, collection fsm.Collection) {
 
 // save makes sure that the bucket has a checkpoint that is at least as new as want.
 func (s *Saver) save(ctx context.Context, want checkpoint.ID, interim bool) error {
-	var store checkpoint.Store = s.Store
+	var store checkpoint.Store = reserve.FailFast(s.Store)
 	all, err := checkpoint.List(ctx, store)
 	if err != nil || reaches(all, want) {
 		return err
@@ -171,10 +171,8 @@ func (s *Saver) write(ctx context.Context, store checkpoint.Store) error {
 		return err
 	}
 	s.copyTime = time.Since(began)
-	return reserve.FailFast(ctx, func(ctx context.Context) error {
-		_, err := checkpoint.Write(ctx, store, state)
-		return err
-	})
+	_, err = checkpoint.Write(ctx, store, state)
+	return err
 }
 
 // prune deletes what is older than the newest keep of the listed checkpoints. Manifests go first,

@@ -188,6 +188,13 @@ func (s *Set) segmentOptions(c *Chain) segment.Options {
 	o.Merge = func(ctx context.Context, cut segment.Cut) error { return s.commitMerge(ctx, c.Epoch, cut) }
 	o.SplitIndexes = func() bool { return c.Level() >= fsm.LevelSplitIndexes }
 	o.Over = func(err error) { s.Over(c, err) }
+	s.meta.View(func(m *fsm.State) {
+		// On a full disk, waiting appends fill the shared buffer. The cleaner that is to make room for them has one
+		// batch in flight, and gets a buffer of its own.
+		if l, ok := m.Log(c.Log); ok && fsm.IsBase(l.Name) {
+			o.Room = nil
+		}
+	})
 	return o
 }
 
