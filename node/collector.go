@@ -151,10 +151,11 @@ func (c *collector) StartGC(ctx context.Context) error {
 	})
 }
 
-// GCStatus implements api.Collector. A forwarded call is another node's question about this one.
+// GCStatus implements api.Collector. A forwarded call is another node's question about this one,
+// and wpd status asks the same. The answer needs neither a leader nor the bucket.
 func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 	err = c.do(ctx, func(ctx context.Context) error {
-		if rpc.Forwarded(ctx) {
+		if rpc.Forwarded(ctx) || rpc.HasFlag(ctx, rpc.MetadataThisNode) {
 			s.Nodes = []api.GCNode{c.self()}
 			return nil
 		}

@@ -16,9 +16,11 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // gcWorld is a single node without background cycles, on a store that can fail.
@@ -394,5 +396,50 @@ func TestGCStatusShowsAFullDisk(t *testing.T) {
 		full.Remove()
 		require.False(t, isFull())
 		require.NoError(t, writer.Close())
+	})
+}
+
+// The bucket repeats a refused create for ever, so a cycle or a checkpoint must give up to be seen as failing.
+func TestRefusedCheckpointsAreReported(t *testing.T) {
+	inCleaning(t, -1, func(c *cleaning) {
+		l := c.create("l", api.LogConfig{})
+		l.put("a", "1")
+		lastError := func() string {
+			s, err := c.node.Client().GCStatus(c.Context())
+			require.NoError(c, err)
+			return s.Nodes[0].LastError
+		}
+		c.p.Faults.Add(blobtest.Fault{Kind: blobtest.Create, Before: blobtest.ErrFault, Match: func(op blobtest.Op) bool {
+			return strings.HasPrefix(op.Key, checkpoint.InterimPrefix) || strings.HasPrefix(op.Key, checkpoint.PartsPrefix)
+		}})
+		_, err := l.log().Hold(c.Context(), "h", 1)
+		require.NoError(c, err)
+		ctx, cancel := context.WithTimeout(c.Context(), 6*time.Minute)
+		defer cancel()
+		_, err = c.node.Client().RunGC(ctx)
+		require.ErrorContains(c, err, blobtest.ErrFault.Error())
+		time.Sleep(10 * time.Second)
+		require.Contains(c, lastError(), "holds, forks and settings are not in the bucket")
+
+		c.p.Faults.Clear()
+		time.Sleep(15 * time.Second)
+		require.NotContains(c, lastError(), "holds")
+		require.Contains(c, lastError(), blobtest.ErrFault.Error(), "of the cycle")
+		c.gc()
+		require.Empty(c, lastError())
+	})
+}
+
+// wpd status is needed most when the cluster is in trouble.
+func TestNodeTellsItsGCStatusWithoutAMajority(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := testcluster.New(t, 3)
+		a := adminAt(t, c, 0)
+		c.Kill(1)
+		c.Kill(2)
+		s, err := a.GCStatus(t.Context())
+		require.NoError(t, err)
+		require.Len(t, s.GetNodes(), 1)
+		require.Empty(t, s.GetNodes()[0].GetUnreachable())
 	})
 }

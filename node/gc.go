@@ -53,7 +53,7 @@ func (n *Node) openGC() error {
 		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace, TopicSettings: n.logs.Topics().(topics.LocalDetails).Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
-		Retention: n.expire, Cleaner: cleaner,
+		Retention: n.expire, Cleaner: cleaner, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
 		Compaction: compact.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
 	})

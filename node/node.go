@@ -23,6 +23,7 @@ import (
 	"github.com/wpd-io/wpd/internal/gc"
 	"github.com/wpd-io/wpd/internal/gc/reserve"
 	"github.com/wpd-io/wpd/internal/gc/retention"
+	"github.com/wpd-io/wpd/internal/gc/save"
 	"github.com/wpd-io/wpd/internal/groups"
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/keys"
@@ -56,6 +57,7 @@ type Node struct {
 	history   positions.History
 	logs      *wal.Service
 	gc        *gc.Service
+	saver     *save.Saver
 	retention *retention.Service
 	cursors   *cursors.Service
 	groups    *groups.Service

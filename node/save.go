@@ -12,6 +12,7 @@ import (
 // last checkpoint after closeLogs, so that it has the seals.
 func (n *Node) withSaver(closeLogs func(context.Context) error) func(context.Context) error {
 	saver := &save.Saver{Store: n.store.Background(), Meta: n.member, Full: n.reserve.Full, Logger: n.cfg.Logger}
+	n.saver = saver
 	ran := make(chan struct{})
 	n.wg.Go(func() {
 		select {

@@ -17,6 +17,8 @@ const (
 	// MetadataForwarded is "1" on a call that a node forwards for a client. The receiving node does not forward it
 	// again.
 	MetadataForwarded = "wpd-forwarded"
+	// MetadataThisNode on GetGCStatus asks only for the state of the node that answers.
+	MetadataThisNode = "wpd-this-node"
 	// MetadataNode has the identity of the node that makes a call of
 	// wpd.peer.v1.
 	MetadataNode = "wpd-node"

@@ -34,6 +34,7 @@ func TestStatusOfServer(t *testing.T) {
 	require.Positive(t, s.Rates.RSS)
 	require.Equal(t, w.Flags[1], s.Listeners[0].Addr)
 	require.Len(t, s.Listeners, 2)
+	require.Nil(t, s.GC)
 	table := w.OK("status")
 	require.Contains(t, table, "logs       1\n")
 	require.Contains(t, table, "2 entries, ")

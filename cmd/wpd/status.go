@@ -24,6 +24,7 @@ const statusRateTime = 500 * time.Millisecond
 type nodeAdmin interface {
 	statsWatcher
 	Status(ctx context.Context) (*adminv1.GetStatusResponse, error)
+	GCStatus(ctx context.Context) (*adminv1.GetGCStatusResponse, error)
 }
 
 // nodeStatus is a node at a glance.
@@ -47,6 +48,7 @@ type nodeStatus struct {
 	Chain       uint64          `json:"chain_epoch"` // 0: none is open
 	Logs        uint64          `json:"logs"`
 	Scrub       *scrubStatus    `json:"scrub,omitempty"`
+	GC          *gcProblems     `json:"gc,omitempty"`
 	Journal     *journalStatus  `json:"journal,omitempty"`
 	Keys        *keysStatus     `json:"keys,omitempty"`
 	LogsAhead   []logAheadJSON  `json:"logs_ahead,omitempty"`
@@ -87,7 +89,8 @@ measured over half a second. The cost is that of this node's requests to the buc
 a month at that rate, at list prices; wpd du has the whole cluster's, with storage.
 
 The command also lists the objects that the node's scrub found damaged, missing or not
-written by wpd, each with the entries lost with it.`,
+written by wpd, each with the entries lost with it. It says why the node's last cycle
+of garbage collection or its last checkpoint failed, if one did.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,
@@ -135,6 +138,7 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 	}
 	n := statusOf(s, nodestats.Between(first, last))
 	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()))
+	n.GC = readGCProblems(ctx, a, n.Node)
 	return n, nil
 }
 
@@ -195,6 +199,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	line("logs", "%s", output.Count(s.Logs))
 	if s.RetentionPaused > 0 {
 		line("retention", "%s", ink.Red(retentionPausedText(s.RetentionPaused)))
+	}
+	for _, l := range s.GC.lines(ink) {
+		line("gc", "%s", l)
 	}
 	for _, l := range s.Keys.lines() {
 		line("keys", "%s", ink.Red(l))

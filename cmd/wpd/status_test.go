@@ -35,6 +35,8 @@ type fakeNode struct {
 	stats    []*adminv1.Stats
 	statsErr error // after them
 	status   *adminv1.GetStatusResponse
+	gc       *adminv1.GetGCStatusResponse
+	gcErr    error
 	interval time.Duration // that was asked for
 }
 
@@ -54,6 +56,27 @@ func (f *fakeNode) WatchStats(_ context.Context, interval time.Duration) iter.Se
 
 func (f *fakeNode) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	return f.status, nil
+}
+
+func (f *fakeNode) GCStatus(context.Context) (*adminv1.GetGCStatusResponse, error) {
+	return f.gc, f.gcErr
+}
+
+func TestStatusShowsFailedCollection(t *testing.T) {
+	a := &fakeNode{stats: []*adminv1.Stats{statsAt(2), statsAt(3)}, status: &adminv1.GetStatusResponse{NodeId: "n2"}}
+	printed := func() string {
+		s, err := readStatus(t.Context(), a)
+		require.NoError(t, err)
+		var out strings.Builder
+		require.NoError(t, s.print(&out, output.Ink{}))
+		return out.String()
+	}
+	a.gc = &adminv1.GetGCStatusResponse{Nodes: []*adminv1.GCNode{{NodeId: "n1", LastError: "another node's"}, {NodeId: "n2"}}}
+	require.NotContains(t, printed(), "\ngc ")
+	a.gc.Nodes[1] = &adminv1.GCNode{NodeId: "n2", LastError: "delete: denied\ncheckpoint: denied", BucketFull: true}
+	require.Regexp(t, `\ngc +the bucket's disk is full\ngc +failed: delete: denied\ngc +failed: checkpoint: denied\n`, printed())
+	a.gc, a.gcErr = nil, wpd.ErrUnavailable
+	require.Regexp(t, `\ngc +not known: `, printed())
 }
 
 func TestRates(t *testing.T) {

@@ -237,6 +237,14 @@ groups:
           summary: The garbage collection cycles of {{ $labels.instance }} keep failing.
           runbook: docs/operations/monitor.md#wpdcollectionfailing
 
+      - alert: WpdCheckpointFailing
+        expr: wpd_gc_checkpoint_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the latest metadata to the bucket."
+          runbook: docs/operations/monitor.md#wpdcheckpointfailing
+
       - alert: WpdCollectionPaused
         expr: max by (job) (wpd_gc_paused) == 1
         for: 1d

@@ -602,6 +602,25 @@ tests:
     alert_rule_test:
       - {alertname: WpdCollectionFailing, eval_time: 80m, exp_alerts: []}
 
+  - name: WpdCheckpointFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_gc_checkpoint_failing{job="wpd", instance="n1"}', values: '0x2 1x10'}
+    alert_rule_test:
+      - alertname: WpdCheckpointFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, instance: n1}
+            exp_annotations:
+              summary: n1 cannot write the latest metadata to the bucket.
+              runbook: docs/operations/monitor.md#wpdcheckpointfailing
+  - name: WpdCheckpointFailing ignores a short failure
+    interval: 1m
+    input_series:
+      - {series: 'wpd_gc_checkpoint_failing{job="wpd", instance="n1"}', values: '0x6 1x3'}
+    alert_rule_test:
+      - {alertname: WpdCheckpointFailing, eval_time: 10m, exp_alerts: []}
+
   - name: WpdCollectionPaused fires
     interval: 1m
     input_series:

@@ -10,6 +10,7 @@ package gc
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"slices"
@@ -55,6 +56,8 @@ type Config struct {
 	Retention func(ctx context.Context, all bool) ([]fsm.Expiry, error)
 	// Cleaner compacts logs by key; nil: none is.
 	Cleaner *clean.Cleaner
+	// Unsaved says why the checkpoints between cycles fail, as save.Saver.Err does; nil: none are written.
+	Unsaved func() error
 	// Compaction is passed on; its Store, Meta and Logger are filled in.
 	Compaction compact.Config
 	Logger     *slog.Logger // nil: silent
@@ -121,6 +124,7 @@ func New(c Config) *Service {
 func (s *Service) Collectors() []prometheus.Collector {
 	set := metricset.Set{All: slices.Clip(s.metrics.All)}
 	set.Flag("wpd_gc_paused", "1 while compaction and deletion are paused. No space is freed until wpd gc resume.", func() bool { return s.collection().Paused })
+	set.Flag("wpd_gc_checkpoint_failing", "1 while this node leads and cannot write the latest holds, forks and settings to the bucket. wpd status says why.", func() bool { return s.unsaved() != nil })
 	return set.All
 }
 
@@ -183,14 +187,22 @@ func (s *Service) SetPaused(ctx context.Context, paused bool) error {
 	return err
 }
 
-// Status says whether a cycle or a cleaning runs on this node, and why its last one failed, if it did.
+// Status says whether a cycle or a cleaning runs on this node, and why its last one
+// or its last checkpoint failed.
 func (s *Service) Status() (running bool, lastErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if lastErr = s.lastErr; lastErr == nil && s.cfg.Cleaner != nil {
 		lastErr = s.cfg.Cleaner.Err()
 	}
-	return len(s.turn) > 0 || len(s.cleaning) > 0, lastErr
+	return len(s.turn) > 0 || len(s.cleaning) > 0, errors.Join(lastErr, s.unsaved())
+}
+
+func (s *Service) unsaved() error {
+	if s.cfg.Unsaved == nil {
+		return nil
+	}
+	return s.cfg.Unsaved()
 }
 
 // inTurn runs steps once no other cycle does.

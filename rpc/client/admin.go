@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -62,6 +63,15 @@ func (a *Admin) Health(ctx context.Context) error {
 // Status returns the node's identity and state.
 func (a *Admin) Status(ctx context.Context) (*adminv1.GetStatusResponse, error) {
 	return askAdmin(ctx, a, idempotent, &adminv1.GetStatusRequest{}, adminv1.AdminServiceClient.GetStatus)
+}
+
+// GCStatus returns the state of garbage collection on the node. An older node answers for the whole cluster.
+func (a *Admin) GCStatus(ctx context.Context) (m *adminv1.GetGCStatusResponse, err error) {
+	_, err = a.pool.once(rpc.WithFlag(ctx, rpc.MetadataThisNode), idempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) (err error) {
+		m, err = gcOf(c).GetGCStatus(ctx, &adminv1.GetGCStatusRequest{}, opts...)
+		return err
+	})
+	return m, err
 }
 
 // Config returns every effective setting of the node.

@@ -50,8 +50,8 @@ type GCNode struct {
 	Name string
 	// Unreachable says why the node did not answer. If it is set, the rest is zero.
 	Unreachable string
-	Running     bool   // a cycle runs on the node
-	LastError   string // why its last cycle failed; empty if it did not
+	Running     bool   // a cycle or a cleaning runs on the node
+	LastError   string // why its last cycle, cleaning or checkpoint failed; empty if none did
 	// BucketFull says that the node can write no entries, because the bucket's disk is full.
 	BucketFull bool
 	// Requests is the node's recent rate of requests to the bucket.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -49,7 +50,7 @@ type Meta interface {
 	Leads() bool
 }
 
-// Saver writes the checkpoints of one node. Its methods must not overlap.
+// Saver writes the checkpoints of one node. Run and Final must not overlap.
 type Saver struct {
 	Store  collect.Store
 	Meta   Meta
@@ -57,6 +58,22 @@ type Saver struct {
 	Logger *slog.Logger
 
 	copyTime time.Duration // of the last copy of the metadata
+
+	mu      sync.Mutex
+	lastErr error
+}
+
+// Err says why the last attempt to save an urgent change failed; nil if this node has none left to save.
+func (s *Saver) Err() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lastErr
+}
+
+func (s *Saver) setErr(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastErr = err
 }
 
 // Run saves urgent changes while this node leads, until ctx ends. Every node notes them, so a
@@ -70,6 +87,7 @@ func (s *Saver) Run(ctx context.Context) {
 		urgent := s.Meta.LastUrgent()
 		cluster, _ := s.current()
 		if urgent <= saved || !s.Meta.Leads() || cluster.Feature < fsm.LevelCollection {
+			s.setErr(nil)
 			continue
 		}
 		interim := cluster.Feature >= checkpoint.LevelInterim
@@ -85,9 +103,11 @@ func (s *Saver) Run(ctx context.Context) {
 		switch {
 		case err == nil:
 			saved = urgent
+			s.setErr(nil)
 			pause = max(lookEvery, copyShare*s.copyTime)
 		case ctx.Err() == nil:
 			s.Logger.Warn("the latest holds, forks and settings are not in the bucket yet", "err", err)
+			s.setErr(fmt.Errorf("checkpoint: the latest holds, forks and settings are not in the bucket: %w", err))
 			pause = retryAfter
 		}
 	}
