@@ -12,7 +12,7 @@ import (
 
 // Like those in limits.go, these limits are part of the replicated function.
 const (
-	tokensMax          = 10_000
+	TokensMax          = 10_000  // of a cluster
 	tokenAllowBytesMax = 3 << 10 // so that a token fits into recordBytesMax
 	tokenHashBytes     = 32
 )
@@ -113,9 +113,9 @@ func (s *State) createToken(t *Token) error {
 		}
 	}
 	tokens := slices.DeleteFunc(slices.Clone(s.tokens), func(x *Token) bool { return x.Name == t.Name })
-	if len(tokens) >= tokensMax {
+	if len(tokens) >= TokensMax {
 		if oldest == nil {
-			return &QuotaError{What: "tokens", Limit: tokensMax, Value: tokensMax + 1}
+			return &QuotaError{What: "tokens", Limit: TokensMax, Value: TokensMax + 1}
 		}
 		tokens = slices.DeleteFunc(tokens, func(x *Token) bool { return x == oldest })
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/telemetry/limits"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
@@ -37,6 +38,7 @@ func (n *Node) registerMetrics() error {
 	set.GaugeFunc("wpd_gc_retention_paused_logs", "Logs of the whole cluster whose retention a recovery has paused. They grow until wpd gc resume --retention.",
 		func() float64 { return float64(n.retentionPaused()) })
 	set.Flag("wpd_node_draining", "1 once the node is about to stop.", n.isDraining)
+	set.All = append(set.All, limits.OfMetadata(n.member.View)...)
 	return n.register(set.All...)
 }
 

@@ -70,7 +70,7 @@ func TestMetrics(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, problems)
 		for _, f := range families {
-			require.Regexp(t, `^wpd_(wal|segment|blobstore|cluster|node|rpc|gc|cursor|group|journal|keys|clean|transaction)_[a-z_]+$`, f.GetName())
+			require.Regexp(t, `^wpd_(wal|segment|blobstore|cluster|node|rpc|gc|cursor|group|journal|keys|clean|transaction|limit)_[a-z_]+$`, f.GetName())
 			require.Regexp(t, `\.$`, f.GetHelp(), f.GetName())
 			require.Greater(t, len(f.GetHelp()), 10, f.GetName())
 		}
@@ -79,7 +79,7 @@ func TestMetrics(t *testing.T) {
 	before, names := series()
 	for _, name := range strings.Fields(`wpd_wal_ack_seconds wpd_wal_appended_entries_total wpd_wal_refused_batches_total
 		wpd_wal_cache_hits_total wpd_wal_attached_logs wpd_wal_producers wpd_segment_creates_total wpd_blobstore_requests_total
-		wpd_cluster_logs wpd_node_info wpd_node_ready wpd_node_draining wpd_node_start_time_seconds`) {
+		wpd_cluster_logs wpd_node_info wpd_node_ready wpd_node_draining wpd_node_start_time_seconds wpd_limit_used_ratio`) {
 		require.True(t, names[name], name)
 	}
 	busy(t, p, "b/", 30)

@@ -169,6 +169,15 @@ groups:
           summary: A takeover in {{ $labels.job }} does not finish, so some logs take no appends.
           runbook: docs/operations/monitor.md#wpdchainnotsealed
 
+      # A topic's partitions are chosen, and do not grow by themselves.
+      - alert: WpdLimitNearlyReached
+        expr: max by (job, limit) (wpd_limit_used_ratio{limit!="topic_partitions"}) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} uses 80% or more of the limit {{ $labels.limit }}."
+          runbook: docs/operations/monitor.md#wpdlimitnearlyreached
+
   - name: wpd-bucket
     rules:
       - alert: WpdStoreCreatesFailing

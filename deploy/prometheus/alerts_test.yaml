@@ -442,6 +442,28 @@ tests:
       - {alertname: WpdChainNotSealed, eval_time: 10m, exp_alerts: []}
       - {alertname: WpdChainNotSealed, eval_time: 9m, exp_alerts: []}
 
+  - name: WpdLimitNearlyReached fires once for a limit
+    interval: 1m
+    input_series:
+      - {series: 'wpd_limit_used_ratio{job="wpd", instance="n1", limit="tokens"}', values: '0.8x10'}
+      - {series: 'wpd_limit_used_ratio{job="wpd", instance="n2", limit="tokens"}', values: '0.8x10'}
+      - {series: 'wpd_limit_used_ratio{job="wpd", instance="n1", limit="log_holds"}', values: '0.79x10'}
+    alert_rule_test:
+      - alertname: WpdLimitNearlyReached
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, limit: tokens}
+            exp_annotations:
+              summary: wpd uses 80% or more of the limit tokens.
+              runbook: docs/operations/monitor.md#wpdlimitnearlyreached
+  - name: WpdLimitNearlyReached ignores a short peak and a large topic
+    interval: 1m
+    input_series:
+      - {series: 'wpd_limit_used_ratio{job="wpd", instance="n1", limit="log_holds"}', values: '0.7x7 0.9x3'}
+      - {series: 'wpd_limit_used_ratio{job="wpd", instance="n1", limit="topic_partitions"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: WpdLimitNearlyReached, eval_time: 10m, exp_alerts: []}
+
   - name: WpdStoreCreatesFailing fires
     interval: 1m
     input_series:
