@@ -8,8 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -155,5 +157,34 @@ func TestHeardOfConfiguration(t *testing.T) {
 		g.meta.must(g, fsm.NewConfigureLog(id, info.ConfigVersion, fsm.LogConfig{EntryBytesMax: 8 << 20}))
 		a.send(id, batch(o, 1, large)).at(1) // at once: before it refuses, it asks
 		require.Equal(g, info.ConfigVersion+1, func() uint64 { i, _ := a.Info(g.Context(), id); return i.ConfigVersion }())
+	}, "a", "b")
+}
+
+// TestDeletedLogIsFreed: no node keeps the state of a deleted log, whether it wrote, followed or only watched it.
+func TestDeletedLogIsFreed(t *testing.T) {
+	inGroup(t, func(g *group) {
+		a, b := g.node("a"), g.node("b")
+		written, unwritten, kept := g.create("written", api.LogConfig{}), g.create("unwritten", api.LogConfig{}), g.create("kept", api.LogConfig{})
+		for _, id := range []fragment.LogID{written, kept} {
+			a.send(id, batch(a.producer(id, "p"), 1, "one")).at(1)
+		}
+		retained := map[fragment.LogID][]func() bool{}
+		for _, m := range []*member{a, b} {
+			w := m.Topics().Watch()
+			defer w.Close()
+			for _, id := range []fragment.LogID{written, unwritten, kept} {
+				_, err := w.(topics.Follower).Follow(g.Context(), id)
+				require.NoError(g, err)
+				retained[id] = append(retained[id], m.Retains(g, id))
+			}
+		}
+		require.NoError(g, a.Delete(g.Context(), written))
+		require.NoError(g, a.Delete(g.Context(), unwritten))
+		time.Sleep(time.Minute)
+		for id, nodes := range retained {
+			for node, retains := range nodes {
+				require.Equal(g, id == kept, retains(), "log %d at node %d", id, node)
+			}
+		}
 	}, "a", "b")
 }

@@ -1,10 +1,27 @@
 package wal
 
 import (
+	"runtime"
 	"testing"
+	"weak"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 )
+
+// Retains returns a function that reports whether the present state of a log is still in memory.
+func (s *Service) Retains(t testing.TB, id fragment.LogID) func() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	require.NotNil(t, s.logs[id])
+	state := weak.Make(s.logs[id])
+	return func() bool {
+		runtime.GC()
+		return state.Value() != nil
+	}
+}
 
 // SetStateBytesMax lowers the size at which a chain is replaced, for one test that is not parallel.
 func SetStateBytesMax(t *testing.T, n int) {

@@ -88,6 +88,15 @@ func (g gate) lock(ctx context.Context) error {
 	}
 }
 
+func (g gate) tryLock() bool {
+	select {
+	case g <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
 func (g gate) unlock() { <-g }
 
 func limitsOf(c fsm.LogConfig) fragment.Limits {

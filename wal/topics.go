@@ -24,6 +24,7 @@ type localTopics struct {
 	*catalog.Catalog
 	s        *Service
 	watching sync.Once // starts watchWaited
+	watchers sync.Map  // the open ones, as keys
 }
 
 func newLocalTopics(s *Service) *localTopics {

@@ -20,7 +20,17 @@ const leaseCheckEvery = time.Second
 // Watch implements topics.Local.
 func (t *localTopics) Watch() topics.Watcher {
 	t.watching.Do(func() { t.s.tasks.Go(t.s.watchWaited) })
-	return &watcher{s: t.s, changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*watched)}
+	w := &watcher{s: t.s, changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*watched)}
+	t.watchers.Store(w, nil)
+	return w
+}
+
+// freeDeleted drops deleted topics from the catalog, and forgotten logs from the watchers.
+func (t *localTopics) freeDeleted() {
+	t.Catalog.FreeDeleted()
+	for w := range t.watchers.Range {
+		w.(*watcher).freeDeleted()
+	}
 }
 
 // watcher implements topics.Watcher.
@@ -107,7 +117,21 @@ func (w *watcher) replace(id fragment.LogID, l *log) *watched {
 	return x
 }
 
+// freeDeleted drops the looks at deleted logs, whose deletion has woken the watcher. A consumer does not ask for
+// them again, and its connection may last for years.
+func (w *watcher) freeDeleted() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for id, x := range w.logs {
+		if x.log.read.Deleted() {
+			x.stop()
+			delete(w.logs, id)
+		}
+	}
+}
+
 func (w *watcher) Close() {
+	w.s.topics.watchers.Delete(w)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, x := range w.logs {

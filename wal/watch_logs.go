@@ -14,16 +14,43 @@ const (
 	watchLogsEveryMax = time.Minute
 )
 
-// watchLogs applies metadata changes to the logs that are attached here, and retires unused chains.
+// watchLogs applies metadata changes to the logs that are attached here, frees what is left of deleted logs, and retires
+// unused chains.
 func (s *Service) watchLogs() {
 	tick := time.NewTicker(min(watchLogsEveryMax, max(s.cfg.ChainIdle/8, watchLogsPause)))
 	defer tick.Stop()
+	var freed uint64 // how many logs had been deleted at the last complete freeDeleted
 	s.meta.Watch(tick.C, watchLogsPause, metadata.WatchShare, func() {
 		for _, l := range s.attachedLogs() {
 			s.lookAtLog(l)
 		}
+		var deleted uint64
+		s.meta.View(func(m *fsm.State) { deleted = uint64(m.HighestLog()) - uint64(m.LogCount()) })
+		if deleted != freed && s.freeDeleted() {
+			freed = deleted
+		}
 		s.chains.RetireUnused()
 	})
+}
+
+// freeDeleted drops deleted logs from everything that remembers logs, also those that were only read here. It reports
+// false if it had to leave one for the next call.
+func (s *Service) freeDeleted() (complete bool) {
+	complete = true
+	for _, l := range s.allLogs() {
+		if _, gone := s.meta.Log(l.id); gone == nil {
+			continue
+		}
+		if !l.gate.tryLock() { // an attach in progress would put the forgotten log on a chain
+			complete = false
+			continue
+		}
+		s.forget(l)
+		l.gate.unlock()
+	}
+	s.reads.FreeDeleted()
+	s.topics.freeDeleted()
+	return complete
 }
 
 // attachedLogs returns the logs that are attached to a live chain of this node.

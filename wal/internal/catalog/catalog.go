@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -19,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-// cachedMax bounds the cache, which would otherwise keep deleted topics for ever.
+// cachedMax bounds the cache.
 const cachedMax = 1 << 16
 
 // Catalog is the topics of a cluster. Its methods are those of topics.Service. Safe for concurrent use.
@@ -152,6 +153,20 @@ func (c *Catalog) topicOf(s *fsm.State, first *fsm.Log) (*topics.Topic, error) {
 	}
 	c.cache[first.ID] = t
 	return t, nil
+}
+
+// FreeDeleted drops the deleted topics from the cache.
+func (c *Catalog) FreeDeleted() {
+	c.mu.RLock()
+	cached := slices.Collect(maps.Keys(c.cache))
+	c.mu.RUnlock()
+	for _, first := range cached {
+		if _, gone := c.Meta.Log(first); gone != nil {
+			c.mu.Lock()
+			delete(c.cache, first)
+			c.mu.Unlock()
+		}
+	}
 }
 
 // describe returns a topic without its id and its partitions' logs.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -91,6 +92,17 @@ func (s *Service) Followed() int {
 	s.follows.mu.Lock()
 	defer s.follows.mu.Unlock()
 	return len(s.follows.chains)
+}
+
+// FreeDeleted drops the deleted logs from the followed chains, which may outlive them by far.
+func (s *Service) FreeDeleted() {
+	s.follows.mu.Lock()
+	defer s.follows.mu.Unlock()
+	for _, f := range s.follows.chains {
+		f.mu.Lock()
+		maps.DeleteFunc(f.logs, func(_ fragment.LogID, l *Log) bool { return l.Deleted() })
+		f.mu.Unlock()
+	}
 }
 
 // run follows the chain until it is sealed or no reader needs it.

@@ -84,6 +84,13 @@ func (l *Log) SetDeleted() {
 	l.wakeLocked()
 }
 
+// Deleted reports whether SetDeleted was called.
+func (l *Log) Deleted() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.deleted
+}
+
 // PublishCommitted shows readers batches that rest on journals, and end at a tail.
 func (l *Log) PublishCommitted(batches []fragment.Batch, tail fragment.LSN) {
 	l.mu.Lock()
