@@ -1,8 +1,8 @@
 package memory
 
 import (
+	"math"
 	"os"
-	"runtime/debug"
 	"sync"
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
@@ -46,7 +46,8 @@ func PrepareBuffers(bytes int64) { hugePages.Do(func() { preferHugePages(bytes) 
 // Prepare tells Go's runtime how much memory the process should stay
 // below, unless GOMEMLIMIT says so: without it, garbage would be as large as
 // what is in use. And it asks for huge pages for that much. The buffer of journal logs is
-// added once it is used: garbage would fill it in a node that has none.
+// added once it is used: garbage would fill it in a node that has none. The limit rises
+// with what no setting bounds, such as the metadata.
 func Prepare(c *wal.Config) { PrepareWithin(c, 0) }
 
 // outsideHeap is what Go's limit must leave of the process's: the program's text, and what the
@@ -56,15 +57,13 @@ const outsideHeap = 80 << 20
 // PrepareWithin is Prepare for a process that may use so many bytes in all; 0: any number.
 func PrepareWithin(c *wal.Config, total int64) {
 	TakeBallast(NodeBallast)
-	limit := func(journal int64) int64 {
-		if total == 0 {
-			return Limit(*c) + journal
-		}
-		return min(Limit(*c)+journal, max(total-outsideHeap, total/2))
+	ceiling := int64(math.MaxInt64)
+	if total != 0 {
+		ceiling = max(total-outsideHeap, total/2)
 	}
-	hugePages.Do(func() { preferHugePages(limit(0)) })
+	hugePages.Do(func() { preferHugePages(min(Limit(*c), ceiling)) })
 	if os.Getenv("GOMEMLIMIT") == "" {
-		c.OnJournalBuffer = func(bytes int64) { debug.SetMemoryLimit(limit(bytes) + int64(len(ballast))) } // which Go counts
+		c.OnJournalBuffer = func(bytes int64) { setBounds(bounds{floor: Limit(*c) + bytes, ceiling: ceiling}) }
 		c.OnJournalBuffer(0)
 	}
 }
