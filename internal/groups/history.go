@@ -9,11 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 )
@@ -22,9 +21,8 @@ const (
 	sampleEvery = 15 * time.Second
 	samplesMax  = int(time.Hour / sampleEvery)
 	// historiesMax bounds the pairs of a group and a topic whose lag a node remembers. Each takes 2 KiB.
-	historiesMax  = 2000
-	samplesAtOnce = 16
-	unknownLag    = -1
+	historiesMax = 2000
+	unknownLag   = -1
 )
 
 // pair is a group in a topic. It has no names, so a group or topic that is created again starts a new history.
@@ -50,12 +48,9 @@ type history struct {
 	lags map[pair][]int64
 }
 
-// TailFunc returns the tail of a log.
-type TailFunc func(context.Context, fragment.LogID) (fragment.LSN, error)
-
 // SampleLag starts to record the lag of this node's groups, until Close. It starts no coordinator
 // and attaches no log, so it writes nothing. tail must not poll the bucket.
-func (s *Service) SampleLag(tail TailFunc) {
+func (s *Service) SampleLag(tail shardlog.TailFunc) {
 	ctx := s.shards.Context()
 	s.shards.Go(func() {
 		for retry.Sleep(ctx, time.Until(time.Now().Truncate(sampleEvery).Add(sampleEvery))) == nil {
@@ -67,54 +62,76 @@ func (s *Service) SampleLag(tail TailFunc) {
 }
 
 // sample returns the present lags, and whether all shards have answered.
-func (s *Service) sample(ctx context.Context, tail TailFunc) (_ map[pair]int64, complete bool) {
+func (s *Service) sample(ctx context.Context, tail shardlog.TailFunc) (_ map[pair]int64, complete bool) {
 	byShard, failed := s.readTables()
-	all := slices.Concat(byShard...)
-	type partition struct {
-		topic fragment.LogID // 0: deleted
-		tail  fragment.LSN
-		err   error
-	}
-	partitions := map[fragment.LogID]*partition{}
-	for _, d := range all {
-		for _, o := range d.offsets {
-			partitions[o.Log] = nil
-		}
-	}
 	ctx, cancel := context.WithTimeout(ctx, sampleEvery/2)
 	defer cancel()
-	var g errgroup.Group
-	g.SetLimit(samplesAtOnce)
-	for log := range partitions {
-		p := &partition{}
-		s.cfg.Meta.View(func(m *fsm.State) {
-			if l, ok := m.Log(log); ok {
-				topic, _ := fsm.SplitPartition(l.Name)
-				p.topic = firstLog(m, topic)
+	return s.lags(ctx, slices.Concat(byShard...), tail), failed == 0
+}
+
+// lags returns the lag of each group in each of its topics, or unknownLag if a partition does not answer.
+// It looks each partition up once, however many groups read it.
+func (s *Service) lags(ctx context.Context, all []Description, tail shardlog.TailFunc) map[pair]int64 {
+	type partition struct {
+		topic fragment.LogID // 0: deleted
+		index int            // in tails
+	}
+	var logs []fragment.LogID
+	partitions := map[fragment.LogID]partition{}
+	for _, d := range all {
+		for _, o := range d.offsets {
+			if _, seen := partitions[o.Log]; !seen {
+				partitions[o.Log] = partition{}
+				logs = append(logs, o.Log)
 			}
-		})
-		if partitions[log] = p; p.topic != 0 {
-			g.Go(func() error {
-				p.tail, p.err = tail(ctx, log)
-				return nil
-			})
 		}
 	}
-	_ = g.Wait() // each partition has its own error
+	slices.Sort(logs) // so that consecutive look-ups take the same way through the metadata
+	topicOf := s.topicFinder()
+	var existing []fragment.LogID
+	for _, log := range logs {
+		if topic := topicOf(log); topic != 0 {
+			partitions[log] = partition{topic, len(existing)}
+			existing = append(existing, log)
+		}
+	}
+	tails, _ := tail.Each(ctx, existing) // a missing one makes its pairs unknown
 	lags := map[pair]int64{}
 	for _, d := range all {
 		for _, o := range d.offsets {
 			p := partitions[o.Log]
-			switch key := (pair{d.serial, p.topic}); {
-			case p.topic == 0 || o.Next < 0:
-			case p.err != nil || lags[key] == unknownLag:
+			if p.topic == 0 || o.Next < 0 {
+				continue
+			}
+			key := pair{d.serial, p.topic}
+			if sum := lags[key]; tails[p.index] == 0 || sum == unknownLag {
 				lags[key] = unknownLag
-			default:
-				lags[key] += max(int64(p.tail)-1-o.Next, 0)
+			} else {
+				lags[key] = sum + max(int64(tails[p.index])-1-o.Next, 0)
 			}
 		}
 	}
-	return lags, failed == 0
+	return lags
+}
+
+// topicFinder returns a function that finds partition 0 of a log's topic, or 0 if the log is deleted.
+// It is fastest for the partitions of one topic after another.
+func (s *Service) topicFinder() func(fragment.LogID) fragment.LogID {
+	var lastName string
+	var last fragment.LogID
+	return func(log fragment.LogID) (first fragment.LogID) {
+		s.cfg.Meta.View(func(m *fsm.State) {
+			l, ok := m.Log(log)
+			if !ok {
+				return
+			}
+			if name, _ := fsm.SplitPartition(l.Name); name != lastName {
+				lastName, last = name, firstLog(m, name)
+			}
+			first = last
+		})
+		return first
+	}
 }
 
 func firstLog(m *fsm.State, topic string) fragment.LogID {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/topics"
@@ -48,16 +49,8 @@ func (a *Admin) Collect(out chan<- prometheus.Metric) {
 	byShard, failed := s.readTables()
 	s.collectUsage(out, byShard)
 	all := slices.Concat(byShard...)
-	lags := map[[2]string]uint64{} // two hidden names may have one label
-	for _, g := range s.report(s.shards.Context(), all, api.Level{}) {
-		for _, t := range g.Topics {
-			if t.Unanswered > 0 {
-				failed++
-			} else {
-				lags[[2]string{g.MetricsLabel, s.topicLabel(t.Name)}] += t.Lag
-			}
-		}
-	}
+	lags, unknown := s.labelledLags(all)
+	failed += unknown
 	pairs := make([][2]string, 0, len(lags))
 	for pair := range lags {
 		pairs = append(pairs, pair)
@@ -68,6 +61,29 @@ func (a *Admin) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(countDesc, prometheus.GaugeValue, float64(len(all)))
 	out <- prometheus.MustNewConstMetric(errorsDesc, prometheus.GaugeValue, float64(failed))
+}
+
+// labelledLags returns the lags by the labels of group and topic, and how many others are not known.
+func (s *Service) labelledLags(all []Description) (_ map[[2]string]int64, unknown int64) {
+	ctx, cancel := context.WithTimeout(s.shards.Context(), tailPatience)
+	defer cancel()
+	groupLabels := make(map[uint64]string, len(all))
+	for _, d := range all {
+		groupLabels[d.serial] = s.label(d.Name)
+	}
+	topicLabels := map[fragment.LogID]string{}
+	labelled := map[[2]string]int64{}
+	for key, lag := range s.lags(ctx, all, s.shards.TailAt(api.Level{})) {
+		if topicLabels[key.topic] == "" {
+			topicLabels[key.topic] = s.topicLabel(key.topic)
+		}
+		if lag == unknownLag {
+			unknown++
+		} else if topic := topicLabels[key.topic]; topic != "" {
+			labelled[[2]string{groupLabels[key.group], topic}] += lag // two hidden names may have one label
+		}
+	}
+	return labelled, unknown
 }
 
 // readTables returns the stored groups of this node's shards, and how many shards did not answer.
@@ -131,15 +147,15 @@ func (s *Service) liveAccounts(shard int) (a accounts) {
 	return a
 }
 
-func (s *Service) topicLabel(topic string) string {
-	if !s.cfg.HideNames {
-		return topic
+// topicLabel returns a topic's name in the metrics, by its partition 0; empty if it is deleted.
+func (s *Service) topicLabel(first fragment.LogID) (label string) {
+	if s.cfg.HideNames {
+		return fmt.Sprintf("@%d", uint64(first))
 	}
-	label := "@"
-	name, _ := topics.LogName(topic) // it was made from a log's name
 	s.cfg.Meta.View(func(m *fsm.State) {
-		if l, ok := m.Partition(name, 0); ok {
-			label = fmt.Sprintf("@%d", uint64(l.ID))
+		if l, ok := m.Log(first); ok {
+			name, _ := fsm.SplitPartition(l.Name)
+			label, _ = topics.NameOf(name) // a client has used that name
 		}
 	})
 	return label

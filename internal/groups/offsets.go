@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -151,13 +152,11 @@ func (s *Service) Offsets(ctx context.Context, who Identity) ([]Committed, Unsta
 	return s.named(f.offsets), Unstable{s.shards.Log(ShardOf(who.Group)), f.open, s.named(f.pending)}, err
 }
 
-func (g *stored) list() (all []Offset) {
-	if g != nil {
-		for _, o := range g.offsets {
-			all = append(all, o)
-		}
+func (g *stored) list() []Offset {
+	if g == nil {
+		return nil
 	}
-	return all
+	return slices.AppendSeq(make([]Offset, 0, len(g.offsets)), maps.Values(g.offsets))
 }
 
 // reads returns the topics that members subscribe to. sure is false if there may be others.

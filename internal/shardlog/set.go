@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"log/slog"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -22,11 +19,8 @@ import (
 // Count is the number of shards. It is part of the stored formats.
 const Count = 16
 
-const (
-	// callPatience is how long a call that can be repeated is, for example during a take-over.
-	callPatience = 15 * time.Second
-	tailsAtOnce  = 16
-)
+// callPatience is how long a call that can be repeated is, for example during a take-over.
+const callPatience = 15 * time.Second
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
 type Meta interface {
@@ -202,29 +196,4 @@ func (s *Set[T]) First(log fragment.LogID) (first fragment.LSN) {
 		}
 	})
 	return first
-}
-
-// Tails returns the tails of those logs that answer, and how many others are not deleted.
-func (s *Set[T]) Tails(ctx context.Context, logs iter.Seq[fragment.LogID], level api.Level) (tails map[fragment.LogID]fragment.LSN, failed int) {
-	var (
-		g  errgroup.Group
-		mu sync.Mutex
-	)
-	tails = map[fragment.LogID]fragment.LSN{}
-	g.SetLimit(tailsAtOnce)
-	for log := range logs {
-		g.Go(func() error {
-			tail, err := s.cfg.Logs.Tail(ctx, log, level)
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				tails[log] = tail
-			} else if !errors.Is(err, api.ErrDeleted) {
-				failed++
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // they return no error
-	return tails, failed
 }
