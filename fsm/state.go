@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"strings"
+	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 )
@@ -104,8 +105,14 @@ func (s *State) ChainCount() int { return s.chains.Len() }
 
 // Log returns a log by its id.
 func (s *State) Log(id fragment.LogID) (*Log, bool) {
-	return s.logs.Get(&Log{ID: id})
+	key := logKeys.Get().(*Log)
+	defer logKeys.Put(key)
+	key.ID = id
+	return s.logs.Get(key)
 }
+
+// logKeys spares a look-up the allocation of a whole Log, which costs more than the search.
+var logKeys = sync.Pool{New: func() any { return new(Log) }}
 
 // LogByName returns a log by its name.
 func (s *State) LogByName(name string) (*Log, bool) {
