@@ -83,6 +83,8 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 	m.All = append(m.All, s.scrub.ProblemGauge())
 	m.CounterFunc("scrubbed_bytes_total", "Bytes read of the bucket to find damage. Its rate is at most scrub_rate; 0 for long, within a pass, is a store that does not answer.", s.scrub.BytesRead)
 	m.CounterFunc("scrub_passes_total", "Passes over what this node scrubs. No rise for much longer than the bytes take at scrub_rate means that the store does not answer.", func() uint64 { return s.Scrub().Passes })
+	m.GaugeFunc("scrub_pass_seconds", "How long a pass of this node's scrub takes, estimated while one is under way. Damage can go unnoticed for that long. It rises with the stored bytes; raise scrub_rate to shorten it.",
+		func() float64 { return s.Scrub().PassDuration(time.Now()).Seconds() })
 	m.GaugeFunc("scrub_problems", "Objects, and lost ranges of entries, that are damaged, missing or not ours, and that the last passes have found. Not 0 is an alarm: wpd status names them.",
 		func() float64 { return float64(s.Scrub().ProblemsTotal) })
 	m.GaugeFunc("scrub_skipped", "Objects and listings that the last passes could not read, as the store did not give them though it gave others. Not 0: look at the permissions, and the log.", func() float64 { return float64(s.Scrub().Skipped) })

@@ -34,6 +34,20 @@ type Scrub struct {
 	ProblemsTotal uint64
 }
 
+// PassDuration returns how long a pass takes: an estimate from the progress that the one under way has made by now, or else
+// the duration of the last. It is 0 while a pass has no progress to go by, and before the first.
+func (s Scrub) PassDuration(now time.Time) time.Duration {
+	if !s.Began.After(s.Ended) {
+		return s.Ended.Sub(s.Began)
+	}
+	if s.Objects == 0 {
+		return 0
+	}
+	const longest = 100 * 365 * 24 * time.Hour // so that the product cannot overflow
+	done := min(float64(s.Objects)/float64(s.ObjectsOf), 1)
+	return time.Duration(min(float64(now.Sub(s.Began))/done, float64(longest)))
+}
+
 // Scrub returns the status of this node's scrub.
 func (s *Service) Scrub() Scrub {
 	st := s.scrub.Status()

@@ -354,3 +354,41 @@ func TestScrubOff(t *testing.T) {
 		require.True(g, m.Scrub().Off)
 	})
 }
+
+// TestScrubSaysHowLongAPassTakes: the estimate of a pass that is a third done is near its real duration.
+func TestScrubSaysHowLongAPassTakes(t *testing.T) {
+	inScrubbedGroup(t, func(g *group) {
+		registry := prometheus.NewRegistry()
+		m := g.start("a", func(c *wal.Config) {
+			scrubbing(c)
+			c.ScrubInterval, c.ScrubBytesPerSec, c.Registerer = time.Hour, 64<<10, registry
+		})
+		exported := func() time.Duration {
+			families, err := registry.Gather()
+			require.NoError(g, err)
+			for _, f := range families {
+				if f.GetName() == "wpd_wal_scrub_pass_seconds" {
+					return time.Duration(f.GetMetric()[0].GetGauge().GetValue() * float64(time.Second))
+				}
+			}
+			return -1
+		}
+		w := m.writer(g.create("x", api.LogConfig{}))
+		for range 200 {
+			w.put("x")
+		}
+		require.Zero(g, exported(), "no pass has begun")
+		for m.Scrub().Objects == 0 || m.Scrub().Objects < m.Scrub().ObjectsOf/3 {
+			time.Sleep(time.Second)
+		}
+		estimate, soFar := exported(), time.Since(m.Scrub().Began)
+		for m.Scrub().Passes == 0 {
+			time.Sleep(time.Second)
+		}
+		took := m.Scrub().Ended.Sub(m.Scrub().Began)
+		require.Less(g, soFar, took*3/4)
+		require.InEpsilon(g, took, estimate, 0.2)
+		time.Sleep(time.Minute)
+		require.InEpsilon(g, took, exported(), 1e-6)
+	})
+}

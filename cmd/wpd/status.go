@@ -148,7 +148,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		Version: s.GetVersion(), Commit: s.GetCommit(),
 		Started: time.UnixMicro(s.GetStartedMicros()).UTC(), UptimeS: output.Round(float64(s.GetNowMicros()-s.GetStartedMicros()) / 1e6),
 		Bucket: s.GetBucket(), DataDir: s.GetDataDir(), Listeners: []listenerJSON{}, Boot: s.GetBoot(), Incarnation: s.GetIncarnation(),
-		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub()), Rates: r,
+		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub(), s.GetNowMicros()), Rates: r,
 		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
 	}
 	for _, l := range s.GetListeners() {

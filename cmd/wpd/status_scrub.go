@@ -7,6 +7,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -19,6 +20,7 @@ type scrubStatus struct {
 	Objects       uint64         `json:"objects"`         // of the last pass, so far
 	ObjectsOf     uint64         `json:"objects_of"`
 	Bytes         uint64         `json:"bytes"`
+	PassSeconds   float64        `json:"pass_seconds"` // estimated while reading; 0: not known yet
 	Skipped       uint64         `json:"skipped"`
 	ProblemsTotal uint64         `json:"problems_total"`
 	Problems      []scrubProblem `json:"problems"`
@@ -32,7 +34,7 @@ type scrubProblem struct {
 // statusProblemsMax is how many problems a person is shown; -o json has more.
 const statusProblemsMax = 10
 
-func scrubOf(s *adminv1.Scrub) *scrubStatus {
+func scrubOf(s *adminv1.Scrub, nowMicros int64) *scrubStatus {
 	if s == nil {
 		return nil // an older node's
 	}
@@ -41,6 +43,8 @@ func scrubOf(s *adminv1.Scrub) *scrubStatus {
 		Objects: s.GetObjects(), ObjectsOf: s.GetObjectsOf(), Bytes: s.GetBytes(), Skipped: s.GetSkipped(),
 		ProblemsTotal: s.GetProblemsTotal(), Problems: []scrubProblem{},
 	}
+	progress := wal.Scrub{Began: time.UnixMicro(s.GetBeganMicros()), Ended: time.UnixMicro(s.GetEndedMicros()), Objects: x.Objects, ObjectsOf: x.ObjectsOf}
+	x.PassSeconds = output.Round(progress.PassDuration(time.UnixMicro(nowMicros)).Seconds())
 	switch {
 	case s.GetOff():
 		x.State = "off"
@@ -72,6 +76,9 @@ func (s *scrubStatus) lines(ink output.Ink) []string {
 	last := ""
 	if s.Ended != nil {
 		last = ink.Dim("  a pass ended " + s.Ended.Local().Format(time.DateTime))
+	}
+	if s.PassSeconds >= time.Minute.Seconds() {
+		last += ink.Dim("  a pass takes about " + uptimeText(s.PassSeconds))
 	}
 	var text string
 	switch s.State {

@@ -191,6 +191,9 @@ func TestStatus(t *testing.T) {
 		{"scrub under way", func(s *adminv1.GetStatusResponse) {
 			s.Scrub = &adminv1.Scrub{Passes: 1, BeganMicros: 9e6, EndedMicros: 8e6, Objects: 10, ObjectsOf: 2000, Bytes: 3 << 20}
 		}, []string{"scrub      nothing wrong; reading: 10 of about 2,000 objects, 3.00 MiB  a pass ended 19"}, "could not"},
+		{"scrub of a large bucket", func(s *adminv1.GetStatusResponse) {
+			s.Scrub = &adminv1.Scrub{BeganMicros: s.NowMicros - time.Hour.Microseconds(), Objects: 1000, ObjectsOf: 115 * 24 * 1000}
+		}, []string{"a pass takes about 115d"}, "a pass ended"},
 		{"scrub that found nothing", func(s *adminv1.GetStatusResponse) {
 			s.Scrub = &adminv1.Scrub{Passes: 1, BeganMicros: 8e6, EndedMicros: 9e6, Objects: 2000, ObjectsOf: 2000, Bytes: 3 << 20, Skipped: 2}
 		}, []string{"scrub      nothing wrong; has read 2,000 objects, 3.00 MiB  a pass ended 19", "2 objects could not be read"}, ""},
