@@ -45,6 +45,10 @@ const LevelKafkaBatches uint64 = 5
 // LevelCleaning is the feature level of compaction by key.
 const LevelCleaning uint64 = 5
 
+// LevelShardParts is the feature level at which an entry of a shard can be stored in parts, so that a
+// shard may be larger than one entry.
+const LevelShardParts uint64 = 6
+
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. A new command or field must be listed here by its full name.
 var levels = map[protoreflect.FullName]uint64{

@@ -58,9 +58,11 @@ type floors struct {
 	of         map[fragment.LogID]fragment.LSN
 }
 
-func floorsOf(ctx context.Context, sh *shard) (floors, error) {
+// floorsOf also frees the cursors of deleted logs, which an idle shard would keep.
+func (s *Service) floorsOf(ctx context.Context, sh *shard) (floors, error) {
 	return shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (floors, error) {
-		f := floors{asOf: t.Tail(), base: t.Base(), of: map[fragment.LogID]fragment.LSN{}}
+		t.Drop(s.shards.Deleted)
+		f := floors{asOf: t.CompleteTail(), base: t.Base(), of: map[fragment.LogID]fragment.LSN{}}
 		need := func(r record) {
 			if old, ok := f.of[r.log]; r.hold && (!ok || r.next < old) {
 				f.of[r.log] = r.next
@@ -80,7 +82,7 @@ func floorsOf(ctx context.Context, sh *shard) (floors, error) {
 
 // moveHolds brings the holds of some logs of a shard in line with their cursors.
 func (s *Service) moveHolds(ctx context.Context, sh *shard, logs []fragment.LogID) error {
-	f, err := floorsOf(ctx, sh)
+	f, err := s.floorsOf(ctx, sh)
 	if err != nil {
 		return err
 	}

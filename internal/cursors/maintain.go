@@ -30,7 +30,7 @@ func (s *Service) Maintain(ctx context.Context, all bool) error {
 	})
 	var errs []error
 	for i, sh := range chosen {
-		f, err := floorsOf(ctx, sh)
+		f, err := s.floorsOf(ctx, sh)
 		if err == nil {
 			logs := slices.AppendSeq(held[i], maps.Keys(f.of))
 			slices.Sort(logs)

@@ -17,17 +17,20 @@ func (sh *Shard[T]) catchUp(ctx context.Context) error {
 	if err != nil || tail <= t.progress().Tail() {
 		return err
 	}
-	from, lost := t.progress().Tail(), false
+	var base fragment.LSN // stays 0 if the log's end is lost, or has parts that no snapshot precedes
+	lost := false
 	noteLoss := func(*api.DataLossError) { lost = true }
-	err = sh.read(ctx, api.FromLSN, tail-1, tail, sh.set.cfg.NewTable(), func(base fragment.LSN) { from = max(from, base) }, noteLoss)
-	if err == nil && !lost {
-		err = sh.read(ctx, api.FromLSN, from, tail, t, nil, noteLoss)
+	err = sh.read(ctx, api.FromLSN, tail-1, tail, sh.set.cfg.NewTable(), func(named fragment.LSN) { base = named }, noteLoss)
+	if err == nil && base != 0 {
+		err = sh.read(ctx, api.FromLSN, max(t.progress().Tail(), base), tail, t, nil, noteLoss)
 	}
 	if err != nil {
 		sh.table = sh.set.cfg.NewTable() // it may have passed a loss
-	} else if lost {
+	} else if lost || base == 0 {
 		err = sh.salvage(ctx, tail)
 	}
+	// The entries have what their writer dropped to make room. With that, the table could exceed its limits.
+	sh.table.Drop(sh.set.Deleted)
 	return err
 }
 
@@ -39,6 +42,7 @@ func (sh *Shard[T]) salvage(ctx context.Context, tail fragment.LSN) error {
 	err := sh.read(ctx, api.FromEarliest, 0, tail, t, nil, func(loss *api.DataLossError) {
 		sh.set.cfg.Logger.Error(fmt.Sprintf("updates of %[1]ss are lost: check their positions with wpd %[1]s list", sh.set.cfg.Noun), "shard", sh.Name, "err", loss)
 		t.Lost(uint64(loss.To - loss.From))
+		t.progress().applied = min(loss.To, tail) - 1
 	})
 	if err == nil {
 		t.progress().last, t.progress().base = tail-1, 0

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/router/logcall"
@@ -196,13 +197,33 @@ func (sh *Shard[T]) round(calls []*call[T]) error {
 // write stores the table's changes, or undoes them.
 func (sh *Shard[T]) write(ctx context.Context) error {
 	t, p := sh.table, sh.table.progress()
-	data, base := t.Pending()
-	_, err := logcall.Once(ctx, sh.set.cfg.Logs, logcall.Request{Log: sh.Log, Entries: []fragment.Entry{{Data: data}}, IfTail: p.Tail(), Codec: fragment.CodecS2})
+	entry, base := t.Pending()
+	last, err := sh.store(ctx, entry, base)
 	if t.Settle(err == nil); errors.Is(err, api.ErrStored) {
 		return api.ErrUncertain // the next round reads it
 	} else if err != nil {
 		return err
 	}
-	p.advance(p.Tail(), base, len(data))
+	p.advance(p.Tail(), last, base, len(entry))
 	return nil
+}
+
+// store appends an entry at the table's tail, and returns the LSN at which it ends.
+func (sh *Shard[T]) store(ctx context.Context, entry []byte, base fragment.LSN) (last fragment.LSN, _ error) {
+	p := sh.table.progress()
+	pieces := [][]byte{entry}
+	if err := sh.set.Require(fsm.LevelShardParts); err == nil {
+		pieces = split(entry, p.base, base)
+	} else if len(entry) > fragment.EntryBytesMax {
+		// The tables admit less, but a loss or a recovery can bring back what was removed.
+		return 0, fmt.Errorf("store %d bytes, where one entry takes %d: %w", len(entry), fragment.EntryBytesMax, err)
+	}
+	for i, data := range pieces {
+		last = p.Tail() + fragment.LSN(i)
+		r := logcall.Request{Log: sh.Log, Entries: []fragment.Entry{{Data: data}}, IfTail: last, Codec: fragment.CodecS2}
+		if _, err := logcall.Once(ctx, sh.set.cfg.Logs, r); err != nil {
+			return 0, err
+		}
+	}
+	return last, nil
 }

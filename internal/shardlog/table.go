@@ -2,7 +2,8 @@
 // consumer groups are stored this way.
 //
 // A [Set] has sixteen shards. A shard is an internal log that is created on first use. Each of its
-// entries is either a snapshot of the shard's table or the changes of one round of calls.
+// entries is either a snapshot of the shard's table or the changes of one round of calls. A large one
+// is stored in parts.
 //
 // Each entry is appended on the condition that the log's tail is the one that it was computed
 // from. So any node may work on any shard at any time, and sending calls to the node that writes
@@ -16,6 +17,7 @@ import (
 
 // A snapshot is due after deltasMin other entries, if these have a quarter of its size, and after
 // deltasMax in any case. That bounds both the bytes written and the entries that a take-over reads.
+// A snapshot that exceeds one entry lasts for so many times longer, so that it costs a change no more.
 const (
 	deltasMin = 32
 	deltasMax = 1024
@@ -50,13 +52,17 @@ type Limit func(name string, log fragment.LogID, lsn fragment.LSN) (fragment.LSN
 
 // Progress says how much of its log a table shows.
 type Progress struct {
-	last       fragment.LSN // applied entry
+	last     fragment.LSN // that was read or written
+	applied  fragment.LSN // where the last complete entry ends; only parts follow it
+	assembly assembly
+
 	base       fragment.LSN
 	baseBytes  int
-	deltaBytes int // since base
+	deltas     int // since base
+	deltaBytes int
 
 	checked  bool                // no position is beyond what a recovery kept: see setBack
-	recovery *positions.Recovery // that came after the last entry; nil: none is known
+	recovery *positions.Recovery // that came after applied; nil: none is known
 }
 
 //lint:ignore U1000 the tables of other packages get it by embedding
@@ -65,28 +71,50 @@ func (p *Progress) progress() *Progress { return p }
 // Tail returns the LSN before which all entries are applied.
 func (p *Progress) Tail() fragment.LSN { return p.last + 1 }
 
+// CompleteTail is Tail without the parts of an entry that its writer may still complete.
+func (p *Progress) CompleteTail() fragment.LSN { return p.applied + 1 }
+
 // Base returns the LSN of the newest snapshot; 0: the next entry must be one.
 func (p *Progress) Base() fragment.LSN { return p.base }
 
 // SnapshotDue reports whether the next entry must be a snapshot.
 func (p *Progress) SnapshotDue() bool {
-	deltas := p.last - p.base
-	return p.base == 0 || deltas >= deltasMax || deltas >= deltasMin && p.deltaBytes >= p.baseBytes/4
+	tooMany := p.deltas >= deltasMax*(1+p.baseBytes/fragment.EntryBytesMax)
+	tooLarge := p.deltas >= deltasMin && p.deltaBytes >= p.baseBytes/4
+	return p.base == 0 || tooMany || tooLarge
 }
 
-// advance notes that the table is as of an entry of so many bytes.
-func (p *Progress) advance(lsn, base fragment.LSN, bytes int) {
-	p.last, p.recovery = lsn, nil
-	if p.deltaBytes += bytes; base == lsn {
-		p.base, p.baseBytes, p.deltaBytes = lsn, bytes, 0
+// advance notes that the table is as of an entry of so many bytes, which is stored from first to last.
+func (p *Progress) advance(first, last, base fragment.LSN, bytes int) {
+	p.last, p.applied = last, last
+	p.assembly, p.recovery = assembly{}, nil
+	if base == first {
+		p.base, p.baseBytes = base, bytes
+		p.deltas, p.deltaBytes = 0, 0
+		return
 	}
+	p.deltas++
+	p.deltaBytes += bytes
 }
 
-// replay is Table.Replay, and advances the table.
-func replay(t Table, lsn fragment.LSN, entry []byte) (fragment.LSN, error) {
-	base, err := t.Replay(lsn, entry)
+// replay advances a table by what its log has at an LSN, and returns the base that is named there.
+func replay(t Table, lsn fragment.LSN, stored []byte) (fragment.LSN, error) {
+	p := t.progress()
+	first, entry := lsn, stored
+	if isPart(stored) {
+		part, err := decodePart(stored)
+		if err != nil {
+			return 0, err
+		}
+		if !p.assembly.add(lsn, part) {
+			p.last = lsn
+			return part.base, nil
+		}
+		first, entry = p.assembly.first, p.assembly.data
+	}
+	base, err := t.Replay(first, entry)
 	if err == nil {
-		t.progress().advance(lsn, base, len(entry))
+		p.advance(first, lsn, base, len(entry))
 	}
 	return base, err
 }
