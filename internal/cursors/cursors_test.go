@@ -333,14 +333,18 @@ func TestRaftCommitsDoNotRiseWithCursors(t *testing.T) {
 			require.NoError(w, err)
 			families, err := registry.Gather()
 			require.NoError(w, err)
-			lags := map[string]float64{}
+			lags, used := map[string]float64{}, map[string]float64{}
 			for _, f := range families {
 				for _, m := range f.GetMetric() {
 					if f.GetName() == "wpd_cursor_lag_entries" {
 						lags[m.GetLabel()[1].GetValue()+" "+m.GetLabel()[0].GetValue()] = m.GetGauge().GetValue()
+					} else if f.GetName() == "wpd_limit_used_ratio" {
+						used[m.GetLabel()[0].GetValue()] = m.GetGauge().GetValue()
 					}
 				}
 			}
+			require.Equal(w, float64(n+1)/10_000, used["log_cursors"])
+			require.Equal(w, float64(n+1)/40_000, used["shard_cursors"])
 			require.Len(w, lags, min(n+1, 100))
 			require.EqualValues(w, 10+seconds, lags["orders late"])
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/shardlog"
+	"github.com/wpd-io/wpd/internal/telemetry/limits"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -29,6 +30,9 @@ var (
 		fmt.Sprintf("Entries from a cursor to its log's tail, for the %d cursors of this node that lag the most. Where tokens are required, log is @ and the log's id.", seriesMax),
 		[]string{"log", "cursor"}, nil)
 	errorsDesc = prometheus.NewDesc("wpd_cursor_scrape_errors", "Shards and logs that did not answer for this scrape, so that their cursors have no lag in it.", nil, nil)
+
+	logLimitDesc   = limits.Desc("log_cursors")
+	shardLimitDesc = limits.Desc("shard_cursors")
 )
 
 // Describe implements prometheus.Collector.
@@ -36,6 +40,8 @@ func (s *Service) Describe(out chan<- *prometheus.Desc) {
 	out <- countDesc
 	out <- lagDesc
 	out <- errorsDesc
+	out <- logLimitDesc
+	out <- shardLimitDesc
 }
 
 type lag struct {
@@ -63,6 +69,7 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 			failed++
 		}
 	}
+	collectLimits(out, byLog)
 	tails, silent := s.shards.Tails(ctx, maps.Keys(byLog), api.Level{})
 	failed += silent
 	var lags []lag
@@ -82,6 +89,17 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(countDesc, prometheus.GaugeValue, float64(count))
 	out <- prometheus.MustNewConstMetric(errorsDesc, prometheus.GaugeValue, float64(failed))
+}
+
+func collectLimits(out chan<- prometheus.Metric, byLog map[fragment.LogID][]record) {
+	fullestLog := 0
+	var byShard [shardlog.Count]int
+	for log, records := range byLog {
+		fullestLog = max(fullestLog, len(records))
+		byShard[shardOf(log)] += len(records)
+	}
+	out <- prometheus.MustNewConstMetric(logLimitDesc, prometheus.GaugeValue, float64(fullestLog)/perLogMax)
+	out <- prometheus.MustNewConstMetric(shardLimitDesc, prometheus.GaugeValue, float64(slices.Max(byShard[:]))/perShardMax)
 }
 
 func (s *Service) label(log fragment.LogID) string {

@@ -18,6 +18,7 @@ type Description struct {
 	offsets []Offset
 	token   string
 	bytes   usage
+	stored  int // members in the table
 }
 
 // Type returns Kafka's name for the group's protocol.
@@ -75,6 +76,7 @@ func (t *table) describe(name string, offsets bool) Description {
 	d := Description{Name: name, State: Empty}
 	if g := t.groups[name]; g != nil {
 		d.Incremental, d.token, d.bytes, d.serial = g.generation.Incremental, g.token, g.usage(name), g.identity()
+		d.stored = len(g.generation.Members)
 		if d.Number, d.ProtocolType, d.used = g.generation.Number, g.generation.ProtocolType, g.used; offsets {
 			d.offsets = g.list()
 		}

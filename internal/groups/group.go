@@ -355,7 +355,7 @@ func (s *Service) storeGeneration(t *table, name, token string, next *Generation
 	more := size - old.usage(name).members
 	owner, err := s.admit(t, name, token, usage{members: more})
 	if err == nil && more > 0 && next.Incremental { // the targets are known only now
-		err = checkMembers(size)
+		err = s.capacity().checkMembers(size)
 	}
 	if err != nil && len(next.Members) > 0 {
 		return err

@@ -7,6 +7,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -17,12 +18,18 @@ const (
 	protocolsMax     = 32
 	metadataBytesMax = 4096 // of an offset
 	patternBytesMax  = 4096
-	groupBytesMax    = 2 << 20
+	groupBytesMax    = 2 << 20 // of its offsets, and of its members
 
 	// A shard takes no more groups or offsets beyond offsetsBytesMax. The rest is for members, so
 	// that its groups can still rebalance. shardBytesMax keeps a snapshot within one entry.
 	offsetsBytesMax = 4 << 20
 	shardBytesMax   = 7 << 20
+
+	// From fsm.LevelShardParts on, the three limits above apply for each logsPerStep logs that the cluster
+	// has begun, up to stepsMax times. So one group can read all partitions of a large cluster, and
+	// clients cannot fill the memory of a small one.
+	logsPerStep = 8192
+	stepsMax    = 8
 
 	// What each counts besides its strings: about its memory, and more than its stored form.
 	groupBytes     = 512
@@ -39,6 +46,30 @@ const (
 	// unusedRetention bounds the retention of a group without offsets.
 	unusedRetention = 10 * time.Minute
 )
+
+// capacity is the limits on bytes at one moment. What is stored stays if they fall.
+type capacity struct {
+	group int
+	shard usage
+}
+
+func (s *Service) capacity() capacity {
+	steps := 1
+	s.cfg.Meta.View(func(m *fsm.State) {
+		if m.Cluster().Feature >= fsm.LevelShardParts {
+			steps = min(1+(m.LogCount()-1)/logsPerStep, stepsMax)
+		}
+	})
+	return capacity{group: steps * groupBytesMax, shard: usage{offsetsBytesMax, shardBytesMax - offsetsBytesMax}.times(steps)}
+}
+
+func (c capacity) checkOffsets(bytes int) error {
+	return within("bytes of a group's offsets", bytes, c.group)
+}
+
+func (c capacity) checkMembers(bytes int) error {
+	return within("bytes of a group's members, with their subscriptions and assignments", bytes, c.group)
+}
 
 // Errors that Kafka has codes for. A call may also fail with api.ErrMoved (this node is not the
 // coordinator), api.ErrUnavailable, api.ErrUncertain, api.ErrClosed, and an *api.LimitError.

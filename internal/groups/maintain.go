@@ -18,6 +18,7 @@ func (s *Service) Maintain(ctx context.Context, all bool) error {
 	for i, sh := range s.shards.Choose(all) {
 		due := false
 		base, err := shardlog.Do(ctx, sh, false, func(_ context.Context, t *table) (fragment.LSN, error) {
+			t.Drop(s.shards.Deleted) // otherwise an idle shard keeps the offsets in deleted topics
 			for _, g := range t.groups {
 				// Members need a coordinator to time out, even if no client asks for one.
 				due = due || len(g.generation.Members) > 0 || s.expiry(g.used, g.list()) <= now() || len(s.expired(g, nil)) > 0

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/shardlog"
+	"github.com/wpd-io/wpd/internal/telemetry/limits"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -31,6 +32,9 @@ var (
 		fmt.Sprintf("How much of its quota for groups a token uses in its fullest shard of this node, for the %d fullest tokens. The label is @ and an id.", seriesMax),
 		[]string{"token"}, nil)
 	errorsDesc = prometheus.NewDesc("wpd_group_scrape_errors", "Shards and topics that did not answer for this scrape, so that their groups have no lag in it.", nil, nil)
+
+	offsetsLimitDesc = limits.Desc("group_offsets")
+	membersLimitDesc = limits.Desc("group_members")
 )
 
 // Describe implements prometheus.Collector.
@@ -40,6 +44,8 @@ func (a *Admin) Describe(out chan<- *prometheus.Desc) {
 	out <- shardDesc
 	out <- tokenDesc
 	out <- errorsDesc
+	out <- offsetsLimitDesc
+	out <- membersLimitDesc
 }
 
 // Collect implements prometheus.Collector. It reads the tables without a coordinator, so that a
@@ -49,6 +55,7 @@ func (a *Admin) Collect(out chan<- prometheus.Metric) {
 	byShard, failed := s.readTables()
 	s.collectUsage(out, byShard)
 	all := slices.Concat(byShard...)
+	s.collectLimits(out, all)
 	lags, unknown := s.labelledLags(all)
 	failed += unknown
 	pairs := make([][2]string, 0, len(lags))
@@ -115,18 +122,19 @@ func (s *Service) collectUsage(out chan<- prometheus.Metric, byShard [][]Descrip
 	ratio := func(u, limit usage) float64 {
 		return max(float64(u.offsets)/float64(limit.offsets), float64(u.members)/float64(limit.members))
 	}
+	most := s.capacity().shard
 	tokens := map[string]float64{}
 	for shard, all := range byShard {
 		stored, live := newAccounts(), s.liveAccounts(shard)
 		for _, d := range all {
 			stored.add(d.token, d.bytes)
 		}
-		if used := max(ratio(stored.total, shardLimits), ratio(live.total, shardLimits)); used > 0 {
+		if used := max(ratio(stored.total, most), ratio(live.total, most)); used > 0 {
 			out <- prometheus.MustNewConstMetric(shardDesc, prometheus.GaugeValue, used, fmt.Sprintf("%02d", shard))
 		}
 		for _, a := range []accounts{stored, live} {
 			for token, own := range a.tokens {
-				tokens[s.label(token)] = max(tokens[s.label(token)], ratio(own, a.quota(own, s.cfg.TokenPercent)))
+				tokens[s.label(token)] = max(tokens[s.label(token)], ratio(own, a.quota(own, most, s.cfg.TokenPercent)))
 			}
 		}
 	}
@@ -134,6 +142,18 @@ func (s *Service) collectUsage(out chan<- prometheus.Metric, byShard [][]Descrip
 	for _, label := range fullest[:min(len(fullest), seriesMax)] {
 		out <- prometheus.MustNewConstMetric(tokenDesc, prometheus.GaugeValue, tokens[label], label)
 	}
+}
+
+// collectLimits exports the limits of a single group. Those of a shard and a token have their own metrics.
+func (s *Service) collectLimits(out chan<- prometheus.Metric, all []Description) {
+	most := float64(s.capacity().group)
+	var offsets, members float64
+	for _, d := range all {
+		offsets = max(offsets, float64(d.bytes.offsets-groupBytes-len(d.Name))/most)
+		members = max(members, float64(d.bytes.members)/most, float64(d.stored)/membersMax)
+	}
+	out <- prometheus.MustNewConstMetric(offsetsLimitDesc, prometheus.GaugeValue, offsets)
+	out <- prometheus.MustNewConstMetric(membersLimitDesc, prometheus.GaugeValue, members)
 }
 
 // liveAccounts has the members in the memory of a shard's coordinator, if that is this node.

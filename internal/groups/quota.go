@@ -23,8 +23,6 @@ type usage struct {
 	members int
 }
 
-var shardLimits = usage{offsetsBytesMax, shardBytesMax - offsetsBytesMax}
-
 func (u usage) plus(v usage) usage { return usage{u.offsets + v.offsets, u.members + v.members} }
 func (u usage) times(n int) usage  { return usage{u.offsets * n, u.members * n} }
 
@@ -44,26 +42,26 @@ func (a *accounts) add(token string, more usage) {
 }
 
 // quota returns what a token may have in all, if own is what it has now.
-func (a *accounts) quota(own usage, percent int) usage {
-	room := shardLimits.plus(a.total.times(-1)).plus(own).times(percent)
+func (a *accounts) quota(own, limits usage, percent int) usage {
+	room := limits.plus(a.total.times(-1)).plus(own).times(percent)
 	return usage{max(room.offsets/100, 1), max(room.members/100, 1)}
 }
 
 // check returns an *api.LimitError unless a token can add more to a group, whose present size
 // counts against owner. What does not grow is never refused.
-func (a *accounts) check(token, owner string, size, more usage, percent int) error {
+func (a *accounts) check(token, owner string, size, more, limits usage, percent int) error {
 	own := a.tokens[token]
 	if token != owner {
 		own = own.plus(size)
 	}
-	quota := a.quota(own, percent)
+	quota := a.quota(own, limits, percent)
 	check := func(what string, of func(usage) int) error {
 		if of(more) <= 0 {
 			return nil
 		} else if token != "" && of(own)+of(more) > of(quota) {
 			return within(fmt.Sprintf("bytes of %s of token %q in one of the 16 shards (kafka_group_token_percent)", what, token), of(own)+of(more), of(quota))
 		}
-		return within("bytes of "+what+" in one of the 16 shards", of(a.total)+of(more), of(shardLimits))
+		return within("bytes of "+what+" in one of the 16 shards", of(a.total)+of(more), of(limits))
 	}
 	return cmp.Or(check("groups and offsets", func(u usage) int { return u.offsets }), check("members", func(u usage) int { return u.members }))
 }
@@ -77,16 +75,17 @@ func (s *Service) admit(t *table, name, token string, more usage) (owner string,
 	} else if owner = g.token; more.offsets <= 0 && more.members <= 0 {
 		return owner, nil
 	}
+	most := s.capacity()
 	// A group stays with its owner unless its offsets fit the caller's quota. Otherwise a second
 	// token could clear the first one's account by joining its groups.
-	if own := t.accounts.tokens[token].plus(g.usage(name)); token == "" || owner != "" && own.offsets > t.accounts.quota(own, s.cfg.TokenPercent).offsets {
+	if own := t.accounts.tokens[token].plus(g.usage(name)); token == "" || owner != "" && own.offsets > t.accounts.quota(own, most.shard, s.cfg.TokenPercent).offsets {
 		token = owner
 	}
 	check := func() error {
 		size := g.usage(name)
 		return cmp.Or(
-			within("bytes of a group's offsets", size.offsets+more.offsets-groupBytes-len(name), groupBytesMax),
-			t.accounts.check(token, owner, size, more, s.cfg.TokenPercent))
+			most.checkOffsets(size.offsets+more.offsets-groupBytes-len(name)),
+			t.accounts.check(token, owner, size, more, most.shard, s.cfg.TokenPercent))
 	}
 	if check() != nil && time.Since(t.dropped) >= time.Second {
 		t.Drop(s.shards.Deleted)
@@ -106,17 +105,14 @@ func (g *group) room(token string, more int) error {
 		return nil
 	}
 	token, size := cmp.Or(token, g.token), usage{members: g.bytes + groupBytes + len(g.name)}
-	err := cmp.Or(checkMembers(g.bytes+more), g.c.accounts.check(token, g.token, size, usage{members: more}, g.c.service.cfg.TokenPercent))
+	most := g.c.service.capacity()
+	err := cmp.Or(most.checkMembers(g.bytes+more), g.c.accounts.check(token, g.token, size, usage{members: more}, most.shard, g.c.service.cfg.TokenPercent))
 	if err == nil {
 		g.c.accounts.add(g.token, size.times(-1))
 		g.c.accounts.add(token, size)
 		g.token = token
 	}
 	return err
-}
-
-func checkMembers(bytes int) error {
-	return within("bytes of a group's members, with their subscriptions and assignments", bytes, groupBytesMax)
 }
 
 // roomFor is room for a member, in the place of old if that is not nil.

@@ -6,12 +6,15 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -148,5 +151,68 @@ func TestOffsetsInEmptyPartitionsAreRecovered(t *testing.T) {
 		require.Equal(w, []string{
 			"t/0 at 1 lag 1", "t/1 at 0 lag 1", "u/0 at 0 lag 1", "u/1 at 0 lag 1", "u/2 at 0 lag 1", "v/0 at 0 lag 1", "v/1 at 0 lag 1",
 		}, progress(w.show(admin, "g")))
+	})
+}
+
+// limitsUsed returns wpd_limit_used_ratio by limit.
+func limitsUsed(t *testing.T, registry *prometheus.Registry) map[string]float64 {
+	families, err := registry.Gather()
+	require.NoError(t, err)
+	all := map[string]float64{}
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			if f.GetName() == "wpd_limit_used_ratio" {
+				all[m.GetLabel()[0].GetValue()] = m.GetGauge().GetValue()
+			}
+		}
+	}
+	return all
+}
+
+// The first entry after a recovery has every offset of the shard.
+func TestShardAboveOneEntryIsRecovered(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	inWorld(t, 1, func(c *node.Config) { c.Registerer = registry }, func(w *world) {
+		for i := range 25 {
+			w.CreateTopic(fmt.Sprint("wide", i), 1000)
+		}
+		names, metadata := inShard("g", 3), strings.Repeat("m", 4096)
+		for _, name := range names {
+			m := w.member(name)
+			require.NoError(w, m.send(m.commitRequest("wide0", metadata, make([]int64, 1000)...)))
+		}
+		w.settle(w.member(names[0]), w.member(names[0]))
+		used := limitsUsed(w.T, registry)
+		require.InDelta(w, 0.5, used["group_offsets"], 0.01)
+		require.Equal(w, 0.002, used["group_members"])
+
+		w.gc() // its checkpoint tells the recovery the feature level
+		w.Kill(0)
+		_, logs, admin := w.recovered(w.Store.(*blobtest.Mem).Clone())
+		_, err := logs.RunGC(w.Context())
+		require.NoError(w, err)
+		for _, name := range names {
+			partitions := w.show(admin, name).Topics[0].Partitions
+			require.Len(w, partitions, 1000)
+			require.Equal(w, metadata, string(partitions[999].Metadata))
+		}
+	})
+}
+
+// The shard's log still has the offsets in the deleted topics, and no entry could hold them all.
+func TestOffsetsOfDeletedTopicsDoNotBlockARecovery(t *testing.T) {
+	inWorld(t, 1, func(c *node.Config) { c.Cluster.FoundingLevel = fsm.LevelShardParts - 1 }, func(w *world) {
+		m, metadata := w.member("g"), strings.Repeat("m", 4096)
+		for i := range 5 {
+			if i > 0 {
+				kafkatest.Ask[*kmsg.DeleteTopicsResponse](m.Conn, &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 10_000, TopicNames: []string{"wide"}})
+			}
+			w.CreateTopic("wide", 500)
+			time.Sleep(time.Second)
+			require.NoError(w, m.send(m.commitRequest("wide", metadata, make([]int64, 500)...)))
+		}
+		w.Stop(0)
+		_, _, admin := w.recovered(w.Store.(*blobtest.Mem).Clone())
+		require.Len(w, w.show(admin, "g").Topics[0].Partitions, 500)
 	})
 }

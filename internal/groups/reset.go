@@ -153,7 +153,7 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 				changes, seen[p.Log] = append(changes, c), true
 			}
 		}
-		if err := within("bytes of a group's offsets", len(changes)*offsetBytes, groupBytesMax); err != nil {
+		if err := s.capacity().checkOffsets(len(changes) * offsetBytes); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -247,6 +247,7 @@ func (t *table) Drop(deleted func(fragment.LogID) bool) {
 	t.dropped = time.Now()
 	gone := map[fragment.LogID]bool{}
 	for _, g := range t.groups {
+		before := len(g.offsets)
 		for log := range g.offsets {
 			if _, asked := gone[log]; !asked {
 				gone[log] = deleted(log)
@@ -254,6 +255,9 @@ func (t *table) Drop(deleted func(fragment.LogID) bool) {
 			if gone[log] {
 				t.putOffset(g, log, Offset{})
 			}
+		}
+		if len(g.offsets) < before/2 { // a map never shrinks
+			g.offsets = maps.Collect(maps.All(g.offsets))
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // groupBytesMax bounds a response of GroupService. The limits of groups keep it below that.
-const groupBytesMax = 32 << 20
+const groupBytesMax = 256 << 20
 
 // Groups makes the calls of wpd.log.v1.GroupService.
 type Groups struct{ pool *pool }
