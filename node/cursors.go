@@ -25,7 +25,7 @@ func (n *Node) openCursors() {
 	n.groups.SampleLag(n.router.WriterTail)
 	n.txns = transactions.New(n.draining, transactions.Config{
 		Meta: n.member, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
-		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Logger: n.cfg.Logger,
+		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle)
 	n.closers = append(n.closers, func(context.Context) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka"
 	"github.com/wpd-io/wpd/internal/groups"
 	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/transactions"
 )
 
 const kafkaListener = "kafka"
@@ -43,6 +44,9 @@ type KafkaConfig struct {
 	// GroupTokenPercent is how much the groups of one token may use of the room that all other
 	// groups leave, 1 to 100; default 50.
 	GroupTokenPercent int
+	// TransactionRetention is how long an unused transactional id is kept, also that of atomic appends;
+	// at least 15 minutes, default 7 days.
+	TransactionRetention time.Duration
 }
 
 func (k *KafkaConfig) groupSettings() groups.Settings {
@@ -64,6 +68,8 @@ func (k *KafkaConfig) validate() error {
 	switch {
 	case k.Partitions < 0 || k.Partitions > topics.PartitionsMax:
 		return fmt.Errorf("new Kafka topics are to have %d partitions; want 1 to %d", k.Partitions, topics.PartitionsMax)
+	case k.TransactionRetention != 0 && k.TransactionRetention < transactions.RetentionMin:
+		return fmt.Errorf("the retention of transactional ids is %v; want at least %v", k.TransactionRetention, transactions.RetentionMin)
 	case k.Connections < 0:
 		return errors.New("the limit of Kafka connections is negative")
 	case k.Advertise == "":

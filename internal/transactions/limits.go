@@ -1,9 +1,7 @@
 package transactions
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -16,10 +14,10 @@ import (
 const (
 	// TimeoutMax is the longest timeout of a transaction. It is Flink's default.
 	TimeoutMax = time.Hour
-	// Retention is how long an unused id is kept.
-	Retention = 7 * 24 * time.Hour
-	// retentionMin applies to anonymous ids, and to all in a shard that is full.
-	retentionMin = 15 * time.Minute
+	// RetentionDefault is how long an unused id is kept, unless Config.Retention says otherwise.
+	RetentionDefault = 7 * 24 * time.Hour
+	// RetentionMin is the shortest retention, which anonymous ids always have.
+	RetentionMin = 15 * time.Minute
 
 	participantsMax = 4096
 	// participantIdle is how long a row keeps a participant that is not used.
@@ -45,32 +43,37 @@ func (c *coordinator) count(r *row, sign int) {
 	}
 }
 
-// admit returns an *api.LimitError unless a row can grow. A token may use half of the room that the
-// others leave. If room is short, its oldest idle ids go.
+// quota returns what the ids of a token may use of a limit: half of the room that the others leave.
+func (c *coordinator) quota(token string, limit int) int {
+	return max(limit-c.bytes+c.tokens[token], 0) / 2
+}
+
+// admit returns an *api.LimitError unless a row can grow. It never makes room, because an id that is
+// forgotten early would let a repeated atomic append be stored twice.
 func (c *coordinator) admit(old, next *row) error {
+	const where = "in one of the 16 shards (unused ids expire after transaction_retention)"
 	limit, more := shardBytesMax, next.size()-old.size()
 	if old.producer.ID == 0 {
 		limit = idsBytesMax
 	}
-	check := func() error {
-		if own := c.tokens[next.token]; next.token != "" {
-			return txn.Within(fmt.Sprintf("bytes of the transactional ids of token %q in one of the 16 shards", next.token), own+more, max(limit-c.bytes+own, 0)/2)
-		}
-		return txn.Within("bytes of transactional ids in one of the 16 shards", c.bytes+more, limit)
-	}
-	if more <= 0 || check() == nil {
+	switch {
+	case more <= 0:
 		return nil
+	case next.token != "":
+		return txn.Within(fmt.Sprintf("bytes of the transactional ids of token %q %s", next.token, where), c.tokens[next.token]+more, c.quota(next.token, limit))
 	}
-	if time.Since(c.evicted) >= time.Second {
-		c.evicted = time.Now()
-		idle := c.idle(func(r *row) bool { return (r.token == next.token || r.token == "") && since(r.updated) >= retentionMin })
-		slices.SortFunc(idle, func(a, b *state) int { return cmp.Compare(a.row.updated, b.row.updated) })
-		idle = idle[:min(len(idle), len(c.ids)/16+1)]
-		if c.remove(idle); len(idle) > 0 {
-			c.service.cfg.Logger.Warn("forgot idle transactional ids early, to make room for others", "shard", c.shard.Name, "ids", len(idle), "token", next.token)
+	return txn.Within("bytes of transactional ids "+where, c.bytes+more, limit)
+}
+
+// used returns how close the shard, or one of its tokens, is to being refused a new id.
+func (c *coordinator) used() float64 {
+	ratio := float64(c.bytes) / idsBytesMax
+	for token, own := range c.tokens {
+		if token != "" {
+			ratio = max(ratio, float64(own)/float64(max(c.quota(token, idsBytesMax), 1)))
 		}
 	}
-	return check()
+	return min(ratio, 1)
 }
 
 // idle returns the ids that have nothing in progress, and match.
@@ -100,6 +103,9 @@ func (c *coordinator) remove(all []*state) {
 // expire forgets the ids that are past their retention.
 func (c *coordinator) expire() {
 	c.remove(c.idle(func(r *row) bool {
-		return since(r.updated) >= Retention && !r.restored || strings.HasPrefix(r.id, txn.AnonymousPrefix) && since(r.updated) >= retentionMin
+		if strings.HasPrefix(r.id, txn.AnonymousPrefix) {
+			return since(r.updated) >= RetentionMin
+		}
+		return since(r.updated) >= c.service.cfg.Retention && !r.restored
 	}))
 }

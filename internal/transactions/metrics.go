@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/telemetry/limits"
 )
 
 var (
@@ -12,6 +13,7 @@ var (
 	usedDesc   = prometheus.NewDesc("wpd_transaction_shard_used_ratio", "How full the fullest shard of transactional ids of this node is.", nil, nil)
 	oldestDesc = prometheus.NewDesc("wpd_transaction_oldest_open_seconds",
 		"Age of the oldest transaction that holds readers back, among those that this node coordinates or has in its logs.", nil, nil)
+	limitDesc = limits.Desc("transactional_ids")
 )
 
 func newEnded() *prometheus.CounterVec {
@@ -34,7 +36,7 @@ func outcomeLabel(commit bool) string {
 
 // Describe implements prometheus.Collector.
 func (s *Service) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{idsDesc, openDesc, usedDesc, oldestDesc} {
+	for _, d := range []*prometheus.Desc{idsDesc, openDesc, usedDesc, oldestDesc, limitDesc} {
 		out <- d
 	}
 	s.ended.Describe(out)
@@ -42,9 +44,10 @@ func (s *Service) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (s *Service) Collect(out chan<- prometheus.Metric) {
-	var ids, unfinished, used, oldest float64
+	var ids, unfinished, used, oldest, limit float64
 	s.eachLocal(func(c *coordinator) {
 		ids, used = ids+float64(len(c.ids)), max(used, float64(c.bytes)/idsBytesMax)
+		limit = max(limit, c.used())
 		for x := range c.active {
 			if began := x.describe().BeganMicros; began != 0 {
 				unfinished, oldest = unfinished+1, max(oldest, since(fragment.Micros(began)).Seconds())
@@ -56,7 +59,7 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 			oldest = max(oldest, since(open[0].Time).Seconds())
 		}
 	}
-	for d, value := range map[*prometheus.Desc]float64{idsDesc: ids, openDesc: unfinished, usedDesc: used, oldestDesc: oldest} {
+	for d, value := range map[*prometheus.Desc]float64{idsDesc: ids, openDesc: unfinished, usedDesc: used, oldestDesc: oldest, limitDesc: limit} {
 		out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value)
 	}
 	s.ended.Collect(out)

@@ -52,7 +52,8 @@ type Config struct {
 	Digest func(ctx context.Context, log fragment.LogID, digest string) (string, error)
 	// Checkpoint writes this node's metadata to the bucket.
 	Checkpoint func(context.Context) error
-	Journal    bool // the durability of the shards
+	Journal    bool          // the durability of the shards
+	Retention  time.Duration // of an unused id; 0: RetentionDefault
 	Logger     *slog.Logger
 }
 
@@ -71,6 +72,7 @@ type Service struct {
 
 // New returns a Service that works until ctx ends.
 func New(ctx context.Context, c Config) *Service {
+	c.Retention = cmp.Or(c.Retention, RetentionDefault)
 	return &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1), shards: shardlog.New(ctx, shardlog.Config[*table]{
 		Noun: noun, Meta: c.Meta, Logs: c.Router, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
 	})}

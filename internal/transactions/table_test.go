@@ -58,6 +58,7 @@ func TestOneTokenLeavesRoomForOthers(t *testing.T) {
 			c.count(r, 1)
 		}
 		require.Greater(t, c.tokens[token], idsBytesMax/9)
+		require.InDelta(t, 1, c.used(), 0.01, "although the shard has room")
 		require.ErrorContains(t, c.admit(&row{}, r), fmt.Sprintf("token %q", token))
 		grown := *r
 		grown.participants = make([]fragment.LogID, 100)

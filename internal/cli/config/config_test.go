@@ -213,6 +213,8 @@ func TestEveryFieldHasASetting(t *testing.T) {
 			v = "1MiB"
 		case "kafka_group_retention":
 			v = "7m"
+		case "transaction_retention":
+			v = "17m"
 		case "journal_copies":
 			v = "1"
 		case "journal_size":
