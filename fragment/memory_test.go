@@ -19,7 +19,7 @@ func allocated(f func()) uint64 {
 }
 
 // decodedPerByte bounds what decoding takes per byte of a directory: the
-// densest item is a 7-byte attachment, which has 120 bytes in memory.
+// densest item is a 7-byte state, which has 136 bytes in memory.
 const decodedPerByte = 20
 
 // fixedBytes is for errors, headers and the like.
