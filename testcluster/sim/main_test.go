@@ -1,0 +1,17 @@
+//go:build slow
+
+package sim
+
+import (
+	"testing"
+
+	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/shardlog"
+)
+
+// TestMain lowers the sizes at which structures are split, so that the few logs of a seed reach them.
+func TestMain(m *testing.M) {
+	indexstore.Limits = indexstore.Sizes{Whole: 400, Block: 200, RowPart: 1200, StatePart: 1200}
+	shardlog.PartBytes = 200
+	m.Run()
+}
