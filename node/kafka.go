@@ -45,7 +45,7 @@ type KafkaConfig struct {
 	// groups leave, 1 to 100; default 50.
 	GroupTokenPercent int
 	// TransactionRetention is how long an unused transactional id is kept, also that of atomic appends;
-	// at least 15 minutes, default 7 days.
+	// at least 15 minutes. A full shard then refuses new ids. 0: 7 days, but a full shard forgets idle ids early.
 	TransactionRetention time.Duration
 }
 

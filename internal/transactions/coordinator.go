@@ -36,11 +36,12 @@ type coordinator struct {
 	resign  context.CancelCauseFunc
 	loaded  chan struct{} // closed once the term is stored
 
-	mu     sync.Mutex
-	ids    map[string]*state
-	active map[*state]bool // the ids that tend looks at
-	bytes  int
-	tokens map[string]int
+	mu      sync.Mutex
+	ids     map[string]*state
+	active  map[*state]bool // the ids that tend looks at
+	bytes   int
+	tokens  map[string]int
+	evicted time.Time
 
 	pauses  map[uint64]chan struct{} // each is closed when it ends
 	start   fragment.LSN             // of the term's first entry

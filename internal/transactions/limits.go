@@ -1,7 +1,9 @@
 package transactions
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,7 +18,7 @@ const (
 	TimeoutMax = time.Hour
 	// RetentionDefault is how long an unused id is kept, unless Config.Retention says otherwise.
 	RetentionDefault = 7 * 24 * time.Hour
-	// RetentionMin is the shortest retention, which anonymous ids always have.
+	// RetentionMin is the shortest retention, which anonymous ids always have. See also makeRoom.
 	RetentionMin = 15 * time.Minute
 
 	participantsMax = 4096
@@ -48,9 +50,34 @@ func (c *coordinator) quota(token string, limit int) int {
 	return max(limit-c.bytes+c.tokens[token], 0) / 2
 }
 
-// admit returns an *api.LimitError unless a row can grow. It never makes room, because an id that is
-// forgotten early would let a repeated atomic append be stored twice.
+// admit returns an *api.LimitError unless a row can grow.
 func (c *coordinator) admit(old, next *row) error {
+	err := c.checkRoom(old, next)
+	if err == nil || c.service.cfg.Retention != 0 {
+		return err
+	}
+	c.makeRoom(next.token)
+	return c.checkRoom(old, next)
+}
+
+// makeRoom forgets the oldest idle ids of a token, and of no token. Clients that make up ids depend on
+// that, unless the operator has chosen a retention for them.
+func (c *coordinator) makeRoom(token string) {
+	if time.Since(c.evicted) < time.Second {
+		return
+	}
+	c.evicted = time.Now()
+	idle := c.idle(func(r *row) bool { return (r.token == token || r.token == "") && since(r.updated) >= RetentionMin })
+	slices.SortFunc(idle, func(a, b *state) int { return cmp.Compare(a.row.updated, b.row.updated) })
+	idle = idle[:min(len(idle), len(c.ids)/16+1)]
+	c.remove(idle)
+	if len(idle) > 0 {
+		c.service.cfg.Logger.Warn("forgot idle transactional ids early, to make room for others; set transaction_retention to prevent that",
+			"shard", c.shard.Name, "ids", len(idle), "token", token)
+	}
+}
+
+func (c *coordinator) checkRoom(old, next *row) error {
 	const where = "in one of the 16 shards (unused ids expire after transaction_retention)"
 	limit, more := shardBytesMax, next.size()-old.size()
 	if old.producer.ID == 0 {
@@ -106,6 +133,6 @@ func (c *coordinator) expire() {
 		if strings.HasPrefix(r.id, txn.AnonymousPrefix) {
 			return since(r.updated) >= RetentionMin
 		}
-		return since(r.updated) >= c.service.cfg.Retention && !r.restored
+		return since(r.updated) >= cmp.Or(c.service.cfg.Retention, RetentionDefault) && !r.restored
 	}))
 }

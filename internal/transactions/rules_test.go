@@ -214,6 +214,23 @@ func (w *world) plant(entry []byte) {
 	w.kill(0)
 }
 
+func TestFullShardForgetsOnlyIdleIDs(t *testing.T) {
+	inWorld(t, 1, nil, func(w *world) {
+		p := w.producer("x", 2)
+		p.timeout = time.Hour
+		w.ok(p.init(), p.write(1))
+		w.plant(transactions.Planted("idle", txn.Producer{ID: 16}, 8200, 15*time.Minute-10*time.Second))
+		late := &producer{w: w, Producer: txn.Producer{ID: -1, Epoch: -1}, timeout: time.Minute}
+		for i := 0; late.name == "" || shardOf(late.name) != shardOf("x"); i++ {
+			late.name = fmt.Sprint("late", i)
+		}
+		require.Equal(w, kerr.PolicyViolation, late.init())
+		time.Sleep(11 * time.Second)
+		w.ok(late.init(), p.end(true))
+		w.agree(1)
+	})
+}
+
 func TestFullShardForgetsOnlyExpiredIDs(t *testing.T) {
 	inWorld(t, 1, func(c *node.Config) { c.Kafka.TransactionRetention = time.Hour }, func(w *world) {
 		p := w.producer("x", 2)

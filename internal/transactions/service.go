@@ -53,7 +53,7 @@ type Config struct {
 	// Checkpoint writes this node's metadata to the bucket.
 	Checkpoint func(context.Context) error
 	Journal    bool          // the durability of the shards
-	Retention  time.Duration // of an unused id; 0: RetentionDefault
+	Retention  time.Duration // of an unused id; 0: RetentionDefault, or less in a full shard
 	Logger     *slog.Logger
 }
 
@@ -72,7 +72,6 @@ type Service struct {
 
 // New returns a Service that works until ctx ends.
 func New(ctx context.Context, c Config) *Service {
-	c.Retention = cmp.Or(c.Retention, RetentionDefault)
 	return &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1), shards: shardlog.New(ctx, shardlog.Config[*table]{
 		Noun: noun, Meta: c.Meta, Logs: c.Router, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
 	})}

@@ -51,7 +51,7 @@ func TestGoldenEntry(t *testing.T) {
 }
 
 func TestOneTokenLeavesRoomForOthers(t *testing.T) {
-	c := &coordinator{tokens: map[string]int{}}
+	c := &coordinator{tokens: map[string]int{}, service: &Service{cfg: Config{Retention: RetentionDefault}}}
 	for _, token := range []string{"a", "b", "c"} {
 		r := &row{id: "x", token: token, producer: txn.Producer{ID: 16}}
 		for c.admit(&row{}, r) == nil {

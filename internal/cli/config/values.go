@@ -199,6 +199,10 @@ func duration(p *time.Duration, from, to time.Duration) value {
 	return timeValue{p, span[time.Duration]{from, to, false}}
 }
 
+func durationOrZero(p *time.Duration, from, to time.Duration) value {
+	return timeValue{p, span[time.Duration]{from, to, true}}
+}
+
 func (v timeValue) Set(s string) error {
 	d, err := cmdline.ParseDuration(s)
 	if err != nil {
