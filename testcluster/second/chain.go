@@ -126,7 +126,7 @@ func (c *chain) open(b *bucket) error {
 func (c *chain) close(b *bucket) error {
 	slices.SortFunc(c.indexes, func(x, y indexKey) int { return cmp.Compare(x.to, y.to) })
 	for _, k := range c.indexes {
-		if _, replaced := c.compactedCut(k.from, max(k.to, k.from+1)); replaced {
+		if _, replaced := c.compactedCut(min(k.from, k.to-1), k.to); replaced {
 			continue
 		}
 		if err := b.use(k.key, c.epoch, k.to, func(o *Object, body []byte) {

@@ -74,12 +74,18 @@ func (c *chain) list(ctx context.Context, store segment.Store) (err error) {
 	if c.indexes, c.strays, err = listIndexes(ctx, store, c.epoch); err != nil {
 		return err
 	}
-	c.indexes = slices.DeleteFunc(c.indexes, func(k indexKey) bool { return k.from < c.start })
+	c.indexes = slices.DeleteFunc(c.indexes, c.mayBeCollected)
 	if c.listed, err = segment.ListChainFrom(ctx, store, c.epoch, c.start); err != nil {
 		return err
 	}
 	c.strays = append(c.strays, c.listed.Foreign...)
 	return nil
+}
+
+// mayBeCollected reports whether an index, or its parts, may be gone because its range is compacted.
+func (c *chain) mayBeCollected(k indexKey) bool {
+	isSeal := c.meta != nil && k.key == c.meta.Seal.Index.Key
+	return k.from < c.start || k.to <= c.start && !isSeal
 }
 
 func listIndexes(ctx context.Context, store segment.Store, e fragment.Epoch) (all []indexKey, strays []string, err error) {
@@ -263,7 +269,9 @@ func readIndex(ctx context.Context, store segment.Store, c segment.Chain, k inde
 		return x, size, &fragment.CorruptError{Object: k.key, Reason: fmt.Sprintf("its key ends in the checksum of other bytes; these have %08x", fragment.Checksum(b))}
 	}
 	x.root = stored.Root
-	x.Index, err = stored.ReadRows(ctx, store)
+	if x.Index, err = stored.ReadRows(ctx, store); errs.Damaged(err) {
+		err = &fragment.CorruptError{Object: k.key, Reason: err.Error()}
+	}
 	return x, size, err
 }
 

@@ -165,7 +165,8 @@ func (f *finder) index(ctx context.Context, key string) (Reason, error) {
 	case c.Retired:
 		return Retired, nil
 	}
-	for i := cutAt(c, from); i < len(c.Cuts) && c.Cuts[i].Compacted(); i++ {
+	first := min(from, to-1) // a seal's index may have an empty range, and goes with the cut before it
+	for i := cutAt(c, first); i < len(c.Cuts) && c.Cuts[i].Compacted(); i++ {
 		if c.Cuts[i].To >= to {
 			return Unreferenced, nil
 		}
