@@ -45,6 +45,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	} else {
 		s.ChainEpoch, s.Scrub = uint64(logs.Epoch()), scrubOf(logs)
 		s.Journals = n.journalStatus(logs)
+		s.CutFailure = logs.Stats().CutFailure
 		ahead := logs.LogsAhead()
 		for _, l := range ahead[:min(len(ahead), logsAheadMax)] {
 			s.LogsAhead = append(s.LogsAhead, &adminv1.LogAhead{Log: l.Name, TimeMicros: l.Time.UnixMicro()})

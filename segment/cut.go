@@ -1,7 +1,10 @@
 package segment
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -75,6 +78,7 @@ func (w *Writer) cut(ctx context.Context, t *tally) error {
 			return nil
 		}
 		w.opts.Metrics.cutErrors.Inc()
+		w.segment.failed(err)
 		w.opts.Logger.Warn("cut segment", "chain", w.chain.Epoch, "from", t.from, "to", t.to, "err", err)
 		select {
 		case <-ctx.Done():
@@ -83,6 +87,23 @@ func (w *Writer) cut(ctx context.Context, t *tally) error {
 		case <-time.After(retryCut):
 		}
 	}
+}
+
+// cutPatience is how long a cut may take before it counts as failing.
+const cutPatience = time.Minute
+
+// CutErr returns an error while a cut has been failing for a minute. Appends go on, but the next seal has more to read,
+// and nothing new can be compacted. A store that refuses the index gives no error, because a create is repeated.
+func (w *Writer) CutErr() error {
+	s := &w.segment
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	took := time.Since(s.begun) // fresh began when the cut did
+	if s.cutting == nil || took < cutPatience {
+		return nil
+	}
+	cause := cmp.Or(s.cutErr, errors.New("the bucket has not accepted its index, or Raft has not committed it"))
+	return fmt.Errorf("a cut of chain %d began %v ago: %w", uint64(w.chain.Epoch), took.Round(time.Second), cause)
 }
 
 // plannedCut is a cut from its first attempt until its commit.

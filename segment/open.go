@@ -51,6 +51,7 @@ type openSegment struct {
 	lastBytes  int               // of its index, with the parts
 	lastStates []indexstore.Part // its state parts
 	stateSize  stateSize
+	cutErr     error // of the last attempt to cut cutting
 
 	opened time.Time          // when the chain was opened
 	feeds  map[*feed]struct{} // get what changes from now on
@@ -159,9 +160,15 @@ func (s *openSegment) committed(c Cut, p *plannedCut) {
 	s.lastStates = p.stored.Root.StateParts()
 	s.stateSize.measured, s.stateSize.cutting = p.stateBytes, 0
 	s.base = p.states
-	s.cutting, s.planned = nil, nil
+	s.cutting, s.planned, s.cutErr = nil, nil, nil
 	s.cuts, s.ranks = append(s.cuts, c), append(s.ranks, 0)
 	s.publishLocked(func(at uint64) [][]byte { return frames(feedCut, appendCut(appendNumbers(nil, at), c)) })
+}
+
+func (s *openSegment) failed(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cutErr = err
 }
 
 func (s *openSegment) committedCuts() []Cut {

@@ -69,6 +69,13 @@ func (w *Writer) StateBytes(of func(fragment.LogID) bool) int {
 	return size
 }
 
+// LastIndexLogs returns how many logs the last cut's index has a state of.
+func (w *Writer) LastIndexLogs() int {
+	w.segment.mu.RLock()
+	defer w.segment.mu.RUnlock()
+	return len(w.segment.base)
+}
+
 // LastIndexBytes returns the size of the last cut's index with one copy of each part; 0 before the first cut.
 func (w *Writer) LastIndexBytes() int {
 	w.segment.mu.RLock()

@@ -88,6 +88,8 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 	m.GaugeFunc("scrub_problems", "Objects, and lost ranges of entries, that are damaged, missing or not ours, and that the last passes have found. Not 0 is an alarm: wpd status names them.",
 		func() float64 { return float64(s.Scrub().ProblemsTotal) })
 	m.GaugeFunc("scrub_skipped", "Objects and listings that the last passes could not read, as the store did not give them though it gave others. Not 0: look at the permissions, and the log.", func() float64 { return float64(s.Scrub().Skipped) })
+	m.Flag("cut_failing", "1 while a cut has been failing for a minute or more. Appends go on, but a takeover takes longer and no space is freed; wpd status says why.",
+		func() bool { return s.chains.CutErr() != nil })
 	m.Flag("failed", "1 once this node writes nothing any more, and must be started again.", func() bool { return s.Err() != nil })
 	return m.Register(r)
 }

@@ -19,6 +19,8 @@ type Stats struct {
 	InFlightBytes                                   int64 // accepted, not answered yet
 	// Latencies of the batches that were acknowledged within the last second; 0 if there were none.
 	AckP50, AckP99, AckMax time.Duration
+	// CutFailure says why a cut keeps failing; empty if none does.
+	CutFailure string
 }
 
 // Stats returns the numbers that the metrics export, too.
@@ -32,6 +34,9 @@ func (s *Service) Stats() Stats {
 	}
 	x.CacheHits, x.CacheMisses, x.CacheBytes = s.cache.Stats()
 	x.AckP50, x.AckP99, x.AckMax = m.recent.quantiles(time.Since(m.start))
+	if err := s.chains.CutErr(); err != nil {
+		x.CutFailure = err.Error()
+	}
 	return x
 }
 

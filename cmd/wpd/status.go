@@ -57,6 +57,7 @@ type nodeStatus struct {
 	Cost        *requestCost    `json:"cost,omitempty"`
 
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
+	CutFailure      string `json:"cut_failure,omitempty"`
 }
 
 type listenerJSON struct {
@@ -90,7 +91,7 @@ a month at that rate, at list prices; wpd du has the whole cluster's, with stora
 
 The command also lists the objects that the node's scrub found damaged, missing or not
 written by wpd, each with the entries lost with it. It says why the node's last cycle
-of garbage collection or its last checkpoint failed, if one did.`,
+of garbage collection or its last checkpoint failed, if one did, and why a cut keeps failing.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,
@@ -150,6 +151,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		Bucket: s.GetBucket(), DataDir: s.GetDataDir(), Listeners: []listenerJSON{}, Boot: s.GetBoot(), Incarnation: s.GetIncarnation(),
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub(), s.GetNowMicros()), Rates: r,
 		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
+		CutFailure: s.GetCutFailure(),
 	}
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
@@ -196,6 +198,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 		chain = fmt.Sprintf("epoch %d", s.Chain)
 	}
 	line("chain", "%s", chain)
+	for l := range strings.Lines(s.CutFailure) {
+		line("cut", "%s", ink.Red("failing: "+strings.TrimSpace(l)))
+	}
 	line("logs", "%s", output.Count(s.Logs))
 	if s.RetentionPaused > 0 {
 		line("retention", "%s", ink.Red(retentionPausedText(s.RetentionPaused)))

@@ -246,6 +246,14 @@ groups:
           summary: The garbage collection cycles of {{ $labels.instance }} keep failing.
           runbook: docs/operations/monitor.md#wpdcollectionfailing
 
+      - alert: WpdCutFailing
+        expr: wpd_wal_cut_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot store the index of what it writes."
+          runbook: docs/operations/monitor.md#wpdcutfailing
+
       - alert: WpdCheckpointFailing
         expr: wpd_gc_checkpoint_failing == 1
         for: 5m

@@ -624,6 +624,25 @@ tests:
     alert_rule_test:
       - {alertname: WpdCollectionFailing, eval_time: 80m, exp_alerts: []}
 
+  - name: WpdCutFailing fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_wal_cut_failing{job="wpd", instance="n1"}', values: '0x2 1x10'}
+    alert_rule_test:
+      - alertname: WpdCutFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd, instance: n1}
+            exp_annotations:
+              summary: n1 cannot store the index of what it writes.
+              runbook: docs/operations/monitor.md#wpdcutfailing
+  - name: WpdCutFailing ignores a short failure
+    interval: 1m
+    input_series:
+      - {series: 'wpd_wal_cut_failing{job="wpd", instance="n1"}', values: '0x6 1x3'}
+    alert_rule_test:
+      - {alertname: WpdCutFailing, eval_time: 10m, exp_alerts: []}
+
   - name: WpdCheckpointFailing fires
     interval: 1m
     input_series:

@@ -97,8 +97,10 @@ type GetStatusResponse struct {
 	Keys *Keys `protobuf:"bytes,60,opt,name=keys,proto3" json:"keys,omitempty"`
 	// Logs that have the hold "wpd.recovery", with which a recovery pauses retention.
 	RetentionPausedLogs uint64 `protobuf:"varint,61,opt,name=retention_paused_logs,json=retentionPausedLogs,proto3" json:"retention_paused_logs,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// Why a cut of one of the node's chains keeps failing; empty: none does.
+	CutFailure    string `protobuf:"bytes,62,opt,name=cut_failure,json=cutFailure,proto3" json:"cut_failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -311,6 +313,13 @@ func (x *GetStatusResponse) GetRetentionPausedLogs() uint64 {
 		return x.RetentionPausedLogs
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetCutFailure() string {
+	if x != nil {
+		return x.CutFailure
+	}
+	return ""
 }
 
 // Keys tells whether a node can serve encrypted logs.
@@ -2033,7 +2042,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\"\x12\n" +
-	"\x10GetStatusRequest\"\xa7\a\n" +
+	"\x10GetStatusRequest\"\xc8\a\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -2066,7 +2075,9 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\ahistory\x18% \x03(\v2\x16.wpd.admin.v1.ActivityR\ahistory\x124\n" +
 	"\x16request_budget_dollars\x18& \x01(\rR\x14requestBudgetDollars\x12&\n" +
 	"\x04keys\x18< \x01(\v2\x12.wpd.admin.v1.KeysR\x04keys\x122\n" +
-	"\x15retention_paused_logs\x18= \x01(\x04R\x13retentionPausedLogs\"]\n" +
+	"\x15retention_paused_logs\x18= \x01(\x04R\x13retentionPausedLogs\x12\x1f\n" +
+	"\vcut_failure\x18> \x01(\tR\n" +
+	"cutFailure\"]\n" +
 	"\x04Keys\x12\x16\n" +
 	"\x06locked\x18\x01 \x01(\tR\x06locked\x12 \n" +
 	"\vunavailable\x18\x02 \x01(\x04R\vunavailable\x12\x1b\n" +

@@ -17,6 +17,10 @@ import (
 // reappear on the new chain.
 var StateBytesMax = 4 << 20 // tests lower it
 
+// goneLogsMax is how many states of logs that were deleted or have moved a chain keeps in memory and in each index,
+// however small they are. A chain with more attached logs than that keeps as many as it has of those.
+const goneLogsMax = 4096
+
 // UnsplitStateBytesMax is the size of a chain's states from which on its logs take no new producers, while an index
 // must be one object. The rest of that object is for the rows, and for the producers that exist to grow.
 var UnsplitStateBytesMax = 12 << 20 // tests lower it
@@ -41,6 +45,7 @@ func (s *Set) tendCuts(c *Chain) {
 				s.replaceIfBloated(c)
 				seen = m
 			}
+			s.replaceIfMostlyGone(c)
 			var err error
 			switch {
 			case !c.Alive():
@@ -128,6 +133,26 @@ func (s *Set) replaceIfBloated(c *Chain) {
 	}
 	s.cfg.Logger.Info("replace a chain to drop the states of logs that have left it", "chain", c.Epoch, "bytes", gone)
 	s.Retire(c)
+}
+
+// replaceIfMostlyGone ends a chain that has the states of far more logs than are attached to it.
+func (s *Set) replaceIfMostlyGone(c *Chain) {
+	attached := int(c.Logs.Load())
+	gone := c.Writer.LastIndexLogs() - attached
+	if gone < max(goneLogsMax, attached) || !c.Alive() {
+		return
+	}
+	s.cfg.Logger.Info("replace a chain to drop the states of logs that have left it", "chain", c.Epoch, "logs", gone)
+	s.Retire(c)
+}
+
+// CutErr returns why cuts of this node's chains keep failing, or nil.
+func (s *Set) CutErr() error {
+	var failures []error
+	for _, c := range s.Live() {
+		failures = append(failures, c.Writer.CutErr())
+	}
+	return errors.Join(failures...)
 }
 
 func (s *Set) commitCut(ctx context.Context, e fragment.Epoch, c segment.Cut) error {
