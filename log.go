@@ -106,6 +106,17 @@ func (l *Log) Producers(ctx context.Context) iter.Seq2[ProducerInfo, error] {
 	}, func(info ProducerInfo) string { return info.Name })
 }
 
+// DeleteProducer removes a named producer; it is durable on return. The producer's entries stay. A Writer
+// that has it open ends with ErrUnknownProducer, and a later one of that name has Stored() == 0. See also
+// LogConfig.ProducerExpiry. Errors: ErrNotFound, *LevelError, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
+func (l *Log) DeleteProducer(ctx context.Context, name string) error {
+	d, err := serviceAs[api.ProducerDeleter](l.client)
+	if err != nil {
+		return err
+	}
+	return d.DeleteProducer(ctx, l.id, name)
+}
+
 // Writer opens a writer; Close it when done. Without ProducerID, the writer gets an anonymous
 // producer. A log has a limited number of those (4,096 by default), and one that is never closed
 // counts until it has been idle for 10 minutes. Errors: *LimitError (too many named producers),

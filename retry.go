@@ -35,7 +35,11 @@ func (w *Writer) decideRetries(ctx context.Context) {
 			continue
 		case k == unknownProducer && p.name == "":
 			p.forgotten, p.reopen = true, true
-		case k == unknownProducer, k == fatal:
+		case k == unknownProducer:
+			if end == nil {
+				end = p.producerGone(b.answer)
+			}
+		case k == fatal:
 			if end == nil {
 				end = b.answer
 			}
@@ -62,6 +66,11 @@ func (w *Writer) decideRetries(ctx context.Context) {
 	}
 	w.mu.Unlock()
 	_ = retry.Sleep(ctx, pause) // run notices the end of ctx
+}
+
+// producerGone explains the ErrUnknownProducer of a named producer.
+func (p *pipeline) producerGone(err error) error {
+	return fmt.Errorf("producer %q was deleted, has expired, or was lost in a restore; a new writer of that name starts at sequence 1: %w", p.name, err)
 }
 
 // isGone reports whether the log or the service is gone, so that the outcome of a batch can no
@@ -128,6 +137,8 @@ func (w *Writer) notReopenedLocked(ctx context.Context, err error) (pause time.D
 		p.forgotten = true
 		w.forgetLocked()
 		p.compact()
+	case k == unknownProducer && p.name != "":
+		w.endLocked(p.producerGone(err), false)
 	case p.name == "" && fenced != nil && fenced.Want == uint64(p.raisingTo):
 		// No other writer uses an anonymous producer, so an earlier call of this writer raised the
 		// epoch and its answer was lost. For a named producer it may have been another writer, and

@@ -27,8 +27,8 @@ const closeProducerWait = time.Second
 // a call's ctx ends first, its entries are not withdrawn, and the call returns ErrUncertain.
 //
 // The writer ends when a newer writer takes over (*FencedError), the log is deleted (ErrDeleted),
-// the service is closed (ErrClosed), or its last acknowledged entries are lost (*DataLossError).
-// All further appends then return that error.
+// its named producer is deleted or has expired (ErrUnknownProducer), the service is closed (ErrClosed),
+// or its last acknowledged entries are lost (*DataLossError). All further appends then return that error.
 type Writer struct {
 	client    *Client
 	service   api.Service

@@ -34,7 +34,7 @@ type ProducerState struct {
 	Epoch   ProducerEpoch
 	Last    uint64 // its last stored sequence
 	Lowest  uint64 // the lowest sequence that it still waited for, as it last said
-	Time    Micros // of its last batch
+	Time    Micros // of its last batch, or of a later open
 	Batches []StoredBatch
 }
 

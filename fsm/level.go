@@ -49,6 +49,9 @@ const LevelCleaning uint64 = 5
 // shard may be larger than one entry.
 const LevelShardParts uint64 = 6
 
+// LevelDeleteProducers is the feature level at which named producers can be deleted, and can expire.
+const LevelDeleteProducers uint64 = 6
+
 // levels are the feature levels of the commands, and of the fields in commands, that
 // came after the first. A new command or field must be listed here by its full name.
 var levels = map[protoreflect.FullName]uint64{
@@ -90,6 +93,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.LogConfig.compaction": LevelCleaning,
 	"wpd.fsm.v1.Command.set_base":     LevelCleaning,
 	"wpd.fsm.v1.AdoptLog.base":        LevelCleaning,
+
+	"wpd.fsm.v1.LogConfig.producer_expiry_micros": LevelDeleteProducers,
 
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,

@@ -100,6 +100,9 @@ func checkConfig(c LogConfig) error {
 	if c.RetentionAge < 0 {
 		return &InvalidError{Field: "retention_age", Reason: "is negative"}
 	}
+	if c.ProducerExpiry < 0 {
+		return &InvalidError{Field: "producer_expiry", Reason: "is negative"}
+	}
 	if !c.Compaction.Valid() {
 		return &InvalidError{Field: "compaction", Reason: fmt.Sprintf("%+v is out of range", c.Compaction)}
 	}

@@ -135,6 +135,7 @@ func (c LogConfig) proto() *fsmpb.LogConfig {
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone,
 		RetentionAgeMicros: int64(c.RetentionAge), RetentionBytes: c.RetentionBytes, Journal: c.Journal,
 		Attributes: c.Attributes, Topic: topicProto(c.Topic), KeyId: keyProto(c.Key), Compaction: compactionProto(c.Compaction),
+		ProducerExpiryMicros: int64(c.ProducerExpiry),
 	}
 }
 
@@ -143,6 +144,7 @@ func configOf(c *fsmpb.LogConfig) LogConfig {
 		EntryBytesMax: c.GetEntryBytesMax(), Dedicated: c.GetDedicated(), Zone: c.GetZone(),
 		RetentionAge: fragment.Micros(c.GetRetentionAgeMicros()), RetentionBytes: c.GetRetentionBytes(), Journal: c.GetJournal(),
 		Attributes: c.GetAttributes(), Topic: topicOf(c.GetTopic()), Key: keyOf(c.GetKeyId()), Compaction: compactionOf(c.GetCompaction()),
+		ProducerExpiry: fragment.Micros(c.GetProducerExpiryMicros()),
 	}
 }
 

@@ -136,6 +136,8 @@ type LogConfig struct {
 	Key fragment.KeyID
 	// Compaction needs feature level 5, unless it is zero.
 	Compaction fragment.Compaction
+	// ProducerExpiry is how long the log's writer keeps an idle named producer. 0 means for ever. It needs feature level 6.
+	ProducerExpiry fragment.Micros
 }
 
 // Log is a named sequence of entries.

@@ -20,7 +20,7 @@ func ConfigTo(c api.LogConfig) *logv1.LogConfig {
 	return &logv1.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAgeMicros: &age, RetentionBytes: &c.RetentionBytes,
 		Durability: logv1.Durability(c.Durability).Enum(), ContentType: strings.ToValidUTF8(c.ContentType, "\ufffd"),
-		Encrypt: c.Encrypt, Compaction: compactionTo(c.Compaction),
+		Encrypt: c.Encrypt, Compaction: compactionTo(c.Compaction), ProducerExpiryMicros: new(settingTo(c.ProducerExpiry)),
 	}
 }
 
@@ -30,6 +30,7 @@ func ConfigFrom(m *logv1.LogConfig) api.LogConfig {
 		RetentionAge: settingFrom(m.GetRetentionAgeMicros()), RetentionBytes: m.GetRetentionBytes(),
 		Durability:  api.Durability(min(uint32(m.GetDurability()), math.MaxUint8)), // an unknown one stays unknown
 		ContentType: m.GetContentType(), Encrypt: m.GetEncrypt(), Compaction: compactionFrom(m.GetCompaction()),
+		ProducerExpiry: settingFrom(m.GetProducerExpiryMicros()),
 	}
 }
 

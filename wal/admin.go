@@ -47,6 +47,9 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 	return info, nil
 }
 
+// producerExpiryMin is above the time that a take-over or the restart of a program usually takes.
+const producerExpiryMin = time.Minute
+
 func configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	switch {
 	case c.EntryBytesMax == 0:
@@ -57,6 +60,9 @@ func configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	if c.RetentionAge < 0 {
 		return fsm.LogConfig{}, fmt.Errorf("%w: the retention age %v is negative; 0 means no limit", api.ErrInvalid, c.RetentionAge)
 	}
+	if c.ProducerExpiry != 0 && c.ProducerExpiry < producerExpiryMin {
+		return fsm.LogConfig{}, fmt.Errorf("%w: the producer expiry is %v; want at least a minute, or 0 for never", api.ErrInvalid, c.ProducerExpiry)
+	}
 	if c.Durability > api.DurabilityJournal {
 		return fsm.LogConfig{}, fmt.Errorf("%w: %s, want bucket or journal", api.ErrInvalid, c.Durability)
 	}
@@ -66,7 +72,7 @@ func configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	}
 	return fsm.LogConfig{
 		EntryBytesMax: c.EntryBytesMax, Dedicated: c.Dedicated, Zone: c.Zone, RetentionAge: settingMicros(c.RetentionAge), RetentionBytes: c.RetentionBytes,
-		Journal: c.Durability == api.DurabilityJournal, Compaction: compaction,
+		Journal: c.Durability == api.DurabilityJournal, Compaction: compaction, ProducerExpiry: settingMicros(c.ProducerExpiry),
 	}, nil
 }
 
@@ -76,7 +82,7 @@ func infoOf(m *fsm.Log) api.LogInfo {
 		Config: api.LogConfig{
 			EntryBytesMax: m.Config.EntryBytesMax, Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
 			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
-			Encrypt: !m.Config.Key.IsZero(),
+			Encrypt: !m.Config.Key.IsZero(), ProducerExpiry: time.Duration(m.Config.ProducerExpiry) * time.Microsecond,
 		},
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.Start(),
 		Keys: m.Keys(),

@@ -62,12 +62,14 @@ type log struct {
 	tended      time.Time     // when upkeep last started a task for the log
 	load        meter
 	accepted    struct{ entries, bytes uint64 }
+
+	producerExpiry fragment.Micros // from the configuration; 0: never
 }
 
 func newLog(s *Service, m *fsm.Log) *log {
 	l := &log{
 		id: m.ID, name: m.Name, limits: limitsOf(m.Config), version: m.ConfigVersion, wantsJournal: m.Config.Journal,
-		keyID: m.Config.Key, gate: make(gate, 1),
+		producerExpiry: m.Config.ProducerExpiry, keyID: m.Config.Key, gate: make(gate, 1),
 	}
 	l.read = reading.NewLog(m, logWriter{s, l})
 	if m.Fork != nil {
@@ -112,6 +114,7 @@ func (l *log) configureLocked(m *fsm.Log) {
 		l.tended = time.Time{} // let upkeep move it at once
 	}
 	l.version, l.limits, l.wantsJournal = m.ConfigVersion, limitsOf(m.Config), m.Config.Journal
+	l.producerExpiry = m.Config.ProducerExpiry
 }
 
 // currentChain returns the chain of this node that the log is attached to, or nil.

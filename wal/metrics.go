@@ -81,6 +81,7 @@ func (m *metrics) register(r prometheus.Registerer, s *Service) error {
 	m.CounterFunc("broken_feeds_total", "Feeds of other nodes' chains that broke; they are asked for again. A rise means that nodes, or the network between them, come and go.", s.reads.BrokenFeeds.Load)
 	m.CounterFunc("walks_total", "Times that the bucket was asked what is durable of another node's chain. A rise means that readers wait while its writer can't be reached.", s.reads.Walks.Load)
 	m.All = append(m.All, s.scrub.ProblemGauge())
+	m.All = append(m.All, s.limitGauges()...)
 	m.CounterFunc("scrubbed_bytes_total", "Bytes read of the bucket to find damage. Its rate is at most scrub_rate; 0 for long, within a pass, is a store that does not answer.", s.scrub.BytesRead)
 	m.CounterFunc("scrub_passes_total", "Passes over what this node scrubs. No rise for much longer than the bytes take at scrub_rate means that the store does not answer.", func() uint64 { return s.Scrub().Passes })
 	m.GaugeFunc("scrub_pass_seconds", "How long a pass of this node's scrub takes, estimated while one is under way. Damage can go unnoticed for that long. It rises with the stored bytes; raise scrub_rate to shorten it.",

@@ -77,8 +77,8 @@ type Config struct {
 	CutBytes     int64
 	CutAge       time.Duration
 	CutFragments uint64
-	// NamedProducersMax bounds the named producers of one log, which are
-	// never dropped; default 1,024. AnonymousProducersMax bounds the others,
+	// NamedProducersMax bounds the named producers of one log, which stay until they are
+	// deleted or expire; default 1,024. AnonymousProducersMax bounds the others,
 	// which are dropped after 10 idle minutes; default 4,096.
 	NamedProducersMax     int
 	AnonymousProducersMax int

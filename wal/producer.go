@@ -10,7 +10,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
@@ -29,14 +28,31 @@ func (s *Service) OpenProducer(ctx context.Context, r api.OpenRequest) (api.Open
 		return api.Opened{}, err
 	}
 	handovers := l.handoverCount()
+	o, err := s.openProducer(ctx, l, handovers, r)
+	nameRefused := r.Name != "" && errs.Has[*api.LimitError](err)
+	if !nameRefused || !l.letsProducersExpire() {
+		return o, err
+	}
+	if _, err := s.deleteProducers(ctx, l, handovers, l.expiredProducers); err != nil {
+		return api.Opened{}, err
+	}
+	return s.openProducer(ctx, l, handovers, r)
+}
+
+// openProducer is one attempt of OpenProducer.
+func (s *Service) openProducer(ctx context.Context, l *log, handovers uint64, r api.OpenRequest) (api.Opened, error) {
 	var generation fragment.Generation
 	if r.Exclusive = r.Exclusive || r.Term != 0; r.Exclusive {
 		// Check the request first: one that is refused must not fence the current writer.
-		if _, err := s.confirmWriter(ctx, l, handovers); err != nil {
+		c, err := s.confirmWriter(ctx, l, handovers)
+		if err != nil {
 			return api.Opened{}, err
 		}
 		l.mu.Lock()
-		_, err := l.find(r, s.cfg.NamedProducersMax)
+		_, err = l.find(r, s.cfg.NamedProducersMax)
+		if err == nil {
+			err = l.checkIndexSpace(c, l.openedBytes(r))
+		}
 		l.mu.Unlock()
 		if err != nil {
 			return api.Opened{}, err
@@ -144,8 +160,8 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 			return o, 0, false, nil
 		}
 	}
-	if err == nil && old != nil && old.ID == 0 { // a new named one
-		err = l.admitProducer(c, indexstore.ProducerBytes(old))
+	if err == nil && old != nil {
+		err = l.admitProducer(c, l.openedBytes(r))
 	}
 	switch {
 	case err != nil:
@@ -161,7 +177,9 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 	if next.Epoch++; r.Epoch != 0 {
 		next.Epoch = r.Epoch
 	}
-	if next.Name == "" {
+	// Older versions would show the open of a named producer as its last append. c.Level may lag behind the setting.
+	allNodesKnow := l.producerExpiry != 0 || c.Level() >= fsm.LevelDeleteProducers
+	if next.Name == "" || allNodesKnow {
 		next.Time = max(next.Time, fragment.Micros(time.Now().UnixMicro())) // not idle
 	}
 	note := next

@@ -75,6 +75,8 @@ func (s *Service) lookAtLog(l *log) {
 		s.relocate(l)
 	case c.Log != 0 && c.IdleFor(l.latest()) >= s.cfg.ChainIdle:
 		s.releaseIdleChain(l, c)
+	case m.Config.ProducerExpiry != 0 && l.hasExpiredProducers():
+		s.upkeep(l, "delete the expired producers of a log", s.expireProducers)
 	}
 }
 

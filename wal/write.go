@@ -176,7 +176,7 @@ func (w *write) decide(c *chains.Chain, sure bool) (d decided, err error) {
 	w.ack, w.err = api.Ack{}, nil
 	v := w.check(w)
 	if v == verdictStore {
-		if err := l.admitProducer(c, w.newProducerBytes()); err != nil {
+		if err := w.admitProducer(c); err != nil {
 			v, w.err = verdictRefuse, err
 		}
 	}

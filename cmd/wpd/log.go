@@ -36,7 +36,8 @@ tail is the LSN of the next entry.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newLogCreateCommand(), newLogForkCommand(), newLogListCommand(), newLogShowCommand(), newLogSetCommand(),
-		newLogTrimCommand(), newLogHoldCommand(), newLogReleaseCommand(), newLogDeleteCommand(), newLogProducersCommand())
+		newLogTrimCommand(), newLogHoldCommand(), newLogReleaseCommand(), newLogDeleteCommand(), newLogProducersCommand(),
+		newLogDeleteProducerCommand())
 	return cmd
 }
 

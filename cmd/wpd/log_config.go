@@ -26,6 +26,7 @@ type logConfigFlags struct {
 	contentType    string
 	retentionAge   cmdline.Duration
 	retentionBytes cmdline.ByteSize
+	producerExpiry cmdline.Duration
 	durability     durabilityFlag
 	compaction     compactionFlags
 }
@@ -40,6 +41,7 @@ func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 	flags.Var(&f.retentionAge, "retention-age", "trim entries older than this, for example 12h, 7d or 2w (0: no limit)")
 	flags.Var(&f.retentionBytes, "retention-bytes", "trim the oldest entries beyond this stored size, for example 10GiB (0: no limit)")
 	flags.Var(&f.durability, "durability", "acknowledge appends from the bucket, or sooner from the nodes' journals: bucket or journal")
+	flags.Var(&f.producerExpiry, "producer-expiry", "delete a named producer that has neither appended nor been opened for this long, for example 30d; it then cannot resume (0: never)")
 	f.compaction.add(cmd)
 	if cmd.Name() != "set" { // it is decided at creation
 		flags.BoolVar(&f.encrypt, "encrypt", false, "store the entries encrypted, with a key of their own; the nodes need --key-store")
@@ -51,7 +53,7 @@ func addLogConfigFlags(cmd *cobra.Command) *logConfigFlags {
 // given says whether any of the flags was.
 func (f *logConfigFlags) given(cmd *cobra.Command) bool {
 	return compactionGiven(cmd) ||
-		slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "content-type", "retention-age", "retention-bytes", "durability", "encrypt"}, cmd.Flags().Changed)
+		slices.ContainsFunc([]string{"entry-bytes-max", "dedicated", "zone", "content-type", "retention-age", "retention-bytes", "durability", "encrypt", "producer-expiry"}, cmd.Flags().Changed)
 }
 
 // check refuses what no log can have.
@@ -92,6 +94,9 @@ func (f *logConfigFlags) apply(cmd *cobra.Command, c *wpd.LogConfig) {
 	}
 	if cmd.Flags().Changed("durability") {
 		c.Durability = f.durability.Durability
+	}
+	if cmd.Flags().Changed("producer-expiry") {
+		c.ProducerExpiry = time.Duration(f.producerExpiry)
 	}
 	f.compaction.apply(cmd, &c.Compaction)
 	c.Encrypt = c.Encrypt || f.encrypt

@@ -31,7 +31,7 @@ import (
 func fullLogConfig(t *testing.T) wpd.LogConfig {
 	c := wpd.LogConfig{
 		EntryBytesMax: 4096, Dedicated: true, Zone: "east", RetentionAge: 36 * time.Hour, RetentionBytes: 1 << 30,
-		Durability: wpd.DurabilityJournal, ContentType: "text/plain", Encrypt: true,
+		Durability: wpd.DurabilityJournal, ContentType: "text/plain", Encrypt: true, ProducerExpiry: 48 * time.Hour,
 		Compaction: wpd.Compaction{Enabled: true, TombstoneAge: time.Hour, MinLag: time.Minute, MaxLag: 2 * time.Hour, DirtyRatio: 0.25},
 	}
 	require.Empty(t, unsetFields(c), "give these fields a value that is not their default")
@@ -63,7 +63,7 @@ func TestLogConfigConversions(t *testing.T) {
 		flags := addLogConfigFlags(cmd)
 		require.NoError(t, cmd.ParseFlags([]string{
 			"--entry-bytes-max=4KiB", "--dedicated", "--zone=east", "--retention-age=36h", "--retention-bytes=1GiB",
-			"--durability=journal", "--content-type=text/plain", "--encrypt",
+			"--durability=journal", "--content-type=text/plain", "--encrypt", "--producer-expiry=2d",
 			"--compact", "--tombstone-age=1h", "--compact-min-lag=1m", "--compact-max-lag=2h", "--compact-dirty-ratio=0.25",
 		}))
 		var got wpd.LogConfig
@@ -83,7 +83,7 @@ func TestLogConfigConversions(t *testing.T) {
 	t.Run("Kafka settings", func(t *testing.T) {
 		var got topics.Config
 		topics.ValuesOf(topics.Config{LogConfig: full}).Store(&got)
-		withoutKey := []string{"Dedicated", "ContentType"}
+		withoutKey := []string{"Dedicated", "ContentType", "ProducerExpiry"}
 		require.Equal(t, logConfigWithout(full, withoutKey...), got.LogConfig)
 
 		got = topics.Config{LogConfig: full}
@@ -217,7 +217,7 @@ func TestLogConfigIsRecoveredFromChains(t *testing.T) {
 		}
 		w.recoverFromBucket()
 		// Entries are readable and safe without these. docs/operations/repair.md tells operators to set them again.
-		notInRecord := []string{"Dedicated", "Zone", "RetentionAge", "RetentionBytes", "Durability"}
+		notInRecord := []string{"Dedicated", "Zone", "RetentionAge", "RetentionBytes", "Durability", "ProducerExpiry"}
 		w.requireConfig(logConfigWithout(w.full, notInRecord...), "log", "topic")
 	})
 }

@@ -88,7 +88,7 @@ garbage collection cycle, and 0 removes it. -o json prints the changed log.`,
 	flags := addLogConfigFlags(cmd)
 	return logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
 		if !flags.given(cmd) {
-			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated, --zone, --content-type, --durability, --compact, --retention-age or --retention-bytes")
+			return exit.Usagef(cmd, "nothing to set; want --entry-bytes-max, --dedicated, --zone, --content-type, --durability, --compact, --producer-expiry, --retention-age or --retention-bytes")
 		}
 		if err := flags.check(cmd); err != nil {
 			return err

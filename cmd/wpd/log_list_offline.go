@@ -82,6 +82,7 @@ func offlineLogInfo(l *offline.Log) wpd.LogInfo {
 		info.Config = wpd.LogConfig{
 			Dedicated: m.Config.Dedicated, Zone: m.Config.Zone,
 			RetentionAge: time.Duration(m.Config.RetentionAge) * time.Microsecond, RetentionBytes: m.Config.RetentionBytes,
+			ProducerExpiry: time.Duration(m.Config.ProducerExpiry) * time.Microsecond,
 		}
 		streams.Describe(m.Config.Attributes, &info)
 		if m.Config.Journal {

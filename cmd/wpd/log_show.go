@@ -165,7 +165,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"created", momentText(info.Created)},
 		{"last append", momentText(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), partitionFields(info), encryptionFields(info), durabilityFields(info), compactionFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), partitionFields(info), encryptionFields(info), durabilityFields(info), compactionFields(info), producerFields(info), retentionFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string
@@ -219,6 +219,15 @@ func durabilityFields(info wpd.LogInfo) [][2]string {
 		fields = append(fields, [2]string{"tails", fmt.Sprintf("%d acknowledged, %d in the bucket", info.Tail, info.Tail-wpd.LSN(info.NotUploaded))})
 	}
 	return fields
+}
+
+// producerFields is the line of wpd log show about named producers, if they expire.
+func producerFields(info wpd.LogInfo) [][2]string {
+	expiry := cmdline.Duration(info.Config.ProducerExpiry)
+	if expiry == 0 {
+		return nil
+	}
+	return [][2]string{{"producer expiry", expiry.String()}}
 }
 
 // retentionFields are the lines of wpd log show about retention limits and holds.
@@ -276,6 +285,14 @@ type producerJSON struct {
 	Time         *time.Time             `json:"time,omitempty"` // of its last append
 }
 
+func makeProducerJSON(p wpd.ProducerInfo) producerJSON {
+	j := producerJSON{Name: p.Name, ID: p.ID, Epoch: p.Epoch, LastSequence: p.Last, LastLSN: p.LastLSN}
+	if !p.Time.IsZero() {
+		j.Time = new(p.Time.UTC())
+	}
+	return j
+}
+
 func listProducers(ctx context.Context, cmd *cobra.Command, log *wpd.Log) error {
 	var rows [][]string
 	for p, err := range log.Producers(ctx) {
@@ -283,12 +300,7 @@ func listProducers(ctx context.Context, cmd *cobra.Command, log *wpd.Log) error 
 			return err
 		}
 		if output.WantsObjects(cmd) {
-			j := producerJSON{Name: p.Name, ID: p.ID, Epoch: p.Epoch, LastSequence: p.Last, LastLSN: p.LastLSN}
-			if !p.Time.IsZero() {
-				t := p.Time.UTC()
-				j.Time = &t
-			}
-			if err := output.Object(cmd, j); err != nil {
+			if err := output.Object(cmd, makeProducerJSON(p)); err != nil {
 				return err
 			}
 			continue

@@ -1506,19 +1506,20 @@ func (x *Ref) GetChecksum() uint32 {
 }
 
 type LogConfig struct {
-	state              protoimpl.MessageState `protogen:"open.v1"`
-	EntryBytesMax      uint32                 `protobuf:"varint,1,opt,name=entry_bytes_max,json=entryBytesMax,proto3" json:"entry_bytes_max,omitempty"`
-	Dedicated          bool                   `protobuf:"varint,2,opt,name=dedicated,proto3" json:"dedicated,omitempty"`
-	Zone               string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
-	RetentionAgeMicros int64                  `protobuf:"varint,4,opt,name=retention_age_micros,json=retentionAgeMicros,proto3" json:"retention_age_micros,omitempty"` // feature level 2; 0: no limit
-	RetentionBytes     uint64                 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`               // feature level 2; 0: no limit
-	Journal            bool                   `protobuf:"varint,6,opt,name=journal,proto3" json:"journal,omitempty"`                                                   // feature level 3; acknowledge from journals
-	Attributes         string                 `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`                                              // feature level 3; set at creation, and kept by ConfigureLog
-	Topic              *Topic                 `protobuf:"bytes,90,opt,name=topic,proto3" json:"topic,omitempty"`                                                       // feature level 4; changed only by the commands for topics
-	KeyId              []byte                 `protobuf:"bytes,100,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                                         // feature level 4; 16 bytes, set at creation; empty: not encrypted
-	Compaction         *KeyCompaction         `protobuf:"bytes,110,opt,name=compaction,proto3" json:"compaction,omitempty"`                                            // feature level 5
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	EntryBytesMax        uint32                 `protobuf:"varint,1,opt,name=entry_bytes_max,json=entryBytesMax,proto3" json:"entry_bytes_max,omitempty"`
+	Dedicated            bool                   `protobuf:"varint,2,opt,name=dedicated,proto3" json:"dedicated,omitempty"`
+	Zone                 string                 `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
+	RetentionAgeMicros   int64                  `protobuf:"varint,4,opt,name=retention_age_micros,json=retentionAgeMicros,proto3" json:"retention_age_micros,omitempty"`       // feature level 2; 0: no limit
+	RetentionBytes       uint64                 `protobuf:"varint,5,opt,name=retention_bytes,json=retentionBytes,proto3" json:"retention_bytes,omitempty"`                     // feature level 2; 0: no limit
+	Journal              bool                   `protobuf:"varint,6,opt,name=journal,proto3" json:"journal,omitempty"`                                                         // feature level 3; acknowledge from journals
+	Attributes           string                 `protobuf:"bytes,7,opt,name=attributes,proto3" json:"attributes,omitempty"`                                                    // feature level 3; set at creation, and kept by ConfigureLog
+	Topic                *Topic                 `protobuf:"bytes,90,opt,name=topic,proto3" json:"topic,omitempty"`                                                             // feature level 4; changed only by the commands for topics
+	KeyId                []byte                 `protobuf:"bytes,100,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                                               // feature level 4; 16 bytes, set at creation; empty: not encrypted
+	Compaction           *KeyCompaction         `protobuf:"bytes,110,opt,name=compaction,proto3" json:"compaction,omitempty"`                                                  // feature level 5
+	ProducerExpiryMicros int64                  `protobuf:"varint,8,opt,name=producer_expiry_micros,json=producerExpiryMicros,proto3" json:"producer_expiry_micros,omitempty"` // feature level 6; 0: never
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *LogConfig) Reset() {
@@ -1619,6 +1620,13 @@ func (x *LogConfig) GetCompaction() *KeyCompaction {
 		return x.Compaction
 	}
 	return nil
+}
+
+func (x *LogConfig) GetProducerExpiryMicros() int64 {
+	if x != nil {
+		return x.ProducerExpiryMicros
+	}
+	return 0
 }
 
 // See fragment.Compaction.
@@ -5690,7 +5698,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03Ref\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xf5\x02\n" +
+	"\bchecksum\x18\x03 \x01(\rR\bchecksum\"\xab\x03\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -5705,7 +5713,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x06key_id\x18d \x01(\fR\x05keyId\x129\n" +
 	"\n" +
 	"compaction\x18n \x01(\v2\x19.wpd.fsm.v1.KeyCompactionR\n" +
-	"compaction\"\xc8\x01\n" +
+	"compaction\x124\n" +
+	"\x16producer_expiry_micros\x18\b \x01(\x03R\x14producerExpiryMicros\"\xc8\x01\n" +
 	"\rKeyCompaction\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x120\n" +
 	"\x14tombstone_age_micros\x18\x02 \x01(\x03R\x12tombstoneAgeMicros\x12$\n" +

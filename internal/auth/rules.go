@@ -24,6 +24,7 @@ var rules = map[string]rule{
 	"wpd.log.v1.LogService/OpenProducer":     onLog(Append, "log_id"),
 	"wpd.log.v1.LogService/CloseProducer":    onLog(Append, "log_id"),
 	"wpd.log.v1.LogService/ReleaseExclusive": onLog(Append, "log_id"),
+	"wpd.log.v1.LogService/DeleteProducer":   onLog(Append, "log_id"), // it already allows to take over any name
 	"wpd.log.v1.LogService/GetProducer":      onLog(Append|Read, "log_id"),
 	"wpd.log.v1.LogService/ListProducers":    onLog(Append|Read, "log_id"),
 	"wpd.log.v1.LogService/Append":           inHandler,

@@ -191,6 +191,11 @@ func (s *Router) ReleaseExclusive(ctx context.Context, log fragment.LogID) error
 	return s.atWriter(ctx, log, false, func(ctx context.Context, l writer) error { return l.ReleaseExclusive(ctx, log) })
 }
 
+// DeleteProducer implements api.ProducerDeleter.
+func (s *Router) DeleteProducer(ctx context.Context, log fragment.LogID, name string) error {
+	return s.atWriter(ctx, log, false, func(ctx context.Context, l writer) error { return l.DeleteProducer(ctx, log, name) })
+}
+
 // CursorsAtWriter implements cursors.Config.AtWriter.
 func (s *Router) CursorsAtWriter(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error {
 	return s.atWriter(ctx, log, repeatable, func(ctx context.Context, l writer) error {

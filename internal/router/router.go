@@ -234,6 +234,7 @@ func (s *Router) route(ctx context.Context, log fragment.LogID, try func(addr st
 type writer interface {
 	api.Service
 	api.Writers
+	api.ProducerDeleter
 }
 
 // atWriter calls f with a log's writer. If that is another node and the log is taken over

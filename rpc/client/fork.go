@@ -30,7 +30,7 @@ func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, err
 		a, err := ask(ctx, s.pool, nonIdempotent, q, forksOf, logv1.ForkServiceClient.ForkLog)
 		return a.GetLog(), err
 	}
-	if r.Config != nil && (r.Config.ContentType != "" || r.Config.Encrypt || r.Config.Compaction != api.Compaction{}) {
+	if r.Config != nil && (r.Config.ContentType != "" || r.Config.Encrypt || r.Config.Compaction != api.Compaction{} || r.Config.ProducerExpiry != 0) {
 		return s.withConfig(ctx, *r.Config, call)
 	}
 	return s.logOf(call())

@@ -30,8 +30,8 @@ func (s *Service) requireRetention(ctx context.Context) error {
 // limits in it, so the node is asked first. The answer is checked too, because the client
 // may have changed nodes in between.
 func (s *Service) withConfig(ctx context.Context, c api.LogConfig, call func() (*logv1.Log, error)) (api.LogInfo, error) {
-	if c.Compaction != (api.Compaction{}) { // a node that knows it knows all other fields
-		return s.logOf(withCompaction(ctx, s.pool, rpc.ConfigTo(c), call))
+	if c.Compaction != (api.Compaction{}) || c.ProducerExpiry != 0 { // a node that knows one knows all older fields
+		return s.logOf(withProducerExpiry(ctx, s.pool, rpc.ConfigTo(c), call))
 	}
 	if c.Encrypt {
 		return s.withEncryption(ctx, call)

@@ -10,7 +10,7 @@ func topicsOf(c *conn) logv1.TopicServiceClient { return logv1.NewTopicServiceCl
 
 // CreateTopic creates all partitions of a topic. Errors: ErrExists, ErrInvalid, *LimitError, *LevelError.
 func (a *Admin) CreateTopic(ctx context.Context, r *logv1.CreateTopicRequest) (*logv1.Topic, error) {
-	return withCompaction(ctx, a.pool, r.GetConfig(), func() (*logv1.Topic, error) {
+	return withProducerExpiry(ctx, a.pool, r.GetConfig(), func() (*logv1.Topic, error) {
 		m, err := ask(ctx, a.pool, nonIdempotent, r, topicsOf, logv1.TopicServiceClient.CreateTopic)
 		return m.GetTopic(), err
 	})
@@ -51,7 +51,7 @@ func (a *Admin) Topics(ctx context.Context, prefix string) (all []*logv1.Topic, 
 // ConfigureTopic changes all partitions of a topic. Errors: ErrNotFound, ErrInvalid, *StaleError,
 // *LimitError, *LevelError.
 func (a *Admin) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTopicRequest) (*logv1.Topic, error) {
-	return withCompaction(ctx, a.pool, r.GetConfig(), func() (*logv1.Topic, error) {
+	return withProducerExpiry(ctx, a.pool, r.GetConfig(), func() (*logv1.Topic, error) {
 		m, err := ask(ctx, a.pool, nonIdempotent, r, topicsOf, logv1.TopicServiceClient.ConfigureTopic)
 		return m.GetTopic(), err
 	})

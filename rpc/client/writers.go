@@ -2,13 +2,18 @@ package client
 
 import (
 	"context"
+	"fmt"
+	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-var _ api.Writers = (*Service)(nil)
+var (
+	_ api.Writers         = (*Service)(nil)
+	_ api.ProducerDeleter = (*Service)(nil)
+)
 
 // CloseProducer implements api.Writers.
 func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id fragment.ProducerID, epoch fragment.ProducerEpoch) error {
@@ -21,5 +26,15 @@ func (s *Service) CloseProducer(ctx context.Context, log fragment.LogID, id frag
 // because a second call might fence an exclusive writer that came after the first.
 func (s *Service) ReleaseExclusive(ctx context.Context, log fragment.LogID) error {
 	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.ReleaseExclusiveRequest{LogId: uint64(log)}, logv1.LogServiceClient.ReleaseExclusive)
+	return err
+}
+
+// DeleteProducer implements api.ProducerDeleter. It is not repeated after a broken connection,
+// because a second call might delete a new producer of that name.
+func (s *Service) DeleteProducer(ctx context.Context, log fragment.LogID, name string) error {
+	if !utf8.ValidString(name) {
+		return fmt.Errorf("%w: the producer's name %q is not UTF-8", api.ErrInvalid, name)
+	}
+	_, err := askLog(ctx, s.pool, nonIdempotent, &logv1.DeleteProducerRequest{LogId: uint64(log), Name: name}, logv1.LogServiceClient.DeleteProducer)
 	return err
 }

@@ -23,14 +23,19 @@ func (s *forkService) ForkLog(ctx context.Context, r *logv1.ForkLogRequest) (*lo
 	if err := auth.From(ctx).AllowID(ctx, auth.Read, q.Source); err != nil {
 		return nil, err
 	}
-	if r.GetConfig() != nil {
-		q.Config = new(rpc.ConfigFrom(r.GetConfig()))
-		if r.GetConfig().GetCompaction() == nil { // the client does not know these settings
+	if m := r.GetConfig(); m != nil {
+		q.Config = new(rpc.ConfigFrom(m))
+		if m.Compaction == nil || m.ProducerExpiryMicros == nil { // the client does not know these settings
 			source, err := s.sources.Info(ctx, q.Source)
 			if err != nil {
 				return nil, err
 			}
-			q.Config.Compaction = source.Config.Compaction
+			if m.Compaction == nil {
+				q.Config.Compaction = source.Config.Compaction
+			}
+			if m.ProducerExpiryMicros == nil {
+				q.Config.ProducerExpiry = source.Config.ProducerExpiry
+			}
 		}
 	}
 	info, err := s.logs.Fork(ctx, q)

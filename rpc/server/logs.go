@@ -30,6 +30,7 @@ func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloRe
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr, Zone: c.Zone}
 	m.KnowsRetention, m.KnowsForks = l.s.logs.Retention != nil, l.s.logs.Forks != nil
 	m.KnowsDurability, m.KnowsContentType, m.KnowsCompaction = true, true, true
+	m.KnowsProducerExpiry = true
 	m.KnowsEncryption = l.s.logs.eraser != nil
 	if c.Nodes != nil {
 		m.OtherAddrs = c.Nodes()

@@ -12,11 +12,12 @@ import (
 )
 
 // keepRetention returns the requested configuration, with the log's present retention limits,
-// durability and compaction where the request has none. A client that does not know them must not reset them.
+// durability, compaction and producer expiry where the request has none. A client that does not know them must not reset them.
 func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogRequest) (api.LogConfig, error) {
 	m := cmp.Or(r.GetConfig(), &logv1.LogConfig{})
 	config := rpc.ConfigFrom(m)
-	if l.s.logs.Retention == nil || m.RetentionAgeMicros != nil && m.RetentionBytes != nil && m.Durability != nil && m.Compaction != nil {
+	complete := m.RetentionAgeMicros != nil && m.RetentionBytes != nil && m.Durability != nil && m.Compaction != nil && m.ProducerExpiryMicros != nil
+	if l.s.logs.Retention == nil || complete {
 		return config, nil
 	}
 	info, err := l.logs().Info(ctx, fragment.LogID(r.GetLogId()))
@@ -35,6 +36,9 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 	}
 	if m.Compaction == nil {
 		config.Compaction = info.Config.Compaction
+	}
+	if m.ProducerExpiryMicros == nil {
+		config.ProducerExpiry = info.Config.ProducerExpiry
 	}
 	if m.Durability == nil {
 		config.Durability = info.Config.Durability

@@ -46,3 +46,14 @@ func TestConfigureKeepsAbsentRetentionLimits(t *testing.T) {
 	_, err = configure(7, &logv1.LogConfig{RetentionAgeMicros: proto.Int64(math.MinInt64)})
 	require.ErrorIs(t, err, api.ErrInvalid)
 }
+
+func TestOlderClientKeepsProducerExpiry(t *testing.T) {
+	w := newWorld(t, wal.Config{})
+	info, err := w.node.Node.Logs().Create(t.Context(), "a", api.LogConfig{ProducerExpiry: time.Hour})
+	require.NoError(t, err)
+	older := rpc.ConfigTo(api.LogConfig{})
+	older.ProducerExpiryMicros = nil
+	a, err := w.client.ConfigureLog(t.Context(), &logv1.ConfigureLogRequest{LogId: uint64(info.ID), ConfigVersion: info.ConfigVersion, Config: older})
+	require.NoError(t, err)
+	require.Equal(t, time.Hour, rpc.ConfigFrom(a.GetLog().GetConfig()).ProducerExpiry)
+}

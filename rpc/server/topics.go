@@ -70,6 +70,9 @@ func changeTopicConfig(c *topics.Config, config *logv1.LogConfig, settings []*lo
 		if next.Encrypt = next.Encrypt || c.Encrypt; older {
 			next.Compaction = c.Compaction
 		}
+		if config.ProducerExpiryMicros == nil {
+			next.ProducerExpiry = c.ProducerExpiry
+		}
 		c.SetLogConfig(next)
 	}
 	if c.RetentionAge < 0 { // Store would take it for no limit

@@ -2,9 +2,12 @@ package server
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/auth"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func (l *logService) CloseProducer(ctx context.Context, r *logv1.CloseProducerRequest) (*logv1.CloseProducerResponse, error) {
@@ -14,4 +17,13 @@ func (l *logService) CloseProducer(ctx context.Context, r *logv1.CloseProducerRe
 
 func (l *logService) ReleaseExclusive(ctx context.Context, r *logv1.ReleaseExclusiveRequest) (*logv1.ReleaseExclusiveResponse, error) {
 	return &logv1.ReleaseExclusiveResponse{}, l.logs().ReleaseExclusive(ctx, fragment.LogID(r.GetLogId()))
+}
+
+func (l *logService) DeleteProducer(ctx context.Context, r *logv1.DeleteProducerRequest) (*logv1.DeleteProducerResponse, error) {
+	auth.From(ctx).Audit("name", r.GetName()) // a deletion can explain later duplicates
+	deleter, ok := l.s.logs.Logs.(api.ProducerDeleter)
+	if !ok {
+		return nil, fmt.Errorf("%w: this service cannot delete a producer", api.ErrInvalid)
+	}
+	return &logv1.DeleteProducerResponse{}, deleter.DeleteProducer(ctx, fragment.LogID(r.GetLogId()), r.GetName())
 }

@@ -146,7 +146,12 @@ type LimitError struct {
 }
 
 func (e *LimitError) Error() string {
-	return fmt.Sprintf("%s: %d is over the limit of %d", e.What, e.Value, e.Limit)
+	text := fmt.Sprintf("%s: %d is over the limit of %d", e.What, e.Value, e.Limit)
+	if e.What == "named producers of a log" {
+		text += " (named_producers_max); delete unused ones with wpd log delete-producer (Go: Log.DeleteProducer), " +
+			"or let them expire with wpd log set --producer-expiry (Go: LogConfig.ProducerExpiry)"
+	}
+	return text
 }
 
 // WrongClusterError: the node belongs to a different cluster than the one that the client first connected to, so the

@@ -86,6 +86,10 @@ type LogConfig struct {
 	Encrypt bool
 	// Compaction keeps only the last entry of each key.
 	Compaction Compaction
+	// ProducerExpiry deletes a named producer once it has neither appended nor been opened for so long. A later
+	// Writer of that name starts at sequence 1, and so may store duplicates. 0 means never. Any other value must be
+	// at least a minute, and needs feature level 6.
+	ProducerExpiry time.Duration
 }
 
 // LogInfo describes a log.

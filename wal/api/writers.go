@@ -16,3 +16,11 @@ type Writers interface {
 	// again. It does nothing to a log that is not exclusive. Errors: *LevelError, ErrDeleted.
 	ReleaseExclusive(ctx context.Context, log fragment.LogID) error
 }
+
+// ProducerDeleter is an optional part of a Service.
+type ProducerDeleter interface {
+	// DeleteProducer removes a named producer, and returns once that is durable. Its later batches get
+	// ErrUnknownProducer, and so do retries of stored ones. Opening the name again makes a new producer.
+	// Errors: ErrNotFound, *LevelError, ErrInvalid, ErrDeleted, ErrUnavailable, ErrUncertain.
+	DeleteProducer(ctx context.Context, log fragment.LogID, name string) error
+}

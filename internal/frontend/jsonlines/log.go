@@ -38,6 +38,8 @@ type Log struct {
 	Holds               []Hold    `json:"holds"`
 	Expired             time.Time `json:"expired,omitzero"` // when retention last trimmed the log
 
+	ProducerExpirySeconds float64 `json:"producer_expiry_seconds,omitzero"` // an idle named producer is deleted after so long
+
 	Fork       Fork `json:"fork,omitzero"`
 	Partitions int  `json:"partitions,omitzero"` // of its topic, if that has several
 
@@ -146,6 +148,7 @@ func LogOf(info wpd.LogInfo) Log {
 		LastAppend: info.LastAppend.UTC(), ContentType: info.Config.ContentType, Closed: info.Closed, TTLSeconds: info.TTL.Seconds(), ExpiresAt: info.ExpiresAt.UTC(),
 		Fork: Fork{info.Fork.Source, info.Fork.SourceID, info.Fork.At, info.Fork.SharedBytes}, Partitions: info.Partitions, CleanupPolicy: info.CleanupPolicy,
 		Encrypted: info.Config.Encrypt, Compaction: CompactionOf(info.Config.Compaction), Cleaning: CleaningOf(info),
+		ProducerExpirySeconds: info.Config.ProducerExpiry.Seconds(),
 	}
 	for _, k := range info.Keys {
 		j.Keys = append(j.Keys, k.String())

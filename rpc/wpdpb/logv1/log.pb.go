@@ -195,6 +195,8 @@ type HelloResponse struct {
 	KnowsEncryption bool `protobuf:"varint,100,opt,name=knows_encryption,json=knowsEncryption,proto3" json:"knows_encryption,omitempty"`
 	// The node knows LogConfig.compaction. A node that does not ignores it.
 	KnowsCompaction bool `protobuf:"varint,101,opt,name=knows_compaction,json=knowsCompaction,proto3" json:"knows_compaction,omitempty"`
+	// The node knows LogConfig.producer_expiry_micros. A node that does not ignores it.
+	KnowsProducerExpiry bool `protobuf:"varint,102,opt,name=knows_producer_expiry,json=knowsProducerExpiry,proto3" json:"knows_producer_expiry,omitempty"`
 	// The node's zone; empty: it has none.
 	Zone string `protobuf:"bytes,38,opt,name=zone,proto3" json:"zone,omitempty"`
 	// The zones of the other nodes, by their address.
@@ -310,6 +312,13 @@ func (x *HelloResponse) GetKnowsCompaction() bool {
 	return false
 }
 
+func (x *HelloResponse) GetKnowsProducerExpiry() bool {
+	if x != nil {
+		return x.KnowsProducerExpiry
+	}
+	return false
+}
+
 func (x *HelloResponse) GetZone() string {
 	if x != nil {
 		return x.Zone
@@ -346,9 +355,13 @@ type LogConfig struct {
 	// Store the entries encrypted. It is decided when the log is created, and ConfigureLog keeps it.
 	Encrypt bool `protobuf:"varint,100,opt,name=encrypt,proto3" json:"encrypt,omitempty"`
 	// If absent, ConfigureLog and ConfigureTopic keep the present settings, and a fork gets its source's.
-	Compaction    *Compaction `protobuf:"bytes,101,opt,name=compaction,proto3" json:"compaction,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Compaction *Compaction `protobuf:"bytes,101,opt,name=compaction,proto3" json:"compaction,omitempty"`
+	// A named producer is deleted once it has neither appended nor been opened for so long; 0: never;
+	// otherwise at least a minute. If absent, ConfigureLog and ConfigureTopic keep the present one,
+	// and a fork gets its source's.
+	ProducerExpiryMicros *int64 `protobuf:"varint,102,opt,name=producer_expiry_micros,json=producerExpiryMicros,proto3,oneof" json:"producer_expiry_micros,omitempty"`
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *LogConfig) Reset() {
@@ -442,6 +455,13 @@ func (x *LogConfig) GetCompaction() *Compaction {
 		return x.Compaction
 	}
 	return nil
+}
+
+func (x *LogConfig) GetProducerExpiryMicros() int64 {
+	if x != nil && x.ProducerExpiryMicros != nil {
+		return *x.ProducerExpiryMicros
+	}
+	return 0
 }
 
 // Compaction has the settings of compaction by key: see docs/compaction.md.
@@ -2694,6 +2714,94 @@ func (x *ListProducersResponse) GetProducers() []*Producer {
 	return nil
 }
 
+type DeleteProducerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteProducerRequest) Reset() {
+	*x = DeleteProducerRequest{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteProducerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteProducerRequest) ProtoMessage() {}
+
+func (x *DeleteProducerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteProducerRequest.ProtoReflect.Descriptor instead.
+func (*DeleteProducerRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *DeleteProducerRequest) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *DeleteProducerRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type DeleteProducerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteProducerResponse) Reset() {
+	*x = DeleteProducerResponse{}
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteProducerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteProducerResponse) ProtoMessage() {}
+
+func (x *DeleteProducerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteProducerResponse.ProtoReflect.Descriptor instead.
+func (*DeleteProducerResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
+}
+
 // AppendRequest is a piece of the stream of batches that a client sends: parts
 // of batches, of any logs, at most 256 KiB of them.
 type AppendRequest struct {
@@ -2705,7 +2813,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2825,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[37]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2838,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AppendRequest) GetParts() []*AppendPart {
@@ -2771,7 +2879,7 @@ type AppendPart struct {
 
 func (x *AppendPart) Reset() {
 	*x = AppendPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2783,7 +2891,7 @@ func (x *AppendPart) String() string {
 func (*AppendPart) ProtoMessage() {}
 
 func (x *AppendPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[38]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2796,7 +2904,7 @@ func (x *AppendPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendPart.ProtoReflect.Descriptor instead.
 func (*AppendPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AppendPart) GetRequest() uint64 {
@@ -2881,7 +2989,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2893,7 +3001,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[39]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2906,7 +3014,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AppendResponse) GetResults() []*AppendResult {
@@ -2935,7 +3043,7 @@ type AppendHint struct {
 
 func (x *AppendHint) Reset() {
 	*x = AppendHint{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3055,7 @@ func (x *AppendHint) String() string {
 func (*AppendHint) ProtoMessage() {}
 
 func (x *AppendHint) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[40]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3068,7 @@ func (x *AppendHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendHint.ProtoReflect.Descriptor instead.
 func (*AppendHint) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AppendHint) GetLogId() uint64 {
@@ -2995,7 +3103,7 @@ type AppendResult struct {
 
 func (x *AppendResult) Reset() {
 	*x = AppendResult{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3115,7 @@ func (x *AppendResult) String() string {
 func (*AppendResult) ProtoMessage() {}
 
 func (x *AppendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[41]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3128,7 @@ func (x *AppendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResult.ProtoReflect.Descriptor instead.
 func (*AppendResult) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AppendResult) GetRequest() uint64 {
@@ -3103,7 +3211,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3223,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[42]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3236,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReadRequest) GetLogId() uint64 {
@@ -3233,7 +3341,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3245,7 +3353,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[43]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3258,7 +3366,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReadResponse) GetKind() isReadResponse_Kind {
@@ -3349,7 +3457,7 @@ type ReadStart struct {
 
 func (x *ReadStart) Reset() {
 	*x = ReadStart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3361,7 +3469,7 @@ func (x *ReadStart) String() string {
 func (*ReadStart) ProtoMessage() {}
 
 func (x *ReadStart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[44]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3374,7 +3482,7 @@ func (x *ReadStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStart.ProtoReflect.Descriptor instead.
 func (*ReadStart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReadStart) GetPosition() uint64 {
@@ -3418,7 +3526,7 @@ type ReadChunk struct {
 
 func (x *ReadChunk) Reset() {
 	*x = ReadChunk{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3538,7 @@ func (x *ReadChunk) String() string {
 func (*ReadChunk) ProtoMessage() {}
 
 func (x *ReadChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[45]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3551,7 @@ func (x *ReadChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChunk.ProtoReflect.Descriptor instead.
 func (*ReadChunk) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ReadChunk) GetFromLsn() uint64 {
@@ -3502,7 +3610,7 @@ type CleanedPart struct {
 
 func (x *CleanedPart) Reset() {
 	*x = CleanedPart{}
-	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3622,7 @@ func (x *CleanedPart) String() string {
 func (*CleanedPart) ProtoMessage() {}
 
 func (x *CleanedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_log_proto_msgTypes[46]
+	mi := &file_wpd_log_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3635,7 @@ func (x *CleanedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedPart.ProtoReflect.Descriptor instead.
 func (*CleanedPart) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_wpd_log_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CleanedPart) GetToLsn() uint64 {
@@ -3550,7 +3658,7 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"\x14wpd/log/v1/log.proto\x12\n" +
 	"wpd.log.v1\x1a\x16wpd/log/v1/error.proto\"\x0e\n" +
-	"\fHelloRequest\"\xae\x04\n" +
+	"\fHelloRequest\"\xe2\x04\n" +
 	"\rHelloResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -3566,13 +3674,14 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"knowsForks\x12,\n" +
 	"\x12knows_content_type\x18% \x01(\bR\x10knowsContentType\x12)\n" +
 	"\x10knows_encryption\x18d \x01(\bR\x0fknowsEncryption\x12)\n" +
-	"\x10knows_compaction\x18e \x01(\bR\x0fknowsCompaction\x12\x12\n" +
+	"\x10knows_compaction\x18e \x01(\bR\x0fknowsCompaction\x122\n" +
+	"\x15knows_producer_expiry\x18f \x01(\bR\x13knowsProducerExpiry\x12\x12\n" +
 	"\x04zone\x18& \x01(\tR\x04zone\x12J\n" +
 	"\vother_zones\x18' \x03(\v2).wpd.log.v1.HelloResponse.OtherZonesEntryR\n" +
 	"otherZones\x1a=\n" +
 	"\x0fOtherZonesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb8\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8e\x04\n" +
 	"\tLogConfig\x12&\n" +
 	"\x0fentry_bytes_max\x18\x01 \x01(\rR\rentryBytesMax\x12\x1c\n" +
 	"\tdedicated\x18\x02 \x01(\bR\tdedicated\x12\x12\n" +
@@ -3586,10 +3695,12 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\aencrypt\x18d \x01(\bR\aencrypt\x126\n" +
 	"\n" +
 	"compaction\x18e \x01(\v2\x16.wpd.log.v1.CompactionR\n" +
-	"compactionB\x17\n" +
+	"compaction\x129\n" +
+	"\x16producer_expiry_micros\x18f \x01(\x03H\x03R\x14producerExpiryMicros\x88\x01\x01B\x17\n" +
 	"\x15_retention_age_microsB\x12\n" +
 	"\x10_retention_bytesB\r\n" +
-	"\v_durability\"\xc5\x01\n" +
+	"\v_durabilityB\x19\n" +
+	"\x17_producer_expiry_micros\"\xc5\x01\n" +
 	"\n" +
 	"Compaction\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x120\n" +
@@ -3764,7 +3875,11 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"K\n" +
 	"\x15ListProducersResponse\x122\n" +
-	"\tproducers\x18\x01 \x03(\v2\x14.wpd.log.v1.ProducerR\tproducers\"=\n" +
+	"\tproducers\x18\x01 \x03(\v2\x14.wpd.log.v1.ProducerR\tproducers\"B\n" +
+	"\x15DeleteProducerRequest\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\x18\n" +
+	"\x16DeleteProducerResponse\"=\n" +
 	"\rAppendRequest\x12,\n" +
 	"\x05parts\x18\x01 \x03(\v2\x16.wpd.log.v1.AppendPartR\x05parts\"\xac\x02\n" +
 	"\n" +
@@ -3850,7 +3965,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0eREAD_FROM_TAIL\x10\x02\x12\x11\n" +
 	"\rREAD_FROM_LSN\x10\x03\x12\x12\n" +
 	"\x0eREAD_FROM_LAST\x10\x04\x12\x12\n" +
-	"\x0eREAD_FROM_TIME\x10\x052\xbb\t\n" +
+	"\x0eREAD_FROM_TIME\x10\x052\x94\n" +
+	"\n" +
 	"\n" +
 	"LogService\x12<\n" +
 	"\x05Hello\x12\x18.wpd.log.v1.HelloRequest\x1a\x19.wpd.log.v1.HelloResponse\x12H\n" +
@@ -3866,7 +3982,8 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\rCloseProducer\x12 .wpd.log.v1.CloseProducerRequest\x1a!.wpd.log.v1.CloseProducerResponse\x12]\n" +
 	"\x10ReleaseExclusive\x12#.wpd.log.v1.ReleaseExclusiveRequest\x1a$.wpd.log.v1.ReleaseExclusiveResponse\x12N\n" +
 	"\vGetProducer\x12\x1e.wpd.log.v1.GetProducerRequest\x1a\x1f.wpd.log.v1.GetProducerResponse\x12T\n" +
-	"\rListProducers\x12 .wpd.log.v1.ListProducersRequest\x1a!.wpd.log.v1.ListProducersResponse\x12C\n" +
+	"\rListProducers\x12 .wpd.log.v1.ListProducersRequest\x1a!.wpd.log.v1.ListProducersResponse\x12W\n" +
+	"\x0eDeleteProducer\x12!.wpd.log.v1.DeleteProducerRequest\x1a\".wpd.log.v1.DeleteProducerResponse\x12C\n" +
 	"\x06Append\x12\x19.wpd.log.v1.AppendRequest\x1a\x1a.wpd.log.v1.AppendResponse(\x010\x01\x12;\n" +
 	"\x04Read\x12\x17.wpd.log.v1.ReadRequest\x1a\x18.wpd.log.v1.ReadResponse0\x01B-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
@@ -3883,7 +4000,7 @@ func file_wpd_log_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_wpd_log_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
+var file_wpd_log_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_wpd_log_v1_log_proto_goTypes = []any{
 	(Durability)(0),                  // 0: wpd.log.v1.Durability
 	(ReadFrom)(0),                    // 1: wpd.log.v1.ReadFrom
@@ -3924,21 +4041,23 @@ var file_wpd_log_v1_log_proto_goTypes = []any{
 	(*GetProducerResponse)(nil),      // 36: wpd.log.v1.GetProducerResponse
 	(*ListProducersRequest)(nil),     // 37: wpd.log.v1.ListProducersRequest
 	(*ListProducersResponse)(nil),    // 38: wpd.log.v1.ListProducersResponse
-	(*AppendRequest)(nil),            // 39: wpd.log.v1.AppendRequest
-	(*AppendPart)(nil),               // 40: wpd.log.v1.AppendPart
-	(*AppendResponse)(nil),           // 41: wpd.log.v1.AppendResponse
-	(*AppendHint)(nil),               // 42: wpd.log.v1.AppendHint
-	(*AppendResult)(nil),             // 43: wpd.log.v1.AppendResult
-	(*ReadRequest)(nil),              // 44: wpd.log.v1.ReadRequest
-	(*ReadResponse)(nil),             // 45: wpd.log.v1.ReadResponse
-	(*ReadStart)(nil),                // 46: wpd.log.v1.ReadStart
-	(*ReadChunk)(nil),                // 47: wpd.log.v1.ReadChunk
-	(*CleanedPart)(nil),              // 48: wpd.log.v1.CleanedPart
-	nil,                              // 49: wpd.log.v1.HelloResponse.OtherZonesEntry
-	(*Error)(nil),                    // 50: wpd.log.v1.Error
+	(*DeleteProducerRequest)(nil),    // 39: wpd.log.v1.DeleteProducerRequest
+	(*DeleteProducerResponse)(nil),   // 40: wpd.log.v1.DeleteProducerResponse
+	(*AppendRequest)(nil),            // 41: wpd.log.v1.AppendRequest
+	(*AppendPart)(nil),               // 42: wpd.log.v1.AppendPart
+	(*AppendResponse)(nil),           // 43: wpd.log.v1.AppendResponse
+	(*AppendHint)(nil),               // 44: wpd.log.v1.AppendHint
+	(*AppendResult)(nil),             // 45: wpd.log.v1.AppendResult
+	(*ReadRequest)(nil),              // 46: wpd.log.v1.ReadRequest
+	(*ReadResponse)(nil),             // 47: wpd.log.v1.ReadResponse
+	(*ReadStart)(nil),                // 48: wpd.log.v1.ReadStart
+	(*ReadChunk)(nil),                // 49: wpd.log.v1.ReadChunk
+	(*CleanedPart)(nil),              // 50: wpd.log.v1.CleanedPart
+	nil,                              // 51: wpd.log.v1.HelloResponse.OtherZonesEntry
+	(*Error)(nil),                    // 52: wpd.log.v1.Error
 }
 var file_wpd_log_v1_log_proto_depIdxs = []int32{
-	49, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
+	51, // 0: wpd.log.v1.HelloResponse.other_zones:type_name -> wpd.log.v1.HelloResponse.OtherZonesEntry
 	0,  // 1: wpd.log.v1.LogConfig.durability:type_name -> wpd.log.v1.Durability
 	5,  // 2: wpd.log.v1.LogConfig.compaction:type_name -> wpd.log.v1.Compaction
 	4,  // 3: wpd.log.v1.Log.config:type_name -> wpd.log.v1.LogConfig
@@ -3955,17 +4074,17 @@ var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	25, // 14: wpd.log.v1.GetTailRequest.level:type_name -> wpd.log.v1.Level
 	34, // 15: wpd.log.v1.GetProducerResponse.producer:type_name -> wpd.log.v1.Producer
 	34, // 16: wpd.log.v1.ListProducersResponse.producers:type_name -> wpd.log.v1.Producer
-	40, // 17: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
-	43, // 18: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
-	42, // 19: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
-	50, // 20: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
+	42, // 17: wpd.log.v1.AppendRequest.parts:type_name -> wpd.log.v1.AppendPart
+	45, // 18: wpd.log.v1.AppendResponse.results:type_name -> wpd.log.v1.AppendResult
+	44, // 19: wpd.log.v1.AppendResponse.hints:type_name -> wpd.log.v1.AppendHint
+	52, // 20: wpd.log.v1.AppendResult.error:type_name -> wpd.log.v1.Error
 	0,  // 21: wpd.log.v1.AppendResult.durability:type_name -> wpd.log.v1.Durability
 	1,  // 22: wpd.log.v1.ReadRequest.from:type_name -> wpd.log.v1.ReadFrom
 	25, // 23: wpd.log.v1.ReadRequest.level:type_name -> wpd.log.v1.Level
-	46, // 24: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
-	47, // 25: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
-	50, // 26: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
-	48, // 27: wpd.log.v1.ReadChunk.cleaned:type_name -> wpd.log.v1.CleanedPart
+	48, // 24: wpd.log.v1.ReadResponse.start:type_name -> wpd.log.v1.ReadStart
+	49, // 25: wpd.log.v1.ReadResponse.chunk:type_name -> wpd.log.v1.ReadChunk
+	52, // 26: wpd.log.v1.ReadResponse.loss:type_name -> wpd.log.v1.Error
+	50, // 27: wpd.log.v1.ReadChunk.cleaned:type_name -> wpd.log.v1.CleanedPart
 	2,  // 28: wpd.log.v1.LogService.Hello:input_type -> wpd.log.v1.HelloRequest
 	11, // 29: wpd.log.v1.LogService.CreateLog:input_type -> wpd.log.v1.CreateLogRequest
 	13, // 30: wpd.log.v1.LogService.GetLog:input_type -> wpd.log.v1.GetLogRequest
@@ -3980,26 +4099,28 @@ var file_wpd_log_v1_log_proto_depIdxs = []int32{
 	32, // 39: wpd.log.v1.LogService.ReleaseExclusive:input_type -> wpd.log.v1.ReleaseExclusiveRequest
 	35, // 40: wpd.log.v1.LogService.GetProducer:input_type -> wpd.log.v1.GetProducerRequest
 	37, // 41: wpd.log.v1.LogService.ListProducers:input_type -> wpd.log.v1.ListProducersRequest
-	39, // 42: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
-	44, // 43: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
-	3,  // 44: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
-	12, // 45: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
-	14, // 46: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
-	16, // 47: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
-	18, // 48: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
-	20, // 49: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
-	22, // 50: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
-	24, // 51: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
-	27, // 52: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
-	29, // 53: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
-	31, // 54: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
-	33, // 55: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
-	36, // 56: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
-	38, // 57: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
-	41, // 58: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
-	45, // 59: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
-	44, // [44:60] is the sub-list for method output_type
-	28, // [28:44] is the sub-list for method input_type
+	39, // 42: wpd.log.v1.LogService.DeleteProducer:input_type -> wpd.log.v1.DeleteProducerRequest
+	41, // 43: wpd.log.v1.LogService.Append:input_type -> wpd.log.v1.AppendRequest
+	46, // 44: wpd.log.v1.LogService.Read:input_type -> wpd.log.v1.ReadRequest
+	3,  // 45: wpd.log.v1.LogService.Hello:output_type -> wpd.log.v1.HelloResponse
+	12, // 46: wpd.log.v1.LogService.CreateLog:output_type -> wpd.log.v1.CreateLogResponse
+	14, // 47: wpd.log.v1.LogService.GetLog:output_type -> wpd.log.v1.GetLogResponse
+	16, // 48: wpd.log.v1.LogService.ListLogs:output_type -> wpd.log.v1.ListLogsResponse
+	18, // 49: wpd.log.v1.LogService.ConfigureLog:output_type -> wpd.log.v1.ConfigureLogResponse
+	20, // 50: wpd.log.v1.LogService.DeleteLog:output_type -> wpd.log.v1.DeleteLogResponse
+	22, // 51: wpd.log.v1.LogService.TrimLog:output_type -> wpd.log.v1.TrimLogResponse
+	24, // 52: wpd.log.v1.LogService.GetWriter:output_type -> wpd.log.v1.GetWriterResponse
+	27, // 53: wpd.log.v1.LogService.GetTail:output_type -> wpd.log.v1.GetTailResponse
+	29, // 54: wpd.log.v1.LogService.OpenProducer:output_type -> wpd.log.v1.OpenProducerResponse
+	31, // 55: wpd.log.v1.LogService.CloseProducer:output_type -> wpd.log.v1.CloseProducerResponse
+	33, // 56: wpd.log.v1.LogService.ReleaseExclusive:output_type -> wpd.log.v1.ReleaseExclusiveResponse
+	36, // 57: wpd.log.v1.LogService.GetProducer:output_type -> wpd.log.v1.GetProducerResponse
+	38, // 58: wpd.log.v1.LogService.ListProducers:output_type -> wpd.log.v1.ListProducersResponse
+	40, // 59: wpd.log.v1.LogService.DeleteProducer:output_type -> wpd.log.v1.DeleteProducerResponse
+	43, // 60: wpd.log.v1.LogService.Append:output_type -> wpd.log.v1.AppendResponse
+	47, // 61: wpd.log.v1.LogService.Read:output_type -> wpd.log.v1.ReadResponse
+	45, // [45:62] is the sub-list for method output_type
+	28, // [28:45] is the sub-list for method input_type
 	28, // [28:28] is the sub-list for extension type_name
 	28, // [28:28] is the sub-list for extension extendee
 	0,  // [0:28] is the sub-list for field type_name
@@ -4016,7 +4137,7 @@ func file_wpd_log_v1_log_proto_init() {
 		(*GetLogRequest_Name)(nil),
 		(*GetLogRequest_Id)(nil),
 	}
-	file_wpd_log_v1_log_proto_msgTypes[43].OneofWrappers = []any{
+	file_wpd_log_v1_log_proto_msgTypes[45].OneofWrappers = []any{
 		(*ReadResponse_Start)(nil),
 		(*ReadResponse_Chunk)(nil),
 		(*ReadResponse_Data)(nil),
@@ -4028,7 +4149,7 @@ func file_wpd_log_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_log_proto_rawDesc), len(file_wpd_log_v1_log_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   48,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	LogService_ReleaseExclusive_FullMethodName = "/wpd.log.v1.LogService/ReleaseExclusive"
 	LogService_GetProducer_FullMethodName      = "/wpd.log.v1.LogService/GetProducer"
 	LogService_ListProducers_FullMethodName    = "/wpd.log.v1.LogService/ListProducers"
+	LogService_DeleteProducer_FullMethodName   = "/wpd.log.v1.LogService/DeleteProducer"
 	LogService_Append_FullMethodName           = "/wpd.log.v1.LogService/Append"
 	LogService_Read_FullMethodName             = "/wpd.log.v1.LogService/Read"
 )
@@ -91,6 +92,10 @@ type LogServiceClient interface {
 	GetProducer(ctx context.Context, in *GetProducerRequest, opts ...grpc.CallOption) (*GetProducerResponse, error)
 	// ListProducers lists the named producers of a log by name.
 	ListProducers(ctx context.Context, in *ListProducersRequest, opts ...grpc.CallOption) (*ListProducersResponse, error)
+	// DeleteProducer removes a named producer; durable on return. Its entries
+	// stay, and its later batches are refused. Opening the name again makes a new
+	// producer, which starts at sequence 1. It needs feature level 6.
+	DeleteProducer(ctx context.Context, in *DeleteProducerRequest, opts ...grpc.CallOption) (*DeleteProducerResponse, error)
 	// Append takes batches of any logs and answers each of them once. The
 	// answers of one producer's acknowledged batches come in their order. A
 	// stream that breaks leaves open what became of the batches that were not
@@ -249,6 +254,16 @@ func (c *logServiceClient) ListProducers(ctx context.Context, in *ListProducersR
 	return out, nil
 }
 
+func (c *logServiceClient) DeleteProducer(ctx context.Context, in *DeleteProducerRequest, opts ...grpc.CallOption) (*DeleteProducerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteProducerResponse)
+	err := c.cc.Invoke(ctx, LogService_DeleteProducer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *logServiceClient) Append(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[AppendRequest, AppendResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &LogService_ServiceDesc.Streams[0], LogService_Append_FullMethodName, cOpts...)
@@ -335,6 +350,10 @@ type LogServiceServer interface {
 	GetProducer(context.Context, *GetProducerRequest) (*GetProducerResponse, error)
 	// ListProducers lists the named producers of a log by name.
 	ListProducers(context.Context, *ListProducersRequest) (*ListProducersResponse, error)
+	// DeleteProducer removes a named producer; durable on return. Its entries
+	// stay, and its later batches are refused. Opening the name again makes a new
+	// producer, which starts at sequence 1. It needs feature level 6.
+	DeleteProducer(context.Context, *DeleteProducerRequest) (*DeleteProducerResponse, error)
 	// Append takes batches of any logs and answers each of them once. The
 	// answers of one producer's acknowledged batches come in their order. A
 	// stream that breaks leaves open what became of the batches that were not
@@ -394,6 +413,9 @@ func (UnimplementedLogServiceServer) GetProducer(context.Context, *GetProducerRe
 }
 func (UnimplementedLogServiceServer) ListProducers(context.Context, *ListProducersRequest) (*ListProducersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListProducers not implemented")
+}
+func (UnimplementedLogServiceServer) DeleteProducer(context.Context, *DeleteProducerRequest) (*DeleteProducerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteProducer not implemented")
 }
 func (UnimplementedLogServiceServer) Append(grpc.BidiStreamingServer[AppendRequest, AppendResponse]) error {
 	return status.Error(codes.Unimplemented, "method Append not implemented")
@@ -674,6 +696,24 @@ func _LogService_ListProducers_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _LogService_DeleteProducer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteProducerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LogServiceServer).DeleteProducer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LogService_DeleteProducer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LogServiceServer).DeleteProducer(ctx, req.(*DeleteProducerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _LogService_Append_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(LogServiceServer).Append(&grpc.GenericServerStream[AppendRequest, AppendResponse]{ServerStream: stream})
 }
@@ -754,6 +794,10 @@ var LogService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListProducers",
 			Handler:    _LogService_ListProducers_Handler,
+		},
+		{
+			MethodName: "DeleteProducer",
+			Handler:    _LogService_DeleteProducer_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

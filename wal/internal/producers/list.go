@@ -34,9 +34,7 @@ func infoOf(p *fragment.ProducerState) api.ProducerInfo {
 	if k := len(p.Batches); k > 0 {
 		b := p.Batches[k-1]
 		info.LastLSN = b.From + fragment.LSN(b.Count) - 1
-	}
-	if p.Time != 0 {
-		info.Time = time.UnixMicro(int64(p.Time))
+		info.Time = time.UnixMicro(int64(b.Time)) // p.Time may be that of an open
 	}
 	return info
 }

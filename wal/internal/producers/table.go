@@ -2,6 +2,7 @@ package producers
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -26,11 +27,12 @@ const (
 type Table struct {
 	byID    map[fragment.ProducerID]*fragment.ProducerState
 	byName  map[string]fragment.ProducerID
-	dropped fragment.ProducerID   // the highest anonymous one forgotten
+	dropped fragment.ProducerID   // the highest one forgotten or deleted
 	bytes   int                   // about what the states take when they are stored
 	given   uint64                // ids given out under the present attachment
 	most    int                   // bounds the anonymous ones
 	closed  []fragment.ProducerID // anonymous ones that wait for Reuse, oldest first
+	oldest  fragment.Micros       // no named one has an earlier Time
 }
 
 // New returns the table of a log's state, and takes ownership of s.Producers. The
@@ -57,6 +59,7 @@ func (p *Table) Put(s *fragment.ProducerState) {
 	p.byID[s.ID] = s
 	if s.Name != "" {
 		p.byName[s.Name] = s.ID
+		p.oldest = min(p.oldest, s.Time)
 	}
 }
 
@@ -88,7 +91,7 @@ func (p *Table) Highest(a fragment.Attachment) fragment.ProducerID {
 // has been given out yet. Closed producers stay out of use: see Close.
 func (p *Table) Attached() { p.given, p.closed = 0, nil }
 
-// Dropped returns the highest id of an anonymous producer that was forgotten.
+// Dropped returns the highest id of a producer that was forgotten or deleted.
 func (p *Table) Dropped() fragment.ProducerID { return p.dropped }
 
 // Len returns the number of producers.
@@ -115,6 +118,24 @@ func (p *Table) Delete(id fragment.ProducerID) {
 	if p.byName[s.Name] == id {
 		delete(p.byName, s.Name)
 	}
+}
+
+// IdleNamed returns the named producers that have neither appended nor been opened since the given time, in
+// ascending order. It visits the table only if there may be one.
+func (p *Table) IdleNamed(since fragment.Micros) (ids []fragment.ProducerID) {
+	if since <= p.oldest {
+		return nil
+	}
+	p.oldest = math.MaxInt64
+	for _, id := range p.byName {
+		used := p.byID[id].Time
+		p.oldest = min(p.oldest, used)
+		if used < since {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // expire forgets the anonymous producers that have sent nothing since the given time.
