@@ -29,3 +29,11 @@ func SetStateBytesMax(t *testing.T, n int) {
 	chains.StateBytesMax = n
 	t.Cleanup(func() { chains.StateBytesMax = old })
 }
+
+// SetUnsplitStateBytesMax lowers the size at which logs take no new producers below feature level 6, for
+// one test that is not parallel.
+func SetUnsplitStateBytesMax(t *testing.T, n int) {
+	old := chains.UnsplitStateBytesMax
+	chains.UnsplitStateBytesMax = n
+	t.Cleanup(func() { chains.UnsplitStateBytesMax = old })
+}
