@@ -54,6 +54,7 @@ var methods = map[string]methodKind{
 	"wpd.log.v1.LogService/TrimLog":          unary,
 	"wpd.log.v1.LogService/GetTail":          unary,
 	"wpd.log.v1.LogService/ListProducers":    unary,
+	"wpd.log.v1.LogService/DeleteProducer":   unary,
 	"wpd.log.v1.LogService/ReleaseExclusive": unary,
 
 	"wpd.log.v1.TopicService/CreateTopic":    unary,

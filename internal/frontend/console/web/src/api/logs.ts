@@ -14,6 +14,7 @@ export interface LogConfig {
   encrypt?: boolean;
   /** Zero stands for a default. If it is absent, a change keeps the present settings. */
   compaction?: Compaction;
+  producerExpiryMicros?: string;
 }
 
 export interface Compaction {
@@ -131,6 +132,7 @@ export const createLog = (name: string, config: LogConfig) => call(logs + "Creat
 export const configureLog = (log: Log, config: LogConfig) =>
   call(logs + "ConfigureLog", { logId: log.id, configVersion: log.configVersion, config });
 
+export const deleteProducer = (logId: string, name: string) => call(logs + "DeleteProducer", { logId, name });
 export const deleteLog = (logId: string, erase: boolean) => call(logs + "DeleteLog", { logId, erase });
 export const trimLog = (logId: string, beforeLsn: bigint) => call(logs + "TrimLog", { logId, beforeLsn });
 export const trimLogByTime = (logId: string, beforeMicros: bigint) => call(retention + "TrimLogByTime", { logId, beforeMicros });

@@ -1,5 +1,6 @@
 import { useCallback } from "preact/hooks";
-import { listCursors, listMax, listProducers } from "../../api/logs";
+import { deleteProducer, listCursors, listMax, listProducers, type Producer } from "../../api/logs";
+import { Dialog, DialogButton } from "../../components/dialog";
 import { Lag } from "../../components/lag";
 import { Card } from "../../components/layout";
 import { Empty, Loaded } from "../../components/states";
@@ -8,7 +9,7 @@ import { useQuery } from "../../hooks/use-query";
 import { count, moment } from "../../lib/format";
 import { useCli } from "../../session";
 import { LsnLink } from "./lsn-link";
-import type { LogView } from "./view";
+import type { LogDialogProps, LogView } from "./view";
 
 export function ClientsTab(view: LogView) {
   return (
@@ -57,6 +58,11 @@ function Producers(view: LogView) {
   const { id, name } = view.log;
   const cli = useCli();
   const query = useQuery(useCallback((signal) => listProducers(id, signal), [id]));
+  const remove = (p: Producer) => (
+    <DialogButton class="small" label="Delete" name={`Delete producer ${p.name}`}>
+      {(close) => <DeleteProducerDialog {...view} name={p.name} reload={query.reload} onClose={close} />}
+    </DialogButton>
+  );
   return (
     <Card title="Producers" actions={cutNote(query.data)} command={cli("log producers", [name])}>
       <Loaded query={query}>
@@ -74,11 +80,29 @@ function Producers(view: LogView) {
                 { title: "Last sequence", right: true, cell: (p) => p.lastSequence },
                 { title: "Epoch", right: true, cell: (p) => p.epoch },
                 { title: "Last append", right: true, cell: (p) => moment(p.timeMicros) },
+                view.can("append") && { title: "Actions", right: true, cell: remove },
               ]}
             />
           )
         }
       </Loaded>
     </Card>
+  );
+}
+
+function DeleteProducerDialog({ log, name, reload, onClose }: LogDialogProps & { name: string }) {
+  const cli = useCli();
+  const submit = () => deleteProducer(log.id, name).then(reload);
+  return (
+    <Dialog
+      title={`Delete producer ${name} of ${log.name}?`}
+      verb="Delete"
+      danger
+      command={cli("log delete-producer", [log.name, name])}
+      submit={submit}
+      onClose={onClose}
+    >
+      <p>Its entries stay. A writer that still uses it fails, and a later one of that name starts again at sequence 1.</p>
+    </Dialog>
   );
 }

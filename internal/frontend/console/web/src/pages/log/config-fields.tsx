@@ -12,6 +12,12 @@ export function ConfigFields({ form, onChange }: { form: ConfigForm; onChange: (
       <Field label="Entry limit" {...bind("entry-bytes-max")} placeholder="1MiB" hint="At most 8MiB" />
       <Field label="Zone" {...bind("zone")} placeholder="any" hint="Preferred for the log's writer" />
       <Field label="Content type" {...bind("content-type")} placeholder="none" hint="Over HTTP, for example application/json" />
+      <Field
+        label="Producer expiry"
+        {...bind("producer-expiry")}
+        placeholder="never"
+        hint="An idle named producer is then deleted"
+      />
     </div>
   );
 }

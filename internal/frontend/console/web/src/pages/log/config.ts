@@ -7,7 +7,7 @@ import { durationText, parseDuration, parseSize, sizeText } from "../../lib/unit
 
 /** Except for chain, the keys are the CLI's flags. */
 export type ConfigForm = Record<
-  "retention-age" | "retention-bytes" | "durability" | "entry-bytes-max" | "zone" | "content-type" | "chain",
+  "retention-age" | "retention-bytes" | "durability" | "entry-bytes-max" | "zone" | "content-type" | "chain" | "producer-expiry",
   string
 >;
 
@@ -20,6 +20,7 @@ export function formOf(config?: LogConfig): ConfigForm {
     zone: config?.zone ?? "",
     "content-type": config?.contentType ?? "",
     chain: config?.dedicated ? "dedicated" : "shared",
+    "producer-expiry": durationText(config?.producerExpiryMicros ?? "0"),
   };
 }
 
@@ -34,6 +35,7 @@ export function parseForm(form: ConfigForm): LogConfig {
     zone: form.zone,
     contentType: form["content-type"].trim(),
     dedicated: form.chain === "dedicated",
+    producerExpiryMicros: String(parseDuration("Producer expiry", form["producer-expiry"])),
   };
 }
 

@@ -34,6 +34,7 @@ export function SettingsTab(view: LogView) {
               "Entry limit": form["entry-bytes-max"] || "1MiB",
               Zone: form.zone || "any",
               "Content type": form["content-type"] || "none",
+              "Producer expiry": form["producer-expiry"] || "never",
               Encrypted: log.config?.encrypt ? "yes" : "no",
             }}
           />
