@@ -220,7 +220,7 @@ func (p *inspectPrinter) states(of string, states []fragment.LogState) {
 		}
 	}
 	p.table("States"+of, []string{"log", "attachment", "end", "<last appended", "<producers forgotten up to", "producers"}, logs)
-	p.table("Producers"+of, []string{"log", "<id", "<name", "epoch", "last", "waits for", "<last appended", "<batches remembered"}, producers)
+	p.table("Producers"+of, []string{"log", "<id", "<name", "epoch", "last", "waits for", "<last used", "<batches remembered"}, producers)
 	p.table("Deleted producers"+of, []string{"log", "<id"}, deleted)
 }
 
