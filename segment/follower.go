@@ -45,6 +45,10 @@ type followed struct {
 	found *findings // its tally holds what is in no cut
 	// last is the object with each log's latest state. The state is dropped once a cut covers that object.
 	last map[fragment.LogID]uint64
+
+	// older has the changes of producers in objects before olderTo; found has only later ones. See ageProducers.
+	older   map[fragment.LogID]fragment.LogState
+	olderTo uint64
 }
 
 // NewFollower makes a Follower that knows only cuts, which must be a prefix of the chain's committed cuts.
@@ -97,6 +101,9 @@ func (f *Follower) State(log fragment.LogID) (fragment.LogState, bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	s, ok := f.have.found.tally.states[log]
+	if older, aged := f.have.older[log]; ok && aged {
+		s = older.Merge(s)
+	}
 	return s, ok
 }
 
@@ -205,7 +212,22 @@ func (h *followed) cover(cuts []Cut) (jumped bool) {
 			delete(h.found.tally.states, log)
 		}
 	}
+	if h.olderTo <= end {
+		h.ageProducers()
+	}
 	return false
+}
+
+// ageProducers forgets the older changes of producers, which the cuts must cover, and makes all others the older
+// ones. Without that, a log that is never idle for a whole cut would gather every producer that it ever had.
+func (h *followed) ageProducers() {
+	h.older, h.olderTo = make(map[fragment.LogID]fragment.LogState), h.next()
+	states := h.found.tally.states
+	for log, s := range states {
+		h.older[log] = fragment.LogState{Log: log, Producers: s.Producers, Kafka: s.Kafka, Deleted: s.Deleted}
+		s.Producers, s.Kafka, s.Deleted = nil, nil, nil
+		states[log] = s
+	}
 }
 
 // report passes on what take has found in a link.

@@ -93,3 +93,30 @@ func TestCutErrNamesACutThatKeepsFailing(t *testing.T) {
 		require.NoError(t, w.Close(context.Background()))
 	})
 }
+
+// The follower learns of each cut only after it has seen later entries, so the log is never idle.
+func TestFollowerForgetsProducersThatCutsCover(t *testing.T) {
+	const rounds = 20
+	s, made := newStore(), &commits{}
+	w := create(t, s, Options{Commit: made.commit})
+	f := NewFollower(testChain, nil, FollowerOptions{})
+	r := NewReader(s, NewCache(1<<20))
+	defer r.Close()
+	for n := range uint64(rounds) {
+		b := makeBatch(1, fragment.ProducerID(n+1), 1, fragment.LSN(n+1), 1, 10)
+		require.NoError(t, w.Reserve(t.Context(), b.Len()))
+		_, err := w.Append(1, b, 0, newAck(t))
+		require.NoError(t, err)
+		require.NoError(t, w.Flush(t.Context()))
+		require.NoError(t, f.Walk(t.Context(), s))
+		f.Committed(made.all())
+
+		held, _ := f.State(1)
+		require.LessOrEqual(t, len(held.Producers), 2)
+		whole, _, err := r.State(t.Context(), View{Chain: testChain, Open: f}, 1)
+		require.NoError(t, err)
+		require.Len(t, whole.Producers, int(n+1))
+		require.NoError(t, w.CutNow(t.Context()))
+	}
+	require.NoError(t, w.Close(t.Context()))
+}
