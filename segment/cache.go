@@ -264,6 +264,13 @@ func (c *Cache) peek(e fragment.Epoch, n uint64) *cached {
 	return nil
 }
 
+// has reports whether an entry is here. That does not count as a use.
+func (c *Cache) has(key cacheKey) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries[key] != nil
+}
+
 func (c *Cache) index(key cacheKey) (indexstore.Index, bool) {
 	if x := c.get(key); x != nil {
 		return *x.index, true

@@ -93,11 +93,11 @@ func (r *Reader) decodeFragment(e fragment.Epoch, k Stay, row fragment.Row, data
 
 // throughDisk returns the store from which to load an index, a root or a block. ref has the size and the
 // checksum of its bytes, which lie at offset.
-func (r *Reader) throughDisk(ref Ref, offset int64) Store {
+func (r *Reader) throughDisk(store Store, ref Ref, offset int64) Store {
 	if r.disk == nil {
-		return r.store
+		return store
 	}
-	return diskIndex{Store: r.store, disk: r.disk, ref: ref, offset: offset}
+	return diskIndex{Store: store, disk: r.disk, ref: ref, offset: offset}
 }
 
 // diskIndex is a Store that keeps one range of one object in the disk cache. All other reads, for

@@ -79,7 +79,7 @@ func (r *Reader) open(ctx context.Context, v View, cuts []Cut) (indexstore.Index
 	// From is part of the name: the range of a seal's index shrinks when it is compacted.
 	name := func() string { return fmt.Sprintf("%s@%d", cut.Index.Key, cut.From) }
 	x, err := r.cachedIndex(ctx, cacheKey{index: cut.Index.Key}, name, func(ctx context.Context) (indexstore.Index, int, error) {
-		x, err := indexstore.Open(ctx, r.throughDisk(cut.Index, 0), indexstore.Ref(cut.Index))
+		x, err := indexstore.Open(ctx, r.throughDisk(r.store, cut.Index, 0), indexstore.Ref(cut.Index))
 		if x.Whole != nil {
 			x.Whole = withoutOverlap(x.Whole, cut)
 		}
@@ -100,8 +100,7 @@ func (r *Reader) block(ctx context.Context, e fragment.Epoch, parts []indexstore
 	}
 	name := func() string { return fmt.Sprintf("%s@%d", id.Keys(e)[0], b.Offset) }
 	x, err := r.cachedIndex(ctx, blockKey(e, id, b), name, func(ctx context.Context) (indexstore.Index, int, error) {
-		store := r.throughDisk(Ref{Key: id.Keys(e)[0], Size: uint64(b.Length), Checksum: b.Checksum}, int64(b.Offset))
-		x, err := indexstore.ReadBlock(ctx, store, e, id, b)
+		x, err := r.readBlocks(ctx, e, id, r.runFrom(e, parts, id, b))
 		return indexstore.Index{Whole: x}, int(b.Length), err
 	})
 	return x.Whole, err
