@@ -35,6 +35,7 @@ type replay struct {
 	logs          []*wpd.Log
 	rounds, size  int
 	gets, fetched atomic.Int64 // of fragments and packs
+	repeats       atomic.Int64 // the gets of objects that were read before
 }
 
 // replayEntry is the entry of a log at an LSN.
@@ -47,6 +48,11 @@ func replayEntry(log int, lsn wpd.LSN, size int) []byte {
 // newReplay writes rounds entries to each log. Each round becomes a fragment. The cache is off, so
 // readers can share nothing by chance.
 func newReplay(t *testing.T, logs, rounds, size int, prefetch int64) *replay {
+	return newSpreadReplay(t, logs, rounds, size, prefetch, 1)
+}
+
+// newSpreadReplay makes several fragments of each round, and spreads the logs over them at random.
+func newSpreadReplay(t *testing.T, logs, rounds, size int, prefetch int64, fragments int) *replay {
 	r := &replay{T: t, mem: blobtest.NewMem(), rounds: rounds, size: size}
 	w := &testcluster.World{Raw: r.mem, Config: node.Config{Log: wal.Config{
 		CacheBytes: -1, PrefetchNodeBytes: prefetch, FlushInterval: 10 * time.Millisecond, ScrubBytesPerSec: -1,
@@ -63,13 +69,17 @@ func newReplay(t *testing.T, logs, rounds, size int, prefetch int64) *replay {
 		}
 		return err
 	})
+	random := rand.New(rand.NewPCG(3, 3))
 	for round := range rounds {
+		order := random.Perm(logs)
 		r.each(func(i int) error {
+			time.Sleep(time.Duration(order[i]%fragments) * 50 * time.Millisecond)
 			_, err := writers[i].Append(t.Context(), replayEntry(i, wpd.LSN(round+1), size))
 			return err
 		})
 	}
 	r.each(func(i int) error { return writers[i].Close() })
+	var keys sync.Map
 	r.Faults.Hook(func(_ context.Context, op blobtest.Op) error {
 		if op.Kind != blobtest.Read || !strings.HasPrefix(op.Key, "chains/") && !strings.HasPrefix(op.Key, "packs/") {
 			return nil
@@ -81,6 +91,9 @@ func newReplay(t *testing.T, logs, rounds, size int, prefetch int64) *replay {
 			r.fetched.Add(min(op.Length, size-op.Offset))
 		}
 		r.gets.Add(1)
+		if _, before := keys.Swap(op.Key, true); before {
+			r.repeats.Add(1)
+		}
 		time.Sleep(25 * time.Millisecond)
 		return nil
 	})
@@ -189,6 +202,29 @@ func TestReplayReadsEachObjectOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each fragment holds a few of the logs, and one reader misses its turn for longer than those few would
+// wait for it. The others are still reading, so it is not left behind to fetch its slices by itself.
+func TestLateReaderIsAwaitedWhilePeersRead(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const logs, rounds, pace, late = 128, 56, 20 * time.Millisecond, 700 * time.Millisecond
+		r := newSpreadReplay(t, logs, rounds, 1<<10, 16<<20, 16)
+		r.each(func(i int) error {
+			var began time.Time
+			return r.readAll(i, func(lsn wpd.LSN) {
+				if lsn == 1 {
+					began = time.Now()
+				}
+				if i == 0 && lsn == 8 {
+					r.repeats.Store(0) // the first few readers began alone
+					time.Sleep(late)
+				}
+				time.Sleep(time.Until(began.Add(time.Duration(lsn) * pace)))
+			})
+		})
+		require.Zero(t, r.repeats.Load())
+	})
 }
 
 // The slow readers would need a minute, or never go on.

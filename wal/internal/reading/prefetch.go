@@ -20,6 +20,11 @@ const (
 	// plannedMax bounds the slices that a reader has looked up. It exceeds lagMax, so that the sweep
 	// sees a reader fall behind before it loses sight of that reader.
 	plannedMax = lagMax + 12
+	// pacedPlannedMax replaces plannedMax for readers that keep pace with each other. Those that share
+	// no object with a late reader stop only when they are lagMax ahead of one that waits for it.
+	pacedPlannedMax = 2*lagMax + 16
+	// lookUpMin is how many slices a reader that shares requests looks up at a time.
+	lookUpMin = 8
 	// tailLagMax is how many slices a reader may fall behind the end of its log and still count as tailing.
 	tailLagMax = 8
 )
@@ -108,6 +113,9 @@ func (p *prefetcher) popLocked() {
 	p.sweep.remove(p.queue[0])
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
+	if len(p.queue) == 0 {
+		delete(p.sweep.readers, p)
+	}
 }
 
 // pass forgets the slices that end before lsn.
@@ -162,20 +170,34 @@ func (p *prefetcher) trySlice(ctx context.Context, lsn, end fragment.LSN) (*fetc
 
 // first returns the want of the slice that holds lsn, which it makes the first of the queue.
 func (p *prefetcher) first(ctx context.Context, lsn, end fragment.LSN) (*want, error) {
-	if p.seek(lsn); len(p.queue) == 0 {
-		if err := p.lookUp(ctx, lsn, end); err != nil {
-			return nil, err
-		}
+	if p.seek(lsn); len(p.queue) > 0 {
+		return p.queue[0], nil
+	}
+	if err := p.lookUp(ctx, lsn, end, plannedMax); err != nil {
+		return nil, err
+	}
+	p.sweep.mu.Lock()
+	gathering := !p.tailing && p.sweep.gathering(p)
+	p.sweep.mu.Unlock()
+	if gathering { // the index block may have ended early, and the first requests would leave this reader out
+		p.extend(ctx, end, plannedMax)
 	}
 	return p.queue[0], nil
 }
 
-// lookUp appends the slices from lsn on to the queue, as far as one index has them.
-func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN) error {
+// extend looks up further slices if the queue, which must not be empty, has fewer than most.
+func (p *prefetcher) extend(ctx context.Context, end fragment.LSN, most int) {
+	if next := p.queue[len(p.queue)-1].row.End(); len(p.queue) < most && next < end {
+		_ = p.lookUp(ctx, next, end, most) // a failure shows when that slice is needed
+	}
+}
+
+// lookUp fills the queue up to most with the slices from lsn on, as far as one block of an index has them.
+func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int) error {
 	if p.closed {
 		return api.ErrClosed
 	}
-	at, rows, err := p.s.rows(ctx, p.l, lsn, plannedMax-len(p.queue))
+	at, rows, err := p.s.rows(ctx, p.l, lsn, most-len(p.queue))
 	if err != nil {
 		return err
 	}
@@ -253,13 +275,16 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN) {
 		w.taken, p.depth = true, min(max(1, 4*p.depth), depthMax)
 	}
 	// A look-up may have to load an index, so a reader that is alone looks no further than it prefetches.
-	enough := p.depth + 1
+	enough, most := p.depth+1, plannedMax
 	if p.shares {
-		enough = lagMax + 4
+		if !p.driven {
+			most = pacedPlannedMax
+		}
+		enough = most - lookUpMin
 	}
-	if next := p.queue[len(p.queue)-1].row.End(); len(p.queue) < enough && next < end {
+	if len(p.queue) < enough {
 		sw.mu.Unlock()
-		_ = p.lookUp(ctx, next, end) // a failure shows when that slice is needed
+		p.extend(ctx, end, most)
 		sw.mu.Lock()
 	}
 	defer sw.mu.Unlock()

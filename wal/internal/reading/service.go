@@ -60,7 +60,7 @@ func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader,
 		sweep: &sweep{
 			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes,
-			objects: make(map[objectKey]*object),
+			objects: make(map[objectKey]*object), readers: make(map[*prefetcher]struct{}), counts: make(map[cohort]peerCount),
 		},
 	}
 }

@@ -23,7 +23,7 @@ func (st *stream) Plan(ctx context.Context, owner any, lsn fragment.LSN) readopt
 	st.leaveBase()
 	if p.seek(lsn); len(p.queue) == 0 {
 		uploaded := st.l.Uploaded()
-		if lsn >= uploaded || p.lookUp(ctx, lsn, uploaded) != nil {
+		if lsn >= uploaded || p.lookUp(ctx, lsn, uploaded, plannedMax) != nil {
 			return readopts.Next{Ready: true} // Next has the entries in memory, or reports why it has none
 		}
 	}

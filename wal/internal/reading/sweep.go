@@ -37,8 +37,9 @@ type sweep struct {
 
 	mu      sync.Mutex
 	objects map[objectKey]*object
-	ahead   int64 // bytes of slices that no reader needs yet, in memory or in flight
-	inUse   int64 // bytes of the other slices
+	readers map[*prefetcher]struct{} // those that have announced slices
+	ahead   int64                    // bytes of slices that no reader needs yet, in memory or in flight
+	inUse   int64                    // bytes of the other slices
 
 	blocked []*want // in the order of their arrival; some may be blocked no longer
 	polling bool
@@ -46,6 +47,7 @@ type sweep struct {
 	late    time.Duration // the real clock's lead
 	turn    time.Time     // when the want that had waited longest was last served
 	burst   burst
+	counts  map[cohort]peerCount // as of the last poll
 }
 
 type objectKey struct {
@@ -109,6 +111,7 @@ func (sw *sweep) add(w *want) (shared bool) {
 	}
 	w.object, o.wants, o.sorted = o, append(o.wants, w), false
 	o.live++
+	sw.readers[w.p] = struct{}{}
 	return shared
 }
 

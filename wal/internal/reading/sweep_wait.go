@@ -28,13 +28,14 @@ const (
 	// peersWithin is how close the starts of two readers must be for one to wait for the other.
 	peersWithin = 5 * time.Second
 
-	// A reader waits for peers for patience, plus patienceEach for each of them, because each one
-	// that it leaves behind may cost a request per object.
+	// A reader waits for peers for patience, plus patienceEach for each peer that is still reading.
+	// While many are, the wait costs the node no throughput, and a peer may only be waiting for its turn
+	// at the processor or the connection. Each one that is left behind may cost a request per object.
 	patience     = 100 * time.Millisecond
 	patienceEach = 5 * time.Millisecond
-	// stalledAfter ends that wait earlier if the peers read nothing, or if at most fewReaders wait.
-	stalledAfter = 250 * time.Millisecond
-	fewReaders   = 2
+	// If at most fewReaders wait, they go on by themselves after fewWaitMax.
+	fewReaders = 2
+	fewWaitMax = 250 * time.Millisecond
 
 	// smallBytes is the size up to which a request never waits for memory.
 	smallBytes = 64 << 10
@@ -52,11 +53,12 @@ type block struct {
 
 	// Set once the reader waits for its peers. They must then catch up by half, so that a slow peer
 	// cannot set the pace by making room for one slice at a time.
-	lagging    time.Time
-	far        bool      // the reason is a peer's distance, not the memory that the peers hold
-	goal, left int64     // of the peers' backlog
-	progressed time.Time // when left last fell
-	over       bool      // the reader has waited enough
+	lagging time.Time
+	far     bool      // the reason is a peer's distance, not the memory that the peers hold
+	goal    int64     // for the peers' backlog
+	spent   float64   // the share of its patience, which changes with the peers that are reading
+	checked time.Time // when spent was last raised
+	over    bool      // the reader has waited enough
 }
 
 func (w *want) unblock() {
@@ -70,6 +72,39 @@ func (w *want) unblock() {
 // time and have not been separated since, or the same front end drives them.
 func peers(a, b *prefetcher) bool {
 	return a.group == b.group && (a.driven || a.began.Sub(b.began).Abs() < peersWithin)
+}
+
+// peerCount says what the peers of a reader are doing, whatever objects they have announced. If
+// fragments are small, each holds only a few of the logs.
+type peerCount struct {
+	blocked int
+	reading int // neither blocked nor idle
+}
+
+// cohort is readers that have about the same peers.
+type cohort struct {
+	group any
+	began int64 // in seconds
+}
+
+// countPeers looks at all readers, so it does that only once for each cohort and poll.
+func (sw *sweep) countPeers(p *prefetcher, now time.Time) peerCount {
+	key := cohort{p.group, p.began.Unix()}
+	count, known := sw.counts[key]
+	if known {
+		return count
+	}
+	for other := range sw.readers {
+		switch {
+		case !peers(p, other):
+		case other.queue[0].blocked != nil:
+			count.blocked++
+		case other.queue[0].needed || now.Sub(other.used) <= idleAfter:
+			count.reading++
+		}
+	}
+	sw.counts[key] = count
+	return count
 }
 
 // now is the clock of all waits. It leaves out the time by which polls are late, so that readers do not
@@ -152,6 +187,7 @@ func (sw *sweep) poll() {
 		return
 	}
 	time.AfterFunc(pollEvery, sw.poll)
+	clear(sw.counts)
 
 	// The first want of each object stands for the others, as far as one request serves them.
 	var objects []*object
@@ -250,10 +286,7 @@ func (sw *sweep) awaitsPeers(w *want, r request) bool {
 		if room {
 			return false
 		}
-		b.lagging, b.far, b.goal, b.left, b.progressed = now, r.far, max(r.backlog/2, r.bytes), r.backlog, now
-	}
-	if r.backlog < b.left {
-		b.left, b.progressed = r.backlog, now
+		*b = block{since: b.since, lagging: now, checked: now, far: r.far, goal: max(r.backlog/2, r.bytes)}
 	}
 	var front, behind []*want
 	for _, x := range r.wants {
@@ -272,11 +305,13 @@ func (sw *sweep) awaitsPeers(w *want, r request) bool {
 	if room && (len(behind) == 0 || !b.far && r.backlog <= b.goal) {
 		return false
 	}
-	waited := now.Sub(b.lagging)
+	count := sw.countPeers(w.p, now)
+	b.spent += float64(now.Sub(b.checked)) / float64(patience+time.Duration(count.reading)*patienceEach)
+	b.checked = now
 	switch {
-	case waited >= stalledAfter && len(front) <= fewReaders:
+	case count.blocked <= fewReaders && now.Sub(b.lagging) >= fewWaitMax:
 		behind = front
-	case waited < patience+time.Duration(len(behind))*patienceEach && now.Sub(b.progressed) < stalledAfter:
+	case b.spent < 1:
 		return true
 	}
 	for _, x := range behind {
