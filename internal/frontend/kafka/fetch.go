@@ -151,7 +151,9 @@ func (f *fetching) collect(ctx context.Context) {
 	}
 }
 
-func (f *fetching) exhausted() bool { return f.bytes > 0 && f.room <= 0 || f.lacks > 0 }
+func (f *fetching) filled() bool { return f.bytes > 0 && f.room <= 0 }
+
+func (f *fetching) exhausted() bool { return f.filled() || f.lacks > 0 }
 
 // fail keeps the error back if the partition has records: the next request meets it again.
 func (f *fetching) fail(p *fetchPart, err error) {

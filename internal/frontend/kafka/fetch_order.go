@@ -17,25 +17,64 @@ const (
 	smallResponseWait  = 100 * time.Millisecond
 )
 
+// planEvery is how often all partitions are planned while those in memory fill every response. It
+// bounds how long those can hold up a partition that is not, and keeps the others' readers from seeming idle.
+const planEvery = 100 * time.Millisecond
+
 // behindPart is a partition that has records for the response, and its reader.
 type behindPart struct {
 	*fetchPart
 	reader *partitionReader
 }
 
-// read adds records of partitions that are behind their tails. It opens all their streams before it
-// reads from any, so that one request to the bucket serves all partitions that an object holds.
+// read adds records of partitions that are behind their tails. A response has room for only a few of
+// a thousand partitions, so planning them all each time would cost more than the records do.
 func (f *fetching) read(ctx context.Context, parts []*fetchPart) {
-	readers := &f.r.conn.fetches.readers
+	parts = slices.DeleteFunc(parts, func(p *fetchPart) bool { return p.replica != 0 })
+	conn := &f.r.conn.fetches
+	if time.Since(conn.planned) < planEvery {
+		f.readReady(ctx, parts)
+		if f.filled() {
+			return
+		}
+		f.lacks = 0 // serve waits for the memory
+	}
+	onlyPlanned := f.bytes == 0 // otherwise serve does not look for a partition that is held up
+	f.readAll(ctx, parts)
+	conn.planned = time.Time{}
+	if onlyPlanned && f.filled() {
+		conn.planned = time.Now()
+	}
+}
+
+// readReady adds the records that are in memory, and looks at no partition once the response is full.
+func (f *fetching) readReady(ctx context.Context, parts []*fetchPart) {
+	for _, p := range parts {
+		if f.exhausted() {
+			return
+		}
+		reader := f.takeReader(p)
+		if reader.kept && reader.plan(ctx) {
+			f.drain(ctx, p, reader)
+		}
+		f.r.conn.fetches.readers.keep(reader)
+	}
+}
+
+func (f *fetching) takeReader(p *fetchPart) *partitionReader {
+	reader := f.r.conn.fetches.readers.take(f.s, p.log, p.next, p.bounds.First, f.session.committed)
+	if p.bounds.Followed && p.journaled() {
+		reader.end = p.bounds.Tail // the rest would come from the leader's zone
+	}
+	return reader
+}
+
+// readAll opens the streams of all partitions before it reads from any, so that one request to the
+// bucket serves all partitions that an object holds.
+func (f *fetching) readAll(ctx context.Context, parts []*fetchPart) {
 	var kept, unkept []behindPart
 	for _, p := range parts {
-		if p.replica != 0 {
-			continue
-		}
-		b := behindPart{p, readers.take(f.s, p.log, p.next, p.bounds.First, f.session.committed)}
-		if p.bounds.Followed && p.journaled() {
-			b.reader.end = p.bounds.Tail // the rest would come from the leader's zone
-		}
+		b := behindPart{p, f.takeReader(p)}
 		if b.reader.reserve() {
 			kept = append(kept, b)
 		} else {
@@ -62,7 +101,7 @@ func (f *fetching) serve(ctx context.Context, parts []behindPart, least int) (re
 		}
 	}()
 	began := time.Now()
-	for first := true; !f.exhausted(); first = false {
+	for first := f.bytes == 0; !f.exhausted(); first = false {
 		ready, cold, readyFrom := planAll(ctx, parts)
 		if remain = len(cold) > 0; remain && least > 0 {
 			slices.SortStableFunc(cold, func(a, b behindPart) int { return cmp.Compare(a.reader.slice.From, b.reader.slice.From) })

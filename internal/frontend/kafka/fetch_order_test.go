@@ -137,3 +137,28 @@ func TestNewRecordsDoNotStarveOldOnes(t *testing.T) {
 		require.Equal(t, [][]string{{"new"}, {old}}, [][]string{valuesOf(t, parts[0]), valuesOf(t, parts[1])})
 	})
 }
+
+// While records in memory fill each response, the other partitions are looked at only from time to time.
+func TestFullResponsesDelayOldRecordsBriefly(t *testing.T) {
+	configure := func(c *node.Config) { c.Log.CacheBytes, c.Log.PrefetchNodeBytes = 100<<10, 64<<10 }
+	onOneNode(t, 2, configure, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
+		old := strings.Repeat("x", 200<<10)
+		produce(t, conn, 1, batchOf(old))
+		for _, value := range []string{"a", "b", "c"} {
+			produce(t, conn, 0, batchOf(value))
+		}
+		fetchOne := func(offsets ...int64) (values []string) {
+			req := kafkatest.FetchRequest("t", 0, offsets...)
+			req.MaxBytes = 1
+			for _, p := range kafkatest.Ask[*kmsg.FetchResponse](conn, req).Topics[0].Partitions {
+				values = append(values, valuesOf(t, p)...)
+			}
+			return values
+		}
+		require.Equal(t, []string{"a"}, fetchOne(0))
+		require.Equal(t, []string{"b"}, fetchOne(1, 0))
+		time.Sleep(100 * time.Millisecond)
+		require.Equal(t, []string{old}, fetchOne(2, 0))
+		require.Equal(t, []string{"c"}, fetchOne(2, 1))
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"math"
 	"math/rand/v2"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,6 +37,9 @@ type connFetches struct {
 	watcher   topics.Watcher // nil: none yet
 	readers   keptReaders
 	redirects redirects
+
+	// planned is when a request last planned all its partitions, if it and those since have filled their responses.
+	planned time.Time
 }
 
 // fetchSession is the partitions that a client fetches. A request without a session has one with id 0.
