@@ -158,6 +158,11 @@ func goReplay(d *daemon, logs, bytes int) func(*daemon) int {
 	each := bytes / len(replayEntry) / logs
 	_, writers := createLogs(d, logs)
 	appendInTurns(d.b, writers, each)
+	return readLogs(logs, each)
+}
+
+// readLogs returns a read of all logs of createLogs at once, which have so many entries each.
+func readLogs(logs, each int) func(*daemon) int {
 	return func(d *daemon) int {
 		g, ctx := errgroup.WithContext(d.b.Context())
 		for i := range logs {
@@ -221,6 +226,36 @@ func BenchmarkReplay(b *testing.B) {
 			}
 		}
 	}
+}
+
+// BenchmarkReplaySmallFragments reads logs whose writers waited for each entry, so that a fragment holds only some of the logs.
+func BenchmarkReplaySmallFragments(b *testing.B) {
+	const logs, each = 1000, 100
+	start := limitedNode(b, "WPD_BINARY")
+	d, stop := start(0)
+	require.NoError(b, d.native.SetGCPaused(b.Context(), true))
+	_, writers := createLogs(d.daemon, logs)
+	var g errgroup.Group
+	for _, w := range writers {
+		g.Go(func() error {
+			for range each {
+				if _, err := w.Append(b.Context(), replayEntry); err != nil {
+					return err
+				}
+			}
+			return w.Close()
+		})
+	}
+	require.NoError(b, g.Wait())
+	creates := d.metric(`wpd_blobstore_requests_total\{op="create"[^}]*\}`)
+	stop()
+	b.Run("written", func(b *testing.B) {
+		d, stop := start(0)
+		defer stop()
+		d.b = b
+		measureReplay(d, readLogs(logs, each))
+		b.ReportMetric(creates/(float64(logs*each*len(replayEntry))/1e6), "objects/MB")
+	})
 }
 
 func compact(b *testing.B, start restartable) {
