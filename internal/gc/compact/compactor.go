@@ -102,8 +102,9 @@ func (c *Compactor) Chain(ctx context.Context, e fragment.Epoch, eager bool) (St
 	}
 	p := &pass{
 		Compactor: c, epoch: e, end: before.end, eager: eager,
-		wasFutile: last.futile, futile: make(map[fragment.ObjectID]uint64), noted: make(map[stayKey]noted),
+		wasFutile: last.futile, futile: make(map[fragment.ObjectID]uint64),
 	}
+	p.resume(last)
 	// New cuts first: the second round then joins their results with their neighbours.
 	err := p.round(ctx, false)
 	if err == nil {
@@ -154,6 +155,19 @@ type pass struct {
 	stopped           bool // by a pause, or because the chain was retired
 	stats             Stats
 	skipped           []error
+
+	// These are about compacted cuts, by the keys of their indexes.
+	wasSettled map[string]settled // of the last visit, without those that the pass has read
+	settled    map[string]settled // for the next visit
+	changes    map[stayKey]change // whose rows the pass has not read to the end yet
+	opened     openedCut          // the last that was read, until a run takes it
+}
+
+// openedCut is the index of a cut, with what is needed of it.
+type openedCut struct {
+	cut   segment.Cut
+	index cutIndex
+	needs []need
 }
 
 // round goes once over the cuts that are compacted already, or over the others.
@@ -170,8 +184,15 @@ func (p *pass) round(ctx context.Context, compacted bool) error {
 		}
 		more := false
 		if p.isDue(r) {
+			jobs := p.stats.Jobs
 			if more, err = p.compact(ctx, r); err != nil {
 				return err
+			}
+			if r.waits {
+				p.returnAt(time.Now().Add(waitRecheck))
+			}
+			if unchanged := p.stats.Jobs == jobs; compacted && unchanged && !more {
+				p.settle(r)
 			}
 		}
 		if next = r.to; more && compacted {
@@ -182,6 +203,7 @@ func (p *pass) round(ctx context.Context, compacted bool) error {
 }
 
 // gather loads the next run of adjacent cuts of one kind, from object next on; nil if there is none.
+// It passes over the cuts that are still settled.
 func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compacted bool) (r *run, err error) {
 	all := chain.Compactable()
 	cuts := chainmeta.Cuts(all)
@@ -195,10 +217,17 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 			}
 			continue
 		}
-		if err := p.wait(ctx, int(cut.Index.Size)); err != nil {
-			return nil, err
+		id := segment.Chain{Cluster: cluster, Epoch: chain.Epoch, Window: uint64(chain.Window)}
+		if was, ok := p.stillSettled(cut); ok {
+			if r != nil && !joins(r.rows, was.rows) {
+				break
+			}
+			if r == nil && !p.nextConcerns(ctx, id, cuts, i, was) {
+				p.keepSettled(cut, was)
+				continue
+			}
 		}
-		x, err := readIndex(ctx, p.cfg.Store, segment.Chain{Cluster: cluster, Epoch: chain.Epoch, Window: uint64(chain.Window)}, cuts[:i+1])
+		o, err := p.open(ctx, id, cuts[:i+1])
 		switch {
 		case errs.Damaged(err) && r != nil:
 			r.full = true
@@ -214,13 +243,31 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 		case r == nil:
 			r = newRun(cluster, chain, cut)
 		}
-		needs := needsOf(p.cfg.Meta.View, x.Index)
-		p.note(x.Index, needs)
-		if !r.add(cut, x, needs) {
+		if !r.add(cut, o.index, o.needs) {
 			break
 		}
+		p.opened = openedCut{} // its rows now belong to the run
 	}
 	return r, nil
+}
+
+// open reads the index of the last of cuts. Errors: those of readIndex.
+func (p *pass) open(ctx context.Context, id segment.Chain, cuts []segment.Cut) (openedCut, error) {
+	cut := cuts[len(cuts)-1]
+	if p.opened.cut == cut {
+		return p.opened, nil
+	}
+	delete(p.wasSettled, cut.Index.Key)
+	if err := p.wait(ctx, int(cut.Index.Size)); err != nil {
+		return openedCut{}, err
+	}
+	x, err := readIndex(ctx, p.cfg.Store, id, cuts)
+	if err != nil {
+		return openedCut{}, err
+	}
+	p.opened = openedCut{cut, x, needsOf(p.cfg.Meta.View, x.Index)}
+	p.note(p.opened)
+	return p.opened, nil
 }
 
 // overtaken returns a *fsm.CompactionError if the chain was compacted or retired since it

@@ -83,10 +83,10 @@ func (j *job) choose(budget int64) (dropped, left bool) {
 			dropped = true
 		case keep:
 			if o.dates { // that ends with time, not with a change of the metadata
-				j.returnAt(time.Now().Add(waitRecheck))
+				j.run.waits = true
 			}
 		case wait:
-			j.returnAt(time.Now().Add(waitRecheck))
+			j.run.waits = true
 		case copySmall, copySparse:
 			switch {
 			case j.isFutile(o), j.limited && o.live*10 >= o.bytes*9:

@@ -16,7 +16,26 @@ const (
 	runRowsMax = 1 << 16
 	// runBytesMax ends a run of new cuts.
 	runBytesMax = 1 << 30
+	// smallRunRows is up to how many rows a compacted run is rewritten for any cut that follows it.
+	smallRunRows = 512
 )
+
+// joins reports whether compacted cuts with so many live rows are merged with the cut that follows them.
+// A large index waits for one of half its size, so that a few new rows do not rewrite many old ones.
+func joins(rows, following int) bool {
+	return rows+following <= runRowsMax && (rows <= smallRunRows || 2*following >= rows)
+}
+
+// rowCount returns how many rows an index adds to a run.
+func rowCount(x cutIndex, needs []need) (rows int) {
+	for i, l := range x.Logs {
+		if x.Compacted {
+			l.Rows = needs[i].liveRows(l.Rows)
+		}
+		rows += len(l.Rows)
+	}
+	return rows
+}
 
 // run is the input of one job: adjacent cuts of a chain, without the rows that are dead.
 type run struct {
@@ -24,8 +43,10 @@ type run struct {
 	chain     *fsm.Chain
 	from, to  uint64
 	cuts      int
-	compacted bool // the cuts are; otherwise none is
-	full      bool // no later cut will join it
+	compacted bool   // the cuts are; otherwise none is
+	full      bool   // no later cut will join it
+	waits     bool   // time alone may make work of it
+	firstKey  string // of its first cut's index
 
 	stays   map[stayKey]*stay
 	objects map[fragment.ObjectID]*object
@@ -67,21 +88,20 @@ type object struct {
 func newRun(cluster fragment.ClusterID, chain *fsm.Chain, first segment.Cut) *run {
 	return &run{
 		cluster: cluster, chain: chain, from: first.From, to: first.From, compacted: first.Compacted(), oldest: math.MaxInt64,
-		stays: make(map[stayKey]*stay), objects: make(map[fragment.ObjectID]*object),
+		firstKey: first.Index.Key,
+		stays:    make(map[stayKey]*stay), objects: make(map[fragment.ObjectID]*object),
 	}
 }
 
 // add takes in the next cut, whose index is x. It reports false, and marks the run as full,
 // if the cut does not fit.
 func (r *run) add(cut segment.Cut, x cutIndex, needs []need) bool {
-	rows := 0
-	for i, l := range x.Logs {
-		if x.Compacted {
-			l.Rows = needs[i].liveRows(l.Rows)
-		}
-		rows += len(l.Rows)
+	rows := rowCount(x, needs)
+	fits := r.rows+rows <= runRowsMax && r.bytes < runBytesMax
+	if r.compacted {
+		fits = joins(r.rows, rows)
 	}
-	if r.cuts > 0 && (r.rows+rows > runRowsMax || !r.compacted && r.bytes >= runBytesMax) {
+	if r.cuts > 0 && !fits {
 		r.full = true
 		return false
 	}

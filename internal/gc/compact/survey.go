@@ -110,9 +110,10 @@ type chainSurvey struct {
 	slices  map[fragment.ObjectID][]Slice // of the run
 	rows    int                           // in slices
 
-	fresh  []segment.Run // the ranges of the runs of new cuts
-	copied uint64        // from those runs
-	parts  map[indexstore.PartID]partFate
+	fresh     []segment.Run // the ranges of the runs of new cuts
+	copied    uint64        // from those runs
+	freshRows int           // about how many rows they have once they are compacted
+	parts     map[indexstore.PartID]partFate
 }
 
 // uncut surveys the fragments behind the last cut of an unsealed chain, up to the first hole.
@@ -269,12 +270,13 @@ func (c *chainSurvey) flush() error {
 	}
 	c.run, c.indexes, c.rows = nil, nil, 0
 	p := newPolicy(c.State, r, true)
-	joined := r.compacted && slices.ContainsFunc(c.fresh, func(f segment.Run) bool { return f.From == r.to })
+	joined := r.compacted && slices.ContainsFunc(c.fresh, func(f segment.Run) bool { return f.From == r.to }) && joins(r.rows, c.freshRows)
 	if joined && c.copied > 0 && c.copied < packBytesMin {
 		p.smallPacks++
 	}
 	if !r.compacted {
 		c.fresh = append(c.fresh, segment.Run{From: r.from, To: r.to})
+		c.freshRows += len(r.stays)
 		for n := r.from; n < r.to; n++ {
 			r.object(fragment.ObjectID{N: n}) // those without slices are in no index
 		}
