@@ -43,9 +43,9 @@ func (s *Service) checkpoint(ctx context.Context) error {
 // Checkpoint writes a checkpoint outside of any cycle. It needs only the Meta and the Store of c.
 func Checkpoint(ctx context.Context, c Config) error { return (&Service{cfg: c}).checkpoint(ctx) }
 
-// collect writes a checkpoint, and deletes what is dead in the collection point: in all chains,
-// or in those that have changed.
-func (s *Service) collect(ctx context.Context, r *Report, all bool) error {
+// collect writes a checkpoint, and deletes what is dead in the collection point. For eager, see
+// collect.Collector.Sweep.
+func (s *Service) collect(ctx context.Context, r *Report, eager bool) error {
 	if err := s.checkpoint(ctx); err != nil {
 		return err
 	}
@@ -56,7 +56,8 @@ func (s *Service) collect(ctx context.Context, r *Report, all bool) error {
 	var swept uint64
 	var deleted collect.Result
 	if point != nil {
-		deleted, err = s.collector.Sweep(ctx, s.cfg.Store, point, all, s.admitDelete)
+		s.resume(ctx, point)
+		deleted, err = s.collector.Sweep(ctx, s.cfg.Store, point, eager, s.admitDelete)
 		s.metrics.deleted(deleted)
 		r.Deleted.Objects, r.Deleted.Bytes = r.Deleted.Objects+deleted.Objects, r.Deleted.Bytes+deleted.Bytes
 		if err == nil {
@@ -110,6 +111,26 @@ func (s *Service) collectionPoint(ctx context.Context) (*fsm.State, error) {
 		return nil, fmt.Errorf("%s belongs to cluster %s, not to %s: nothing is deleted", id.Key(), other, mine.ID)
 	}
 	return point, nil
+}
+
+// resume lets the collector begin where another node or an earlier process has ended, if the checkpoint
+// of that sweep is still there. On a full disk strays count too, so the collector lists everything.
+func (s *Service) resume(ctx context.Context, point *fsm.State) {
+	swept := checkpoint.ID{Incarnation: point.Cluster().Incarnation, Index: s.collection().Point}
+	switch {
+	case s.Full() != nil:
+		s.collector.SearchAll()
+	case swept.Index == 0 || swept.Compare(s.collector.Point()) <= 0:
+	case swept.Index >= point.AppliedIndex():
+		s.collector.Resume(point)
+	default:
+		state, err := checkpoint.Read(ctx, s.cfg.Store, swept)
+		if err != nil {
+			s.cfg.Logger.Debug("the point of the last collection cannot be read, so this one lists more", "err", err)
+			return
+		}
+		s.collector.Resume(state)
+	}
 }
 
 func (s *Service) admitDelete(ctx context.Context) error {

@@ -210,3 +210,29 @@ func TestRepeatedSweeps(t *testing.T) {
 		require.Subset(t, w.Mem.Keys(""), []string{gap, late})
 	})
 }
+
+// A search for strays stops between two chains, and the next sweeps go on with it.
+func TestSearchGoesOn(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		defer collect.SetSearchKeys(1)()
+		w := chaintest.New(t)
+		w.Fragments(6, 100, w.Log(fsm.LogConfig{}))
+		w.Seal()
+		compactAll(t, w)
+		var c collect.Collector
+		again := func() uint64 {
+			r, err := c.Sweep(t.Context(), w.Store, state(t, w), false, func(context.Context) error { return nil })
+			require.NoError(t, err)
+			return r.Objects
+		}
+		require.EqualValues(t, 6, again())
+		put(w, fragment.KindFragment, 2)
+		w.Mem.Put(fragment.PackKey(epoch, fragment.Job{Incarnation: 1, Index: 1}, 1), []byte("of an abandoned job"))
+		time.Sleep(24 * time.Hour)
+		require.Equal(t, []uint64{1, 0, 1}, []uint64{again(), again(), again()}, "chains, indexes, packs")
+
+		put(w, fragment.KindFragment, 2)
+		require.Zero(t, again(), "the search has ended")
+		w.RequireWhole()
+	})
+}

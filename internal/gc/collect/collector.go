@@ -2,72 +2,121 @@ package collect
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
 
 const (
-	// listAllEvery is after how long a sweep lists the chains that have not changed. Only a paused
-	// writer or compactor can have left something there.
-	listAllEvery = 24 * time.Hour
+	// searchEvery is the pause between two searches for strays: dead objects that no change of the
+	// metadata points to. Only a paused writer or a compactor that has failed leaves those.
+	searchEvery = 24 * time.Hour
 	// pageKeys is how many keys one request of a listing returns on most stores.
 	pageKeys = 1000
+	// cachedMax bounds the ids in an indexCache. That is enough for a bucket that is searched often.
+	cachedMax = 1 << 15
 )
+
+// searchKeys is after how many keys a search stops at the next chain, until the next sweep. Only tests change it.
+var searchKeys = 1 << 20
 
 // Collector sweeps one bucket repeatedly, and remembers enough that a sweep's requests follow what
 // has changed. What it remembers never condemns a fragment or a pack: each such deletion rests on reads of
 // the same sweep. The zero value is ready. One sweep may run at a time.
 type Collector struct {
-	needed map[fsm.Ref][]fragment.ObjectID // by compacted index: the objects that it keeps
-	parts  map[fsm.Ref][]indexstore.PartID // by any index
-	gaps   sync.Map                        // keys of gaps and seals that a state showed to be dead
+	cache indexCache
+	gaps  sync.Map // keys of gaps and seals that a state showed to be dead
 
-	swept     map[fragment.Epoch]chainMark // at the last sweep without errors
-	listedAll time.Time                    // when one of those last listed all chains
-	keys      int                          // that it listed
+	point checkpoint.ID                // the last state whose garbage was all deleted
+	swept map[fragment.Epoch]chainMark // in that state; nil: there is none
+
+	search   search    // the one under way
+	searched time.Time // when the last one ended
+	kept     int       // how many objects it left
 }
 
-// chainMark changes with every command that makes objects of a chain dead.
-type chainMark struct {
-	state      fsm.ChainState
-	retired    bool
-	compaction fsm.Compaction
+// search is how far a listing of the whole bucket has come.
+type search struct {
+	after string // the last key that was judged; "": it has not begun
+	kept  int
 }
 
-func markOf(c *fsm.Chain) chainMark { return chainMark{c.State, c.Retired, c.Compaction} }
+// Point returns the last state whose garbage the collector knows to be deleted; zero if there is none.
+func (c *Collector) Point() checkpoint.ID { return c.point }
 
-// changed returns the chains that a sweep must list. all is true if it should list every chain
-// instead, because that is due or takes no more requests.
-func (c *Collector) changed(s *fsm.State) (epochs []fragment.Epoch, all bool) {
-	for x := range s.Chains() {
-		if mark, ok := c.swept[x.Epoch]; !ok || mark != markOf(x) {
-			epochs = append(epochs, x.Epoch)
-		}
-	}
-	const listings = 3 // fragments, indexes and packs
-	return epochs, time.Since(c.listedAll) >= listAllEvery || listings*len(epochs) >= listings+c.keys/pageKeys
-}
-
-// done records a sweep that has deleted all that it found.
-func (c *Collector) done(f *finder) {
+// Resume tells the collector that the garbage of s is deleted. If that is wrong, it stays until a search finds it.
+func (c *Collector) Resume(s *fsm.State) {
+	c.point = checkpoint.Of(s)
 	c.swept = make(map[fragment.Epoch]chainMark)
-	named := make(map[fsm.Ref]bool)
-	for x := range f.state.Chains() {
+	var named indexCache
+	for x := range s.Chains() {
 		c.swept[x.Epoch] = markOf(x)
 		for _, ref := range indexesOf(x) {
-			named[ref] = true
+			if ids, ok := c.cache.needed[ref]; ok {
+				named.putNeeded(ref, ids)
+			}
+			if ids, ok := c.cache.parts[ref]; ok {
+				named.putParts(ref, ids)
+			}
 		}
 	}
-	maps.DeleteFunc(c.needed, func(ref fsm.Ref, _ []fragment.ObjectID) bool { return !named[ref] })
-	maps.DeleteFunc(c.parts, func(ref fsm.Ref, _ []indexstore.PartID) bool { return !named[ref] })
-	if f.all {
-		c.listedAll, c.keys = time.Now(), f.keys
+	c.cache = named
+}
+
+// SearchAll makes the next sweep list the whole bucket.
+func (c *Collector) SearchAll() {
+	c.swept = nil
+}
+
+// searchDue reports whether a sweep looks for strays. An eager one does whenever that takes few requests.
+func (c *Collector) searchDue(eager bool) bool {
+	return c.search.after != "" || time.Since(c.searched) >= searchEvery || eager && c.kept < pageKeys
+}
+
+// advance records how far a search has come without errors.
+func (c *Collector) advance(s search) {
+	c.search = s
+	if s.after == "" {
+		c.searched, c.kept = time.Now(), s.kept
+		c.search = search{}
+	}
+}
+
+// indexCache remembers what some indexes name, up to cachedMax ids.
+type indexCache struct {
+	needed map[fsm.Ref][]fragment.ObjectID // by compacted index: the objects that it keeps
+	parts  map[fsm.Ref][]indexstore.PartID // by any index
+	ids    int
+}
+
+// admit reports whether an entry with so many ids fits, and counts it then.
+func (c *indexCache) admit(ids int) bool {
+	const entryCost = 4 // of the key, in ids
+	if c.ids+entryCost+ids > cachedMax {
+		return false
+	}
+	if c.needed == nil {
+		c.needed = make(map[fsm.Ref][]fragment.ObjectID)
+		c.parts = make(map[fsm.Ref][]indexstore.PartID)
+	}
+	c.ids += entryCost + ids
+	return true
+}
+
+func (c *indexCache) putNeeded(ref fsm.Ref, ids []fragment.ObjectID) {
+	if _, known := c.needed[ref]; !known && c.admit(len(ids)) {
+		c.needed[ref] = ids
+	}
+}
+
+func (c *indexCache) putParts(ref fsm.Ref, ids []indexstore.PartID) {
+	if _, known := c.parts[ref]; !known && c.admit(len(ids)) {
+		c.parts[ref] = ids
 	}
 }
 

@@ -1,8 +1,8 @@
 // Package collect finds and deletes the objects that a state of the metadata shows to be dead.
 //
 // What is dead in one state is dead in every later one, so a collector may be slow, may be
-// repeated, and may run beside others. It finds objects by listing the bucket, which also
-// finds those that a paused writer has created again. Openings, gaps and seals are never
+// repeated, and may run beside others. It finds objects by listing the ranges that have changed
+// and, slowly, the whole bucket, where a paused writer may have created some again. Openings, gaps and seals are never
 // deleted: they are what stops such a writer. Chains that the state does not know are not touched.
 package collect
 
@@ -10,7 +10,10 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
+	"path"
 	"sort"
+	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -51,72 +54,138 @@ const unreadIndexesMax = 8
 // Garbage yields the objects that are dead in s, which nothing else may use meanwhile. It
 // changes nothing. After an *IndexError it goes on; any other error ends it.
 func Garbage(ctx context.Context, store segment.Store, s *fsm.State) iter.Seq2[Object, error] {
-	return (&finder{Collector: new(Collector), store: store, state: s, all: true}).garbage(ctx)
+	f := new(Collector).finder(store, s)
+	return f.garbage(ctx, f.searchFrom(&search{}, math.MaxInt), f.checkpoints())
 }
 
 // finder judges keys in the order of a listing. Each of its judges returns "" for an object
 // that stays, which includes every key that it cannot parse.
 type finder struct {
 	*Collector
-	store  segment.Store
-	state  *fsm.State
-	all    bool             // it lists all chains,
-	epochs []fragment.Epoch // or else these
+	store segment.Store
+	state *fsm.State
 
-	keys   int              // listed so far
-	read   map[fsm.Ref]bool // the indexes that this finder has read itself
+	read   map[fsm.Ref]bool // the indexes in the cache that this finder has read itself
 	unread int              // failed reads of indexes since the last that worked
 
-	loaded scope                      // what kept is about
-	kept   map[fragment.ObjectID]bool // nil: an index is lost, so all is kept
-	fresh  bool                       // kept comes from indexes in read
+	loaded scope     // what kept is about
+	kept   objectSet // nil: an index is lost, so all is kept
+	fresh  bool      // kept comes from indexes that this finder has read
 
-	partsOf    fragment.Epoch             // the chain that namedParts is about
-	namedParts map[indexstore.PartID]bool // nil: a root is lost, so all are kept
+	parts chainParts
 }
 
+func (c *Collector) finder(store segment.Store, s *fsm.State) *finder {
+	return &finder{Collector: c, store: store, state: s, read: make(map[fsm.Ref]bool)}
+}
+
+// listing is some keys, and the judge of those.
 type listing struct {
-	prefix string
-	judge  func(ctx context.Context, key string) (Reason, error)
+	keys  iter.Seq2[string, error]
+	judge func(ctx context.Context, key string) (Reason, error)
 }
 
-func (f *finder) listings() (all []listing) {
-	if f.all {
-		all = []listing{{fragment.ChainsPrefix(), f.chainObject}, {"index/", f.index}, {fragment.PacksPrefix(), f.pack}}
-	} else {
-		for _, e := range f.epochs {
-			all = append(all, listing{fragment.ChainPrefix(e), f.chainObject}, listing{fragment.IndexPrefix(e), f.index}, listing{fragment.PackPrefix(e), f.pack})
-		}
-	}
-	for _, prefix := range []string{checkpoint.InterimPrefix, checkpoint.Prefix, checkpoint.PartsPrefix} {
-		all = append(all, listing{prefix, f.checkpoint})
-	}
-	return all
-}
+// plan yields listings. Each is used up before the next is made.
+type plan func(ctx context.Context, yield func(listing) bool)
 
-func (f *finder) garbage(ctx context.Context) iter.Seq2[Object, error] {
-	f.read = make(map[fsm.Ref]bool)
-	if f.needed == nil {
-		f.needed = make(map[fsm.Ref][]fragment.ObjectID)
-		f.parts = make(map[fsm.Ref][]indexstore.PartID)
-	}
-	return func(yield func(Object, error) bool) {
-		for _, l := range f.listings() {
-			for key, err := range f.store.List(ctx, l.prefix, "") {
-				f.keys++
-				var why Reason
-				if _, gap := f.gaps.Load(key); err == nil && !gap {
-					why, err = l.judge(ctx, key)
-				}
-				if err == nil && why == "" {
-					continue
-				}
-				if !yield(Object{Key: key, Reason: why}, err) || err != nil && !errs.Has[*IndexError](err) {
-					return
-				}
+// checkpoints is the plan for the old checkpoints.
+func (f *finder) checkpoints() plan {
+	return func(ctx context.Context, yield func(listing) bool) {
+		for _, prefix := range []string{checkpoint.InterimPrefix, checkpoint.Prefix, checkpoint.PartsPrefix} {
+			if !yield(listing{f.store.List(ctx, prefix, ""), f.checkpoint}) {
+				return
 			}
 		}
 	}
+}
+
+// searchFrom is the plan for all chains. It moves s on, and stops between two chains after most keys.
+func (f *finder) searchFrom(s *search, most int) plan {
+	return func(ctx context.Context, yield func(listing) bool) {
+		listed, stopped := 0, false
+		keys := func(prefix string) iter.Seq2[string, error] {
+			return func(yield func(string, error) bool) {
+				after := ""
+				if strings.HasPrefix(s.after, prefix) {
+					after = s.after
+				}
+				for key, err := range f.store.List(ctx, prefix, after) {
+					if err == nil && listed >= most && path.Dir(key) != path.Dir(s.after) {
+						stopped = true
+						return
+					}
+					listed++
+					s.after = key
+					s.kept++
+					if !yield(key, err) {
+						return
+					}
+				}
+			}
+		}
+		for _, dir := range []struct { // in the order of their keys
+			prefix string
+			judge  func(context.Context, string) (Reason, error)
+		}{{fragment.ChainsPrefix(), f.chainObject}, {"index/", f.index}, {fragment.PacksPrefix(), f.pack}} {
+			if done := s.after > dir.prefix && !strings.HasPrefix(s.after, dir.prefix); done {
+				continue
+			}
+			judge := func(ctx context.Context, key string) (Reason, error) {
+				why, err := dir.judge(ctx, key)
+				if why != "" {
+					s.kept--
+				}
+				return why, err
+			}
+			if !yield(listing{keys(dir.prefix), judge}) || stopped {
+				return
+			}
+		}
+		s.after = ""
+	}
+}
+
+func (f *finder) garbage(ctx context.Context, plans ...plan) iter.Seq2[Object, error] {
+	return func(yield func(Object, error) bool) {
+		goOn := true
+		for _, p := range plans {
+			p(ctx, func(l listing) bool {
+				goOn = f.judgeAll(ctx, l, yield)
+				return goOn
+			})
+			if !goOn {
+				return
+			}
+		}
+	}
+}
+
+// judgeAll yields the dead objects of a listing, and reports whether the next may follow.
+func (f *finder) judgeAll(ctx context.Context, l listing, yield func(Object, error) bool) bool {
+	for key, err := range l.keys {
+		var why Reason
+		if _, gap := f.gaps.Load(key); err == nil && !gap {
+			why, err = l.judge(ctx, key)
+		}
+		if err == nil && why == "" {
+			continue
+		}
+		if !yield(Object{Key: key, Reason: why}, err) || err != nil && !errs.Has[*IndexError](err) {
+			return false
+		}
+	}
+	return true
+}
+
+// objectSet is a bitmap. The objects of a cut have runs of numbers, so each takes about a byte or less.
+type objectSet map[fragment.ObjectID]uint64
+
+func (s objectSet) add(id fragment.ObjectID) {
+	s[fragment.ObjectID{Job: id.Job, N: id.N / 64}] |= 1 << (id.N % 64)
+}
+
+func (s objectSet) has(id fragment.ObjectID) bool {
+	return s[fragment.ObjectID{Job: id.Job, N: id.N / 64}]&(1<<(id.N%64)) != 0
 }
 
 // scope is the fragments of the cut that begins at from or, if from is 0, the packs of a chain.
@@ -176,6 +245,11 @@ func (f *finder) index(ctx context.Context, key string) (Reason, error) {
 
 // pack judges a pack or a compacted index. Only a job that has ended leaves garbage.
 func (f *finder) pack(ctx context.Context, key string) (Reason, error) {
+	return f.packOf(ctx, key, func(c *fsm.Chain) []fsm.Cut { return c.Cuts })
+}
+
+// packOf is pack, if only some cuts of a chain can need the object.
+func (f *finder) packOf(ctx context.Context, key string, cuts func(*fsm.Chain) []fsm.Cut) (Reason, error) {
 	e, id, err := fragment.ParsePackKey(key)
 	c, known := f.state.Chain(e)
 	switch {
@@ -184,7 +258,7 @@ func (f *finder) pack(ctx context.Context, key string) (Reason, error) {
 	case c.Retired:
 		return Retired, nil
 	}
-	if kept, err := f.keeps(ctx, scope{epoch: e}, c.Cuts, id); kept {
+	if kept, err := f.keeps(ctx, scope{epoch: e}, cuts(c), id); kept {
 		return "", err
 	}
 	return Unreferenced, nil
@@ -208,45 +282,48 @@ func (f *finder) keeps(ctx context.Context, s scope, cuts []fsm.Cut, id fragment
 			return true, err
 		}
 	}
-	if f.kept != nil && !f.kept[id] && !f.fresh {
+	if f.kept != nil && !f.kept.has(id) && !f.fresh {
 		if err := f.load(ctx, cuts, true); err != nil {
 			return true, err
 		}
 	}
-	return f.kept == nil || f.kept[id], nil
+	return f.kept == nil || f.kept.has(id), nil
 }
 
 // load sets kept. With fresh, it does not rely on what earlier sweeps have read.
 func (f *finder) load(ctx context.Context, cuts []fsm.Cut, fresh bool) error {
-	kept := make(map[fragment.ObjectID]bool)
+	kept := make(objectSet)
 	f.kept, f.fresh = nil, true
 	for _, c := range cuts {
 		if !c.Compacted() {
 			continue // it has no packs
 		}
-		if _, known := f.needed[c.Index]; !known || fresh && !f.read[c.Index] {
-			if err := f.readIndex(ctx, c); err != nil {
+		ids, cached := f.cache.needed[c.Index]
+		if cached && (!fresh || f.read[c.Index]) {
+			f.fresh = f.fresh && f.read[c.Index]
+		} else {
+			var err error
+			if ids, err = f.readIndex(ctx, c); err != nil {
 				return err
 			}
 		}
-		f.fresh = f.fresh && f.read[c.Index]
-		for _, id := range f.needed[c.Index] {
-			kept[id] = true
+		for _, id := range ids {
+			kept.add(id)
 		}
 	}
 	f.kept = kept
 	return nil
 }
 
-// readIndex learns which objects a compacted cut needs.
-func (f *finder) readIndex(ctx context.Context, c fsm.Cut) error {
+// readIndex returns the objects that a compacted cut needs.
+func (f *finder) readIndex(ctx context.Context, c fsm.Cut) ([]fragment.ObjectID, error) {
 	e, index, err := fragment.ParsePackKey(c.Index.Key)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	x, root, err := indexstore.ReadRows(ctx, f.store, indexstore.Ref(c.Index))
 	if err != nil {
-		return f.unreadIndex(ctx, err, fmt.Sprintf("objects [%d, %d) of chain %d", c.From, c.To, uint64(e)))
+		return nil, f.unreadIndex(ctx, err, fmt.Sprintf("objects [%d, %d) of chain %d", c.From, c.To, uint64(e)))
 	}
 	f.noteRoot(c.Index, root)
 	ids := append(make([]fragment.ObjectID, 0, 1+len(x.Objects)), index)
@@ -261,8 +338,11 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) error {
 			}
 		}
 	}
-	f.needed[c.Index], f.read[c.Index] = ids, true
-	return nil
+	f.cache.putNeeded(c.Index, ids)
+	if _, cached := f.cache.needed[c.Index]; cached {
+		f.read[c.Index] = true
+	}
+	return ids, nil
 }
 
 // unreadIndex returns an *IndexError about some objects, or err itself once the store seems to be down.

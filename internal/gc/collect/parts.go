@@ -20,14 +20,8 @@ func (f *finder) part(ctx context.Context, e fragment.Epoch, id indexstore.PartI
 	case c.Retired:
 		return Retired, nil
 	}
-	if f.partsOf != e {
-		f.partsOf = e
-		if err := f.loadParts(ctx, c); err != nil {
-			return "", err
-		}
-	}
-	if f.namedParts == nil || f.namedParts[id] {
-		return "", nil
+	if named, err := f.named(ctx, c, id); named {
+		return "", err
 	}
 	return Unreferenced, nil
 }
@@ -46,34 +40,52 @@ func (f *finder) unfinished(c *fsm.Chain, job fragment.Job) bool {
 	return job == c.Compaction.Job || job.Compare(fragment.Job(checkpoint.Of(f.state))) > 0
 }
 
-// loadParts sets namedParts, or leaves it nil if a root cannot be read.
-func (f *finder) loadParts(ctx context.Context, c *fsm.Chain) error {
-	f.namedParts = nil
-	named := make(map[indexstore.PartID]bool)
-	for _, ref := range indexesOf(c) {
-		if _, known := f.parts[ref]; !known {
-			x, err := indexstore.Open(ctx, f.store, indexstore.Ref(ref))
-			if err != nil {
-				return f.unreadIndex(ctx, err, fmt.Sprintf("the index parts of chain %d", uint64(c.Epoch)))
-			}
-			f.noteRoot(ref, x.Root)
-		}
-		for _, id := range f.parts[ref] {
-			named[id] = true
-		}
-	}
-	f.namedParts = named
-	return nil
+// chainParts is what a finder has read of one chain's roots.
+type chainParts struct {
+	epoch fragment.Epoch
+	roots []fsm.Ref // see indexesOf
+	read  []bool    // for each of them
+	named map[indexstore.PartID]bool
+	lost  bool // a root cannot be read, so all parts are kept
 }
 
-// noteRoot remembers the parts of an index. root is nil if it has none.
-func (f *finder) noteRoot(ref fsm.Ref, root *indexstore.Root) {
-	var ids []indexstore.PartID
+// named reports whether a root of the chain has a part. A root inherits only from earlier ones, so those that
+// end before the part's own are not read. It is true with every error, and an error is returned only once per chain.
+func (f *finder) named(ctx context.Context, c *fsm.Chain, id indexstore.PartID) (bool, error) {
+	p := &f.parts
+	if p.epoch != c.Epoch {
+		roots := indexesOf(c)
+		*p = chainParts{epoch: c.Epoch, roots: roots, read: make([]bool, len(roots)), named: make(map[indexstore.PartID]bool)}
+	}
+	for i := cutAt(c, id.To-1); i < len(p.roots) && !p.lost && !p.named[id]; i++ {
+		if p.read[i] {
+			continue
+		}
+		ids, cached := f.cache.parts[p.roots[i]]
+		if !cached {
+			x, err := indexstore.Open(ctx, f.store, indexstore.Ref(p.roots[i]))
+			if err != nil {
+				p.lost = true
+				return true, f.unreadIndex(ctx, err, fmt.Sprintf("the index parts of chain %d", uint64(c.Epoch)))
+			}
+			ids = f.noteRoot(p.roots[i], x.Root)
+		}
+		p.read[i] = true
+		for _, id := range ids {
+			p.named[id] = true
+		}
+	}
+	return p.lost || p.named[id], nil
+}
+
+// noteRoot returns the parts of an index, and offers them to the cache. root is nil if it has none.
+func (f *finder) noteRoot(ref fsm.Ref, root *indexstore.Root) (ids []indexstore.PartID) {
 	for _, p := range root.Parts() {
 		ids = append(ids, p.ID)
 	}
-	f.parts[ref] = ids
+	f.cache.putParts(ref, ids)
 	f.unread = 0
+	return ids
 }
 
 // indexesOf returns the indexes of a chain's cuts and of its seal.

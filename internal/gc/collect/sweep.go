@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -45,19 +47,56 @@ func Sweep(ctx context.Context, store Store, s *fsm.State, admit func(context.Co
 	return new(Collector).Sweep(ctx, store, s, true, admit)
 }
 
-// Sweep is the function [Sweep]. Without all, it may leave out the chains that have not changed
-// since its last sweep.
-func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, all bool, admit func(context.Context) error) (Result, error) {
-	f := &finder{Collector: c, store: store, state: s}
-	f.epochs, f.all = c.changed(s)
-	f.all = f.all || all
+// Sweep is the function [Sweep], but it looks only at what has changed since [Collector.Point].
+// Then it goes on with the search for strays, if that is due.
+func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, eager bool, admit func(context.Context) error) (Result, error) {
+	wholeBucket := !c.precedes(s)
+	r, err := c.SweepChanges(ctx, store, s, admit)
+	if err != nil || wholeBucket || !c.searchDue(eager) {
+		return r, err
+	}
+	f, at := c.finder(store, s), c.search
+	strays, err := f.deleteAll(ctx, store, admit, f.searchFrom(&at, searchKeys))
+	if err == nil {
+		c.advance(at)
+	}
+	return Result{Objects: r.Objects + strays.Objects, Bytes: r.Bytes + strays.Bytes}, err
+}
+
+// SweepChanges is [Collector.Sweep] without the search. Without an earlier point, it lists the whole bucket.
+func (c *Collector) SweepChanges(ctx context.Context, store Store, s *fsm.State, admit func(context.Context) error) (Result, error) {
+	f, wholeBucket := c.finder(store, s), !c.precedes(s)
+	var at search
+	chains := f.changes()
+	if wholeBucket {
+		chains = f.searchFrom(&at, math.MaxInt)
+	}
+	r, err := f.deleteAll(ctx, store, admit, chains, f.checkpoints())
+	if err != nil {
+		return r, err
+	}
+	if wholeBucket {
+		c.advance(at)
+	}
+	c.Resume(s)
+	return r, nil
+}
+
+// precedes reports whether the collector has swept s or an earlier state of its incarnation.
+func (c *Collector) precedes(s *fsm.State) bool {
+	id := checkpoint.Of(s)
+	return c.swept != nil && c.point.Incarnation == id.Incarnation && c.point.Index <= id.Index
+}
+
+// deleteAll deletes the garbage that the plans find.
+func (f *finder) deleteAll(ctx context.Context, store Store, admit func(context.Context) error, plans ...plan) (Result, error) {
 	var objects, bytes atomic.Uint64
 	var errs []error
 	unread := failures{what: "dead objects cannot be read, and are kept", most: unreadableMax, byDirectory: make(map[string]int)}
 	failed := failures{what: "deletions failed", most: failuresMax, byDirectory: make(map[string]int)}
 	g, sweeping := errgroup.WithContext(ctx)
 	g.SetLimit(deletesAtOnce)
-	for o, err := range f.garbage(sweeping) {
+	for o, err := range f.garbage(sweeping, plans...) {
 		if sweeping.Err() != nil {
 			break
 		}
@@ -72,13 +111,13 @@ func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, all bo
 			if err := admit(sweeping); err != nil {
 				return err
 			}
-			size, deletable, err := Inspect(sweeping, store, s.Cluster().ID, o.Key)
+			size, deletable, err := Inspect(sweeping, store, f.state.Cluster().ID, o.Key)
 			if sweeping.Err() == nil {
 				unread.note(o.Key, err)
 			}
 			if !deletable {
 				if size > 0 {
-					c.noteGap(sweeping, store, o.Key)
+					f.noteGap(sweeping, store, o.Key)
 				}
 				return nil
 			}
@@ -98,9 +137,7 @@ func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, all bo
 	if err == nil {
 		err = context.Cause(ctx)
 	}
-	if err = errors.Join(append(errs, unread.err(), failed.err(), err)...); err == nil {
-		c.done(f)
-	}
+	err = errors.Join(append(errs, unread.err(), failed.err(), err)...)
 	return Result{Objects: objects.Load(), Bytes: bytes.Load()}, err
 }
 

@@ -1,0 +1,8 @@
+package collect
+
+// SetSearchKeys changes searchKeys until restore is called.
+func SetSearchKeys(n int) (restore func()) {
+	old := searchKeys
+	searchKeys = n
+	return func() { searchKeys = old }
+}
