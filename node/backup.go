@@ -67,6 +67,9 @@ type BackupConfig struct {
 	From string
 	// ToStore is used in place of To, for example from [blobstore.FromGoCloud]; the caller closes it.
 	ToStore *blobstore.Bucket
+	// Recheck makes the run look for every object of the copy, and copy those again that are missing. Runs do that
+	// once a week anyway; the others look only at what has changed.
+	Recheck bool
 	// Progress is called after every object, never from two goroutines. May be nil.
 	Progress func(BackupProgress)
 	Logger   *slog.Logger // nil: silent
@@ -119,7 +122,7 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, closeTarget()) }()
-	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger}
+	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
 	if p, ok := from.(commitPauser); ok {
 		run.Pause = p.PauseCommits
 	}

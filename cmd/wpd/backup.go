@@ -52,6 +52,7 @@ uploaded them; the backup then holds everything else, and the command names thos
 	connect.AddFlags(cmd)
 	cmd.Flags().StringVar(&c.To, "to", "", "where the copy goes: a directory, or file:///path, s3://, gs://, azblob://")
 	cmd.Flags().StringVar(&c.From, "from", "", "directory or URL under which this machine reaches the cluster's bucket (default: the server's URL)")
+	cmd.Flags().BoolVar(&c.Recheck, "recheck", false, "look for every object of the copy, and copy missing ones again (default: once a week)")
 	return cmd
 }
 

@@ -65,9 +65,12 @@ type Config struct {
 	Target   Target
 	Progress func(Progress) // may be nil; calls do not overlap
 	Logger   *slog.Logger
+	// Recheck opens all cuts and lists the whole target, even if that is not due.
+	Recheck bool
 
-	moment  Moment                   // of the last snapshot
-	reaches map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
+	previous *previous                // nil: the run rechecks
+	moment   Moment                   // of the last snapshot
+	reaches  map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
 }
 
 // Run makes a backup. If objects of the source are damaged, it commits the rest and returns
@@ -84,6 +87,9 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	}
 	last, err := c.admit(ctx, state)
 	if err != nil {
+		return nil, err
+	}
+	if c.previous, err = c.loadPrevious(ctx, last); err != nil {
 		return nil, err
 	}
 	begun, err := last.append(ctx, c.Target, stateCopying, last.Backup)
@@ -111,10 +117,15 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	}
 	if report.DamagedTotal > 0 {
 		// An earlier backup may hold the only intact copy of those entries, so nothing is deleted.
-		return report, errors.Join(&DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}, incomplete)
+		damage := &DamageError{Total: report.DamagedTotal, First: report.Damaged[0]}
+		return report, errors.Join(damage, incomplete, p.summarize(ctx, false, 0))
 	}
-	if err := p.sweep(ctx); err != nil {
+	swept, err := p.sweep(ctx)
+	if err != nil {
 		return report, errors.Join(incomplete, fmt.Errorf("the backup is committed, but its garbage was not all deleted: %w", err))
+	}
+	if err := p.summarize(ctx, true, swept); err != nil {
+		return report, errors.Join(incomplete, err)
 	}
 	return report, incomplete
 }
@@ -196,6 +207,9 @@ func (c *Config) capture(ctx context.Context) (s *fsm.State, err error) {
 func (c *Config) copy(ctx context.Context, state *fsm.State, begun *record, report *Report) (*pass, error) {
 	for {
 		report.Snapshots++
+		if c.previous != nil && c.previous.state.AppliedIndex() > state.AppliedIndex() {
+			c.previous = nil // a run that began later has come first
+		}
 		p := &pass{Config: c, state: state, begun: begun, report: report}
 		err := p.run(ctx)
 		switch {
@@ -226,33 +240,63 @@ func (p *pass) commit(ctx context.Context) error {
 	if _, err := checkpoint.Read(ctx, p.Target, id); err != nil {
 		return fmt.Errorf("read back from the target: %w", err)
 	}
-	_, err = p.begun.append(ctx, p.Target, stateComplete, &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails})
+	p.committed, err = p.begun.append(ctx, p.Target, stateComplete, &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails})
 	return err
 }
 
-// sweep deletes from the copy what is dead at its own collection point, as a cluster would.
-func (p *pass) sweep(ctx context.Context) error {
+// sweep deletes from the copy what is dead at its own collection point, as a cluster would. It returns summary.Swept.
+func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
 	all, err := checkpoint.List(ctx, p.Target)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	// A later run may have written checkpoints that it has not committed.
 	all = slices.DeleteFunc(all, func(id checkpoint.ID) bool { return id.Compare(checkpoint.Of(p.state)) > 0 })
-	if id, ok := checkpoint.Point(all); ok {
-		point, err := checkpoint.Read(ctx, p.Target, id)
-		if err != nil {
-			return err
+	id, hasPoint := checkpoint.Point(all)
+	switch firstAttempt := p.begun.n == 1 && p.report.Snapshots == 1; {
+	case hasPoint:
+		if err := p.sweepAt(ctx, id, all); err != nil {
+			return 0, err
 		}
-		deleted, err := collect.Sweep(ctx, p.Target, point, func(context.Context) error { return nil })
-		p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
-		if err != nil {
-			return err
-		}
+		swept = id.Index
+	case firstAttempt: // it has copied nothing that is dead
+		swept = p.state.AppliedIndex()
+	case p.previous != nil:
+		swept = p.previous.Swept
 	}
 	for key := range p.suspect {
 		if err := p.Target.Delete(ctx, damagedPrefix+key); err != nil {
-			return err
+			return 0, err
 		}
 	}
-	return deleteWhere(ctx, p.Target, recordsPrefix, func(key string) bool { return key < p.begun.key() })
+	return swept, deleteWhere(ctx, p.Target, recordsPrefix, func(key string) bool { return key < p.begun.key() })
+}
+
+// sweepAt deletes what is dead in one of the target's checkpoints. Unless the run rechecks, it looks only at
+// what has changed since the previous run's sweep.
+func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID, all []checkpoint.ID) error {
+	load := func(id checkpoint.ID) (*fsm.State, error) {
+		if p.previous != nil && checkpoint.Of(p.previous.state) == id {
+			return p.previous.state, nil
+		}
+		return checkpoint.Read(ctx, p.Target, id)
+	}
+	var collector collect.Collector
+	if p.previous != nil {
+		if last := (checkpoint.ID{Incarnation: id.Incarnation, Index: p.previous.Swept}); slices.Contains(all, last) {
+			switch swept, err := load(last); {
+			case err == nil:
+				collector.Resume(swept)
+			case !errs.Damaged(err): // a damaged one is garbage anyway, and only makes the sweep list more
+				return err
+			}
+		}
+	}
+	point, err := load(id)
+	if err != nil {
+		return err
+	}
+	deleted, err := collector.SweepChanges(ctx, p.Target, point, func(context.Context) error { return nil })
+	p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
+	return err
 }

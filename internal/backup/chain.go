@@ -2,50 +2,13 @@ package backup
 
 import (
 	"context"
-	"errors"
-	"sort"
+	"slices"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/chainmeta"
 	"github.com/wpd-io/wpd/segment"
 )
-
-// inventory is what the target holds of one chain.
-type inventory struct {
-	epoch   fragment.Epoch
-	suspect map[string]bool
-	runs    [][2]uint64     // [from, to) of the numbers under chains/, in order
-	keys    map[string]bool // indexes and packs
-}
-
-func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {
-	v := &inventory{epoch: c.Epoch, suspect: p.suspect, keys: make(map[string]bool)}
-	err := eachKey(ctx, p.Target, fragment.ChainPrefix(c.Epoch), func(key string) {
-		switch _, n, err := fragment.ParseChainKey(key); {
-		case err != nil: // not ours; verify reports it
-		case len(v.runs) > 0 && v.runs[len(v.runs)-1][1] == n:
-			v.runs[len(v.runs)-1][1]++
-		default:
-			v.runs = append(v.runs, [2]uint64{n, n + 1})
-		}
-	})
-	if err != nil || c.Retired {
-		return v, err
-	}
-	add := func(key string) { v.keys[key] = true }
-	return v, errors.Join(eachKey(ctx, p.Target, fragment.IndexPrefix(c.Epoch), add), eachKey(ctx, p.Target, fragment.PackPrefix(c.Epoch), add))
-}
-
-// has reports whether the target holds an object that was intact when it was stored.
-func (v *inventory) has(id fragment.ObjectID) bool {
-	key := id.Key(v.epoch)
-	if !id.Job.IsZero() {
-		return v.keys[key] && !v.suspect[key]
-	}
-	i := sort.Search(len(v.runs), func(i int) bool { return v.runs[i][1] > id.N })
-	return i < len(v.runs) && v.runs[i][0] <= id.N && !v.suspect[key]
-}
 
 func cutsEnd(c *fsm.Chain) uint64 {
 	if len(c.Cuts) == 0 {
@@ -65,6 +28,17 @@ func cutsOf(c *fsm.Chain) []segment.Cut {
 
 // copyChain copies all of a chain but its tail.
 func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
+	cuts := cutsOf(c)
+	copied := make(map[segment.Cut]bool)
+	if was := p.previous.chain(c.Epoch); was != nil {
+		for _, cut := range cutsOf(was) {
+			copied[cut] = true
+		}
+		if was.State == fsm.ChainSealed && !slices.ContainsFunc(cuts, func(cut segment.Cut) bool { return !copied[cut] }) {
+			p.count(0, 0, uint64(len(cuts)))
+			return nil
+		}
+	}
 	have, err := p.list(ctx, c)
 	if err != nil {
 		return err
@@ -74,10 +48,11 @@ func (p *pass) copyChain(ctx context.Context, c *fsm.Chain) error {
 	if err := p.need(ctx, have, opening); err != nil {
 		return err
 	}
-	cuts := cutsOf(c)
-	for i := range cuts {
-		if err := p.copyCut(ctx, have, cuts[:i+1]); err != nil {
-			return err
+	for i, cut := range cuts {
+		if !copied[cut] {
+			if err := p.copyCut(ctx, have, cuts[:i+1]); err != nil {
+				return err
+			}
 		}
 		p.count(0, 0, 1)
 	}
@@ -107,7 +82,7 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 	}
 	_, unsealed := p.tails[uint64(have.epoch)]
 	for _, s := range x.States {
-		p.reach(s.Log, s.Attachment, s.End)
+		p.reachInCut(s.Log, s.Attachment, s.End)
 		if unsealed {
 			p.latest[logOnChain{s.Log, have.epoch}] = s.Attachment
 		}
@@ -115,7 +90,7 @@ func (p *pass) copyCut(ctx context.Context, have *inventory, cuts []segment.Cut)
 	rows := make(map[fragment.ObjectID][]row)
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
-			p.reach(l.Log, l.Attachment, r.End())
+			p.reachInCut(l.Log, l.Attachment, r.End())
 			// The seal's index keeps its rows when its range is compacted.
 			if cut.Compacted() || r.N >= cut.From {
 				rows[r.Object()] = append(rows[r.Object()], row{l.Log, l.Attachment, r})

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -67,6 +68,9 @@ func (p *pass) copyParts(ctx context.Context, have *inventory, root *indexstore.
 	copies, ctx := errgroup.WithContext(ctx)
 	copies.SetLimit(partsAtOnce)
 	for _, part := range root.Parts() {
+		if err := have.listParts(ctx, p.Target, part.ID.To); err != nil {
+			return errors.Join(copies.Wait(), err)
+		}
 		var lacking []string
 		for _, key := range part.ID.Keys(have.epoch) {
 			if !have.keys[key] {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -30,17 +31,19 @@ const (
 // hands the objects to workers.
 type pass struct {
 	*Config
-	state *fsm.State
-	begun *record
+	state     *fsm.State
+	begun     *record
+	committed *record // nil until commit
 
 	workers *errgroup.Group
 	memory  *semaphore.Weighted
 	suspect map[string]bool // objects that an earlier pass stored damaged; read-only
 
 	// These belong to the goroutine that walks.
-	tails  map[uint64]uint64                    // see contents.Tails
-	ends   map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
-	latest map[logOnChain]fragment.Attachment   // by the indexes of unsealed chains
+	tails   map[uint64]uint64                    // see contents.Tails
+	ends    map[fragment.Attachment]fragment.LSN // where the copy of each extent ends
+	cutEnds map[fragment.Attachment]fragment.LSN // the same without the tails
+	latest  map[logOnChain]fragment.Attachment   // by the indexes of unsealed chains
 
 	mu           sync.Mutex // guards what follows
 	report       *Report
@@ -59,6 +62,13 @@ func (p *pass) run(ctx context.Context) error {
 	p.memory = semaphore.NewWeighted(bytesAtOnce)
 	p.suspect, p.tails, p.ends = make(map[string]bool), make(map[uint64]uint64), make(map[fragment.Attachment]fragment.LSN)
 	p.latest = make(map[logOnChain]fragment.Attachment)
+	p.cutEnds = make(map[fragment.Attachment]fragment.LSN)
+	if p.previous != nil {
+		for a, end := range p.previous.Ends {
+			p.cutEnds[fragment.Attachment(a)] = fragment.LSN(end)
+		}
+		maps.Copy(p.ends, p.cutEnds)
+	}
 	for c := range p.state.Chains() {
 		p.ofCuts += uint64(len(cutsOf(c)))
 	}
@@ -160,6 +170,14 @@ func (p *pass) copyHistory(ctx context.Context) error {
 func (p *pass) reach(log fragment.LogID, a fragment.Attachment, end fragment.LSN) {
 	if _, live := p.state.Floor(log, a); live {
 		p.ends[a] = max(p.ends[a], end)
+	}
+}
+
+// reachInCut is reach, for what an index says.
+func (p *pass) reachInCut(log fragment.LogID, a fragment.Attachment, end fragment.LSN) {
+	if _, live := p.state.Floor(log, a); live {
+		p.ends[a] = max(p.ends[a], end)
+		p.cutEnds[a] = max(p.cutEnds[a], end)
 	}
 }
 

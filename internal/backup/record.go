@@ -133,13 +133,7 @@ func (r *record) checkNewest(ctx context.Context, store segment.Store) error {
 
 // eachKey calls f with the keys below a prefix, in order.
 func eachKey(ctx context.Context, store segment.Store, prefix string, f func(key string)) error {
-	for key, err := range store.List(ctx, prefix, "") {
-		if err != nil {
-			return fmt.Errorf("list %s: %w", prefix, err)
-		}
-		f(key)
-	}
-	return nil
+	return eachKeyBetween(ctx, store, prefix, "", "", f)
 }
 
 // deleteWhere deletes the chosen keys below a prefix.

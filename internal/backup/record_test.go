@@ -45,3 +45,16 @@ func TestGoldenRecord(t *testing.T) {
 	var newer *fragment.VersionError
 	require.ErrorAs(t, err, &newer)
 }
+
+func TestGoldenSummary(t *testing.T) {
+	golden, err := os.ReadFile("testdata/summary.json")
+	require.NoError(t, err)
+	s, err := decodeSummary(golden)
+	require.NoError(t, err)
+	again, err := json.Marshal(s)
+	require.NoError(t, err)
+	require.Equal(t, string(golden), string(again)+"\n")
+
+	_, err = decodeSummary(golden[:len(golden)/2])
+	require.ErrorIs(t, err, fragment.ErrCorrupt)
+}

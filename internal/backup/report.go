@@ -41,6 +41,8 @@ type Report struct {
 	DeletedObjects uint64 `json:"deleted_objects"` // garbage of the copy
 	DeletedBytes   uint64 `json:"deleted_bytes"`
 	Snapshots      uint64 `json:"snapshots"` // more than 1: collection overtook the backup
+	// Rechecked says that the run has looked at the whole copy, and not only at what changed since the last.
+	Rechecked bool `json:"rechecked"`
 
 	Damaged      []Damage `json:"damaged"` // at most 1,000
 	DamagedTotal uint64   `json:"damaged_total"`
@@ -95,6 +97,7 @@ func (p *pass) fill(r *Report) {
 		r.Logs = append(r.Logs, Range{Log: l.Name, First: l.Start(), End: max(l.OwnFirst(), x.First, x.End, p.ends[x.Attachment])})
 	}
 	r.Incomplete = p.incompleteLogs(p.state)
+	r.Rechecked = p.previous == nil
 	r.OneMoment = p.oneMoment()
 	r.OneMomentFailure = p.moment.Failure
 	r.Keys = p.state.KeyUsers()
