@@ -12,10 +12,10 @@ const LevelTopicForks uint64 = 5
 // These bound what one command adds to the metadata; see limits.go for what it takes to change them.
 const (
 	topicSharedExtentsMax = 256 * PartitionsMax
-	// From levelOldTopicForks on, the largest topic can be forked after nine years of weekly restarts.
-	oldTopicSharedExtentsMax = 1024 * PartitionsMax
+	// From levelAgedTopicForks on, the largest topic can be forked after nine years of weekly restarts.
+	agedTopicSharedExtentsMax = 1024 * PartitionsMax
 
-	levelOldTopicForks uint64 = 6
+	levelAgedTopicForks uint64 = 6
 )
 
 // NewForkTopic creates a topic whose partitions are forks of all partitions of another. Each is described as by
@@ -63,8 +63,8 @@ func (s *State) planTopicFork(c *fsmpb.ForkTopic) ([]*Log, error) {
 }
 
 func (s *State) checkTopicSharedExtents(topic string, shared int) error {
-	limit, remedy := oldTopicSharedExtentsMax, "trim it"
-	if s.cluster.Feature < levelOldTopicForks {
+	limit, remedy := agedTopicSharedExtentsMax, "trim it"
+	if s.cluster.Feature < levelAgedTopicForks {
 		limit, remedy = topicSharedExtentsMax, "raise it with wpd cluster upgrade, trim the topic"
 	}
 	if shared <= limit {
