@@ -1,6 +1,8 @@
 package indexes
 
 import (
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -52,6 +54,43 @@ func TestChainShedsTheStatesOfDeletedLogs(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		require.Greater(w, logs.Epoch(), first)
 		w.round(1)
+		w.requireWhole()
+	})
+}
+
+// Otherwise every compacted cut would keep the producers of its time, which nothing reads again.
+func TestOnlyTheLastCompactedCutKeepsProducers(t *testing.T) {
+	inWorld(t, 1, indexstore.Sizes{Block: 1500, RowPart: 10_000, StatePart: 7000}, nil, func(w *world) {
+		// stateParts returns the number of state parts of each compacted cut, by its first object.
+		stateParts := func() map[uint64]int {
+			counts := make(map[uint64]int)
+			for _, root := range w.roots() {
+				if from, _, compacted := (indexstore.Index{Root: root}).Range(); compacted {
+					counts[from] = len(root.StateParts())
+				}
+			}
+			return counts
+		}
+		w.round(600) // too many rows to be merged with a small cut
+		w.gc()
+		first := stateParts()
+		require.Len(w, first, 1)
+		from := slices.Collect(maps.Keys(first))[0]
+		require.Positive(w, first[from])
+
+		w.round(1)
+		w.gc()
+		w.gc()
+		both := stateParts()
+		require.Len(w, both, 2)
+		for at, count := range both {
+			require.Equal(w, at != from, count > 0, "the cut from %d has %d state parts", at, count)
+		}
+		require.Empty(w, w.problems(w.bucket()))
+
+		w.restart()
+		w.requireWhole()
+		w.recover()
 		w.requireWhole()
 	})
 }
