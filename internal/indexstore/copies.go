@@ -1,20 +1,11 @@
 package indexstore
 
-import (
-	"context"
-	"iter"
-)
+import "iter"
 
 // Copy is one of the two objects of a part.
 type Copy struct {
 	Key  string
 	Part PartID
-}
-
-// Read returns the size of the copy if it is intact. Errors: those of ReadCopy.
-func (c Copy) Read(ctx context.Context, store Store) (int64, error) {
-	data, err := ReadCopy(ctx, store, c.Key, c.Part)
-	return int64(len(data)), err
 }
 
 // Copies yields both copies of each part of the root, which may be nil.

@@ -3,6 +3,7 @@ package offline
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -12,35 +13,50 @@ type partChecks struct {
 	store segment.Store
 	sure  func(ctx context.Context) (bool, error) // as Part.Sure; nil: all must be there
 	count func(size int64)                        // gets each object that is there; may be nil
-	done  map[string]bool                         // by key
+	done  map[indexstore.PartID]bool
 }
 
 // check returns a problem for each copy that is damaged or missing. root may be nil.
 // Errors: those of sure; the store's.
 func (k *partChecks) check(ctx context.Context, root *indexstore.Root) (found []Problem, err error) {
 	if k.done == nil {
-		k.done = make(map[string]bool)
+		k.done = make(map[indexstore.PartID]bool)
 	}
-	for c := range root.Copies() {
-		if k.done[c.Key] {
+	for _, part := range root.Parts() {
+		if k.done[part.ID] {
 			continue
 		}
-		var size int64
+		problems, err := k.checkCopies(ctx, root.Epoch, part.ID)
+		if err != nil {
+			return nil, err
+		}
+		k.done[part.ID] = true
+		detail := "; it is one of two copies of an index part, whose keys end in -a and -b: copy the other one to this key"
+		if len(problems) == 2 {
+			detail = "; both copies of this index part are lost: restore one from a backup, unless wpd gc run can still rebuild it"
+		}
+		for _, p := range problems {
+			p.Detail += detail
+			found = append(found, p)
+		}
+	}
+	return found, nil
+}
+
+func (k *partChecks) checkCopies(ctx context.Context, e fragment.Epoch, id indexstore.PartID) (found []Problem, err error) {
+	for _, key := range id.Keys(e) {
+		var data []byte
 		problems, err := confirmed(ctx, k.sure, func() (_ []Problem, err error) {
-			size, err = c.Read(ctx, k.store)
-			return objectProblem(c.Key, err)
+			data, err = indexstore.ReadCopy(ctx, k.store, key, id)
+			return objectProblem(key, err)
 		})
 		if err != nil {
 			return nil, err
 		}
-		k.done[c.Key] = true
-		if size > 0 && k.count != nil {
-			k.count(size)
+		if len(data) > 0 && k.count != nil {
+			k.count(int64(len(data)))
 		}
-		for _, p := range problems {
-			p.Detail += "; it is one of two copies of an index part, whose keys end in -a and -b: copy the other one to this key"
-			found = append(found, p)
-		}
+		found = append(found, problems...)
 	}
 	return found, nil
 }

@@ -183,7 +183,13 @@ func (p *pass) round(ctx context.Context, compacted bool) error {
 			return err
 		}
 		more := false
-		if p.isDue(r) {
+		due := p.isDue(r)
+		if due {
+			if due, err = p.secureStates(ctx, r); err != nil {
+				return err
+			}
+		}
+		if due {
 			jobs := p.stats.Jobs
 			if more, err = p.compact(ctx, r); err != nil {
 				return err
@@ -233,10 +239,9 @@ func (p *pass) gather(ctx context.Context, chain *fsm.Chain, next uint64, compac
 			r.full = true
 			return r, nil
 		case errs.Damaged(err):
-			if err := p.overtaken(ctx, chain); err != nil {
+			if err := p.skip(ctx, chain, err); err != nil {
 				return nil, err
 			}
-			p.skipped = append(p.skipped, err)
 			continue
 		case err != nil:
 			return nil, err
@@ -268,6 +273,15 @@ func (p *pass) open(ctx context.Context, id segment.Chain, cuts []segment.Cut) (
 	p.opened = openedCut{cut, x, needsOf(p.cfg.Meta.View, x.Index)}
 	p.note(p.opened)
 	return p.opened, nil
+}
+
+// skip notes damage that keeps a cut from being compacted. Errors: those of overtaken.
+func (p *pass) skip(ctx context.Context, chain *fsm.Chain, damage error) error {
+	if err := p.overtaken(ctx, chain); err != nil {
+		return err
+	}
+	p.skipped = append(p.skipped, damage)
+	return nil
 }
 
 // overtaken returns a *fsm.CompactionError if the chain was compacted or retired since it

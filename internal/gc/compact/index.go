@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/segment"
 )
 
-// cutIndex is the index of a cut without its state parts, which a compaction passes on unread.
+// cutIndex is the index of a cut without its state parts, which a compaction passes on as they are.
 type cutIndex struct {
 	*fragment.Index
 	root *indexstore.Root // nil: Index has the whole states
