@@ -16,6 +16,7 @@ type Bucket struct {
 	url     string
 	opts    Options
 	metrics *metrics
+	failing *failingCreates
 
 	// Stores throttle writes and reads by different rules.
 	writes, reads *limiter
@@ -28,6 +29,7 @@ func New(raw Raw, opts Options) *Bucket {
 	opts = opts.withDefaults()
 	m := newMetrics(opts.Registerer)
 	b := &Bucket{raw: raw, opts: opts, metrics: m, writes: m.limiter("writes"), reads: m.limiter("reads")}
+	b.failing = &failingCreates{calls: make(map[*attempts]failingCreate)}
 	if opts.HedgePercent > 0 {
 		b.hedges = &hedges{share: float64(opts.HedgePercent) / 100}
 	}

@@ -23,7 +23,8 @@ import (
 //     the concurrency limit. Nothing was done.
 //
 // Every other failure is retried with the same bytes until ctx ends. That includes denied access and a full disk,
-// because an operator may fix them. The logger and the metric wpd_blobstore_creates_failing report them.
+// because an operator may fix them. The logger, the metric wpd_blobstore_creates_failing and
+// [Bucket.CreateFailure] report them.
 //
 // parts must not change until Create returns; they are not changed by it.
 func (b *Bucket) Create(ctx context.Context, key string, parts ...[]byte) error {
@@ -132,6 +133,7 @@ func (b *Bucket) failed(ctx context.Context, a *attempts, key string, err error)
 		b.metrics.failing.Inc()
 		a.failing = true
 	}
+	b.failing.note(a, key, err)
 	if a.made < throttledQuiet && throttled(err) {
 		return // normal for a busy store, and the metrics count it
 	}
@@ -152,6 +154,7 @@ func (b *Bucket) created(a *attempts, key string, parts [][]byte) {
 func (b *Bucket) recovered(a *attempts) {
 	if a.failing {
 		b.metrics.failing.Dec()
+		b.failing.forget(a)
 		a.failing = false
 	}
 }

@@ -39,6 +39,9 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	if err := n.member.Space(); err != nil {
 		s.Refusal = err.Error()
 	}
+	if err := n.store.CreateFailure(); err != nil {
+		s.CreateFailure = err.Error()
+	}
 	n.member.View(func(m *fsm.State) { s.Logs = uint64(m.UserLogCount()) })
 	if logs := n.router.Local(); logs == nil {
 		s.Refusal = router.Starting

@@ -58,6 +58,7 @@ type nodeStatus struct {
 
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
 	CutFailure      string `json:"cut_failure,omitempty"`
+	CreateFailure   string `json:"create_failure,omitempty"`
 }
 
 type listenerJSON struct {
@@ -151,7 +152,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		Bucket: s.GetBucket(), DataDir: s.GetDataDir(), Listeners: []listenerJSON{}, Boot: s.GetBoot(), Incarnation: s.GetIncarnation(),
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub(), s.GetNowMicros()), Rates: r,
 		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
-		CutFailure: s.GetCutFailure(),
+		CutFailure: s.GetCutFailure(), CreateFailure: s.GetCreateFailure(),
 	}
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
@@ -190,6 +191,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 		line(l.Name, "%s", l.Addr)
 	}
 	line("bucket", "%s", s.Bucket)
+	for l := range strings.Lines(s.CreateFailure) {
+		line("bucket", "%s", ink.Red("failing: "+strings.TrimSpace(l)))
+	}
 	if s.DataDir != "" {
 		line("data", "%s", s.DataDir)
 	}

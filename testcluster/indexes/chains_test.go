@@ -15,17 +15,25 @@ import (
 
 func TestStatusNamesAFailingCut(t *testing.T) {
 	inWorld(t, 1, indexstore.Limits, cutOften, func(w *world) {
-		failure := func() string {
+		failures := func() (cut, create string) {
 			s, err := w.Node(0).Node().Status(w.Context())
 			require.NoError(w, err)
-			return s.GetCutFailure()
+			return s.GetCutFailure(), s.GetCreateFailure()
+		}
+		failure := func() string {
+			cut, create := failures()
+			return cut + create
 		}
 		denied := w.Node(0).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "index/", Before: blobtest.ErrFault})
 		w.round(3)
 		require.Empty(w, failure())
-		time.Sleep(time.Minute + time.Second)
+		time.Sleep(11 * time.Second)
 		require.Positive(w, denied.Hits())
-		require.Contains(w, failure(), "a cut of chain 1 began")
+		_, create := failures()
+		require.Regexp(w, "^index/.* is not stored after 1.s: .*"+blobtest.ErrFault.Error(), create)
+		time.Sleep(time.Minute)
+		cut, _ := failures()
+		require.Contains(w, cut, "a cut of chain 1 began")
 		denied.Remove()
 		w.Await("the cut", func() bool { return failure() == "" })
 	})

@@ -98,7 +98,9 @@ type GetStatusResponse struct {
 	// Logs that have the hold "wpd.recovery", with which a recovery pauses retention.
 	RetentionPausedLogs uint64 `protobuf:"varint,61,opt,name=retention_paused_logs,json=retentionPausedLogs,proto3" json:"retention_paused_logs,omitempty"`
 	// Why a cut of one of the node's chains keeps failing; empty: none does.
-	CutFailure    string `protobuf:"bytes,62,opt,name=cut_failure,json=cutFailure,proto3" json:"cut_failure,omitempty"`
+	CutFailure string `protobuf:"bytes,62,opt,name=cut_failure,json=cutFailure,proto3" json:"cut_failure,omitempty"`
+	// Why the bucket has not accepted an object for 10 s or more; empty: no create fails for that long.
+	CreateFailure string `protobuf:"bytes,63,opt,name=create_failure,json=createFailure,proto3" json:"create_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -318,6 +320,13 @@ func (x *GetStatusResponse) GetRetentionPausedLogs() uint64 {
 func (x *GetStatusResponse) GetCutFailure() string {
 	if x != nil {
 		return x.CutFailure
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetCreateFailure() string {
+	if x != nil {
+		return x.CreateFailure
 	}
 	return ""
 }
@@ -2042,7 +2051,7 @@ var File_wpd_admin_v1_admin_proto protoreflect.FileDescriptor
 const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"\x18wpd/admin/v1/admin.proto\x12\fwpd.admin.v1\"\x12\n" +
-	"\x10GetStatusRequest\"\xc8\a\n" +
+	"\x10GetStatusRequest\"\xef\a\n" +
 	"\x11GetStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1a\n" +
 	"\bidentity\x18\x02 \x01(\tR\bidentity\x12\x1d\n" +
@@ -2077,7 +2086,8 @@ const file_wpd_admin_v1_admin_proto_rawDesc = "" +
 	"\x04keys\x18< \x01(\v2\x12.wpd.admin.v1.KeysR\x04keys\x122\n" +
 	"\x15retention_paused_logs\x18= \x01(\x04R\x13retentionPausedLogs\x12\x1f\n" +
 	"\vcut_failure\x18> \x01(\tR\n" +
-	"cutFailure\"]\n" +
+	"cutFailure\x12%\n" +
+	"\x0ecreate_failure\x18? \x01(\tR\rcreateFailure\"]\n" +
 	"\x04Keys\x12\x16\n" +
 	"\x06locked\x18\x01 \x01(\tR\x06locked\x12 \n" +
 	"\vunavailable\x18\x02 \x01(\x04R\vunavailable\x12\x1b\n" +
