@@ -49,7 +49,7 @@ func logCommand(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client,
 		return withClient(cmd, func(ctx context.Context, c *wpd.Client) error {
 			err := run(ctx, c, args[0])
 			if errors.Is(err, wpd.ErrUncertain) {
-				err = exit.Advise(err, "wpd log show "+args[0]+" shows whether it was done")
+				err = exit.AdviseByDefault(err, "wpd log show "+args[0]+" shows whether it was done")
 			}
 			return err
 		})

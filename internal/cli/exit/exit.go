@@ -73,6 +73,14 @@ func (e *adviceError) Unwrap() error { return e.err }
 // Advise adds what the user may try to err.
 func Advise(err error, try string) error { return &adviceError{err, try} }
 
+// AdviseByDefault is Advise, unless err has advice already.
+func AdviseByDefault(err error, try string) error {
+	if errs.Has[*adviceError](err) {
+		return err
+	}
+	return Advise(err, try)
+}
+
 // UsageError is a wrong command line.
 func UsageError(cmd *cobra.Command, err error) error {
 	return WithCode(Usage, Advise(err, cmd.CommandPath()+" --help"))

@@ -58,3 +58,10 @@ func TestClassify(t *testing.T) {
 	_, try := Classify(Advise(wpd.ErrUnavailable, "something else"))
 	require.Equal(t, "something else", try)
 }
+
+func TestDefaultAdviceDoesNotHideOtherAdvice(t *testing.T) {
+	_, try := Classify(AdviseByDefault(wpd.ErrUncertain, "general"))
+	require.Equal(t, "general", try)
+	_, try = Classify(AdviseByDefault(Advise(wpd.ErrUncertain, "specific"), "general"))
+	require.Equal(t, "specific", try)
+}
