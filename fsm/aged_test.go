@@ -141,7 +141,7 @@ func benchmarkAged(b *testing.B, s *State) {
 			require.NotEmpty(b, s.Retirable(), "the slow case")
 		}
 	})
-	if s.Cluster().Feature < levelOldTopicForks {
+	if s.Cluster().Feature < levelAgedTopicForks {
 		return
 	}
 	b.Run("ForkTopic", func(b *testing.B) {

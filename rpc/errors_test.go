@@ -224,6 +224,7 @@ func TestConvert(t *testing.T) {
 		Keys: []fragment.KeyID{{20}, {21}},
 	}
 	log.Config.Compaction = api.Compaction{Enabled: true, TombstoneAge: time.Hour, MinLag: time.Second, MaxLag: time.Minute, DirtyRatio: 0.25}
+	log.Config.ProducerExpiry = 27 * time.Hour
 	log.Cleaning = api.CleaningInfo{To: 22, Entries: 23, Bytes: 24, Time: when, UncleanedBytes: 25, DroppedTombstone: 26}
 	filled(t, log.Config.Compaction)
 	filled(t, log.Cleaning)

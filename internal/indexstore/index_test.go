@@ -271,7 +271,7 @@ func TestEitherCopyOfAPartServes(t *testing.T) {
 		damaged := slices.Clone(data)
 		damaged[p.Blocks[0].Length/2] ^= 1
 		b.mem.Put(keys[0], damaged)
-		_, err := Copy{keys[0], p.ID}.Read(t.Context(), b)
+		_, err := ReadCopy(t.Context(), b, keys[0], p.ID)
 		require.ErrorIs(t, err, fragment.ErrCorrupt)
 		_, err = ReadBlock(t.Context(), b, epoch, p.ID, p.Blocks[0])
 		require.NoError(t, err)
