@@ -89,7 +89,14 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.previous, err = c.loadPrevious(ctx, last); err != nil {
+	copied, err := c.copiedState(ctx, last)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkNoRollback(last, copied, state); err != nil {
+		return nil, err
+	}
+	if c.previous, err = c.loadPrevious(ctx, last, copied); err != nil {
 		return nil, err
 	}
 	begun, err := last.append(ctx, c.Target, stateCopying, last.Backup)
@@ -255,10 +262,14 @@ func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
 	id, hasPoint := checkpoint.Point(all)
 	switch firstAttempt := p.begun.n == 1 && p.report.Snapshots == 1; {
 	case hasPoint:
-		if err := p.sweepAt(ctx, id, all); err != nil {
+		switch err := p.sweepAt(ctx, id, all); {
+		case errs.Damaged(err):
+			p.Logger.Warn("the next run deletes the copy's garbage, because the checkpoint before this backup cannot be read", "err", err)
+		case err != nil:
 			return 0, err
+		default:
+			swept = id.Index
 		}
-		swept = id.Index
 	case firstAttempt: // it has copied nothing that is dead
 		swept = p.state.AppliedIndex()
 	case p.previous != nil:

@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/segment"
 )
@@ -47,15 +46,16 @@ type previous struct {
 }
 
 // loadPrevious returns the backup that last has committed, or nil if the run must recheck the whole copy.
-func (c *Config) loadPrevious(ctx context.Context, last *record) (*previous, error) {
-	if c.Recheck || last.State != stateComplete {
+// copied are its metadata, and may be nil.
+func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.State) (*previous, error) {
+	if c.Recheck || last.State != stateComplete || copied == nil {
 		return nil, nil
 	}
 	unusable := func(err error) (*previous, error) {
 		if !errs.Damaged(err) {
 			return nil, err
 		}
-		c.Logger.Warn("the whole copy is rechecked, because the last run's summary or checkpoint cannot be read", "err", err)
+		c.Logger.Warn("the whole copy is rechecked, because the last run's summary cannot be read", "err", err)
 		return nil, nil
 	}
 	b, err := read(ctx, c.Target, summaryKey)
@@ -65,7 +65,7 @@ func (c *Config) loadPrevious(ctx context.Context, last *record) (*previous, err
 	if err != nil {
 		return unusable(err)
 	}
-	p := &previous{}
+	p := &previous{state: copied}
 	if p.summary, err = decodeSummary(b); err != nil {
 		return unusable(err)
 	}
@@ -80,9 +80,6 @@ func (c *Config) loadPrevious(ctx context.Context, last *record) (*previous, err
 	if sample != p.Sample {
 		c.Logger.Info("the whole copy is rechecked, because objects were deleted or added since the last run")
 		return nil, nil
-	}
-	if p.state, err = checkpoint.Read(ctx, c.Target, checkpoint.ID{Incarnation: last.Incarnation, Index: last.Backup.Index}); err != nil {
-		return unusable(err)
 	}
 	return p, nil
 }
