@@ -240,7 +240,7 @@ func temporaryLog(ctx context.Context, dial func(context.Context) (*wpd.Client, 
 	if err != nil {
 		return nil, nil, err
 	}
-	log, err := c.Create(ctx, "bench/"+name+"/"+newRunID(), wpd.LogConfig{})
+	log, err := createRemovable(ctx, c, "bench/"+name+"/"+newRunID(), wpd.LogConfig{})
 	if err != nil {
 		return nil, nil, errors.Join(err, c.Close())
 	}

@@ -83,7 +83,7 @@ func (b *bench) createLogs(ctx context.Context) error {
 	g.SetLimit(16)
 	for i := range b.logs {
 		g.Go(func() (err error) {
-			b.logs[i], err = b.at.client().Create(ctx, fmt.Sprintf("bench/%s/%s/%d", b.cfg.kind, b.id, i),
+			b.logs[i], err = createRemovable(ctx, b.at.client(), fmt.Sprintf("bench/%s/%s/%d", b.cfg.kind, b.id, i),
 				wpd.LogConfig{EntryBytesMax: entryLimit(int(b.cfg.size))})
 			return err
 		})
