@@ -6,8 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -64,6 +66,11 @@ func TestGCAndDu(t *testing.T) {
 		require.Contains(t, w.Fails(exit.Conflict, "gc", "run", "--wait"), "try: wpd gc resume")
 		w.Fails(exit.Conflict, "gc", "run")
 
+		embedded := slices.Contains(w.Flags, "--data-dir")
+		require.Eventually(t, func() bool { // a server stores the pause a little later
+			interim, _ := filepath.Glob(filepath.Join(strings.TrimPrefix(w.Bucket, "file://"), "interim", "checkpoints", "*"))
+			return embedded || len(interim) > 0
+		}, time.Minute, 10*time.Millisecond)
 		before := filesIn(t, w.Bucket)
 		require.Regexp(t, `(?s)chains/\S+  no live entries\n.*a cycle would delete \d+ objects`, w.OK("gc", "run", "--dry-run"))
 		plan := resultOf[gcPlan](w, "gc", "run", "--dry-run")
