@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/filebucket"
 	"github.com/wpd-io/wpd/blobstore/internal/arrival"
+	"github.com/wpd-io/wpd/internal/eof"
 )
 
 // ReadRange returns the bytes [offset, offset+length) of an object, as far as
@@ -93,11 +94,11 @@ func (b *Bucket) List(ctx context.Context, prefix, after string) iter.Seq2[strin
 				last, a.made = next, 1
 			}
 			if final(err) || errors.Is(err, errOrder) || a.spent(ctx, err) {
-				yield("", fmt.Errorf("list %s: %d attempts after key %q: %w", prefix, a.made, last, markUnavailable(err)))
+				yield("", fmt.Errorf("list %s: %d attempts after key %q: %w", prefix, a.made, last, eof.Hide(markUnavailable(err))))
 				return
 			}
 			if cause := a.wait(ctx, err); cause != nil {
-				yield("", fmt.Errorf("list %s: %w; last error: %w", prefix, cause, err))
+				yield("", eof.Hide(fmt.Errorf("list %s: %w; last error: %w", prefix, cause, err)))
 				return
 			}
 		}

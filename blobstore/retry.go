@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/wpd-io/wpd/internal/eof"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 
@@ -108,7 +109,8 @@ func (a *attempts) wait(ctx context.Context, last error) error {
 }
 
 // bounded retries an idempotent operation until it succeeds, fails definitely, or has been tried MaxAttempts times.
-func (b *Bucket) bounded(ctx context.Context, op op, key string, do func(ctx context.Context) error) error {
+func (b *Bucket) bounded(ctx context.Context, op op, key string, do func(ctx context.Context) error) (failure error) {
+	defer func() { failure = eof.Hide(failure) }()
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s %s: %w", op, key, context.Cause(ctx))
 	}

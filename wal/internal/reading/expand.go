@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/eof"
 	"github.com/wpd-io/wpd/internal/largebatch"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -75,7 +76,7 @@ func (x *expander) Next(ctx context.Context) (api.Chunk, error) {
 			x.advance(loss.To)
 		}
 		if err != nil {
-			return api.Chunk{}, err
+			return api.Chunk{}, eof.Hide(err)
 		}
 		c.Batches, c.To, bytes = append(c.Batches, b), min(b.To(), x.rest.To), bytes+b.Len()
 		x.advance(c.To)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/eof"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/segment"
@@ -125,7 +126,7 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 			continue
 		}
 		if err != nil || len(chunk.Batches) > 0 {
-			return chunk, err
+			return chunk, eof.Hide(err)
 		}
 	}
 }
