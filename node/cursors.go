@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/transactions"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -23,7 +23,7 @@ func (n *Node) openCursors() {
 		Settings: n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), Logger: n.cfg.Logger,
 	})
 	n.groups.SampleLag(n.router.WriterTail)
-	n.txns = transactions.New(n.draining, transactions.Config{
+	n.txns = coordinator.New(n.draining, coordinator.Config{
 		Meta: n.member, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
 		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, Logger: n.cfg.Logger,
 	})

@@ -10,9 +10,9 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/disk/diskspace"
 	"github.com/wpd-io/wpd/internal/gc"
-	"github.com/wpd-io/wpd/internal/gc/clean"
-	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/internal/gc/retention"
+	"github.com/wpd-io/wpd/internal/keycompact"
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
@@ -48,14 +48,14 @@ func (n *Node) openGC() error {
 		return errors.New("the compaction delay is negative")
 	}
 	n.retention = retention.New(n.member, n.logs)
-	cleaner := clean.New(clean.Config{
+	cleaner := keycompact.New(keycompact.Config{
 		Meta: n.member, Logs: n.logs, Router: n.router, Interval: max(c.Interval, 0), MemoryBytes: n.plan.Cleaner, Disk: n.reserve,
 		BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace, TopicSettings: n.logs.Topics().(topics.LocalDetails).Settings, Logger: n.cfg.Logger,
 	})
 	n.gc = gc.New(gc.Config{
 		Retention: n.expire, Cleaner: cleaner, Unsaved: n.saver.Err,
 		Store: n.store.Background(), Space: n.reserve, Meta: n.member, Interval: c.Interval, DeletesPerSec: max(c.DeletesPerSec, 0), Logger: n.cfg.Logger,
-		Compaction: compact.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
+		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
 	})
 	n.closers = append(n.closers, n.collector.close)
 	if err := n.register(append(n.gc.Collectors(), cleaner.Collectors()...)...); err != nil || c.Interval < 0 {

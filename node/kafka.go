@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka"
 	"github.com/wpd-io/wpd/internal/groups"
 	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/transactions"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 )
 
 const kafkaListener = "kafka"
@@ -68,8 +68,8 @@ func (k *KafkaConfig) validate() error {
 	switch {
 	case k.Partitions < 0 || k.Partitions > topics.PartitionsMax:
 		return fmt.Errorf("new Kafka topics are to have %d partitions; want 1 to %d", k.Partitions, topics.PartitionsMax)
-	case k.TransactionRetention != 0 && k.TransactionRetention < transactions.RetentionMin:
-		return fmt.Errorf("the retention of transactional ids is %v; want at least %v", k.TransactionRetention, transactions.RetentionMin)
+	case k.TransactionRetention != 0 && k.TransactionRetention < coordinator.RetentionMin:
+		return fmt.Errorf("the retention of transactional ids is %v; want at least %v", k.TransactionRetention, coordinator.RetentionMin)
 	case k.Connections < 0:
 		return errors.New("the limit of Kafka connections is negative")
 	case k.Advertise == "":

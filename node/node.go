@@ -30,7 +30,7 @@ import (
 	"github.com/wpd-io/wpd/internal/membership/probe"
 	"github.com/wpd-io/wpd/internal/outage"
 	"github.com/wpd-io/wpd/internal/router"
-	"github.com/wpd-io/wpd/internal/transactions"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/rpc/server"
 	"github.com/wpd-io/wpd/wal"
 )
@@ -62,7 +62,7 @@ type Node struct {
 	retention *retention.Service
 	cursors   *cursors.Service
 	groups    *groups.Service
-	txns      *transactions.Service
+	txns      *coordinator.Service
 	router    *router.Router
 	peers     *peers       // nil: there are none
 	reach     *probe.Watch // nil without peers

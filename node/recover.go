@@ -22,7 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/transactions"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -116,7 +116,7 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error)
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: r.view, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
-		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: transactions.Stored,
+		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: coordinator.Stored,
 		PauseRetention: c.PauseRetention,
 	})
 	if err != nil {

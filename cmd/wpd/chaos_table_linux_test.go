@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/internal/gc/tableload"
+	"github.com/wpd-io/wpd/internal/keycompact/tableload"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/gc/clean"
+	"github.com/wpd-io/wpd/internal/keycompact"
 )
 
 const (
@@ -50,7 +50,7 @@ func (s *Service) clean(ctx context.Context, r *Report, eager bool) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		pass := clean.Pass{Eager: eager, OnReserve: s.staysFull()}
+		pass := keycompact.Pass{Eager: eager, OnReserve: s.staysFull()}
 		stats, err := s.cfg.Cleaner.Run(ctx, pass)
 		<-s.cleaning
 		r.Cleaning.Add(stats)

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/gc/collect"
-	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/internal/indexstore"
 	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -127,7 +127,7 @@ func TestChangesShowAllWork(t *testing.T) {
 					require.NoError(t, err)
 					require.Equal(t, collect.OldCheckpoint, o.Reason, "seed %d, step %d: %s", seed, step, o.Key)
 				}
-				stats, err := compact.New(compact.Config{Store: w.Store, Meta: w}).Chain(t.Context(), chaintest.Epoch, false)
+				stats, err := repack.New(repack.Config{Store: w.Store, Meta: w}).Chain(t.Context(), chaintest.Epoch, false)
 				require.NoError(t, err)
 				require.Zero(t, stats.Jobs, "seed %d, step %d", seed, step)
 				time.Sleep(time.Minute)

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/wpd-io/wpd/internal/gc/collect"
-	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
@@ -34,7 +34,7 @@ func (m *metrics) ended(err error) {
 	}
 }
 
-func (m *metrics) compacted(s compact.Stats) {
+func (m *metrics) compacted(s repack.Stats) {
 	m.jobs.Add(float64(s.Jobs))
 	m.readBytes.Add(float64(s.ReadBytes))
 	m.writtenBytes.Add(float64(s.WrittenBytes))

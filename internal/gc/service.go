@@ -23,17 +23,17 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
-	"github.com/wpd-io/wpd/internal/gc/clean"
 	"github.com/wpd-io/wpd/internal/gc/collect"
-	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/internal/gc/reserve"
+	"github.com/wpd-io/wpd/internal/keycompact"
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Meta is the replicated metadata. The contracts are those of cluster.Member.
 type Meta interface {
-	compact.Meta
+	repack.Meta
 	Changed() <-chan struct{}
 	Snapshot(ctx context.Context, w io.Writer) error
 	CheckIncarnation(ctx context.Context) error
@@ -55,11 +55,11 @@ type Config struct {
 	// trims. nil: nothing is trimmed.
 	Retention func(ctx context.Context, all bool) ([]fsm.Expiry, error)
 	// Cleaner compacts logs by key; nil: none is.
-	Cleaner *clean.Cleaner
+	Cleaner *keycompact.Cleaner
 	// Unsaved says why the checkpoints between cycles fail, as save.Saver.Err does; nil: none are written.
 	Unsaved func() error
 	// Compaction is passed on; its Store, Meta and Logger are filled in.
-	Compaction compact.Config
+	Compaction repack.Config
 	Logger     *slog.Logger // nil: silent
 }
 
@@ -69,8 +69,8 @@ var ErrPaused = api.ErrGCPaused
 // Report says what a cycle did.
 type Report struct {
 	Trimmed    uint64 // logs, by retention
-	Cleaning   clean.Stats
-	Compaction compact.Stats
+	Cleaning   keycompact.Stats
+	Compaction repack.Stats
 	Retired    uint64 // chains
 	Deleted    collect.Result
 }
@@ -84,18 +84,18 @@ type Service struct {
 	cfg     Config
 	deletes *rate.Limiter
 	metrics *metrics
-	uncut   compact.Uncut // for surveys
+	uncut   repack.Uncut // for surveys
 
 	store *countingStore
 	// cleaning holds one while the Cleaner runs. That can take hours, so it does not take the turn.
 	cleaning chan struct{}
 
-	turn      chan struct{}      // holds one while a cycle runs
-	compactor *compact.Compactor // belongs to that cycle
-	collector collect.Collector  // as does this
-	recorded  checkpoint.ID      // and this: the last checkpoint written here
-	guarded   bool               // and this: the guard is in the bucket
-	purged    time.Time          // and this: see purgeDue
+	turn      chan struct{}     // holds one while a cycle runs
+	compactor *repack.Compactor // belongs to that cycle
+	collector collect.Collector // as does this
+	recorded  checkpoint.ID     // and this: the last checkpoint written here
+	guarded   bool              // and this: the guard is in the bucket
+	purged    time.Time         // and this: see purgeDue
 
 	// stayedFull is Collection.Changed at the last attempt to make room, if the disk is full ever since; otherwise 0.
 	stayedFull atomic.Uint64
@@ -116,7 +116,7 @@ func New(c Config) *Service {
 	}
 	return &Service{
 		cfg: c, deletes: rate.NewLimiter(limit, max(c.DeletesPerSec/10, 1)), metrics: newMetrics(),
-		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1), compactor: compact.New(c.Compaction),
+		store: store, cleaning: make(chan struct{}, 1), turn: make(chan struct{}, 1), compactor: repack.New(c.Compaction),
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/gc/tableload"
+	"github.com/wpd-io/wpd/internal/keycompact/tableload"
 	"github.com/wpd-io/wpd/testcluster/internal/recoveries"
 )
 

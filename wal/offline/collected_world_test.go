@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/collect"
-	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -128,7 +128,7 @@ func (w *managed) compact() {
 }
 
 func (w *managed) compactChain(e fragment.Epoch) error {
-	_, err := compact.New(compact.Config{Store: w.store, Meta: w}).Chain(w.t.Context(), e, true)
+	_, err := repack.New(repack.Config{Store: w.store, Meta: w}).Chain(w.t.Context(), e, true)
 	return err
 }
 

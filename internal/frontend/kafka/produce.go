@@ -17,8 +17,8 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/largebatch"
 	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/transactions"
 	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -300,6 +300,6 @@ func (s *Server) initProducerID(ctx context.Context, r *request, req *kmsg.InitP
 	if req.TransactionalID != nil {
 		return s.initTransactions(ctx, r, req), nil
 	}
-	resp.ProducerID = transactions.NewIdempotentID()
+	resp.ProducerID = coordinator.NewIdempotentID()
 	return resp, nil
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/transactions"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 )
 
 // The defaults of Config.
@@ -40,7 +40,7 @@ type Config struct {
 	MoveLog func(ctx context.Context, log, node string) (from string, _ error)
 	Zone    string // of this node; empty: none
 
-	Transactions *transactions.Service
+	Transactions *coordinator.Service
 
 	// AutoCreate lets a Metadata request create the topics that it names.
 	AutoCreate bool

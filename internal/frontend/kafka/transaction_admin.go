@@ -16,8 +16,8 @@ import (
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/groups"
 	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/internal/transactions"
 	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 )
 
 func (s *Server) listTransactions(ctx context.Context, r *request, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
@@ -26,7 +26,7 @@ func (s *Server) listTransactions(ctx context.Context, r *request, req *kmsg.Lis
 	resp := kmsg.NewPtrListTransactionsResponse()
 	states, producers := map[string]bool{}, map[int64]bool{}
 	for _, state := range req.StateFilters {
-		if states[state] = true; !slices.Contains(transactions.States, state) && state != "Dead" && state != "PrepareEpochFence" {
+		if states[state] = true; !slices.Contains(coordinator.States, state) && state != "Dead" && state != "PrepareEpochFence" {
 			resp.UnknownStateFilters = append(resp.UnknownStateFilters, state)
 		}
 	}

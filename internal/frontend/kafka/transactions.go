@@ -14,8 +14,8 @@ import (
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/groups"
-	"github.com/wpd-io/wpd/internal/transactions"
 	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -73,7 +73,7 @@ func ofTxnError(key kmsg.Key, version int16, err error) error {
 		code = kerr.InvalidProducerIDMapping
 	case errors.Is(err, txn.ErrState):
 		code = kerr.InvalidTxnState
-	case errors.Is(err, transactions.ErrTimeout):
+	case errors.Is(err, coordinator.ErrTimeout):
 		code = kerr.InvalidTransactionTimeout
 	case errors.Is(err, api.ErrInvalid):
 		code = kerr.InvalidRequest
@@ -98,13 +98,13 @@ func (s *Server) txnCode(r *request, req kmsg.Request, err error) int16 {
 }
 
 // inTransaction calls f if the caller may use the id.
-func (r *request) inTransaction(ctx context.Context, id string, producer int64, epoch int16, f func(context.Context, transactions.Caller) error) error {
+func (r *request) inTransaction(ctx context.Context, id string, producer int64, epoch int16, f func(context.Context, coordinator.Caller) error) error {
 	if err := r.call.AllowTransaction(id); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	return f(ctx, transactions.Caller{ID: id, Producer: txn.Producer{ID: producer, Epoch: epoch}, Connected: r.conn.opened})
+	return f(ctx, coordinator.Caller{ID: id, Producer: txn.Producer{ID: producer, Epoch: epoch}, Connected: r.conn.opened})
 }
 
 // join returns a txn.Join whose errors have their codes, so that they are not taken for the participant's.
@@ -127,7 +127,7 @@ func (s *Server) transactionCoordinator(ctx context.Context, r *request, id stri
 
 func (s *Server) initTransactions(ctx context.Context, r *request, req *kmsg.InitProducerIDRequest) *kmsg.InitProducerIDResponse {
 	resp := &kmsg.InitProducerIDResponse{ProducerID: -1, ProducerEpoch: -1}
-	resp.ErrorCode = s.txnCode(r, req, r.inTransaction(ctx, *req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who transactions.Caller) error {
+	resp.ErrorCode = s.txnCode(r, req, r.inTransaction(ctx, *req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
 		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
 			return refuse(kerr.InvalidRequest, "the producer id is %d and its epoch %d; want both or neither", req.ProducerID, req.ProducerEpoch)
 		}
@@ -154,7 +154,7 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, req *kmsg.A
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
-	code := s.txnCode(r, req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who transactions.Caller) (refused error) {
+	code := s.txnCode(r, req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) (refused error) {
 		var logs []fragment.LogID
 		for _, t := range resp.Topics {
 			find := r.partitionsOf(ctx, auth.Append, t.Topic)
@@ -181,7 +181,7 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, req *kmsg.A
 }
 
 func (s *Server) addOffsetsToTxn(ctx context.Context, r *request, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
-	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who transactions.Caller) error {
+	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
 		return r.inGroup(ctx, req.Group, func(ctx context.Context) error {
 			log, err := s.cfg.Groups.Locate(ctx, req.Group)
 			if err != nil {
@@ -198,7 +198,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, r *request, req *kmsg.TxnO
 	for _, asked := range req.Topics {
 		resp.Topics = append(resp.Topics, kmsg.TxnOffsetCommitResponseTopic{Topic: asked.Topic, Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(asked.Partitions))})
 	}
-	code := s.txnCode(r, req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who transactions.Caller) error {
+	code := s.txnCode(r, req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
 		return r.inGroup(ctx, req.Group, func(ctx context.Context) error { return s.stageOffsets(ctx, r, req, who.Producer, resp) })
 	}))
 	for i, t := range resp.Topics {
@@ -251,14 +251,14 @@ func (s *Server) stableOffsets(ctx context.Context, who groups.Identity) ([]grou
 
 func (s *Server) endTxn(ctx context.Context, r *request, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
 	resp := &kmsg.EndTxnResponse{ProducerID: -1, ProducerEpoch: -1}
-	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who transactions.Caller) error {
+	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
 		next, err := s.cfg.Transactions.End(ctx, who, req.Commit, req.Version >= raisingEndSince)
 		if err == nil {
 			resp.ProducerID, resp.ProducerEpoch = next.ID, next.Epoch
 		}
 		return err
 	})
-	if errors.Is(err, transactions.ErrOldConnection) {
+	if errors.Is(err, coordinator.ErrOldConnection) {
 		return nil, err // a client that still means it sends it again on a new connection
 	}
 	resp.ErrorCode = s.txnCode(r, req, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/chaintest"
 	"github.com/wpd-io/wpd/internal/gc/collect"
-	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/internal/gc/survey"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
@@ -36,7 +36,7 @@ func sweep(t *testing.T, w *chaintest.World, s *fsm.State) (collect.Result, erro
 }
 
 func compactAll(t *testing.T, w *chaintest.World) {
-	_, err := compact.New(compact.Config{Store: w.Store, Meta: w}).Chain(t.Context(), epoch, true)
+	_, err := repack.New(repack.Config{Store: w.Store, Meta: w}).Chain(t.Context(), epoch, true)
 	require.NoError(t, err)
 }
 

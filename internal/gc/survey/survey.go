@@ -2,7 +2,7 @@
 // each log takes of the bucket. It changes nothing.
 //
 // It joins two sources: the objects that are dead already (package collect), and a forecast
-// of compaction (package compact). A plan reads the head of every object that would go, as the
+// of compaction (package repack). A plan reads the head of every object that would go, as the
 // cycle would; the usage takes their sizes from a listing. Those of the others come from the indexes.
 package survey
 
@@ -18,7 +18,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/collect"
-	"github.com/wpd-io/wpd/internal/gc/compact"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -44,7 +44,7 @@ type Source struct {
 	// Copied names the committed metadata that State was made from.
 	Copied checkpoint.ID
 	// Uncut has what earlier surveys have read; it may be nil.
-	Uncut *compact.Uncut
+	Uncut *repack.Uncut
 	// Skipped says which logs retention could not examine.
 	Skipped []string
 }
@@ -52,7 +52,7 @@ type Source struct {
 // Plan calls each for every object that a whole cycle would delete.
 func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	p.Skipped, err = walk(ctx, src, nil, func(o object) error {
-		if o.Fate == compact.Kept {
+		if o.Fate == repack.Kept {
 			return nil
 		}
 		p.Objects, p.Bytes, p.CopiedBytes = p.Objects+1, p.Bytes+o.size, p.CopiedBytes+o.rewritten
@@ -63,7 +63,7 @@ func Plan(ctx context.Context, src Source, each func(api.Garbage) error) (p api.
 
 // object is a forecast with the object's size, which is exact unless the object is kept.
 type object struct {
-	compact.Forecast
+	repack.Forecast
 	size uint64
 	// rewritten is how much of it the cycle would write again.
 	rewritten uint64
@@ -84,9 +84,9 @@ type walker struct {
 // about what it could not judge.
 func walk(ctx context.Context, src Source, listed sizes, visit func(object) error) (skipped []string, err error) {
 	w := &walker{Source: src, listed: listed, visit: visit}
-	chains := compact.Survey{
+	chains := repack.Survey{
 		Store: src.Store, State: src.State, Uncut: src.Uncut, Applied: src.Copied.Index, Damaged: w.skip,
-		Visit: func(f compact.Forecast) error { return w.add(ctx, f) },
+		Visit: func(f repack.Forecast) error { return w.add(ctx, f) },
 	}
 	for c := range src.State.Chains() {
 		if err := chains.Chain(ctx, c); err != nil {
@@ -104,7 +104,7 @@ func walk(ctx context.Context, src Source, listed sizes, visit func(object) erro
 			continue
 		}
 		if err == nil {
-			err = w.add(ctx, compact.Forecast{Key: o.Key, Fate: compact.Fate(o.Reason)})
+			err = w.add(ctx, repack.Forecast{Key: o.Key, Fate: repack.Fate(o.Reason)})
 		}
 		if err != nil {
 			return nil, err
@@ -126,7 +126,7 @@ func (w *walker) skip(err error) {
 	}
 }
 
-func (w *walker) add(ctx context.Context, f compact.Forecast) error {
+func (w *walker) add(ctx context.Context, f repack.Forecast) error {
 	if w.batch = append(w.batch, object{f, f.Bytes, f.Live}); len(w.batch) < batchObjects {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (w *walker) flush(ctx context.Context) error {
 	g.SetLimit(readsAtOnce)
 	errs := make([]error, len(w.batch))
 	for i := range w.batch {
-		if o := &w.batch[i]; o.Fate != compact.Kept {
+		if o := &w.batch[i]; o.Fate != repack.Kept {
 			g.Go(func() error {
 				errs[i] = w.measure(ctx, o)
 				return context.Cause(ctx)
@@ -155,7 +155,7 @@ func (w *walker) flush(ctx context.Context) error {
 				return err
 			}
 			w.skip(err)
-		case w.batch[i].Fate != compact.Kept:
+		case w.batch[i].Fate != repack.Kept:
 			w.unread = 0
 		}
 	}
@@ -175,7 +175,7 @@ func (w *walker) measure(ctx context.Context, o *object) (err error) {
 		size, deletable, err = collect.Inspect(ctx, w.Store, w.State.Cluster().ID, o.Key)
 	}
 	if !deletable {
-		o.Fate = compact.Kept // a gap, or an object that is damaged, unreadable or gone
+		o.Fate = repack.Kept // a gap, or an object that is damaged, unreadable or gone
 	}
 	o.size = max(uint64(size), o.Live)
 	if id, ok := checkpoint.ParseKey(o.Key); ok && slices.Contains(w.renewed, id) {

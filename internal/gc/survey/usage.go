@@ -8,8 +8,8 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/gc/compact"
 	"github.com/wpd-io/wpd/internal/gc/listsize"
+	"github.com/wpd-io/wpd/internal/gc/repack"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -39,7 +39,7 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 	}
 	u.Skipped, err = walk(ctx, src, listed, func(o object) error {
 		visited++
-		goes := o.Fate != compact.Kept && (o.Live > 0 || o.rewritten == 0) // not a checkpoint that is only renewed
+		goes := o.Fate != repack.Kept && (o.Live > 0 || o.rewritten == 0) // not a checkpoint that is only renewed
 		add(&u.Space, o.size, o.Live, goes)
 		if goes {
 			u.ReclaimableObjects++

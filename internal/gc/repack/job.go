@@ -1,0 +1,144 @@
+package repack
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+// waitRecheck is when an object that waits for retention is looked at again, if nothing else changes.
+const waitRecheck = time.Hour
+
+// job is the compaction of one run.
+type job struct {
+	*pass
+	run     *run
+	policy  policy
+	id      fragment.Job
+	stays   []*stay   // in the order of the packs
+	chosen  []*object // to be copied
+	scratch scratch
+	split   bool // large indexes are stored in parts
+}
+
+// compact does what the policy asks for on a run. more says that it committed a job and left
+// objects for another, because the scratch space was full.
+//
+// The inputs are read before the job begins, so a run that gains nothing writes nothing.
+func (p *pass) compact(ctx context.Context, r *run) (more bool, err error) {
+	j := &job{pass: p, run: r}
+	p.cfg.Meta.View(func(s *fsm.State) {
+		j.policy = newPolicy(s, r, p.eager)
+		j.split = s.Require(fsm.LevelSplitIndexes) == nil
+	})
+	dir, budget := p.scratchSpace()
+	dropped, left := j.choose(budget)
+	if j.scratch, err = newScratch(dir, j.layOut()); err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, j.scratch.Close()) }()
+	if err := j.read(ctx); err != nil {
+		return false, err
+	}
+	copied := slices.ContainsFunc(j.chosen, func(o *object) bool { return o.copied })
+	frees := dropped || copied || j.dropsStateParts()
+	if r.compacted && r.cuts == 1 && !frees {
+		return left, nil // those that were read are now known as futile
+	}
+	began, err := p.cfg.Meta.Propose(ctx, fsm.NewBeginCompaction(p.epoch, r.from, r.to, r.chain.Compaction.Version))
+	if err != nil {
+		return false, fmt.Errorf("begin on objects [%d, %d): %w", r.from, r.to, err)
+	}
+	j.id = began.Job
+	x, err := j.writePacks(ctx)
+	if err != nil {
+		return false, err
+	}
+	ref, err := j.writeIndex(ctx, x)
+	if err != nil {
+		return false, err
+	}
+	if _, err := p.cfg.Meta.Propose(ctx, fsm.NewCompact(p.epoch, j.id, ref)); err != nil {
+		return false, fmt.Errorf("commit %s: %w", ref.Key, err)
+	}
+	p.stats.Jobs++
+	p.cfg.Logger.Debug("compacted", "chain", p.epoch, "from", r.from, "to", r.to, "objects_before", len(r.objects), "objects", len(x.Objects))
+	return left, nil
+}
+
+// choose picks the objects to copy, the oldest first, up to budget bytes. It reports whether
+// any object is dead, and whether any did not fit.
+func (j *job) choose(budget int64) (dropped, left bool) {
+	for _, id := range slices.SortedFunc(maps.Keys(j.run.objects), fragment.ObjectID.Compare) {
+		o := j.run.objects[id]
+		switch j.policy.decide(o) {
+		case drop:
+			dropped = true
+		case keep:
+			if o.dates { // that ends with time, not with a change of the metadata
+				j.run.waits = true
+			}
+		case wait:
+			j.run.waits = true
+		case copySmall, copySparse:
+			switch {
+			case j.isFutile(o), j.limited && o.live*10 >= o.bytes*9:
+			case int64(o.rowBytes) > j.budget:
+				j.heldBack = true
+			case int64(o.rowBytes) > budget:
+				left = true
+			default:
+				budget -= int64(o.rowBytes)
+				j.budget -= int64(o.rowBytes)
+				j.chosen = append(j.chosen, o)
+			}
+		}
+	}
+	return dropped, left
+}
+
+// isFutile reports whether an object was read in vain, and has not changed since. An eager
+// pass tries once more, because a damaged object may have been restored.
+func (p *pass) isFutile(o *object) bool {
+	live, ok := p.futile[o.id]
+	if !ok && !p.eager {
+		live, ok = p.wasFutile[o.id]
+	}
+	if ok = ok && live == o.live; ok {
+		p.futile[o.id] = live
+	}
+	return ok
+}
+
+// layOut orders the stays, gives each row that is to be copied its place in the scratch
+// space, and returns the size of that. Logs with equal retention are neighbours, so that
+// whole packs expire together.
+func (j *job) layOut() (size int64) {
+	j.stays = slices.SortedFunc(maps.Values(j.run.stays), func(a, b *stay) int {
+		return cmp.Or(compareRetention(a, b), cmp.Compare(a.log, b.log), cmp.Compare(a.attachment, b.attachment))
+	})
+	for _, o := range j.chosen {
+		o.parts = make([]part, 0, o.slices)
+	}
+	for _, s := range j.stays {
+		for i, row := range s.rows {
+			if o := j.run.objects[row.Object()]; !row.Lost && o.parts != nil {
+				o.parts = append(o.parts, part{stay: s, row: &s.rows[i], at: size})
+				size += int64(row.Length)
+			}
+		}
+	}
+	return size
+}
+
+func compareRetention(a, b *stay) int {
+	x, y := a.need.uses[0].Log.Config, b.need.uses[0].Log.Config
+	return cmp.Or(cmp.Compare(x.RetentionAge, y.RetentionAge), cmp.Compare(x.RetentionBytes, y.RetentionBytes))
+}

@@ -1,0 +1,96 @@
+package repack
+
+import (
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+const (
+	// A fragment is copied if it has fewer bytes than fragmentBytesMin, or if its live
+	// slices average fewer than sliceBytesMin: a reader would pay more for requests than for bytes.
+	fragmentBytesMin = 1 << 20
+	sliceBytesMin    = 256 << 10
+	// Packs below packBytesMin come from a trickle of appends. They are copied only once
+	// there are smallPacksMax of them, so that a byte is not copied again every hour.
+	packBytesMin  = 256 << 10
+	smallPacksMax = 32
+	// soon is how long a sparse object is left alone if retention is about to trim the rest.
+	soon = fragment.Micros(24 * time.Hour / time.Microsecond)
+)
+
+// action is what a job does with an object.
+type action int
+
+const (
+	keep       action = iota
+	wait              // keep it for now: it is sparse, but the rest expires soon
+	drop              // nothing in it is live
+	copySmall         // reading it where it is costs too many requests
+	copySparse        // most of it is dead
+)
+
+// policy decides about the objects of one run.
+type policy struct {
+	eager      bool
+	smallPacks int
+	// purge copies every object with a dead batch, because that may be a value that cleaning has
+	// replaced. A compacted index no longer says whose the dead slices are.
+	purge bool
+}
+
+func newPolicy(s *fsm.State, r *run, eager bool) policy {
+	p := policy{eager: eager}
+	for range s.Logs(fsm.BasePrefix) {
+		p.purge = eager
+		break
+	}
+	for _, o := range r.objects {
+		if o.slices > 0 && o.smallPack() {
+			p.smallPacks++
+		}
+	}
+	return p
+}
+
+func (o *object) smallPack() bool { return !o.id.Job.IsZero() && o.bytes < packBytesMin }
+
+func (p policy) decide(o *object) action {
+	switch {
+	case o.slices == 0:
+		return drop
+	case o.dates:
+		return keep
+	case o.id.Job.IsZero() && (o.bytes < fragmentBytesMin || o.rowBytes/o.slices < sliceBytesMin),
+		o.smallPack() && p.smallPacks >= smallPacksMax:
+		return copySmall
+	case !p.sparse(o, o.live):
+		return keep
+	case o.lasting || p.eager:
+		return copySparse
+	}
+	return wait
+}
+
+// sparse reports whether copying an object with so many live bytes frees enough: half of
+// it, or a tenth if an operator asked and retention will not free it anyway.
+func (p policy) sparse(o *object, live uint64) bool {
+	if p.purge {
+		return live < o.bytes
+	}
+	if p.eager && o.lasting {
+		return live*10 < o.bytes*9
+	}
+	return live*2 < o.bytes
+}
+
+// expiresSoon reports whether retention will probably trim all of a row soon. A size limit
+// says nothing about time, so it counts only while it has trimmed the log lately.
+func expiresSoon(l *fsm.Log, row fragment.Row, now fragment.Micros) bool {
+	if h, held := l.LowestHold(); held && h.From < row.End() {
+		return false
+	}
+	c := l.Config
+	return c.RetentionAge > 0 && c.RetentionAge < now+soon-min(row.TimeMax, now) || c.RetentionBytes > 0 && l.Expired > now-soon
+}

@@ -1,0 +1,138 @@
+package coordinator
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// The limits. docs/transactions.md states them.
+const (
+	// TimeoutMax is the longest timeout of a transaction. It is Flink's default.
+	TimeoutMax = time.Hour
+	// RetentionDefault is how long an unused id is kept, unless Config.Retention says otherwise.
+	RetentionDefault = 7 * 24 * time.Hour
+	// RetentionMin is the shortest retention, which anonymous ids always have. See also makeRoom.
+	RetentionMin = 15 * time.Minute
+
+	participantsMax = 4096
+	// participantIdle is how long a row keeps a participant that is not used.
+	participantIdle = time.Minute
+
+	// A shard takes new ids up to idsBytesMax. The rest is for the participants of those that it has.
+	idsBytesMax   = 4 << 20
+	shardBytesMax = 6 << 20
+	rowBytes      = 512
+)
+
+// ErrTimeout refuses the timeout that a producer asks for.
+var ErrTimeout = fmt.Errorf("%w transaction timeout", api.ErrInvalid)
+
+func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
+
+func since(t fragment.Micros) time.Duration { return time.Since(time.UnixMicro(int64(t))) }
+
+func (c *coordinator) count(r *row, sign int) {
+	c.bytes += sign * r.size()
+	if c.tokens[r.token] += sign * r.size(); c.tokens[r.token] == 0 {
+		delete(c.tokens, r.token)
+	}
+}
+
+// quota returns what the ids of a token may use of a limit: half of the room that the others leave.
+func (c *coordinator) quota(token string, limit int) int {
+	return max(limit-c.bytes+c.tokens[token], 0) / 2
+}
+
+// admit returns an *api.LimitError unless a row can grow.
+func (c *coordinator) admit(old, next *row) error {
+	err := c.checkRoom(old, next)
+	if err == nil || c.service.cfg.Retention != 0 {
+		return err
+	}
+	c.makeRoom(next.token)
+	return c.checkRoom(old, next)
+}
+
+// makeRoom forgets the oldest idle ids of a token, and of no token. Clients that make up ids depend on
+// that, unless the operator has chosen a retention for them.
+func (c *coordinator) makeRoom(token string) {
+	if time.Since(c.evicted) < time.Second {
+		return
+	}
+	c.evicted = time.Now()
+	idle := c.idle(func(r *row) bool { return (r.token == token || r.token == "") && since(r.updated) >= RetentionMin })
+	slices.SortFunc(idle, func(a, b *state) int { return cmp.Compare(a.row.updated, b.row.updated) })
+	idle = idle[:min(len(idle), len(c.ids)/16+1)]
+	c.remove(idle)
+	if len(idle) > 0 {
+		c.service.cfg.Logger.Warn("forgot idle transactional ids early, to make room for others; set transaction_retention to prevent that",
+			"shard", c.shard.Name, "ids", len(idle), "token", token)
+	}
+}
+
+func (c *coordinator) checkRoom(old, next *row) error {
+	const where = "in one of the 16 shards (unused ids expire after transaction_retention)"
+	limit, more := shardBytesMax, next.size()-old.size()
+	if old.producer.ID == 0 {
+		limit = idsBytesMax
+	}
+	switch {
+	case more <= 0:
+		return nil
+	case next.token != "":
+		return txn.Within(fmt.Sprintf("bytes of the transactional ids of token %q %s", next.token, where), c.tokens[next.token]+more, c.quota(next.token, limit))
+	}
+	return txn.Within("bytes of transactional ids "+where, c.bytes+more, limit)
+}
+
+// used returns how close the shard, or one of its tokens, is to being refused a new id.
+func (c *coordinator) used() float64 {
+	ratio := float64(c.bytes) / idsBytesMax
+	for token, own := range c.tokens {
+		if token != "" {
+			ratio = max(ratio, float64(own)/float64(max(c.quota(token, idsBytesMax), 1)))
+		}
+	}
+	return min(ratio, 1)
+}
+
+// idle returns the ids that have nothing in progress, and match.
+func (c *coordinator) idle(match func(*row) bool) (all []*state) {
+	for _, x := range c.ids {
+		if x.users == 0 && x.began == 0 && x.delivery == nil && match(x.row) {
+			all = append(all, x)
+		}
+	}
+	return all
+}
+
+// remove forgets idle ids. It does not wait: if that is not stored, they only come back.
+func (c *coordinator) remove(all []*state) {
+	var gone []*row
+	for _, x := range all {
+		c.count(x.row, -1)
+		delete(c.ids, x.row.id)
+		delete(c.active, x)
+		gone = append(gone, &row{id: x.row.id})
+	}
+	if len(gone) > 0 {
+		c.enqueue(gone...)
+	}
+}
+
+// expire forgets the ids that are past their retention.
+func (c *coordinator) expire() {
+	c.remove(c.idle(func(r *row) bool {
+		if strings.HasPrefix(r.id, txn.AnonymousPrefix) {
+			return since(r.updated) >= RetentionMin
+		}
+		return since(r.updated) >= cmp.Or(c.service.cfg.Retention, RetentionDefault) && !r.restored
+	}))
+}

@@ -1,0 +1,69 @@
+package coordinator
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
+	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// pauseMax ends a pause whose caller has gone.
+	pauseMax = 10 * time.Second
+	// overlapMax is how long a waiting commit also yields to later pauses, which could otherwise hold it forever.
+	overlapMax = time.Second
+)
+
+// admitCommit waits for the pauses, and counts a commit. The caller of a pause that it passes sees that in the count.
+func (c *coordinator) admitCommit(ctx context.Context) error {
+	for until := time.Now().Add(overlapMax); len(c.pauses) > 0 && time.Now().Before(until); {
+		for _, over := range slices.Collect(maps.Values(c.pauses)) {
+			if err := c.wait(ctx, over); err != nil {
+				return err
+			}
+		}
+	}
+	c.commits++
+	return nil
+}
+
+func (c *coordinator) resume(id uint64) {
+	if over := c.pauses[id]; over != nil {
+		close(over)
+		delete(c.pauses, id)
+	}
+}
+
+// pause holds new commits back, and waits for the markers of those that have begun.
+func (c *coordinator) pause(ctx context.Context, id uint64) error {
+	if c.pauses[id] == nil {
+		c.pauses[id] = make(chan struct{})
+		time.AfterFunc(pauseMax, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.resume(id)
+		})
+	}
+	for _, x := range slices.Collect(maps.Keys(c.active)) {
+		if d := x.delivery; d != nil && d.Commit && c.wait(ctx, d.done) != nil {
+			return fmt.Errorf("%w: the commit of %q lacks markers; see wpd transaction show", api.ErrUnavailable, x.row.id)
+		}
+	}
+	return nil
+}
+
+// PauseCommits is a txn.Pauser.
+func (s *Service) PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error) {
+	q := &peerv1.TransactRequest_Pause{Pause: &logv1.PauseCommitsRequest{Pause: id, Resume: resume}}
+	answers, err := s.atAllShards(ctx, pauseMax/2, func() *peerv1.TransactRequest { return &peerv1.TransactRequest{Call: q} })
+	var progress []uint64
+	for _, a := range answers {
+		progress = append(progress, a.GetProgress()...)
+	}
+	return progress, err
+}
