@@ -1,5 +1,3 @@
-//go:build slow
-
 package wpd_test
 
 import (

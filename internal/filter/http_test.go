@@ -1,5 +1,3 @@
-//go:build slow
-
 package filter_test
 
 import (

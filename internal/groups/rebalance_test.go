@@ -1,5 +1,3 @@
-//go:build slow
-
 package groups_test
 
 import (
