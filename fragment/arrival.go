@@ -6,7 +6,8 @@ import "bytes"
 // a store: a processor does that up to four times as fast with what it was just given
 // than with what it must fetch from memory again, and of a whole fragment its caches
 // keep little (BenchmarkArrival). It changes nothing of what is checked. The zero value
-// is for a slice, and nil for bytes that nobody saw come. Not safe for concurrent use.
+// is for a slice, and nil for bytes that were not summed up as they came. Not safe for
+// concurrent use.
 type Arrival struct {
 	first int // where the first batch begins
 	seen  []byte

@@ -218,8 +218,13 @@ func believeBatch(err error, b []byte) error {
 		prefix[offBatchVersion] = version
 		return checksumAdd(checksumAdd(entries, prefix[:]), b[offBatchCount:headerLen]) == le.Uint32(b[offBatchPayloadSum:])
 	}
-	if have := b[offBatchVersion]; have <= batchVersionSparse && fits(have) ||
-		have > batchVersionSparse && !fits(batchVersion) && !fits(batchVersionKafka) && !fits(batchVersionSparse) {
+	var tooNew bool
+	if have := b[offBatchVersion]; have <= batchVersionSparse {
+		tooNew = fits(have)
+	} else {
+		tooNew = !fits(batchVersion) && !fits(batchVersionKafka) && !fits(batchVersionSparse)
+	}
+	if tooNew {
 		return err
 	}
 	return corrupt(int(v.Offset), "batch: %s %d, and a payload checksum that it does not fit", v.What, v.Have)
@@ -261,7 +266,8 @@ func checkBatchHeader(b []byte) (int, error) {
 	if !bytes.Equal(b[:4], []byte(batchMagic)) {
 		return 0, corrupt(0, "batch: magic %q, want %q", b[:4], batchMagic)
 	}
-	storedMax, rawMax, countMax := storedBatchBytesMax, uint32(BatchBytesMax), uint32(BatchEntriesMax)
+	storedMax, rawMax := storedBatchBytesMax, uint32(BatchBytesMax)
+	countMax := uint32(BatchEntriesMax)
 	switch v := b[offBatchVersion]; v {
 	case batchVersion:
 	case batchVersionKafka:
@@ -272,7 +278,8 @@ func checkBatchHeader(b []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		storedMax, rawMax, countMax = SparseBytesMax, SparseBytesMax, most
+		storedMax, rawMax = SparseBytesMax, SparseBytesMax
+		countMax = most
 	case 0: // there never was one, but zeros are what a lost page reads as
 		return 0, corrupt(offBatchVersion, "batch: version 0, want 1 or more")
 	default:

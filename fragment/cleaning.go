@@ -84,7 +84,8 @@ func hasCleaning(a Attached) bool { return a.Cleaning != nil }
 
 func (d *Directory) appendCleaning(dst []byte) []byte {
 	return appendSparse(dst, d.Attached, hasCleaning, func(dst []byte, a Attached) []byte {
-		s, b, enabled := a.Cleaning.Settings, a.Cleaning.Base, uint64(0)
+		s, b := a.Cleaning.Settings, a.Cleaning.Base
+		var enabled uint64
 		if s.Enabled {
 			enabled = 1
 		}
@@ -116,7 +117,9 @@ func (d *Directory) decodeCleaning(c *cursor) {
 				Entries: c.uvarint(), Bytes: c.uvarint(), Time: c.micros(), Tombstones: c.micros(), Appended: c.micros(),
 			}
 		}
-		if a.Cleaning = x; !x.Settings.Valid() || x.Base != nil && (!x.Base.Valid() || a.Fork == nil) {
+		a.Cleaning = x
+		badBase := x.Base != nil && (!x.Base.Valid() || a.Fork == nil)
+		if !x.Settings.Valid() || badBase {
 			c.fail("cleaning: the settings or the base of log %d are out of range", a.Log)
 		}
 	})

@@ -77,7 +77,10 @@ func (d *Directory) check(h Head) error {
 	case KindPack:
 		ok = h.N > 0 && d.Slices != nil && d.Opening == nil && d.Seal == nil && d.Index == nil
 	}
-	if !ok || h.Kind != KindRoot && d.Root != nil || h.Kind != KindIndex && d.Index != nil && d.Index.Compacted || h.Kind != KindFragment && d.Recovered != nil {
+	strayRoot := h.Kind != KindRoot && d.Root != nil
+	strayCompacted := h.Kind != KindIndex && d.Index != nil && d.Index.Compacted
+	strayRecovered := h.Kind != KindFragment && d.Recovered != nil
+	if !ok || strayRoot || strayCompacted || strayRecovered {
 		return corrupt(h.dirOffset, "directory: its parts do not fit a %s", h.Kind)
 	}
 	return nil

@@ -169,7 +169,8 @@ func (e *Encrypter) RetryToken(b Batch) uint32 {
 // rest of the header, so the copy cannot be stamped again.
 func (e *Encrypter) Encrypt(b Batch) (_ Batch, err error) {
 	if e.left <= 0 {
-		if rand.Read(e.salt[:]); e.version != 0 {
+		rand.Read(e.salt[:])
+		if e.version != 0 {
 			le.PutUint32(e.salt[:], e.version)
 		}
 		if e.aead, err = batchCipher(e.key, e.salt[:], e.log); err != nil {

@@ -64,7 +64,9 @@ func (b Batch) Entries() (Entries, error) {
 	}
 	e := Entries{raw: raw, total: len(raw), left: b.Count(), to: b.To(), time: b.Time()}
 	if b.Sparse() {
-		e.sparse, e.next, e.time = true, b.From(), 0
+		e.sparse = true
+		e.next = b.From()
+		e.time = 0 // each entry adds its distance from the one before
 	}
 	return e, nil
 }
@@ -135,7 +137,7 @@ func (e *Entries) Err() error { return e.err }
 
 func (e *Entries) fail(format string, args ...any) {
 	if e.coming {
-		return // it costs some, and nobody asks
+		return // formatting an error takes time, and Intake never calls Err
 	}
 	e.err = corrupt(e.total-len(e.raw), "batch entries: %s", fmt.Sprintf(format, args...))
 }

@@ -121,7 +121,9 @@ func (k KafkaBuilder) Finish(o KafkaOptions) (Batch, KafkaFindings, error) {
 	b := k.b[:len(k.b):len(k.b)]
 	clear(b[:batchHeaderLen])
 	copy(b, batchMagic)
-	b[offBatchVersion], b[offBatchCodec], b[offBatchOptional] = batchVersionKafka, byte(CodecKafka), attributes
+	b[offBatchVersion] = batchVersionKafka
+	b[offBatchCodec] = byte(CodecKafka)
+	b[offBatchOptional] = attributes
 	le.PutUint32(b[offBatchLength:], uint32(len(b)))
 	le.PutUint16(b[offBatchHeaderLen:], batchHeaderLen)
 	le.PutUint32(b[offBatchCount:], uint32(count))

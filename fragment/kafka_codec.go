@@ -107,7 +107,8 @@ func (d *kafkaDecoder) decompress(codec uint8, dst, b []byte, strict bool) (_ []
 		}
 		out, err := z.DecodeAll(b, dst)
 		// If the capacity ends within a block, the library may call that block damaged.
-		if errors.Is(err, zstd.ErrDecoderSizeExceeded) || err != nil && strict && len(out)+zstdBlockMax > cap(dst) {
+		failedNearCapacity := err != nil && strict && len(out)+zstdBlockMax > cap(dst)
+		if errors.Is(err, zstd.ErrDecoderSizeExceeded) || failedNearCapacity {
 			err = errTooLong
 		}
 		return out, strict && usualZstd(b), err
@@ -118,9 +119,11 @@ func (d *kafkaDecoder) decompress(codec uint8, dst, b []byte, strict bool) (_ []
 func readInto(dst []byte, r io.Reader) ([]byte, error) {
 	for len(dst) < cap(dst) {
 		n, err := r.Read(dst[len(dst):cap(dst)])
-		if dst = dst[:len(dst)+n]; err == io.EOF {
+		dst = dst[:len(dst)+n]
+		if err == io.EOF {
 			return dst, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -162,7 +165,8 @@ func snappyBlock(dst, b []byte, strict bool) (_ []byte, usual bool, _ error) {
 	if n > cap(dst)-at {
 		return nil, false, errTooLong
 	}
-	if dst = dst[:at+n]; strict {
+	dst = dst[:at+n]
+	if strict {
 		if _, err := snappy.DecodeStrict(dst[at:], b); err == nil {
 			return dst, true, nil
 		}
@@ -240,7 +244,8 @@ func usualZstd(b []byte) bool {
 		if block>>1&3 == blockRLE {
 			size = 1
 		}
-		if at += 3 + size; block&1 != 0 {
+		at += 3 + size
+		if last := block&1 != 0; last {
 			return at == end
 		}
 	}

@@ -61,7 +61,8 @@ func (r *kafkaReader) varint() int64 {
 func (r *kafkaReader) field() kafkaField {
 	n := r.varint()
 	if n < -1 || n > int64(len(r.b)-r.at) {
-		r.at, r.bad, n = len(r.b), true, 0
+		r.at, r.bad = len(r.b), true
+		n = 0
 	}
 	f := kafkaField{r.at, int(n)}
 	r.at += max(f.n, 0)
@@ -170,7 +171,8 @@ func (e *Entries) nextRecord(buf []Header) (Entry, bool) {
 		if strings.HasPrefix(key, kafkaPrefix) {
 			key = kafkaPrefix + key
 		}
-		if headers = append(headers, Header{key, value.in(raw)}); value.null() {
+		headers = append(headers, Header{key, value.in(raw)})
+		if value.null() {
 			nulls = strconv.AppendInt(append(nulls, ','), int64(i), 10)
 		}
 	}

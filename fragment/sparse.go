@@ -51,7 +51,8 @@ func (s *SparseBuilder) Count() int { return s.count }
 func (s *SparseBuilder) Add(lsn LSN, t Micros, e Entry) {
 	s.buf = binary.AppendUvarint(binary.AppendUvarint(s.buf, uint64(lsn-s.next)), zigzag(int64(t-s.time)))
 	s.buf = append(appendEntryHead(s.buf, e.Headers, len(e.Data)), e.Data...)
-	s.next, s.time, s.count = lsn+1, t, s.count+1
+	s.next, s.time = lsn+1, t
+	s.count++
 }
 
 // Finish returns the batch that ends before to, stamped for a log, and begins the next one there.
@@ -62,12 +63,16 @@ func (s *SparseBuilder) Finish(log LogID, to LSN, m BatchMeta) Batch {
 		buf = m.Codec.compress(make([]byte, batchHeaderLen, batchHeaderLen+min(len(raw), BatchBytesTarget)/2), raw)
 	}
 	if len(buf) >= len(s.buf) {
-		if buf, m.Codec = s.buf, CodecNone; cap(buf) <= BatchBytesTarget { // Reset keeps it
+		buf = s.buf
+		m.Codec = CodecNone
+		if cap(buf) <= BatchBytesTarget { // Reset keeps it
 			buf = slices.Clone(buf)
 		}
 	}
 	copy(buf, batchMagic)
-	buf[offBatchVersion], buf[offBatchCodec], buf[offBatchOptional] = batchVersionSparse, byte(m.Codec), m.KafkaCodec&optionalKafkaCodec
+	buf[offBatchVersion] = batchVersionSparse
+	buf[offBatchCodec] = byte(m.Codec)
+	buf[offBatchOptional] = m.KafkaCodec & optionalKafkaCodec
 	le.PutUint32(buf[offBatchLength:], uint32(len(buf)))
 	le.PutUint16(buf[offBatchHeaderLen:], batchHeaderLen)
 	le.PutUint32(buf[offBatchCount:], uint32(s.count))
@@ -97,6 +102,8 @@ func (e *Entries) takePosition() bool {
 		e.fail("the position of an entry is cut off, or lies outside of LSNs [%d, %d)", e.next, e.to)
 		return false
 	}
-	e.raw, e.next, e.time = raw, e.next+LSN(skipped)+1, e.time+Micros(unzigzag(later))
+	e.raw = raw
+	e.next += LSN(skipped) + 1
+	e.time += Micros(unzigzag(later))
 	return true
 }

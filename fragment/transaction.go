@@ -53,7 +53,8 @@ func NewMarker(first LSN, commit bool, g Generation, data ...byte) Batch {
 	var builder BatchBuilder
 	_ = builder.Add(nil, data) // it is within all limits
 	b := builder.Finish(BatchMeta{Generation: g})
-	if b.b[offBatchOptional] = optionalMarker; commit {
+	b.b[offBatchOptional] = optionalMarker
+	if commit {
 		b.b[offBatchOptional] |= optionalCommitted
 	}
 	b.SetTxn(first)
@@ -130,13 +131,16 @@ func (s *TxnState) Begin(o OpenTxn) *TxnState {
 func (s *TxnState) End(first, marker LSN, commit bool) *TxnState {
 	next := *cmp.Or(s, &TxnState{})
 	next.Version = marker + 1
-	if next.Open = slices.DeleteFunc(slices.Clone(next.Open), func(o OpenTxn) bool { return o.First == first }); len(next.Open) == 0 {
+	next.Open = slices.DeleteFunc(slices.Clone(next.Open), func(o OpenTxn) bool { return o.First == first })
+	if len(next.Open) == 0 {
 		next.Open = nil
 	}
 	if !commit && first >= next.Floor {
 		i, _ := slices.BinarySearch(next.Aborted, first)
-		if next.Aborted = slices.Insert(slices.Clone(next.Aborted), i, first); len(next.Aborted) > txnsAbortedMax {
-			next.Floor, next.Aborted = next.Aborted[0]+1, next.Aborted[1:]
+		next.Aborted = slices.Insert(slices.Clone(next.Aborted), i, first)
+		if len(next.Aborted) > txnsAbortedMax { // forget the oldest
+			next.Floor = next.Aborted[0] + 1
+			next.Aborted = next.Aborted[1:]
 		}
 	}
 	return &next

@@ -44,7 +44,7 @@ func NewRemoveNode(identity string) *fsmpb.Command {
 // which must be there and Dedicated, or for all if log is 0. Refused with
 // *StaleError unless the boot is the node's latest, *RemovedError,
 // *NotFoundError, *DedicatedError. Proposed twice it grants twice: an epoch
-// that nobody uses costs one seal.
+// that stays unused costs one seal.
 func NewGrantChain(identity string, boot uint64, window uint32, kind ChainKind, log fragment.LogID) *fsmpb.Command {
 	return &fsmpb.Command{Command: &fsmpb.Command_GrantChain{GrantChain: &fsmpb.GrantChain{
 		Identity: identity, Boot: boot, Window: window, Kind: uint32(kind), Log: uint64(log),

@@ -57,8 +57,8 @@ func (e *ExistsError) Error() string {
 
 func (e *ExistsError) Unwrap() error { return ErrExists }
 
-// ChainExistsError refuses to adopt a chain whose epoch was granted to somebody
-// else, or otherwise. It is an ErrExists.
+// ChainExistsError refuses to adopt a chain whose epoch was granted to another
+// node or boot, or with other parameters. It is an ErrExists.
 type ChainExistsError struct {
 	Epoch fragment.Epoch
 	Node  string // that the metadata know as its writer

@@ -43,7 +43,9 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 		return Result{}, err
 	}
 	l := *r.Log
-	l.First, l.Fork, l.Base = source.First, f, source.Base
+	l.First = source.First
+	l.Fork = f
+	l.Base = source.Base
 	l.recoveredEnds = source.recoveredEndsUpTo(f.At)
 	s.putLog(&l)
 	return Result{Log: &l}, nil
@@ -66,7 +68,8 @@ func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID) (*fragment.Fork, er
 	own := l.AllExtents()
 	shared := make([]fragment.SharedExtent, 0, len(l.Shared())+len(own))
 	share := func(x fragment.SharedExtent) {
-		if x.End = min(x.End, at); x.End > max(x.First, l.First) {
+		x.End = min(x.End, at)
+		if x.End > max(x.First, l.First) {
 			shared = append(shared, x)
 		}
 	}

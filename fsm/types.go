@@ -41,7 +41,7 @@ type ChainState uint32
 // The states of a chain.
 const (
 	ChainOpen    ChainState = 1 // its writer may cut, and logs may be attached
-	ChainSealing ChainState = 2 // somebody is looking for its end; never undone
+	ChainSealing ChainState = 2 // its sealer is looking for its end; never undone
 	ChainSealed  ChainState = 3 // its end is known
 )
 
@@ -79,8 +79,8 @@ type Chain struct {
 	State       ChainState
 	DurableHint uint64 // highest fragment that was heard to be durable; 0 = none
 	// Sealer is the identity of the node asked to seal it. Empty while it is
-	// open, and after a removal (of its node, or of who was asked) until
-	// BeginSeal asks somebody.
+	// open, and after the removal of its node or its sealer, until BeginSeal
+	// names a sealer.
 	Sealer string
 	Cuts   []Cut // [From, To) each, the first from 1, without a gap between them
 	Seal   Seal  // zero unless Sealed

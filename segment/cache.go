@@ -147,7 +147,8 @@ func (c *Cache) insert(x *cached) {
 					x.bytes += batchBytes(batches)
 				}
 			}
-			if x.ranges = have.ranges; len(x.slices) > len(have.slices) {
+			x.ranges = have.ranges
+			if len(x.slices) > len(have.slices) {
 				x.ranges++
 			}
 		}

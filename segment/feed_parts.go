@@ -95,7 +95,10 @@ func (p *splitter) state(s fragment.LogState) bool {
 	s.Deleted = nil
 	if s.Kafka != nil && s.Stream != nil && stateBytesMax+s.Stream.EncodedMax()+s.Kafka.EncodedMax()+s.Txns.EncodedMax() > partBytes {
 		alone := s // the rest cannot fit behind it, so it begins the next part
-		alone.Producers, alone.Kafka, alone.Txns, s.Stream = nil, nil, nil, nil
+		alone.Producers = nil
+		alone.Kafka = nil
+		alone.Txns = nil
+		s.Stream = nil // alone has it
 		if !p.state(alone) {
 			return false
 		}
@@ -106,7 +109,11 @@ func (p *splitter) state(s fragment.LogState) bool {
 	p.part.States = append(p.part.States, s)
 	piece := &p.part.States[len(p.part.States)-1]
 	piece.Producers = nil
-	s.Stream, s.Kafka, s.Txns, s.RecordTimes = nil, nil, nil, nil // the first piece has them
+	// Only the first piece has these.
+	s.Stream = nil
+	s.Kafka = nil
+	s.Txns = nil
+	s.RecordTimes = nil
 	for i, x := range s.Producers {
 		part := p.part
 		if !p.take(producerBytesMax + len(x.Name) + storedBytesMax*len(x.Batches)) {

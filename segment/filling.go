@@ -189,8 +189,11 @@ func (f *filling) prepare(prev *carryOver) {
 		l.notes = nil
 	}
 	for i := range l.notes { // update them to the log's position at the end of this fragment
-		t := f.logs[l.notes[i].Log]
-		l.notes[i].End, l.notes[i].Time, l.notes[i].Txns = t.state.End, t.state.Time, t.state.Txns
+		note := &l.notes[i]
+		t := f.logs[note.Log]
+		note.End = t.state.End
+		note.Time = t.state.Time
+		note.Txns = t.state.Txns
 	}
 	if prev != nil {
 		f.directory.PrevEnds = prev.ends

@@ -166,7 +166,10 @@ func (f *findings) end(k stay) (fragment.LSN, bool) {
 
 // carry takes over the unaccounted losses of an earlier part of the chain.
 func (f *findings) carry(earlier *findings) {
-	f.run, f.last, f.unaccounted, f.accounted = earlier.run, earlier.last, earlier.unaccounted, earlier.accounted
+	f.run = earlier.run
+	f.last = earlier.last
+	f.unaccounted = earlier.unaccounted
+	f.accounted = earlier.accounted
 }
 
 // incomplete reports whether any object was lost.
@@ -194,7 +197,8 @@ func (f *findings) skipUnaccounted() {
 		return
 	}
 	for _, s := range f.stays {
-		if k := (stay{s.Log, s.Attachment}); !f.accounted[s.Log] {
+		if !f.accounted[s.Log] {
+			k := stay{s.Log, s.Attachment}
 			from, _ := f.end(k)
 			f.account(k, max(from, s.First)+lostUnknown)
 		}

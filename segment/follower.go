@@ -228,7 +228,9 @@ func (h *followed) ageProducers() {
 	states := h.found.tally.states
 	for log, s := range states {
 		h.older[log] = fragment.LogState{Log: log, Producers: s.Producers, Kafka: s.Kafka, Deleted: s.Deleted}
-		s.Producers, s.Kafka, s.Deleted = nil, nil, nil
+		s.Producers = nil
+		s.Kafka = nil
+		s.Deleted = nil
 		states[log] = s
 	}
 }

@@ -107,7 +107,8 @@ func (w *Writer) merge(ctx context.Context, cuts []Cut, i, j int) error {
 func (w *Writer) mergeInputs(ctx context.Context, cuts []Cut, i, j int) (all []loadedIndex, err error) {
 	left := mergeRead * w.opts.MergeBytes
 	for k := i; k < j; k++ {
-		if left -= int(cuts[k].Index.Size); left < 0 {
+		left -= int(cuts[k].Index.Size)
+		if left < 0 {
 			break
 		}
 		x, err := w.committedIndex(ctx, cuts[:k+1])

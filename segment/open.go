@@ -161,7 +161,9 @@ func (s *openSegment) committed(c Cut, p *plannedCut) {
 	s.lastStates = p.stored.Root.StateParts()
 	s.stateSize.measured, s.stateSize.cutting = p.stateBytes, 0
 	s.base = p.states
-	s.cutting, s.planned, s.cutErr = nil, nil, nil
+	s.cutting = nil
+	s.planned = nil
+	s.cutErr = nil
 	s.cuts, s.ranks = append(s.cuts, c), append(s.ranks, 0)
 	s.publishLocked(func(at uint64) [][]byte { return frames(feedCut, appendCut(appendNumbers(nil, at), c)) })
 }

@@ -80,7 +80,8 @@ func (r *Reader) readCached(ctx context.Context, e fragment.Epoch, reads []*Slic
 	var size int64
 	for _, x := range reads {
 		if c := r.cache.touch(keyOf(e, x.Row)); c != nil && fits(c.slices[x.Stay.Log], x.Stay, x.Row) {
-			if x.Slice.Batches = c.slices[x.Stay.Log]; c.whole {
+			x.Slice.Batches = c.slices[x.Stay.Log]
+			if c.whole {
 				x.Slice.Batches = detach(x, x.Slice.Batches, c.bytes)
 			}
 			continue

@@ -198,9 +198,11 @@ func (l loader) read(ctx context.Context, x *Scanned) error {
 	if err != nil {
 		return errors.Join(err, l.footKind(ctx, x))
 	}
-	if head.Epoch != l.chain.Epoch || head.N != x.N || isIndex(head.Kind) ||
-		(head.Kind == fragment.KindPack) == l.job.IsZero() || head.Job() != l.job ||
-		!l.chain.Cluster.IsZero() && head.Cluster != l.chain.Cluster {
+	isPack, wantPack := head.Kind == fragment.KindPack, !l.job.IsZero()
+	wrongKind := isIndex(head.Kind) || isPack != wantPack
+	wrongPlace := head.Epoch != l.chain.Epoch || head.N != x.N || head.Job() != l.job
+	wrongCluster := !l.chain.Cluster.IsZero() && head.Cluster != l.chain.Cluster
+	if wrongKind || wrongPlace || wrongCluster {
 		return &MisplacedError{x.Key, head.Kind, head.Epoch, head.N, head.Cluster}
 	}
 	x.Kind, x.Head = head.Kind, head
