@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 )
 
 // kcatWithoutKcat leaves the topics and groups that kcat would, for the commands that follow it.
@@ -50,7 +52,7 @@ func TestReadmeThenKafka(t *testing.T) {
 	for _, command := range []string{"curl ", "kcat -b", "wpd group show billing", "wpd topic create", "wpd group reset", "wpd topic delete"} {
 		require.Contains(t, script, command)
 	}
-	out, err := runApart(t, script)
+	out, err := clitest.RunIsolated(t, script)
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, out, "\nhello\n", "what is read back")
 	require.Contains(t, out, "removed topic")

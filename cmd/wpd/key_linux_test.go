@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/testlevel"
 )
@@ -24,7 +25,7 @@ func TestEncryptionPage(t *testing.T) {
 	}
 	script = strings.NewReplacer("s3://", "file://$PWD/", "/etc/wpd/", "$PWD/", "/var/lib/wpd/", "$PWD/", "/mnt/backup/", "$PWD/",
 		" &\n", " &\nuntil wpd health; do jobs %%; sleep 0.1; done\n").Replace(script)
-	out, err := runApart(t, script+"wpd read patients\nkill $!\nwait $!\n")
+	out, err := clitest.RunIsolated(t, script+"wpd read patients\nkill $!\nwait $!\n")
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, out, "renewed 1 time")
 	require.Contains(t, out, "whole")
@@ -69,7 +70,7 @@ func TestKeyRotateAsksTheDefaultServer(t *testing.T) {
 	w := newKeyWorld(t)
 	w.server.OK("log", "create", "orders", "--encrypt")
 	w.server.OK("backup", "--to", w.path("backup"))
-	out, err := runApart(t, "cd '"+w.dir+"'"+`
+	out, err := clitest.RunIsolated(t, "cd '"+w.dir+"'"+`
 export WPD_KEY_STORE=file://$PWD/keys WPD_MASTER_KEY_FILE=$PWD/old.key
 wpd cluster recover --bucket file://$PWD/backup --data-dir drill --yes
 wpd serve --bucket file://$PWD/backup --data-dir drill &

@@ -17,13 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
-func TestMain(m *testing.M) {
-	code := clitest.Main(m, run)
-	if builtDir != "" {
-		os.RemoveAll(builtDir) //nolint:errcheck // a directory of temporary files
-	}
-	os.Exit(code)
-}
+func TestMain(m *testing.M) { os.Exit(clitest.Main(m, run)) }
 
 func TestExitCodesOfCommandLines(t *testing.T) {
 	for _, c := range []struct {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,7 +43,6 @@ type served struct {
 	t          *testing.T
 	cmd        *exec.Cmd
 	grpc, http string // addresses, once it is ready
-	secure     credentials
 
 	mu     sync.Mutex
 	stderr strings.Builder
@@ -172,20 +172,12 @@ func (s *served) fails(code int, why, try string) {
 
 func (s *served) get(path string) string {
 	s.t.Helper()
-	_, text, err := s.tryGet(path)
+	resp, err := http.Get("http://" + s.http + path)
 	require.NoError(s.t, err)
-	return text
-}
-
-// tryGet is get of a node that may be about to end.
-func (s *served) tryGet(path string) (code int, text string, err error) {
-	resp, err := s.secure.get(s.http + path)
-	if err != nil {
-		return 0, "", err
-	}
 	defer resp.Body.Close() //nolint:errcheck // it is read to its end
 	b, err := io.ReadAll(resp.Body)
-	return resp.StatusCode, string(b), err
+	require.NoError(s.t, err)
+	return string(b)
 }
 
 // appender sends batches of one entry each as fast as it goes, and nothing

@@ -101,7 +101,7 @@ const (
 	crashes    = "./testcluster/crash TestCrashPoints"
 	corruption = "./testcluster/corrupt TestMutants"
 	schedules  = "./blobstore TestSchedules"
-	chaos      = "./cmd/wpd TestChaos"
+	chaos      = "./testcluster/chaos TestChaos"
 )
 
 // All returns the figures of docs/testing.md, in its order.

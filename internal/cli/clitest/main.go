@@ -26,7 +26,11 @@ func Main(m *testing.M, run func(args []string, stdout, stderr io.Writer) int) i
 	}
 	os.Setenv(RunEnv, "1") //nolint:errcheck // for our children
 	program = run
-	return m.Run()
+	code := m.Run()
+	if builtDir != "" {
+		_ = os.RemoveAll(builtDir) // a temporary directory
+	}
+	return code
 }
 
 // Run runs a command line in this process.

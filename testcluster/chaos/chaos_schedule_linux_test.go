@@ -1,0 +1,75 @@
+package chaos
+
+import (
+	"slices"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+// due is something that is to be done at its time.
+type due struct {
+	at time.Time
+	do func()
+}
+
+// in has something done after a while.
+func (c *chaos) in(d time.Duration, do func()) {
+	c.dues = append(c.dues, due{time.Now().Add(d), do})
+	slices.SortStableFunc(c.dues, func(a, b due) int { return a.at.Compare(b.at) })
+}
+
+// draw is a time between two others.
+func (c *chaos) draw(from, to time.Duration) time.Duration {
+	return from + time.Duration(c.rnd.Int64N(int64(to-from)))
+}
+
+// chaosExits are what nodes may end with that have only begun to: the store is
+// out, or whoever was asked for a chain epoch died before it answered.
+var chaosExits = []int{exit.Unavailable, exit.Unknown}
+
+// watch starts nodes again that gave up, and fails the test if one ended for
+// another reason.
+func (c *chaos) watch() {
+	c.Helper()
+	c.areWell()
+	c.fault("gave up", c.supervise(chaosExits...))
+}
+
+// pass lets time pass, and does what becomes due.
+func (c *chaos) pass(d time.Duration) {
+	c.Helper()
+	for until := time.Now().Add(d); ; {
+		c.watch()
+		next := until
+		if len(c.dues) > 0 && c.dues[0].at.Before(until) {
+			next = c.dues[0].at
+		}
+		<-time.After(time.Until(next))
+		require.True(c, time.Now().Before(c.late), "not done after %v: %v", chaosMax, c.faults)
+		if next == until {
+			return
+		}
+		c.do()
+	}
+}
+
+// do does what is due next.
+func (c *chaos) do() {
+	next := c.dues[0]
+	c.dues = c.dues[1:]
+	next.do()
+}
+
+// recover lets all faults come to their end, and waits until the cluster is
+// whole.
+func (c *chaos) recover() {
+	c.Helper()
+	for len(c.dues) > 0 {
+		c.pass(time.Until(c.dues[0].at) + time.Millisecond)
+	}
+	c.store.calm()
+	c.settle(chaosExits...)
+}

@@ -1,0 +1,122 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/testcluster/stores"
+	"github.com/wpd-io/wpd/testcluster/tamper"
+	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
+)
+
+// chaosWindow is how many creates of a chain are under way at most.
+const chaosWindow = 8
+
+// chaosStore is a bucket on an S3, and the way of each node to it.
+type chaosStore struct {
+	t         *testing.T
+	addr, url string
+	ways      []*tamper.Proxy // by node
+}
+
+// newChaosStore starts a versitygw, or, where there is none, an S3 in memory.
+func newChaosStore(t *testing.T) *chaosStore {
+	if stores.Installed(stores.S3) {
+		server := stores.Start(t, stores.S3)
+		server.Setenv(t)
+		return &chaosStore{t: t, addr: server.Addr(), url: server.URL(t)}
+	}
+	t.Log("versitygw is not installed: the store is in memory")
+	server := httptest.NewServer(fakes3.New())
+	t.Cleanup(func() {
+		server.CloseClientConnections()
+		server.Close()
+	})
+	fakes3.Setenv(t)
+	addr := server.Listener.Addr().String()
+	return &chaosStore{t: t, addr: addr, url: fakes3.URL(addr, "wpd")}
+}
+
+// way makes the way of the next node, on which requests take a while and some
+// replies are lost, and returns the URL by it.
+func (s *chaosStore) way(int) string {
+	p, err := tamper.Start(s.addr, nil)
+	require.NoError(s.t, err)
+	s.t.Cleanup(func() { _ = p.Close() }) // nothing depends on it
+	s.ways = append(s.ways, p)
+	p.SetLine(tamper.Line{Latency: 5 * time.Millisecond, Jitter: 5 * time.Millisecond})
+	p.Add(tamper.Fault{Do: tamper.Drop, Kind: tamper.Create, Chance: 0.01, Name: "lost reply"})
+	return strings.ReplaceAll(s.url, s.addr, p.Addr())
+}
+
+// fail puts a fault on all ways.
+func (s *chaosStore) fail(f tamper.Fault) (rules []*tamper.Rule) {
+	for _, p := range s.ways {
+		rules = append(rules, p.Add(f))
+	}
+	return rules
+}
+
+// calm ends all that happens on the ways.
+func (s *chaosStore) calm() {
+	for _, p := range s.ways {
+		p.Clear()
+	}
+}
+
+// behindSeals counts those fragments, by the paths of their requests, whose place is
+// that of their chain's seal, or behind it.
+func (s *chaosStore) behindSeals(paths []string) (behind int) {
+	ctx := context.Background() // it may be the last thing that a test does
+	b, err := blobstore.Open(ctx, s.url, blobstore.Options{})
+	require.NoError(s.t, err)
+	defer b.Close() //nolint:errcheck // it was only read
+	for _, path := range paths {
+		e, n, err := fragment.ParseChainKey(path[strings.Index(path, "chains/"):])
+		require.NoError(s.t, err)
+		for at := n; at > 0 && n-at <= chaosWindow; at-- {
+			body, _, err := b.ReadRange(ctx, fragment.ChainKey(e, at), 0, 64<<20)
+			if errors.Is(err, fs.ErrNotExist) {
+				continue // behind the seal, others were never sent
+			}
+			require.NoError(s.t, err)
+			f, err := fragment.Decode(body)
+			require.NoError(s.t, err)
+			if f.Head.Kind == fragment.KindSeal {
+				behind++
+				break
+			}
+		}
+	}
+	return behind
+}
+
+// keep copies the bucket into a directory, as a file:// bucket.
+func (s *chaosStore) keep(dir string) {
+	ctx := context.Background() // the test's is over
+	from, err := blobstore.Open(ctx, s.url, blobstore.Options{})
+	require.NoError(s.t, err)
+	defer from.Close() //nolint:errcheck // it was only read
+	to, err := blobstore.Open(ctx, connect.FileURL(dir), blobstore.Options{})
+	require.NoError(s.t, err)
+	defer to.Close() //nolint:errcheck // every create was checked
+	for key, err := range from.List(ctx, "", "") {
+		require.NoError(s.t, err)
+		body, _, err := from.ReadRange(ctx, key, 0, 64<<20)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // the nodes still run, and have collected it
+		}
+		require.NoError(s.t, err)
+		require.NoError(s.t, to.Create(ctx, key, body))
+	}
+}
