@@ -6,11 +6,13 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 const (
 	// FreeBytes of each Hold are outside the pool, so that large requests cannot starve small ones.
+	// The listener's limit of connections or requests bounds their sum.
 	FreeBytes = 16 << 10
 
 	// A client is aborted after stallLong without progress if more than half of the pool is in
@@ -28,16 +30,34 @@ type Client interface {
 	Abort()
 }
 
+// Policy says what a Pool counts, and which request it serves first.
+type Policy int
+
+const (
+	// Exact counts every byte, and serves requests in the order of their arrival.
+	Exact Policy = iota
+	// InOrder is Exact, except that FreeBytes of each Hold are outside the pool.
+	InOrder
+	// SmallFirst also leaves FreeBytes outside. A small request may pass the waiters, and only small
+	// ones may use the last eighth of the pool. No Hold takes more than three quarters of it.
+	SmallFirst
+)
+
 // Pool is a number of bytes that requests share. When they get short, the requests of stalled
 // clients are ended. Safe for concurrent use.
 type Pool struct {
-	size int
+	policy    Policy
+	size      int
+	free      int // bytes of each Hold that are outside the pool
+	chargeMax int // the most that one Hold takes of the pool
 
-	mu               sync.Mutex
-	used             int
-	holds            map[*Hold]struct{} // those that have bytes of the pool
-	waiters          list.List          // of *waiter, oldest first
-	checked, aborted time.Time
+	mu      sync.Mutex
+	used    atomic.Int64       // changed under mu
+	holds   map[*Hold]struct{} // those that have a client, and bytes of the pool
+	waiters list.List          // of *waiter, oldest first
+	waited  time.Time          // when the last wait ended
+	checked time.Time          // when abortStalled last looked at the clients
+	aborted time.Time          // when it last aborted one
 }
 
 type waiter struct {
@@ -47,36 +67,90 @@ type waiter struct {
 }
 
 // NewPool returns a pool of so many bytes.
-func NewPool(bytes int64) *Pool { return &Pool{size: int(bytes), holds: make(map[*Hold]struct{})} }
+func NewPool(bytes int64, policy Policy) *Pool {
+	p := &Pool{policy: policy, size: int(bytes), chargeMax: int(bytes), holds: make(map[*Hold]struct{})}
+	if policy != Exact {
+		p.free = FreeBytes
+	}
+	if policy == SmallFirst {
+		p.chargeMax = p.size / 4 * 3
+	}
+	return p
+}
 
-// Hold is the bytes of one request. Only one goroutine may use it.
+// Size returns the bytes that the pool was made with.
+func (p *Pool) Size() int { return p.size }
+
+// Used returns the bytes that all Holds have of the pool. It takes no lock.
+func (p *Pool) Used() int { return int(p.used.Load()) }
+
+// Contended reports whether a request waits for bytes, or has waited within the last period.
+func (p *Pool) Contended(period time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.waiters.Len() > 0 || time.Since(p.waited) < period
+}
+
+// Hold is the bytes of one request. Only one goroutine at a time may use it. It must not be copied
+// while it has bytes.
 type Hold struct {
 	pool   *Pool
 	client Client
-	bytes  int // changed under pool.mu, unless it stays within FreeBytes
+	bytes  int // changed under pool.mu, unless it stays within pool.free
 }
 
 // Hold returns an empty Hold. A nil client is never aborted.
 func (p *Pool) Hold(c Client) *Hold { return &Hold{pool: p, client: c} }
 
+// HoldValue is Hold(nil) for the field of a struct, which saves an allocation.
+func (p *Pool) HoldValue() Hold { return Hold{pool: p} }
+
+// Bytes returns all bytes of the Hold, including those outside the pool.
+func (h *Hold) Bytes() int { return h.bytes }
+
+// Charged reports whether the Hold has bytes of the pool, which other requests may need.
+func (h *Hold) Charged() bool { return h.pool.charge(h.bytes) > 0 }
+
 // charge is what a Hold of so many bytes takes of the pool. It is capped, so that a request
 // that is larger than the pool can run alone.
-func (p *Pool) charge(bytes int) int { return min(max(bytes-FreeBytes, 0), p.size/4*3) }
+func (p *Pool) charge(bytes int) int { return min(max(bytes-p.free, 0), p.chargeMax) }
 
-// small requests may pass the waiters, and use the last eighth of the pool.
-func (p *Pool) small(n int) bool { return n <= p.size/64 }
+// growth is by how much the charge of h changes with n more bytes.
+func (p *Pool) growth(h *Hold, n int) int { return p.charge(h.bytes+n) - p.charge(h.bytes) }
 
+// small reports whether SmallFirst prefers a Hold of so many bytes.
+func (p *Pool) small(bytes int) bool { return bytes <= p.size/64 }
+
+// fits reports whether the pool has room for n more bytes of h.
 func (p *Pool) fits(h *Hold, n int) bool {
 	most := p.size
-	if !p.small(h.bytes + n) {
+	if p.policy == SmallFirst && !p.small(h.bytes+n) {
 		most -= p.size / 8
 	}
-	return p.used+p.charge(h.bytes+n)-p.charge(h.bytes) <= most
+	return p.Used()+p.growth(h, n) <= most
+}
+
+// admits reports whether h gets n more bytes without joining the waiters.
+func (p *Pool) admits(h *Hold, n int) bool {
+	first := p.waiters.Len() == 0
+	if p.policy == SmallFirst {
+		return p.fits(h, n) && (first || p.small(h.bytes+n))
+	}
+	if p.growth(h, n) == 0 {
+		return true
+	}
+	// The cap on the charge is for one large item, not for a request that could stop adding more.
+	outgrowsPool := h.bytes > 0 && h.bytes+n > p.size
+	return first && !outgrowsPool && p.fits(h, n)
 }
 
 func (p *Pool) add(h *Hold, n int) {
-	p.used += p.charge(h.bytes+n) - p.charge(h.bytes)
-	if h.bytes += n; h.bytes > FreeBytes {
+	p.used.Add(int64(p.growth(h, n)))
+	h.bytes += n
+	if h.client == nil {
+		return
+	}
+	if h.bytes > p.free {
 		p.holds[h] = struct{}{}
 	} else {
 		delete(p.holds, h)
@@ -90,39 +164,43 @@ func (h *Hold) Fair(most int) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.abortStalled()
-	return min(most, FreeBytes+(p.size-p.used+p.charge(h.bytes))/4)
+	return min(most, p.free+(p.size-p.Used()+p.charge(h.bytes))/4)
 }
 
 // TryTake adds n bytes if that needs no wait.
-func (h *Hold) TryTake(n int) bool { return h.tryTake(n, h.pool.size) }
+func (h *Hold) TryTake(n int) bool { return h.tryTake(n, false) }
 
 // TryTakeSpare is TryTake, but leaves half of the pool free. A request that will need more
 // later grows this way, and calls Take for all the rest once it fails. Requests that wait
 // for each other then never hold the whole pool.
-func (h *Hold) TryTakeSpare(n int) bool { return h.tryTake(n, h.pool.size/2) }
+func (h *Hold) TryTakeSpare(n int) bool { return h.tryTake(n, true) }
 
-func (h *Hold) tryTake(n, usedMax int) bool {
-	if h.bytes+n <= FreeBytes {
+func (h *Hold) tryTake(n int, leaveHalf bool) bool {
+	p := h.pool
+	if h.bytes+n <= p.free {
 		h.bytes += n
 		return true
 	}
-	p := h.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.abortStalled()
-	ok := p.fits(h, n) && (usedMax == p.size || p.used+n <= usedMax) && (p.waiters.Len() == 0 || p.small(h.bytes+n))
-	if ok {
-		p.add(h, n)
+	if leaveHalf && p.Used()+n > p.size/2 {
+		return false
 	}
-	return ok
+	if !p.admits(h, n) {
+		return false
+	}
+	p.add(h, n)
+	return true
 }
 
-// Take adds n bytes, and waits for them until ctx ends.
+// Take adds n bytes, and waits for them until ctx ends. It then returns the context's cause.
 func (h *Hold) Take(ctx context.Context, n int) error {
 	if h.TryTake(n) {
 		return nil
 	}
-	p, w := h.pool, &waiter{h, n, make(chan struct{})}
+	p := h.pool
+	w := &waiter{h, n, make(chan struct{})}
 	p.mu.Lock()
 	queued := p.waiters.PushBack(w)
 	p.grant()
@@ -147,22 +225,29 @@ func (h *Hold) Take(ctx context.Context, n int) error {
 		return nil
 	default:
 	}
-	p.waiters.Remove(queued)
+	p.dequeue(queued)
 	p.grant()
 	return context.Cause(ctx)
 }
 
 // Give returns n of the Hold's bytes.
 func (h *Hold) Give(n int) {
-	if h.bytes <= FreeBytes {
+	p := h.pool
+	if h.bytes <= p.free {
 		h.bytes -= n
 		return
 	}
-	p := h.pool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.add(h, -n)
 	p.grant()
+}
+
+// Shrink returns what the Hold has beyond n bytes.
+func (h *Hold) Shrink(n int) {
+	if h.bytes > n {
+		h.Give(h.bytes - n)
+	}
 }
 
 // Release returns all bytes. The Hold can be used again.
@@ -180,10 +265,16 @@ func (p *Pool) grant() {
 		if !p.fits(w.hold, w.bytes) {
 			return
 		}
-		p.waiters.Remove(next)
+		p.dequeue(next)
 		p.add(w.hold, w.bytes)
 		close(w.granted)
 	}
+}
+
+// dequeue ends a request's wait.
+func (p *Pool) dequeue(w *list.Element) {
+	p.waiters.Remove(w)
+	p.waited = time.Now()
 }
 
 // abortStalled aborts stalled clients, the largest first, until the others use half of the
@@ -193,25 +284,23 @@ func (p *Pool) abortStalled() {
 	switch {
 	case p.waiters.Len() > 0:
 		goal, patience = 0, stallShort
-	case p.used > p.size/4*3:
+	case p.Used() > p.size/4*3:
 		patience = stallShort
 	}
-	if p.used <= goal || time.Since(p.checked) < checkEvery {
+	if p.Used() <= goal || time.Since(p.checked) < checkEvery {
 		return
 	}
 	p.checked = time.Now()
 	var stalled []*Hold
 	for h := range p.holds {
-		if h.client == nil {
-			continue
-		}
 		if since := h.client.BlockedSince(); !since.IsZero() && p.checked.Sub(since) >= patience {
 			stalled = append(stalled, h)
 		}
 	}
 	slices.SortFunc(stalled, func(a, b *Hold) int { return cmp.Compare(b.bytes, a.bytes) })
-	for left := p.used; left > goal && len(stalled) > 0; stalled = stalled[1:] {
+	for left := p.Used(); left > goal && len(stalled) > 0; stalled = stalled[1:] {
 		stalled[0].client.Abort()
-		left, p.aborted = left-p.charge(stalled[0].bytes), p.checked
+		left -= p.charge(stalled[0].bytes)
+		p.aborted = p.checked
 	}
 }

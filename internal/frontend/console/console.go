@@ -15,12 +15,11 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/cursors"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/internal/frontend/localrpc"
 	"github.com/wpd-io/wpd/rpc"
@@ -90,7 +89,7 @@ type Config struct {
 
 type console struct {
 	Config
-	bodies  *semaphore.Weighted // bytes of the requests in progress
+	bodies  *budget.Pool // of the requests in progress
 	monitor monitor
 	sizes   shared[map[fragment.LogID]logSize]
 	cursors shared[[]cursors.OfLog]
@@ -103,7 +102,7 @@ const apiPrefix = "/ui/api/"
 // New returns the handler of /ui and all below it. The caller checks Origin and Host, and limits
 // the number of requests.
 func New(cfg Config) http.Handler {
-	c := &console{Config: cfg, bodies: semaphore.NewWeighted(bodiesBytesMax)}
+	c := &console{Config: cfg, bodies: budget.NewPool(bodiesBytesMax, budget.Exact)}
 	c.own = map[string]ownCall{
 		topicRecords:            handle(newRecordReader(cfg).read),
 		"console/TopicSettings": handle(topicSettings),

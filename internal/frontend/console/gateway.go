@@ -113,8 +113,8 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 		c.fail(w, r, err)
 		return
 	}
-	var held int64
-	defer func() { c.bodies.Release(held) }()
+	hold := c.bodies.Hold(nil)
+	defer hold.Release()
 	call := localrpc.Call{Method: method, Credentials: auth.CredentialsOf(r)}
 	received := make(chan struct{})
 	call.Receive = func(m proto.Message) error {
@@ -122,10 +122,9 @@ func (c *console) serveRPC(w http.ResponseWriter, r *http.Request, method string
 		if size < 0 || size > bodyBytesMax {
 			size = bodyBytesMax
 		}
-		if !c.bodies.TryAcquire(size) {
+		if !hold.TryTake(int(size)) {
 			return &api.BusyError{What: "the console has too many large requests in progress", RetryAfter: time.Second}
 		}
-		held = size
 		defer close(received)
 		return readBody(w, r, bodyBytesMax, func(body []byte) error { return protojson.Unmarshal(body, m) })
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/console/browse"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
@@ -32,11 +33,12 @@ const (
 // recordReader serves the records of a topic's page.
 type recordReader struct {
 	Config
-	scans, pages *semaphore.Weighted
+	scans *semaphore.Weighted // one for each call that reads
+	pages *budget.Pool
 }
 
 func newRecordReader(c Config) *recordReader {
-	return &recordReader{c, semaphore.NewWeighted(scansAtOnce), semaphore.NewWeighted(pagesBytesMax)}
+	return &recordReader{c, semaphore.NewWeighted(scansAtOnce), budget.NewPool(pagesBytesMax, budget.Exact)}
 }
 
 type recordsRequest struct {
@@ -78,11 +80,12 @@ func (r *recordReader) read(ctx context.Context, who caller, q recordsRequest) (
 	if page.Page, err = browse.Read(scanning, r.Logs, logs, q.Query, scanTime); err != nil {
 		return page, err
 	}
-	if size := min(int64(page.Bytes()), pagesBytesMax); size > smallPageBytes {
-		if !r.pages.TryAcquire(size) {
+	if size := page.Bytes(); size > smallPageBytes {
+		hold := r.pages.Hold(nil)
+		if !hold.TryTake(size) {
 			return page, &api.BusyError{What: "the console is sending too many large records", RetryAfter: time.Second}
 		}
-		context.AfterFunc(ctx, func() { r.pages.Release(size) })
+		context.AfterFunc(ctx, hold.Release)
 	}
 	return page, who.Valid()
 }

@@ -103,7 +103,9 @@ type Server struct {
 func New(ctx context.Context, mux *auth.Mux, c Config) *Server {
 	s := &Server{
 		cfg: c, mux: mux, ctx: ctx, watches: make(map[fragment.LogID]*watch), requests: semaphore.NewWeighted(int64(c.Requests)),
-		bodies: budget.NewPool(c.BodyBytes), responses: budget.NewPool(c.ResponseBytes), fetches: budget.NewPool(c.FetchBytes),
+		bodies:    budget.NewPool(c.BodyBytes, budget.SmallFirst),
+		responses: budget.NewPool(c.ResponseBytes, budget.SmallFirst),
+		fetches:   budget.NewPool(c.FetchBytes, budget.SmallFirst),
 	}
 	s.Handle("PUT /v1/stream/{name...}", s.traced(s.create))
 	s.Handle("POST /v1/stream/{name...}", s.traced(s.append))

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 )
 
 // apis lists what the server answers, besides groupAPIs. Each API also needs a rule
@@ -83,9 +84,9 @@ type request struct {
 	// call has the caller's permissions. A denial by it goes to the audit log.
 	call *auth.Call
 
-	frame, decoded share
+	frame, decoded budget.Hold
 	// response is for a handler that takes memory before it builds a large response.
-	response      share
+	response      budget.Hold
 	responseBytes int      // about; 0: unknown
 	buffers       [][]byte // in the response; recycled once that is encoded
 }

@@ -81,7 +81,7 @@ func describeTopic(c topics.Config) []describedConfig {
 }
 
 func (s *Server) describeConfigs(ctx context.Context, r *request, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
-	if err := r.response.take(ctx, min(len(req.Resources), describedMax)*describedSize); err != nil {
+	if err := takeMemory(ctx, &r.response, min(len(req.Resources), describedMax)*describedSize); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)

@@ -86,8 +86,8 @@ type exchange struct {
 }
 
 func (x *exchange) release() {
-	x.frame.release()
-	x.decoded.release()
+	x.frame.Release()
+	x.decoded.Release()
 	x.conn.unbudgeted.Add(-x.unbudgeted)
 	x.unbudgeted = 0
 	x.conn.held.Add(-x.held)
@@ -199,7 +199,12 @@ func (c *conn) awaitRequest(last chan struct{}) error {
 // read reads and decodes one request. It returns nil if that needs no response.
 func (c *conn) read() (_ *exchange, err error) {
 	s := c.server
-	x := &exchange{request: request{conn: c, frame: share{of: s.frames}, decoded: share{of: s.decoded}, response: share{of: s.responses}}}
+	x := &exchange{request: request{
+		conn:     c,
+		frame:    s.memory.frames.HoldValue(),
+		decoded:  s.memory.decoded.HoldValue(),
+		response: s.memory.responses.HoldValue(),
+	}}
 	deadline := time.Now().Add(transferTimeout)
 	var head [4 + headerBytes]byte
 	if err := c.fill(head[:4], deadline); err != nil {
@@ -238,13 +243,13 @@ func (c *conn) read() (_ *exchange, err error) {
 	s.metrics.received.Add(float64(4 + size))
 	// From here on the connection waits for the response when it drains.
 	c.unsent.Add(1)
-	earlier := c.unbudgeted.Load() // requests that overlap have smallBytes together
-	x.decoded.counted = earlier
 	if auth.IsOpen(e.action) {
-		x.frame.of, x.decoded.of = s.logins, s.logins
+		x.frame = s.memory.logins.HoldValue()
+		x.decoded = s.memory.logins.HoldValue()
 	}
+	earlier := c.unbudgeted.Load() // requests that overlap have smallBytes together
 	in := &incoming{x: x, left: size - headerBytes, deadline: deadline}
-	in.hold(exchangeBytes)
+	in.hold(int(earlier) + exchangeBytes)
 	switch {
 	case c.waiting.Err() != nil:
 		err = context.Cause(c.waiting)
@@ -263,9 +268,10 @@ func (c *conn) read() (_ *exchange, err error) {
 		c.unsent.Add(-1)
 		return nil, err
 	}
-	x.unbudgeted = min(x.decoded.counted, smallBytes) - earlier
+	decoded := int64(x.decoded.Bytes())
+	x.unbudgeted = min(decoded, smallBytes) - earlier
 	c.unbudgeted.Add(x.unbudgeted)
-	x.held = x.decoded.counted - earlier
+	x.held = decoded - earlier
 	c.held.Add(x.held)
 	return x, nil
 }
@@ -299,7 +305,7 @@ func (c *conn) reserve(x *exchange, size int) error {
 	if err != nil {
 		return err
 	}
-	return x.frame.take(c.waiting, size)
+	return takeMemory(c.waiting, &x.frame, size)
 }
 
 // decode reads a whole request, for a handler that does not read from the socket.
@@ -315,7 +321,7 @@ func (c *conn) decode(in *incoming) error {
 	}
 	clientID, body, elements, err := inspect(frame, x.endpoint.layout, req)
 	if err == nil {
-		if err := x.decoded.take(c.waiting, elements*elementBytes); err != nil {
+		if err := takeMemory(c.waiting, &x.decoded, elements*elementBytes); err != nil {
 			return err
 		}
 		x.clientID, err = string(clientID), req.ReadFrom(body)
@@ -345,7 +351,7 @@ func (c *conn) writeAll() {
 				c.linger(acknowledged)
 			}
 			x.release()
-			x.response.release()
+			x.response.Release()
 			if c.unsent.Add(-1); x.done != nil {
 				close(x.done)
 			} else {
@@ -401,10 +407,11 @@ func (c *conn) respond(x *exchange) error {
 	}
 	// A client that pauses holds only the encoded response.
 	x.answer, x.buffers = nil, nil
-	if x.response.shrink(cap(b)); x.response.counted == 0 {
-		if err := x.response.take(c.ctx, len(b)); err != nil {
+	x.response.Shrink(cap(b))
+	if x.response.Bytes() == 0 {
+		if err := takeMemory(c.ctx, &x.response, len(b)); err != nil {
 			return err
 		}
 	}
-	return errors.Join(failure, c.write(b, x.response.held > 0))
+	return errors.Join(failure, c.write(b, x.response.Charged()))
 }

@@ -66,15 +66,15 @@ func (s *Server) fetch(ctx context.Context, r *request, req *kmsg.FetchRequest) 
 		return resp, nil
 	}
 	if session.id == 0 {
-		defer session.memory.release()
+		defer session.memory.Release()
 	}
 	if session.counted { // it has all that is needed of the request, which need not be counted while it waits
 		req.Topics, req.ForgottenTopics = nil, nil
-		r.frame.release()
-		r.decoded.release()
+		r.frame.Release()
+		r.decoded.Release()
 	}
 	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
-	if r.decoded.held > 0 || req.MinBytes > smallBytes {
+	if r.decoded.Charged() || req.MinBytes > smallBytes {
 		wait = min(wait, largeFetchWaitMax)
 	}
 	if expires := r.call.Expires(); !expires.IsZero() {
@@ -85,7 +85,7 @@ func (s *Server) fetch(ctx context.Context, r *request, req *kmsg.FetchRequest) 
 	// Records are in memory twice while the response is encoded, and one response may take half of the budget.
 	f := &fetching{
 		s: s, r: r, version: req.Version, rack: req.Rack, session: session,
-		least: int(req.MinBytes), room: min(int(req.MaxBytes), fetchBytesMax, int(s.responses.size/4)),
+		least: int(req.MinBytes), room: min(int(req.MaxBytes), fetchBytesMax, s.memory.responses.Size()/4),
 	}
 	if committed := req.IsolationLevel == readCommitted; committed != session.committed {
 		session.committed, session.quiet = committed, false
@@ -232,7 +232,7 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 		return nil
 	}
 	if len(p.data) > 0 && added < size { // the buffer's unused end is counted with the first batch
-		f.r.response.shrink(int(f.r.response.counted) - 2*(size-added))
+		f.r.response.Give(2 * (size - added))
 	}
 	p.data, p.next, p.room = data, next, p.room-added
 	f.bytes, f.room = f.bytes+added, f.room-added
@@ -243,7 +243,7 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 // still empty, serve waits after it has given the chunk up.
 func (f *fetching) reserve(n int) bool {
 	switch {
-	case f.bytes == 0 && f.r.response.counted >= int64(n), f.r.response.tryTake(n):
+	case f.bytes == 0 && f.r.response.Bytes() >= n, f.r.response.TryTake(n):
 		return true
 	case f.bytes == 0:
 		f.lacks = n

@@ -54,7 +54,7 @@ func (f *fetching) readReady(ctx context.Context, parts []*fetchPart) {
 			return
 		}
 		reader := f.takeReader(p)
-		if reader.kept && reader.plan(ctx) {
+		if reader.reserved() && reader.plan(ctx) {
 			f.drain(ctx, p, reader)
 		}
 		f.r.conn.fetches.readers.keep(reader)
@@ -123,7 +123,7 @@ func (f *fetching) serve(ctx context.Context, parts []behindPart, least int) (re
 			}
 		}
 		if f.lacks > 0 {
-			if f.r.response.release(); f.r.response.take(ctx, f.lacks) != nil {
+			if f.r.response.Release(); takeMemory(ctx, &f.r.response, f.lacks) != nil {
 				f.urgent = true
 				break
 			}

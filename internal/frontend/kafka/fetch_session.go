@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
@@ -52,7 +53,7 @@ type fetchSession struct {
 	active    int         // parts that are not forgotten
 	turn      int         // the part that is served first
 
-	memory  share
+	memory  budget.Hold
 	counted bool // memory covers the session
 
 	// quiet says that the client knows all there is to know: the last response found every partition at
@@ -94,7 +95,7 @@ func (c *connFetches) unwatch() {
 
 func (c *connFetches) endSession() {
 	if c.current != nil {
-		c.current.memory.release()
+		c.current.memory.Release()
 		c.current = nil
 		c.unwatch()
 	}
@@ -116,9 +117,9 @@ func (c *connFetches) session(s *Server, req *kmsg.FetchRequest) (*fetchSession,
 		if epoch == newSessionEpoch || c.current != nil && c.current.id == req.SessionID {
 			c.endSession()
 		}
-		x := &fetchSession{byID: req.Version >= topicIDVersion, topics: make(map[topicKey]*fetchTopic), memory: share{of: s.sessions}}
+		x := &fetchSession{byID: req.Version >= topicIDVersion, topics: make(map[topicKey]*fetchTopic), memory: s.sessions.HoldValue()}
 		// Without memory the session is declined, and the client goes on naming all its partitions.
-		if x.counted = x.reserve(req); x.counted && epoch == newSessionEpoch {
+		if x.counted = x.reserve(req, s.sessions); x.counted && epoch == newSessionEpoch {
 			x.id, x.epoch, c.current = 1+rand.Int32N(math.MaxInt32), 1, x
 		} else if c.current != nil {
 			c.current.quiet = false // this request may take a signal of the watcher
@@ -134,7 +135,7 @@ func (c *connFetches) session(s *Server, req *kmsg.FetchRequest) (*fetchSession,
 		return nil, kerr.InvalidFetchSessionEpoch
 	case x.byID != (req.Version >= topicIDVersion):
 		return nil, kerr.FetchSessionTopicIDError
-	case !x.reserve(req):
+	case !x.reserve(req, s.sessions):
 		c.endSession()
 		return nil, kerr.FetchSessionIDNotFound
 	}
@@ -144,8 +145,8 @@ func (c *connFetches) session(s *Server, req *kmsg.FetchRequest) (*fetchSession,
 	return x, nil
 }
 
-// reserve takes the memory for what a request adds. One session gets at most a quarter of the budget.
-func (x *fetchSession) reserve(req *kmsg.FetchRequest) bool {
+// reserve takes the memory for what a request adds. One session gets at most a quarter of the pool.
+func (x *fetchSession) reserve(req *kmsg.FetchRequest, pool *budget.Pool) bool {
 	n := 0
 	for _, asked := range req.Topics {
 		t := x.topics[topicKey{asked.Topic, asked.TopicID}]
@@ -159,12 +160,7 @@ func (x *fetchSession) reserve(req *kmsg.FetchRequest) bool {
 			}
 		}
 	}
-	total := x.memory.counted + int64(n)
-	if total <= smallBytes {
-		x.memory.add(n, 0)
-		return true
-	}
-	return total <= x.memory.of.size/4 && x.memory.tryTake(n)
+	return x.memory.Bytes()+n <= max(smallBytes, pool.Size()/4) && x.memory.TryTake(n)
 }
 
 // update adds the partitions that a request names, or changes their offsets and limits.

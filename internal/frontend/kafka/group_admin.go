@@ -103,7 +103,7 @@ func (s *Server) describeGroups(ctx context.Context, r *request, req *kmsg.Descr
 			size += elementBytes + len(m.ProtocolMetadata) + len(m.MemberAssignment)
 		}
 	}
-	return resp, r.response.take(r.conn.ctx, size)
+	return resp, takeMemory(r.conn.ctx, &r.response, size)
 }
 
 func (s *Server) listGroups(ctx context.Context, r *request, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {

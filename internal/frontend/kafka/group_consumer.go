@@ -89,7 +89,7 @@ func (s *Server) consumerGroupDescribe(ctx context.Context, r *request, req *kms
 			}
 		}
 	}
-	return resp, r.response.take(r.conn.ctx, size)
+	return resp, takeMemory(r.conn.ctx, &r.response, size)
 }
 
 // describeConsumers refuses a caller that may not know of an assigned topic, as Kafka does.

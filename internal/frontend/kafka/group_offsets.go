@@ -127,7 +127,7 @@ func (s *Server) offsetFetch(ctx context.Context, r *request, req *kmsg.OffsetFe
 			resp.Topics = append(resp.Topics, rt)
 		}
 	}
-	return resp, r.response.take(r.conn.ctx, size)
+	return resp, takeMemory(r.conn.ctx, &r.response, size)
 }
 
 func (s *Server) fetchOffsets(ctx context.Context, r *request, asked kmsg.OffsetFetchRequestGroup, version int16, stable bool) kmsg.OffsetFetchResponseGroup {

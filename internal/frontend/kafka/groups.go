@@ -144,8 +144,8 @@ func (s *Server) coordinatorAt(r *request, noun, key string, log fragment.LogID,
 // Produce request. The caller has copied what it needs, and the limits of groups bound that.
 func beginWait[Req any](r *request, req *Req) {
 	*req = *new(Req)
-	r.frame.release()
-	r.decoded.release()
+	r.frame.Release()
+	r.decoded.Release()
 }
 
 func (s *Server) joinGroup(ctx context.Context, r *request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {

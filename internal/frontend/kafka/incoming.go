@@ -100,7 +100,7 @@ func (in *incoming) string() string {
 // hold counts memory that is kept until the response is sent.
 func (in *incoming) hold(n int) {
 	if in.err == nil {
-		in.err = in.x.decoded.take(in.x.conn.waiting, n)
+		in.err = takeMemory(in.x.conn.waiting, &in.x.decoded, n)
 	}
 }
 

@@ -156,6 +156,6 @@ func FuzzProduce(f *testing.F) {
 		}()
 		go func() { _, _ = io.Copy(io.Discard, client) }()
 		s.serveConn(server)
-		require.Zero(t, s.frames.used.Load()+s.decoded.used.Load()+s.responses.used.Load())
+		require.Zero(t, s.memory.used())
 	})
 }

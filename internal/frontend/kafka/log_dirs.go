@@ -44,7 +44,7 @@ func (s *Server) sizes(ctx context.Context, r *request, asked []kmsg.DescribeLog
 		return nil, err
 	}
 	logs := logsOf(all...)
-	if err := r.response.take(ctx, len(logs)*elementBytes); err != nil {
+	if err := takeMemory(ctx, &r.response, len(logs)*elementBytes); err != nil {
 		return nil, err
 	}
 	layout, next := s.cfg.Topics.Layout(logs), 0

@@ -92,7 +92,7 @@ func (s *Server) metadata(ctx context.Context, r *request, req *kmsg.MetadataReq
 			size += len(t.Partitions) * 2 * (elementBytes + 4*layout.Factor(t.Config))
 		}
 	}
-	if err := r.response.take(ctx, size); err != nil {
+	if err := takeMemory(ctx, &r.response, size); err != nil {
 		return nil, err
 	}
 	if req.IncludeClusterAuthorizedOperations {

@@ -62,10 +62,10 @@ func newMetrics(s *Server) *metrics {
 		return float64(s.conns)
 	})
 	m.set.GaugeFunc("buffer_bytes", "Memory reserved for Kafka requests and responses in progress. At its limit, large requests wait.", func() float64 {
-		return float64(s.frames.used.Load() + s.logins.used.Load() + s.decoded.used.Load() + s.responses.used.Load() + s.kept.used.Load())
+		return float64(s.memory.used() + s.kept.Used())
 	})
 	m.set.GaugeFunc("fetch_session_bytes", "Memory reserved for the partitions of fetch sessions and of waiting fetches. At its limit, consumers get no session.", func() float64 {
-		return float64(s.sessions.used.Load())
+		return float64(s.sessions.Used())
 	})
 	return m
 }

@@ -69,7 +69,7 @@ func (s *Server) describeProducers(ctx context.Context, r *request, req *kmsg.De
 				open, err = s.cfg.Transactions.Open(lookup, log)
 			}
 			total += len(producers) + len(open)
-			if err := r.response.take(ctx, len(producers)*elementBytes); err != nil {
+			if err := takeMemory(ctx, &r.response, len(producers)*elementBytes); err != nil {
 				return nil, err
 			}
 			rp := kmsg.DescribeProducersResponseTopicPartition{Partition: n}

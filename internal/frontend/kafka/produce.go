@@ -165,7 +165,7 @@ func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log 
 	if err := p.r.call.Pace(c.waiting, size); err != nil {
 		return err
 	}
-	defer in.x.frame.release()
+	defer in.x.frame.Release()
 	if err := c.reserve(in.x, size); err != nil {
 		return err
 	}

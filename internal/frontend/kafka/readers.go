@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
@@ -47,8 +48,8 @@ type partitionReader struct {
 	batches  []fragment.Batch // from the one that holds next
 	to, tail fragment.LSN
 
-	used time.Time
-	kept bool // it has readerBytes of Server.kept
+	used   time.Time
+	memory budget.Hold // readerBytes, if the reader may be kept between fetches
 }
 
 func (r *partitionReader) open(ctx context.Context) {
@@ -103,19 +104,12 @@ func (r *partitionReader) advance(next fragment.LSN) {
 }
 
 // reserve reports whether there is memory to keep the reader between fetches.
-func (r *partitionReader) reserve() bool {
-	if !r.kept && r.s.kept.free.TryAcquire(readerBytes) {
-		r.s.kept.used.Add(readerBytes)
-		r.kept = true
-	}
-	return r.kept
-}
+func (r *partitionReader) reserve() bool { return r.reserved() || r.memory.TryTake(readerBytes) }
+
+func (r *partitionReader) reserved() bool { return r.memory.Bytes() > 0 }
 
 func (r *partitionReader) close() {
-	if r.kept {
-		r.s.kept.used.Add(-readerBytes)
-		r.s.kept.free.Release(readerBytes)
-	}
+	r.memory.Release()
 	if r.stream != nil {
 		_ = r.stream.Close() // it only frees
 	}
@@ -141,14 +135,14 @@ func (k *keptReaders) take(s *Server, log fragment.LogID, next, first fragment.L
 	if r != nil {
 		r.close()
 	}
-	return &partitionReader{s: s, owner: k, log: log, next: next, committed: committed}
+	return &partitionReader{s: s, owner: k, log: log, next: next, committed: committed, memory: s.kept.HoldValue()}
 }
 
 // keep closes a reader unless it has more to read and there is memory for it.
 func (k *keptReaders) keep(r *partitionReader) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if r.err != nil || r.done() || !r.kept || k.byLog[r.log] != nil {
+	if r.err != nil || r.done() || !r.reserved() || k.byLog[r.log] != nil {
 		r.close()
 		return
 	}

@@ -107,8 +107,8 @@ func (c *conn) readBareToken(x *exchange, size int, deadline time.Time) error {
 	if size < 0 || size > anonymousBytesMax {
 		return malformed("a SASL message of %d bytes is over the limit of %d", size, anonymousBytesMax)
 	}
-	x.frame.of = c.server.logins
-	defer x.frame.release()
+	x.frame = c.server.memory.logins.HoldValue()
+	defer x.frame.Release()
 	if err := c.reserve(x, size); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
 	"github.com/wpd-io/wpd/internal/groups"
@@ -66,14 +67,11 @@ type Server struct {
 	times     *timesearch.Searcher
 	recent    recentBrokers
 
-	frames    *budget // requests and record batches as they arrived
-	logins    *budget // requests that need no credentials, so that they cannot hold up producers
-	decoded   *budget // the elements of requests
-	responses *budget
-	kept      *budget // what readers hold between fetches
-	sessions  *budget // the partitions of fetch sessions and of waiting fetches
-	coders    slots   // each decompresses or compresses up to records.BytesMax
-	reads     slots   // each holds one slice of a log, which the cache may have dropped
+	memory    connMemory
+	kept      *budget.Pool // what readers hold between fetches
+	sessions  *budget.Pool // the partitions of fetch sessions and of waiting fetches
+	coders    slots        // each decompresses or compresses up to records.BytesMax
+	reads     slots        // each holds one slice of a log, which the cache may have dropped
 	converted convertedCache
 
 	draining context.Context // ends when Close begins
@@ -94,8 +92,13 @@ func New(c Config) *Server {
 	part := c.BufferBytes / 16
 	s := &Server{
 		cfg: c, endpoints: make(map[int16]*endpoint),
-		frames: newBudget(2 * part), logins: newBudget(part / 4), decoded: newBudget(2 * part),
-		responses: newBudget(4 * part), kept: newBudget(3 * part), sessions: newBudget(c.SessionBytes),
+		memory: connMemory{
+			frames:    budget.NewPool(2*part, budget.InOrder),
+			logins:    budget.NewPool(part/4, budget.InOrder),
+			decoded:   budget.NewPool(2*part, budget.InOrder),
+			responses: budget.NewPool(4*part, budget.InOrder),
+		},
+		kept: budget.NewPool(3*part, budget.Exact), sessions: budget.NewPool(c.SessionBytes, budget.InOrder),
 		coders: make(slots, max(int(c.BufferBytes/(4*records.BytesMax)), c.Coders, 1)), reads: make(slots, max(c.BufferBytes>>21, readsAtOnce)),
 		converted: convertedCache{room: int(part - part/4), byKey: make(map[convertedKey][]byte)},
 	}

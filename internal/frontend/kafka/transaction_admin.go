@@ -53,7 +53,7 @@ func (s *Server) listTransactions(ctx context.Context, r *request, req *kmsg.Lis
 			resp.TransactionStates = append(resp.TransactionStates, kmsg.ListTransactionsResponseTransactionState{TransactionalID: t.Id, ProducerID: t.ProducerId, TransactionState: t.State})
 		}
 	}
-	return resp, r.response.take(ctx, size)
+	return resp, takeMemory(ctx, &r.response, size)
 }
 
 const idPatternBytesMax = 1024

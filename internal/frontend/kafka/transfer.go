@@ -30,10 +30,6 @@ func (c *conn) checkPause(since time.Time, short bool) error {
 	return nil
 }
 
-func (s *Server) requestMemoryShort() bool {
-	return s.frames.short() || s.decoded.short() || s.logins.short()
-}
-
 // receive calls read, which reads a part of a request from the socket, until it does not time out.
 // deadline is that of transferTimeout.
 func (c *conn) receive(deadline time.Time, read func() error) (err error) {
@@ -45,7 +41,7 @@ func (c *conn) receive(deadline time.Time, read func() error) (err error) {
 		if err = read(); err == nil {
 			return nil
 		} else if errors.Is(err, os.ErrDeadlineExceeded) {
-			err = c.checkPause(began, c.server.requestMemoryShort())
+			err = c.checkPause(began, c.server.memory.shortForRequests())
 		}
 	}
 	return fmt.Errorf("read a request: %w", err)
@@ -69,7 +65,7 @@ func (c *conn) fill(b []byte, deadline time.Time) (err error) {
 }
 
 // write sends a frame, whose first four bytes are left for its size. budgeted says whether it has
-// a share of the budget for responses.
+// bytes of the pool for responses.
 func (c *conn) write(b []byte, budgeted bool) error {
 	binary.BigEndian.PutUint32(b, uint32(len(b)-4))
 	c.server.metrics.sent.Add(float64(len(b)))
@@ -92,7 +88,7 @@ func (c *conn) write(b []byte, budgeted bool) error {
 func (c *conn) watchWrite(began time.Time, budgeted bool, written <-chan struct{}) {
 	for {
 		// The requests that are queued behind the response hold memory too.
-		short := budgeted && c.server.responses.short() || c.unsent.Load() > 1 && c.server.requestMemoryShort()
+		short := budgeted && c.server.memory.shortForResponses() || c.unsent.Load() > 1 && c.server.memory.shortForRequests()
 		if err := c.checkPause(began, short); err != nil {
 			c.end(fmt.Errorf("send a response: %w", err))
 			return

@@ -11,10 +11,11 @@ const exchangeBytes = 1 << 10
 // mayReadOn reports whether the connection may add to its unanswered requests. Beyond what needs no budget, it
 // may hold as much as it leaves to the others. So one whose requests wait for the bucket cannot stop the rest.
 func (c *conn) mayReadOn() bool {
-	held, decoded := c.held.Load(), c.server.decoded
+	held := int(c.held.Load())
+	decoded := c.server.memory.decoded
 	nextIsUnbudgeted := held+2*exchangeBytes <= smallBytes
-	reserved := decoded.size / 4 // for large requests that overlap with none
-	return nextIsUnbudgeted || held < decoded.size-reserved-decoded.used.Load()
+	reserved := decoded.Size() / 4 // for large requests that overlap with none
+	return nextIsUnbudgeted || held < decoded.Size()-reserved-decoded.Used()
 }
 
 // awaitRoom returns when the connection may read on, or drains. It waits only for its own requests.

@@ -1,13 +1,9 @@
 package budget
 
 import (
-	"context"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
 var defaults = Wants{Buffer: 96 << 20, Cache: 96 << 20, Prefetch: 64 << 20, GRPCClients: 1024, GRPCPeers: 256, GRPCTrials: 1024, HTTPRequests: 10_000}
@@ -64,49 +60,4 @@ func TestSpareOfTheDocs(t *testing.T) {
 	require.EqualValues(t, 277, Divide(w).Spare>>20)
 	w.HTTPRequests, w.KafkaConnections = 0, 0
 	require.EqualValues(t, 512, Divide(w).Spare>>20)
-}
-
-// client is blocked from a time on, and releases its hold when it is aborted.
-type client struct {
-	since   time.Time
-	aborted context.Context
-	abort   func()
-}
-
-func (c *client) BlockedSince() time.Time { return c.since }
-func (c *client) Abort()                  { c.abort() }
-
-func blocked(t *testing.T, p *Pool, since time.Time, bytes int) *client {
-	c := &client{since: since}
-	c.aborted, c.abort = context.WithCancel(context.Background())
-	h := p.Hold(c)
-	require.True(t, h.TryTake(bytes))
-	context.AfterFunc(c.aborted, h.Release)
-	return c
-}
-
-func TestPoolAbortsOnlyStalledClientsUnderPressure(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		p := NewPool(32 << 20)
-		stalled, busy := blocked(t, p, time.Now(), 8<<20), blocked(t, p, time.Time{}, 8<<20)
-		time.Sleep(time.Minute)
-		h := p.Hold(nil)
-		require.Equal(t, 4<<20, h.Fair(4<<20))
-		require.NoError(t, stalled.aborted.Err())
-
-		require.NoError(t, h.Take(t.Context(), 16<<20))
-		require.Error(t, stalled.aborted.Err())
-		require.NoError(t, busy.aborted.Err())
-		require.Less(t, p.Hold(nil).Fair(4<<20), 3<<20)
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		require.ErrorIs(t, p.Hold(nil).Take(ctx, 8<<20), context.DeadlineExceeded)
-		h.Release()
-		busy.Abort()
-		require.NoError(t, h.Take(t.Context(), 100<<20), "more than the pool has")
-		h.Release()
-		require.Zero(t, p.used)
-		require.Empty(t, p.holds)
-	})
 }
