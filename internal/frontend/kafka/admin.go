@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -42,7 +43,7 @@ func distinct[T any, K comparable](items []T, key func(T) K) iter.Seq2[T, bool] 
 
 // administer runs f if the caller has the permission on a topic, and audits the result.
 // It refuses an ambiguous name.
-func (r *request) administer(ctx context.Context, need auth.Permission, topic string, checkOnly bool, f func(context.Context, *auth.Call) error) error {
+func (h *adminHandler) administer(ctx context.Context, r *request, need auth.Permission, topic string, checkOnly bool, f func(context.Context, *auth.Call) error) error {
 	return r.audited("topic", topic, func(call *auth.Call) error {
 		if checkOnly {
 			call.Audit("validate_only", true)
@@ -50,7 +51,7 @@ func (r *request) administer(ctx context.Context, need auth.Permission, topic st
 		if err := allow(call, need, topic); err != nil {
 			return err
 		}
-		if err := r.conn.server.checkUnambiguous(ctx, call, topic); err != nil {
+		if err := checkUnambiguous(ctx, h.logs, call, topic); err != nil {
 			return err
 		}
 		return f(auth.With(ctx, call), call)
@@ -59,17 +60,17 @@ func (r *request) administer(ctx context.Context, need auth.Permission, topic st
 
 // checkUnambiguous refuses a topic's name with two dots if it may also stand for another log. The
 // caller may mean that log, and the call would change or create the topic's.
-func (s *Server) checkUnambiguous(ctx context.Context, call *auth.Call, topic string) error {
+func checkUnambiguous(ctx context.Context, logs logcall.Logs, call *auth.Call, topic string) error {
 	log, err := topics.LogName(topic)
 	if err != nil {
 		return err
 	}
 	other, err := topics.OtherLog(topic, func(prefix string) (string, error) {
-		logs, err := call.List(ctx, s.cfg.Logs, prefix, "", 1) // the caller cannot mean a log that it may not see
-		if len(logs) == 0 {
+		found, err := call.List(ctx, logs, prefix, "", 1) // the caller cannot mean a log that it may not see
+		if len(found) == 0 {
 			return "", err
 		}
-		return logs[0].Name, err
+		return found[0].Name, err
 	})
 	if other != "" {
 		return refuse(kerr.InvalidTopicException, "%s is ambiguous: it is Kafka's name for the log %s, and may mean the log %s; use wpd topic for %[2]s, or wpd log for %[3]s", topic, log, other)
@@ -85,34 +86,34 @@ func asConfigError(err error) error {
 	return err
 }
 
-func (s *Server) createTopics(ctx context.Context, r *request, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
+func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.CreateTopicsRequest) (*kmsg.CreateTopicsResponse, error) {
 	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	for asked, twice := range distinct(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic = asked.Topic
-		out.ErrorCode, out.ErrorMessage = s.explain(r, r.administer(ctx, auth.Create, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
+		out.ErrorCode, out.ErrorMessage = r.explain(h.administer(ctx, r, auth.Create, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
 			if twice {
 				return errTwice
 			}
 			if len(resp.Topics) >= describedMax {
 				return refuse(kerr.InvalidRequest, "a request can create at most %d topics", describedMax)
 			}
-			partitions, v, err := s.wantedTopic(asked)
+			partitions, v, err := h.wantedTopic(asked)
 			if err != nil {
 				return err
 			}
 			call.Audit("partitions", partitions)
 			call.Audit("settings", v)
-			s.warnOfSettings(asked.Topic, v)
+			r.warnOfSettings(asked.Topic, v)
 			var c topics.Config
 			v.Store(&c)
-			t, err := s.cfg.Topics.Create(ctx, asked.Topic, partitions, c, req.ValidateOnly)
+			t, err := h.topics.Create(ctx, asked.Topic, partitions, c, req.ValidateOnly)
 			if err != nil {
 				return asConfigError(err)
 			}
-			if out.NumPartitions, out.ReplicationFactor = int32(partitions), int16(s.cfg.Topics.Layout(nil).Factor(c)); !req.ValidateOnly {
+			if out.NumPartitions, out.ReplicationFactor = int32(partitions), int16(h.topics.Layout(nil).Factor(c)); !req.ValidateOnly {
 				out.TopicID = t.ID
 			}
 			for _, d := range describeTopic(c) {
@@ -126,7 +127,7 @@ func (s *Server) createTopics(ctx context.Context, r *request, req *kmsg.CreateT
 }
 
 // wantedTopic takes only the numbers of partitions and replicas from an assignment.
-func (s *Server) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions int, _ topics.Values, _ error) {
+func (h *adminHandler) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions int, _ topics.Values, _ error) {
 	factor := int(asked.ReplicationFactor)
 	switch partitions = int(asked.NumPartitions); {
 	case len(asked.ReplicaAssignment) > 0 && partitions != -1:
@@ -134,7 +135,7 @@ func (s *Server) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions in
 	case len(asked.ReplicaAssignment) > 0:
 		partitions, factor = len(asked.ReplicaAssignment), len(asked.ReplicaAssignment[0].Replicas)
 	case partitions == -1:
-		partitions = s.cfg.Partitions
+		partitions = h.partitions
 	}
 	for p, twice := range distinct(asked.ReplicaAssignment, func(p kmsg.CreateTopicsRequestTopicReplicaAssignment) int32 { return p.Partition }) {
 		if twice || p.Partition < 0 || int(p.Partition) >= partitions {
@@ -158,19 +159,19 @@ func (s *Server) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions in
 	return partitions, v, nil
 }
 
-func (s *Server) createPartitions(ctx context.Context, r *request, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
+func (h *adminHandler) createPartitions(ctx context.Context, r *request, req *kmsg.CreatePartitionsRequest) (*kmsg.CreatePartitionsResponse, error) {
 	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	for asked, twice := range distinct(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
 		out := kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic}
-		out.ErrorCode, out.ErrorMessage = s.explain(r, r.administer(ctx, auth.Admin, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
+		out.ErrorCode, out.ErrorMessage = r.explain(h.administer(ctx, r, auth.Admin, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
 			if twice {
 				return errTwice
 			}
 			call.Audit("partitions", asked.Count)
 			if n := len(asked.Assignment); n > 0 {
-				t, err := s.cfg.Topics.Describe(ctx, asked.Topic)
+				t, err := h.topics.Describe(ctx, asked.Topic)
 				if err != nil {
 					return err
 				}
@@ -178,7 +179,7 @@ func (s *Server) createPartitions(ctx context.Context, r *request, req *kmsg.Cre
 					return refuse(kerr.InvalidReplicaAssignment, "the request adds %d partitions, and assigns %d", added, n)
 				}
 			}
-			_, err := s.cfg.Topics.Grow(ctx, asked.Topic, int(asked.Count), req.ValidateOnly)
+			_, err := h.topics.Grow(ctx, asked.Topic, int(asked.Count), req.ValidateOnly)
 			return err
 		}))
 		resp.Topics = append(resp.Topics, out)
@@ -213,7 +214,7 @@ func (d deletion) key() any {
 	return *d.name
 }
 
-func (s *Server) deleteTopics(ctx context.Context, r *request, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
+func (h *adminHandler) deleteTopics(ctx context.Context, r *request, req *kmsg.DeleteTopicsRequest) (*kmsg.DeleteTopicsResponse, error) {
 	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
 	defer cancel()
 	for _, name := range req.TopicNames {
@@ -232,24 +233,24 @@ func (s *Server) deleteTopics(ctx context.Context, r *request, req *kmsg.DeleteT
 			err = errTwice
 		}
 		if err == nil {
-			err = r.administer(ctx, auth.Delete, *out.Topic, false, func(ctx context.Context, _ *auth.Call) error {
+			err = h.administer(ctx, r, auth.Delete, *out.Topic, false, func(ctx context.Context, _ *auth.Call) error {
 				if asked.Topic == nil { // this node may not know yet that the name has a new topic
-					if t, err := s.cfg.Topics.Describe(ctx, *out.Topic); err != nil {
+					if t, err := h.topics.Describe(ctx, *out.Topic); err != nil {
 						return err
 					} else if t.ID != asked.TopicID {
 						return refuse(kerr.UnknownTopicID, "no topic has the id %x", asked.TopicID)
 					}
 				}
-				return s.cfg.Topics.Delete(ctx, *out.Topic)
+				return h.topics.Delete(ctx, *out.Topic)
 			})
 		}
-		out.ErrorCode, out.ErrorMessage = s.explain(r, err)
+		out.ErrorCode, out.ErrorMessage = r.explain(err)
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp, nil
 }
 
-func (s *Server) deleteRecords(ctx context.Context, r *request, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
+func (h *adminHandler) deleteRecords(ctx context.Context, r *request, req *kmsg.DeleteRecordsRequest) (*kmsg.DeleteRecordsResponse, error) {
 	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := kmsg.NewPtrDeleteRecordsResponse()
@@ -257,10 +258,10 @@ func (s *Server) deleteRecords(ctx context.Context, r *request, req *kmsg.Delete
 		rt := kmsg.DeleteRecordsResponseTopic{Topic: asked.Topic}
 		for _, p := range asked.Partitions {
 			out := kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: -1}
-			out.ErrorCode = s.code(r, r.administer(ctx, auth.Trim, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
+			out.ErrorCode = r.code(h.administer(ctx, r, auth.Trim, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
 				call.Audit("partition", p.Partition)
 				call.Audit("offset", p.Offset)
-				first, err := s.trim(ctx, asked.Topic, p.Partition, p.Offset)
+				first, err := h.trim(ctx, asked.Topic, p.Partition, p.Offset)
 				if err == nil {
 					out.LowWatermark = int64(first) - 1
 				}
@@ -274,8 +275,8 @@ func (s *Server) deleteRecords(ctx context.Context, r *request, req *kmsg.Delete
 }
 
 // trim drops a partition's records before an offset, and returns the first LSN left.
-func (s *Server) trim(ctx context.Context, topic string, partition int32, offset int64) (fragment.LSN, error) {
-	t, err := s.cfg.Topics.Describe(ctx, topic) // the policy may just have changed at another node
+func (h *adminHandler) trim(ctx context.Context, topic string, partition int32, offset int64) (fragment.LSN, error) {
+	t, err := h.topics.Describe(ctx, topic) // the policy may just have changed at another node
 	if err != nil {
 		return 0, err
 	}
@@ -286,16 +287,16 @@ func (s *Server) trim(ctx context.Context, topic string, partition int32, offset
 	case !t.Config.Deletes():
 		err = refuse(kerr.PolicyViolation, "the cleanup.policy of topic %s is compact; deleting its records needs compact,delete", topic)
 	case offset == latest:
-		before, _, err = s.position(ctx, p.Log, latest)
+		before, _, err = h.offsets.position(ctx, p.Log, latest)
 	case offset < 0:
 		err = refuse(kerr.OffsetOutOfRange, "the offset is %d; want 0 or more, or -1 for the end", offset)
 	}
 	if err == nil {
-		err = s.cfg.Logs.Trim(ctx, p.Log, before)
+		err = h.logs.Trim(ctx, p.Log, before)
 	}
 	if err != nil {
 		return 0, err
 	}
-	first, _, err := s.position(ctx, p.Log, earliest)
+	first, _, err := h.offsets.position(ctx, p.Log, earliest)
 	return max(first, before), err
 }

@@ -1,28 +1,48 @@
 package kafka
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"context"
 
-// adminAPIs lists the APIs with which tools describe and change topics and brokers.
-func (s *Server) adminAPIs() []*endpoint {
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/internal/groups"
+	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
+)
+
+// adminHandler serves the APIs with which tools describe and change topics and brokers.
+type adminHandler struct {
+	topics       topics.Service
+	logs         logcall.Logs
+	offsets      *offsetHandler
+	groups       *groups.Service      // for its settings
+	transactions *coordinator.Service // for the open transactions of a partition
+
+	// As in Config.
+	moveLog    func(ctx context.Context, log, node string) (from string, _ error)
+	autoCreate bool
+	partitions int
+}
+
+func (h *adminHandler) apis() []*endpoint {
 	return []*endpoint{
-		handle(0, 7, s.createTopics),
-		handle(0, 3, s.createPartitions),
-		handle(0, 6, s.deleteTopics),
-		handle(0, 2, s.deleteRecords),
+		handle(0, 7, h.createTopics),
+		handle(0, 3, h.createPartitions),
+		handle(0, 6, h.deleteTopics),
+		handle(0, 2, h.deleteRecords),
 
-		handle(0, 4, s.describeConfigs),
-		handle(0, 2, s.alterConfigs),
-		handle(0, 1, s.incrementalAlterConfigs),
-		handle(0, 1, s.listConfigResources),
+		handle(0, 4, h.describeConfigs),
+		handle(0, 2, h.alterConfigs),
+		handle(0, 1, h.incrementalAlterConfigs),
+		handle(0, 1, h.listConfigResources),
 
-		handle(0, 2, s.describeCluster),
-		handle(0, 0, s.describeTopicPartitions),
-		handle(0, 0, s.describeProducers),
-		handle(0, 4, s.describeLogDirs),
-		handle(0, 2, s.alterReplicaLogDirs),
+		handle(0, 0, h.describeProducers),
+		handle(0, 4, h.describeLogDirs),
+		handle(0, 2, h.alterReplicaLogDirs),
 
-		handle(0, 2, s.electLeaders),
-		handle(0, 1, s.reassign),
+		handle(0, 2, h.electLeaders),
+		handle(0, 1, h.reassign),
 		stateless(0, func(*kmsg.ListPartitionReassignmentsRequest, *kmsg.ListPartitionReassignmentsResponse) {}),
 	}
 }

@@ -12,22 +12,26 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 )
 
-// apis lists what the server answers, besides groupAPIs. Each API also needs a rule
-// "kafka/NAME" in internal/auth/rules.go, and a row in layouts.
-func (s *Server) apis() []*endpoint {
-	return slices.Concat(s.adminAPIs(), s.transactionAPIs(), absentAPIs(), []*endpoint{
-		handle(0, 4, s.apiVersions),
-		handle(0, 1, s.saslHandshake),
-		handle(0, 2, s.saslAuthenticate),
-		handle(0, 6, s.findCoordinator),
+// A handler has the state of a family of APIs, and lists them. Each API also needs a rule
+// "kafka/NAME" in internal/auth/rules_kafka.go, and a row in layouts.
+type handler interface {
+	apis() []*endpoint
+}
 
-		s.produceAPI(),
-		handle(0, 5, s.initProducerID),
-		handle(4, 18, s.fetch),
-		handle(0, 11, s.listOffsets),
-		handle(0, 13, s.metadata),
-		handle(0, 4, s.offsetForLeaderEpoch),
-	})
+// register fills the table of APIs.
+func (s *Server) register(handlers ...handler) {
+	all := append(absentAPIs(),
+		handle(0, 4, s.apiVersions),
+		handle(0, 1, saslHandshake),
+		handle(0, 2, saslAuthenticate),
+	)
+	for _, h := range handlers {
+		all = append(all, h.apis()...)
+	}
+	s.endpoints = make(map[int16]*endpoint, len(all))
+	for _, e := range all {
+		s.endpoints[e.key] = e
+	}
 }
 
 // endpoint is one API, with the versions that are served.
@@ -49,9 +53,9 @@ type endpoint struct {
 // answer returns a request's response, or nil if the client expects none.
 type answer func(context.Context) (kmsg.Response, error)
 
-// handle makes the endpoint of a handler. The handler may wait for long: its context ends when
+// handle makes the endpoint of a handler's method h. That may wait for long: its context ends when
 // the client goes, its token ends, or the server closes. The server sets the response's version.
-// An error closes the connection, so a handler reports what a client can handle in its response.
+// An error closes the connection, so h reports what a client can handle in its response.
 func handle[Req kmsg.Request, Resp kmsg.Response](oldest, newest int16, h func(context.Context, *request, Req) (Resp, error)) *endpoint {
 	var req Req
 	e := newEndpoint(req.Key(), oldest, newest)
@@ -62,7 +66,7 @@ func handle[Req kmsg.Request, Resp kmsg.Response](oldest, newest int16, h func(c
 	return e
 }
 
-// overlap is handle for a handler that only begins its work, so that the next request can be read.
+// overlap is handle for a method that only begins its work, so that the next request can be read.
 func overlap[Req kmsg.Request](oldest, newest int16, h func(context.Context, *request, Req) answer) *endpoint {
 	var req Req
 	e := newEndpoint(req.Key(), oldest, newest)
@@ -94,6 +98,9 @@ type request struct {
 // peer returns the client's address, as HOST:PORT.
 func (r *request) peer() string { return r.conn.peer }
 
+// warn is Server.warn.
+func (r *request) warn(msg string, attrs ...any) { r.conn.server.warn(msg, attrs...) }
+
 // audited runs one item of an administrative request, such as the deletion of one topic, and
 // gives it a line in the audit log. f checks the permission with its own call.
 func (r *request) audited(field, name string, f func(*auth.Call) error) error {
@@ -115,7 +122,7 @@ func (s *Server) apiVersions(_ context.Context, _ *request, req *kmsg.ApiVersion
 		e := s.endpoints[key]
 		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: e.min, MaxVersion: e.max})
 	}
-	s.announceTransactions(resp)
+	announceTransactions(resp, s.cfg.Transactions)
 	return resp, nil
 }
 

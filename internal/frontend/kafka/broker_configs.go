@@ -40,8 +40,8 @@ func fixed(name string, kind kmsg.ConfigType, value string) describedConfig {
 func inUnits(d, unit time.Duration) string { return strconv.FormatInt(int64(d/unit), 10) }
 
 // groupConfigs returns the settings of any group. They are the broker's.
-func (s *Server) groupConfigs() []describedConfig {
-	groups := s.cfg.Groups.Settings()
+func (h *adminHandler) groupConfigs() []describedConfig {
+	groups := h.groups.Settings()
 	return []describedConfig{
 		fixed("consumer.heartbeat.interval.ms", kmsg.ConfigTypeInt, inUnits(groups.Heartbeat, time.Millisecond)),
 		fixed("consumer.session.timeout.ms", kmsg.ConfigTypeInt, inUnits(groups.Session, time.Millisecond)),
@@ -49,7 +49,7 @@ func (s *Server) groupConfigs() []describedConfig {
 }
 
 // describeBroker has the settings that tools such as Debezium, Kafka Streams and web consoles ask for.
-func (s *Server) describeBroker(id string) ([]describedConfig, error) {
+func (h *adminHandler) describeBroker(id string) ([]describedConfig, error) {
 	if id == "" {
 		return nil, nil // the cluster's dynamic defaults
 	}
@@ -57,10 +57,10 @@ func (s *Server) describeBroker(id string) ([]describedConfig, error) {
 	if err != nil {
 		return nil, refuse(kerr.InvalidRequest, "the broker's id is %.100q; want a number", id)
 	}
-	layout, groups := s.cfg.Topics.Layout(nil), s.cfg.Groups.Settings()
+	layout, groups := h.topics.Layout(nil), h.groups.Settings()
 	all := []describedConfig{
 		fixed("authorizer.class.name", kmsg.ConfigTypeString, ""),
-		fixed("auto.create.topics.enable", kmsg.ConfigTypeBoolean, strconv.FormatBool(s.cfg.AutoCreate)),
+		fixed("auto.create.topics.enable", kmsg.ConfigTypeBoolean, strconv.FormatBool(h.autoCreate)),
 		fixed("broker.id", kmsg.ConfigTypeInt, id),
 		fixed("default.replication.factor", kmsg.ConfigTypeInt, strconv.Itoa(layout.Factor(topics.Config{}))),
 		fixed("delete.topic.enable", kmsg.ConfigTypeBoolean, "true"),
@@ -70,7 +70,7 @@ func (s *Server) describeBroker(id string) ([]describedConfig, error) {
 		fixed("log.dirs", kmsg.ConfigTypeString, logDir),
 		fixed("min.insync.replicas", kmsg.ConfigTypeInt, "1"),
 		fixed("node.id", kmsg.ConfigTypeInt, id),
-		fixed("num.partitions", kmsg.ConfigTypeInt, strconv.Itoa(s.cfg.Partitions)),
+		fixed("num.partitions", kmsg.ConfigTypeInt, strconv.Itoa(h.partitions)),
 		fixed("offsets.retention.minutes", kmsg.ConfigTypeInt, inUnits(groups.Retention, time.Minute)),
 		fixed("process.roles", kmsg.ConfigTypeList, "broker"),
 		fixed("replica.selector.class", kmsg.ConfigTypeString, "org.apache.kafka.common.replica.RackAwareReplicaSelector"),

@@ -80,7 +80,7 @@ func describeTopic(c topics.Config) []describedConfig {
 	return all
 }
 
-func (s *Server) describeConfigs(ctx context.Context, r *request, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
+func (h *adminHandler) describeConfigs(ctx context.Context, r *request, req *kmsg.DescribeConfigsRequest) (*kmsg.DescribeConfigsResponse, error) {
 	if err := takeMemory(ctx, &r.response, min(len(req.Resources), describedMax)*describedSize); err != nil {
 		return nil, err
 	}
@@ -98,19 +98,19 @@ func (s *Server) describeConfigs(ctx context.Context, r *request, req *kmsg.Desc
 			// One call brings this node's metadata up to date for the others.
 			if t, err = r.topic(ctx, auth.Any, asked.ResourceName); err == nil && !current {
 				current = true
-				t, err = s.cfg.Topics.Describe(ctx, asked.ResourceName)
+				t, err = h.topics.Describe(ctx, asked.ResourceName)
 			}
 			if err == nil {
 				out.Configs = describeTopic(t.Config)
 			}
 		case asked.ResourceType == kmsg.ConfigResourceTypeBroker:
-			out.Configs, err = s.describeBroker(asked.ResourceName)
+			out.Configs, err = h.describeBroker(asked.ResourceName)
 		case asked.ResourceType == kmsg.ConfigResourceTypeGroupConfig:
-			out.Configs = s.groupConfigs()
+			out.Configs = h.groupConfigs()
 		default:
 			err = refuse(kerr.InvalidRequest, "only topics, brokers and groups have settings, not resources of type %s", asked.ResourceType)
 		}
-		out.ErrorCode, out.ErrorMessage = s.explain(r, err)
+		out.ErrorCode, out.ErrorMessage = r.explain(err)
 		if len(asked.ConfigNames) > 0 {
 			out.Configs = slices.DeleteFunc(out.Configs, func(c describedConfig) bool { return !slices.Contains(asked.ConfigNames, c.Name) })
 		}
@@ -129,11 +129,11 @@ func (s *Server) describeConfigs(ctx context.Context, r *request, req *kmsg.Desc
 }
 
 // listConfigResources lists the topics and brokers. Version 0 asks only for subscriptions to clients' metrics.
-func (s *Server) listConfigResources(ctx context.Context, r *request, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
+func (h *adminHandler) listConfigResources(ctx context.Context, r *request, req *kmsg.ListConfigResourcesRequest) (*kmsg.ListConfigResourcesResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	all, err := r.visibleTopics(ctx)
-	resp := &kmsg.ListConfigResourcesResponse{ErrorCode: s.code(r, err)}
+	resp := &kmsg.ListConfigResourcesResponse{ErrorCode: r.code(err)}
 	kinds := slices.Compact(slices.Sorted(slices.Values(req.ResourceTypes)))
 	add := func(kind kmsg.ConfigResourceType, name string) {
 		if req.Version > 0 && (len(kinds) == 0 || slices.Contains(kinds, int8(kind))) {
@@ -143,7 +143,7 @@ func (s *Server) listConfigResources(ctx context.Context, r *request, req *kmsg.
 	for _, t := range all {
 		add(kmsg.ConfigResourceTypeTopic, t.Name)
 	}
-	for _, b := range s.cfg.Topics.Layout(nil).Brokers {
+	for _, b := range h.topics.Layout(nil).Brokers {
 		add(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(b.ID)))
 	}
 	return resp, nil
@@ -155,7 +155,7 @@ type (
 )
 
 // alterConfigs replaces all settings: those that the request leaves out return to their defaults.
-func (s *Server) alterConfigs(ctx context.Context, r *request, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
+func (h *adminHandler) alterConfigs(ctx context.Context, r *request, req *kmsg.AlterConfigsRequest) (*kmsg.AlterConfigsResponse, error) {
 	all := make([]alteredResource, len(req.Resources))
 	for i, asked := range req.Resources {
 		all[i] = alteredResource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
@@ -164,19 +164,19 @@ func (s *Server) alterConfigs(ctx context.Context, r *request, req *kmsg.AlterCo
 		}
 	}
 	resp := kmsg.NewPtrAlterConfigsResponse()
-	for _, out := range s.alterAll(ctx, r, all, alterOptions{replace: true, checkOnly: req.ValidateOnly}) {
+	for _, out := range h.alterAll(ctx, r, all, alterOptions{replace: true, checkOnly: req.ValidateOnly}) {
 		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource(out))
 	}
 	return resp, nil
 }
 
-func (s *Server) incrementalAlterConfigs(ctx context.Context, r *request, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
-	return &kmsg.IncrementalAlterConfigsResponse{Resources: s.alterAll(ctx, r, req.Resources, alterOptions{checkOnly: req.ValidateOnly})}, nil
+func (h *adminHandler) incrementalAlterConfigs(ctx context.Context, r *request, req *kmsg.IncrementalAlterConfigsRequest) (*kmsg.IncrementalAlterConfigsResponse, error) {
+	return &kmsg.IncrementalAlterConfigsResponse{Resources: h.alterAll(ctx, r, req.Resources, alterOptions{checkOnly: req.ValidateOnly})}, nil
 }
 
 type alterOptions struct{ replace, checkOnly bool }
 
-func (s *Server) alterAll(ctx context.Context, r *request, all []alteredResource, o alterOptions) (results []kmsg.IncrementalAlterConfigsResponseResource) {
+func (h *adminHandler) alterAll(ctx context.Context, r *request, all []alteredResource, o alterOptions) (results []kmsg.IncrementalAlterConfigsResponseResource) {
 	ctx, cancel := adminContext(ctx, 0)
 	defer cancel()
 	for asked, twice := range distinct(all, func(a alteredResource) [2]any { return [2]any{a.ResourceType, a.ResourceName} }) {
@@ -190,17 +190,17 @@ func (s *Server) alterAll(ctx context.Context, r *request, all []alteredResource
 		case twice:
 			err = errTwice
 		default:
-			err = s.alter(ctx, r, asked.ResourceName, asked.Configs, o)
+			err = h.alter(ctx, r, asked.ResourceName, asked.Configs, o)
 		}
-		out.ErrorCode, out.ErrorMessage = s.explain(r, err)
+		out.ErrorCode, out.ErrorMessage = r.explain(err)
 		results = append(results, out)
 	}
 	return results
 }
 
-func (s *Server) alter(ctx context.Context, r *request, name string, changes []alteredSetting, o alterOptions) error {
-	return r.administer(ctx, auth.Admin, name, o.checkOnly, func(ctx context.Context, call *auth.Call) error {
-		_, err := s.cfg.Topics.Configure(ctx, name, func(c *topics.Config) error {
+func (h *adminHandler) alter(ctx context.Context, r *request, name string, changes []alteredSetting, o alterOptions) error {
+	return h.administer(ctx, r, auth.Admin, name, o.checkOnly, func(ctx context.Context, call *auth.Call) error {
+		_, err := h.topics.Configure(ctx, name, func(c *topics.Config) error {
 			v := topics.ValuesOf(*c)
 			if o.replace {
 				maps.DeleteFunc(v, func(key, _ string) bool { return key != topics.ReplicationFactor })
@@ -217,7 +217,7 @@ func (s *Server) alter(ctx context.Context, r *request, name string, changes []a
 				}
 			}
 			call.Audit("settings", v)
-			s.warnOfSettings(name, v)
+			r.warnOfSettings(name, v)
 			v.Store(c)
 			return nil
 		}, o.checkOnly)
@@ -227,8 +227,8 @@ func (s *Server) alter(ctx context.Context, r *request, name string, changes []a
 
 // warnOfSettings logs what a topic's settings promise and wpd cannot keep. A refusal would stop tools
 // such as MirrorMaker, which copy the settings of topics whose records may all be small.
-func (s *Server) warnOfSettings(topic string, v topics.Values) {
+func (r *request) warnOfSettings(topic string, v topics.Values) {
 	if warning := v.Warning(); warning != "" {
-		s.warn(warning, "topic", topic)
+		r.warn(warning, "topic", topic)
 	}
 }

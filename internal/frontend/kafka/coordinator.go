@@ -2,10 +2,16 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/groups"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 )
 
 // The kinds of coordinators.
@@ -15,7 +21,18 @@ const (
 	ofShare       = 2
 )
 
-func (s *Server) findCoordinator(ctx context.Context, r *request, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
+// coordinatorHandler tells clients which broker coordinates a group or a transactional id.
+type coordinatorHandler struct {
+	topics       topics.Service
+	groups       *groups.Service
+	transactions *coordinator.Service
+}
+
+func (h *coordinatorHandler) apis() []*endpoint {
+	return []*endpoint{handle(0, 6, h.findCoordinator)}
+}
+
+func (h *coordinatorHandler) findCoordinator(ctx context.Context, r *request, req *kmsg.FindCoordinatorRequest) (*kmsg.FindCoordinatorResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	keys := req.CoordinatorKeys
@@ -27,9 +44,9 @@ func (s *Server) findCoordinator(ctx context.Context, r *request, req *kmsg.Find
 		var c kmsg.FindCoordinatorResponseCoordinator
 		switch req.CoordinatorType {
 		case ofGroup:
-			c = s.groupCoordinator(ctx, r, key)
+			c = h.groupCoordinator(ctx, r, key)
 		case ofTransaction:
-			c = s.transactionCoordinator(ctx, r, key)
+			c = h.transactionCoordinator(ctx, r, key)
 		case ofShare:
 			c = noCoordinator(key, kerr.InvalidRequest, "wpd has no share groups: use a consumer group")
 		default:
@@ -39,6 +56,44 @@ func (s *Server) findCoordinator(ctx context.Context, r *request, req *kmsg.Find
 		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
 	}
 	return resp, nil
+}
+
+// groupCoordinator answers FindCoordinator for one group.
+func (h *coordinatorHandler) groupCoordinator(ctx context.Context, r *request, group string) kmsg.FindCoordinatorResponseCoordinator {
+	var log fragment.LogID
+	err := r.call.AllowGroup(group)
+	if err == nil {
+		log, err = h.groups.Locate(ctx, group)
+	}
+	return h.coordinatorAt(r, "group", group, log, err)
+}
+
+// transactionCoordinator answers FindCoordinator for one id.
+func (h *coordinatorHandler) transactionCoordinator(ctx context.Context, r *request, id string) kmsg.FindCoordinatorResponseCoordinator {
+	var log fragment.LogID
+	err := r.call.AllowTransaction(id)
+	if err == nil {
+		log, err = h.transactions.Locate(ctx, id)
+	}
+	return h.coordinatorAt(r, "transaction", id, log, ofTxnError(kmsg.FindCoordinator, 0, err))
+}
+
+// coordinatorAt names the writer of a shard's log, unless there is an error.
+func (h *coordinatorHandler) coordinatorAt(r *request, noun, key string, log fragment.LogID, err error) kmsg.FindCoordinatorResponseCoordinator {
+	if err == nil {
+		layout := h.topics.Layout([]fragment.LogID{log})
+		for _, b := range layout.Brokers {
+			if b.ID == layout.Leaders[0] {
+				host, port := hostPort(b.Addr)
+				return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: b.ID, Host: host, Port: port}
+			}
+		}
+		err = errors.New("the " + noun + "'s coordinator is a node that does not serve Kafka clients: give all nodes --kafka-listen")
+		r.warn("cannot name a "+noun+"'s coordinator", noun, key, "err", err)
+	}
+	c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}
+	c.ErrorCode, c.ErrorMessage = r.explain(r.ofGroupError(err))
+	return c
 }
 
 func noCoordinator(key string, code *kerr.Error, why string) kmsg.FindCoordinatorResponseCoordinator {

@@ -43,13 +43,14 @@ func (r *recentBrokers) with(live []topics.Broker) []topics.Broker {
 	return all
 }
 
-// watchBrokers notes the live brokers until stop is called, because clients may not have asked this node lately.
-func (s *Server) watchBrokers() (stop func()) {
-	ctx, cancel := context.WithCancel(s.draining)
+// watchBrokers notes the live brokers until ctx ends or stop is called, because clients may not have
+// asked this node lately.
+func (h *metadataHandler) watchBrokers(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for retry.Sleep(ctx, time.Second) == nil {
-			s.recent.with(s.cfg.Topics.Layout(nil).Brokers)
+			h.recent.with(h.topics.Layout(nil).Brokers)
 		}
 	})
 	return func() { cancel(); wg.Wait() }

@@ -54,7 +54,7 @@ func partitionOf(t *topics.Topic, n int32) (topics.Partition, error) {
 
 // code returns the code of an error about a topic or a partition; 0 for nil. It counts the error,
 // and logs it if a retry will not help.
-func (s *Server) code(r *request, err error) int16 {
+func (r *request) code(err error) int16 {
 	if err == nil {
 		return 0
 	}
@@ -62,21 +62,21 @@ func (s *Server) code(r *request, err error) int16 {
 	if gone := context.Cause(r.conn.ctx); gone != nil && errors.Is(err, gone) {
 		return code.Code // the client has left, and gets no response
 	}
-	s.metrics.errors.WithLabelValues(r.endpoint.name, code.Message).Inc()
+	r.conn.server.metrics.errors.WithLabelValues(r.endpoint.name, code.Message).Inc()
 	routine := code.Retriable && code != kerr.CorruptMessage || code == kerr.TopicAlreadyExists ||
 		code == kerr.MemberIDRequired || code == kerr.RebalanceInProgress
 	if !routine {
-		s.warn("refused a Kafka request", "api", r.endpoint.name, "code", code.Message, "peer", r.peer(), "client", fmt.Sprintf("%.100s", r.clientID), "err", err)
+		r.warn("refused a Kafka request", "api", r.endpoint.name, "code", code.Message, "peer", r.peer(), "client", fmt.Sprintf("%.100s", r.clientID), "err", err)
 	}
 	return code.Code
 }
 
 // explain is code for a response that has room for the reason.
-func (s *Server) explain(r *request, err error) (int16, *string) {
+func (r *request) explain(err error) (int16, *string) {
 	if err == nil {
 		return 0, nil
 	}
-	return s.code(r, err), new(fmt.Sprintf("%.1000s", err))
+	return r.code(err), new(fmt.Sprintf("%.1000s", err))
 }
 
 func codeOf(key kmsg.Key, err error) *kerr.Error {

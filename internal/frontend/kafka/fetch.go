@@ -8,8 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
 	"github.com/wpd-io/wpd/internal/largebatch"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
@@ -23,9 +25,26 @@ const (
 	zstdVersion = 10
 )
 
+// fetchHandler serves Fetch. It has what all consumers share; connFetches has the state of one.
+type fetchHandler struct {
+	topics topics.Service
+	logs   logcall.Logs
+	zone   string // of this node; empty: none
+
+	responseBytesMax int          // of the records in one response
+	kept             *budget.Pool // what readers hold between fetches
+	sessions         *budget.Pool // the partitions of fetch sessions and of waiting fetches
+	coders           slots        // shared with produceHandler
+	converted        convertedCache
+}
+
+func (h *fetchHandler) apis() []*endpoint {
+	return []*endpoint{handle(4, 18, h.fetch)}
+}
+
 // fetching is a Fetch request in progress.
 type fetching struct {
-	s       *Server
+	h       *fetchHandler
 	r       *request
 	version int16
 	rack    string // the client's zone; empty: unknown
@@ -58,9 +77,9 @@ type fetchPart struct {
 	err     error
 }
 
-func (s *Server) fetch(ctx context.Context, r *request, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+func (h *fetchHandler) fetch(ctx context.Context, r *request, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
 	resp := kmsg.NewPtrFetchResponse()
-	session, refused := r.conn.fetches.session(s, req)
+	session, refused := r.conn.fetches.session(h.sessions, req)
 	if refused != nil {
 		resp.ErrorCode = refused.Code
 		return resp, nil
@@ -82,16 +101,15 @@ func (s *Server) fetch(ctx context.Context, r *request, req *kmsg.FetchRequest) 
 	}
 	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
-	// Records are in memory twice while the response is encoded, and one response may take half of the budget.
 	f := &fetching{
-		s: s, r: r, version: req.Version, rack: req.Rack, session: session,
-		least: int(req.MinBytes), room: min(int(req.MaxBytes), fetchBytesMax, s.memory.responses.Size()/4),
+		h: h, r: r, version: req.Version, rack: req.Rack, session: session,
+		least: int(req.MinBytes), room: min(int(req.MaxBytes), h.responseBytesMax),
 	}
 	if committed := req.IsolationLevel == readCommitted; committed != session.committed {
 		session.committed, session.quiet = committed, false
 	}
 	f.resolve(ctx)
-	changed := r.conn.fetches.watch(s).Changed()
+	changed := r.conn.fetches.watch(h.topics).Changed()
 	select {
 	case <-changed:
 		session.quiet = false
@@ -143,7 +161,7 @@ func (f *fetching) collect(ctx context.Context) {
 			behind = append(behind, p)
 		}
 	}
-	if f.rack != "" && f.rack != f.s.cfg.Zone {
+	if f.rack != "" && f.rack != f.h.zone {
 		f.redirect(ctx)
 	}
 	if f.behind = len(behind) > 0; f.behind {
@@ -223,7 +241,7 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 		return nil
 	}
 	p.grow(size, room)
-	data, next, err := f.s.convert(ctx, p.data, p.log, g, codec, room)
+	data, next, err := f.h.convert(ctx, p.data, p.log, g, codec, room)
 	if err != nil {
 		return err
 	}
@@ -254,12 +272,12 @@ func (f *fetching) reserve(n int) bool {
 }
 
 // convert appends a range as record batches, cut to room bytes if it has several records.
-func (s *Server) convert(ctx context.Context, dst []byte, log fragment.LogID, g records.Range, codec records.Codec, room int) ([]byte, fragment.LSN, error) {
+func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.LogID, g records.Range, codec records.Codec, room int) ([]byte, fragment.LSN, error) {
 	if codec == records.None && g.Batch.Codec() == fragment.CodecNone {
 		return g.Append(dst, codec, room)
 	}
 	key := convertedKey{log, g.From, g.To}
-	if b := s.converted.get(key); b != nil && !g.Batch.Sparse() && codec != records.None && len(b) <= room {
+	if b := h.converted.get(key); b != nil && !g.Batch.Sparse() && codec != records.None && len(b) <= room {
 		return append(dst, b...), g.To, nil
 	}
 	var turn largebatch.Turn
@@ -267,10 +285,10 @@ func (s *Server) convert(ctx context.Context, dst []byte, log fragment.LogID, g 
 		return nil, 0, err
 	}
 	defer turn.Release()
-	if err := s.coders.enter(ctx); err != nil {
+	if err := h.coders.enter(ctx); err != nil {
 		return nil, 0, err
 	}
-	defer s.coders.leave()
+	defer h.coders.leave()
 	if codec == records.None {
 		return g.Append(dst, codec, room)
 	}
@@ -281,7 +299,7 @@ func (s *Server) convert(ctx context.Context, dst []byte, log fragment.LogID, g 
 		}
 		if len(whole)-len(dst) <= room {
 			if !g.Batch.Sparse() {
-				s.converted.put(key, whole[len(dst):])
+				h.converted.put(key, whole[len(dst):])
 			}
 			return whole, next, nil
 		}
@@ -313,7 +331,7 @@ func (f *fetching) fill(resp *kmsg.FetchResponse) {
 		}
 		rp := kmsg.NewFetchResponseTopicPartition()
 		rp.Partition, rp.HighWatermark, rp.RecordBatches = p.partition, -1, []byte{} // some clients fail on null
-		if rp.ErrorCode, p.sent = f.s.code(f.r, p.err), (topics.Bounds{}); p.err == nil {
+		if rp.ErrorCode, p.sent = f.r.code(p.err), (topics.Bounds{}); p.err == nil {
 			p.sent = b
 			rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = int64(b.Tail)-1, int64(b.Tail-b.Unstable)-1, int64(b.First)-1
 		}

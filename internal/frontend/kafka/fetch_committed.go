@@ -1,11 +1,8 @@
 package kafka
 
 import (
-	"context"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/records"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The log service leaves aborted records out, so a response never lists aborted transactions.
@@ -34,22 +31,4 @@ func (f *fetching) addMarker(p *fetchPart, g records.Range) {
 		p.data, p.next = records.AppendMarker(p.data, g.To-1, g.Batch.Time(), !g.Batch.Marker() || g.Batch.Commits()), g.To
 		p.room, f.bytes, f.room = p.room-records.MarkerLen, f.bytes+records.MarkerLen, f.room-records.MarkerLen
 	}
-}
-
-// isolatedPosition is position for a consumer with an isolation level.
-func (s *Server) isolatedPosition(ctx context.Context, log fragment.LogID, at int64, isolation int8) (fragment.LSN, int64, error) {
-	if isolation != readCommitted || at < 0 && at != latest && at != largest {
-		return s.position(ctx, log, at)
-	}
-	stable, err := s.cfg.Logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
-	if err != nil || at == latest {
-		return stable, -1, err
-	}
-	lsn, timestamp, err := s.position(ctx, log, at)
-	if lsn >= stable && err == nil { // the log may have grown meanwhile
-		if stable, err = s.cfg.Logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true}); lsn >= stable {
-			return 0, -1, err
-		}
-	}
-	return lsn, timestamp, err
 }

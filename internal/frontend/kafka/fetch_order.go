@@ -62,7 +62,7 @@ func (f *fetching) readReady(ctx context.Context, parts []*fetchPart) {
 }
 
 func (f *fetching) takeReader(p *fetchPart) *partitionReader {
-	reader := f.r.conn.fetches.readers.take(f.s, p.log, p.next, p.bounds.First, f.session.committed)
+	reader := f.r.conn.fetches.readers.take(f.h, p.log, p.next, p.bounds.First, f.session.committed)
 	if p.bounds.Followed && p.journaled() {
 		reader.end = p.bounds.Tail // the rest would come from the leader's zone
 	}

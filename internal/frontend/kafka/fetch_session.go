@@ -78,9 +78,9 @@ type fetchTopic struct {
 	err   error
 }
 
-func (c *connFetches) watch(s *Server) topics.Watcher {
+func (c *connFetches) watch(service topics.Service) topics.Watcher {
 	if c.watcher == nil {
-		c.watcher = s.cfg.Topics.Watch()
+		c.watcher = service.Watch()
 	}
 	return c.watcher
 }
@@ -108,7 +108,7 @@ func (c *connFetches) close() {
 }
 
 // session returns the session of a request, with the request's changes.
-func (c *connFetches) session(s *Server, req *kmsg.FetchRequest) (*fetchSession, *kerr.Error) {
+func (c *connFetches) session(pool *budget.Pool, req *kmsg.FetchRequest) (*fetchSession, *kerr.Error) {
 	epoch := req.SessionEpoch
 	if req.Version < 7 {
 		epoch = noSessionEpoch
@@ -117,9 +117,9 @@ func (c *connFetches) session(s *Server, req *kmsg.FetchRequest) (*fetchSession,
 		if epoch == newSessionEpoch || c.current != nil && c.current.id == req.SessionID {
 			c.endSession()
 		}
-		x := &fetchSession{byID: req.Version >= topicIDVersion, topics: make(map[topicKey]*fetchTopic), memory: s.sessions.HoldValue()}
+		x := &fetchSession{byID: req.Version >= topicIDVersion, topics: make(map[topicKey]*fetchTopic), memory: pool.HoldValue()}
 		// Without memory the session is declined, and the client goes on naming all its partitions.
-		if x.counted = x.reserve(req, s.sessions); x.counted && epoch == newSessionEpoch {
+		if x.counted = x.reserve(req, pool); x.counted && epoch == newSessionEpoch {
 			x.id, x.epoch, c.current = 1+rand.Int32N(math.MaxInt32), 1, x
 		} else if c.current != nil {
 			c.current.quiet = false // this request may take a signal of the watcher
@@ -135,7 +135,7 @@ func (c *connFetches) session(s *Server, req *kmsg.FetchRequest) (*fetchSession,
 		return nil, kerr.InvalidFetchSessionEpoch
 	case x.byID != (req.Version >= topicIDVersion):
 		return nil, kerr.FetchSessionTopicIDError
-	case !x.reserve(req, s.sessions):
+	case !x.reserve(req, pool):
 		c.endSession()
 		return nil, kerr.FetchSessionIDNotFound
 	}

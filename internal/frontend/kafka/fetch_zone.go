@@ -63,7 +63,7 @@ func (p *fetchPart) journaled() bool { return p.topic.found.Config.Durability ==
 // so that all others follow a leader that has moved.
 func (f *fetching) bounds(ctx context.Context, p *fetchPart) (topics.Bounds, error) {
 	w := f.r.conn.fetches.watcher
-	if f.rack == "" || f.rack != f.s.cfg.Zone {
+	if f.rack == "" || f.rack != f.h.zone {
 		return w.Bounds(ctx, p.log)
 	}
 	b, err := w.(topics.Follower).Follow(ctx, p.log)
@@ -76,7 +76,7 @@ func (f *fetching) bounds(ctx context.Context, p *fetchPart) (topics.Bounds, err
 // returnToLeader redirects a consumer that has read all uploaded records of a journal topic. After an
 // error, older versions of librdkafka would stay at the replica, because the leader has not changed.
 func (f *fetching) returnToLeader(p *fetchPart) error {
-	layout := f.s.cfg.Topics.Layout([]fragment.LogID{p.log})
+	layout := f.h.topics.Layout([]fragment.LogID{p.log})
 	leader := layout.Leaders[0]
 	if len(p.data) > 0 || leader <= 0 || leader == layout.Self {
 		return errNotUploaded
@@ -98,7 +98,7 @@ func (f *fetching) redirect(ctx context.Context) {
 	if len(parts) == 0 {
 		return
 	}
-	layout := f.s.cfg.Topics.Layout(logs)
+	layout := f.h.topics.Layout(logs)
 	near := slices.DeleteFunc(slices.Clone(layout.Brokers), func(b topics.Broker) bool { return b.Zone != f.rack })
 	var topic *fetchTopic
 	var replicas []int32
@@ -124,7 +124,7 @@ func (f *fetching) hasBacklog(ctx context.Context, p *fetchPart) bool {
 		return false
 	}
 	readers := &f.r.conn.fetches.readers
-	r := readers.take(f.s, p.log, p.next, p.bounds.First, f.session.committed)
+	r := readers.take(f.h, p.log, p.next, p.bounds.First, f.session.committed)
 	defer readers.keep(r)
 	r.plan(ctx)
 	return r.slice.From != 0 && time.Since(time.UnixMicro(int64(r.slice.From))) > backlogAge
@@ -132,12 +132,13 @@ func (f *fetching) hasBacklog(ctx context.Context, p *fetchPart) bool {
 
 // countBytes adds the response's records to the metric of their zone.
 func (f *fetching) countBytes() {
-	counter := f.s.metrics.fetchedOtherZone
-	switch zone := f.s.cfg.Zone; {
+	m := f.r.conn.server.metrics
+	counter := m.fetchedOtherZone
+	switch zone := f.h.zone; {
 	case f.rack == "" || zone == "":
-		counter = f.s.metrics.fetchedUnknownZone
+		counter = m.fetchedUnknownZone
 	case f.rack == zone:
-		counter = f.s.metrics.fetchedSameZone
+		counter = m.fetchedSameZone
 	}
 	counter.Add(float64(f.bytes))
 }

@@ -50,9 +50,9 @@ const groupOperations = 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDescribe 
 
 // describeGroup returns api.ErrNotFound also for a group of the other protocol. Clients try the
 // calls of both protocols, so that error is neither counted nor logged.
-func (r *request) describeGroup(ctx context.Context, name string, incremental bool) (d groups.Description, err error) {
+func (h *groupHandler) describeGroup(ctx context.Context, r *request, name string, incremental bool) (d groups.Description, err error) {
 	if err = r.call.AllowGroup(name); err == nil {
-		d, err = r.conn.server.cfg.Groups.Describe(ctx, name)
+		d, err = h.groups.Describe(ctx, name)
 	}
 	if err == nil && d.Incremental != incremental {
 		err = fmt.Errorf("%w: group %q has the %s protocol, which another call describes", api.ErrNotFound, name, d.Type())
@@ -69,17 +69,17 @@ func filterOf(list []string) func(string) bool {
 	return func(word string) bool { return len(wanted) == 0 || wanted[strings.ToLower(word)] }
 }
 
-func (s *Server) describeGroups(ctx context.Context, r *request, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
+func (h *groupHandler) describeGroups(ctx context.Context, r *request, req *kmsg.DescribeGroupsRequest) (*kmsg.DescribeGroupsResponse, error) {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	resp.Groups = eachGroup(ctx, req.Groups, itself, func(ctx context.Context, name string) kmsg.DescribeGroupsResponseGroup {
 		out := kmsg.NewDescribeGroupsResponseGroup()
-		d, err := r.describeGroup(ctx, name, false)
+		d, err := h.describeGroup(ctx, r, name, false)
 		if out.Group = name; errors.Is(err, api.ErrNotFound) {
 			if out.State = "Dead"; req.Version >= 6 {
 				out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, new(err.Error())
 			}
 			return out
-		} else if out.ErrorCode, out.ErrorMessage = s.explain(r, r.ofGroupError(err)); err != nil {
+		} else if out.ErrorCode, out.ErrorMessage = r.explain(r.ofGroupError(err)); err != nil {
 			return out
 		}
 		if out.State, out.ProtocolType = string(d.State), d.ProtocolType; d.State == groups.Stable {
@@ -106,12 +106,12 @@ func (s *Server) describeGroups(ctx context.Context, r *request, req *kmsg.Descr
 	return resp, takeMemory(r.conn.ctx, &r.response, size)
 }
 
-func (s *Server) listGroups(ctx context.Context, r *request, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
+func (h *groupHandler) listGroups(ctx context.Context, r *request, req *kmsg.ListGroupsRequest) (*kmsg.ListGroupsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	all, err := s.cfg.Groups.List(ctx)
+	all, err := h.groups.List(ctx)
 	if err != nil {
-		return &kmsg.ListGroupsResponse{ErrorCode: s.groupCode(r, err)}, nil
+		return &kmsg.ListGroupsResponse{ErrorCode: r.groupCode(err)}, nil
 	}
 	states, types := filterOf(req.StatesFilter), filterOf(req.TypesFilter)
 	resp := kmsg.NewPtrListGroupsResponse()
@@ -123,14 +123,14 @@ func (s *Server) listGroups(ctx context.Context, r *request, req *kmsg.ListGroup
 	return resp, nil
 }
 
-func (s *Server) deleteGroups(ctx context.Context, r *request, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
+func (h *groupHandler) deleteGroups(ctx context.Context, r *request, req *kmsg.DeleteGroupsRequest) (*kmsg.DeleteGroupsResponse, error) {
 	return &kmsg.DeleteGroupsResponse{Groups: eachGroup(ctx, req.Groups, itself, func(ctx context.Context, name string) kmsg.DeleteGroupsResponseGroup {
 		err := r.audited("group", name, func(call *auth.Call) error {
 			if err := call.AllowGroup(name); err != nil {
 				return err
 			}
-			return s.cfg.Groups.Delete(ctx, name)
+			return h.groups.Delete(ctx, name)
 		})
-		return kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: s.groupCode(r, err)}
+		return kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: r.groupCode(err)}
 	})}, nil
 }

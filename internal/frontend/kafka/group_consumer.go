@@ -20,7 +20,7 @@ import (
 
 // These are the calls of the consumer protocol, KIP-848.
 
-func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
+func (h *groupHandler) consumerGroupHeartbeat(ctx context.Context, r *request, req *kmsg.ConsumerGroupHeartbeatRequest) (*kmsg.ConsumerGroupHeartbeatResponse, error) {
 	host, _, _ := net.SplitHostPort(r.peer()) // it stays empty for an address without a port
 	beat := groups.HeartbeatRequest{
 		Identity: groups.Identity{Group: req.Group, Generation: req.MemberEpoch, Member: req.MemberID, Instance: orEmpty(req.InstanceID)},
@@ -43,14 +43,14 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, req *km
 				return refuse(kerr.TopicAuthorizationFailed, "%v", err)
 			}
 		}
-		got, err = s.cfg.Groups.ConsumerHeartbeat(ctx, beat)
+		got, err = h.groups.ConsumerHeartbeat(ctx, beat)
 		return err
 	})
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	if resp.ErrorCode, resp.ErrorMessage = s.explain(r, err); err != nil {
+	if resp.ErrorCode, resp.ErrorMessage = r.explain(err); err != nil {
 		return resp, nil
 	}
-	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &got.Member, got.Epoch, int32(s.cfg.Groups.Settings().Heartbeat.Milliseconds())
+	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &got.Member, got.Epoch, int32(h.groups.Settings().Heartbeat.Milliseconds())
 	if got.Assigned != nil {
 		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
 	}
@@ -60,18 +60,18 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, r *request, req *km
 	return resp, nil
 }
 
-func (s *Server) consumerGroupDescribe(ctx context.Context, r *request, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
+func (h *groupHandler) consumerGroupDescribe(ctx context.Context, r *request, req *kmsg.ConsumerGroupDescribeRequest) (*kmsg.ConsumerGroupDescribeResponse, error) {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	resp.Groups = eachGroup(ctx, req.Groups, itself, func(ctx context.Context, name string) kmsg.ConsumerGroupDescribeResponseGroup {
 		out := kmsg.NewConsumerGroupDescribeResponseGroup()
-		d, err := r.describeGroup(ctx, name, true)
+		d, err := h.describeGroup(ctx, r, name, true)
 		if out.Group = name; errors.Is(err, api.ErrNotFound) {
 			out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, new(err.Error())
 			return out
 		} else if err == nil {
-			out.Members, err = r.describeConsumers(ctx, d.Members)
+			out.Members, err = h.describeConsumers(ctx, r, d.Members)
 		}
-		if out.ErrorCode, out.ErrorMessage = s.explain(r, r.ofGroupError(err)); err != nil {
+		if out.ErrorCode, out.ErrorMessage = r.explain(r.ofGroupError(err)); err != nil {
 			return out
 		}
 		out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = string(d.State), d.Number, d.Number, cmp.Or(d.Protocol, assignor.Default)
@@ -93,9 +93,9 @@ func (s *Server) consumerGroupDescribe(ctx context.Context, r *request, req *kms
 }
 
 // describeConsumers refuses a caller that may not know of an assigned topic, as Kafka does.
-func (r *request) describeConsumers(ctx context.Context, members []groups.Member) (all []kmsg.ConsumerGroupDescribeResponseGroupMember, failed error) {
+func (h *groupHandler) describeConsumers(ctx context.Context, r *request, members []groups.Member) (all []kmsg.ConsumerGroupDescribeResponseGroupMember, failed error) {
 	assignment := func(logs []fragment.LogID) (a kmsg.Assignment) {
-		byTopic, err := r.conn.server.cfg.Groups.ByTopic(ctx, logs)
+		byTopic, err := h.groups.ByTopic(ctx, logs)
 		for _, some := range byTopic {
 			if !r.call.Sees(some.TopicLog) {
 				err = refuse(kerr.TopicAuthorizationFailed, "the group reads topics on which the caller has no permission")

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/groups"
 	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // logsOf returns the function that finds the partitions of a topic that the caller may read.
@@ -51,7 +53,7 @@ func offsetOf(req *kmsg.OffsetCommitRequest, p kmsg.OffsetCommitRequestTopicPart
 
 // offsetCommit lets a consumer's commits overlap. Otherwise one that commits after each poll would
 // queue them faster than the bucket stores them, and its heartbeats would wait behind them.
-func (s *Server) offsetCommit(ctx context.Context, r *request, req *kmsg.OffsetCommitRequest) answer {
+func (h *groupHandler) offsetCommit(ctx context.Context, r *request, req *kmsg.OffsetCommitRequest) answer {
 	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	err := r.call.AllowGroup(req.Group)
@@ -70,7 +72,7 @@ func (s *Server) offsetCommit(ctx context.Context, r *request, req *kmsg.OffsetC
 			if large := groups.CheckMetadata(orEmpty(p.Metadata)); large != nil && refused == nil {
 				refused = refuse(kerr.OffsetMetadataTooLarge, "%v", large)
 			}
-			if rp.Partition, rp.ErrorCode = p.Partition, s.code(r, refused); refused == nil {
+			if rp.Partition, rp.ErrorCode = p.Partition, r.code(refused); refused == nil {
 				offsets, codes = append(offsets, offsetOf(req, p, log)), append(codes, &rp.ErrorCode)
 			}
 		}
@@ -78,14 +80,14 @@ func (s *Server) offsetCommit(ctx context.Context, r *request, req *kmsg.OffsetC
 	var wait func() error
 	if err == nil {
 		who := groups.Identity{Group: req.Group, Generation: req.Generation, Member: req.MemberID, Instance: orEmpty(req.InstanceID)}
-		wait, err = s.cfg.Groups.Commit(lookup, who, r.call.Creator(), offsets, lookupTimeout)
+		wait, err = h.groups.Commit(lookup, who, r.call.Creator(), offsets, lookupTimeout)
 	}
 	return func(context.Context) (kmsg.Response, error) {
 		defer cancel()
 		if err == nil {
 			err = wait()
 		}
-		code := s.groupCode(r, err)
+		code := r.groupCode(err)
 		for _, c := range codes {
 			*c = code
 		}
@@ -93,7 +95,7 @@ func (s *Server) offsetCommit(ctx context.Context, r *request, req *kmsg.OffsetC
 	}
 }
 
-func (s *Server) offsetFetch(ctx context.Context, r *request, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
+func (h *groupHandler) offsetFetch(ctx context.Context, r *request, req *kmsg.OffsetFetchRequest) (*kmsg.OffsetFetchResponse, error) {
 	if req.Version < 8 {
 		g := kmsg.OffsetFetchRequestGroup{Group: req.Group}
 		if req.Topics != nil {
@@ -107,7 +109,7 @@ func (s *Server) offsetFetch(ctx context.Context, r *request, req *kmsg.OffsetFe
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	resp.Groups = eachGroup(ctx, req.Groups, func(g kmsg.OffsetFetchRequestGroup) string { return g.Group },
 		func(ctx context.Context, asked kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
-			return s.fetchOffsets(ctx, r, asked, req.Version, req.RequireStable)
+			return h.fetchOffsets(ctx, r, asked, req.Version, req.RequireStable)
 		})
 	size := 0
 	for _, g := range resp.Groups {
@@ -130,14 +132,15 @@ func (s *Server) offsetFetch(ctx context.Context, r *request, req *kmsg.OffsetFe
 	return resp, takeMemory(r.conn.ctx, &r.response, size)
 }
 
-func (s *Server) fetchOffsets(ctx context.Context, r *request, asked kmsg.OffsetFetchRequestGroup, version int16, stable bool) kmsg.OffsetFetchResponseGroup {
+func (h *groupHandler) fetchOffsets(ctx context.Context, r *request, asked kmsg.OffsetFetchRequestGroup, version int16, stable bool) kmsg.OffsetFetchResponseGroup {
 	var all []groups.Committed
 	var unstable groups.Unstable
 	out := kmsg.OffsetFetchResponseGroup{Group: asked.Group}
-	out.ErrorCode = s.inGroup(ctx, r, asked.Group, func(ctx context.Context) (err error) {
-		all, unstable, err = s.stableOffsets(ctx, groups.Identity{Group: asked.Group, Member: orEmpty(asked.MemberID), Generation: asked.MemberEpoch})
+	err := r.inGroup(ctx, asked.Group, func(ctx context.Context) (err error) {
+		all, unstable, err = h.stableOffsets(ctx, groups.Identity{Group: asked.Group, Member: orEmpty(asked.MemberID), Generation: asked.MemberEpoch})
 		return err
 	})
+	out.ErrorCode = r.code(err)
 	if out.ErrorCode != 0 && version >= 2 { // before that, only partitions have codes
 		return out
 	}
@@ -171,7 +174,7 @@ func (s *Server) fetchOffsets(ctx context.Context, r *request, asked kmsg.Offset
 	for _, t := range asked.Topics {
 		code, rt := out.ErrorCode, kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic}
 		if log, err := topics.LogName(t.Topic); err == nil && code == 0 { // any other name has no offsets
-			code = s.code(r, r.call.Allow(auth.Any, log))
+			code = r.code(r.call.Allow(auth.Any, log))
 		}
 		for _, n := range t.Partitions {
 			key := partition{t.Topic, n}
@@ -194,7 +197,20 @@ func (s *Server) fetchOffsets(ctx context.Context, r *request, asked kmsg.Offset
 	return out
 }
 
-func (s *Server) offsetDelete(ctx context.Context, r *request, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
+// stableOffsets is groups.Service.Offsets, after the decisions that are on their way to the group. So even
+// a consumer that does not wait for stable offsets gets those of an acknowledged commit.
+func (h *groupHandler) stableOffsets(ctx context.Context, who groups.Identity) ([]groups.Committed, groups.Unstable, error) {
+	all, unstable, err := h.groups.Offsets(ctx, who)
+	if err != nil || len(unstable.Transactions) == 0 {
+		return all, unstable, err
+	}
+	if err := h.transactions.Resolve(ctx, unstable.Shard, unstable.Transactions); err != nil {
+		return nil, unstable, fmt.Errorf("%w: ask about pending offsets: %v", api.ErrUnavailable, err)
+	}
+	return h.groups.Offsets(ctx, who)
+}
+
+func (h *groupHandler) offsetDelete(ctx context.Context, r *request, req *kmsg.OffsetDeleteRequest) (*kmsg.OffsetDeleteResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrOffsetDeleteResponse()
@@ -208,22 +224,22 @@ func (s *Server) offsetDelete(ctx context.Context, r *request, req *kmsg.OffsetD
 			rt, logOf := kmsg.OffsetDeleteResponseTopic{Topic: asked.Topic}, r.logsOf(ctx, asked.Topic)
 			for _, p := range asked.Partitions {
 				log, err := logOf(p.Partition)
-				if rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: s.code(r, err)}); err == nil {
+				if rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: r.code(err)}); err == nil {
 					logs[asked.Topic] = append(logs[asked.Topic], log)
 				}
 			}
 			resp.Topics = append(resp.Topics, rt)
 		}
-		inUse, err = s.cfg.Groups.DeleteOffsets(ctx, req.Group, logs)
+		inUse, err = h.groups.DeleteOffsets(ctx, req.Group, logs)
 		return err
 	})
 	if err != nil {
-		return &kmsg.OffsetDeleteResponse{ErrorCode: s.groupCode(r, err)}, nil
+		return &kmsg.OffsetDeleteResponse{ErrorCode: r.groupCode(err)}, nil
 	}
 	for _, t := range resp.Topics {
 		for i, p := range t.Partitions {
 			if p.ErrorCode == 0 && inUse[t.Topic] {
-				t.Partitions[i].ErrorCode = s.code(r, refuse(kerr.GroupSubscribedToTopic, "members of group %q subscribe to topic %q", req.Group, t.Topic))
+				t.Partitions[i].ErrorCode = r.code(refuse(kerr.GroupSubscribedToTopic, "members of group %q subscribe to topic %q", req.Group, t.Topic))
 			}
 		}
 	}

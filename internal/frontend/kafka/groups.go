@@ -11,29 +11,34 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/groups"
+	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// groupAPIs lists the APIs of consumer groups.
-func (s *Server) groupAPIs() []*endpoint {
+// groupHandler serves the APIs of consumer groups and their offsets.
+type groupHandler struct {
+	groups       *groups.Service
+	transactions *coordinator.Service // decides the offsets that transactions have sent
+}
+
+func (h *groupHandler) apis() []*endpoint {
 	return []*endpoint{
-		handle(0, 9, s.joinGroup),
-		handle(0, 5, s.syncGroup),
-		handle(0, 4, s.heartbeat),
-		handle(0, 5, s.leaveGroup),
-		handle(0, 1, s.consumerGroupHeartbeat),
+		handle(0, 9, h.joinGroup),
+		handle(0, 5, h.syncGroup),
+		handle(0, 4, h.heartbeat),
+		handle(0, 5, h.leaveGroup),
+		handle(0, 1, h.consumerGroupHeartbeat),
 
-		overlap(0, 9, s.offsetCommit),
-		handle(0, 9, s.offsetFetch),
-		handle(0, 0, s.offsetDelete),
+		overlap(0, 9, h.offsetCommit),
+		handle(0, 9, h.offsetFetch),
+		handle(0, 0, h.offsetDelete),
 
-		handle(0, 6, s.describeGroups),
-		handle(0, 1, s.consumerGroupDescribe),
-		handle(0, 5, s.listGroups),
-		handle(0, 2, s.deleteGroups),
+		handle(0, 6, h.describeGroups),
+		handle(0, 1, h.consumerGroupDescribe),
+		handle(0, 5, h.listGroups),
+		handle(0, 2, h.deleteGroups),
 	}
 }
 
@@ -85,14 +90,9 @@ func (r *request) ofGroupError(err error) error {
 	return &refusal{code, err.Error()}
 }
 
-func (s *Server) groupCode(r *request, err error) int16 { return s.code(r, r.ofGroupError(err)) }
+func (r *request) groupCode(err error) int16 { return r.code(r.ofGroupError(err)) }
 
-// inGroup calls f if the caller may use the group, and returns the code of its error.
-func (s *Server) inGroup(ctx context.Context, r *request, group string, f func(context.Context) error) int16 {
-	return s.groupCode(r, r.inGroup(ctx, group, f))
-}
-
-// inGroup is Server.inGroup for a response that has room for the reason.
+// inGroup calls f if the caller may use the group. The error has its code.
 func (r *request) inGroup(ctx context.Context, group string, f func(context.Context) error) error {
 	err := r.call.AllowGroup(group)
 	if err == nil {
@@ -112,34 +112,6 @@ func orNull(s string) *string {
 	return &s
 }
 
-// groupCoordinator answers FindCoordinator for one group.
-func (s *Server) groupCoordinator(ctx context.Context, r *request, group string) kmsg.FindCoordinatorResponseCoordinator {
-	var log fragment.LogID
-	err := r.call.AllowGroup(group)
-	if err == nil {
-		log, err = s.cfg.Groups.Locate(ctx, group)
-	}
-	return s.coordinatorAt(r, "group", group, log, err)
-}
-
-// coordinatorAt names the writer of a shard's log, unless there is an error.
-func (s *Server) coordinatorAt(r *request, noun, key string, log fragment.LogID, err error) kmsg.FindCoordinatorResponseCoordinator {
-	if err == nil {
-		layout := s.cfg.Topics.Layout([]fragment.LogID{log})
-		for _, b := range layout.Brokers {
-			if b.ID == layout.Leaders[0] {
-				host, port := hostPort(b.Addr)
-				return kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: b.ID, Host: host, Port: port}
-			}
-		}
-		err = errors.New("the " + noun + "'s coordinator is a node that does not serve Kafka clients: give all nodes --kafka-listen")
-		s.warn("cannot name a "+noun+"'s coordinator", noun, key, "err", err)
-	}
-	c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}
-	c.ErrorCode, c.ErrorMessage = s.explain(r, r.ofGroupError(err))
-	return c
-}
-
 // beginWait gives back the memory of a request that may wait for minutes, so that it holds up no
 // Produce request. The caller has copied what it needs, and the limits of groups bound that.
 func beginWait[Req any](r *request, req *Req) {
@@ -148,7 +120,7 @@ func beginWait[Req any](r *request, req *Req) {
 	r.decoded.Release()
 }
 
-func (s *Server) joinGroup(ctx context.Context, r *request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
+func (h *groupHandler) joinGroup(ctx context.Context, r *request, req *kmsg.JoinGroupRequest) (*kmsg.JoinGroupResponse, error) {
 	host, _, _ := net.SplitHostPort(r.peer()) // it stays empty for an address without a port
 	join := groups.JoinRequest{Group: req.Group, Caller: r.call, ProtocolType: req.ProtocolType, TwoSteps: req.Version >= 4, CanSkip: req.Version >= 9, Member: groups.Member{
 		ID: req.MemberID, Instance: orEmpty(req.InstanceID), Client: r.clientID, Host: host,
@@ -162,10 +134,10 @@ func (s *Server) joinGroup(ctx context.Context, r *request, req *kmsg.JoinGroupR
 	var joined groups.Joined
 	err := r.call.AllowGroup(join.Group)
 	if err == nil {
-		joined, err = s.cfg.Groups.Join(ctx, join)
+		joined, err = h.groups.Join(ctx, join)
 	}
 	resp := kmsg.NewPtrJoinGroupResponse()
-	if resp.ErrorCode, resp.MemberID = s.groupCode(r, err), cmp.Or(joined.ID, join.Member.ID); err != nil {
+	if resp.ErrorCode, resp.MemberID = r.groupCode(err), cmp.Or(joined.ID, join.Member.ID); err != nil {
 		if version < 7 {
 			resp.Protocol = new("")
 		}
@@ -179,7 +151,7 @@ func (s *Server) joinGroup(ctx context.Context, r *request, req *kmsg.JoinGroupR
 	return resp, nil
 }
 
-func (s *Server) syncGroup(ctx context.Context, r *request, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
+func (h *groupHandler) syncGroup(ctx context.Context, r *request, req *kmsg.SyncGroupRequest) (*kmsg.SyncGroupResponse, error) {
 	sync := groups.SyncRequest{
 		Identity:     groups.Identity{Group: req.Group, Generation: req.Generation, Member: req.MemberID, Instance: orEmpty(req.InstanceID)},
 		ProtocolType: orEmpty(req.ProtocolType), Protocol: orEmpty(req.Protocol), Assignments: map[string][]byte{},
@@ -191,20 +163,21 @@ func (s *Server) syncGroup(ctx context.Context, r *request, req *kmsg.SyncGroupR
 	var synced groups.Synced
 	err := r.call.AllowGroup(sync.Group)
 	if err == nil {
-		synced, err = s.cfg.Groups.Sync(ctx, sync)
+		synced, err = h.groups.Sync(ctx, sync)
 	}
 	return &kmsg.SyncGroupResponse{
-		ErrorCode: s.groupCode(r, err), ProtocolType: orNull(synced.ProtocolType), Protocol: orNull(synced.Protocol), MemberAssignment: synced.Assignment,
+		ErrorCode: r.groupCode(err), ProtocolType: orNull(synced.ProtocolType), Protocol: orNull(synced.Protocol), MemberAssignment: synced.Assignment,
 	}, nil
 }
 
-func (s *Server) heartbeat(ctx context.Context, r *request, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
-	return &kmsg.HeartbeatResponse{ErrorCode: s.inGroup(ctx, r, req.Group, func(ctx context.Context) error {
-		return s.cfg.Groups.Heartbeat(ctx, groups.Identity{Group: req.Group, Generation: req.Generation, Member: req.MemberID, Instance: orEmpty(req.InstanceID)})
-	})}, nil
+func (h *groupHandler) heartbeat(ctx context.Context, r *request, req *kmsg.HeartbeatRequest) (*kmsg.HeartbeatResponse, error) {
+	err := r.inGroup(ctx, req.Group, func(ctx context.Context) error {
+		return h.groups.Heartbeat(ctx, groups.Identity{Group: req.Group, Generation: req.Generation, Member: req.MemberID, Instance: orEmpty(req.InstanceID)})
+	})
+	return &kmsg.HeartbeatResponse{ErrorCode: r.code(err)}, nil
 }
 
-func (s *Server) leaveGroup(ctx context.Context, r *request, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
+func (h *groupHandler) leaveGroup(ctx context.Context, r *request, req *kmsg.LeaveGroupRequest) (*kmsg.LeaveGroupResponse, error) {
 	if req.Version < 3 {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
@@ -213,16 +186,17 @@ func (s *Server) leaveGroup(ctx context.Context, r *request, req *kmsg.LeaveGrou
 		leaving = append(leaving, groups.Identity{Member: m.MemberID, Instance: orEmpty(m.InstanceID)})
 	}
 	resp := kmsg.NewPtrLeaveGroupResponse()
-	resp.ErrorCode = s.inGroup(ctx, r, req.Group, func(ctx context.Context) error {
-		each, err := s.cfg.Groups.Leave(ctx, req.Group, leaving)
+	err := r.inGroup(ctx, req.Group, func(ctx context.Context) error {
+		each, err := h.groups.Leave(ctx, req.Group, leaving)
 		if err == nil && req.Version < 3 {
 			return each[0]
 		}
 		for i, err := range each {
 			m := req.Members[i]
-			resp.Members = append(resp.Members, kmsg.LeaveGroupResponseMember{MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: s.groupCode(r, err)})
+			resp.Members = append(resp.Members, kmsg.LeaveGroupResponseMember{MemberID: m.MemberID, InstanceID: m.InstanceID, ErrorCode: r.groupCode(err)})
 		}
 		return err
 	})
+	resp.ErrorCode = r.code(err)
 	return resp, nil
 }

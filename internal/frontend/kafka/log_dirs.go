@@ -22,19 +22,19 @@ const (
 
 // describeLogDirs lists a partition only at its leader. The bucket holds it once, and tools add up
 // the sizes of all brokers. As in Kafka, partitions that do not exist are left out.
-func (s *Server) describeLogDirs(ctx context.Context, r *request, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
+func (h *adminHandler) describeLogDirs(ctx context.Context, r *request, req *kmsg.DescribeLogDirsRequest) (*kmsg.DescribeLogDirsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	sizes, err := s.sizes(ctx, r, req.Topics)
-	if dir.Dir, dir.ErrorCode = logDir, s.code(r, err); err == nil {
+	sizes, err := h.sizes(ctx, r, req.Topics)
+	if dir.Dir, dir.ErrorCode = logDir, r.code(err); err == nil {
 		dir.Topics = sizes
 	}
 	return &kmsg.DescribeLogDirsResponse{Dirs: []kmsg.DescribeLogDirsResponseDir{dir}}, nil
 }
 
 // sizes returns the stored bytes of the partitions that this node leads; with nil, of all.
-func (s *Server) sizes(ctx context.Context, r *request, asked []kmsg.DescribeLogDirsRequestTopic) (sizes []kmsg.DescribeLogDirsResponseDirTopic, _ error) {
+func (h *adminHandler) sizes(ctx context.Context, r *request, asked []kmsg.DescribeLogDirsRequestTopic) (sizes []kmsg.DescribeLogDirsResponseDirTopic, _ error) {
 	wanted := make(map[string][]int32)
 	for _, t := range asked {
 		wanted[t.Topic] = append(wanted[t.Topic], t.Partitions...)
@@ -47,7 +47,7 @@ func (s *Server) sizes(ctx context.Context, r *request, asked []kmsg.DescribeLog
 	if err := takeMemory(ctx, &r.response, len(logs)*elementBytes); err != nil {
 		return nil, err
 	}
-	layout, next := s.cfg.Topics.Layout(logs), 0
+	layout, next := h.topics.Layout(logs), 0
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(sizesAtOnce)
 	for _, t := range all {
@@ -60,7 +60,7 @@ func (s *Server) sizes(ctx context.Context, r *request, asked []kmsg.DescribeLog
 		}
 		for i := range led {
 			g.Go(func() error {
-				info, err := s.cfg.Logs.Info(ctx, t.Partitions[led[i].Partition].Log)
+				info, err := h.logs.Info(ctx, t.Partitions[led[i].Partition].Log)
 				if errors.Is(err, api.ErrNotFound) {
 					return nil // deleted meanwhile, so it has no bytes
 				}
@@ -76,7 +76,7 @@ func (s *Server) sizes(ctx context.Context, r *request, asked []kmsg.DescribeLog
 }
 
 // alterReplicaLogDirs answers as a broker with one log directory does.
-func (s *Server) alterReplicaLogDirs(ctx context.Context, r *request, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
+func (h *adminHandler) alterReplicaLogDirs(ctx context.Context, r *request, req *kmsg.AlterReplicaLogDirsRequest) (*kmsg.AlterReplicaLogDirsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
@@ -89,7 +89,7 @@ func (s *Server) alterReplicaLogDirs(ctx context.Context, r *request, req *kmsg.
 				if err == nil && dir.Dir != logDir {
 					err = refuse(kerr.LogDirNotFound, "the only log directory is %s, not %.100q", logDir, dir.Dir)
 				}
-				out.Partitions = append(out.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: n, ErrorCode: s.code(r, err)})
+				out.Partitions = append(out.Partitions, kmsg.AlterReplicaLogDirsResponseTopicPartition{Partition: n, ErrorCode: r.code(err)})
 			}
 			resp.Topics = append(resp.Topics, out)
 		}

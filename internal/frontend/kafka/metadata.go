@@ -13,6 +13,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -43,7 +44,24 @@ func controllerOf(l topics.Layout) int32 {
 	return l.Self
 }
 
-func (s *Server) metadata(ctx context.Context, r *request, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
+// metadataHandler serves the APIs with which clients find brokers, topics and leaders.
+type metadataHandler struct {
+	topics     topics.Service
+	logs       logcall.Logs
+	autoCreate bool // see Config
+	partitions int  // of a topic that is created automatically
+	recent     recentBrokers
+}
+
+func (h *metadataHandler) apis() []*endpoint {
+	return []*endpoint{
+		handle(0, 13, h.metadata),
+		handle(0, 2, h.describeCluster),
+		handle(0, 0, h.describeTopicPartitions),
+	}
+}
+
+func (h *metadataHandler) metadata(ctx context.Context, r *request, req *kmsg.MetadataRequest) (*kmsg.MetadataResponse, error) {
 	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrMetadataResponse()
@@ -77,16 +95,16 @@ func (s *Server) metadata(ctx context.Context, r *request, req *kmsg.MetadataReq
 				rt.Topic = new("")
 			}
 		} else {
-			t, err = s.findOrCreate(lookup, r, *asked.Topic, req.Version < 4 || req.AllowAutoTopicCreation)
+			t, err = h.findOrCreate(lookup, r, *asked.Topic, req.Version < 4 || req.AllowAutoTopicCreation)
 		}
-		if rt.ErrorCode = s.code(r, err); err != nil {
+		if rt.ErrorCode = r.code(err); err != nil {
 			add(rt, nil)
 		} else if !seen[t.ID] {
 			seen[t.ID] = true
 			add(rt, t)
 		}
 	}
-	layout, size := s.cfg.Topics.Layout(logsOf(found...)), 0
+	layout, size := h.topics.Layout(logsOf(found...)), 0
 	for _, t := range found {
 		if t != nil {
 			size += len(t.Partitions) * 2 * (elementBytes + 4*layout.Factor(t.Config))
@@ -99,7 +117,7 @@ func (s *Server) metadata(ctx context.Context, r *request, req *kmsg.MetadataReq
 		resp.AuthorizedOperations = clusterOperations
 	}
 	resp.ClusterID, resp.ControllerID = &layout.Cluster, controllerOf(layout)
-	for _, b := range s.recent.with(layout.Brokers) {
+	for _, b := range h.recent.with(layout.Brokers) {
 		host, port := hostPort(b.Addr)
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: host, Port: port, Rack: rackOf(b)})
 	}
@@ -156,22 +174,22 @@ func (r *request) topicByID(ctx context.Context, id topics.ID) (*topics.Topic, e
 	return t, err
 }
 
-func (s *Server) findOrCreate(ctx context.Context, r *request, name string, create bool) (*topics.Topic, error) {
+func (h *metadataHandler) findOrCreate(ctx context.Context, r *request, name string, create bool) (*topics.Topic, error) {
 	t, err := r.topic(ctx, auth.Any, name)
-	if !create || !s.cfg.AutoCreate || topics.Reserved(name) || !errors.Is(err, api.ErrNotFound) {
+	if !create || !h.autoCreate || topics.Reserved(name) || !errors.Is(err, api.ErrNotFound) {
 		return t, err
 	}
 	err = r.audited("create_topic", name, func(call *auth.Call) error {
 		if err = allow(call, auth.Create, name); err == nil {
-			err = s.checkUnambiguous(ctx, call, name)
+			err = checkUnambiguous(ctx, h.logs, call, name)
 		}
 		if err == nil {
-			t, err = s.cfg.Topics.Create(auth.With(ctx, call), name, s.cfg.Partitions, topics.Config{}, false)
+			t, err = h.topics.Create(auth.With(ctx, call), name, h.partitions, topics.Config{}, false)
 		}
 		return err
 	})
 	if errors.Is(err, api.ErrExists) || errors.Is(err, api.ErrUncertain) {
-		return s.cfg.Topics.Find(ctx, name)
+		return h.topics.Find(ctx, name)
 	}
 	return t, err
 }
@@ -199,14 +217,14 @@ func operationsOn(call *auth.Call, log string) (set int32) {
 	return set
 }
 
-func (s *Server) describeCluster(_ context.Context, r *request, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
+func (h *metadataHandler) describeCluster(_ context.Context, r *request, req *kmsg.DescribeClusterRequest) (*kmsg.DescribeClusterResponse, error) {
 	const brokers = 1
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	if req.Version >= 1 && req.EndpointType != brokers {
-		resp.ErrorCode, resp.ErrorMessage = s.explain(r, refuse(kerr.MismatchedEndpointType, "wpd has no controllers: connect to its nodes as brokers"))
+		resp.ErrorCode, resp.ErrorMessage = r.explain(refuse(kerr.MismatchedEndpointType, "wpd has no controllers: connect to its nodes as brokers"))
 		return resp, nil
 	}
-	layout := s.cfg.Topics.Layout(nil)
+	layout := h.topics.Layout(nil)
 	resp.ClusterID, resp.ControllerID = layout.Cluster, controllerOf(layout)
 	for _, b := range layout.Brokers {
 		host, port := hostPort(b.Addr)

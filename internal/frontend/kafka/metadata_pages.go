@@ -9,12 +9,12 @@ import (
 )
 
 // describeTopicPartitions returns one page of what Metadata would answer, ordered by name.
-func (s *Server) describeTopicPartitions(ctx context.Context, r *request, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
+func (h *metadataHandler) describeTopicPartitions(ctx context.Context, r *request, req *kmsg.DescribeTopicPartitionsRequest) (*kmsg.DescribeTopicPartitionsResponse, error) {
 	ask := &kmsg.MetadataRequest{Version: 12, IncludeTopicAuthorizedOperations: true}
 	for _, t := range req.Topics {
 		ask.Topics = append(ask.Topics, kmsg.MetadataRequestTopic{Topic: &t.Topic})
 	}
-	all, err := s.metadata(ctx, r, ask)
+	all, err := h.metadata(ctx, r, ask)
 	if err != nil {
 		return nil, err
 	}

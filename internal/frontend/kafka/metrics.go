@@ -37,7 +37,7 @@ func (m endpointMetrics) observe(d time.Duration) {
 	}
 }
 
-func newMetrics(s *Server) *metrics {
+func newMetrics(s *Server, fetch *fetchHandler) *metrics {
 	m := &metrics{set: metricset.Set{Prefix: "wpd_kafka_"}}
 	requests := m.set.CounterVec("requests_total", "Kafka requests that were answered, by API.", "api")
 	m.errors = m.set.CounterVec("errors_total", "Topics and partitions that were answered with an error, by API and Kafka's code.", "api", "code")
@@ -62,10 +62,10 @@ func newMetrics(s *Server) *metrics {
 		return float64(s.conns)
 	})
 	m.set.GaugeFunc("buffer_bytes", "Memory reserved for Kafka requests and responses in progress. At its limit, large requests wait.", func() float64 {
-		return float64(s.memory.used() + s.kept.Used())
+		return float64(s.memory.used() + fetch.kept.Used())
 	})
 	m.set.GaugeFunc("fetch_session_bytes", "Memory reserved for the partitions of fetch sessions and of waiting fetches. At its limit, consumers get no session.", func() float64 {
-		return float64(s.sessions.Used())
+		return float64(fetch.sessions.Used())
 	})
 	return m
 }

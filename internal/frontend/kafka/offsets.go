@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/timesearch"
+	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -31,7 +32,28 @@ var specialSince = map[int64]int16{latest: 0, earliest: 0, largest: 7, earliestL
 // timeoutSince is the first version of ListOffsets that has a timeout.
 const timeoutSince = 10
 
-func (s *Server) listOffsets(ctx context.Context, r *request, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
+// offsetHandler serves the APIs that look up offsets in a partition. The offsets that groups
+// commit belong to groupHandler.
+type offsetHandler struct {
+	logs  logcall.Logs
+	times *timesearch.Searcher
+}
+
+// newOffsetHandler returns a handler whose searches by time hold at most so many slices of logs,
+// which the cache may have dropped.
+func newOffsetHandler(logs logcall.Logs, index timesearch.Index, slicesMax int) *offsetHandler {
+	reads := make(slots, slicesMax)
+	return &offsetHandler{logs: logs, times: &timesearch.Searcher{Logs: logs, Index: index, Enter: reads.enter, Leave: reads.leave}}
+}
+
+func (h *offsetHandler) apis() []*endpoint {
+	return []*endpoint{
+		handle(0, 11, h.listOffsets),
+		handle(0, 4, h.offsetForLeaderEpoch),
+	}
+}
+
+func (h *offsetHandler) listOffsets(ctx context.Context, r *request, req *kmsg.ListOffsetsRequest) (*kmsg.ListOffsetsResponse, error) {
 	timeout := lookupTimeout
 	if req.Version >= timeoutSince {
 		timeout = max(timeout, time.Duration(req.TimeoutMillis)*time.Millisecond)
@@ -49,7 +71,7 @@ func (s *Server) listOffsets(ctx context.Context, r *request, req *kmsg.ListOffs
 			rp := &rt.Partitions[i]
 			*rp = kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 			if refused != nil {
-				rp.ErrorCode = s.code(r, refused)
+				rp.ErrorCode = r.code(refused)
 				continue
 			}
 			partition, err := partitionOf(t, p.Partition)
@@ -62,16 +84,16 @@ func (s *Server) listOffsets(ctx context.Context, r *request, req *kmsg.ListOffs
 			if err == nil {
 				err = running.enter(ctx)
 			}
-			if rp.ErrorCode = s.code(r, err); err != nil {
+			if rp.ErrorCode = r.code(err); err != nil {
 				continue
 			}
 			wg.Go(func() {
 				defer running.leave()
-				lsn, timestamp, err := s.isolatedPosition(ctx, partition.Log, p.Timestamp, req.IsolationLevel)
+				lsn, timestamp, err := h.isolatedPosition(ctx, partition.Log, p.Timestamp, req.IsolationLevel)
 				if req.Version == 0 && err == nil && lsn == 0 { // it asks where to begin, and cannot be told "none"
-					lsn, _, err = s.position(ctx, partition.Log, latest)
+					lsn, _, err = h.position(ctx, partition.Log, latest)
 				}
-				if rp.ErrorCode = s.code(r, err); err == nil {
+				if rp.ErrorCode = r.code(err); err == nil {
 					rp.Offset, rp.Timestamp = int64(lsn)-1, timestamp
 					if p.MaxNumOffsets > 0 {
 						rp.OldStyleOffsets = []int64{rp.Offset}
@@ -95,26 +117,70 @@ func checkTimestamp(at int64, version int16) error {
 }
 
 // position finds the record that a timestamp of ListOffsets stands for. LSN 0 means none.
-func (s *Server) position(ctx context.Context, log fragment.LogID, at int64) (_ fragment.LSN, timestamp int64, err error) {
+func (h *offsetHandler) position(ctx context.Context, log fragment.LogID, at int64) (_ fragment.LSN, timestamp int64, err error) {
 	var found timesearch.Record
 	switch at {
 	case latest:
-		tail, err := s.cfg.Logs.Tail(ctx, log, api.Level{Linearizable: true})
+		tail, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true})
 		return tail, -1, err
 	case earliest, earliestLocal:
-		stream, err := s.cfg.Logs.Read(ctx, api.ReadRequest{Log: log, Sparse: true})
+		stream, err := h.logs.Read(ctx, api.ReadRequest{Log: log, Sparse: true})
 		if err != nil {
 			return 0, -1, err
 		}
 		return stream.Position(), -1, stream.Close()
 	case latestTiered, earliestPendingUpload: // none
 	case largest:
-		found, err = s.times.Largest(ctx, log)
+		found, err = h.times.Largest(ctx, log)
 	default:
-		found, err = s.times.First(ctx, log, at)
+		found, err = h.times.First(ctx, log, at)
 	}
 	if found.LSN == 0 {
 		return 0, -1, err
 	}
 	return found.LSN, found.Millis, err
+}
+
+// isolatedPosition is position for a consumer with an isolation level.
+func (h *offsetHandler) isolatedPosition(ctx context.Context, log fragment.LogID, at int64, isolation int8) (fragment.LSN, int64, error) {
+	if isolation != readCommitted || at < 0 && at != latest && at != largest {
+		return h.position(ctx, log, at)
+	}
+	stable, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
+	if err != nil || at == latest {
+		return stable, -1, err
+	}
+	lsn, timestamp, err := h.position(ctx, log, at)
+	if lsn >= stable && err == nil { // the log may have grown meanwhile
+		if stable, err = h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true}); lsn >= stable {
+			return 0, -1, err
+		}
+	}
+	return lsn, timestamp, err
+}
+
+// offsetForLeaderEpoch lets every epoch end at the tail, because a new leader truncates nothing.
+// Consumers ask if their committed offset has an epoch, for example from another cluster.
+func (h *offsetHandler) offsetForLeaderEpoch(ctx context.Context, r *request, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
+	for _, asked := range req.Topics {
+		out := kmsg.OffsetForLeaderEpochResponseTopic{Topic: asked.Topic}
+		find := r.partitionsOf(ctx, auth.Any, asked.Topic)
+		for _, p := range asked.Partitions {
+			var tail fragment.LSN
+			log, err := find(p.Partition)
+			if err == nil {
+				tail, _, err = h.position(ctx, log, latest)
+			}
+			rp := kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: p.Partition, ErrorCode: r.code(err), LeaderEpoch: -1, EndOffset: -1}
+			if err == nil {
+				rp.LeaderEpoch, rp.EndOffset = p.LeaderEpoch, int64(tail)-1
+			}
+			out.Partitions = append(out.Partitions, rp)
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp, nil
 }

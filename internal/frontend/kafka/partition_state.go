@@ -23,33 +23,7 @@ func (r *request) partitionsOf(ctx context.Context, need auth.Permission, topic 
 	}
 }
 
-// offsetForLeaderEpoch lets every epoch end at the tail, because a new leader truncates nothing.
-// Consumers ask if their committed offset has an epoch, for example from another cluster.
-func (s *Server) offsetForLeaderEpoch(ctx context.Context, r *request, req *kmsg.OffsetForLeaderEpochRequest) (*kmsg.OffsetForLeaderEpochResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
-	for _, asked := range req.Topics {
-		out := kmsg.OffsetForLeaderEpochResponseTopic{Topic: asked.Topic}
-		find := r.partitionsOf(ctx, auth.Any, asked.Topic)
-		for _, p := range asked.Partitions {
-			var tail fragment.LSN
-			log, err := find(p.Partition)
-			if err == nil {
-				tail, _, err = s.position(ctx, log, latest)
-			}
-			rp := kmsg.OffsetForLeaderEpochResponseTopicPartition{Partition: p.Partition, ErrorCode: s.code(r, err), LeaderEpoch: -1, EndOffset: -1}
-			if err == nil {
-				rp.LeaderEpoch, rp.EndOffset = p.LeaderEpoch, int64(tail)-1
-			}
-			out.Partitions = append(out.Partitions, rp)
-		}
-		resp.Topics = append(resp.Topics, out)
-	}
-	return resp, nil
-}
-
-func (s *Server) describeProducers(ctx context.Context, r *request, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
+func (h *adminHandler) describeProducers(ctx context.Context, r *request, req *kmsg.DescribeProducersRequest) (*kmsg.DescribeProducersResponse, error) {
 	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resp, total := kmsg.NewPtrDescribeProducersResponse(), 0
@@ -62,18 +36,18 @@ func (s *Server) describeProducers(ctx context.Context, r *request, req *kmsg.De
 			if total >= elementsMax {
 				err = refuse(kerr.InvalidRequest, "the response has %d producers already; ask for fewer partitions", total)
 			} else if err == nil {
-				producers, err = s.cfg.Topics.Producers(lookup, log)
+				producers, err = h.topics.Producers(lookup, log)
 			}
 			var open []fragment.OpenTxn
 			if err == nil {
-				open, err = s.cfg.Transactions.Open(lookup, log)
+				open, err = h.transactions.Open(lookup, log)
 			}
 			total += len(producers) + len(open)
 			if err := takeMemory(ctx, &r.response, len(producers)*elementBytes); err != nil {
 				return nil, err
 			}
 			rp := kmsg.DescribeProducersResponseTopicPartition{Partition: n}
-			rp.ErrorCode, rp.ErrorMessage = s.explain(r, err)
+			rp.ErrorCode, rp.ErrorMessage = r.explain(err)
 			for _, p := range producers {
 				last := p.Last()
 				rp.ActiveProducers = append(rp.ActiveProducers, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{

@@ -39,12 +39,20 @@ var (
 
 var errNoAnswer = fmt.Errorf("%w: the batch was not durable within the request's timeout", api.ErrUncertain)
 
-// produceAPI serves versions 0 to 2 only to refuse them. If they are not advertised, older
+// produceHandler serves Produce.
+type produceHandler struct {
+	topics       topics.Service
+	transactions *coordinator.Service
+	coders       slots           // shared with fetchHandler
+	closing      context.Context // ends when Server.Close stops waiting
+}
+
+// apis serves versions 0 to 2 only to refuse them. If they are not advertised, older
 // librdkafka does not compress.
-func (s *Server) produceAPI() *endpoint {
+func (h *produceHandler) apis() []*endpoint {
 	e := newEndpoint(kmsg.Produce.Int16(), 0, 13)
-	e.start = s.produce
-	return e
+	e.start = h.produce
+	return []*endpoint{e}
 }
 
 // production is a Produce request whose batches are with their logs.
@@ -78,20 +86,20 @@ type outcome struct {
 
 // produce hands each batch to its log as soon as it has arrived. So a request of any size holds
 // the memory of one batch, and the next request is read while this one waits for the bucket.
-func (s *Server) produce(in *incoming) (answer, error) {
+func (h *produceHandler) produce(in *incoming) (answer, error) {
 	p := &production{r: &in.x.request, open: 1, done: make(chan struct{})}
 	var refused error
 	if in.x.version < 3 {
 		refused = refuse(kerr.UnsupportedVersion, "version %d of Produce is too old; want 3, of Kafka 0.11, or later", in.x.version)
 	} else if p.txn = in.string(); p.txn != "" {
-		refused = ofTxnError(kmsg.Produce, 0, cmp.Or(p.r.call.AllowTransaction(p.txn), s.cfg.Transactions.Ready()))
+		refused = ofTxnError(kmsg.Produce, 0, cmp.Or(p.r.call.AllowTransaction(p.txn), h.transactions.Ready()))
 	}
 	if p.acks = in.int16(); p.acks < -1 || p.acks > 1 {
 		refused = refuse(kerr.InvalidRequiredAcks, "acks is %d; want -1, 0 or 1", p.acks)
 	}
 	timeout := max(time.Duration(in.int32())*time.Millisecond, produceTimeoutMin)
 	for n := in.length(4); n > 0 && in.element(); n-- {
-		s.produceTopic(in, p, refused)
+		h.produceTopic(in, p, refused)
 		in.tags()
 	}
 	in.tags()
@@ -101,7 +109,7 @@ func (s *Server) produce(in *incoming) (answer, error) {
 	return p.answer, in.err
 }
 
-func (s *Server) produceTopic(in *incoming, p *production, refused error) {
+func (h *produceHandler) produceTopic(in *incoming, p *production, refused error) {
 	var out producedTopic
 	var t *topics.Topic
 	if in.x.version >= produceByIDSince {
@@ -109,7 +117,7 @@ func (s *Server) produceTopic(in *incoming, p *production, refused error) {
 	} else {
 		out.name = in.string()
 	}
-	o, limit := records.Options{AsSent: s.cfg.Topics.StoresAsSent()}, api.LimitError{}
+	o, limit := records.Options{AsSent: h.topics.StoresAsSent()}, api.LimitError{}
 	if refused == nil && in.err == nil {
 		t, refused = p.writable(out, in.x.version)
 	}
@@ -135,7 +143,7 @@ func (s *Server) produceTopic(in *incoming, p *production, refused error) {
 		} else if in.err == nil {
 			before, after := t.Config.TimestampLimits()
 			o.Timestamps = records.NewWindow(time.Now().UnixMilli(), before, after)
-			in.fail(s.produceBatch(in, p, result, partition.Log, size, o))
+			in.fail(h.produceBatch(in, p, result, partition.Log, size, o))
 		}
 		in.tags()
 	}
@@ -160,7 +168,7 @@ func (p *production) writable(asked producedTopic, version int16) (t *topics.Top
 
 // produceBatch reads a batch and appends it. An error closes the connection: a batch that could
 // succeed later is never refused here, or the producer's next batch could overtake it.
-func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log fragment.LogID, size int, o records.Options) error {
+func (h *produceHandler) produceBatch(in *incoming, p *production, result *outcome, log fragment.LogID, size int, o records.Options) error {
 	c := in.x.conn
 	if err := p.r.call.Pace(c.waiting, size); err != nil {
 		return err
@@ -178,10 +186,10 @@ func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log 
 	}
 	leave := func() {}
 	if records.Compressed(b) {
-		if err := s.coders.enter(c.waiting); err != nil {
+		if err := h.coders.enter(c.waiting); err != nil {
 			return err
 		}
-		leave = sync.OnceFunc(s.coders.leave)
+		leave = sync.OnceFunc(h.coders.leave)
 	}
 	defer leave()
 	d, err := records.Decode(sent, o)
@@ -210,7 +218,7 @@ func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log 
 	if d.Bytes <= 2*size+smallBytes { // otherwise the slot stands for its memory while the log is full
 		leave()
 	}
-	if err := c.checkUnmarked(d); errs.Has[*api.FencedError](err) {
+	if err := h.checkUnmarked(c, d); errs.Has[*api.FencedError](err) {
 		result.err = ofTxnError(kmsg.Produce, 0, err)
 		return nil
 	} else if err != nil {
@@ -225,21 +233,21 @@ func (s *Server) produceBatch(in *incoming, p *production, result *outcome, log 
 		Producer: topics.Producer{ID: d.Producer, Epoch: d.ProducerEpoch, Sequence: d.Sequence},
 	}
 	if d.Transactional {
-		batch.Join = s.join(kmsg.Produce, p.txn, txn.Producer{ID: d.Producer, Epoch: d.ProducerEpoch}, in.x.version >= implicitProduceSince)
+		batch.Join = joinWithCodes(h.transactions, kmsg.Produce, p.txn, txn.Producer{ID: d.Producer, Epoch: d.ProducerEpoch}, in.x.version >= implicitProduceSince)
 	}
 	// The batch outlives its connection: with acks=0, a client closes that right after sending.
-	s.cfg.Topics.Append(s.closing, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
+	h.topics.Append(h.closing, batch, func(ack api.Ack, err error) { p.settle(result, ack, err) })
 	return nil
 }
 
 func producerGivesUp(err error) bool { return !codeOf(kmsg.Produce, err).Retriable }
 
 // checkUnmarked keeps a fenced transactional producer from writing outside of a transaction.
-func (c *conn) checkUnmarked(d records.Decoded) error {
+func (h *produceHandler) checkUnmarked(c *conn, d records.Decoded) error {
 	if d.Transactional || d.Producer < 0 || d.Producer == c.idempotent {
 		return nil
 	}
-	transactional, err := c.server.cfg.Transactions.CheckUnmarked(c.waiting, txn.Producer{ID: d.Producer, Epoch: d.ProducerEpoch})
+	transactional, err := h.transactions.CheckUnmarked(c.waiting, txn.Producer{ID: d.Producer, Epoch: d.ProducerEpoch})
 	if !transactional {
 		c.idempotent = d.Producer
 	}
@@ -275,7 +283,7 @@ func (p *production) answer(ctx context.Context) (kmsg.Response, error) {
 			rp := &rt.Partitions[i]
 			rp.Default()
 			rp.Partition, rp.BaseOffset = o.partition, -1
-			if rp.ErrorCode, rp.ErrorMessage = p.r.conn.server.explain(p.r, o.err); o.err != nil {
+			if rp.ErrorCode, rp.ErrorMessage = p.r.explain(o.err); o.err != nil {
 				failed = o.err
 				for _, n := range o.blamed { // so that the client can tell them from the rest of the batch
 					rp.ErrorRecords = append(rp.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: n, ErrorMessage: o.fault})
@@ -291,15 +299,5 @@ func (p *production) answer(ctx context.Context) (kmsg.Response, error) {
 	if p.acks == 0 {
 		return nil, failed // closing the connection is the only way to tell the client
 	}
-	return resp, nil
-}
-
-// initProducerID stores nothing for a producer without a transactional id.
-func (s *Server) initProducerID(ctx context.Context, r *request, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
-	resp := kmsg.NewPtrInitProducerIDResponse()
-	if req.TransactionalID != nil {
-		return s.initTransactions(ctx, r, req), nil
-	}
-	resp.ProducerID = coordinator.NewIdempotentID()
 	return resp, nil
 }

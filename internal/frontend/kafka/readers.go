@@ -31,7 +31,7 @@ type plannedStream interface {
 
 // partitionReader reads one log for one connection.
 type partitionReader struct {
-	s     *Server
+	h     *fetchHandler
 	owner *keptReaders
 	log   fragment.LogID
 	next  fragment.LSN
@@ -53,7 +53,7 @@ type partitionReader struct {
 }
 
 func (r *partitionReader) open(ctx context.Context) {
-	stream, err := r.s.cfg.Logs.Read(ctx, api.ReadRequest{Log: r.log, From: api.FromLSN, Value: uint64(r.next), To: r.end, KafkaBatches: true, Sparse: true, Uncommitted: !r.committed})
+	stream, err := r.h.logs.Read(ctx, api.ReadRequest{Log: r.log, From: api.FromLSN, Value: uint64(r.next), To: r.end, KafkaBatches: true, Sparse: true, Uncommitted: !r.committed})
 	if r.err = err; err != nil {
 		return
 	}
@@ -124,7 +124,7 @@ type keptReaders struct {
 }
 
 // take returns a reader at the given position, which the caller must pass to keep.
-func (k *keptReaders) take(s *Server, log fragment.LogID, next, first fragment.LSN, committed bool) *partitionReader {
+func (k *keptReaders) take(h *fetchHandler, log fragment.LogID, next, first fragment.LSN, committed bool) *partitionReader {
 	k.mu.Lock()
 	r := k.byLog[log]
 	delete(k.byLog, log)
@@ -135,7 +135,7 @@ func (k *keptReaders) take(s *Server, log fragment.LogID, next, first fragment.L
 	if r != nil {
 		r.close()
 	}
-	return &partitionReader{s: s, owner: k, log: log, next: next, committed: committed, memory: s.kept.HoldValue()}
+	return &partitionReader{h: h, owner: k, log: log, next: next, committed: committed, memory: h.kept.HoldValue()}
 }
 
 // keep closes a reader unless it has more to read and there is memory for it.

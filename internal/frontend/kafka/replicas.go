@@ -31,32 +31,32 @@ func checkReplicaCount(partition int32, replicas []int32, factor int) error {
 
 // reassign changes a replication factor, or else moves leaders. No data moves, so a reassignment is complete when it is
 // answered, and ListPartitionReassignments never has one to list.
-func (s *Server) reassign(ctx context.Context, r *request, req *kmsg.AlterPartitionAssignmentsRequest) (*kmsg.AlterPartitionAssignmentsResponse, error) {
+func (h *adminHandler) reassign(ctx context.Context, r *request, req *kmsg.AlterPartitionAssignmentsRequest) (*kmsg.AlterPartitionAssignmentsResponse, error) {
 	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	for asked, twice := range distinct(req.Topics, func(t kmsg.AlterPartitionAssignmentsRequestTopic) string { return t.Topic }) {
-		code, message := s.explain(r, r.administer(ctx, auth.Admin, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
+		code, message := r.explain(h.administer(ctx, r, auth.Admin, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
 			if twice {
 				return errTwice
 			}
-			t, err := s.cfg.Topics.Describe(ctx, asked.Topic)
+			t, err := h.topics.Describe(ctx, asked.Topic)
 			if err != nil {
 				return err
 			}
-			layout := s.cfg.Topics.Layout(logsOf(t))
+			layout := h.topics.Layout(logsOf(t))
 			factor, err := reassignedFactor(t, layout, asked.Partitions)
 			switch {
 			case err != nil:
 				return err
 			case factor == layout.Factor(t.Config):
-				return s.moveLeaders(ctx, call, t, layout, asked.Partitions)
+				return h.moveLeaders(ctx, call, t, layout, asked.Partitions)
 			case !req.AllowReplicationFactorChange:
 				return refuse(kerr.InvalidReplicationFactor, "the replication factor would change from %d to %d, and the request forbids that", layout.Factor(t.Config), factor)
 			}
 			call.Audit("replication_factor", factor)
-			_, err = s.cfg.Topics.Configure(ctx, t.Name, func(c *topics.Config) error { return setFactor(c.Settings, factor) }, false)
+			_, err = h.topics.Configure(ctx, t.Name, func(c *topics.Config) error { return setFactor(c.Settings, factor) }, false)
 			return err
 		}))
 		out := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: asked.Topic}
@@ -106,7 +106,7 @@ func nodeOf(layout topics.Layout, id int32) string {
 }
 
 // moveLeaders makes each partition's first replica its leader. The other replicas follow from that.
-func (s *Server) moveLeaders(ctx context.Context, call *auth.Call, t *topics.Topic, layout topics.Layout, asked []kmsg.AlterPartitionAssignmentsRequestTopicPartition) error {
+func (h *adminHandler) moveLeaders(ctx context.Context, call *auth.Call, t *topics.Topic, layout topics.Layout, asked []kmsg.AlterPartitionAssignmentsRequestTopicPartition) error {
 	moved := make(map[int32]string)
 	defer call.Audit("moved", moved)
 	for _, p := range asked {
@@ -117,7 +117,7 @@ func (s *Server) moveLeaders(ctx context.Context, call *auth.Call, t *topics.Top
 			return refuse(kerr.ClusterAuthorizationFailed, "moving a leader needs the permission admin:*")
 		}
 		node := nodeOf(layout, p.Replicas[0])
-		if _, err := s.cfg.MoveLog(ctx, t.Partitions[p.Partition].Name, node); err != nil {
+		if _, err := h.moveLog(ctx, t.Partitions[p.Partition].Name, node); err != nil {
 			return fmt.Errorf("move partition %d to node %s, after %d others: %w", p.Partition, node, len(moved), err)
 		}
 		moved[p.Partition] = node
@@ -127,14 +127,14 @@ func (s *Server) moveLeaders(ctx context.Context, call *auth.Call, t *topics.Top
 
 // electLeaders changes nothing: a leader is always its partition's first replica, and so the preferred
 // one. As in Kafka, a request for all partitions leaves out those that need no election.
-func (s *Server) electLeaders(ctx context.Context, r *request, req *kmsg.ElectLeadersRequest) (*kmsg.ElectLeadersResponse, error) {
+func (h *adminHandler) electLeaders(ctx context.Context, r *request, req *kmsg.ElectLeadersRequest) (*kmsg.ElectLeadersResponse, error) {
 	const preferred, unclean = 0, 1
 	ctx, cancel := adminContext(ctx, req.TimeoutMillis)
 	defer cancel()
 	resp := kmsg.NewPtrElectLeadersResponse()
 	leaderless, ok := map[int8]*kerr.Error{preferred: kerr.PreferredLeaderNotAvailable, unclean: kerr.EligibleLeadersNotAvailable}[req.ElectionType]
 	if !ok {
-		resp.ErrorCode = s.code(r, refuse(kerr.InvalidRequest, "the election type is %d; want 0 or 1", req.ElectionType))
+		resp.ErrorCode = r.code(refuse(kerr.InvalidRequest, "the election type is %d; want 0 or 1", req.ElectionType))
 		return resp, nil
 	}
 	for _, asked := range req.Topics {
@@ -143,8 +143,8 @@ func (s *Server) electLeaders(ctx context.Context, r *request, req *kmsg.ElectLe
 		for _, n := range asked.Partitions {
 			rp := kmsg.ElectLeadersResponseTopicPartition{Partition: n, ErrorCode: kerr.ElectionNotNeeded.Code}
 			if log, err := find(n); err != nil {
-				rp.ErrorCode, rp.ErrorMessage = s.explain(r, err)
-			} else if s.cfg.Topics.Layout([]fragment.LogID{log}).Leaders[0] == topics.NoBroker {
+				rp.ErrorCode, rp.ErrorMessage = r.explain(err)
+			} else if h.topics.Layout([]fragment.LogID{log}).Leaders[0] == topics.NoBroker {
 				rp.ErrorCode = leaderless.Code
 			}
 			out.Partitions = append(out.Partitions, rp)

@@ -72,7 +72,7 @@ func (c *conn) login(ctx context.Context) error {
 	return nil
 }
 
-func (s *Server) saslHandshake(_ context.Context, r *request, req *kmsg.SASLHandshakeRequest) (*kmsg.SASLHandshakeResponse, error) {
+func saslHandshake(_ context.Context, r *request, req *kmsg.SASLHandshakeRequest) (*kmsg.SASLHandshakeResponse, error) {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
 	resp.SupportedMechanisms = mechanisms
 	if !slices.Contains(mechanisms, req.Mechanism) {
@@ -83,7 +83,7 @@ func (s *Server) saslHandshake(_ context.Context, r *request, req *kmsg.SASLHand
 	return resp, nil
 }
 
-func (s *Server) saslAuthenticate(ctx context.Context, r *request, req *kmsg.SASLAuthenticateRequest) (*kmsg.SASLAuthenticateResponse, error) {
+func saslAuthenticate(ctx context.Context, r *request, req *kmsg.SASLAuthenticateRequest) (*kmsg.SASLAuthenticateResponse, error) {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	if r.conn.mechanism == "" {
 		err := malformed("SaslAuthenticate came without a SaslHandshake")

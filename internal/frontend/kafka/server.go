@@ -1,5 +1,17 @@
 // Package kafka serves logs to unmodified Kafka clients. It decodes, authorizes and encodes;
 // the router decides where a call runs. docs/kafka.md describes it for users.
+//
+// Server accepts connections. A conn reads requests, and looks each up in the table of APIs, which
+// leads to a method of one of these types:
+//
+//	produceHandler      produce.go
+//	fetchHandler        fetch*.go, readers.go
+//	offsetHandler       offsets.go
+//	metadataHandler     metadata*.go, departed.go
+//	coordinatorHandler  coordinator.go
+//	groupHandler        group*.go
+//	transactionHandler  transaction*.go
+//	adminHandler        admin_apis.go lists its APIs
 package kafka
 
 import (
@@ -58,21 +70,15 @@ type Config struct {
 	SessionBytes int64
 }
 
-// Server serves the Kafka protocol. Safe for concurrent use.
+// Server serves the Kafka protocol. It has the connections and the table of APIs; the handlers
+// have the rest. Safe for concurrent use.
 type Server struct {
 	cfg       Config
 	endpoints map[int16]*endpoint
+	metadata  *metadataHandler // watches the brokers while Serve runs
+	memory    connMemory
 	metrics   *metrics
 	warnings  loglimit.Limiter
-	times     *timesearch.Searcher
-	recent    recentBrokers
-
-	memory    connMemory
-	kept      *budget.Pool // what readers hold between fetches
-	sessions  *budget.Pool // the partitions of fetch sessions and of waiting fetches
-	coders    slots        // each decompresses or compresses up to records.BytesMax
-	reads     slots        // each holds one slice of a log, which the cache may have dropped
-	converted convertedCache
 
 	draining context.Context // ends when Close begins
 	drain    context.CancelFunc
@@ -89,33 +95,52 @@ func New(c Config) *Server {
 	c.Connections = cmp.Or(c.Connections, ConnectionsDefault)
 	c.BufferBytes = cmp.Or(c.BufferBytes, BufferBytesDefault)
 	c.Partitions = cmp.Or(c.Partitions, 1)
-	part := c.BufferBytes / 16
+	part := c.BufferBytes / 16 // the pools and the cache have 12 parts, and the coders 4
 	s := &Server{
-		cfg: c, endpoints: make(map[int16]*endpoint),
+		cfg:      c,
+		metadata: &metadataHandler{topics: c.Topics, logs: c.Logs, autoCreate: c.AutoCreate, partitions: c.Partitions},
 		memory: connMemory{
 			frames:    budget.NewPool(2*part, budget.InOrder),
 			logins:    budget.NewPool(part/4, budget.InOrder),
 			decoded:   budget.NewPool(2*part, budget.InOrder),
 			responses: budget.NewPool(4*part, budget.InOrder),
 		},
-		kept: budget.NewPool(3*part, budget.Exact), sessions: budget.NewPool(c.SessionBytes, budget.InOrder),
-		coders: make(slots, max(int(c.BufferBytes/(4*records.BytesMax)), c.Coders, 1)), reads: make(slots, max(c.BufferBytes>>21, readsAtOnce)),
-		converted: convertedCache{room: int(part - part/4), byKey: make(map[convertedKey][]byte)},
 	}
 	s.closing, s.giveUp = context.WithCancel(context.Background())
 	s.draining, s.drain = context.WithCancel(s.closing)
-	for _, e := range append(s.apis(), s.groupAPIs()...) {
-		s.endpoints[e.key] = e
+
+	// Each coder decompresses or compresses up to records.BytesMax.
+	coders := make(slots, max(int(c.BufferBytes/(4*records.BytesMax)), c.Coders, 1))
+	fetch := &fetchHandler{
+		topics: c.Topics, logs: c.Logs, zone: c.Zone, coders: coders,
+		// Records are in memory twice while a response is encoded, and one response may take half of the pool.
+		responseBytesMax: min(fetchBytesMax, s.memory.responses.Size()/4),
+		kept:             budget.NewPool(3*part, budget.Exact),
+		sessions:         budget.NewPool(c.SessionBytes, budget.InOrder),
+		converted:        convertedCache{room: int(part - part/4), byKey: make(map[convertedKey][]byte)},
 	}
-	s.times = &timesearch.Searcher{Logs: c.Logs, Index: c.Index, Enter: s.reads.enter, Leave: s.reads.leave}
-	s.metrics = newMetrics(s)
+	offsets := newOffsetHandler(c.Logs, c.Index, max(int(c.BufferBytes>>21), readsAtOnce))
+	s.register(
+		&produceHandler{topics: c.Topics, transactions: c.Transactions, coders: coders, closing: s.closing},
+		fetch,
+		offsets,
+		s.metadata,
+		&coordinatorHandler{topics: c.Topics, groups: c.Groups, transactions: c.Transactions},
+		&groupHandler{groups: c.Groups, transactions: c.Transactions},
+		&transactionHandler{transactions: c.Transactions, groups: c.Groups},
+		&adminHandler{
+			topics: c.Topics, logs: c.Logs, offsets: offsets, groups: c.Groups, transactions: c.Transactions,
+			moveLog: c.MoveLog, autoCreate: c.AutoCreate, partitions: c.Partitions,
+		},
+	)
+	s.metrics = newMetrics(s, fetch)
 	return s
 }
 
 // Serve accepts connections until l or the server is closed.
 func (s *Server) Serve(l net.Listener) error {
 	defer context.AfterFunc(s.draining, func() { _ = l.Close() })() // Accept reports it
-	defer s.watchBrokers()()
+	defer s.metadata.watchBrokers(s.draining)()
 	for {
 		c, err := l.Accept()
 		switch {

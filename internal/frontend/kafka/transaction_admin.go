@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/txn/coordinator"
 )
 
-func (s *Server) listTransactions(ctx context.Context, r *request, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
+func (h *transactionHandler) listTransactions(ctx context.Context, r *request, req *kmsg.ListTransactionsRequest) (*kmsg.ListTransactionsResponse, error) {
 	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrListTransactionsResponse()
@@ -36,12 +36,12 @@ func (s *Server) listTransactions(ctx context.Context, r *request, req *kmsg.Lis
 	text := cmp.Or(orEmpty(req.TransactionalIDPattern), ".*")
 	pattern, err := regexp.Compile("^(?:" + text[:min(len(text), idPatternBytesMax)] + ")$")
 	if err = cmp.Or(txn.Within("bytes of a pattern", len(text), idPatternBytesMax), err); err != nil {
-		resp.ErrorCode = s.code(r, refuse(groupCodes[groups.ErrPattern], "%v", err))
+		resp.ErrorCode = r.code(refuse(groupCodes[groups.ErrPattern], "%v", err))
 		return resp, nil
 	}
-	all, err := s.cfg.Transactions.ListHere(lookup)
+	all, err := h.transactions.ListHere(lookup)
 	if err != nil {
-		resp.ErrorCode = s.code(r, refuse(kerr.CoordinatorLoadInProgress, "%v", err))
+		resp.ErrorCode = r.code(refuse(kerr.CoordinatorLoadInProgress, "%v", err))
 	}
 	size := 0
 	for _, t := range all {
@@ -58,12 +58,12 @@ func (s *Server) listTransactions(ctx context.Context, r *request, req *kmsg.Lis
 
 const idPatternBytesMax = 1024
 
-func (s *Server) describeTransactions(ctx context.Context, r *request, req *kmsg.DescribeTransactionsRequest) (*kmsg.DescribeTransactionsResponse, error) {
+func (h *transactionHandler) describeTransactions(ctx context.Context, r *request, req *kmsg.DescribeTransactionsRequest) (*kmsg.DescribeTransactionsResponse, error) {
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	resp.TransactionStates = eachGroup(ctx, req.TransactionalIDs, func(id string) string { return id }, func(ctx context.Context, id string) kmsg.DescribeTransactionsResponseTransactionState {
-		t, err := s.cfg.Transactions.Show(ctx, r.call, id)
+		t, err := h.transactions.Show(ctx, r.call, id)
 		out := kmsg.DescribeTransactionsResponseTransactionState{
-			ErrorCode: s.txnCode(r, req, err), TransactionalID: id, State: t.GetState(), TimeoutMillis: int32(t.GetTimeoutMicros() / 1000),
+			ErrorCode: r.txnCode(req, err), TransactionalID: id, State: t.GetState(), TimeoutMillis: int32(t.GetTimeoutMicros() / 1000),
 			StartTimestamp: cmp.Or(t.GetBeganMicros()/1000, -1), ProducerID: t.GetProducerId(), ProducerEpoch: int16(t.GetEpoch()),
 		}
 		byTopic := map[string][]int32{}
@@ -83,7 +83,7 @@ func (s *Server) describeTransactions(ctx context.Context, r *request, req *kmsg
 
 // writeTxnMarkers serves an administrator's abort. It aborts the whole transaction, because a marker in one
 // partition would tear it.
-func (s *Server) writeTxnMarkers(ctx context.Context, r *request, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
+func (h *transactionHandler) writeTxnMarkers(ctx context.Context, r *request, req *kmsg.WriteTxnMarkersRequest) (*kmsg.WriteTxnMarkersResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
@@ -100,9 +100,9 @@ func (s *Server) writeTxnMarkers(ctx context.Context, r *request, req *kmsg.Writ
 					if err != nil || aborted {
 						return err
 					}
-					return ofTxnError(kmsg.WriteTxnMarkers, 0, s.cfg.Transactions.AbortAt(ctx, log, txn.Producer{ID: m.ProducerID, Epoch: m.ProducerEpoch}))
+					return ofTxnError(kmsg.WriteTxnMarkers, 0, h.transactions.AbortAt(ctx, log, txn.Producer{ID: m.ProducerID, Epoch: m.ProducerEpoch}))
 				})
-				aborted, rt.Partitions = aborted || err == nil, append(rt.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: n, ErrorCode: s.code(r, err)})
+				aborted, rt.Partitions = aborted || err == nil, append(rt.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: n, ErrorCode: r.code(err)})
 			}
 			out.Topics = append(out.Topics, rt)
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -33,22 +32,29 @@ const readCommitted = 1
 // fencedSince has the first version that knows PRODUCER_FENCED, of the APIs that do.
 var fencedSince = map[kmsg.Key]int16{kmsg.InitProducerID: 4, kmsg.AddPartitionsToTxn: 2, kmsg.AddOffsetsToTxn: 2, kmsg.EndTxn: 2}
 
-func (s *Server) transactionAPIs() []*endpoint {
+// transactionHandler serves the APIs of the transaction coordinator.
+type transactionHandler struct {
+	transactions *coordinator.Service
+	groups       *groups.Service // stores the offsets that transactions send
+}
+
+func (h *transactionHandler) apis() []*endpoint {
 	return []*endpoint{
-		handle(0, 5, s.addPartitionsToTxn),
-		handle(0, 4, s.addOffsetsToTxn),
-		handle(0, 5, s.txnOffsetCommit),
-		handle(0, 5, s.endTxn),
-		handle(0, 2, s.listTransactions),
-		handle(0, 0, s.describeTransactions),
-		handle(0, 1, s.writeTxnMarkers),
+		handle(0, 5, h.initProducerID),
+		handle(0, 5, h.addPartitionsToTxn),
+		handle(0, 4, h.addOffsetsToTxn),
+		handle(0, 5, h.txnOffsetCommit),
+		handle(0, 5, h.endTxn),
+		handle(0, 2, h.listTransactions),
+		handle(0, 0, h.describeTransactions),
+		handle(0, 1, h.writeTxnMarkers),
 	}
 }
 
 // announceTransactions tells clients that they may use version 2 of KIP-890.
-func (s *Server) announceTransactions(resp *kmsg.ApiVersionsResponse) {
+func announceTransactions(resp *kmsg.ApiVersionsResponse, transactions *coordinator.Service) {
 	const feature = "transaction.version"
-	if s.cfg.Transactions.Ready() == nil {
+	if transactions.Ready() == nil {
 		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: feature, MinVersion: 1, MaxVersion: 2})
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: feature, MinVersionLevel: 2, MaxVersionLevel: 2})
 		resp.FinalizedFeaturesEpoch = 1
@@ -93,8 +99,8 @@ func ofTxnError(key kmsg.Key, version int16, err error) error {
 	return &refusal{code, err.Error()}
 }
 
-func (s *Server) txnCode(r *request, req kmsg.Request, err error) int16 {
-	return s.code(r, ofTxnError(kmsg.Key(req.Key()), req.GetVersion(), err))
+func (r *request) txnCode(req kmsg.Request, err error) int16 {
+	return r.code(ofTxnError(kmsg.Key(req.Key()), req.GetVersion(), err))
 }
 
 // inTransaction calls f if the caller may use the id.
@@ -107,31 +113,31 @@ func (r *request) inTransaction(ctx context.Context, id string, producer int64, 
 	return f(ctx, coordinator.Caller{ID: id, Producer: txn.Producer{ID: producer, Epoch: epoch}, Connected: r.conn.opened})
 }
 
-// join returns a txn.Join whose errors have their codes, so that they are not taken for the participant's.
-func (s *Server) join(key kmsg.Key, id string, p txn.Producer, implicit bool) txn.Join {
+// joinWithCodes returns a txn.Join whose errors have their codes, so that they are not taken for the participant's.
+func joinWithCodes(transactions *coordinator.Service, key kmsg.Key, id string, p txn.Producer, implicit bool) txn.Join {
 	return func(ctx context.Context, log fragment.LogID) (txn.Grant, error) {
-		g, err := s.cfg.Transactions.Join(id, p, implicit)(ctx, log)
+		g, err := transactions.Join(id, p, implicit)(ctx, log)
 		return g, ofTxnError(key, 0, err)
 	}
 }
 
-// transactionCoordinator answers FindCoordinator for one id.
-func (s *Server) transactionCoordinator(ctx context.Context, r *request, id string) kmsg.FindCoordinatorResponseCoordinator {
-	var log fragment.LogID
-	err := r.call.AllowTransaction(id)
-	if err == nil {
-		log, err = s.cfg.Transactions.Locate(ctx, id)
+// initProducerID stores nothing for a producer without a transactional id.
+func (h *transactionHandler) initProducerID(ctx context.Context, r *request, req *kmsg.InitProducerIDRequest) (*kmsg.InitProducerIDResponse, error) {
+	resp := kmsg.NewPtrInitProducerIDResponse()
+	if req.TransactionalID != nil {
+		return h.initTransactions(ctx, r, req), nil
 	}
-	return s.coordinatorAt(r, "transaction", id, log, ofTxnError(kmsg.FindCoordinator, 0, err))
+	resp.ProducerID = coordinator.NewIdempotentID()
+	return resp, nil
 }
 
-func (s *Server) initTransactions(ctx context.Context, r *request, req *kmsg.InitProducerIDRequest) *kmsg.InitProducerIDResponse {
+func (h *transactionHandler) initTransactions(ctx context.Context, r *request, req *kmsg.InitProducerIDRequest) *kmsg.InitProducerIDResponse {
 	resp := &kmsg.InitProducerIDResponse{ProducerID: -1, ProducerEpoch: -1}
-	resp.ErrorCode = s.txnCode(r, req, r.inTransaction(ctx, *req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
+	resp.ErrorCode = r.txnCode(req, r.inTransaction(ctx, *req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
 		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
 			return refuse(kerr.InvalidRequest, "the producer id is %d and its epoch %d; want both or neither", req.ProducerID, req.ProducerEpoch)
 		}
-		p, err := s.cfg.Transactions.Init(ctx, who, r.call.Creator(), time.Duration(req.TransactionTimeoutMillis)*time.Millisecond)
+		p, err := h.transactions.Init(ctx, who, r.call.Creator(), time.Duration(req.TransactionTimeoutMillis)*time.Millisecond)
 		if err == nil {
 			resp.ProducerID, resp.ProducerEpoch = p.ID, p.Epoch
 		}
@@ -141,10 +147,10 @@ func (s *Server) initTransactions(ctx context.Context, r *request, req *kmsg.Ini
 }
 
 // addPartitionsToTxn adds all partitions or none.
-func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
+func (h *transactionHandler) addPartitionsToTxn(ctx context.Context, r *request, req *kmsg.AddPartitionsToTxnRequest) (*kmsg.AddPartitionsToTxnResponse, error) {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	if req.Version >= 4 {
-		resp.ErrorCode = s.code(r, refuse(kerr.ClusterAuthorizationFailed, "version %d of AddPartitionsToTxn is for brokers; want at most 3", req.Version))
+		resp.ErrorCode = r.code(refuse(kerr.ClusterAuthorizationFailed, "version %d of AddPartitionsToTxn is for brokers; want at most 3", req.Version))
 		return resp, nil
 	}
 	for _, asked := range req.Topics {
@@ -154,7 +160,7 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, req *kmsg.A
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
-	code := s.txnCode(r, req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) (refused error) {
+	code := r.txnCode(req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) (refused error) {
 		var logs []fragment.LogID
 		for _, t := range resp.Topics {
 			find := r.partitionsOf(ctx, auth.Append, t.Topic)
@@ -163,14 +169,14 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, req *kmsg.A
 				if err != nil && codeOf(kmsg.AddPartitionsToTxn, err) == kerr.RequestTimedOut {
 					return err
 				} else if logs = append(logs, log); err != nil {
-					t.Partitions[i].ErrorCode, refused = s.code(r, err), refuse(kerr.OperationNotAttempted, "%v", err)
+					t.Partitions[i].ErrorCode, refused = r.code(err), refuse(kerr.OperationNotAttempted, "%v", err)
 				}
 			}
 		}
 		if refused != nil {
 			return refused
 		}
-		return s.cfg.Transactions.Add(ctx, who, logs)
+		return h.transactions.Add(ctx, who, logs)
 	}))
 	for _, t := range resp.Topics {
 		for i, p := range t.Partitions {
@@ -180,26 +186,26 @@ func (s *Server) addPartitionsToTxn(ctx context.Context, r *request, req *kmsg.A
 	return resp, nil
 }
 
-func (s *Server) addOffsetsToTxn(ctx context.Context, r *request, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
+func (h *transactionHandler) addOffsetsToTxn(ctx context.Context, r *request, req *kmsg.AddOffsetsToTxnRequest) (*kmsg.AddOffsetsToTxnResponse, error) {
 	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
 		return r.inGroup(ctx, req.Group, func(ctx context.Context) error {
-			log, err := s.cfg.Groups.Locate(ctx, req.Group)
+			log, err := h.groups.Locate(ctx, req.Group)
 			if err != nil {
 				return err
 			}
-			return ofTxnError(kmsg.AddOffsetsToTxn, req.Version, s.cfg.Transactions.Add(ctx, who, []fragment.LogID{log}))
+			return ofTxnError(kmsg.AddOffsetsToTxn, req.Version, h.transactions.Add(ctx, who, []fragment.LogID{log}))
 		})
 	})
-	return &kmsg.AddOffsetsToTxnResponse{ErrorCode: s.txnCode(r, req, err)}, nil
+	return &kmsg.AddOffsetsToTxnResponse{ErrorCode: r.txnCode(req, err)}, nil
 }
 
-func (s *Server) txnOffsetCommit(ctx context.Context, r *request, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
+func (h *transactionHandler) txnOffsetCommit(ctx context.Context, r *request, req *kmsg.TxnOffsetCommitRequest) (*kmsg.TxnOffsetCommitResponse, error) {
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	for _, asked := range req.Topics {
 		resp.Topics = append(resp.Topics, kmsg.TxnOffsetCommitResponseTopic{Topic: asked.Topic, Partitions: make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(asked.Partitions))})
 	}
-	code := s.txnCode(r, req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
-		return r.inGroup(ctx, req.Group, func(ctx context.Context) error { return s.stageOffsets(ctx, r, req, who.Producer, resp) })
+	code := r.txnCode(req, r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
+		return r.inGroup(ctx, req.Group, func(ctx context.Context) error { return h.stageOffsets(ctx, r, req, who.Producer, resp) })
 	}))
 	for i, t := range resp.Topics {
 		for j, p := range t.Partitions {
@@ -210,7 +216,7 @@ func (s *Server) txnOffsetCommit(ctx context.Context, r *request, req *kmsg.TxnO
 }
 
 // stageOffsets gives the partitions that it leaves out their codes.
-func (s *Server) stageOffsets(ctx context.Context, r *request, req *kmsg.TxnOffsetCommitRequest, producer txn.Producer, resp *kmsg.TxnOffsetCommitResponse) error {
+func (h *transactionHandler) stageOffsets(ctx context.Context, r *request, req *kmsg.TxnOffsetCommitRequest, producer txn.Producer, resp *kmsg.TxnOffsetCommitResponse) error {
 	var offsets []groups.Offset
 	for i, asked := range req.Topics {
 		logOf := r.logsOf(ctx, asked.Topic)
@@ -219,14 +225,14 @@ func (s *Server) stageOffsets(ctx context.Context, r *request, req *kmsg.TxnOffs
 			if large := groups.CheckMetadata(orEmpty(p.Metadata)); large != nil {
 				err = cmp.Or(err, refuse(kerr.OffsetMetadataTooLarge, "%v", large))
 			}
-			if resp.Topics[i].Partitions[j].ErrorCode = s.code(r, err); err == nil {
+			if resp.Topics[i].Partitions[j].ErrorCode = r.code(err); err == nil {
 				offsets = append(offsets, groups.Offset{Log: log, Next: p.Offset, Metadata: orEmpty(p.Metadata), Epoch: uint32(max(p.LeaderEpoch, -1)) + 1})
 			}
 		}
 	}
 	who := groups.Identity{Group: req.Group, Generation: req.Generation, Member: req.MemberID, Instance: orEmpty(req.InstanceID)}
-	join := s.join(kmsg.TxnOffsetCommit, req.TransactionalID, producer, req.Version >= implicitOffsetsSince)
-	switch err := s.cfg.Groups.Stage(ctx, who, r.call.Creator(), producer, join, offsets); {
+	join := joinWithCodes(h.transactions, kmsg.TxnOffsetCommit, req.TransactionalID, producer, req.Version >= implicitOffsetsSince)
+	switch err := h.groups.Stage(ctx, who, r.call.Creator(), producer, join, offsets); {
 	case errors.Is(err, groups.ErrStaleEpoch): // producers know only the classic protocol's code
 		return groups.ErrGeneration
 	case errs.Has[*api.LimitError](err):
@@ -236,23 +242,10 @@ func (s *Server) stageOffsets(ctx context.Context, r *request, req *kmsg.TxnOffs
 	}
 }
 
-// stableOffsets is groups.Service.Offsets, after the decisions that are on their way to the group. So even
-// a consumer that does not wait for stable offsets gets those of an acknowledged commit.
-func (s *Server) stableOffsets(ctx context.Context, who groups.Identity) ([]groups.Committed, groups.Unstable, error) {
-	all, unstable, err := s.cfg.Groups.Offsets(ctx, who)
-	if err != nil || len(unstable.Transactions) == 0 {
-		return all, unstable, err
-	}
-	if err := s.cfg.Transactions.Resolve(ctx, unstable.Shard, unstable.Transactions); err != nil {
-		return nil, unstable, fmt.Errorf("%w: ask about pending offsets: %v", api.ErrUnavailable, err)
-	}
-	return s.cfg.Groups.Offsets(ctx, who)
-}
-
-func (s *Server) endTxn(ctx context.Context, r *request, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
+func (h *transactionHandler) endTxn(ctx context.Context, r *request, req *kmsg.EndTxnRequest) (*kmsg.EndTxnResponse, error) {
 	resp := &kmsg.EndTxnResponse{ProducerID: -1, ProducerEpoch: -1}
 	err := r.inTransaction(ctx, req.TransactionalID, req.ProducerID, req.ProducerEpoch, func(ctx context.Context, who coordinator.Caller) error {
-		next, err := s.cfg.Transactions.End(ctx, who, req.Commit, req.Version >= raisingEndSince)
+		next, err := h.transactions.End(ctx, who, req.Commit, req.Version >= raisingEndSince)
 		if err == nil {
 			resp.ProducerID, resp.ProducerEpoch = next.ID, next.Epoch
 		}
@@ -261,6 +254,6 @@ func (s *Server) endTxn(ctx context.Context, r *request, req *kmsg.EndTxnRequest
 	if errors.Is(err, coordinator.ErrOldConnection) {
 		return nil, err // a client that still means it sends it again on a new connection
 	}
-	resp.ErrorCode = s.txnCode(r, req, err)
+	resp.ErrorCode = r.txnCode(req, err)
 	return resp, nil
 }
