@@ -72,7 +72,8 @@ type Plan struct {
 func Divide(w Wants) Plan {
 	p := divideMemory(w)
 	p.divideFiles(w.Files)
-	if p.Cleaner = cleanerBytesMax; w.Memory > 0 {
+	p.Cleaner = cleanerBytesMax
+	if w.Memory > 0 {
 		p.Cleaner = min(max(w.Memory/16, cacheBytesMin), cleanerBytesMax)
 	}
 	return p

@@ -15,7 +15,7 @@ import (
 // ownBodyBytesMax bounds the request of a "console/" call.
 const ownBodyBytesMax = 4 << 10
 
-// caller is who makes one of the console's own calls.
+// caller is the client that makes one of the console's own calls.
 type caller struct {
 	*auth.Call  // nil: nothing is checked
 	credentials auth.Credentials

@@ -28,7 +28,7 @@ type problem struct {
 	Node     string `json:"node"` // empty: the cluster
 	Text     string `json:"text"`
 
-	// scrub is what a scrub found. As in GetStatus, only who may see its log is told.
+	// scrub is what a scrub found. As in GetStatus, only a caller that may see its log gets it.
 	scrub *adminv1.ScrubProblem
 }
 

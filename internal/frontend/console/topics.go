@@ -83,7 +83,10 @@ func (c *console) topicRow(ctx context.Context, first *fsm.Log) foundLog {
 	}
 	sum := api.LogInfo{Name: topic, ID: first.ID, First: 1, Tail: 1, Partitions: first.Partitions()}
 	for _, l := range infos {
-		sum.Config, sum.Tail, sum.Bytes, sum.Holds = l.Config, sum.Tail+fragment.LSN(jsonlines.EntryCount(l)), sum.Bytes+l.Bytes, append(l.Holds, sum.Holds...)
+		sum.Config = l.Config
+		sum.Tail += fragment.LSN(jsonlines.EntryCount(l))
+		sum.Bytes += l.Bytes
+		sum.Holds = append(l.Holds, sum.Holds...)
 		sum.Holds = sum.Holds[:min(1, len(sum.Holds))]
 		if l.ID == first.ID {
 			sum.Created, sum.Fork.At = l.Created, l.Fork.At // not the source, which the caller may not see

@@ -31,7 +31,9 @@ func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) 
 		} else if err != nil {
 			return 0, err
 		}
-		if at, left = c.To, left-c.Count(); !skips && !c.Batches[0].Sparse() {
+		at = c.To
+		left -= c.Count()
+		if !skips && !c.Batches[0].Sparse() {
 			break
 		}
 	}

@@ -201,7 +201,9 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 		return err
 	}
 	read := q.read(st, e.state)
-	if (st.Compacted || e.state.Skips) && q.limit != 0 && q.where == "" && !q.follow {
+	mayHaveGaps := st.Compacted || e.state.Skips
+	plainPage := q.limit != 0 && q.where == "" && !q.follow
+	if mayHaveGaps && plainPage {
 		end := read.To
 		if read.To, err = e.s.endOfLimit(ctx, read.ReadRequest, e.state.Skips); err != nil {
 			return err

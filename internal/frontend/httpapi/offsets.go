@@ -66,7 +66,9 @@ func parsePosition(s string) (position, error) {
 		n, err := strconv.ParseUint(s[:offsetDigits]+s[offsetDigits+1:offsetBytes], 10, 63)
 		rest, has := strings.CutPrefix(s[offsetBytes:], "_")
 		rest, needed := cutNeededFrom(rest)
-		if life, ok := parseLife(rest); err == nil && (has && ok || len(s) == offsetBytes) {
+		life, ok := parseLife(rest)
+		validEnding := len(s) == offsetBytes || has && ok
+		if err == nil && validEnding {
 			return position{fragment.LSN(n + 1), life, needed}, nil
 		}
 	}

@@ -64,7 +64,8 @@ func (w *watch) run(st stream, state streams.Result) {
 		case err == nil:
 			state = next
 		case logcall.Watch.Retries(err):
-			if err = nil; logcall.Watch.Sleep(s.ctx, 0) != nil {
+			err = nil
+			if logcall.Watch.Sleep(s.ctx, 0) != nil {
 				err = errShutdown
 			}
 		}

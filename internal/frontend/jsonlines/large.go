@@ -55,7 +55,8 @@ type partWriter struct {
 
 // value adds the JSON of v, without so many bytes at its start and its end.
 func (p *partWriter) value(v any, start, end int) {
-	if p.text.Reset(); p.err == nil {
+	p.text.Reset()
+	if p.err == nil {
 		p.err = NewEncoder(&p.text).Encode(v)
 	}
 	if p.err == nil {

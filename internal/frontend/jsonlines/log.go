@@ -25,7 +25,7 @@ type Log struct {
 	Created       time.Time           `json:"created"`
 	Dedicated     bool                `json:"dedicated"` // has a chain of its own
 	Zone          string              `json:"zone"`      // where its writer had better be; "": anywhere
-	Writer        string              `json:"writer"`    // name of the node that writes it; "": nobody does now
+	Writer        string              `json:"writer"`    // name of the node that writes it; "": it has no writer now
 	Epoch         fragment.Epoch      `json:"epoch"`     // of the chain that it is attached to; 0: none
 	Extents       []Extent            `json:"extents"`
 
@@ -78,10 +78,12 @@ func CompactionOf(c wpd.Compaction) *Compaction {
 
 // AsEntered returns settings as a user gives them: the defaults are filled in, and zero means zero.
 func AsEntered(c wpd.Compaction) wpd.Compaction {
-	if c.TombstoneAge = cmp.Or(c.TombstoneAge, api.TombstoneAgeDefault); c.TombstoneAge == api.TombstoneAgeMin {
+	c.TombstoneAge = cmp.Or(c.TombstoneAge, api.TombstoneAgeDefault)
+	if c.TombstoneAge == api.TombstoneAgeMin {
 		c.TombstoneAge = 0
 	}
-	if c.DirtyRatio = cmp.Or(c.DirtyRatio, api.DirtyRatioDefault); c.DirtyRatio == api.DirtyRatioMin {
+	c.DirtyRatio = cmp.Or(c.DirtyRatio, api.DirtyRatioDefault)
+	if c.DirtyRatio == api.DirtyRatioMin {
 		c.DirtyRatio = 0
 	}
 	return c

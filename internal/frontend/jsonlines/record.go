@@ -102,7 +102,8 @@ func ParseRecord(line []byte, parseTime func(string) (time.Time, error)) (r reco
 	if err := decodeLine(line, &x, "value", `{"key":"k","value":"text","headers":{"name":"v"}}`); err != nil {
 		return r, err
 	}
-	if r.Partition = -1; x.Partition != nil {
+	r.Partition = -1
+	if x.Partition != nil {
 		r.Partition = int(*x.Partition)
 	}
 	if r.Key, err = x.Key.or("key", x.KeyB64); err != nil {
@@ -117,7 +118,8 @@ func ParseRecord(line []byte, parseTime func(string) (time.Time, error)) (r reco
 	case x.Tombstone != nil && deletes != r.Tombstone():
 		return r, fmt.Errorf("tombstone is %t, but a record is one exactly if it has a key and its value is null", deletes)
 	}
-	if r.CreateTime = x.Timestamp != nil; r.CreateTime {
+	r.CreateTime = x.Timestamp != nil
+	if r.CreateTime {
 		if r.Timestamp, err = parseTimestamp(string(*x.Timestamp), parseTime); err != nil {
 			return r, err
 		}

@@ -34,7 +34,8 @@ func distinct[T any, K comparable](items []T, key func(T) K) iter.Seq2[T, bool] 
 		}
 		for _, item := range items {
 			n := count[key(item)]
-			if delete(count, key(item)); n > 0 && !yield(item, n > 1) {
+			delete(count, key(item))
+			if n > 0 && !yield(item, n > 1) {
 				return
 			}
 		}
@@ -93,7 +94,7 @@ func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.C
 	for asked, twice := range distinct(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic = asked.Topic
-		out.ErrorCode, out.ErrorMessage = r.explain(h.administer(ctx, r, auth.Create, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
+		err := h.administer(ctx, r, auth.Create, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
 			if twice {
 				return errTwice
 			}
@@ -113,14 +114,17 @@ func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.C
 			if err != nil {
 				return asConfigError(err)
 			}
-			if out.NumPartitions, out.ReplicationFactor = int32(partitions), int16(h.topics.Layout(nil).Factor(c)); !req.ValidateOnly {
+			out.NumPartitions = int32(partitions)
+			out.ReplicationFactor = int16(h.topics.Layout(nil).Factor(c))
+			if !req.ValidateOnly {
 				out.TopicID = t.ID
 			}
 			for _, d := range describeTopic(c) {
 				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: d.Name, Value: d.Value, Source: int8(d.Source)})
 			}
 			return nil
-		}))
+		})
+		out.ErrorCode, out.ErrorMessage = r.explain(err)
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp, nil
@@ -129,7 +133,8 @@ func (h *adminHandler) createTopics(ctx context.Context, r *request, req *kmsg.C
 // wantedTopic takes only the numbers of partitions and replicas from an assignment.
 func (h *adminHandler) wantedTopic(asked kmsg.CreateTopicsRequestTopic) (partitions int, _ topics.Values, _ error) {
 	factor := int(asked.ReplicationFactor)
-	switch partitions = int(asked.NumPartitions); {
+	partitions = int(asked.NumPartitions)
+	switch {
 	case len(asked.ReplicaAssignment) > 0 && partitions != -1:
 		return 0, nil, refuse(kerr.InvalidRequest, "give the number of partitions or their assignment, not both")
 	case len(asked.ReplicaAssignment) > 0:
@@ -165,7 +170,7 @@ func (h *adminHandler) createPartitions(ctx context.Context, r *request, req *km
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	for asked, twice := range distinct(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
 		out := kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic}
-		out.ErrorCode, out.ErrorMessage = r.explain(h.administer(ctx, r, auth.Admin, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
+		err := h.administer(ctx, r, auth.Admin, asked.Topic, req.ValidateOnly, func(ctx context.Context, call *auth.Call) error {
 			if twice {
 				return errTwice
 			}
@@ -181,7 +186,8 @@ func (h *adminHandler) createPartitions(ctx context.Context, r *request, req *km
 			}
 			_, err := h.topics.Grow(ctx, asked.Topic, int(asked.Count), req.ValidateOnly)
 			return err
-		}))
+		})
+		out.ErrorCode, out.ErrorMessage = r.explain(err)
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp, nil
@@ -258,7 +264,7 @@ func (h *adminHandler) deleteRecords(ctx context.Context, r *request, req *kmsg.
 		rt := kmsg.DeleteRecordsResponseTopic{Topic: asked.Topic}
 		for _, p := range asked.Partitions {
 			out := kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: -1}
-			out.ErrorCode = r.code(h.administer(ctx, r, auth.Trim, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
+			err := h.administer(ctx, r, auth.Trim, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
 				call.Audit("partition", p.Partition)
 				call.Audit("offset", p.Offset)
 				first, err := h.trim(ctx, asked.Topic, p.Partition, p.Offset)
@@ -266,7 +272,8 @@ func (h *adminHandler) deleteRecords(ctx context.Context, r *request, req *kmsg.
 					out.LowWatermark = int64(first) - 1
 				}
 				return err
-			}))
+			})
+			out.ErrorCode = r.code(err)
 			rt.Partitions = append(rt.Partitions, out)
 		}
 		resp.Topics = append(resp.Topics, rt)

@@ -71,7 +71,9 @@ func describeTopic(c topics.Config) []describedConfig {
 		s := &topics.Settings[i]
 		d := describedConfig{Name: s.Name, Value: &s.Default, IsDefault: true, Source: kmsg.ConfigSourceDefaultConfig, ConfigType: configTypes[s.Kind], Documentation: &s.Help}
 		if value, ok := v[s.Name]; ok {
-			d.Value, d.IsDefault, d.Source = &value, false, kmsg.ConfigSourceDynamicTopicConfig
+			d.Value = &value
+			d.IsDefault = false
+			d.Source = kmsg.ConfigSourceDynamicTopicConfig
 		} else if s.Unlisted {
 			continue
 		}
@@ -86,7 +88,8 @@ func (h *adminHandler) describeConfigs(ctx context.Context, r *request, req *kms
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	resp, current := kmsg.NewPtrDescribeConfigsResponse(), false
+	resp := kmsg.NewPtrDescribeConfigsResponse()
+	current := false
 	for i, asked := range req.Resources {
 		out := kmsg.DescribeConfigsResponseResource{ResourceType: asked.ResourceType, ResourceName: asked.ResourceName}
 		var err error

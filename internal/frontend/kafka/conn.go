@@ -160,7 +160,8 @@ func (c *conn) readAll() error {
 		if err != nil {
 			return err
 		}
-		if last = nil; x != nil {
+		last = nil
+		if x != nil {
 			last = x.done
 			c.queue.push(x)
 		}
@@ -224,7 +225,9 @@ func (c *conn) read() (_ *exchange, err error) {
 		return nil, err
 	}
 	key, version := int16(binary.BigEndian.Uint16(head[4:])), int16(binary.BigEndian.Uint16(head[6:]))
-	x.endpoint, x.version, x.correlation = s.endpoints[key], version, int32(binary.BigEndian.Uint32(head[8:]))
+	x.endpoint = s.endpoints[key]
+	x.version = version
+	x.correlation = int32(binary.BigEndian.Uint32(head[8:]))
 	e := x.endpoint
 	tooNew := key == kmsg.ApiVersions.Int16() && version > e.max
 	switch {
@@ -255,9 +258,12 @@ func (c *conn) read() (_ *exchange, err error) {
 		err = context.Cause(c.waiting)
 	case tooNew:
 		in.skip(in.left)
-		x.version, x.answer, err = 0, func(context.Context) (kmsg.Response, error) { return olderVersions(e), nil }, in.err
+		x.version = 0
+		x.answer = func(context.Context) (kmsg.Response, error) { return olderVersions(e), nil }
+		err = in.err
 	case e.start != nil:
-		x.clientID, in.flexible = in.string(), x.body().IsFlexible()
+		x.clientID = in.string()
+		in.flexible = x.body().IsFlexible()
 		in.tags()
 		x.answer, err = e.start(in)
 	default:
@@ -324,7 +330,8 @@ func (c *conn) decode(in *incoming) error {
 		if err := takeMemory(c.waiting, &x.decoded, elements*elementBytes); err != nil {
 			return err
 		}
-		x.clientID, err = string(clientID), req.ReadFrom(body)
+		x.clientID = string(clientID)
+		err = req.ReadFrom(body)
 	}
 	if err != nil {
 		return malformed("%s request, version %d: %w", x.endpoint.name, x.version, err)
@@ -352,7 +359,8 @@ func (c *conn) writeAll() {
 			}
 			x.release()
 			x.response.Release()
-			if c.unsent.Add(-1); x.done != nil {
+			c.unsent.Add(-1)
+			if x.done != nil {
 				close(x.done)
 			} else {
 				acknowledged = time.Now()

@@ -53,7 +53,9 @@ func (h *coordinatorHandler) findCoordinator(ctx context.Context, r *request, re
 			c = noCoordinator(key, kerr.InvalidRequest, fmt.Sprintf("the coordinator type is %d, want 0 for a group or 1 for a transaction", req.CoordinatorType))
 		}
 		resp.Coordinators = append(resp.Coordinators, c)
-		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
+		resp.ErrorCode, resp.ErrorMessage = c.ErrorCode, c.ErrorMessage
+		resp.NodeID = c.NodeID
+		resp.Host, resp.Port = c.Host, c.Port
 	}
 	return resp, nil
 }

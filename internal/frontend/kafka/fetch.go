@@ -106,7 +106,8 @@ func (h *fetchHandler) fetch(ctx context.Context, r *request, req *kmsg.FetchReq
 		least: int(req.MinBytes), room: min(int(req.MaxBytes), h.responseBytesMax),
 	}
 	if committed := req.IsolationLevel == readCommitted; committed != session.committed {
-		session.committed, session.quiet = committed, false
+		session.committed = committed
+		session.quiet = false
 	}
 	f.resolve(ctx)
 	changed := r.conn.fetches.watch(h.topics).Changed()
@@ -134,7 +135,8 @@ func (h *fetchHandler) fetch(ctx context.Context, r *request, req *kmsg.FetchReq
 	if err := r.call.Valid(); err != nil {
 		return nil, err
 	}
-	if resp.SessionID = session.id; !session.quiet {
+	resp.SessionID = session.id
+	if !session.quiet {
 		f.fill(resp)
 		f.countBytes()
 		session.quiet = !f.behind && !f.urgent && f.bytes == 0
@@ -156,15 +158,17 @@ func (f *fetching) collect(ctx context.Context) {
 			f.fail(p, err)
 			continue
 		}
+		p.bounds = b
 		// An offset that seems out of bounds is read too: only the read can tell.
-		if p.bounds = b; p.replica == 0 && p.next != b.Tail && !f.held(p) {
+		if p.replica == 0 && p.next != b.Tail && !f.held(p) {
 			behind = append(behind, p)
 		}
 	}
 	if f.rack != "" && f.rack != f.h.zone {
 		f.redirect(ctx)
 	}
-	if f.behind = len(behind) > 0; f.behind {
+	f.behind = len(behind) > 0
+	if f.behind {
 		f.read(ctx, behind)
 	}
 }
@@ -175,7 +179,9 @@ func (f *fetching) exhausted() bool { return f.filled() || f.lacks > 0 }
 
 // fail keeps the error back if the partition has records: the next request meets it again.
 func (f *fetching) fail(p *fetchPart, err error) {
-	if p.full, f.urgent = true, true; len(p.data) == 0 {
+	p.full = true
+	f.urgent = true
+	if len(p.data) == 0 {
 		p.err = err
 	}
 }
@@ -189,22 +195,26 @@ func (f *fetching) drain(ctx context.Context, p *fetchPart, from *partitionReade
 			f.fail(p, from.err)
 			return
 		}
-		// The log has reached p.next, whatever the bounds said.
-		if f.reach(p, from.tail); !ok {
+		f.reach(p, from.tail) // the log has reached p.next, whatever the bounds said
+		if !ok {
 			return
 		}
 		if err := f.add(ctx, p, g); err != nil {
 			f.fail(p, err)
 			return
 		}
-		if from.advance(p.next); p.next >= from.tail {
+		from.advance(p.next)
+		if p.next >= from.tail {
 			return
 		}
 		if len(from.batches) > 0 {
 			continue
 		}
 		// Do not read another chunk whose first batch will probably not fit.
-		if p.full = p.full || min(p.room, f.room) < g.Batch.Len(); !p.full && !from.plan(ctx) {
+		if min(p.room, f.room) < g.Batch.Len() {
+			p.full = true
+		}
+		if !p.full && !from.plan(ctx) {
 			return
 		}
 	}
@@ -226,12 +236,15 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 	if codec == records.Zstd && f.version < zstdVersion {
 		codec = records.None
 	}
-	room, size, first := min(p.room, f.room), g.SizeHint(codec), f.bytes == 0
-	if size > room && len(p.data) > 0 || !first && (room <= 0 || size > room && size <= p.room) {
-		if len(p.data) == 0 && size <= p.room {
-			f.room = 0
-		}
-		p.full = true // a batch is cut only if it would never fit: the rest is decoded again
+	room := min(p.room, f.room)
+	size := g.SizeHint(codec)
+	first := f.bytes == 0
+	// A batch is cut only if it would never fit, because the rest is then decoded again.
+	partitionFull := size > room && len(p.data) > 0
+	noRoomLeft := !first && room <= 0
+	fitsNextFetch := !first && size > room && size <= p.room
+	if partitionFull || noRoomLeft || fitsNextFetch {
+		f.postpone(p, size)
 		return nil
 	}
 	if !first {
@@ -246,15 +259,33 @@ func (f *fetching) add(ctx context.Context, p *fetchPart, g records.Range) error
 		return err
 	}
 	added := len(data) - len(p.data)
-	if p.full = next < g.To || added > room; added > room && !first {
+	p.full = next < g.To || added > room
+	if added > room && !first {
 		return nil
 	}
 	if len(p.data) > 0 && added < size { // the buffer's unused end is counted with the first batch
 		f.r.response.Give(2 * (size - added))
 	}
-	p.data, p.next, p.room = data, next, p.room-added
-	f.bytes, f.room = f.bytes+added, f.room-added
+	p.data = data
+	f.count(p, added, next)
 	return nil
+}
+
+// postpone leaves a batch of that size to the next request. If only the response's limit is in the
+// way of a partition's first batch, no later partition adds records either.
+func (f *fetching) postpone(p *fetchPart, size int) {
+	p.full = true
+	if len(p.data) == 0 && size <= p.room {
+		f.room = 0
+	}
+}
+
+// count charges the bytes that were added to p.data to both limits, and moves the partition on to next.
+func (f *fetching) count(p *fetchPart, added int, next fragment.LSN) {
+	p.next = next
+	p.room -= added
+	f.room -= added
+	f.bytes += added
 }
 
 // reserve does not wait, because the caller holds a chunk that no budget counts. If the response is
@@ -292,7 +323,8 @@ func (h *fetchHandler) convert(ctx context.Context, dst []byte, log fragment.Log
 	if codec == records.None {
 		return g.Append(dst, codec, room)
 	}
-	if !largebatch.Is(g.Batch) && (g.Batch.Len() <= room || g.From == g.Batch.From() && g.Batch.Len()/2 <= room) { // it may fit after compression
+	mayFitCompressed := g.Batch.Len() <= room || g.From == g.Batch.From() && g.Batch.Len()/2 <= room
+	if mayFitCompressed && !largebatch.Is(g.Batch) {
 		whole, next, err := g.Append(dst, codec, math.MaxInt)
 		if err != nil {
 			return nil, 0, err
@@ -323,26 +355,38 @@ func (f *fetching) fill(resp *kmsg.FetchResponse) {
 			f.reach(p, 0)
 		}
 		b := p.bounds
-		if p.forgotten || p.err == nil && p.replica == 0 && len(p.data) == 0 && b == p.sent && b.Tail != 0 {
+		hasNews := p.err != nil || p.replica != 0 || len(p.data) > 0
+		boundsKnown := b == p.sent && b.Tail != 0
+		if p.forgotten || !hasNews && boundsKnown {
 			continue
 		}
 		if p.topic != last {
-			last, resp.Topics = p.topic, append(resp.Topics, kmsg.FetchResponseTopic{Topic: p.topic.name, TopicID: p.topic.id})
+			last = p.topic
+			resp.Topics = append(resp.Topics, kmsg.FetchResponseTopic{Topic: p.topic.name, TopicID: p.topic.id})
 		}
 		rp := kmsg.NewFetchResponseTopicPartition()
-		rp.Partition, rp.HighWatermark, rp.RecordBatches = p.partition, -1, []byte{} // some clients fail on null
-		if rp.ErrorCode, p.sent = f.r.code(p.err), (topics.Bounds{}); p.err == nil {
+		rp.Partition = p.partition
+		rp.HighWatermark = -1
+		rp.RecordBatches = []byte{} // some clients fail on null
+		rp.ErrorCode = f.r.code(p.err)
+		p.sent = topics.Bounds{}
+		if p.err == nil {
 			p.sent = b
-			rp.HighWatermark, rp.LastStableOffset, rp.LogStartOffset = int64(b.Tail)-1, int64(b.Tail-b.Unstable)-1, int64(b.First)-1
+			rp.HighWatermark = int64(b.Tail) - 1
+			rp.LastStableOffset = int64(b.Tail-b.Unstable) - 1
+			rp.LogStartOffset = int64(b.First) - 1
 		}
 		if p.replica != 0 {
 			rp.PreferredReadReplica = p.replica
 		}
 		if len(p.data) > 0 {
-			rp.RecordBatches, f.r.buffers = p.data, append(f.r.buffers, p.data)
+			rp.RecordBatches = p.data
+			f.r.buffers = append(f.r.buffers, p.data)
 		}
 		t := &resp.Topics[len(resp.Topics)-1]
-		t.Partitions, p.data, count = append(t.Partitions, rp), nil, count+1
+		t.Partitions = append(t.Partitions, rp)
+		p.data = nil
+		count++
 	}
 	f.r.responseBytes = f.bytes + 64*count
 }

@@ -15,7 +15,8 @@ func (f *fetching) held(p *fetchPart) bool {
 // reach raises the bounds to what a read has shown. A committed read passes no open transaction.
 func (f *fetching) reach(p *fetchPart, tail fragment.LSN) {
 	stable := p.bounds.Tail - p.bounds.Unstable
-	if p.bounds.Tail = max(p.bounds.Tail, tail, p.next); f.session.committed && len(p.data) > 0 {
+	p.bounds.Tail = max(p.bounds.Tail, tail, p.next)
+	if f.session.committed && len(p.data) > 0 {
 		stable = max(stable, p.next)
 	} else if !f.session.committed && p.bounds.Unstable == 0 {
 		stable = p.bounds.Tail
@@ -26,9 +27,12 @@ func (f *fetching) reach(p *fetchPart, tail fragment.LSN) {
 // addMarker moves the consumer past a range without records for it, with a marker at the last offset.
 func (f *fetching) addMarker(p *fetchPart, g records.Range) {
 	room := min(p.room, f.room)
-	if p.full = records.MarkerLen > room && f.bytes > 0; !p.full && f.reserve(2*records.MarkerLen) {
-		p.grow(records.MarkerLen, room)
-		p.data, p.next = records.AppendMarker(p.data, g.To-1, g.Batch.Time(), !g.Batch.Marker() || g.Batch.Commits()), g.To
-		p.room, f.bytes, f.room = p.room-records.MarkerLen, f.bytes+records.MarkerLen, f.room-records.MarkerLen
+	p.full = records.MarkerLen > room && f.bytes > 0
+	if p.full || !f.reserve(2*records.MarkerLen) {
+		return
 	}
+	p.grow(records.MarkerLen, room)
+	commits := !g.Batch.Marker() || g.Batch.Commits()
+	p.data = records.AppendMarker(p.data, g.To-1, g.Batch.Time(), commits)
+	f.count(p, records.MarkerLen, g.To)
 }

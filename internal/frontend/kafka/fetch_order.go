@@ -103,14 +103,16 @@ func (f *fetching) serve(ctx context.Context, parts []behindPart, least int) (re
 	began := time.Now()
 	for first := f.bytes == 0; !f.exhausted(); first = false {
 		ready, cold, readyFrom := planAll(ctx, parts)
-		if remain = len(cold) > 0; remain && least > 0 {
+		remain = len(cold) > 0
+		if remain && least > 0 {
 			slices.SortStableFunc(cold, func(a, b behindPart) int { return cmp.Compare(a.reader.slice.From, b.reader.slice.From) })
 			for _, p := range cold {
 				p.reader.stream.Prefetch()
 			}
 			small := f.bytes < least || f.bytes < smallResponseBytes && time.Since(began) < smallResponseWait
 			// Partitions that always have new records in memory must not starve an old one.
-			if len(ready) == 0 && small || first && cold[0].reader.slice.To < readyFrom {
+			starving := first && cold[0].reader.slice.To < readyFrom
+			if len(ready) == 0 && small || starving {
 				ready = cold[:1]
 			}
 		}
@@ -123,7 +125,8 @@ func (f *fetching) serve(ctx context.Context, parts []behindPart, least int) (re
 			}
 		}
 		if f.lacks > 0 {
-			if f.r.response.Release(); takeMemory(ctx, &f.r.response, f.lacks) != nil {
+			f.r.response.Release()
+			if takeMemory(ctx, &f.r.response, f.lacks) != nil {
 				f.urgent = true
 				break
 			}
@@ -143,7 +146,8 @@ func planAll(ctx context.Context, parts []behindPart) (ready, cold []behindPart,
 		case !p.reader.plan(ctx):
 			cold = append(cold, p)
 		default:
-			ready, readyFrom = append(ready, p), min(readyFrom, cmp.Or(p.reader.slice.From, readyFrom))
+			ready = append(ready, p)
+			readyFrom = min(readyFrom, cmp.Or(p.reader.slice.From, readyFrom))
 		}
 	}
 	return ready, cold, readyFrom

@@ -119,8 +119,11 @@ func (c *connFetches) session(pool *budget.Pool, req *kmsg.FetchRequest) (*fetch
 		}
 		x := &fetchSession{byID: req.Version >= topicIDVersion, topics: make(map[topicKey]*fetchTopic), memory: pool.HoldValue()}
 		// Without memory the session is declined, and the client goes on naming all its partitions.
-		if x.counted = x.reserve(req, pool); x.counted && epoch == newSessionEpoch {
-			x.id, x.epoch, c.current = 1+rand.Int32N(math.MaxInt32), 1, x
+		x.counted = x.reserve(req, pool)
+		if x.counted && epoch == newSessionEpoch {
+			x.id = 1 + rand.Int32N(math.MaxInt32)
+			x.epoch = 1
+			c.current = x
 		} else if c.current != nil {
 			c.current.quiet = false // this request may take a signal of the watcher
 		}
@@ -176,7 +179,8 @@ func (x *fetchSession) update(req *kmsg.FetchRequest) {
 		t := x.topics[topicKey{asked.Topic, asked.TopicID}]
 		if t == nil {
 			t = &fetchTopic{topicKey: topicKey{asked.Topic, asked.TopicID}}
-			if x.topics[t.topicKey] = t; x.id != 0 {
+			x.topics[t.topicKey] = t
+			if x.id != 0 {
 				t.parts = make(map[int32]int32, len(asked.Partitions))
 			}
 		}
@@ -184,17 +188,22 @@ func (x *fetchSession) update(req *kmsg.FetchRequest) {
 			a := &asked.Partitions[i]
 			at, ok := t.parts[a.Partition]
 			if !ok {
-				at, x.parts = int32(len(x.parts)), append(x.parts, fetchPart{topic: t, partition: a.Partition, forgotten: true})
+				at = int32(len(x.parts))
+				x.parts = append(x.parts, fetchPart{topic: t, partition: a.Partition, forgotten: true})
 				if t.parts != nil {
 					t.parts[a.Partition] = at
 				}
 			}
 			p := &x.parts[at]
 			if p.forgotten {
-				p.forgotten, p.sent = false, topics.Bounds{}
-				t.active, x.active = t.active+1, x.active+1
+				p.forgotten = false
+				p.sent = topics.Bounds{}
+				t.active++
+				x.active++
 			}
-			p.offset, p.limit, x.quiet = a.FetchOffset, a.PartitionMaxBytes, false
+			p.offset = a.FetchOffset
+			p.limit = a.PartitionMaxBytes
+			x.quiet = false
 		}
 	}
 }
@@ -208,7 +217,8 @@ func (x *fetchSession) forget(forgotten []kmsg.FetchRequestForgottenTopic) {
 		for _, partition := range asked.Partitions {
 			if at, ok := t.parts[partition]; ok && !x.parts[at].forgotten {
 				x.parts[at].forgotten = true
-				t.active, x.active = t.active-1, x.active-1
+				t.active--
+				x.active--
 			}
 		}
 	}
@@ -264,7 +274,8 @@ func (f *fetching) resolve(ctx context.Context) {
 			continue
 		}
 		was := t.found
-		if t.found, t.err = f.find(ctx, t.topicKey); t.err != nil || t.found != was {
+		t.found, t.err = f.find(ctx, t.topicKey)
+		if t.err != nil || t.found != was {
 			x.quiet = false
 		}
 		if was != nil && (t.err != nil || t.found.ID != was.ID) {
@@ -275,8 +286,14 @@ func (f *fetching) resolve(ctx context.Context) {
 		return
 	}
 	for p := range x.inTurn() {
-		p.next, p.room, p.bounds, p.full, p.replica, p.data = fragment.LSN(p.offset)+1, int(p.limit), topics.Bounds{}, false, 0, nil
-		if p.err = p.topic.err; p.err == nil {
+		p.next = fragment.LSN(p.offset) + 1
+		p.room = int(p.limit)
+		p.bounds = topics.Bounds{}
+		p.full = false
+		p.replica = 0
+		p.data = nil
+		p.err = p.topic.err
+		if p.err == nil {
 			var partition topics.Partition
 			partition, p.err = partitionOf(p.topic.found, p.partition)
 			p.log = partition.Log

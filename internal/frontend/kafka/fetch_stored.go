@@ -16,11 +16,11 @@ func (f *fetching) takesAsSent(p *fetchPart, g records.Range) bool {
 
 // addAsSent adds a whole batch, or nothing. Only the first batch of a response may exceed the limits.
 func (f *fetching) addAsSent(p *fetchPart, b fragment.Batch) {
-	size, room := b.KafkaLen(), min(p.room, f.room)
-	if p.full = size > room; p.full && f.bytes > 0 {
-		if len(p.data) == 0 && size <= p.room {
-			f.room = 0
-		}
+	size := b.KafkaLen()
+	room := min(p.room, f.room)
+	p.full = size > room
+	if p.full && f.bytes > 0 {
+		f.postpone(p, size)
 		return
 	}
 	if !f.reserve(2 * size) {
@@ -28,8 +28,8 @@ func (f *fetching) addAsSent(p *fetchPart, b fragment.Batch) {
 		return
 	}
 	p.grow(size, room)
-	p.data, p.next, p.room = b.AppendKafka(p.data), b.To(), p.room-size
-	f.bytes, f.room = f.bytes+size, f.room-size
+	p.data = b.AppendKafka(p.data)
+	f.count(p, size, b.To())
 }
 
 // grow makes space for size more bytes, where at most room may still come.

@@ -53,7 +53,8 @@ func (r *redirects) allow(log fragment.LogID, lsn fragment.LSN) bool {
 	case x.count > redirectsMax:
 		return false
 	}
-	r.byLog[log], r.last = redirect{lsn, now, x.count + 1}, now
+	r.byLog[log] = redirect{lsn, now, x.count + 1}
+	r.last = now
 	return x.count < redirectsMax
 }
 
@@ -81,7 +82,7 @@ func (f *fetching) returnToLeader(p *fetchPart) error {
 	if len(p.data) > 0 || leader <= 0 || leader == layout.Self {
 		return errNotUploaded
 	}
-	p.replica, p.full, f.urgent = leader, true, true
+	f.sendTo(p, leader)
 	return nil
 }
 
@@ -91,8 +92,13 @@ func (f *fetching) redirect(ctx context.Context) {
 	var logs []fragment.LogID
 	for p := range f.session.inTurn() {
 		b := p.bounds
-		if p.err == nil && !p.full && len(p.data) == 0 && p.next >= b.First && (p.next < b.Tail || p.next == b.Tail && p.sent.Tail == 0) {
-			parts, logs = append(parts, p), append(logs, p.log)
+		unanswered := p.err == nil && !p.full && len(p.data) == 0
+		trimmed := p.next < b.First
+		hasRecords := p.next < b.Tail
+		newAtTail := p.next == b.Tail && p.sent.Tail == 0
+		if unanswered && !trimmed && (hasRecords || newAtTail) {
+			parts = append(parts, p)
+			logs = append(logs, p.log)
 		}
 	}
 	if len(parts) == 0 {
@@ -108,15 +114,27 @@ func (f *fetching) redirect(ctx context.Context) {
 		}
 		// Java ignores a broker that Metadata does not list as a replica.
 		if p.topic != topic {
-			topic, replicas = p.topic, layout.Replicas(layout.Self, layout.Factor(p.topic.found.Config))
+			topic = p.topic
+			replicas = layout.Replicas(layout.Self, layout.Factor(p.topic.found.Config))
 		}
 		at := slices.IndexFunc(replicas, func(id int32) bool {
 			return slices.ContainsFunc(near, func(b topics.Broker) bool { return b.ID == id })
 		})
-		if at >= 0 && (!p.journaled() || f.hasBacklog(ctx, p)) && f.r.conn.fetches.redirects.allow(p.log, p.next) {
-			p.replica, p.full, f.urgent = replicas[at], true, true
+		if at < 0 {
+			continue
+		}
+		worthwhile := !p.journaled() || f.hasBacklog(ctx, p)
+		if worthwhile && f.r.conn.fetches.redirects.allow(p.log, p.next) {
+			f.sendTo(p, replicas[at])
 		}
 	}
+}
+
+// sendTo answers a partition at once, with the broker at which the client should read it.
+func (f *fetching) sendTo(p *fetchPart, broker int32) {
+	p.replica = broker
+	p.full = true
+	f.urgent = true
 }
 
 func (f *fetching) hasBacklog(ctx context.Context, p *fetchPart) bool {

@@ -30,7 +30,8 @@ func eachGroup[In, Out any](ctx context.Context, asked []In, name func(In) strin
 		seen[name(in)] = true
 		return twice
 	})
-	out, running := make([]Out, len(asked)), make(slots, groupsAtOnce)
+	out := make([]Out, len(asked))
+	running := make(slots, groupsAtOnce)
 	var wg sync.WaitGroup
 	for i, in := range asked {
 		running <- struct{}{}
@@ -73,16 +74,22 @@ func (h *groupHandler) describeGroups(ctx context.Context, r *request, req *kmsg
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	resp.Groups = eachGroup(ctx, req.Groups, itself, func(ctx context.Context, name string) kmsg.DescribeGroupsResponseGroup {
 		out := kmsg.NewDescribeGroupsResponseGroup()
+		out.Group = name
 		d, err := h.describeGroup(ctx, r, name, false)
-		if out.Group = name; errors.Is(err, api.ErrNotFound) {
-			if out.State = "Dead"; req.Version >= 6 {
+		if errors.Is(err, api.ErrNotFound) {
+			out.State = "Dead"
+			if req.Version >= 6 {
 				out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, new(err.Error())
 			}
 			return out
-		} else if out.ErrorCode, out.ErrorMessage = r.explain(r.ofGroupError(err)); err != nil {
+		}
+		if err != nil {
+			out.ErrorCode, out.ErrorMessage = r.explain(r.ofGroupError(err))
 			return out
 		}
-		if out.State, out.ProtocolType = string(d.State), d.ProtocolType; d.State == groups.Stable {
+		out.State = string(d.State)
+		out.ProtocolType = d.ProtocolType
+		if d.State == groups.Stable {
 			out.Protocol = d.Protocol
 		}
 		for _, m := range d.Members {

@@ -35,7 +35,9 @@ func (h *groupHandler) consumerGroupHeartbeat(ctx context.Context, r *request, r
 	}
 	var got groups.HeartbeatResponse
 	err := r.inGroup(ctx, req.Group, func(ctx context.Context) (err error) {
-		if empty := func(s *string) bool { return s != nil && *s == "" }; empty(req.InstanceID) || empty(req.RackID) || req.Version >= 1 && req.MemberID == "" {
+		empty := func(s *string) bool { return s != nil && *s == "" }
+		lacksMemberID := req.Version >= 1 && req.MemberID == ""
+		if lacksMemberID || empty(req.InstanceID) || empty(req.RackID) {
 			return refuse(kerr.InvalidRequest, "the heartbeat has an empty member id, group.instance.id or client.rack")
 		}
 		for _, topic := range beat.Topics { // a name that no topic can have gets no partitions
@@ -47,10 +49,13 @@ func (h *groupHandler) consumerGroupHeartbeat(ctx context.Context, r *request, r
 		return err
 	})
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	if resp.ErrorCode, resp.ErrorMessage = r.explain(err); err != nil {
+	if err != nil {
+		resp.ErrorCode, resp.ErrorMessage = r.explain(err)
 		return resp, nil
 	}
-	resp.MemberID, resp.MemberEpoch, resp.HeartbeatIntervalMillis = &got.Member, got.Epoch, int32(h.groups.Settings().Heartbeat.Milliseconds())
+	resp.MemberID = &got.Member
+	resp.MemberEpoch = got.Epoch
+	resp.HeartbeatIntervalMillis = int32(h.groups.Settings().Heartbeat.Milliseconds())
 	if got.Assigned != nil {
 		resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
 	}
@@ -64,17 +69,23 @@ func (h *groupHandler) consumerGroupDescribe(ctx context.Context, r *request, re
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	resp.Groups = eachGroup(ctx, req.Groups, itself, func(ctx context.Context, name string) kmsg.ConsumerGroupDescribeResponseGroup {
 		out := kmsg.NewConsumerGroupDescribeResponseGroup()
+		out.Group = name
 		d, err := h.describeGroup(ctx, r, name, true)
-		if out.Group = name; errors.Is(err, api.ErrNotFound) {
+		if errors.Is(err, api.ErrNotFound) {
 			out.ErrorCode, out.ErrorMessage = kerr.GroupIDNotFound.Code, new(err.Error())
 			return out
-		} else if err == nil {
+		}
+		if err == nil {
 			out.Members, err = h.describeConsumers(ctx, r, d.Members)
 		}
-		if out.ErrorCode, out.ErrorMessage = r.explain(r.ofGroupError(err)); err != nil {
+		if err != nil {
+			out.ErrorCode, out.ErrorMessage = r.explain(r.ofGroupError(err))
 			return out
 		}
-		out.State, out.Epoch, out.AssignmentEpoch, out.AssignorName = string(d.State), d.Number, d.Number, cmp.Or(d.Protocol, assignor.Default)
+		out.State = string(d.State)
+		out.Epoch = d.Number
+		out.AssignmentEpoch = d.Number
+		out.AssignorName = cmp.Or(d.Protocol, assignor.Default)
 		if req.IncludeAuthorizedOperations {
 			out.AuthorizedOperations = groupOperations
 		}

@@ -72,8 +72,11 @@ func (h *groupHandler) offsetCommit(ctx context.Context, r *request, req *kmsg.O
 			if large := groups.CheckMetadata(orEmpty(p.Metadata)); large != nil && refused == nil {
 				refused = refuse(kerr.OffsetMetadataTooLarge, "%v", large)
 			}
-			if rp.Partition, rp.ErrorCode = p.Partition, r.code(refused); refused == nil {
-				offsets, codes = append(offsets, offsetOf(req, p, log)), append(codes, &rp.ErrorCode)
+			rp.Partition = p.Partition
+			rp.ErrorCode = r.code(refused)
+			if refused == nil {
+				offsets = append(offsets, offsetOf(req, p, log))
+				codes = append(codes, &rp.ErrorCode)
 			}
 		}
 	}
@@ -172,7 +175,8 @@ func (h *groupHandler) fetchOffsets(ctx context.Context, r *request, asked kmsg.
 		pending[partition{c.Topic, c.Partition}] = stable
 	}
 	for _, t := range asked.Topics {
-		code, rt := out.ErrorCode, kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic}
+		code := out.ErrorCode
+		rt := kmsg.OffsetFetchResponseGroupTopic{Topic: t.Topic}
 		if log, err := topics.LogName(t.Topic); err == nil && code == 0 { // any other name has no offsets
 			code = r.code(r.call.Allow(auth.Any, log))
 		}
@@ -221,10 +225,12 @@ func (h *groupHandler) offsetDelete(ctx context.Context, r *request, req *kmsg.O
 		}
 		logs := map[string][]fragment.LogID{}
 		for _, asked := range req.Topics {
-			rt, logOf := kmsg.OffsetDeleteResponseTopic{Topic: asked.Topic}, r.logsOf(ctx, asked.Topic)
+			rt := kmsg.OffsetDeleteResponseTopic{Topic: asked.Topic}
+			logOf := r.logsOf(ctx, asked.Topic)
 			for _, p := range asked.Partitions {
 				log, err := logOf(p.Partition)
-				if rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: r.code(err)}); err == nil {
+				rt.Partitions = append(rt.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: r.code(err)})
+				if err == nil {
 					logs[asked.Topic] = append(logs[asked.Topic], log)
 				}
 			}

@@ -137,13 +137,17 @@ func (h *groupHandler) joinGroup(ctx context.Context, r *request, req *kmsg.Join
 		joined, err = h.groups.Join(ctx, join)
 	}
 	resp := kmsg.NewPtrJoinGroupResponse()
-	if resp.ErrorCode, resp.MemberID = r.groupCode(err), cmp.Or(joined.ID, join.Member.ID); err != nil {
+	resp.ErrorCode = r.groupCode(err)
+	resp.MemberID = cmp.Or(joined.ID, join.Member.ID)
+	if err != nil {
 		if version < 7 {
 			resp.Protocol = new("")
 		}
 		return resp, nil
 	}
-	resp.Generation, resp.ProtocolType, resp.Protocol = joined.Number, &joined.ProtocolType, &joined.Protocol
+	resp.Generation = joined.Number
+	resp.ProtocolType = &joined.ProtocolType
+	resp.Protocol = &joined.Protocol
 	resp.LeaderID, resp.SkipAssignment = joined.Leader, joined.SkipAssignment
 	for _, m := range joined.Members {
 		resp.Members = append(resp.Members, kmsg.JoinGroupResponseMember{MemberID: m.ID, InstanceID: orNull(m.Instance), ProtocolMetadata: m.Metadata(joined.Protocol)})

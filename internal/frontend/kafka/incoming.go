@@ -36,7 +36,8 @@ func (in *incoming) has(n int) bool {
 
 func (in *incoming) read(b []byte) []byte {
 	if in.has(len(b)) {
-		in.left, in.err = in.left-len(b), in.x.conn.fill(b, in.deadline)
+		in.left -= len(b)
+		in.err = in.x.conn.fill(b, in.deadline)
 	}
 	if in.err != nil {
 		clear(b)
@@ -62,7 +63,8 @@ func (in *incoming) uvarint() int {
 	var v uint64
 	for shift := 0; shift < 35; shift += 7 {
 		b := in.read(in.scratch[:1])[0]
-		if v |= uint64(b&0x7f) << shift; b < 0x80 && v <= math.MaxInt32 {
+		v |= uint64(b&0x7f) << shift
+		if b < 0x80 && v <= math.MaxInt32 {
 			return int(v)
 		}
 	}
@@ -91,7 +93,8 @@ func (in *incoming) string() string {
 	if n > math.MaxInt16 {
 		in.fail(malformed("a string of %d bytes is over the limit of %d", n, math.MaxInt16))
 	}
-	if in.hold(n); in.err != nil {
+	in.hold(n)
+	if in.err != nil {
 		return ""
 	}
 	return string(in.read(make([]byte, n)))
@@ -106,7 +109,8 @@ func (in *incoming) hold(n int) {
 
 // element counts an element of an array, and reports whether it can be read.
 func (in *incoming) element() bool {
-	if in.elements++; in.elements > elementsMax {
+	in.elements++
+	if in.elements > elementsMax {
 		in.fail(protocolError{errTooManyElements})
 	}
 	in.hold(elementBytes)

@@ -27,7 +27,9 @@ func (h *adminHandler) describeLogDirs(ctx context.Context, r *request, req *kms
 	defer cancel()
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	sizes, err := h.sizes(ctx, r, req.Topics)
-	if dir.Dir, dir.ErrorCode = logDir, r.code(err); err == nil {
+	dir.Dir = logDir
+	dir.ErrorCode = r.code(err)
+	if err == nil {
 		dir.Topics = sizes
 	}
 	return &kmsg.DescribeLogDirsResponse{Dirs: []kmsg.DescribeLogDirsResponseDir{dir}}, nil
@@ -47,7 +49,8 @@ func (h *adminHandler) sizes(ctx context.Context, r *request, asked []kmsg.Descr
 	if err := takeMemory(ctx, &r.response, len(logs)*elementBytes); err != nil {
 		return nil, err
 	}
-	layout, next := h.topics.Layout(logs), 0
+	layout := h.topics.Layout(logs)
+	next := 0
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(sizesAtOnce)
 	for _, t := range all {

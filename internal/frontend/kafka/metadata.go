@@ -68,12 +68,15 @@ func (h *metadataHandler) metadata(ctx context.Context, r *request, req *kmsg.Me
 	var found []*topics.Topic // for each of resp.Topics; nil after an error
 	add := func(rt kmsg.MetadataResponseTopic, t *topics.Topic) {
 		if t != nil {
-			rt.Topic, rt.TopicID, rt.IsInternal = &t.Name, t.ID, topics.Reserved(t.Name)
+			rt.Topic = &t.Name
+			rt.TopicID = t.ID
+			rt.IsInternal = topics.Reserved(t.Name)
 			if req.IncludeTopicAuthorizedOperations {
 				rt.AuthorizedOperations = operationsOn(r.call, t.Log)
 			}
 		}
-		resp.Topics, found = append(resp.Topics, rt), append(found, t)
+		resp.Topics = append(resp.Topics, rt)
+		found = append(found, t)
 	}
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		all, err := r.visibleTopics(lookup)
@@ -91,20 +94,23 @@ func (h *metadataHandler) metadata(ctx context.Context, r *request, req *kmsg.Me
 		var t *topics.Topic
 		var err error
 		if asked.Topic == nil || *asked.Topic == "" && asked.TopicID != [16]byte{} {
-			if t, err = r.topicByID(lookup, asked.TopicID); req.Version < 12 {
+			t, err = r.topicByID(lookup, asked.TopicID)
+			if req.Version < 12 {
 				rt.Topic = new("")
 			}
 		} else {
 			t, err = h.findOrCreate(lookup, r, *asked.Topic, req.Version < 4 || req.AllowAutoTopicCreation)
 		}
-		if rt.ErrorCode = r.code(err); err != nil {
+		rt.ErrorCode = r.code(err)
+		if err != nil {
 			add(rt, nil)
 		} else if !seen[t.ID] {
 			seen[t.ID] = true
 			add(rt, t)
 		}
 	}
-	layout, size := h.topics.Layout(logsOf(found...)), 0
+	layout := h.topics.Layout(logsOf(found...))
+	size := 0
 	for _, t := range found {
 		if t != nil {
 			size += len(t.Partitions) * 2 * (elementBytes + 4*layout.Factor(t.Config))
@@ -124,7 +130,8 @@ func (h *metadataHandler) metadata(ctx context.Context, r *request, req *kmsg.Me
 	leaders := layout.Leaders
 	for i, t := range found {
 		if t != nil {
-			resp.Topics[i].Partitions, leaders = partitionsLedBy(leaders[:len(t.Partitions)], layout, layout.Factor(t.Config)), leaders[len(t.Partitions):]
+			resp.Topics[i].Partitions = partitionsLedBy(leaders[:len(t.Partitions)], layout, layout.Factor(t.Config))
+			leaders = leaders[len(t.Partitions):]
 		}
 	}
 	return resp, nil

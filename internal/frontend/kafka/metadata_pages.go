@@ -19,7 +19,8 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, r *reques
 		return nil, err
 	}
 	slices.SortFunc(all.Topics, func(a, b kmsg.MetadataResponseTopic) int { return strings.Compare(*a.Topic, *b.Topic) })
-	resp, left := &kmsg.DescribeTopicPartitionsResponse{}, max(int(req.ResponsePartitionLimit), 1)
+	resp := &kmsg.DescribeTopicPartitionsResponse{}
+	left := max(int(req.ResponsePartitionLimit), 1)
 	for _, t := range all.Topics {
 		if from := req.Cursor; from != nil && *t.Topic < from.Topic {
 			continue
@@ -28,7 +29,8 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, r *reques
 		}
 		if len(t.Partitions) > left {
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: *t.Topic, Partition: t.Partitions[left].Partition}
-			if t.Partitions = t.Partitions[:left]; left == 0 {
+			t.Partitions = t.Partitions[:left]
+			if left == 0 {
 				break
 			}
 		}
@@ -41,7 +43,9 @@ func (h *metadataHandler) describeTopicPartitions(ctx context.Context, r *reques
 				EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{}, // Java's client fails on null
 			})
 		}
-		if resp.Topics, left = append(resp.Topics, out), left-len(t.Partitions); resp.NextCursor != nil {
+		resp.Topics = append(resp.Topics, out)
+		left -= len(t.Partitions)
+		if resp.NextCursor != nil {
 			break
 		}
 	}

@@ -32,7 +32,8 @@ type endpointMetrics struct {
 }
 
 func (m endpointMetrics) observe(d time.Duration) {
-	if m.requests.Inc(); m.seconds != nil {
+	m.requests.Inc()
+	if m.seconds != nil {
 		m.seconds.Observe(d.Seconds())
 	}
 }
@@ -45,14 +46,17 @@ func newMetrics(s *Server, fetch *fetchHandler) *metrics {
 	bytes := m.set.CounterVec("bytes_total", "Bytes of Kafka requests (received) and responses (sent).", "direction")
 	m.received, m.sent = bytes.WithLabelValues("received"), bytes.WithLabelValues("sent")
 	fetched := m.set.CounterVec("fetched_bytes_total", "Bytes of records sent to consumers, by their client.rack: this node's zone (same), another (other), or unknown if either has none.", "consumer_zone")
-	m.fetchedSameZone, m.fetchedOtherZone, m.fetchedUnknownZone = fetched.WithLabelValues("same"), fetched.WithLabelValues("other"), fetched.WithLabelValues("unknown")
+	m.fetchedSameZone = fetched.WithLabelValues("same")
+	m.fetchedOtherZone = fetched.WithLabelValues("other")
+	m.fetchedUnknownZone = fetched.WithLabelValues("unknown")
 	m.closed = m.set.CounterVec("connections_closed_total", "Kafka connections that the node closed, by reason: limit, malformed, denied or stalled. The node's log has the details.", "reason")
 	for _, reason := range []string{closedLimit, closedMalformed, closedDenied, closedStalled} {
 		m.closed.WithLabelValues(reason)
 	}
 	seconds := m.set.Histogram("produce_seconds", "Time from the first byte of a Produce request to its response.", prometheus.ExponentialBuckets(0.00025, 2, 17))
 	for _, e := range s.endpoints {
-		if e.metrics.requests = requests.WithLabelValues(e.name); e.start != nil {
+		e.metrics.requests = requests.WithLabelValues(e.name)
+		if e.start != nil {
 			e.metrics.seconds = seconds
 		}
 	}

@@ -84,7 +84,8 @@ func (h *offsetHandler) listOffsets(ctx context.Context, r *request, req *kmsg.L
 			if err == nil {
 				err = running.enter(ctx)
 			}
-			if rp.ErrorCode = r.code(err); err != nil {
+			rp.ErrorCode = r.code(err)
+			if err != nil {
 				continue
 			}
 			wg.Go(func() {
@@ -93,7 +94,8 @@ func (h *offsetHandler) listOffsets(ctx context.Context, r *request, req *kmsg.L
 				if req.Version == 0 && err == nil && lsn == 0 { // it asks where to begin, and cannot be told "none"
 					lsn, _, err = h.position(ctx, partition.Log, latest)
 				}
-				if rp.ErrorCode = r.code(err); err == nil {
+				rp.ErrorCode = r.code(err)
+				if err == nil {
 					rp.Offset, rp.Timestamp = int64(lsn)-1, timestamp
 					if p.MaxNumOffsets > 0 {
 						rp.OldStyleOffsets = []int64{rp.Offset}
@@ -143,7 +145,8 @@ func (h *offsetHandler) position(ctx context.Context, log fragment.LogID, at int
 
 // isolatedPosition is position for a consumer with an isolation level.
 func (h *offsetHandler) isolatedPosition(ctx context.Context, log fragment.LogID, at int64, isolation int8) (fragment.LSN, int64, error) {
-	if isolation != readCommitted || at < 0 && at != latest && at != largest {
+	mayBeUnstable := at >= 0 || at == latest || at == largest
+	if isolation != readCommitted || !mayBeUnstable {
 		return h.position(ctx, log, at)
 	}
 	stable, err := h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
@@ -152,7 +155,8 @@ func (h *offsetHandler) isolatedPosition(ctx context.Context, log fragment.LogID
 	}
 	lsn, timestamp, err := h.position(ctx, log, at)
 	if lsn >= stable && err == nil { // the log may have grown meanwhile
-		if stable, err = h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true}); lsn >= stable {
+		stable, err = h.logs.Tail(ctx, log, api.Level{Linearizable: true, Stable: true})
+		if lsn >= stable {
 			return 0, -1, err
 		}
 	}

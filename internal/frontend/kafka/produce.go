@@ -91,10 +91,14 @@ func (h *produceHandler) produce(in *incoming) (answer, error) {
 	var refused error
 	if in.x.version < 3 {
 		refused = refuse(kerr.UnsupportedVersion, "version %d of Produce is too old; want 3, of Kafka 0.11, or later", in.x.version)
-	} else if p.txn = in.string(); p.txn != "" {
+	} else {
+		p.txn = in.string()
+	}
+	if p.txn != "" {
 		refused = ofTxnError(kmsg.Produce, 0, cmp.Or(p.r.call.AllowTransaction(p.txn), h.transactions.Ready()))
 	}
-	if p.acks = in.int16(); p.acks < -1 || p.acks > 1 {
+	p.acks = in.int16()
+	if p.acks < -1 || p.acks > 1 {
 		refused = refuse(kerr.InvalidRequiredAcks, "acks is %d; want -1, 0 or 1", p.acks)
 	}
 	timeout := max(time.Duration(in.int32())*time.Millisecond, produceTimeoutMin)
@@ -117,7 +121,8 @@ func (h *produceHandler) produceTopic(in *incoming, p *production, refused error
 	} else {
 		out.name = in.string()
 	}
-	o, limit := records.Options{AsSent: h.topics.StoresAsSent()}, api.LimitError{}
+	o := records.Options{AsSent: h.topics.StoresAsSent()}
+	limit := api.LimitError{}
 	if refused == nil && in.err == nil {
 		t, refused = p.writable(out, in.x.version)
 	}
@@ -208,7 +213,8 @@ func (h *produceHandler) produceBatch(in *incoming, p *production, result *outco
 		if keyless, ok := errors.AsType[records.KeylessError](err); ok {
 			result.blamed, result.fault = keyless, &noKey
 		} else if e, ok := errors.AsType[*records.TimestampError](err); ok {
-			result.blamed, result.fault, result.err = e.Records, &badTimestamp, refuse(kerr.InvalidTimestamp, "%v", e)
+			result.blamed, result.fault = e.Records, &badTimestamp
+			result.err = refuse(kerr.InvalidTimestamp, "%v", e)
 		}
 		result.blamed = result.blamed[:min(len(result.blamed), blamedMax-p.blamed)]
 		p.blamed += len(result.blamed)
@@ -258,7 +264,8 @@ func (p *production) settle(o *outcome, ack api.Ack, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	o.ack, o.err = ack, err
-	if p.open--; p.open == 0 {
+	p.open--
+	if p.open == 0 {
 		close(p.done)
 	}
 }
@@ -283,14 +290,16 @@ func (p *production) answer(ctx context.Context) (kmsg.Response, error) {
 			rp := &rt.Partitions[i]
 			rp.Default()
 			rp.Partition, rp.BaseOffset = o.partition, -1
-			if rp.ErrorCode, rp.ErrorMessage = p.r.explain(o.err); o.err != nil {
+			rp.ErrorCode, rp.ErrorMessage = p.r.explain(o.err)
+			if o.err != nil {
 				failed = o.err
 				for _, n := range o.blamed { // so that the client can tell them from the rest of the batch
 					rp.ErrorRecords = append(rp.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: n, ErrorMessage: o.fault})
 				}
 				continue
 			}
-			if rp.BaseOffset = int64(o.ack.From) - 1; t.appendTime {
+			rp.BaseOffset = int64(o.ack.From) - 1
+			if t.appendTime {
 				rp.LogAppendTime = int64(o.ack.Time / 1000)
 			}
 		}

@@ -73,7 +73,9 @@ func (r *partitionReader) plan(ctx context.Context) (ready bool) {
 	if r.stream == nil && r.err == nil {
 		r.open(ctx)
 	}
-	if r.batches, r.slice = nil, (readopts.Next{Ready: true}); r.err == nil && !r.done() {
+	r.batches = nil
+	r.slice = readopts.Next{Ready: true}
+	if r.err == nil && !r.done() {
 		r.slice = r.stream.Plan(ctx, r.owner, r.next)
 	}
 	return r.slice.Ready
@@ -84,10 +86,13 @@ func (r *partitionReader) plan(ctx context.Context) (ready bool) {
 func (r *partitionReader) peek(ctx context.Context) (records.Range, bool) {
 	if len(r.batches) == 0 && r.err == nil && !r.ended {
 		chunk, err := r.stream.Next(ctx)
-		if r.ended = err == io.EOF; !r.ended {
+		r.ended = err == io.EOF
+		if !r.ended {
 			r.err = err
 		}
-		r.batches, r.to, r.tail = chunk.Batches, chunk.To, max(r.tail, chunk.Tail)
+		r.batches = chunk.Batches
+		r.to = chunk.To
+		r.tail = max(r.tail, chunk.Tail)
 	}
 	if len(r.batches) == 0 {
 		return records.Range{}, false
@@ -96,7 +101,8 @@ func (r *partitionReader) peek(ctx context.Context) (records.Range, bool) {
 }
 
 func (r *partitionReader) advance(next fragment.LSN) {
-	if r.next = next; next >= r.to {
+	r.next = next
+	if next >= r.to {
 		r.batches = nil
 	} else if next >= r.batches[0].To() {
 		r.batches = r.batches[1:]
@@ -150,7 +156,8 @@ func (k *keptReaders) keep(r *partitionReader) {
 	if k.byLog == nil {
 		k.byLog = make(map[fragment.LogID]*partitionReader)
 	}
-	if k.byLog[r.log] = r; k.timer == nil {
+	k.byLog[r.log] = r
+	if k.timer == nil {
 		k.timer = time.AfterFunc(readerLinger, func() { k.expire(readerLinger) })
 	}
 }
@@ -207,7 +214,9 @@ func (c *convertedCache) put(key convertedKey, b []byte) {
 	if len(c.order) == 0 {
 		time.AfterFunc(convertedLife, func() { c.shrink(math.MaxInt) })
 	}
-	c.byKey[key], c.order, c.room = b, append(c.order, key), c.room-len(b)-elementBytes
+	c.byKey[key] = b
+	c.order = append(c.order, key)
+	c.room -= len(b) + elementBytes
 	c.shrinkLocked(0)
 }
 

@@ -37,7 +37,7 @@ func (h *adminHandler) reassign(ctx context.Context, r *request, req *kmsg.Alter
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	for asked, twice := range distinct(req.Topics, func(t kmsg.AlterPartitionAssignmentsRequestTopic) string { return t.Topic }) {
-		code, message := r.explain(h.administer(ctx, r, auth.Admin, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
+		err := h.administer(ctx, r, auth.Admin, asked.Topic, false, func(ctx context.Context, call *auth.Call) error {
 			if twice {
 				return errTwice
 			}
@@ -58,7 +58,8 @@ func (h *adminHandler) reassign(ctx context.Context, r *request, req *kmsg.Alter
 			call.Audit("replication_factor", factor)
 			_, err = h.topics.Configure(ctx, t.Name, func(c *topics.Config) error { return setFactor(c.Settings, factor) }, false)
 			return err
-		}))
+		})
+		code, message := r.explain(err)
 		out := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: asked.Topic}
 		for _, p := range asked.Partitions {
 			out.Partitions = append(out.Partitions, kmsg.AlterPartitionAssignmentsResponseTopicPartition{Partition: p.Partition, ErrorCode: code, ErrorMessage: message})
@@ -71,7 +72,8 @@ func (h *adminHandler) reassign(ctx context.Context, r *request, req *kmsg.Alter
 // reassignedFactor returns the factor that a reassignment gives a topic.
 func reassignedFactor(t *topics.Topic, layout topics.Layout, asked []kmsg.AlterPartitionAssignmentsRequestTopicPartition) (int, error) {
 	old := layout.Factor(t.Config)
-	factor, named := old, make(map[int32]bool)
+	factor := old
+	named := make(map[int32]bool)
 	for _, p := range asked {
 		if _, err := partitionOf(t, p.Partition); err != nil {
 			return 0, err
@@ -82,7 +84,8 @@ func reassignedFactor(t *topics.Topic, layout topics.Layout, asked []kmsg.AlterP
 		if err := checkReplicaCount(p.Partition, p.Replicas, len(asked[0].Replicas)); err != nil {
 			return 0, err
 		}
-		factor, named[p.Partition] = len(p.Replicas), true
+		factor = len(p.Replicas)
+		named[p.Partition] = true
 		for _, id := range p.Replicas {
 			if nodeOf(layout, id) == "" {
 				return 0, refuse(kerr.InvalidReplicaAssignment, "partition %d is to have a replica at broker %d, and no such broker runs", p.Partition, id)

@@ -62,12 +62,14 @@ func (c *conn) begin(e *endpoint) (*auth.Call, error) {
 func (c *conn) login(ctx context.Context) error {
 	c.cred.Certificate, _ = certs.PeerOf(certs.StateOf(c.socket))
 	call, err := c.server.cfg.Auth.Begin(ctx, loginAction, c.cred)
-	if call.End(err); err != nil {
+	call.End(err)
+	if err != nil {
 		return err
 	}
 	c.unwatch()
 	call.SetGrace(loginGrace)
-	c.unwatch, c.expires = call.Watch(c.drain), call.Expires()
+	c.unwatch = call.Watch(c.drain)
+	c.expires = call.Expires()
 	c.known.Store(true)
 	return nil
 }

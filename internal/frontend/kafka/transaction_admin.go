@@ -26,7 +26,9 @@ func (h *transactionHandler) listTransactions(ctx context.Context, r *request, r
 	resp := kmsg.NewPtrListTransactionsResponse()
 	states, producers := map[string]bool{}, map[int64]bool{}
 	for _, state := range req.StateFilters {
-		if states[state] = true; !slices.Contains(coordinator.States, state) && state != "Dead" && state != "PrepareEpochFence" {
+		states[state] = true
+		known := slices.Contains(coordinator.States, state) || state == "Dead" || state == "PrepareEpochFence"
+		if !known {
 			resp.UnknownStateFilters = append(resp.UnknownStateFilters, state)
 		}
 	}
@@ -88,7 +90,8 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, r *request, re
 	defer cancel()
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for _, m := range req.Markers {
-		out, aborted := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}, false
+		out := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}
+		aborted := false
 		for _, asked := range m.Topics {
 			rt := kmsg.WriteTxnMarkersResponseMarkerTopic{Topic: asked.Topic}
 			for _, n := range asked.Partitions {
@@ -102,7 +105,8 @@ func (h *transactionHandler) writeTxnMarkers(ctx context.Context, r *request, re
 					}
 					return ofTxnError(kmsg.WriteTxnMarkers, 0, h.transactions.AbortAt(ctx, log, txn.Producer{ID: m.ProducerID, Epoch: m.ProducerEpoch}))
 				})
-				aborted, rt.Partitions = aborted || err == nil, append(rt.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: n, ErrorCode: r.code(err)})
+				aborted = aborted || err == nil
+				rt.Partitions = append(rt.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: n, ErrorCode: r.code(err)})
 			}
 			out.Topics = append(out.Topics, rt)
 		}
@@ -118,7 +122,8 @@ func withTransactions(all []kmsg.DescribeProducersResponseTopicPartitionActivePr
 			return p.ProducerID == o.Producer
 		})
 		if i < 0 {
-			i, all = len(all), append(all, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
+			i = len(all)
+			all = append(all, kmsg.DescribeProducersResponseTopicPartitionActiveProducer{
 				ProducerID: o.Producer, ProducerEpoch: int32(o.Epoch), LastSequence: -1, LastTimestamp: int64(o.Time / 1000), CoordinatorEpoch: -1,
 			})
 		}

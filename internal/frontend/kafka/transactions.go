@@ -168,8 +168,11 @@ func (h *transactionHandler) addPartitionsToTxn(ctx context.Context, r *request,
 				log, err := find(p.Partition)
 				if err != nil && codeOf(kmsg.AddPartitionsToTxn, err) == kerr.RequestTimedOut {
 					return err
-				} else if logs = append(logs, log); err != nil {
-					t.Partitions[i].ErrorCode, refused = r.code(err), refuse(kerr.OperationNotAttempted, "%v", err)
+				}
+				logs = append(logs, log)
+				if err != nil {
+					t.Partitions[i].ErrorCode = r.code(err)
+					refused = refuse(kerr.OperationNotAttempted, "%v", err)
 				}
 			}
 		}
@@ -209,7 +212,8 @@ func (h *transactionHandler) txnOffsetCommit(ctx context.Context, r *request, re
 	}))
 	for i, t := range resp.Topics {
 		for j, p := range t.Partitions {
-			t.Partitions[j].Partition, t.Partitions[j].ErrorCode = req.Topics[i].Partitions[j].Partition, cmp.Or(p.ErrorCode, code)
+			t.Partitions[j].Partition = req.Topics[i].Partitions[j].Partition
+			t.Partitions[j].ErrorCode = cmp.Or(p.ErrorCode, code)
 		}
 	}
 	return resp, nil
@@ -225,7 +229,8 @@ func (h *transactionHandler) stageOffsets(ctx context.Context, r *request, req *
 			if large := groups.CheckMetadata(orEmpty(p.Metadata)); large != nil {
 				err = cmp.Or(err, refuse(kerr.OffsetMetadataTooLarge, "%v", large))
 			}
-			if resp.Topics[i].Partitions[j].ErrorCode = r.code(err); err == nil {
+			resp.Topics[i].Partitions[j].ErrorCode = r.code(err)
+			if err == nil {
 				offsets = append(offsets, groups.Offset{Log: log, Next: p.Offset, Metadata: orEmpty(p.Metadata), Epoch: uint32(max(p.LeaderEpoch, -1)) + 1})
 			}
 		}

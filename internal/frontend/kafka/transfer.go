@@ -72,11 +72,13 @@ func (c *conn) write(b []byte, budgeted bool) error {
 	deadline := time.Now().Add(transferTimeout)
 	for len(b) > 0 {
 		// With TLS, a write that timed out cannot be continued. So a timer watches each part.
-		began, written := time.Now(), make(chan struct{})
+		began := time.Now()
+		written := make(chan struct{})
 		timer := time.AfterFunc(min(deadline.Sub(began), stallTimeout), func() { c.watchWrite(began, budgeted, written) })
 		n, err := c.socket.Write(b[:min(len(b), 256<<10)])
 		timer.Stop()
-		if close(written); err != nil {
+		close(written)
+		if err != nil {
 			return fmt.Errorf("send a response: %w", err)
 		}
 		b = b[n:]

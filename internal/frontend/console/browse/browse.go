@@ -205,7 +205,9 @@ func (s *search) lsnAt(ctx context.Context, partition int, at Position) (fragmen
 }
 
 func (s *search) resolve(ctx context.Context, r api.ReadRequest) (fragment.LSN, error) {
-	r.KafkaBatches, r.Sparse, r.Limit = true, true, 1
+	r.KafkaBatches = true
+	r.Sparse = true
+	r.Limit = 1
 	stream, err := s.logs.Read(ctx, r)
 	if err != nil {
 		return 0, err

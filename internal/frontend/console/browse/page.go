@@ -127,7 +127,8 @@ func (p *Page) addGap(g Gap) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, old := range slices.Backward(p.Gaps) {
-		if old.Partition == g.Partition && old.Lost == g.Lost && (old.To == g.From || g.To == old.From) {
+		adjacent := old.To == g.From || g.To == old.From
+		if old.Partition == g.Partition && old.Lost == g.Lost && adjacent {
 			p.Gaps[i].From, p.Gaps[i].To = min(old.From, g.From), max(old.To, g.To)
 			return
 		}

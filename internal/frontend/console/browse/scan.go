@@ -48,7 +48,8 @@ func (w *scanner) scan(ctx context.Context, r Range) ([]Range, error) {
 			if err := w.skipMissing(&part, w.read(ctx, &part)); err != nil {
 				return nil, err
 			}
-			if w.advanced = true; w.timedOut() {
+			w.advanced = true
+			if w.timedOut() {
 				return []Range{part, r}, nil
 			}
 		}
@@ -107,11 +108,15 @@ func (w *scanner) read(ctx context.Context, r *Range) error {
 			if err := w.examine(r.Partition, e); err != nil {
 				return err
 			}
-			if r.From, w.advanced = e.LSN+1, true; w.timedOut() {
+			r.From = e.LSN + 1
+			w.advanced = true
+			if w.timedOut() {
 				return nil
 			}
 		}
-		if r.From, w.advanced = entries.Next, true; w.timedOut() {
+		r.From = entries.Next
+		w.advanced = true
+		if w.timedOut() {
 			return nil
 		}
 	}

@@ -24,7 +24,8 @@ func (c *client) appendAtomic(logs []*wpd.Log) error {
 			ctx, cancel := context.WithTimeout(c.ctx, c.Timeout)
 			acks, err := c.Transactions.AppendAtomic(ctx, a)
 			cancel()
-			if again = err != nil || c.rnd.IntN(4) == 0; err == nil {
+			again = err != nil || c.rnd.IntN(4) == 0
+			if err == nil {
 				err = c.outcomes.told(t, true, "the append was acknowledged")
 				for p, w := range writes {
 					err = errors.Join(err, c.outcomes.stored(w, int64(acks[p].From)-1))

@@ -53,7 +53,8 @@ func (c *client) fetchCommitted(partition int32, from int64) (int64, error) {
 		if r.Offset < next || r.Offset >= p.LastStableOffset {
 			return 0, fmt.Errorf("%s sends offset %d, want one in [%d, %d)", addr, r.Offset, next, p.LastStableOffset)
 		}
-		if next = r.Offset + 1; r.Key == nil { // only control records have keys
+		next = r.Offset + 1
+		if r.Key == nil { // only control records have keys
 			values[r.Offset] = string(r.Value)
 		}
 	}

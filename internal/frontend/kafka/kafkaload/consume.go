@@ -72,14 +72,18 @@ func (c *client) saw(partition int32, next int64, p kmsg.FetchResponseTopicParti
 	if err != nil {
 		return 0, err
 	}
-	if first := new(kmsg.RecordBatch); len(records) > 0 {
+	if len(records) > 0 {
+		first := new(kmsg.RecordBatch)
 		if err := first.ReadFrom(p.RecordBatches); err != nil {
 			return 0, err
 		}
 		if first.ProducerID < 0 {
 			c.count(Converted, 1)
-		} else if c.count(AsSent, 1); next > first.FirstOffset && next <= first.FirstOffset+int64(first.LastOffsetDelta) {
-			records = records[next-first.FirstOffset:]
+		} else {
+			c.count(AsSent, 1)
+			if next > first.FirstOffset && next <= first.FirstOffset+int64(first.LastOffsetDelta) {
+				records = records[next-first.FirstOffset:]
+			}
 		}
 	}
 	for _, r := range records {

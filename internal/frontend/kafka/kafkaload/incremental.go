@@ -18,9 +18,13 @@ func (m *member) reconcile() error {
 		SubscribedTopicNames: []string{m.topic}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
 	}
 	if m.id == "" {
-		m.id, m.generation, m.unanswered = fmt.Sprintf("%x", m.rnd.Uint64()), 0, false
+		m.id = fmt.Sprintf("%x", m.rnd.Uint64())
+		m.generation = 0
+		m.unanswered = false
 	}
-	if req.MemberID, req.MemberEpoch = m.id, m.generation; len(m.positions) > 0 {
+	req.MemberID = m.id
+	req.MemberEpoch = m.generation
+	if len(m.positions) > 0 {
 		req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: m.topicID, Partitions: slices.Sorted(maps.Keys(m.positions))})
 	}
 	resp, err := ask[*kmsg.ConsumerGroupHeartbeatResponse](m.client, m.coordinator, req)
@@ -34,11 +38,14 @@ func (m *member) reconcile() error {
 		return fmt.Errorf("the answer to a full heartbeat has no assignment, or an older epoch: %+v", *resp)
 	}
 	before := m.positions
-	m.generation, m.positions = resp.MemberEpoch, make(map[int32]*position)
+	m.generation = resp.MemberEpoch
+	m.positions = make(map[int32]*position)
 	var owned []byte
 	for _, t := range resp.Assignment.Topics {
 		for _, p := range t.Partitions {
-			m.topicID, m.positions[p], owned = t.TopicID, cmp.Or(before[p], &position{since: m.generation}), append(owned, byte(p))
+			m.topicID = t.TopicID
+			m.positions[p] = cmp.Or(before[p], &position{since: m.generation})
+			owned = append(owned, byte(p))
 		}
 	}
 	return m.group.own(m.generation, m.id, owned)

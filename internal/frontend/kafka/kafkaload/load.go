@@ -145,7 +145,8 @@ func (l Load) Start(ctx context.Context) (*Running, error) {
 	launchTxn := func(wg *sync.WaitGroup, what string, run func(*client) error) {
 		launch(wg, what, func(c *client) error {
 			c.topic += txnSuffix
-			if err := run(c); !errors.Is(context.Cause(ctx), context.Canceled) {
+			err := run(c)
+			if !errors.Is(context.Cause(ctx), context.Canceled) {
 				return err
 			}
 			return nil // Stop has cut it short
@@ -228,7 +229,7 @@ func (r *Running) Finish(ctx context.Context) (map[string]int, error) {
 	return counts, r.checkGroup(ctx)
 }
 
-// behind says who has not reached the end yet.
+// behind returns an error that names a reader that has not reached the end yet.
 func (r *Running) behind() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -136,7 +136,8 @@ func (o *outcomes) whole(values map[string]bool) error {
 func (o *outcomes) fetched(id string, offset int64) (err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if offset >= int64(len(o.all)) || offset >= 0 && (o.all[offset].id != id || !o.all[offset].offsets) {
+	sent := offset >= 0 && offset < int64(len(o.all)) && o.all[offset].id == id && o.all[offset].offsets
+	if offset >= 0 && !sent {
 		return fmt.Errorf("the group has the offset %d, which %s never sent", offset, id)
 	}
 	for _, t := range o.all[max(offset, 0):] {

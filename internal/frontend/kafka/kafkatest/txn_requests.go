@@ -53,7 +53,10 @@ func (p *TxnRequests) Produce(value string, partitions ...int32) *kmsg.ProduceRe
 	req.Version, req.TransactionID = p.version(12), &p.ID
 	for _, n := range partitions {
 		b := recordtest.Batch(0, recordtest.Record{Time: time.Now().UnixMilli(), Value: []byte(value)})
-		b.Attributes, b.ProducerID, b.ProducerEpoch, b.FirstSequence = transactional, p.producer, p.epoch, p.sequences[n]
+		b.Attributes = transactional
+		b.ProducerID = p.producer
+		b.ProducerEpoch = p.epoch
+		b.FirstSequence = p.sequences[n]
 		p.sequences[n]++
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: n, Records: recordtest.Seal(b)})
 	}
@@ -79,11 +82,13 @@ func (p *TxnRequests) Take(resp kmsg.Response) error {
 	switch r := resp.(type) {
 	case *kmsg.InitProducerIDResponse:
 		if code = r.ErrorCode; code == 0 {
-			p.producer, p.epoch, p.sequences = r.ProducerID, r.ProducerEpoch, map[int32]int32{}
+			p.producer, p.epoch = r.ProducerID, r.ProducerEpoch
+			p.sequences = map[int32]int32{}
 		}
 	case *kmsg.EndTxnResponse:
 		if code = r.ErrorCode; code == 0 && p.Implicit {
-			p.producer, p.epoch, p.sequences = r.ProducerID, r.ProducerEpoch, map[int32]int32{}
+			p.producer, p.epoch = r.ProducerID, r.ProducerEpoch
+			p.sequences = map[int32]int32{}
 		}
 	case *kmsg.AddPartitionsToTxnResponse:
 		code = r.Topics[0].Partitions[0].ErrorCode

@@ -69,9 +69,11 @@ func Decode(sent fragment.KafkaBuilder, o Options) (Decoded, error) {
 	if d.Producer >= 0 && (d.ProducerEpoch < 0 || d.Sequence < 0) {
 		return Decoded{}, invalid("producer %d has epoch %d and sequence %d; want 0 or more", d.Producer, d.ProducerEpoch, d.Sequence)
 	}
-	if d.Transactional = h[offAttributes+1]&transactionalBit != 0; d.Transactional && (!o.InTransaction || d.Producer < 0) {
+	d.Transactional = h[offAttributes+1]&transactionalBit != 0
+	if d.Transactional && (!o.InTransaction || d.Producer < 0) {
 		return Decoded{}, invalid("it belongs to a transaction, but lacks a producer or a transactional id")
-	} else if !d.Transactional && o.InTransaction && d.Producer >= 0 {
+	}
+	if !d.Transactional && o.InTransaction && d.Producer >= 0 {
 		return Decoded{}, invalid("its request has a transactional id, but it is not marked as transactional")
 	}
 	b, found, err := sent.Finish(o.KafkaOptions)

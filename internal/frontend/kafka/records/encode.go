@@ -223,7 +223,12 @@ func (w *batchWriter) takes(lsn fragment.LSN, r *record) bool {
 func (w *batchWriter) add(lsn fragment.LSN, r *record, room int) bool {
 	header := 0
 	if w.count == 0 {
-		header, w.start, w.first, w.baseTime, w.maxTime, w.timed = headerLen, len(w.dst), lsn, r.time, r.time, false
+		header = headerLen
+		w.start = len(w.dst)
+		w.first = lsn
+		w.baseTime = r.time
+		w.maxTime = r.time
+		w.timed = false
 	}
 	delta := int(lsn - w.first)
 	size := r.size(w.baseTime, delta)
@@ -233,13 +238,17 @@ func (w *batchWriter) add(lsn fragment.LSN, r *record, room int) bool {
 	w.dst = append(w.dst, make([]byte, header)...)
 	body := &w.dst
 	if w.coders != nil {
-		if body = &w.coders.raw; w.count == 0 {
+		body = &w.coders.raw
+		if w.count == 0 {
 			*body = (*body)[:0]
 		}
 	}
 	*body = r.append(*body, size, w.baseTime, delta)
-	w.bytes, w.count, w.last = w.bytes+header+bytesLen(size), w.count+1, lsn
-	w.maxTime, w.timed = max(w.maxTime, r.time), w.timed || r.timed
+	w.bytes += header + bytesLen(size)
+	w.count++
+	w.last = lsn
+	w.maxTime = max(w.maxTime, r.time)
+	w.timed = w.timed || r.timed
 	return true
 }
 

@@ -50,7 +50,8 @@ func (w *Window) check(b fragment.Batch) error {
 	e := &TimestampError{window: *w}
 	err := Range{Batch: b, To: b.To()}.Times(func(n fragment.LSN, millis int64) bool {
 		if millis != noTimestamp && (millis < w.From || millis > w.To) {
-			if e.Records = append(e.Records, int32(n)); len(e.Records) == 1 {
+			e.Records = append(e.Records, int32(n))
+			if len(e.Records) == 1 {
 				e.first = millis
 			}
 		}

@@ -47,7 +47,8 @@ func (r Record) Entry() fragment.Entry {
 		if strings.HasPrefix(h.Key, reserved) {
 			h.Key = reserved + h.Key
 		}
-		if e.Headers = append(e.Headers, h); h.Value == nil {
+		e.Headers = append(e.Headers, h)
+		if h.Value == nil {
 			nulls = append(nulls, strconv.Itoa(i))
 		}
 	}

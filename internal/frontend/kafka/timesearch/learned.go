@@ -33,7 +33,10 @@ type learnedSpan struct {
 }
 
 func (s *learnedSpan) join(next learnedSpan) {
-	s.to, s.bound, s.bytes, s.chunks = next.to, s.bound.Join(next.bound), s.bytes+next.bytes, s.chunks+next.chunks
+	s.to = next.to
+	s.bound = s.bound.Join(next.bound)
+	s.bytes += next.bytes
+	s.chunks += next.chunks
 }
 
 // spanAt returns the place of the first span that ends after lsn.
@@ -74,7 +77,8 @@ func (l *learnedBounds) add(log fragment.LogID, c api.Chunk, bound fragment.Time
 			l.logs = make(map[fragment.LogID][]learnedSpan)
 		}
 		l.logs[log] = slices.Insert(spans, i, next)
-		if l.count++; l.count > learnedMax {
+		l.count++
+		if l.count > learnedMax {
 			l.shrink()
 		}
 	}

@@ -129,7 +129,8 @@ func (s *search) eachSpan(ctx context.Context, f func(context.Context, span) err
 		} else if err != nil {
 			return err
 		}
-		if lsn = next; len(rows) == 0 { // the rest is only in journals
+		lsn = next
+		if len(rows) == 0 { // the rest is only in journals
 			return s.eachPart(ctx, span{from: lsn, to: s.tail}, f)
 		}
 		for len(rows) > 0 && lsn < s.tail && !s.done {
@@ -222,7 +223,8 @@ func (s *search) stream(ctx context.Context, in *span) error {
 		if err != nil || s.done {
 			return err
 		}
-		if in.from = chunk.To; in.bound == 0 {
+		in.from = chunk.To
+		if in.bound == 0 {
 			s.learned.add(s.log, chunk, fragment.BoundAt(largest))
 		}
 	}
@@ -246,9 +248,11 @@ func (s *search) examine(ctx context.Context, chunk api.Chunk) (largest int64, _
 			return 0, err
 		}
 		err := records.Range{Batch: b, From: max(b.From(), chunk.From), To: min(b.To(), chunk.To)}.Times(func(lsn fragment.LSN, millis int64) bool {
-			if largest = max(largest, millis); millis >= s.millis {
+			largest = max(largest, millis)
+			if millis >= s.millis {
 				s.found = Record{lsn, millis}
-				if s.done = !s.largest || millis == math.MaxInt64; !s.done {
+				s.done = !s.largest || millis == math.MaxInt64
+				if !s.done {
 					s.millis = millis + 1
 				}
 			}
