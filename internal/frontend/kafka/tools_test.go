@@ -137,7 +137,8 @@ func TestAssignmentsGiveTheNumbers(t *testing.T) {
 func TestToolsGuessARecentVersion(t *testing.T) {
 	onOneNode(t, 1, nil, func(t *testing.T, _ *kafkatest.Cluster, conn *kafkatest.Conn) {
 		offered := kafkatest.Ask[*kmsg.ApiVersionsResponse](conn, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "kgo"})
-		require.Equal(t, "at least v3.8", kversion.FromApiVersionsResponse(offered).VersionGuess(), "the newest that this franz-go knows")
+		// franz-go names a release only if all its APIs are served. Those of 4.x include KRaft's, which wpd lacks.
+		require.Equal(t, "at least v3.9", kversion.FromApiVersionsResponse(offered).VersionGuess(), "the last release with ZooKeeper")
 		require.Equal(t, "4.1-IV1", changed(conn, kmsg.ConfigResourceTypeBroker, "1")["inter.broker.protocol.version"])
 	})
 }
