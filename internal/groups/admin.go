@@ -98,7 +98,8 @@ func Visible(g *logv1.Group, sees func(log string) bool) *logv1.Group {
 
 // visibleTo is Visible, and leaves the names of tokens to administrators.
 func visibleTo(g *logv1.Group, caller *auth.Call) *logv1.Group {
-	if g = Visible(g, caller.Sees); !caller.IsAdmin() {
+	g = Visible(g, caller.Sees)
+	if !caller.IsAdmin() {
 		g.Token, g.TokenMetricsLabel = "", ""
 	}
 	return g
@@ -113,18 +114,22 @@ func (a *Admin) ListGroups(ctx context.Context, r *logv1.ListGroupsRequest) (*lo
 	if err != nil {
 		return nil, err
 	}
-	caller, bytes := auth.From(ctx), 0
+	caller := auth.From(ctx)
+	bytes := 0
 	page := &logv1.ListGroupsResponse{Unavailable: all.Unavailable}
 	for _, g := range all.Groups {
 		if !caller.SeesGroup(g.Name) {
 			continue
 		}
 		// No request can ask for the groups after the empty name, so a page does not end with it.
-		if page.More = bytes >= pageBytes && len(page.Groups) > 1 && r.Shard == nil; page.More {
+		full := bytes >= pageBytes && len(page.Groups) > 1
+		if full && r.Shard == nil {
+			page.More = true
 			break
 		}
 		g = visibleTo(g, caller)
-		page.Groups, bytes = append(page.Groups, g), bytes+proto.Size(g)
+		page.Groups = append(page.Groups, g)
+		bytes += proto.Size(g)
 	}
 	return page, nil
 }

@@ -45,9 +45,10 @@ func held(metadata []byte, each func(topic string, partition int32)) {
 	r := kbin.Reader{Src: metadata}
 	version := r.Int16()
 	for n := r.ArrayLen(); n > 0 && r.Ok(); n-- {
-		r.Span(int(r.Int16()))
+		r.Span(int(r.Int16())) // skips a topic
 	}
-	if r.NullableBytes(); version >= 1 {
+	r.NullableBytes() // skips the user data
+	if version >= 1 {
 		readPartitions(&r, each)
 	}
 }

@@ -71,15 +71,23 @@ func (s *Service) describe(ctx context.Context, name string) (d Description, _ e
 	return d, nil
 }
 
-// describe takes a group for one without members.
+// describe returns what the table has of a group, as if it had no members. overlay adds those.
 func (t *table) describe(name string, offsets bool) Description {
 	d := Description{Name: name, State: Empty}
-	if g := t.groups[name]; g != nil {
-		d.Incremental, d.token, d.bytes, d.serial = g.generation.Incremental, g.token, g.usage(name), g.identity()
-		d.stored = len(g.generation.Members)
-		if d.Number, d.ProtocolType, d.used = g.generation.Number, g.generation.ProtocolType, g.used; offsets {
-			d.offsets = g.list()
-		}
+	g := t.groups[name]
+	if g == nil {
+		return d
+	}
+	d.Number = g.generation.Number
+	d.ProtocolType = g.generation.ProtocolType
+	d.Incremental = g.generation.Incremental
+	d.stored = len(g.generation.Members)
+	d.used = g.used
+	d.token = g.token
+	d.bytes = g.usage(name)
+	d.serial = g.identity()
+	if offsets {
+		d.offsets = g.list()
 	}
 	return d
 }

@@ -108,8 +108,10 @@ func (c *coordinator) activate(name, token string, from *Generation) *group {
 	c.accounts.add(token, usage{members: groupBytes + len(name)})
 	for _, stored := range from.Members {
 		m := g.add(stored)
-		g.state, m.synced = Stable, true
-		if g.heard(m); g.incremental && len(m.Consumer.Revoking) > 0 {
+		g.state = Stable
+		m.synced = true
+		g.heard(m)
+		if g.incremental && len(m.Consumer.Revoking) > 0 {
 			g.expect(m)
 		}
 	}
@@ -140,21 +142,27 @@ func (g *group) stop() {
 func (g *group) index(m *member, sign int) {
 	g.grow(sign * m.size())
 	for _, p := range m.Protocols {
-		if g.supported[p.Name] += sign; g.supported[p.Name] == 0 {
+		g.supported[p.Name] += sign
+		if g.supported[p.Name] == 0 {
 			delete(g.supported, p.Name)
 		}
 	}
 	if c := m.Consumer; c != nil {
 		for _, log := range slices.Concat(c.Assigned, c.Revoking) {
-			if g.owners[log] = m; sign < 0 {
+			if sign < 0 {
 				delete(g.owners, log)
+			} else {
+				g.owners[log] = m
 			}
 		}
 	}
 	if sign < 0 {
 		delete(g.members, m.ID)
 		delete(g.instances, m.Instance)
-	} else if g.members[m.ID] = m; m.Instance != "" {
+		return
+	}
+	g.members[m.ID] = m
+	if m.Instance != "" {
 		g.instances[m.Instance] = m
 	}
 }
@@ -332,14 +340,17 @@ func (g *group) vote() (chosen string) {
 // rebalance by then. done gets nil or an *api.LimitError. After any other error the table is
 // unknown, so the term ends, and the next one starts from what was stored.
 func (g *group) store(done func(refusal error)) {
-	next, state, token := g.snapshot(), g.state, g.token
+	next := g.snapshot()
+	state, token := g.state, g.token // both may change before the write runs
 	g.storing++
 	g.c.enqueue(func(t *table) error { return g.c.service.storeGeneration(t, g.name, token, next) }, func(err error) {
 		if err != nil && !errs.Has[*api.LimitError](err) {
 			g.c.resign(err)
 			return
 		}
-		if g.storing--; next.Incremental || g.generation == next.Number && g.state == state {
+		g.storing--
+		sameRebalance := g.generation == next.Number && g.state == state
+		if next.Incremental || sameRebalance {
 			done(err)
 		}
 		g.flush()

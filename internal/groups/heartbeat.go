@@ -101,17 +101,19 @@ func (s *Service) ConsumerHeartbeat(ctx context.Context, r HeartbeatRequest) (re
 		return resp, err
 	}
 	answer := make(chan beatAnswer, 1)
-	c.locked(func() {
-		c.enter(r.Group, r.Generation == epochJoin, r.Caller, func(err error) { answer <- beatAnswer{err: err} }, func(g *group) { answer <- g.heartbeat(b) })
-	})
+	refuse := func(err error) { answer <- beatAnswer{err: err} }
+	handle := func(g *group) { answer <- g.heartbeat(b) }
+	c.locked(func() { c.enter(r.Group, r.Generation == epochJoin, r.Caller, refuse, handle) })
 	a, err := await(ctx, c, answer)
-	if err = cmp.Or(err, a.err); err == nil {
-		err = a.stored(ctx)
-	}
-	if err != nil {
+	if err := cmp.Or(err, a.err); err != nil {
 		return resp, err
 	}
-	if resp.Member, resp.Epoch = a.member, a.state.Epoch; a.tell {
+	if err := a.stored(ctx); err != nil {
+		return resp, err
+	}
+	resp.Member = a.member
+	resp.Epoch = a.state.Epoch
+	if a.tell {
 		resp.Assigned, err = s.ByTopic(ctx, a.state.Assigned)
 	}
 	return resp, err
@@ -226,15 +228,26 @@ func (g *group) sender(b *beat) (*member, error) {
 	m, err := g.member(b.Member, b.Instance)
 	if err != nil {
 		return nil, err
-	} else if m.Classic() {
+	}
+	if m.Classic() {
 		return nil, ErrUnknownMember
 	}
-	c := m.Consumer
-	foreign := func(log fragment.LogID) bool { return g.owners[log] != m }
-	if b.Generation > epochJoin && (!c.between(c.Previous, b.Generation) || b.Generation != c.Epoch && slices.ContainsFunc(b.owned, foreign)) {
-		return nil, fmt.Errorf("%w: it has sent %d, and the group has %d", ErrFencedEpoch, b.Generation, c.Epoch)
+	leaves := b.Generation < epochJoin
+	if !leaves && !g.acceptsEpoch(m, b) {
+		return nil, fmt.Errorf("%w: it has sent %d, and the group has %d", ErrFencedEpoch, b.Generation, m.Consumer.Epoch)
 	}
 	return m, nil
+}
+
+// acceptsEpoch reports whether a member may send the epoch of a heartbeat. After a lost response it
+// sends an earlier one, and must then claim only partitions that are still its own.
+func (g *group) acceptsEpoch(m *member, b *beat) bool {
+	c := m.Consumer
+	if !c.between(c.Previous, b.Generation) {
+		return false
+	}
+	foreign := func(log fragment.LogID) bool { return g.owners[log] != m }
+	return b.Generation == c.Epoch || !slices.ContainsFunc(b.owned, foreign)
 }
 
 // applied returns a member with the fields of its heartbeat. m is nil for a new one.
@@ -244,11 +257,19 @@ func (g *group) applied(m *member, b *beat) Member {
 		as = m.Member
 		as.Consumer = new(*m.Consumer)
 	}
-	if as.Session = g.c.service.cfg.Session; b.Rebalance >= 0 {
+	as.Session = g.c.service.cfg.Session
+	if b.Rebalance >= 0 {
 		as.Rebalance = cmp.Or(b.Rebalance, as.Session)
 	}
 	c := as.Consumer
-	c.Rack, c.Assignor, c.Pattern, c.Matched = *cmp.Or(b.Rack, &c.Rack), *cmp.Or(b.Assignor, &c.Assignor), b.pattern, b.matched
+	if b.Rack != nil {
+		c.Rack = *b.Rack
+	}
+	if b.Assignor != nil {
+		c.Assignor = *b.Assignor
+	}
+	c.Pattern = b.pattern
+	c.Matched = b.matched
 	if b.Topics != nil {
 		c.Topics = append([]string(nil), b.Topics...)
 	}

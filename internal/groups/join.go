@@ -128,15 +128,17 @@ func (c *coordinator) enter(name string, fresh bool, caller Caller, refuse func(
 	if g := c.active[name]; g != nil {
 		in(g)
 		return
-	} else if !fresh {
+	}
+	if !fresh {
 		refuse(ErrUnknownMember)
 		return
 	}
 	var last *Generation
 	var owner string
 	c.enqueue(func(t *table) (err error) {
-		if last = (&Generation{}); t.groups[name] != nil {
-			last = t.groups[name].generation
+		last = &Generation{}
+		if g := t.groups[name]; g != nil {
+			last = g.generation
 		}
 		owner, err = c.service.admit(t, name, caller.Creator(), usage{})
 		return err

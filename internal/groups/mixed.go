@@ -45,7 +45,9 @@ func (s *Service) logsIn(read func([]byte, func(string, int32)), message []byte)
 func (g *group) upgrade() {
 	g.deadline.stop()
 	g.delay.stop()
-	g.incremental, g.protocolType, g.leader = true, ConsumerType, ""
+	g.incremental = true
+	g.protocolType = ConsumerType
+	g.leader = ""
 	claim := func(m *member, logs []fragment.LogID) {
 		free := filter(logs, func(log fragment.LogID) bool { return g.owners[log] == nil })
 		g.change(m, func(c *Consumer) {
@@ -117,13 +119,17 @@ func (g *group) joinMixed(old *member, as Member, caller Caller) joinAnswer {
 	return joinAnswer{Joined: joined, stored: g.saveFor(m, changed)}
 }
 
+// syncMixed gives a classic member its assignment, or has it join again.
 func (g *group) syncMixed(m *member) syncAnswer {
-	c, w := m.Consumer, m.written
-	if c.Epoch != g.generation && len(c.Revoking) == 0 || w != nil && (!w.ended || w.refusal != nil) {
+	revoking := len(m.Consumer.Revoking) > 0
+	behind := m.Consumer.Epoch != g.generation && !revoking
+	saved := m.written == nil || m.written.ended && m.written.refusal == nil
+	if behind || !saved {
 		g.expect(m)
 		return syncAnswer{err: ErrRebalancing}
 	}
-	if m.synced = true; len(c.Revoking) == 0 {
+	m.synced = true
+	if !revoking {
 		m.deadline.stop()
 	}
 	return syncAnswer{Synced: Synced{ConsumerType, m.Protocols[0].Name, g.encodeAssignment(m)}}

@@ -54,15 +54,21 @@ func (s *Service) recordEmpty(ctx context.Context, offsets []Offset) error {
 
 func (g *group) hasMembers() bool { return g != nil && len(g.members) > 0 }
 
+// commit puts a group's offsets into the table, where they replace those of open transactions.
 func (s *Service) commit(t *table, name, token string, offsets []Offset) error {
-	g, more, at := t.groups[name], 0, now()
+	g := t.groups[name]
+	at := now()
 	changed := make(map[fragment.LogID]Offset, len(offsets))
 	for _, o := range offsets {
-		if o.Time = min(cmp.Or(o.Time, at), at); !t.extended {
+		if o.Time == 0 || o.Time > at {
+			o.Time = at
+		}
+		if !t.extended {
 			o.Epoch, o.Retention = 0, 0 // a take-over would lose them
 		}
 		changed[o.Log] = o
 	}
+	more := 0 // bytes by which the group grows
 	for log, o := range changed {
 		more += o.size()
 		if g != nil {

@@ -29,7 +29,9 @@ func (c *coordinator) match(ctx context.Context, b *beat) (err error) {
 		if b.Pattern != nil {
 			b.pattern = *b.Pattern
 		} else if m, _ := c.active[b.Group].member(b.Member, ""); m != nil && m.Consumer != nil && b.Generation != epochJoin {
-			if b.pattern, current = m.Consumer.Pattern, m.logs == b.logs; current {
+			b.pattern = m.Consumer.Pattern
+			current = m.logs == b.logs
+			if current {
 				b.matched = m.Consumer.Matched
 			}
 		}

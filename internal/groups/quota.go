@@ -36,8 +36,11 @@ func newAccounts() accounts { return accounts{tokens: map[string]usage{}} }
 
 func (a *accounts) add(token string, more usage) {
 	a.total = a.total.plus(more)
-	if a.tokens[token] = a.tokens[token].plus(more); token == "" || a.tokens[token] == (usage{}) {
+	own := a.tokens[token].plus(more)
+	if token == "" || own == (usage{}) {
 		delete(a.tokens, token)
+	} else {
+		a.tokens[token] = own
 	}
 }
 
@@ -72,13 +75,18 @@ func (s *Service) admit(t *table, name, token string, more usage) (owner string,
 	g := t.groups[name]
 	if g == nil {
 		more.offsets += groupBytes + len(name)
-	} else if owner = g.token; more.offsets <= 0 && more.members <= 0 {
-		return owner, nil
+	} else {
+		owner = g.token
+		if more.offsets <= 0 && more.members <= 0 {
+			return owner, nil
+		}
 	}
 	most := s.capacity()
 	// A group stays with its owner unless its offsets fit the caller's quota. Otherwise a second
 	// token could clear the first one's account by joining its groups.
-	if own := t.accounts.tokens[token].plus(g.usage(name)); token == "" || owner != "" && own.offsets > t.accounts.quota(own, most.shard, s.cfg.TokenPercent).offsets {
+	own := t.accounts.tokens[token].plus(g.usage(name))
+	overQuota := own.offsets > t.accounts.quota(own, most.shard, s.cfg.TokenPercent).offsets
+	if token == "" || owner != "" && overQuota {
 		token = owner
 	}
 	check := func() error {

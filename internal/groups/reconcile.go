@@ -116,18 +116,15 @@ func (g *group) retarget(changed bool) {
 	all := slices.SortedFunc(maps.Values(g.members), func(a, b *member) int {
 		return cmp.Or(cmp.Compare(min(len(b.Instance), 1), min(len(a.Instance), 1)), cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.ID, b.ID))
 	})
-	members, partitions, votes := make([]assignor.Member, len(all)), map[string][]fragment.LogID{}, map[string]int{}
-	g.logs, g.protocol = version, assignor.Default
+	g.logs = version
+	g.protocol = voteAssignor(all)
+	members := make([]assignor.Member, len(all))
+	partitions := map[string][]fragment.LogID{}
 	for i, m := range all {
 		members[i] = assignor.Member{Topics: m.Consumer.subscriptions(), Has: m.Consumer.Target}
 		for _, topic := range members[i].Topics {
 			if _, known := partitions[topic]; !known {
 				partitions[topic] = g.c.service.partitionsOf(topic)
-			}
-		}
-		if name := m.Consumer.Assignor; assignor.ByName[name] != nil {
-			if votes[name]++; votes[name] > votes[g.protocol] {
-				g.protocol = name
 			}
 		}
 	}
@@ -138,11 +135,32 @@ func (g *group) retarget(changed bool) {
 		}
 	}
 	if changed {
-		g.generation, g.dirty = after(g.generation), true
+		g.generation = after(g.generation)
+		g.dirty = true
 	}
-	if g.state = Stable; len(all) == 0 {
-		g.state, g.protocol = Empty, ""
+	if len(all) == 0 {
+		g.state = Empty
+		g.protocol = ""
+	} else {
+		g.state = Stable
 	}
+}
+
+// voteAssignor returns the assignor that most members name, or the default if none names one.
+func voteAssignor(members []*member) string {
+	chosen := assignor.Default
+	votes := map[string]int{}
+	for _, m := range members {
+		name := m.Consumer.Assignor
+		if assignor.ByName[name] == nil {
+			continue
+		}
+		votes[name]++
+		if votes[name] > votes[chosen] {
+			chosen = name
+		}
+	}
+	return chosen
 }
 
 // reconcile takes a member one step towards its target. It first gives up what it must, and then
@@ -156,17 +174,22 @@ func (g *group) reconcile(m *member, sent int32, owned []fragment.LogID) {
 	if old.reached(g.generation) || slices.ContainsFunc(old.Revoking, holds) {
 		return
 	}
-	next, released := *old, len(old.Revoking) > 0
+	m.deadline.stop()
+	released := len(old.Revoking) > 0 // it has given up partitions
+	next := *old
 	next.Revoking = filter(old.Assigned, func(log fragment.LogID) bool { return !has(old.Target, log) })
-	if m.deadline.stop(); slices.ContainsFunc(next.Revoking, holds) {
-		if next.Assigned = filter(old.Assigned, func(log fragment.LogID) bool { return has(old.Target, log) }); released {
+	if mustRevoke := slices.ContainsFunc(next.Revoking, holds); mustRevoke {
+		next.Assigned = filter(old.Assigned, func(log fragment.LogID) bool { return has(old.Target, log) })
+		if released {
 			next.Epoch = after(old.Epoch) // still below the generation, because the target has changed twice
 		}
 		g.expect(m)
 	} else {
 		released = released || len(next.Revoking) > 0
-		next.Epoch, next.Revoking = g.generation, nil
-		next.Assigned = filter(old.Target, func(log fragment.LogID) bool { return cmp.Or(g.owners[log], m) == m })
+		next.Revoking = nil
+		next.Epoch = g.generation
+		freeOrOwn := func(log fragment.LogID) bool { return g.owners[log] == nil || g.owners[log] == m }
+		next.Assigned = filter(old.Target, freeOrOwn)
 	}
 	if released || old.Epoch == 0 {
 		next.Since = next.Epoch
@@ -191,7 +214,8 @@ func (g *group) expect(m *member) {
 
 // enroll adds a member, or updates m if that is not nil. It reports whether a new generation is needed.
 func (g *group) enroll(m *member, as Member) (_ *member, changed bool) {
-	if g.dirty = true; m == nil {
+	g.dirty = true
+	if m == nil {
 		return g.add(as), true
 	}
 	old, next := m.Consumer, as.Consumer
@@ -213,7 +237,8 @@ func (g *group) save() *write {
 	if !g.dirty {
 		return nil
 	}
-	if g.dirty = false; g.pending == nil {
+	g.dirty = false
+	if g.pending == nil {
 		g.pending = &write{done: make(chan struct{})}
 	}
 	w := g.pending
@@ -246,10 +271,12 @@ func (g *group) flush() {
 // is at once if that has not changed. grew says that the call has added to the group.
 func (g *group) saveFor(m *member, grew bool) (wait func(context.Context) error) {
 	if m.written != nil && m.written.refusal != nil { // if it is refused again, no other member was the cause
-		g.dirty, grew = true, true
+		g.dirty = true
+		grew = true
 	}
 	if w := g.save(); w != nil {
-		if m.written = w; grew {
+		m.written = w
+		if grew {
 			w.causes = append(w.causes, m)
 		}
 	}
@@ -257,9 +284,11 @@ func (g *group) saveFor(m *member, grew bool) (wait func(context.Context) error)
 	return func(ctx context.Context) error {
 		if w == nil {
 			return nil
-		} else if _, err := await(ctx, g.c, w.done); err != nil {
+		}
+		if _, err := await(ctx, g.c, w.done); err != nil {
 			return err
-		} else if w.refusal != nil && !grew {
+		}
+		if w.refusal != nil && !grew {
 			return fmt.Errorf("%w: store the group: %v", api.ErrUnavailable, w.refusal)
 		}
 		return w.refusal

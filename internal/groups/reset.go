@@ -148,9 +148,11 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 			return nil, nil, fmt.Errorf("%w: partition %d of topic %q, which has %d", api.ErrNotFound, asked.GetPartitions()[i], t.Name, len(t.Partitions))
 		}
 		for n, p := range t.Partitions {
-			if !seen[p.Log] && (len(asked.GetPartitions()) == 0 || slices.Contains(asked.GetPartitions(), int32(n))) {
+			wanted := len(asked.GetPartitions()) == 0 || slices.Contains(asked.GetPartitions(), int32(n))
+			if wanted && !seen[p.Log] {
 				c := &logv1.OffsetChange{Topic: t.Name, Partition: int32(n), LogId: uint64(p.Log)}
-				changes, seen[p.Log] = append(changes, c), true
+				changes = append(changes, c)
+				seen[p.Log] = true
 			}
 		}
 		if err := s.capacity().checkOffsets(len(changes) * offsetBytes); err != nil {
@@ -174,7 +176,8 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 		}
 		g.Go(func() (err error) {
 			if o, ok := r.GetGiven().GetPartitions()[c.Partition]; ok {
-				if c.To = o.GetOffset(); c.To < 0 {
+				c.To = o.GetOffset()
+				if c.To < 0 {
 					return fmt.Errorf("%w: the offset for partition %d is negative", api.ErrInvalid, c.Partition)
 				}
 				offsets[i] = Offset{Log: log, Next: c.To, Metadata: string(o.GetMetadata())}
@@ -191,13 +194,17 @@ func (s *Service) planReset(ctx context.Context, r *logv1.ResetGroupRequest) (ch
 }
 
 func (s *Service) seek(ctx context.Context, log fragment.LogID, start api.ReadRequest) (offset int64, _ error) {
-	start.Log, start.Level, start.Sparse = log, api.Level{Linearizable: true}, true
+	start.Log = log
+	start.Level = api.Level{Linearizable: true}
+	start.Sparse = true
 	stream, err := s.cfg.Logs.Read(ctx, start)
 	if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {
 		return 0, fmt.Errorf("%w: offset %d is trimmed; the first one left is %d", api.ErrInvalid, start.Value-1, trimmed.First-1)
-	} else if beyond, ok := errors.AsType[*api.BeyondTailError](err); ok {
+	}
+	if beyond, ok := errors.AsType[*api.BeyondTailError](err); ok {
 		return 0, fmt.Errorf("%w: offset %d is beyond the end, which is %d", api.ErrInvalid, start.Value-1, beyond.Tail-1)
-	} else if err != nil {
+	}
+	if err != nil {
 		return 0, err
 	}
 	return int64(stream.Position()) - 1, stream.Close()
