@@ -208,7 +208,8 @@ func startBackup(ctx context.Context, s *server, b *Backup) (total int64, err er
 	}
 	for _, row := range spaces {
 		kib, err := strconv.ParseInt(row[2], 10, 64)
-		if total += kib << 10; err == nil && row[0] != "" { // the data directory has no OID
+		total += kib << 10
+		if err == nil && row[0] != "" { // the data directory has no OID
 			var oid uint64
 			oid, err = strconv.ParseUint(row[0], 10, 32)
 			b.Tablespaces = append(b.Tablespaces, Tablespace{uint32(oid), row[1]})

@@ -77,9 +77,10 @@ func (s *server) copyServerWAL(ctx context.Context, out io.Writer, timeline uint
 				return err
 			}
 			n, err := out.Write(wal.WALData[:min(Position(len(wal.WALData)), to-from)])
-			if from += Position(n); err != nil {
+			if err != nil {
 				return err
 			}
+			from += Position(n)
 		}
 	}
 	if err := s.send(&pgproto3.CopyDone{}); err != nil {

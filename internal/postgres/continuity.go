@@ -136,9 +136,12 @@ func (c *catalog) checkLink(ctx context.Context, o overlap, in *walReader) error
 	from := o.recent.start.segmentStart(walPageDefault)
 	records := newRecordChecker(c.segmentSize(), from)
 	records.allowMinimal = true
-	if end, err := c.copyWAL(ctx, &records, o.wal, from, o.to); errs.Has[*Error](err) || end == o.to && records.first == 0 && records.got == 0 {
+	end, err := c.copyWAL(ctx, &records, o.wal, from, o.to)
+	noRecordBegins := end == o.to && records.first == 0 && records.got == 0
+	if errs.Has[*Error](err) || noRecordBegins {
 		return errUnproven
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	var held []byte
@@ -152,7 +155,8 @@ func (c *catalog) checkLink(ctx context.Context, o overlap, in *walReader) error
 		}
 		held = append(held, data...)
 	}
-	in.at, in.data = o.to, append(held, in.data...)
+	in.at = o.to
+	in.data = append(held, in.data...)
 	return nil
 }
 

@@ -123,7 +123,9 @@ func parseHosts(text string) (*pgconn.Config, map[string]string, error) {
 		if value != "" {
 			return nil, nil, invalidDSN("wpd does not support the option %s; leave it out", key)
 		}
-		if value = os.Getenv(variable); !given && value != "" && (key != "requiressl" || value != "0") {
+		inherited := os.Getenv(variable)
+		off := inherited == "" || key == "requiressl" && inherited == "0"
+		if !given && !off {
 			return nil, nil, invalidDSN("wpd does not support the option %s, which %s sets; unset that variable", key, variable)
 		}
 	}
@@ -187,7 +189,9 @@ func parseWith(text string, pairs ...string) (*pgconn.Config, error) {
 // refuseDefaultCRL returns an error if libpq would check the server's certificate against the list that it reads unasked.
 func refuseDefaultCRL(config *pgconn.Config) error {
 	_, given := config.RuntimeParams["sslcrl"]
-	if t := config.TLSConfig; given || t == nil || t.InsecureSkipVerify && t.VerifyPeerCertificate == nil {
+	t := config.TLSConfig
+	verifies := t != nil && (!t.InsecureSkipVerify || t.VerifyPeerCertificate != nil)
+	if given || !verifies {
 		return nil
 	}
 	home, _ := os.UserHomeDir() // without one, the file is not found

@@ -38,7 +38,8 @@ func Expire(ctx context.Context, client *wpd.Client, cfg ExpireConfig) (*Expired
 	if cfg.Keep < 1 && cfg.KeepFor <= 0 {
 		return nil, refuse(wpd.ErrInvalid, "", "nothing says which backups to keep; want a number of 1 or more, or a window of time")
 	}
-	name, e := cfg.Name, &expiry{ExpireConfig: cfg, read: map[string]error{}}
+	name := cfg.Name
+	e := &expiry{ExpireConfig: cfg, read: map[string]error{}}
 	c, err := updateCatalog(ctx, client, name, func(c *catalog) (*record, error) {
 		oldest, err := e.oldestToKeep(ctx, c)
 		if oldest == 0 || err != nil {
@@ -62,7 +63,8 @@ func Expire(ctx context.Context, client *wpd.Client, cfg ExpireConfig) (*Expired
 	}
 	result.WALFrom = ^Position(0)
 	for _, b := range c.backups {
-		if result.Kept = append(result.Kept, b.ID); e.read[b.ID] != nil {
+		result.Kept = append(result.Kept, b.ID)
+		if e.read[b.ID] != nil {
 			result.Damaged = append(result.Damaged, b.ID)
 		}
 		result.WALFrom = min(result.WALFrom, b.Start.segmentStart(c.segmentSize()))
@@ -87,14 +89,17 @@ func (e *expiry) oldestToKeep(ctx context.Context, c *catalog) (int, error) {
 		e.Logger.Warn("keeping all backups until a receiver has reached the successor: its timeline may begin before the newest ones")
 		return 0, nil
 	}
-	left, since := e.Keep, time.Now().Add(-e.KeepFor)
+	left := e.Keep
+	since := time.Now().Add(-e.KeepFor)
 	for i, b := range slices.Backward(c.backups) {
 		if !c.newest().includes(b.Timeline, b.End) {
 			continue
 		}
 		err := c.checkUsable(ctx, b, e.read)
 		if err == nil && !c.holdsBadPages(b) {
-			if left--; left > 0 || e.KeepFor > 0 && b.Finished.After(since) {
+			left--
+			inWindow := e.KeepFor > 0 && b.Finished.After(since)
+			if left > 0 || inWindow {
 				continue
 			}
 			oldest := c.oldestNeeded(i)
@@ -107,7 +112,8 @@ func (e *expiry) oldestToKeep(ctx context.Context, c *catalog) (int, error) {
 		}
 		if err != nil && !errors.Is(err, ErrGap) {
 			return 0, err
-		} else if err == nil {
+		}
+		if err == nil {
 			err = errors.New("it has pages with wrong checksums, and an older backup has none")
 		}
 		e.Logger.Warn("a backup does not count", "backup", b.ID, "reason", err)
@@ -144,9 +150,14 @@ func (e *expiry) readWhole(ctx context.Context, c *catalog, b Backup) error {
 		err, ok := e.read[part.ID]
 		if !ok {
 			var done int64
-			err = c.readBackup(ctx, part, func(n int64) { done += n; e.Progress(done, part.Bytes) }, func(string, io.Reader) error { return nil })
+			progress := func(n int64) {
+				done += n
+				e.Progress(done, part.Bytes)
+			}
+			err = c.readBackup(ctx, part, progress, func(string, io.Reader) error { return nil })
+			e.read[part.ID] = err
 		}
-		if e.read[part.ID] = err; err != nil {
+		if err != nil {
 			return err
 		}
 	}

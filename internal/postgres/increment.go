@@ -123,7 +123,9 @@ func wholeName(name string) (string, bool) {
 	dir, base := path.Split(name)
 	base, ok := strings.CutPrefix(base, incrementPrefix)
 	// Only these directories hold relations. A tablespace's archive has one directory, such as PG_17_202406281.
-	if top, _, _ := strings.Cut(dir, "/"); !ok || top != "base" && top != "global" && top != "pg_tblspc" && !strings.HasPrefix(top, "PG_") {
+	top, _, _ := strings.Cut(dir, "/")
+	holdsRelations := top == "base" || top == "global" || top == "pg_tblspc" || strings.HasPrefix(top, "PG_")
+	if !ok || !holdsRelations {
 		return name, false
 	}
 	return dir + base, true
@@ -138,7 +140,9 @@ func applyIncrement(root *os.Root, name string, content io.Reader, size, blockSi
 	if _, err := io.ReadFull(content, header); err != nil {
 		return err
 	}
-	count, keep, headerBytes := int64(le.Uint32(header[4:])), int64(le.Uint32(header[8:])), int64(len(header))
+	count := int64(le.Uint32(header[4:]))
+	keep := int64(le.Uint32(header[8:]))
+	headerBytes := int64(len(header))
 	if count > 0 && blockSize > 0 {
 		headerBytes = (headerBytes + 4*count + blockSize - 1) / blockSize * blockSize
 	}
@@ -197,32 +201,12 @@ func (d *directory) makeFull() error {
 // Files that were put together get their size and no checksum, because the server never computed one.
 func (d *directory) rewriteManifest(to io.Writer, from io.Reader) error {
 	hash := sha256.New()
-	out, lines := bufio.NewWriter(io.MultiWriter(to, hash)), bufio.NewScanner(from)
+	out := bufio.NewWriter(io.MultiWriter(to, hash))
+	lines := bufio.NewScanner(from)
 	for lines.Scan() && !strings.HasPrefix(lines.Text(), `"Manifest-Checksum"`) {
-		line := lines.Text()
-		if object, comma := strings.CutSuffix(line, ","); strings.HasPrefix(line, `{ "Path"`) {
-			var file struct {
-				Path     string
-				Size     int64
-				Modified string `json:"Last-Modified"`
-			}
-			if err := json.Unmarshal([]byte(object), &file); err != nil {
-				return fmt.Errorf("the manifest's line %q: %w", line, err)
-			}
-			if name, ok := wholeName(file.Path); ok || name == labelFile {
-				info, err := os.Stat(filepath.Join(d.data.Name(), name))
-				if err != nil {
-					return err
-				}
-				file.Path, file.Size = name, info.Size()
-				text, err := json.Marshal(file)
-				if err != nil {
-					return err
-				}
-				if line = string(text); comma {
-					line += ","
-				}
-			}
+		line, err := d.rewriteManifestLine(lines.Text())
+		if err != nil {
+			return err
 		}
 		_, _ = out.WriteString(line + "\n") // Flush reports it
 	}
@@ -231,4 +215,39 @@ func (d *directory) rewriteManifest(to io.Writer, from io.Reader) error {
 	}
 	_, err := fmt.Fprintf(to, "\"Manifest-Checksum\": %q}\n", hex.EncodeToString(hash.Sum(nil)))
 	return err
+}
+
+// rewriteManifestLine replaces the line of an increment, or of the label, with one for the restored file.
+// It returns other lines as they are.
+func (d *directory) rewriteManifestLine(line string) (string, error) {
+	if !strings.HasPrefix(line, `{ "Path"`) {
+		return line, nil
+	}
+	object, comma := strings.CutSuffix(line, ",")
+	var file struct {
+		Path     string
+		Size     int64
+		Modified string `json:"Last-Modified"`
+	}
+	if err := json.Unmarshal([]byte(object), &file); err != nil {
+		return "", fmt.Errorf("the manifest's line %q: %w", line, err)
+	}
+	name, isIncrement := wholeName(file.Path)
+	if !isIncrement && name != labelFile {
+		return line, nil
+	}
+	info, err := os.Stat(filepath.Join(d.data.Name(), name))
+	if err != nil {
+		return "", err
+	}
+	file.Path = name
+	file.Size = info.Size()
+	text, err := json.Marshal(file)
+	if err != nil {
+		return "", err
+	}
+	if comma {
+		text = append(text, ',')
+	}
+	return string(text), nil
 }

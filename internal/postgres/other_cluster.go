@@ -69,7 +69,8 @@ func (w *slotWatch) watch(ctx context.Context, r *receiver, s *server) (bool, er
 		return false, err
 	}
 	w.sameCluster = w.confirmed != 0 && stored != w.stored
-	if w.confirmed, w.stored = confirmed, stored; w.sameCluster || confirmed <= stored {
+	w.confirmed, w.stored = confirmed, stored
+	if w.sameCluster || confirmed <= stored {
 		return false, nil
 	}
 	if w.aheadSince.IsZero() {

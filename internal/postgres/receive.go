@@ -75,31 +75,40 @@ func Receive(ctx context.Context, client *wpd.Client, cfg ReceiveConfig) error {
 		return refuse(wpd.ErrInvalid, "", "the slot's name is %q; want 1 to 63 lower-case letters, digits and underscores", cfg.Slot)
 	}
 	r := &receiver{ReceiveConfig: cfg, client: client}
-	var said string
+	var logged string // the last error, which is not logged again
 	for failures := 0; ; failures++ {
 		r.streamed = false
 		err := r.connection(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
-		if errs.Has[*Error](err) || errs.Has[*wpd.LevelError](err) || errs.Has[*wpd.LimitError](err) || errors.Is(err, wpd.ErrNotAllowed) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, wpd.ErrKey) {
+		if isPermanent(err) {
 			return err
 		}
 		if r.streamed {
-			failures, said, r.standing, r.createdSlot = 0, "", false, false
+			failures = 0
+			logged = ""
+			r.standing = false
+			r.createdSlot = false
 		}
 		if err == nil {
 			continue
 		}
 		r.Metrics.failures.Inc()
-		if err.Error() != said {
+		if err.Error() != logged {
 			r.Logger.Warn("not streaming; reconnecting", "error", err)
 		}
-		said = err.Error()
+		logged = err.Error()
 		if retry.Sleep(ctx, reconnect.Jittered(failures)) != nil {
 			return nil
 		}
 	}
+}
+
+// isPermanent reports whether reconnecting would not cure an error.
+func isPermanent(err error) bool {
+	return errs.Has[*Error](err) || errs.Has[*wpd.LevelError](err) || errs.Has[*wpd.LimitError](err) ||
+		errors.Is(err, wpd.ErrNotAllowed) || errors.Is(err, wpd.ErrInvalid) || errors.Is(err, wpd.ErrKey)
 }
 
 // connection connects once and streams one timeline. It returns nil if the next connection can make progress at once.
@@ -205,7 +214,8 @@ func (r *receiver) ensureSlot(ctx context.Context, s *server, expected bool) (sl
 		if err := s.createSlot(ctx, r.Slot, "PHYSICAL (RESERVE_WAL)"); err != nil {
 			return result, err
 		}
-		if r.createdSlot = true; expected {
+		r.createdSlot = true
+		if expected {
 			r.Logger.Warn("the slot was missing or invalidated, which is normal after a failover; created it", "slot", r.Slot)
 		}
 		row, err = s.row(ctx, 3, read)

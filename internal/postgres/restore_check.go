@@ -27,11 +27,15 @@ func (c *lenientChecker) Write(data []byte) (int, error) {
 // checkRecovery reads the WAL that a plan replays, and completes the plan. PostgreSQL would take a damaged record
 // for the end of the WAL and open, and it would pause for ever where the original raised a limit.
 func (c *catalog) checkRecovery(ctx context.Context, cfg RestoreConfig, plan *Restored) error {
-	b, line, target, end := plan.Backup, c.timeline(plan.Timeline), cfg.Target, plan.WALEnd
+	b := plan.Backup
+	line := c.timeline(plan.Timeline)
+	target := cfg.Target
+	end := plan.WALEnd
 	if target.Immediate {
 		end = b.End
 	}
-	hasTarget, reached := target != (Target{}) && !target.Immediate, false
+	hasTarget := target != (Target{}) && !target.Immediate
+	reached := false
 	records := &lenientChecker{recordChecker: newRecordChecker(c.segmentSize(), b.Start.segmentStart(c.segmentSize()))}
 	err := c.scanAndCopyWAL(ctx, records, line, b.Start, end, func(r *walRecord) bool {
 		if records.err != nil && r.end > records.valid {

@@ -68,13 +68,17 @@ func (c *catalog) planRestore(ctx context.Context, cfg RestoreConfig, damaged ma
 		backups, which = backups[i:i+1], "backup "+cfg.Backup
 		refusal = refuse(wpd.ErrNotFound, fmt.Sprint("add --target-timeline ", backups[0].Timeline), "%s does not lead to timeline %d", which, line.ID)
 	}
-	target, searched := cfg.Target, ^Position(0) // the WAL from searched on lacks the target
+	target := cfg.Target
+	noTarget := target == (Target{})
+	searched := ^Position(0) // the WAL from here on lacks the target
 	for _, b := range slices.Backward(backups) {
 		if !line.includes(b.Timeline, b.End) {
 			continue
 		}
 		tooEarly := refuse(wpd.ErrNotFound, status, "the target is before %s, which ends at %v, at %s", which, b.End, b.Finished.Format(time.RFC3339Nano))
-		if !target.Time.IsZero() && target.Time.Before(b.Finished) || target.Position != 0 && target.Position < b.End {
+		timeTooEarly := !target.Time.IsZero() && target.Time.Before(b.Finished)
+		positionTooEarly := target.Position != 0 && target.Position < b.End
+		if timeTooEarly || positionTooEarly {
 			refusal = tooEarly
 			continue
 		}
@@ -89,8 +93,9 @@ func (c *catalog) planRestore(ctx context.Context, cfg RestoreConfig, damaged ma
 		if err != nil {
 			return nil, err
 		}
-		plan, limit := &Restored{Backup: b, Timeline: line.ID, WALEnd: end}, end
-		if gap != nil && cfg.AcceptGap && target == (Target{}) {
+		plan := &Restored{Backup: b, Timeline: line.ID, WALEnd: end}
+		limit := end
+		if gap != nil && cfg.AcceptGap && noTarget {
 			cfg.Logger.Warn("recovery will end at a gap, and later commits will be missing", "position", end)
 		}
 		if cfg.AcceptGap {
@@ -98,9 +103,12 @@ func (c *catalog) planRestore(ctx context.Context, cfg RestoreConfig, damaged ma
 		} else if gap != nil {
 			limit = end.segmentStart(c.segmentSize()) // Fetch refuses the segment that has the gap
 		}
-		if target == (Target{}) && gap == nil || target.Immediate && b.End <= limit {
+		switch {
+		case noTarget && gap == nil:
 			return plan, nil
-		} else if target == (Target{}) || target.Immediate {
+		case target.Immediate && b.End <= limit:
+			return plan, nil
+		case noTarget || target.Immediate:
 			return nil, gap
 		}
 		found, err := c.findTarget(ctx, line, target, b, limit, searched)
@@ -123,7 +131,8 @@ func (c *catalog) planRestore(ctx context.Context, cfg RestoreConfig, damaged ma
 			refusal = tooEarly
 			continue
 		}
-		refusal, searched = cmp.Or(gap, target.notFound(end, found.lastCommit, b)), b.Start
+		refusal = cmp.Or(gap, target.notFound(end, found.lastCommit, b))
+		searched = b.Start
 		if target.Name == "" && target.XID == 0 {
 			break // an older backup does not make the WAL longer
 		}

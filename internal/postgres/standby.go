@@ -141,6 +141,10 @@ func (s *server) nameHolder(ctx context.Context, database string) (ours, other b
 			return false, false, err
 		}
 	}
-	refused, taken, active := has[0], has[1] && has[3], has[2]
-	return active && !refused, refused || taken && !active, nil
+	refused := has[0]
+	taken := has[1] && has[3]
+	active := has[2]
+	ours = active && !refused
+	other = refused || taken && !active
+	return ours, other, nil
 }

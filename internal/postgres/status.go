@@ -105,7 +105,9 @@ func ReadStatus(ctx context.Context, source Source, current bool, name string, d
 		err = c.checkServerWAL(ctx, s)
 	}
 	if current && server.Synchronous && server.Receiving && confirmed > stored {
-		server.Synchronous, server.Receiving, server.Problem = false, false, storesElsewhere(confirmed)
+		server.Synchronous = false
+		server.Receiving = false
+		server.Problem = storesElsewhere(confirmed)
 	}
 	if errors.Is(err, errOtherWAL) {
 		err = otherServer(name)
@@ -121,13 +123,15 @@ func (s *server) addCommitStatus(ctx context.Context, status *ServerStatus, name
 	why, err := s.notSynchronous(ctx)
 	if err != nil {
 		return err
-	} else if why != "" {
+	}
+	if why != "" {
 		problems = append(problems, why)
 	}
 	ours, other, err := s.nameHolder(ctx, name)
 	if err != nil {
 		return err
-	} else if other {
+	}
+	if other {
 		problems = append(problems, "the standby name "+s.standbyName+" belongs to the receiver of another database")
 	}
 	exceptions, err := s.exceptions(ctx)
@@ -135,7 +139,9 @@ func (s *server) addCommitStatus(ctx context.Context, status *ServerStatus, name
 		status.Unchecked = oneLine(err)
 	}
 	status.Problem = strings.Join(append(problems, exceptions...), "; ")
-	status.Synchronous, status.StandbyName, status.Receiving = status.Problem == "", s.standbyName, ours
+	status.Synchronous = status.Problem == ""
+	status.StandbyName = s.standbyName
+	status.Receiving = ours
 	return nil
 }
 

@@ -106,12 +106,17 @@ func (r *walReader) report(ctx context.Context, status pglogrepl.StandbyStatusUp
 // the timeline child instead. The context setup bounds what precedes the first message.
 func (r *receiver) stream(ctx, setup context.Context, s *server, c *catalog, w *storedWAL, child *timeline, slot slot) error {
 	next := max(w.end, c.gapEnd(w.ID))
-	if fork, historic := s.forkOf(w.ID); historic && w.end >= fork {
+	fork, historic := s.forkOf(w.ID)
+	if historic && w.end >= fork {
 		next = fork
-	} else if child = nil; !historic && next > s.flushed {
+	} else {
+		child = nil // the timeline is not stored to its end yet
+	}
+	if !historic && next > s.flushed {
 		// Another receiver may have stored more since this connection was made.
 		id, err := pglogrepl.IdentifySystem(setup, s.conn)
-		switch s.flushed = Position(id.XLogPos); {
+		s.flushed = Position(id.XLogPos)
+		switch {
 		case err != nil:
 			return err
 		case uint32(id.Timeline) != s.timeline.ID:

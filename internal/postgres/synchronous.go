@@ -66,13 +66,14 @@ func (r *receiver) watchSettings(ctx context.Context, s *server, c *catalog, why
 	defer r.Metrics.synchronous.Set(0)
 	var err error
 	var stored commitSettings
-	for said := ""; ; {
-		now := why
+	var logged string // the last problem, which is not logged again
+	for {
+		problem := why
 		if err != nil {
-			now = err.Error()
+			problem = err.Error()
 		}
 		switch {
-		case now == said:
+		case problem == logged:
 		case err != nil:
 			r.Logger.Warn("cannot read whether commits wait for wpd", "error", err)
 		case why != "":
@@ -80,7 +81,8 @@ func (r *receiver) watchSettings(ctx context.Context, s *server, c *catalog, why
 		default:
 			r.Logger.Info("commits wait for wpd")
 		}
-		if said = now; now == "" {
+		logged = problem
+		if problem == "" {
 			r.Metrics.synchronous.Set(1)
 		} else {
 			r.Metrics.synchronous.Set(0)
@@ -95,7 +97,8 @@ func (r *receiver) watchSettings(ctx context.Context, s *server, c *catalog, why
 		if retry.Sleep(ctx, settingsPoll) != nil {
 			return
 		}
-		if why, err = s.askAgain(ctx); ctx.Err() != nil {
+		why, err = s.askAgain(ctx)
+		if ctx.Err() != nil {
 			return
 		}
 	}

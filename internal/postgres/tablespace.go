@@ -66,8 +66,9 @@ func (m TablespaceMap) place(spaces []Tablespace, data string) ([]Tablespace, er
 	var placed []Tablespace
 	for _, space := range spaces {
 		old := filepath.Clean(space.Path)
-		switch space.Path = m[old]; {
-		case space.Path != "":
+		switch {
+		case m[old] != "":
+			space.Path = m[old]
 		case !filepath.IsAbs(old):
 			space.Path = filepath.Join(data, space.link())
 		case filepath.Base(filepath.Dir(old)) == ownTablespaces:
@@ -193,7 +194,8 @@ type tablespaceFilter struct {
 }
 
 func (f *tablespaceFilter) Write(data []byte) (int, error) {
-	if f.buffer = append(f.buffer, data...); len(f.buffer) < 8*pageBytesMax {
+	f.buffer = append(f.buffer, data...)
+	if len(f.buffer) < 8*pageBytesMax {
 		return len(data), nil
 	}
 	if _, err := f.filter(); err != nil {
@@ -203,7 +205,9 @@ func (f *tablespaceFilter) Write(data []byte) (int, error) {
 	if err := f.emit(keep); err != nil {
 		return 0, err
 	}
-	f.buffer, f.base = f.buffer[:copy(f.buffer, f.buffer[keep-f.base:])], keep
+	kept := copy(f.buffer, f.buffer[keep-f.base:])
+	f.buffer = f.buffer[:kept]
+	f.base = keep
 	return len(data), nil
 }
 

@@ -80,9 +80,11 @@ func Verify(ctx context.Context, source Source, name string, progress func(done 
 	}
 	damaged := map[string]error{}
 	for _, b := range c.backups {
-		if damaged[b.ID] = c.verifyBackup(ctx, b, v.progress); damaged[b.ID] != nil && !errors.Is(damaged[b.ID], ErrGap) {
-			return nil, damaged[b.ID]
+		err := c.verifyBackup(ctx, b, v.progress)
+		if err != nil && !errors.Is(err, ErrGap) {
+			return nil, err
 		}
+		damaged[b.ID] = err
 	}
 	for _, t := range c.timelines {
 		if err := v.readTimeline(ctx, t); err != nil {
@@ -122,14 +124,18 @@ func (v *verifier) readTimeline(ctx context.Context, t *timeline) error {
 		loss             error
 	)
 	endRange := func(to Position) {
-		if whole.to, whole.valid = to, records.valid; running {
+		whole.to = to
+		whole.valid = records.valid
+		if running {
 			v.whole[t.ID] = append(v.whole[t.ID], whole)
 		}
 		running = false
 	}
 	check := func(e walEntry) {
 		if !running && e.start%size == 0 {
-			records, running, whole = newRecordChecker(size, e.start), true, wholeWAL{from: e.start}
+			records = newRecordChecker(size, e.start)
+			whole = wholeWAL{from: e.start}
+			running = true
 		}
 		if !running {
 			return
@@ -150,7 +156,8 @@ func (v *verifier) readTimeline(ctx context.Context, t *timeline) error {
 		for entry, err := range entries {
 			if trim, ok := errors.AsType[*wpd.TrimmedError](err); ok {
 				endRange(at)
-				from, trimmed = trim.First, true
+				from = trim.First
+				trimmed = true
 				break
 			}
 			if errs.Has[*wpd.DataLossError](err) {
@@ -168,13 +175,15 @@ func (v *verifier) readTimeline(ctx context.Context, t *timeline) error {
 			v.WALBytes += int64(len(e.data))
 			v.progress(int64(len(e.data)))
 			if e.start > at {
-				if endRange(at); !trimmed && !v.accepts(Gap{t.ID, at, e.start}) {
+				endRange(at)
+				if !trimmed && !v.accepts(Gap{t.ID, at, e.start}) {
 					problem(at, "%s", missing(at, e.start, loss))
 				}
 				at = e.start
 			}
 			if e.end() > at {
-				e.start, e.data = at, e.data[at-e.start:]
+				e.data = e.data[at-e.start:] // without what earlier entries had
+				e.start = at
 				check(e)
 				at = e.end()
 			}
@@ -239,7 +248,8 @@ func (v *verifier) span(b Backup, target *timeline) Span {
 	at := b.Start.segmentStart(v.segmentSize())
 	for _, part := range append(target.ancestors[:len(target.ancestors):len(target.ancestors)], ancestor{target.ID, ^Position(0)}) {
 		// If the receiver began on a later timeline, that one's log has the whole segment.
-		if part.end <= at || v.timeline(part.timeline) == nil && part.timeline < b.Timeline {
+		beforeReceiver := v.timeline(part.timeline) == nil && part.timeline < b.Timeline
+		if part.end <= at || beforeReceiver {
 			continue
 		}
 		var whole *wholeWAL
@@ -251,7 +261,9 @@ func (v *verifier) span(b Backup, target *timeline) Span {
 		if whole == nil {
 			return span
 		}
-		if span.To, at = min(whole.valid, part.end), min(whole.to, part.end); whole.stored.After(span.ToTime) {
+		span.To = min(whole.valid, part.end)
+		at = min(whole.to, part.end)
+		if whole.stored.After(span.ToTime) {
 			span.ToTime = whole.stored
 		}
 		if at < part.end {
@@ -272,7 +284,10 @@ func (v *verifier) addBackup(b Backup, damage error) {
 		status.Problem = fmt.Sprintf("it needs the WAL up to %v, which is whole only up to %v", b.End, span.To)
 	}
 	v.Backups = append(v.Backups, status)
-	if n := len(v.Restorable); status.Problem == "" && v.newest().includes(b.Timeline, b.End) && (n == 0 || v.Restorable[n-1].To < b.End) {
+	usable := status.Problem == "" && v.newest().includes(b.Timeline, b.End)
+	spans := len(v.Restorable)
+	covered := spans > 0 && v.Restorable[spans-1].To >= b.End
+	if usable && !covered {
 		v.Restorable = append(v.Restorable, v.span(b, v.newest()))
 	}
 }

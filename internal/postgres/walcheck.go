@@ -74,19 +74,22 @@ func (c *recordChecker) Write(data []byte) (int, error) {
 func (c *recordChecker) step(data []byte) (n int, err error) {
 	if c.at < c.skipTo {
 		n = int(min(Position(len(data)), c.skipTo-c.at))
-		if c.at += Position(n); c.at == c.skipTo && c.previous != 0 {
+		c.at += Position(n)
+		if c.at == c.skipTo && c.previous != 0 {
 			c.valid = c.at
 		}
 		return n, nil
 	}
-	offset, size := c.at%c.page, Position(pageHeaderBytes)
+	offset := c.at % c.page
+	headerBytes := Position(pageHeaderBytes)
 	if c.at%c.segment < c.page {
-		size = segmentHeaderBytes
+		headerBytes = segmentHeaderBytes
 	}
-	if offset < size {
-		n = copy(c.pageHeader[offset:size], data)
-		if c.at += Position(n); offset+Position(n) == size {
-			err = c.checkPage(c.at - size)
+	if offset < headerBytes {
+		n = copy(c.pageHeader[offset:headerBytes], data)
+		c.at += Position(n)
+		if offset+Position(n) == headerBytes {
+			err = c.checkPage(c.at - headerBytes)
 		}
 		return n, err
 	}
@@ -96,13 +99,16 @@ func (c *recordChecker) step(data []byte) (n int, err error) {
 		if done := le.Uint32(c.header[:]) - recordHeaderBytes - c.left; c.got > 0 && done < uint32(len(c.body)) {
 			copy(c.body[done:], data[:n])
 		}
-		c.crc, c.left = crc32.Update(c.crc, castagnoli, data[:n]), c.left-uint32(n)
+		c.crc = crc32.Update(c.crc, castagnoli, data[:n])
+		c.left -= uint32(n)
 	} else {
 		if c.got == 0 {
-			c.start, c.crc = c.at, 0
+			c.start = c.at
+			c.crc = 0
 		}
 		n = copy(c.header[c.got:], data)
-		if c.got += n; c.got == recordHeaderBytes {
+		c.got += n
+		if c.got == recordHeaderBytes {
 			err = c.checkHeader()
 		}
 	}
@@ -115,7 +121,9 @@ func (c *recordChecker) step(data []byte) (n int, err error) {
 
 func (c *recordChecker) checkPage(at Position) error {
 	h := c.pageHeader[:]
-	flags, address, rest := le.Uint16(h[2:]), Position(le.Uint64(h[8:])), le.Uint32(h[16:])
+	flags := le.Uint16(h[2:])
+	address := Position(le.Uint64(h[8:]))
+	rest := le.Uint32(h[16:]) // bytes that remain of a record from the page before
 	if address != at {
 		return fmt.Errorf("the page at %v has the address %v", at, address)
 	}
@@ -135,7 +143,8 @@ func (c *recordChecker) checkPage(at Position) error {
 	}
 	switch {
 	case !c.started:
-		c.started, c.left = true, rest
+		c.started = true
+		c.left = rest
 	case flags&pageOverwrites != 0:
 		c.got, c.left = 0, 0
 	case rest != want:
@@ -169,7 +178,9 @@ func (c *recordChecker) endRecord() error {
 		}
 		if c.is(kindSettings) {
 			const limitsAt, levelAt = 2, 22
-			if c.minimal = le.Uint32(c.body[levelAt:]) == 0 && !c.allowMinimal; c.minimal {
+			walLevel := le.Uint32(c.body[levelAt:])
+			c.minimal = walLevel == 0 && !c.allowMinimal
+			if c.minimal {
 				return fmt.Errorf("the server started with wal_level = minimal at %v, and PostgreSQL cannot recover past that", c.start)
 			}
 			c.limits.raise(c.body[limitsAt:])
@@ -177,7 +188,9 @@ func (c *recordChecker) endRecord() error {
 		if c.first == 0 {
 			c.first = c.start
 		}
-		c.got, c.previous, c.valid = 0, c.start, c.at
+		c.got = 0
+		c.previous = c.start
+		c.valid = c.at
 		if c.is(kindSwitch) {
 			unit = c.segment
 		}

@@ -70,7 +70,9 @@ func walRecords(wal []byte, base, segment, pageSize Position) iter.Seq[*walRecor
 			// take adds the next n bytes to r, as far as this page has them.
 			take := func(n int) bool {
 				piece := page[offset:min(offset+n, len(page))]
-				r.pieces, r.missing, r.end = append(r.pieces, piece), n-len(piece), at+Position(offset+len(piece))
+				r.pieces = append(r.pieces, piece)
+				r.missing = n - len(piece)
+				r.end = at + Position(offset+len(piece))
 				offset += (len(piece) + 7) &^ 7
 				return r.missing > 0 || yield(&r)
 			}
@@ -81,7 +83,8 @@ func walRecords(wal []byte, base, segment, pageSize Position) iter.Seq[*walRecor
 			case le.Uint16(page[2:])&pageHasRest == 0: // a crash may have cut the previous record short
 				r.missing = 0
 			case rest != r.missing || rest == 0:
-				r.missing, offset = 0, offset+(rest+7)&^7
+				r.missing = 0
+				offset += (rest + 7) &^ 7
 			case !take(rest):
 				return
 			}
@@ -221,8 +224,9 @@ type recordScanner struct {
 }
 
 func (s *recordScanner) Write(data []byte) (int, error) {
+	s.buffer = append(s.buffer, data...)
 	// Waiting for twice the bytes keeps the cost of a very long record linear.
-	if s.buffer = append(s.buffer, data...); len(s.buffer) < max(2*s.kept, pageBytesMax) {
+	if len(s.buffer) < max(2*s.kept, pageBytesMax) {
 		return len(data), nil
 	}
 	return len(data), s.scan()
