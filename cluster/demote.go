@@ -22,10 +22,13 @@ func (m *Member) Demote(ctx context.Context, identity string) error {
 	if err != nil {
 		return err
 	}
-	draining, drained := make(map[string]bool), false
+	draining := make(map[string]bool)
+	drained := false
 	for _, s := range standings {
 		draining[s.Identity] = s.Alive && s.Report.Draining
-		drained = drained || s.Identity == identity && draining[identity] && s.Report.Logs == 0
+		if s.Identity == identity && draining[identity] && s.Report.Logs == 0 {
+			drained = true
+		}
 	}
 	if !drained {
 		return &MemberError{Identity: identity, Reason: "has not reported that it is drained"}
@@ -43,7 +46,8 @@ func (m *Member) Demote(ctx context.Context, identity string) error {
 		case draining[id]: // unhealthy: demoted first, so that no later step needs its vote
 			leaving = slices.Insert(leaving, 0, s.ID)
 		default:
-			if staying = append(staying, s); m.healthy(s.ID) {
+			staying = append(staying, s)
+			if m.healthy(s.ID) {
 				healthy++
 			}
 		}

@@ -142,18 +142,23 @@ func (h *leaseHolder) renewed(number uint64, sent instant, r Renewed) {
 		named[e] = true
 		l := h.leaseLocked(e)
 		if number > l.decidedBy {
-			l.covered, l.sent, l.decidedBy = true, sent, number
+			l.covered = true
+			l.sent = sent
+			l.decidedBy = number
 		}
 	}
 	h.endLocked(number, named)
 	if number > h.latest {
 		h.renewing = stillRenewing(h.renewing, sent.since(h.sent), r.Nodes, h.ttl)
-		h.latest, h.sent, h.received = number, sent, h.clock.now()
+		h.latest = number
+		h.sent = sent
+		h.received = h.clock.now()
 		h.skew = skewOf(sent, h.received, r.Clock)
 		h.nodes = make(map[string]time.Duration, len(r.Nodes))
 		h.takes = make(map[string]bool, len(r.Nodes))
 		for _, n := range r.Nodes {
-			h.nodes[n.Identity], h.takes[n.Identity] = n.Age, n.Takes
+			h.nodes[n.Identity] = n.Age
+			h.takes[n.Identity] = n.Takes
 		}
 	}
 	h.publishLocked()

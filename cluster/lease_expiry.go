@@ -175,11 +175,15 @@ func (t *leaseTable) dueSealsLocked(s *fsm.State, self string) (orders []sealOrd
 	for c := range s.Unsealed() {
 		w := t.chainLocked(c, now)
 		if w.sealer != c.Sealer {
-			w.sealer, w.sealerSince, w.replacement = c.Sealer, now, ""
+			w.sealer = c.Sealer
+			w.sealerSince = now
+			w.replacement = ""
 		}
 		o := sealOrder{epoch: c.Epoch, node: c.Node, hint: max(w.durable, c.DurableHint)}
 		if c.State == fsm.ChainOpen {
-			o.expired, o.crashed, o.silent = true, t.crashedLocked(c.Node, c.Boot), now-t.leaseStartLocked(c, w)
+			o.expired = true
+			o.crashed = t.crashedLocked(c.Node, c.Boot)
+			o.silent = now - t.leaseStartLocked(c, w)
 			// A failed proposal is repeated even if the node has come back,
 			// because the leader has already refused to renew this chain.
 			if o.silent < t.ttl && !o.crashed && !w.ending {

@@ -109,7 +109,11 @@ func (b *balance) surplus(from, to int) float64 {
 func (b *balance) target(zone string, must bool) int {
 	best := -1
 	for i, n := range b.nodes {
-		if n.eligible && (zone == "" || n.zone == zone) && (best < 0 || b.shares[i] < b.shares[best]) {
+		inZone := zone == "" || n.zone == zone
+		if !n.eligible || !inZone {
+			continue
+		}
+		if best < 0 || b.shares[i] < b.shares[best] {
 			best = i
 		}
 	}

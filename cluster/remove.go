@@ -70,7 +70,8 @@ func (m *Member) awaitMayRemove(ctx context.Context, identity string) error {
 func (m *Member) mayRemove(ctx context.Context, identity string) error {
 	known := false
 	m.View(func(s *fsm.State) { _, known = s.Node(identity) })
-	voter, voters, healthy := false, 0, 0
+	voter := false
+	var voters, healthy int // of the other nodes
 	for _, s := range m.servers() {
 		self := string(s.ID) == identity
 		known = known || self

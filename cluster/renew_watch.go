@@ -157,7 +157,8 @@ func (w *renewalWatch) successor(reaches func(from, to string) bool) []raft.Serv
 // fault lies elsewhere. The leader then tries one transfer. If leadership comes back to it, the
 // others were no better, and it waits for the longest pause before it guesses again.
 func (w *renewalWatch) transferIfBetter(reach reachability) {
-	m, term := w.m, w.m.raft.CurrentTerm()
+	m := w.m
+	term := m.raft.CurrentTerm()
 	to := w.successor(reach.reaches)
 	guess := to == nil || w.majority(func(from string) bool { return reach.reaches(from, m.me.Identity) })
 	if to == nil {
@@ -168,7 +169,8 @@ func (w *renewalWatch) transferIfBetter(reach reachability) {
 	if guess && term != w.lastTerm {
 		pause = pauses.Max
 	}
-	if to == nil || w.tries > 0 && time.Since(w.lastTry) < pause {
+	pausing := w.tries > 0 && time.Since(w.lastTry) < pause
+	if to == nil || pausing {
 		if !w.loggedStay {
 			w.loggedStay = true
 			m.logger.Error("this leader gets no renewals from a majority, and stays because no other voter is known to do better: "+
@@ -176,7 +178,9 @@ func (w *renewalWatch) transferIfBetter(reach reachability) {
 		}
 		return
 	}
-	w.tries, w.lastTry, w.lastTerm = w.tries+1, time.Now(), term
+	w.tries++
+	w.lastTry = time.Now()
+	w.lastTerm = term
 	if err := m.transfer(to); err != nil {
 		m.logger.Warn("this leader gets no renewals from a majority, and could not transfer leadership", "to", to[0].ID, "err", err)
 		return

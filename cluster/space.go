@@ -85,15 +85,17 @@ func (m *Member) checkSpace() {
 	}
 	s.unknown = false
 	m.metrics.free.Set(float64(free))
-	least, was := uint64(m.config.MinFree), s.low.Load()
+	least := uint64(m.config.MinFree)
+	wasLow := s.low.Load() != nil
 	switch {
 	case free < least:
-		now := &SpaceError{Dir: m.config.Dir, Free: free, Min: least}
-		if s.low.Store(now); was == nil {
+		shortage := &SpaceError{Dir: m.config.Dir, Free: free, Min: least}
+		s.low.Store(shortage)
+		if !wasLow {
 			m.metrics.short.Set(1)
-			m.logger.Error("this node takes no writes until disk space is freed", "err", now)
+			m.logger.Error("this node takes no writes until disk space is freed", "err", shortage)
 		}
-	case was != nil && free >= least+least/spaceSlack:
+	case wasLow && free >= least+least/spaceSlack:
 		s.low.Store(nil)
 		m.metrics.short.Set(0)
 		m.logger.Warn("this node takes writes again: the disk of the data directory has free space", "dir", m.config.Dir, "free", free)

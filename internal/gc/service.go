@@ -1,8 +1,16 @@
-// Package gc gives space back. It runs retention, cleaning, compaction and collection on a node, in
-// the background and when an operator asks.
+// Package gc gives space back. It runs these steps on a node, in the background and when an
+// operator asks:
+//
+//   - Retention trims logs to their limits: package gc/retention.
+//   - Cleaning compacts logs by key: package internal/keycompact.
+//   - Compaction copies a chain's live batches into packs: package gc/repack.
+//   - Collection deletes the objects that are dead: package gc/collect.
+//
+// Beside them, gc/survey forecasts what a cycle would delete, gc/reserve keeps disk space for
+// a cycle, and gc/save writes checkpoints between cycles.
 //
 // In the background each node trims the logs and compacts the chains that it writes. The
-// leader also trims the logs that nobody writes, compacts and retires sealed chains, writes
+// leader also trims the logs that have no writer, compacts and retires sealed chains, writes
 // checkpoints and deletes garbage. That division only avoids double work: every step is
 // safe on any node, beside any other.
 package gc

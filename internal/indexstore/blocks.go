@@ -85,7 +85,10 @@ func Ends(states []fragment.LogState) []fragment.LogState {
 
 // WithProducers returns a log's state from its entries in a row block and in a state block.
 func WithProducers(end, of fragment.LogState) fragment.LogState {
-	end.Producers, end.Stream, end.Kafka, end.Txns = of.Producers, of.Stream, of.Kafka, of.Txns
+	end.Producers = of.Producers
+	end.Stream = of.Stream
+	end.Kafka = of.Kafka
+	end.Txns = of.Txns
 	return end
 }
 

@@ -3,7 +3,7 @@ package notify
 // Signal wakes the goroutines that wait for a change. The zero value is ready to use. The
 // caller guards it with the lock of the state that changes.
 type Signal struct {
-	next chan struct{} // nil while nobody waits
+	next chan struct{} // nil while no goroutine waits
 }
 
 // Wait returns a channel that is closed at the next change.

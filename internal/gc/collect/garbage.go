@@ -330,7 +330,7 @@ func (f *finder) readIndex(ctx context.Context, c fsm.Cut) ([]fragment.ObjectID,
 	for _, o := range x.Objects {
 		ids = append(ids, o.ID)
 	}
-	// A fragment that was damaged when it was sealed stays for whoever wants to salvage it.
+	// A fragment that was damaged when it was sealed stays, so that an operator can salvage it.
 	for _, l := range x.Logs {
 		for _, r := range l.Rows {
 			if r.Lost {

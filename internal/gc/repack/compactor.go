@@ -82,7 +82,11 @@ func New(c Config) *Compactor {
 func (c *Compactor) Limit(bytes int64) { c.limited, c.budget = true, bytes }
 
 // Allow ends a Limit, and lets all later jobs together copy at most so many bytes.
-func (c *Compactor) Allow(bytes int64) { c.limited, c.budget, c.heldBack = false, bytes, false }
+func (c *Compactor) Allow(bytes int64) {
+	c.limited = false
+	c.budget = bytes
+	c.heldBack = false
+}
 
 // HeldBack reports whether an object was not copied since Allow, because it was too large for what is allowed.
 func (c *Compactor) HeldBack() bool { return c.heldBack }

@@ -1,4 +1,6 @@
-// Package repack rewrites runs of a chain's cuts as compacted cuts.
+// Package repack rewrites runs of a chain's cuts as compacted cuts. The docs and the metrics
+// call this compaction (of chains). It removes no entry that can be read. Compaction by key,
+// which does, is package internal/keycompact.
 //
 // A job drops the objects that hold nothing live, copies the live batches of small, shared
 // or sparse objects into packs sorted by log, and keeps the rest where it is. Batches are

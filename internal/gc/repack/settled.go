@@ -58,7 +58,8 @@ func (p *pass) settle(r *run) {
 func (p *pass) stillSettled(cut segment.Cut) (settled, bool) {
 	s, ok := p.wasSettled[cut.Index.Key]
 	due := !s.due.IsZero() && !time.Now().Before(s.due)
-	if !ok || due || p.eager && !s.eager {
+	stricter := p.eager && !s.eager // than the last visit
+	if !ok || due || stricter {
 		return s, false
 	}
 	for _, c := range p.changes {

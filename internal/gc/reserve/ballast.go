@@ -147,7 +147,11 @@ func (b *ballast) lend(size int64, entries bool, create func() error, refused er
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	free, _ := b.free()
-	if b.off || b.file == nil || entries && b.size+free-size < b.keptFromEntriesLocked() {
+	if b.off || b.file == nil {
+		return refused
+	}
+	left := b.size + free - size // after the create
+	if entries && left < b.keptFromEntriesLocked() {
 		return refused
 	}
 	keep := max(b.size-size-slackBytes, 0)

@@ -195,7 +195,11 @@ func (s *Store) createOnDisk(c *call, o object, create func() error) error {
 
 // borrow repeats a create on space of the reserve, if the object may use it. Otherwise it returns refused.
 func (s *Store) borrow(c *call, o object, create func() error, refused error) error {
-	if strings.HasPrefix(o.key, rawlimit.ScratchPrefix) || strings.HasPrefix(o.key, fragment.PacksPrefix()) && (c == nil || !c.packs) {
+	if strings.HasPrefix(o.key, rawlimit.ScratchPrefix) {
+		return refused
+	}
+	isPack := strings.HasPrefix(o.key, fragment.PacksPrefix())
+	if isPack && (c == nil || !c.packs) {
 		return refused
 	}
 	if strings.HasPrefix(o.key, checkpoint.InterimPrefix) { // it lets nothing be deleted

@@ -60,7 +60,7 @@ func New(meta Meta, logs Logs) *Service {
 
 // Run trims logs to their limits, and returns the trims that it proposed. With all it
 // handles every log. Otherwise it handles those that this node writes and, on the leader,
-// those that nobody writes. A log that can't be examined stays as it is and does not hold
+// those that have no writer. A log that can't be examined stays as it is and does not hold
 // up the others.
 func (s *Service) Run(ctx context.Context, all bool) ([]fsm.Expiry, error) {
 	now, expiries, err := s.pass(ctx, all, true)
@@ -134,7 +134,11 @@ func (s *Service) choose(all bool) (chosen []*trimmer) {
 	limited := map[fragment.LogID]bool{}
 	s.meta.View(func(m *fsm.State) {
 		for l := range m.Logs("") {
-			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 || len(l.Extents)+len(l.Shared()) == 0 && l.Base == nil {
+			if l.Config.RetentionAge == 0 && l.Config.RetentionBytes == 0 {
+				continue
+			}
+			empty := len(l.Extents)+len(l.Shared()) == 0 && l.Base == nil
+			if empty {
 				continue
 			}
 			limited[l.ID] = true
@@ -142,7 +146,8 @@ func (s *Service) choose(all bool) (chosen []*trimmer) {
 			mine := attached && c.State == fsm.ChainOpen && c.Node == me
 			if all || mine || !attached && leads {
 				// Only its writer knows all that a log has acknowledged.
-				chosen = append(chosen, &trimmer{logs: s.logs, log: l, level: api.Level{Linearizable: attached && !mine, Uploaded: true, Stable: true}})
+				level := api.Level{Linearizable: attached && !mine, Uploaded: true, Stable: true}
+				chosen = append(chosen, &trimmer{logs: s.logs, log: l, level: level})
 			}
 		}
 	})

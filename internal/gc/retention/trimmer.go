@@ -188,12 +188,15 @@ func (t *trimmer) advance(ctx context.Context, w *walk, to fragment.LSN) error {
 			}
 			switch length := uint64(row.Length); {
 			case row.Lost:
-				w.end, w.lost = min(row.End(), to), true
+				w.end = min(row.End(), to)
+				w.lost = true
 			case row.First == w.end && row.End() <= to && length <= w.budget-w.bytes:
-				w.end, w.bytes = row.End(), w.bytes+length
+				w.end = row.End()
+				w.bytes += length
 			case t.log.Base.Holds(w.end): // a block of the base counts as one batch
 				if w.fits(length) {
-					if w.end = min(row.End(), to); row.End() <= to {
+					w.end = min(row.End(), to)
+					if row.End() <= to {
 						w.bytes += length
 					}
 				}

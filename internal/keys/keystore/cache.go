@@ -97,7 +97,9 @@ func (c *Cache) StillLocked(why error) {
 func (c *Cache) Unlock(claim *Claim) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.store, c.claim, c.locked = claim.store, claim, nil
+	c.store = claim.store
+	c.claim = claim
+	c.locked = nil
 }
 
 // Store returns the key store, or why it is locked.

@@ -141,7 +141,9 @@ func (c *Claim) record(ctx context.Context, me Owner, generation uint64) error {
 	if err := c.store.checkPresent(ctx); err != nil {
 		return err
 	}
-	me.Version, me.Created, me.KeyStore = version, now(), c.store.bucket.URL()
+	me.Version = version
+	me.Created = now()
+	me.KeyStore = c.store.bucket.URL()
 	return c.store.create(ctx, ownerKey(generation), encode(me))
 }
 

@@ -47,7 +47,9 @@ func (r ring) wrap(ctx context.Context, master Master) (_ *wrapping, err error) 
 		for _, k := range r[:len(r)-1] {
 			earlier = append(earlier, k.Secret()...)
 		}
-		w.Version, w.ClusterKey, w.Earlier = versionLater, newest.ID(), wrapper(newest.Secret()).Seal(nil, nil, earlier, nil)
+		w.Version = versionLater
+		w.ClusterKey = newest.ID()
+		w.Earlier = wrapper(newest.Secret()).Seal(nil, nil, earlier, nil)
 	}
 	if w.Wrapped, w.MasterVersion, err = master.wrap(ctx, newest.Secret()); err != nil {
 		return nil, err
@@ -78,7 +80,7 @@ func (w *wrapping) open(newest []byte, first keys.ID) (r ring, err error) {
 }
 
 // A running node may not have the new master key, so a new cluster key reaches it in a call. HPKE
-// (RFC 9180) keeps the key from whoever records that call, also without TLS.
+// (RFC 9180) hides the key from an eavesdropper on that call, also without TLS.
 var deliveryKEM = hpke.DHKEM(ecdh.X25519())
 
 const deliveryInfo = "wpd cluster key"
@@ -142,7 +144,8 @@ func (c *Cache) useRing(r ring, write bool) error {
 	if have := next.ring.newest().ID(); r.find(have) == nil {
 		return fmt.Errorf("%w: it does not follow the cluster key %s, which this node holds", ErrUnknownKey, have)
 	}
-	if next.ring = r; write {
+	next.ring = r
+	if write {
 		next.writing = r.newest()
 	}
 	c.store = &next

@@ -98,7 +98,10 @@ func (k keeper) Encrypt(ctx context.Context, plain []byte) ([]byte, string, erro
 
 func (k keeper) Decrypt(ctx context.Context, ciphertext []byte) ([]byte, error) {
 	plain, err := k.Keeper.Decrypt(ctx, ciphertext)
-	if code := gcerrors.Code(err); code == gcerrors.InvalidArgument || code == gcerrors.NotFound || err != nil && vaultRefusal.MatchString(err.Error()) {
+	code := gcerrors.Code(err)
+	refusedByCode := code == gcerrors.InvalidArgument || code == gcerrors.NotFound
+	refusedByVault := err != nil && vaultRefusal.MatchString(err.Error())
+	if refusedByCode || refusedByVault {
 		err = WrongKey(err)
 	}
 	return plain, err
