@@ -211,6 +211,16 @@ func TestAssignmentsFollowTopics(t *testing.T) {
 	})
 }
 
+// longTopics returns names that count as about so many bytes of a member. It takes many, because
+// a string of the Kafka protocol has less than 32 KiB.
+func longTopics(bytes int) (names []string) {
+	const count, overhead = 64, 16
+	for i := range count {
+		names = append(names, fmt.Sprintf("%0*d", bytes/count-overhead, i))
+	}
+	return names
+}
+
 func TestBadHeartbeats(t *testing.T) {
 	type request = kmsg.ConsumerGroupHeartbeatRequest
 	inWorld(t, 1, nil, func(w *world) {
@@ -225,7 +235,7 @@ func TestBadHeartbeats(t *testing.T) {
 			kerr.UnsupportedAssignor.Code: {func(r *request) { r.ServerAssignor = new("sticky") }},
 			128:                           {func(r *request) { r.SubscribedTopicRegex = new("a)(b") }, func(r *request) { r.SubscribedTopicRegex = new(strings.Repeat("a", 4097)) }},
 			kerr.GroupMaxSizeReached.Code: {
-				func(r *request) { r.MemberID = strings.Repeat("a", 256) }, func(r *request) { r.SubscribedTopicNames = []string{strings.Repeat("a", 2<<20)} },
+				func(r *request) { r.MemberID = strings.Repeat("a", 256) }, func(r *request) { r.SubscribedTopicNames = longTopics(2 << 20) },
 			},
 		} {
 			for i, change := range changes {
@@ -241,7 +251,7 @@ func TestBadHeartbeats(t *testing.T) {
 		// This member fits, but its target does not.
 		w.CreateTopic("wide", 200)
 		large := w.consumer("g", "b")
-		large.topics = []string{"wide", strings.Repeat("a", 2<<20-3000)}
+		large.topics = append(longTopics(2<<20-3000), "wide")
 		require.NoError(w, c.beat())
 		require.Equal(w, kerr.GroupMaxSizeReached, large.beat())
 		w.converge(c)
