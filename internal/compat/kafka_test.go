@@ -172,6 +172,7 @@ func produceBatch(t *testing.T, client *kgo.Client, topic string, batch []byte) 
 	}}
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 		metadata := ask[*kmsg.MetadataResponse](t, client, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}})
+		request.Topics[0].TopicID = metadata.Topics[0].TopicID // version 13 names a topic only by its id
 		response, err := request.RequestWith(t.Context(), client.Broker(int(metadata.Topics[0].Partitions[0].Leader)))
 		if err == nil {
 			result := response.Topics[0].Partitions[0]
