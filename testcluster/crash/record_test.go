@@ -1,5 +1,3 @@
-//go:build slow
-
 package crash_test
 
 import (

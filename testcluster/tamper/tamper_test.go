@@ -1,5 +1,3 @@
-//go:build slow
-
 package tamper_test
 
 import (
