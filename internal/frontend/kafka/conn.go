@@ -409,6 +409,9 @@ func (c *conn) respond(x *exchange) error {
 		b = append(b, 0) // no tagged fields
 	}
 	b = resp.AppendTo(b)
+	if b == nil {
+		return fmt.Errorf("encode the response to %s: %w", x.endpoint.name, errLongString)
+	}
 	defer recycle(b)
 	for _, used := range x.buffers {
 		recycle(used)

@@ -137,7 +137,11 @@ func parseLayout(words []string) (fields []field, rest []string) {
 	return fields, nil
 }
 
+// stringBytesMax is the protocol's limit for a string, in every version.
+const stringBytesMax = math.MaxInt16
+
 var (
+	errLongString      = fmt.Errorf("a string has more than %d bytes", stringBytesMax)
 	errTruncated       = errors.New("a length or a count exceeds the request")
 	errTooManyElements = fmt.Errorf("the request has more than %d topics, partitions or other elements", elementsMax)
 )
@@ -191,6 +195,14 @@ func (w *walker) length(width int) int {
 	return 0
 }
 
+// string refuses what only the flexible encoding can express. Responses repeat a request's strings,
+// and could not be encoded with it.
+func (w *walker) string() {
+	if len(w.skip(w.length(2))) > stringBytesMax {
+		w.fail(errLongString)
+	}
+}
+
 func (w *walker) count(n int) int {
 	if n > len(w.rest) {
 		w.fail(errTruncated)
@@ -220,7 +232,7 @@ func (w *walker) walk(fields []field) {
 		case 0:
 			w.skip(f.size)
 		case 's':
-			w.skip(w.length(2))
+			w.string()
 		case 'b':
 			w.skip(w.length(4))
 		case '?':
