@@ -11,13 +11,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 )
 
 // TestReadmeProgram compiles and runs README's program with an embedded node.
 func TestReadmeProgram(t *testing.T) {
-	testlevel.Slow(t)
 	program := readmeProgram(t, "node.Open(")
 	require.Equal(t, 2, strings.Count(program, "/var/lib/app"))
 	program = strings.ReplaceAll(program, "/var/lib/app", t.TempDir())
@@ -26,7 +24,6 @@ func TestReadmeProgram(t *testing.T) {
 
 // TestReadmeDial compiles README's program that dials, and runs it against a node.
 func TestReadmeDial(t *testing.T) {
-	testlevel.Slow(t)
 	n, err := node.Open(t.Context(), node.Config{Bucket: "mem://", Listen: "127.0.0.1:0"})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, n.Close()) }()
@@ -45,7 +42,6 @@ func TestReadmeDial(t *testing.T) {
 
 // TestGoGuide compiles the code of docs/go.md. Each of its blocks has whole declarations.
 func TestGoGuide(t *testing.T) {
-	testlevel.Slow(t)
 	goOnSource(t, "build", `package guide
 
 import (

@@ -182,7 +182,6 @@ func formedWhole(t *testing.T, w *town, nodes []*townNode) {
 // there; it is started again, and the cluster comes to be. n1, whose identity is
 // the lowest, makes it; n2 follows.
 func TestFormCrashAtRequest(t *testing.T) {
-	testlevel.Slow(t)
 	for _, victim := range []string{"n1", "n2"} {
 		for _, late := range []bool{false, true} {
 			at := 1

@@ -28,7 +28,6 @@ var (
 // held by its writer or being sealed by a node that is alive. Each schedule is
 // one of random faults for a minute, in a bubble of its own.
 func TestLapseNeverEarly(t *testing.T) {
-	testlevel.Slow(t)
 	seeds := cmp.Or(*lapseSeeds, testlevel.Pick[uint64](20, lapseSeedsDefault))
 	from, to := uint64(1), seeds+1
 	if *lapseSeed != 0 {

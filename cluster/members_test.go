@@ -413,7 +413,6 @@ func TestRemoveKeepsMajority(t *testing.T) {
 // Nodes that were not heard of for long are removed, as long as a majority
 // stays; and what was removed can't come back.
 func TestRemoveDead(t *testing.T) {
-	testlevel.Slow(t)
 	bubble.Test(t, func(t *testing.T) {
 		w := newTown(t)
 		dead := func(c *Config) { c.Autopilot.RemoveDeadAfter = 10 * time.Minute }

@@ -45,7 +45,6 @@ var troubles = []trouble{failsBefore, failsAfter, hangs, timesOut, late, lateNow
 // ledger decides. It runs in bubbles, on a store in memory with latency, and
 // on Raft's real files.
 func TestEveryCreate(t *testing.T) {
-	testlevel.Slow(t)
 	s := seed(t)
 	var mu sync.Mutex
 	kinds := make(map[string]int)

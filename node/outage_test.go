@@ -11,7 +11,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -69,7 +68,6 @@ func (b *blackout) stop() {
 
 // TestOutageBlackHole: a store answers nothing for five minutes.
 func TestOutageBlackHole(t *testing.T) {
-	testlevel.Slow(t)
 	bubble.Test(t, func(t *testing.T) {
 		b := newBlackout(t)
 		log := create(t, b.p, "asked")

@@ -20,7 +20,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/membership/nodestate"
-	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/wal/offline"
@@ -263,7 +262,6 @@ func (c *dieAt) List(ctx context.Context, prefix, after string) iter.Seq2[string
 // Whatever it had done, the node does not start on the directory again by
 // itself, another recovery comes to the same end, and all is there.
 func TestRecoveryCutOff(t *testing.T) {
-	testlevel.Slow(t)
 	w, mem := newWorld(t)
 	p := start(t, w)
 	for _, name := range []string{"a", "b"} {

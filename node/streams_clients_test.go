@@ -18,7 +18,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/frontend/httpapi"
-	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -235,7 +234,6 @@ func TestSlowClientsAreNotCutOff(t *testing.T) {
 
 // TestStalledClientsGiveWay: they ask for several times the memory that the node has for them.
 func TestStalledClientsGiveWay(t *testing.T) {
-	testlevel.Slow(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := newStreamCluster(t, 1)
 		client, url := c.pipes(0), "http://localhost/v1/stream/"

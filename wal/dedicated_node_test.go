@@ -12,7 +12,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -23,7 +22,6 @@ import (
 // under load, while it crashes and comes back with nothing but Raft's files. The
 // ledger decides, by the last life and by the bucket alone.
 func TestDedicatedThroughNode(t *testing.T) {
-	testlevel.Slow(t)
 	s := seed(t)
 	dir := t.TempDir()
 	bubble.Test(t, func(t *testing.T) {

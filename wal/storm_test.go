@@ -230,7 +230,6 @@ func (s *storm) toggle() {
 // late proposals, logs that get and lose chains of their own. The ledger
 // decides.
 func TestStorm(t *testing.T) {
-	testlevel.Slow(t)
 	s := seed(t)
 	events := []struct {
 		name string

@@ -25,11 +25,12 @@ func FullOnly(t testing.TB, reason string) {
 	}
 }
 
-// Slow leaves a test that takes seconds of CPU to the gate, which sets the build tag slow, and to the full run.
+// Slow leaves a longer variant of another test to the gate, which sets the build tag slow, and to the
+// full run. It is never for the only test of a behaviour.
 func Slow(t testing.TB) {
 	t.Helper()
 	if !slow && !Full() {
-		t.Skip("takes seconds of CPU: runs with -tags slow")
+		t.Skip("a longer variant of another test: runs with -tags slow")
 	}
 }
 

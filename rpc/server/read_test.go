@@ -19,7 +19,6 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/blobtest"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/server"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -274,7 +273,6 @@ func TestSlowReader(t *testing.T) {
 // TestReadersThatDoNotRead: two hundred of them, with megabytes to get, hold
 // little; another one reads everything meanwhile.
 func TestReadersThatDoNotRead(t *testing.T) {
-	testlevel.Slow(t)
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newNode(t, wal.Config{FragmentBytes: 4 << 20, CacheBytes: -1})
 		s := serve(t, server.Config{Logs: p.Node.Logs(), Limits: server.Limits{SlowBytes: 4 << 20}})
