@@ -191,7 +191,8 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 		if err == nil {
 			return s, nil
 		}
-		if !errs.Has[*api.BusyError](err) && !errors.Is(err, api.ErrUnavailable) || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
+		temporary := errs.Has[*api.BusyError](err) || errors.Is(err, api.ErrUnavailable)
+		if !temporary || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
 			return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
 		}
 	}

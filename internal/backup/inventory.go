@@ -42,7 +42,8 @@ func (p *pass) list(ctx context.Context, c *fsm.Chain) (*inventory, error) {
 			v.runs = [][2]uint64{{0, end}}
 			afterObject = fragment.ChainKey(c.Epoch, end-1)
 		}
-		if v.firstJob = was.Compaction.Job; v.firstJob.IsZero() {
+		v.firstJob = was.Compaction.Job
+		if v.firstJob.IsZero() {
 			v.firstJob = fragment.Job(checkpoint.Of(p.previous.state))
 		}
 		afterPack = fragment.PackKey(c.Epoch, v.firstJob, 0)

@@ -70,7 +70,9 @@ func (c *Config) loadPrevious(ctx context.Context, last *record, copied *fsm.Sta
 		return unusable(err)
 	}
 	age := time.Since(p.Rechecked)
-	if p.Version != summaryVersion || p.Record != last.Nonce || !p.Whole || age < 0 || age >= recheckEvery {
+	describesLastRun := p.Version == summaryVersion && p.Record == last.Nonce
+	recheckDue := age < 0 || age >= recheckEvery
+	if !describesLastRun || !p.Whole || recheckDue {
 		return nil, nil
 	}
 	sample, err := sampleOf(ctx, c.Target)
@@ -102,7 +104,8 @@ func sampleOf(ctx context.Context, store segment.Store) (uint32, error) {
 				return 0, fmt.Errorf("list %s: %w", prefix, err)
 			}
 			fmt.Fprintln(sum, key)
-			if n++; n == sampleKeys {
+			n++
+			if n == sampleKeys {
 				break
 			}
 		}
