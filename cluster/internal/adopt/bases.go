@@ -32,7 +32,8 @@ func (a *adoption) bases() error {
 func (r *Report) nameCleanedLosses(s *fsm.State) {
 	for _, x := range r.Lost {
 		for l := range s.BaseUsers(x.ID) {
-			if lost := (LostRange{Name: l.Name, ID: l.ID, From: l.Start(), To: l.First, Cleaned: true}); x.From < l.Base.Tail && !slices.Contains(r.Lost, lost) {
+			lost := LostRange{Name: l.Name, ID: l.ID, From: l.Start(), To: l.First, Cleaned: true}
+			if x.From < l.Base.Tail && !slices.Contains(r.Lost, lost) {
 				r.Lost = append(r.Lost, lost)
 			}
 		}

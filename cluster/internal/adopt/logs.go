@@ -179,10 +179,13 @@ func describeLog(id fragment.LogID, stays []offline.FoundStay) foundLog {
 	f := foundLog{Log: fsm.Log{ID: id, First: 1, Config: fsm.LogConfig{EntryBytesMax: fsm.EntryBytesMaxDefault}}, tail: 1}
 	for _, s := range stays {
 		if at := s.Attached; at != nil {
-			f.Name, f.First = at.Name, max(f.First, at.Trim)
+			f.Name = at.Name
+			f.First = max(f.First, at.Trim)
 			cleaning := cmp.Or(at.Cleaning, &fragment.Cleaning{})
-			if f.Config.Compaction = cleaning.Settings; at.Fork != nil {
-				f.Fork, f.Base = at.Fork, cleaning.Base
+			f.Config.Compaction = cleaning.Settings
+			if at.Fork != nil {
+				f.Fork = at.Fork
+				f.Base = cleaning.Base
 			}
 			f.Config.Attributes = at.Attributes
 			f.Config.Topic = *cmp.Or(at.Topic, &fragment.Topic{})
@@ -190,8 +193,10 @@ func describeLog(id fragment.LogID, stays []offline.FoundStay) foundLog {
 				f.Config.EntryBytesMax = min(at.EntryBytesMax, fsm.EntryBytesMaxLimit)
 			}
 		}
-		f.Generation, f.Config.Key = max(f.Generation, s.Generation), cmp.Or(s.Key, f.Config.Key)
-		f.tail, f.missing = max(f.tail, s.First, s.End), s.Missing
+		f.Generation = max(f.Generation, s.Generation)
+		f.Config.Key = cmp.Or(s.Key, f.Config.Key)
+		f.tail = max(f.tail, s.First, s.End)
+		f.missing = s.Missing
 	}
 	return f
 }
@@ -226,7 +231,8 @@ func (a *adoption) adoptLog(f foundLog, stays []offline.FoundStay) error {
 		}
 		a.report.drop(foundLog{Log: *other}, fmt.Sprintf("was deleted since: log %d has its name", f.ID))
 	}
-	if f.Base = f.Base.Trimmed(f.First); f.Base != nil {
+	f.Base = f.Base.Trimmed(f.First)
+	if f.Base != nil {
 		f.First = f.Base.To
 	}
 	f.Created = a.opened[stays[0].Epoch]

@@ -142,7 +142,9 @@ func (r *Report) removed(identity string) { r.Removed = append(r.Removed, identi
 
 // finish fills in the totals from the final state, and sorts the lists.
 func (r *Report) finish(s *fsm.State) {
-	r.Chains, r.LogsTotal, r.Keys = s.ChainCount(), s.LogCount(), s.KeyUsers()
+	r.Chains = s.ChainCount()
+	r.Keys = s.KeyUsers()
+	r.LogsTotal = s.LogCount()
 	for range s.Logs(fsm.BasePrefix) {
 		r.LogsTotal--
 	}
@@ -150,7 +152,8 @@ func (r *Report) finish(s *fsm.State) {
 	slices.SortFunc(r.Logs, func(a, b RecoveredLog) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	slices.Sort(r.Removed)
 	slices.SortFunc(r.Lost, func(a, b LostRange) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.From, b.From)) })
-	r.FeatureLevel, r.CollectionPaused = s.Cluster().Feature, s.Collection().Paused
+	r.FeatureLevel = s.Cluster().Feature
+	r.CollectionPaused = s.Collection().Paused
 	for _, t := range s.Tokens() {
 		if t.State == fsm.TokenSuspended {
 			r.TokensSuspended++

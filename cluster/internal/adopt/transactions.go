@@ -30,14 +30,23 @@ func (a *adoption) listAborts(ctx context.Context, logs *sealedLogs, stored []po
 	if err != nil {
 		return err
 	}
-	byProducer, found := map[int64]positions.TransactionalID{}, map[[2]uint64]*AbortedTransaction{}
+	byProducer := make(map[int64]positions.TransactionalID)
 	for _, id := range ids {
-		byProducer[id.Producer], byProducer[id.Last.Producer] = id, id
+		byProducer[id.Producer] = id
+		byProducer[id.Last.Producer] = id
 	}
+	type transaction struct {
+		producer int64
+		serial   uint64
+	}
+	found := make(map[transaction]*AbortedTransaction)
+	// abortOf returns the report's entry for a transaction. The entry of one that has a decision is not kept.
 	abortOf := func(o fragment.OpenTxn) *AbortedTransaction {
-		id, key := byProducer[o.Producer], [2]uint64{uint64(o.Producer), o.Serial}
+		id := byProducer[o.Producer]
+		key := transaction{o.Producer, o.Serial}
 		t := cmp.Or(found[key], &AbortedTransaction{ID: id.Name, Producer: o.Producer, Epoch: o.Epoch, Logs: []string{}, Groups: []string{}})
-		if id.Last.Producer != o.Producer || id.Last.Serial != o.Serial {
+		decided := id.Last.Producer == o.Producer && id.Last.Serial == o.Serial
+		if !decided {
 			found[key] = t
 		}
 		return t
@@ -72,13 +81,16 @@ func (a *adoption) listAborts(ctx context.Context, logs *sealedLogs, stored []po
 // txns returns the transactions of a log, from the last chain that holds anything of it.
 func (s *sealedLogs) txns(ctx context.Context, l *fsm.Log) (*fragment.TxnState, error) {
 	for _, x := range slices.Backward(l.AllExtents()) {
-		if v, stored := s.viewOf(x.Epoch); stored {
-			st, ok, err := s.reader.State(ctx, v, l.ID)
-			if err != nil && !errs.Damaged(err) { // losses has reported damage
-				return nil, fmt.Errorf("find the open transactions of log %s: %w", l.Name, err)
-			} else if ok && st.Attachment >= x.Attachment {
-				return st.Txns, nil
-			}
+		v, stored := s.viewOf(x.Epoch)
+		if !stored {
+			continue
+		}
+		st, ok, err := s.reader.State(ctx, v, l.ID)
+		if err != nil && !errs.Damaged(err) { // losses has reported damage
+			return nil, fmt.Errorf("find the open transactions of log %s: %w", l.Name, err)
+		}
+		if ok && st.Attachment >= x.Attachment {
+			return st.Txns, nil
 		}
 	}
 	return nil, nil
