@@ -43,9 +43,10 @@ type Producer struct {
 // Size returns the bytes of a batch, or why no log could take it.
 func (b Batch) Size() (size int, _ error) {
 	for _, x := range b.Batches {
-		if size += x.Len(); x.Len() == 0 || x.Producer() != 0 {
+		if x.Len() == 0 || x.Producer() != 0 {
 			return 0, fmt.Errorf("%w: a part of the batch has no entries, or has a producer of its own", api.ErrInvalid)
 		}
+		size += x.Len()
 	}
 	switch p := b.Producer; {
 	case size == 0:

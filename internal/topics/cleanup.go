@@ -43,7 +43,8 @@ func (c Config) cleans() bool { return c.Compaction.Enabled }
 // followPolicy turns cleaning on or off for a new policy.
 func (c *Config) followPolicy(policy string) {
 	if compacts := strings.Contains(policy, Compact); compacts != c.Compacts() {
-		c.Compaction.Enabled, c.cleansByPolicy = compacts, compacts
+		c.Compaction.Enabled = compacts
+		c.cleansByPolicy = compacts
 	}
 }
 
@@ -63,13 +64,21 @@ func (c Config) WithoutCleaning() Config {
 // that the policy kept from trimming.
 func (c *Config) SetLogConfig(next api.LogConfig) {
 	was := *c
-	c.LogConfig, c.Settings = next, maps.Clone(c.Settings)
-	if was.cleans() && !c.cleans() {
+	c.LogConfig = next
+	c.Settings = maps.Clone(c.Settings)
+	if was.cleans() == c.cleans() {
+		return
+	}
+	if !c.cleans() {
 		delete(c.Settings, CleanupPolicy)
 	}
 	for _, s := range Settings {
-		switch text, ok := c.Settings[s.Name]; {
-		case !ok || s.applies(was) || !s.applies(*c) || was.cleans() == c.cleans():
+		text, isSet := c.Settings[s.Name]
+		beginsToApply := isSet && !s.applies(was) && s.applies(*c)
+		if !beginsToApply {
+			continue
+		}
+		switch {
 		case !c.cleans():
 			delete(c.Settings, s.Name)
 		case s.get(&c.LogConfig) == "":
@@ -88,7 +97,8 @@ func cleanerTime(name, standard, help string, field func(*api.Compaction) *time.
 		},
 		set: func(c *api.LogConfig, v string) {
 			d := field(&c.Compaction)
-			if *d = 0; v != "" && v != standard {
+			*d = 0
+			if v != "" && v != standard {
 				*d = max(time.Duration(min(number(v), millisMax))*time.Millisecond, time.Microsecond)
 			}
 		},
@@ -106,7 +116,8 @@ func dirtyRatio(c *api.LogConfig) string {
 }
 
 func setDirtyRatio(c *api.LogConfig, v string) {
-	if c.Compaction.DirtyRatio = 0; v != "" {
+	c.Compaction.DirtyRatio = 0
+	if v != "" {
 		x, _ := strconv.ParseFloat(v, 64) // it was checked
 		c.Compaction.DirtyRatio = max(x, api.DirtyRatioMin)
 	}

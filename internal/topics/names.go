@@ -80,8 +80,11 @@ func OtherLog(topic string, first func(prefix string) (string, error)) (string, 
 		// Each pair of dots doubles the names, so the search follows only prefixes that some log has.
 		if !strings.HasPrefix(own, prefix) {
 			log, err := first(prefix)
-			if err != nil || log == "" || !more && log == prefix {
+			if err != nil || log == "" {
 				return log, err
+			}
+			if !more && log == prefix { // the name is complete, and a log has it
+				return log, nil
 			}
 		}
 		if !more {

@@ -39,18 +39,20 @@ func (l Layout) Replicas(leader int32, factor int) []int32 {
 	if len(l.Brokers) == 0 {
 		return nil
 	}
-	zones, rank := make(map[string][]int32), 0
-	var order []string
+	zones := make(map[string][]int32)
+	var order []string // of the zones
 	for _, b := range l.Brokers {
 		if zones[b.Zone] == nil {
 			order = append(order, b.Zone)
 		}
 		zones[b.Zone] = append(zones[b.Zone], b.ID)
 	}
+	rank := 0 // of the leader in its zone
 	if i, ok := slices.BinarySearchFunc(l.Brokers, leader, func(b Broker, id int32) int { return cmp.Compare(b.ID, id) }); ok {
 		zone := l.Brokers[i].Zone
 		first := slices.Index(order, zone)
-		order, rank = slices.Concat(order[first:], order[:first]), slices.Index(zones[zone], leader)
+		order = slices.Concat(order[first:], order[:first])
+		rank = slices.Index(zones[zone], leader)
 	}
 	// The n-th broker of one zone is paired with the n-th of the others, which spreads their readers.
 	var ids []int32

@@ -89,7 +89,8 @@ var Settings = []Setting{
 			return textIf(c.RetentionBytes > 0, int64(min(c.RetentionBytes, math.MaxInt64)))
 		},
 		set: func(c *api.LogConfig, v string) {
-			if c.RetentionBytes = 0; v != "" && number(v) >= 0 {
+			c.RetentionBytes = 0
+			if v != "" && number(v) >= 0 {
 				c.RetentionBytes = uint64(max(number(v), 1))
 			}
 		}},
@@ -99,7 +100,8 @@ var Settings = []Setting{
 			return textIf(c.EntryBytesMax != 0 && c.EntryBytesMax != fragment.EntryBytesDefault, int64(c.EntryBytesMax))
 		},
 		set: func(c *api.LogConfig, v string) {
-			if c.EntryBytesMax = 0; v != "" {
+			c.EntryBytesMax = 0
+			if v != "" {
 				c.EntryBytesMax = uint32(min(max(number(v), 1), fragment.EntryBytesMax))
 			}
 		}},
@@ -112,7 +114,8 @@ var Settings = []Setting{
 			return ""
 		},
 		set: func(c *api.LogConfig, v string) {
-			if c.Durability = api.DurabilityBucket; v == "journal" {
+			c.Durability = api.DurabilityBucket
+			if v == "journal" {
 				c.Durability = api.DurabilityJournal
 			}
 		}},

@@ -89,7 +89,8 @@ func (v Values) Set(name, value string) error {
 	if err != nil {
 		return err
 	}
-	if value = strings.TrimSpace(value); len(value) > SettingsBytesMax {
+	value = strings.TrimSpace(value)
+	if len(value) > SettingsBytesMax {
 		return fmt.Errorf("%w: %s has %d bytes, and all settings of a topic may have %d", ErrSetting, name, len(value), SettingsBytesMax)
 	}
 	switch s.Kind {

@@ -57,17 +57,22 @@ type partition struct {
 	search
 }
 
-// Fork serves a request whose names are resolved, and leaves the response's Topic to the caller. That must have checked
-// the permissions read on the source and create on the name.
+// Fork serves a request whose names are resolved. The caller must have checked the permissions read on the source
+// and create on the name, and fills in the response's Topic.
 func (s *Service) Fork(ctx context.Context, source *topics.Topic, name string, r *logv1.ForkTopicRequest) (*topics.Topic, *logv1.ForkTopicResponse, error) {
 	c := &call{Service: s, source: source, answer: &logv1.ForkTopicResponse{}}
 	fork, err := c.checkName(ctx, name, r.GetIfNotExists())
-	if err == nil {
-		err = c.checkGroups(ctx, name, r)
+	if err != nil {
+		return nil, nil, err
 	}
-	if c.answer.Existed = fork != nil; err == nil && fork == nil {
+	if err := c.checkGroups(ctx, name, r); err != nil {
+		return nil, nil, err
+	}
+	c.answer.Existed = fork != nil
+	switch {
+	case !c.answer.Existed:
 		fork, err = c.create(ctx, name, r.AtMicros)
-	} else if err == nil && r.AtMicros != nil {
+	case r.AtMicros != nil:
 		err = c.checkExisting(ctx, fork, fragment.Micros(r.GetAtMicros()))
 	}
 	if err != nil {
@@ -81,7 +86,8 @@ func (s *Service) Fork(ctx context.Context, source *topics.Topic, name string, r
 	return fork, c.answer, nil
 }
 
-// checkName refuses a fork that cannot be created, before any commit is paused for it. It returns the fork if that exists and may.
+// checkName refuses a fork that cannot be created, before any commit is paused for it. With mayExist, it returns
+// the fork of the source that has the name already, if there is one.
 func (c *call) checkName(ctx context.Context, name string, mayExist bool) (_ *topics.Topic, err error) {
 	c.View(func(m *fsm.State) { err = m.Require(fsm.LevelTopicForks) })
 	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
@@ -98,6 +104,7 @@ func (c *call) checkName(ctx context.Context, name string, mayExist bool) (_ *to
 	return t, err
 }
 
+// create chooses the fork points and makes the fork. at is the time to fork at; nil: now.
 func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topic, error) {
 	logs, err := c.logsOf(c.source)
 	if err != nil {
@@ -106,11 +113,13 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 	for _, l := range logs {
 		c.partitions = append(c.partitions, &partition{log: l})
 	}
-	if err = c.findTails(ctx); err == nil && at != nil {
-		err = c.lowerTo(ctx, fragment.Micros(*at))
-	}
-	if err != nil {
+	if err := c.findTails(ctx); err != nil {
 		return nil, err
+	}
+	if at != nil {
+		if err := c.lowerTo(ctx, fragment.Micros(*at)); err != nil {
+			return nil, err
+		}
 	}
 	if slices.ContainsFunc(logs, retention.Paused) {
 		c.warn("retention is paused for %s, but not for its fork: lift the limits of %s with wpd topic set to keep its records", c.source.Name, name)
@@ -120,12 +129,18 @@ func (c *call) create(ctx context.Context, name string, at *int64) (*topics.Topi
 		points = append(points, p.at)
 	}
 	fork, err := c.Forker.Fork(ctx, c.source, name, points)
-	if errors.Is(err, api.ErrInvalid) { // a cleaning may have overtaken the fork points, and the next attempt finds new ones
-		if now, gone := c.logsOf(c.source); gone == nil && !slices.EqualFunc(logs, now, func(a, b *fsm.Log) bool { return a.Base.ID() == b.Base.ID() }) {
-			return nil, fmt.Errorf("%w: topic %q was cleaned during the fork", api.ErrUnavailable, c.source.Name)
-		}
+	// A cleaning may have overtaken the fork points. The next attempt finds new ones.
+	if errors.Is(err, api.ErrInvalid) && c.cleanedSince(logs) {
+		return nil, fmt.Errorf("%w: topic %q was cleaned during the fork", api.ErrUnavailable, c.source.Name)
 	}
 	return fork, err
+}
+
+// cleanedSince reports whether the source still exists, and a partition has another base than in before.
+func (c *call) cleanedSince(before []*fsm.Log) bool {
+	now, err := c.logsOf(c.source)
+	sameBase := func(a, b *fsm.Log) bool { return a.Base.ID() == b.Base.ID() }
+	return err == nil && !slices.EqualFunc(before, now, sameBase)
 }
 
 // findTails sets the fork points to tails between which no commit is split. It pauses commits only if that may matter,
@@ -143,7 +158,8 @@ func (c *call) findTails(ctx context.Context) error {
 	if err := c.each(ctx, topics.ForksAtOnce, c.upload); err != nil {
 		return err
 	}
-	if len(c.groups) == 0 && !slices.ContainsFunc(c.partitions, func(p *partition) bool { return p.markersEnd != 0 }) {
+	hasMarkers := slices.ContainsFunc(c.partitions, func(p *partition) bool { return p.markersEnd != 0 })
+	if len(c.groups) == 0 && !hasMarkers {
 		return nil
 	}
 	// Offsets come first, so that none lies beyond its tail.
@@ -164,7 +180,7 @@ func (c *call) upload(ctx context.Context, p *partition) (err error) {
 	return err
 }
 
-// finish can be repeated.
+// finish reports the fork's end offsets, writes a checkpoint, and copies the groups. It can be repeated.
 func (c *call) finish(ctx context.Context, fork *topics.Topic) error {
 	logs, err := c.logsOf(fork)
 	if err != nil {
@@ -184,9 +200,10 @@ func (c *call) logsOf(t *topics.Topic) (logs []*fsm.Log, err error) {
 	c.View(func(m *fsm.State) {
 		for _, p := range t.Partitions {
 			l, ok := m.Log(p.Log)
-			if logs = append(logs, l); !ok {
+			if !ok {
 				err = fmt.Errorf("topic %q: %w", t.Name, api.ErrDeleted)
 			}
+			logs = append(logs, l)
 		}
 	})
 	return logs, err
@@ -198,9 +215,10 @@ func (c *call) each(ctx context.Context, atOnce int, f func(context.Context, *pa
 	g.SetLimit(atOnce)
 	for n, p := range c.partitions {
 		g.Go(func() error {
-			if err := f(ctx, p); errs.Has[*api.TrimmedError](err) {
+			switch err := f(ctx, p); {
+			case errs.Has[*api.TrimmedError](err):
 				return fmt.Errorf("%w: topic %q was trimmed during the fork", api.ErrUnavailable, c.source.Name)
-			} else if err != nil {
+			case err != nil:
 				return fmt.Errorf("partition %d of topic %q: %w", n, c.source.Name, err)
 			}
 			return nil

@@ -69,7 +69,8 @@ func (c *call) readOffsets(ctx context.Context) error {
 	var all errgroup.Group
 	for _, g := range c.groups {
 		all.Go(func() (err error) {
-			if _, g.offsets, err = c.offsetsOf(ctx, g.from, c.source.Name); err == nil && len(g.offsets) == 0 {
+			_, g.offsets, err = c.offsetsOf(ctx, g.from, c.source.Name)
+			if err == nil && len(g.offsets) == 0 {
 				return fmt.Errorf("%w: group %q has no offsets in topic %q", api.ErrInvalid, g.from, c.source.Name)
 			}
 			return err
@@ -80,14 +81,17 @@ func (c *call) readOffsets(ctx context.Context) error {
 
 func (c *call) copyOffsets(ctx context.Context, fork *topics.Topic) error {
 	for _, g := range c.groups {
-		done, given := &logv1.CopiedGroup{From: g.from, To: g.to}, map[int32]*logv1.GivenOffset{}
+		done := &logv1.CopiedGroup{From: g.from, To: g.to}
+		given := map[int32]*logv1.GivenOffset{}
 		for _, p := range g.offsets {
-			n, o := p.GetPartition(), &logv1.GivenOffset{Offset: p.GetOffset(), Metadata: p.GetMetadata()}
+			n := p.GetPartition()
 			if int(n) >= len(fork.Partitions) { // the source has grown since
 				continue
 			}
-			if end := int64(c.answer.EndOffsets[n]); o.Offset > end { // the metadata describe the later position
-				o, done.Lowered = &logv1.GivenOffset{Offset: end}, append(done.Lowered, uint32(n))
+			o := &logv1.GivenOffset{Offset: p.GetOffset(), Metadata: p.GetMetadata()}
+			if end := int64(c.answer.EndOffsets[n]); o.Offset > end {
+				o = &logv1.GivenOffset{Offset: end} // without the metadata, which describe the later position
+				done.Lowered = append(done.Lowered, uint32(n))
 			}
 			given[n] = o
 		}
@@ -97,7 +101,8 @@ func (c *call) copyOffsets(ctx context.Context, fork *topics.Topic) error {
 		if err != nil {
 			return fmt.Errorf("copy the offsets of group %q to %q: %w", g.from, g.to, err)
 		}
-		if done.Partitions = uint32(len(given)); len(done.Lowered) > 0 {
+		done.Partitions = uint32(len(given))
+		if len(done.Lowered) > 0 {
 			c.warn("Group %q has read beyond the end of the fork in %s, so %q starts at that end.", g.from, partitionsText(done.Lowered), g.to)
 		}
 		c.answer.Groups = append(c.answer.Groups, done)

@@ -53,22 +53,29 @@ func (c *call) lowerTo(ctx context.Context, t fragment.Micros) error {
 		return fmt.Errorf("%w: the time %s is in the future; leave it out to fork all records", api.ErrInvalid, timeText(t))
 	}
 	var count atomic.Int64
-	err := c.searchFrom(ctx, t, t+clockSkew, &count)
-	for _, p := range c.partitions {
-		p.at, p.asked = p.from, p.from
+	if err := c.searchFrom(ctx, t, t+clockSkew, &count); err != nil {
+		return err
 	}
+	for _, p := range c.partitions {
+		p.asked = p.from
+		p.at = p.from
+	}
+	// A transaction that is left out may have markers before the time that was searched so far.
 	out := leftOut{}
-	for searched := t; err == nil; {
+	searched := t
+	for {
 		since := out.lower(c.partitions)
 		if since >= searched {
 			return c.checkRemoved(t, out)
 		}
-		searched, err = since, c.searchFrom(ctx, since, math.MaxInt64, &count)
+		if err := c.searchFrom(ctx, since, math.MaxInt64, &count); err != nil {
+			return err
+		}
+		searched = since
 	}
-	return err
 }
 
-// checkExisting refuses to take a fork that exists for one of a time, if it shares later records.
+// checkExisting refuses an existing fork as the answer to a request for the time t, if it shares records from t or later.
 func (c *call) checkExisting(ctx context.Context, fork *topics.Topic, t fragment.Micros) error {
 	logs, err := c.logsOf(fork)
 	if err != nil {
@@ -81,13 +88,17 @@ func (c *call) checkExisting(ctx context.Context, fork *topics.Topic, t fragment
 		p.asked, err = c.seek(ctx, p, t)
 		return err
 	})
-	if err == nil && slices.ContainsFunc(c.partitions, func(p *partition) bool {
-		base := p.log.Base
-		return p.asked < p.at || base != nil && base.To <= p.at && base.Appended >= t
-	}) {
-		return fmt.Errorf("the fork %q shares records from %s or later: %w", fork.Name, timeText(t), api.ErrExists)
+	if err != nil {
+		return err
 	}
-	return err
+	for _, p := range c.partitions {
+		base := p.log.Base
+		laterInBase := base != nil && base.To <= p.at && base.Appended >= t
+		if p.asked < p.at || laterInBase {
+			return fmt.Errorf("the fork %q shares records from %s or later: %w", fork.Name, timeText(t), api.ErrExists)
+		}
+	}
+	return nil
 }
 
 // searchFrom extends the known commits of all partitions back to a time. until is that of scan.
@@ -95,7 +106,8 @@ func (c *call) searchFrom(ctx context.Context, since, until fragment.Micros, cou
 	err := c.each(ctx, topics.ForksAtOnce, func(ctx context.Context, p *partition) error {
 		known := cmp.Or(p.from, p.at)
 		from, err := c.seek(ctx, p, since)
-		p.from, p.to = min(from, known), min(known, p.markersEnd)
+		p.from = min(from, known)
+		p.to = min(known, p.markersEnd)
 		return err
 	})
 	if err != nil {
@@ -130,7 +142,8 @@ func (c *call) scan(ctx context.Context, p *partition, until fragment.Micros, co
 		}
 		return refused == nil && m.StableTime < until
 	})
-	if p.commits = append(found, p.commits...); err != nil {
+	p.commits = append(found, p.commits...)
+	if err != nil {
 		return err
 	}
 	return refused
@@ -142,8 +155,14 @@ func (out leftOut) lower(partitions []*partition) fragment.Micros {
 		again = false
 		for _, p := range partitions {
 			for _, m := range p.commits {
-				if since, known := out[m.ID]; known || m.lsn >= p.at {
-					p.at, out[m.ID], again = min(p.at, m.lsn), max(since, m.began-clockSkew), again || !known
+				since, known := out[m.ID]
+				if !known && m.lsn < p.at {
+					continue // the fork has this transaction, so far
+				}
+				p.at = min(p.at, m.lsn)
+				out[m.ID] = max(since, m.began-clockSkew)
+				if !known {
+					again = true // the loop may have passed its other markers
 				}
 			}
 		}
@@ -173,7 +192,8 @@ func (c *call) checkRemoved(t fragment.Micros, out leftOut) error {
 			trimmed = append(trimmed, uint32(n))
 		}
 		if p.at < p.asked {
-			lowered, offsets = append(lowered, uint32(n)), offsets+p.asked-p.at
+			lowered = append(lowered, uint32(n))
+			offsets += p.asked - p.at
 		}
 	}
 	if tooEarly {

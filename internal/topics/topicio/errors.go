@@ -45,9 +45,14 @@ func InPartition(partition int, err error) error {
 // Await repeats a call while the cluster is unavailable, for up to patience (0: no limit). An open
 // reader or writer outlasts a restart by itself, but work on a topic keeps opening new ones.
 func Await[T any](ctx context.Context, patience time.Duration, waiting func(error), call func() (T, error)) (T, error) {
-	for began := time.Now(); ; {
+	began := time.Now()
+	for {
 		v, err := call()
-		if !errors.Is(err, wpd.ErrUnavailable) || ctx.Err() != nil || patience > 0 && time.Since(began) > patience {
+		if !errors.Is(err, wpd.ErrUnavailable) {
+			return v, err
+		}
+		timedOut := patience > 0 && time.Since(began) > patience
+		if timedOut || ctx.Err() != nil {
 			return v, err
 		}
 		waiting(err)

@@ -51,14 +51,17 @@ func (r *Reader) Follow(ctx context.Context, idle func() error) (closed error) {
 		case <-refresh.C:
 			// The next tick tries again, and an added partition is read from its start.
 			soon, cancel := context.WithTimeout(ctx, 5*RefreshEvery)
-			if err = f.grow(soon); errors.Is(err, wpd.ErrUnavailable) || soon.Err() != nil {
+			err = f.grow(soon)
+			if errors.Is(err, wpd.ErrUnavailable) || soon.Err() != nil {
 				err = nil
 			}
 			cancel()
 			refresh.Reset(RefreshEvery)
 		case a := <-f.arrivals:
-			if err = f.take(a.partition, a.page); errors.Is(err, wpd.ErrLogClosed) {
-				closed, err = err, nil
+			err = f.take(a.partition, a.page)
+			if errors.Is(err, wpd.ErrLogClosed) { // the other partitions go on
+				closed = err
+				err = nil
 			}
 			if a.page.last {
 				ended++
@@ -74,6 +77,7 @@ func (r *Reader) Follow(ctx context.Context, idle func() error) (closed error) {
 	return closed
 }
 
+// take writes a page that has arrived.
 func (f *following) take(p *partition, g *page) error {
 	f.count(p, g)
 	if err := f.write(p, g, len(g.marks)); err != nil || f.left == 0 {
@@ -117,24 +121,33 @@ func (f *following) stream(ctx context.Context, p *partition, from wpd.Position,
 		return f.send(ctx, p, &page{err: err, last: true})
 	}
 	defer stream.Close() //nolint:errcheck // it only frees
-	for records, bytes, pages := 0, 0, 1; ; pages++ {
-		g, before := &page{}, stream.Counts()
-		g.complete(before, f.next(ctx, p, stream, g, math.MaxInt))
+	var records, bytes, pages int
+	for {
+		g := &page{}
+		before := stream.Counts()
+		err := f.next(ctx, p, stream, g, math.MaxInt)
+		g.complete(before, err)
 		f.askCleaning(ctx, p, g)
-		records, bytes = records+len(g.marks), bytes+g.size()
+		records += len(g.marks)
+		bytes += g.size()
+		pages++
 		if !f.send(ctx, p, g) {
 			return false
-		} else if uint64(records) < limit {
-			continue
 		}
-		if x.from, x.recordBytes, x.bytes = stream.Position(), bytes/records, 0; pages == 1 {
-			x.bytes = min(2*bytes, pageBytesMax) // a batch that is larger than the share would be fetched many times
+		if uint64(records) >= limit {
+			break
 		}
-		return true
 	}
+	x.from = stream.Position()
+	x.recordBytes = bytes / records
+	x.bytes = 0 // the next stream gets the partition's share
+	if pages == 1 {
+		x.bytes = min(2*bytes, pageBytesMax) // a batch that is larger than the share would be fetched many times
+	}
+	return true
 }
 
-// send reports whether the partition goes on.
+// send passes a page to Follow, and reports whether the partition goes on.
 func (f *following) send(ctx context.Context, p *partition, g *page) bool {
 	select {
 	case f.arrivals <- arrival{p, g}:

@@ -73,12 +73,17 @@ func (g *page) size() int { return g.data.Len() + markBytes*len(g.marks) }
 func (g *page) add(out Output, partition int, e *wpd.Entry) error {
 	err := out.Encode(&g.data, partition, *e)
 	if err == nil {
-		g.marks, g.next = append(g.marks, mark{e.LSN, e.Time.UnixMicro(), g.data.Len()}), e.LSN+1
+		g.marks = append(g.marks, mark{e.LSN, e.Time.UnixMicro(), g.data.Len()})
+		g.next = e.LSN + 1
 	}
 	return err
 }
 
-func (g *page) fail(err error) { g.err, g.last = err, !errs.Has[*wpd.DataLossError](err) }
+// fail ends a page with an error. The partition goes on only after a data loss.
+func (g *page) fail(err error) {
+	g.err = err
+	g.last = !errs.Has[*wpd.DataLossError](err)
+}
 
 // share is the size of a page. Each partition has one that is being written, and one ahead.
 func (r *Reader) share(partitions int) int {
@@ -106,7 +111,8 @@ func (r *Reader) open(ctx context.Context, p *partition, from wpd.Position, opts
 	if r.q.Follow {
 		patience = 0
 	}
-	if opts = append(opts, wpd.Where(r.q.Where)); r.q.CountOnly {
+	opts = append(opts, wpd.Where(r.q.Where))
+	if r.q.CountOnly {
 		opts = append(opts, wpd.CountOnly())
 	}
 	return Await(ctx, patience, r.out.Unavailable, func() (*wpd.Reader, error) { return p.reader(ctx, from, opts...) })
@@ -125,11 +131,14 @@ func (r *Reader) next(ctx context.Context, p *partition, stream *wpd.Reader, g *
 	for i := range entries {
 		if g.size() > bytes && r.q.Where == "" {
 			return nil
-		} else if err := g.add(r.out, p.Partition, &entries[i]); err != nil {
+		}
+		if err := g.add(r.out, p.Partition, &entries[i]); err != nil {
 			return err
 		}
 	}
-	g.next, g.counts, g.warnings = stream.Position(), stream.Counts(), stream.Warnings()
+	g.next = stream.Position()
+	g.counts = stream.Counts()
+	g.warnings = stream.Warnings()
 	return err
 }
 
@@ -142,15 +151,19 @@ func (r *Reader) fetch(ctx context.Context, p *partition, x span, g *page) {
 		return
 	}
 	defer stream.Close() //nolint:errcheck // it only frees
-	if n := int(min(limit, uint64(p.End-x.from))); x.recordBytes > 0 && x.until.IsZero() && cap(g.marks) < n {
-		n += n / 16
-		g.data, g.marks = *bytes.NewBuffer(make([]byte, 0, n*(x.recordBytes-markBytes+1))), make([]mark, 0, n)
+	expected := int(min(limit, uint64(p.End-x.from)))
+	sizeKnown := x.recordBytes > 0 && x.until.IsZero()
+	if sizeKnown && cap(g.marks) < expected {
+		expected += expected / 16
+		g.data = *bytes.NewBuffer(make([]byte, 0, expected*(x.recordBytes-markBytes+1)))
+		g.marks = make([]mark, 0, expected)
 	}
 	for err == nil && g.size() <= x.bytes {
 		err = r.next(ctx, p, stream, g, x.bytes)
 	}
 	n := len(g.marks)
-	if g.recordBytes = x.recordBytes; n > 0 {
+	g.recordBytes = x.recordBytes
+	if n > 0 {
 		g.recordBytes = g.size() / n
 	}
 	switch {
@@ -158,9 +171,9 @@ func (r *Reader) fetch(ctx context.Context, p *partition, x span, g *page) {
 		g.fail(err)
 	case g.next >= p.End:
 		g.last = true
-	case err == nil || uint64(n) == limit:
+	case err == nil || uint64(n) == limit: // the page is full
 		g.inBatch = n > 1 && g.size() > x.bytes/2 && g.marks[0].time == g.marks[n-1].time
-	default:
+	default: // a time has ended the stream: that of the query, or else that of the span
 		g.last = x.until.IsZero()
 	}
 }
@@ -176,7 +189,8 @@ func (r *Reader) fetchOn(ctx context.Context, p *partition, x span, g *page) {
 	}
 	before := p.stream.Counts()
 	for err == nil && g.size() < streamPageBytes {
-		if err = r.next(ctx, p, p.stream, g, math.MaxInt); r.q.Where != "" && len(g.marks) > 0 {
+		err = r.next(ctx, p, p.stream, g, math.MaxInt)
+		if r.q.Where != "" && len(g.marks) > 0 {
 			break // the next match may be far away
 		}
 	}
@@ -186,7 +200,8 @@ func (r *Reader) fetchOn(ctx context.Context, p *partition, x span, g *page) {
 // complete ends a page of a stream that gives several. before are the counts of the earlier ones.
 func (g *page) complete(before wpd.FilterCounts, err error) {
 	g.counts = combine(g.counts, before, func(a, b uint64) uint64 { return a - b })
-	if g.last = errors.Is(err, io.EOF); err != nil && !g.last {
+	g.last = errors.Is(err, io.EOF)
+	if err != nil && !g.last {
 		g.fail(err)
 	}
 }

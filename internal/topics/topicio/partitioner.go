@@ -62,7 +62,8 @@ func (p *Partitioner) Choose(key []byte, size, partitions int) int {
 		return p.Hash.Partition(key, partitions)
 	}
 	if p.bytes >= stickyBytes {
-		p.Sticky, p.bytes = p.Sticky+1, 0
+		p.Sticky++
+		p.bytes = 0
 	}
 	p.bytes += max(size, 1)
 	return p.Sticky % partitions

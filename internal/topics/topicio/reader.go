@@ -97,7 +97,10 @@ func (p *partition) release() {
 	if p.stream != nil {
 		_ = p.stream.Close() // it only frees
 	}
-	p.stream, p.page, p.spare, p.ahead = nil, nil, nil, nil
+	p.stream = nil
+	p.page = nil
+	p.spare = nil
+	p.ahead = nil
 }
 
 // NewReader finds where each partition starts and ends. q.Partitions must exist.
@@ -150,7 +153,8 @@ func (r *Reader) findEnd(ctx context.Context, p *partition) (err error) {
 	}
 	p.Tail = min(p.Tail, cmp.Or(r.q.To, p.Tail))
 	p.Stable, err = p.log.Stable(ctx)
-	if p.End = p.Tail; !r.q.Linearizable { // which waits for open transactions
+	p.End = p.Tail
+	if !r.q.Linearizable { // only a linearizable read waits for open transactions
 		p.End = min(p.Stable, p.Tail)
 	}
 	return err
@@ -179,7 +183,8 @@ func (r *Reader) Merge(ctx context.Context) error {
 	defer cancel()
 	m := &merge{Reader: r, streams: make(chan struct{}, streamsMax)}
 	for _, p := range r.partitions {
-		if p.page.next = p.Next; p.Next < p.End {
+		p.page.next = p.Next
+		if p.Next < p.End {
 			heap.Push(&m.queue, p)
 		}
 	}
@@ -204,27 +209,38 @@ type merge struct {
 // step advances the partition that is first in the order.
 func (m *merge) step(ctx context.Context) error {
 	p := m.queue[0]
-	if g := p.page; g.written < len(g.marks) {
+	g := p.page
+	if g.written < len(g.marks) {
 		rest := g.marks[g.written:]
-		if err := m.write(p, g, sort.Search(len(rest), func(i int) bool { return rest[i].time > p.time })); err != nil {
+		due := sort.Search(len(rest), func(i int) bool { return rest[i].time > p.time })
+		if err := m.write(p, g, due); err != nil {
 			return err
 		}
-	} else if err := m.finish(p, g); err != nil {
+		m.requeue(p)
+		return nil
+	}
+	if err := m.finish(p, g); err != nil {
 		return err
-	} else if g.last && m.overtaken(p) {
+	}
+	switch {
+	case !g.last:
+		m.turnPage(ctx, p)
+		m.requeue(p)
+	case m.overtaken(p):
 		return m.extend(ctx, p)
-	} else if g.last {
+	default:
 		p.release()
 		heap.Pop(&m.queue)
-		return nil
-	} else {
-		m.turnPage(ctx, p)
 	}
+	return nil
+}
+
+// requeue moves the first partition to the place of its next record, if its page has one.
+func (m *merge) requeue(p *partition) {
 	if g := p.page; g.written < len(g.marks) {
 		p.time = g.marks[g.written].time
 		heap.Fix(&m.queue, 0)
 	}
-	return nil
 }
 
 // turnPage waits for the next page of a partition, and asks for the one after it.
@@ -235,7 +251,8 @@ func (m *merge) turnPage(ctx context.Context, p *partition) {
 	if p.page.data.Cap() <= 2*m.share(len(m.queue)) {
 		p.spare = p.page
 	}
-	p.page, p.ahead = <-p.ahead, nil
+	p.page = <-p.ahead
+	p.ahead = nil
 	m.count(p, p.page)
 	if g := p.page; !g.last && !g.inBatch && uint64(len(g.marks)) < m.left {
 		m.ask(ctx, p)
@@ -246,15 +263,19 @@ func (m *merge) turnPage(ctx context.Context, p *partition) {
 func (m *merge) ask(ctx context.Context, p *partition) {
 	x := span{from: p.page.next, bytes: m.share(len(m.queue)), recordBytes: p.page.recordBytes, left: m.left}
 	fetch := m.fetch
-	if x.bytes >= streamBytes && m.left > smallLimit || p.stream != nil {
+	worthAStream := x.bytes >= streamBytes && m.left > smallLimit
+	if worthAStream || p.stream != nil {
 		fetch = m.fetchOn
 	} else if p.page.inBatch {
 		// Small pages would fetch a large batch many times. It is this partition's turn, so all the
 		// records of that append time are written at once.
-		x.bytes, x.until = batchPageBytes, time.UnixMicro(p.time+1)
+		x.bytes = batchPageBytes
+		x.until = time.UnixMicro(p.time + 1)
 	}
-	g, ahead := p.spare.reuse(), make(chan *page, 1)
-	p.spare, p.ahead = nil, ahead
+	g := p.spare.reuse()
+	p.spare = nil
+	ahead := make(chan *page, 1)
+	p.ahead = ahead
 	m.tasks.Go(func() {
 		m.streams <- struct{}{}
 		fetch(ctx, p, x, g)
@@ -269,17 +290,21 @@ func (r *Reader) write(p *partition, g *page, n int) error {
 	if err := r.checkDeletions(p, g); err != nil {
 		return err
 	}
-	if n = int(min(uint64(n), r.left)); n == 0 {
+	n = int(min(uint64(n), r.left))
+	if n == 0 {
 		return nil
 	}
-	start, last := 0, g.marks[g.written+n-1]
+	start := 0
 	if g.written > 0 {
 		start = g.marks[g.written-1].end
 	}
+	last := g.marks[g.written+n-1]
 	if err := r.out.Records(g.data.Bytes()[start:last.end], n); err != nil {
 		return err
 	}
-	g.written, r.left, p.Next = g.written+n, r.left-uint64(n), last.lsn+1
+	g.written += n
+	r.left -= uint64(n)
+	p.Next = last.lsn + 1
 	return nil
 }
 
@@ -302,7 +327,8 @@ func (r *Reader) finish(p *partition, g *page) error {
 		return err
 	}
 	p.Cleaning = g.cleaning
-	switch p.Next = max(p.Next, g.next); {
+	p.Next = max(p.Next, g.next)
+	switch {
 	case g.err == nil:
 		return r.out.Records(nil, 0)
 	case g.last:

@@ -49,8 +49,9 @@ func (t *Topic) Refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	t.Info = info
 	known := len(t.Partitions)
-	if t.Info = info; info.Partitions <= known {
+	if info.Partitions <= known {
 		return nil
 	}
 	added := make([]*wpd.Log, info.Partitions-known)
