@@ -1,8 +1,3 @@
-// Package keycompact compacts logs by key. A run reads a log up to some LSN, writes the last entry of each
-// key to a new base, reads that back, and proposes it in place of what it has read.
-//
-// Only that proposal changes the log, and the metadata refuse it if the log has changed meanwhile.
-// So a run may stop at any step, and any node may run beside any other.
 package keycompact
 
 import (
@@ -59,7 +54,10 @@ type Stats struct{ Logs, Removed, ReadBytes, WrittenBytes uint64 }
 
 // Add adds o to s.
 func (s *Stats) Add(o Stats) {
-	*s = Stats{s.Logs + o.Logs, s.Removed + o.Removed, s.ReadBytes + o.ReadBytes, s.WrittenBytes + o.WrittenBytes}
+	s.Logs += o.Logs
+	s.Removed += o.Removed
+	s.ReadBytes += o.ReadBytes
+	s.WrittenBytes += o.WrittenBytes
 }
 
 // Pass says what a call of Run cleans. The zero value is a pass of the background: it handles the logs that
@@ -130,7 +128,8 @@ func (c *Cleaner) Err() (err error) {
 	failed := 0
 	for _, k := range c.logs {
 		if k.err != nil {
-			failed, err = failed+1, k.err
+			failed++
+			err = k.err
 		}
 	}
 	if failed == 0 {
@@ -148,8 +147,13 @@ func (c *Cleaner) choose(all bool) (ids []fragment.LogID) {
 			if !l.Config.Compaction.Enabled {
 				continue
 			}
-			if _, chain, attached := m.Attached(l); all || attached && chain.Node == me || !attached && leads {
-				ids, chosen[l.ID] = append(ids, l.ID), true
+			ours := leads // the leader handles the logs without a writer
+			if _, chain, attached := m.Attached(l); attached {
+				ours = chain.Node == me
+			}
+			if all || ours {
+				ids = append(ids, l.ID)
+				chosen[l.ID] = true
 			}
 		}
 	})
@@ -174,12 +178,15 @@ func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
 		v.dueSince = time.Time{}
 		v.lacked = 0
 	case ctx.Err() != nil, errors.Is(err, api.ErrGCPaused), err == errBackoff, overtaken(err) && !p.Eager:
+		// This is no new failure, and a later pass tries again.
 	default:
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {
 			err = fmt.Errorf("%w; put the object back if a backup has it, or give up all keys that were last written before LSN %d by trimming the log there", err, loss.To)
 		}
 		v.lacked = v.lackedBy(err)
-		v.err, v.failed, v.dueSince = fmt.Errorf("log %q: %w", v.log.Name, err), time.Now(), cmp.Or(v.dueSince, time.Now())
+		v.err = fmt.Errorf("log %q: %w", v.log.Name, err)
+		v.failed = time.Now()
+		v.dueSince = cmp.Or(v.dueSince, time.Now())
 		c.metrics.failures.Inc()
 	}
 	v.publish()
@@ -188,8 +195,12 @@ func (c *Cleaner) visit(ctx context.Context, id fragment.LogID, p Pass) Stats {
 
 // overtaken reports whether a run failed because its log was trimmed, held, configured, cleaned or deleted meanwhile.
 func overtaken(err error) bool {
-	return !errs.Has[*api.DataLossError](err) && (errs.Has[*fsm.StaleError](err) || errs.Has[*fsm.HeldError](err) || errs.Has[*fsm.NotFoundError](err) ||
-		errs.Has[*api.TrimmedError](err) || errors.Is(err, api.ErrDeleted) || errors.Is(err, errChanged))
+	if errs.Has[*api.DataLossError](err) {
+		return false
+	}
+	proposalRefused := errs.Has[*fsm.StaleError](err) || errs.Has[*fsm.HeldError](err) || errs.Has[*fsm.NotFoundError](err)
+	inputGone := errs.Has[*api.TrimmedError](err) || errors.Is(err, api.ErrDeleted)
+	return proposalRefused || inputGone || errors.Is(err, errChanged)
 }
 
 // sweep deletes the bases that cleaners have left unfinished. A mistake only fails the run that writes one.
@@ -199,10 +210,16 @@ func (c *Cleaner) sweep(ctx context.Context, eager bool) (err error) {
 	var abandoned []fragment.LogID
 	c.cfg.Meta.View(func(m *fsm.State) {
 		for l := range m.Logs(fsm.BasePrefix) {
-			if chain, written := m.Owner(l.ID); m.BaseUser(l.ID) != nil || written && chain.Node != me || !written && !leads && !eager {
+			ours := leads || eager // if it has no writer
+			if chain, written := m.Owner(l.ID); written {
+				ours = chain.Node == me
+			}
+			if !ours || m.BaseUser(l.ID) != nil {
 				continue
 			}
-			if unused[l.ID] = cmp.Or(c.unused[l.ID], time.Now()); eager || time.Since(unused[l.ID]) >= abandonedAge {
+			since := cmp.Or(c.unused[l.ID], time.Now())
+			unused[l.ID] = since
+			if eager || time.Since(since) >= abandonedAge {
 				abandoned = append(abandoned, l.ID)
 			}
 		}
@@ -218,8 +235,11 @@ func (c *Cleaner) sweep(ctx context.Context, eager bool) (err error) {
 // discard deletes a base, unless a log uses it. gone says that it was deleted before.
 func (c *Cleaner) discard(ctx context.Context, id fragment.LogID) (gone bool, _ error) {
 	_, err := c.cfg.Meta.Propose(ctx, fsm.NewDeleteLog(id))
-	if gone = errs.Has[*fsm.NotFoundError](err); gone || err == nil || errs.Has[*fsm.InvalidError](err) {
-		return gone, nil
+	switch {
+	case errs.Has[*fsm.NotFoundError](err):
+		return true, nil
+	case err == nil, errs.Has[*fsm.InvalidError](err): // deleted, or in use
+		return false, nil
 	}
 	return false, fmt.Errorf("delete the unfinished base, log %d: %w", id, err)
 }

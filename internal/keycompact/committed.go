@@ -12,7 +12,8 @@ import (
 // is none. A base ends with an entry, so markers and aborted entries behind that one stay uncleaned.
 func (v *visit) entriesEnd(ctx context.Context, end fragment.LSN) (fragment.LSN, error) {
 	var skips bool
-	if v.cfg.Meta.View(func(m *fsm.State) { skips = m.UsesTransactions() }); !skips {
+	v.cfg.Meta.View(func(m *fsm.State) { skips = m.UsesTransactions() })
+	if !skips {
 		return end, nil
 	}
 	first := max(v.log.First, v.blank)

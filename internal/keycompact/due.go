@@ -80,7 +80,11 @@ func (v *visit) publish() {
 // clean does the runs that are due.
 func (v *visit) clean(ctx context.Context) error {
 	v.cfg.Meta.View(func(m *fsm.State) { v.log, _ = m.Log(v.id) })
-	if v.log == nil || !v.log.Config.Compaction.Enabled || len(v.log.Extents) == 0 && v.log.Fork == nil {
+	if v.log == nil || !v.log.Config.Compaction.Enabled {
+		return nil
+	}
+	neverWritten := len(v.log.Extents) == 0 && v.log.Fork == nil
+	if neverWritten {
 		return nil
 	}
 	v.now = fragment.Micros(time.Now().UnixMicro())
@@ -149,7 +153,10 @@ func (v *visit) tail(ctx context.Context) (fragment.LSN, error) {
 // measure brings the size of the uncleaned part up to date.
 func (v *visit) measure(ctx context.Context, tail fragment.LSN) error {
 	if first := v.log.First; v.first != first {
-		v.first, v.oldest, v.dirty, v.cleanable = first, 0, meter{to: first}, meter{to: first}
+		v.first = first
+		v.oldest = 0
+		v.dirty = meter{to: first}
+		v.cleanable = meter{to: first}
 		v.noGain = 0
 	}
 	v.baseBytes = v.base().Bytes
@@ -177,12 +184,14 @@ func (v *visit) advance(ctx context.Context, m *meter, to fragment.LSN, cutoff f
 				m.next = row.TimeMax
 				return nil
 			}
+			// A part of a slice counts by its share of the slice's entries.
 			end := min(row.End(), to)
-			if m.bytes += uint64(row.Length) * uint64(end-min(max(row.First, m.to), end)) / row.Count; end == to {
-				m.to = to
+			from := min(max(row.First, m.to), end)
+			m.bytes += uint64(row.Length) * uint64(end-from) / row.Count
+			m.to = end
+			if end == to {
 				return nil
 			}
-			m.to = end
 		}
 	}
 	return nil
@@ -229,8 +238,11 @@ func (v *visit) due(ctx context.Context, tail fragment.LSN) (end fragment.LSN, e
 	if due, err := v.dueUpTo(ctx, end, noCutoff); err != nil || !due {
 		return 0, err
 	}
-	if end, err = v.entriesEnd(ctx, end); err != nil || end == v.first && !v.baseOutdated() {
+	if end, err = v.entriesEnd(ctx, end); err != nil {
 		return 0, err
+	}
+	if end == v.first && !v.baseOutdated() {
+		return 0, nil
 	}
 	return end, nil
 }
@@ -268,7 +280,8 @@ func (v *visit) cutoff() fragment.Micros {
 	c := v.log.Config.Compaction
 	lag := c.MinLag
 	if !v.eager && !logtime.Ahead(v.oldest, v.now) {
-		lag = max(lag, min(micros(min(graceMax, v.cfg.Interval)), v.enoughAge, cmp.Or(c.MaxLag, noCutoff)))
+		grace := min(micros(graceMax), micros(v.cfg.Interval), v.enoughAge, cmp.Or(c.MaxLag, noCutoff))
+		lag = max(lag, grace)
 	}
 	if lag == 0 {
 		return noCutoff
@@ -278,11 +291,16 @@ func (v *visit) cutoff() fragment.Micros {
 
 // dueUpTo reports whether the settings ask for a run, if it could clean the entries before end and cutoff.
 func (v *visit) dueUpTo(ctx context.Context, end fragment.LSN, cutoff fragment.Micros) (bool, error) {
-	c, age := v.log.Config.Compaction, v.now-v.oldest
-	if outdated := v.baseOutdated(); outdated || end == v.first {
-		return outdated, nil
+	if v.baseOutdated() {
+		return true, nil
 	}
-	if v.pass.OnReserve || c.MaxLag != 0 && age >= c.MaxLag {
+	if end == v.first {
+		return false, nil
+	}
+	c := v.log.Config.Compaction
+	age := v.now - v.oldest
+	overdue := c.MaxLag != 0 && age >= c.MaxLag
+	if v.pass.OnReserve || overdue {
 		return true, nil
 	}
 	if v.cleanable.to > end { // a hold or a longer lag was set since
@@ -291,15 +309,22 @@ func (v *visit) dueUpTo(ctx context.Context, end fragment.LSN, cutoff fragment.M
 	err := v.advance(ctx, &v.cleanable, end, cutoff)
 	bytes := max(v.cleanable.bytes, 1)
 	enough := v.eager || bytes >= v.enoughBytes || age >= v.enoughAge
-	return enough && float64(bytes) >= cmp.Or(c.DirtyRatio, api.DirtyRatioDefault)*float64(bytes+v.baseBytes), err
+	dirty := float64(bytes) >= cmp.Or(c.DirtyRatio, api.DirtyRatioDefault)*float64(bytes+v.baseBytes)
+	return enough && dirty, err
 }
 
 // baseOutdated reports whether the base is to be written again for its expired tombstones or trimmed entries.
 // No appends pay for that, so the background waits one interval for each MiB.
 func (v *visit) baseOutdated() bool {
 	b := v.base()
-	rest := min(micros(min(v.cfg.Interval, restMax))*fragment.Micros(1+b.Bytes/smallBytes), micros(restMax), cmp.Or(v.log.Config.Compaction.MaxLag, noCutoff))
-	return (b.Start > b.From || b.Tombstones != 0 && v.expired(b.Tombstones)) && (v.eager || v.now-b.Time >= rest)
+	hasTrimmed := b.Start > b.From
+	hasExpired := b.Tombstones != 0 && v.expired(b.Tombstones)
+	if !hasTrimmed && !hasExpired {
+		return false
+	}
+	rest := micros(min(v.cfg.Interval, restMax)) * fragment.Micros(1+b.Bytes/smallBytes)
+	rest = min(rest, micros(restMax), cmp.Or(v.log.Config.Compaction.MaxLag, noCutoff))
+	return v.eager || v.now-b.Time >= rest
 }
 
 // expired reports whether a tombstone may go that entered a base at the given time.

@@ -59,7 +59,8 @@ func (m *keyMap) put(s slot) error {
 		case at.after == 0 && m.used >= len(m.slots)*3/4:
 			return errFull
 		case at.after == 0:
-			*at, m.used = s, m.used+1
+			*at = s
+			m.used++
 			return nil
 		case at.hi == s.hi && at.lo == s.lo:
 			m.replaced.add(at.after - 1)

@@ -33,22 +33,27 @@ var errChanged = errors.New("the log was changed during its cleaning")
 // run cleans the log towards end, and updates v.log. It goes only as far as the memory allows for
 // one bit per entry, or else far enough to pay for copying the base.
 func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
-	if v.old = (&base.Directory{}); v.log.Base != nil {
+	v.old = &base.Directory{}
+	if v.log.Base != nil {
 		if v.old, err = base.OnNode(*v.log.Base, v.cfg.Logs.Read).ReadDirectory(ctx); err != nil {
 			return err
 		}
 	}
 	kept := v.base().Entries
 	if most := v.log.First + fragment.LSN(max(2*uint64(v.cfg.MemoryBytes), kept)); most < end {
-		if last, err := v.entriesEnd(ctx, most); err != nil {
+		last, err := v.entriesEnd(ctx, most)
+		if err != nil {
 			return err
-		} else if last > v.log.First {
+		}
+		if last > v.log.First {
 			end = last
 		}
 	}
 	entries := kept + uint64(end-v.log.First)
 	slots := min(2*entries+slotsMin, max(uint64(v.cfg.MemoryBytes)*3/4/slotBytes, slotsMin))
-	memory := min(int64(slots*slotBytes+entries/8+min(8*(v.baseBytes+v.dirty.bytes), bufferBytesMax)), v.cfg.MemoryBytes)
+	bufferBytes := min(8*(v.baseBytes+v.dirty.bytes), bufferBytesMax)
+	bitmapBytes := entries / 8
+	memory := min(int64(slots*slotBytes+bitmapBytes+bufferBytes), v.cfg.MemoryBytes)
 	if err := v.memory.Acquire(ctx, memory); err != nil {
 		return err
 	}
@@ -83,7 +88,8 @@ func (v *visit) run(ctx context.Context, end fragment.LSN) (err error) {
 		}
 		return errors.Join(err, failed)
 	}
-	v.stats.Logs, v.stats.Removed = 1, v.stats.Removed+entries-v.base().Entries
+	v.stats.Logs = 1
+	v.stats.Removed += entries - v.base().Entries
 	v.cfg.Logger.Debug("cleaned", "log", v.log.Name, "to", end, "entries_before", entries, "entries", v.base().Entries)
 	// Without a writer, the base takes no part in balancing and handovers.
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
@@ -124,13 +130,17 @@ func (v *visit) replace(ctx context.Context, id fragment.LogID, end fragment.LSN
 	if err != nil {
 		return err
 	}
-	if lost, _, err := base.OnNode(b, v.cfg.Logs.Read).Check(ctx, v.id); err != nil {
+	lost, _, err := base.OnNode(b, v.cfg.Logs.Read).Check(ctx, v.id)
+	if err != nil {
 		return fmt.Errorf("read the new base back: %w", err)
-	} else if len(lost) > 0 {
+	}
+	if len(lost) > 0 {
 		return fmt.Errorf("read the new base back: %v", lost[0]) // not wrapped: the log has lost nothing
 	}
+	b.Key = v.log.Config.Key
+	b.Dropped = t.dropped
 	// Readers can get replaced values until now, so the age of the new tombstones counts from now.
-	b.Key, b.Time, b.Dropped = v.log.Config.Key, fragment.Micros(time.Now().UnixMicro()), t.dropped
+	b.Time = fragment.Micros(time.Now().UnixMicro())
 	if t.any {
 		b.Tombstones = cmp.Or(t.oldest, b.Time)
 	}
@@ -256,7 +266,8 @@ func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitma
 			return err
 		}
 		// In the uncleaned part, the LSNs that a read of committed entries skips have numbers too.
-		first, uncleaned := e.n, chunk.From >= v.log.First
+		uncleaned := chunk.From >= v.log.First
+		first := e.n
 		for _, e.batch = range chunk.Batches {
 			v.stats.ReadBytes += uint64(e.batch.Len())
 			// The base gets checksums of its own, which must not vouch for damaged memory.
@@ -267,7 +278,8 @@ func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitma
 			if uncleaned {
 				n = uint64(e.batch.To() - e.batch.From())
 			}
-			if e.batch.From() >= chunk.From && e.batch.To() <= chunk.To && skip.hasAll(e.n, n) {
+			withinChunk := e.batch.From() >= chunk.From && e.batch.To() <= chunk.To
+			if withinChunk && skip.hasAll(e.n, n) {
 				e.n += n
 				continue
 			}
@@ -280,7 +292,9 @@ func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitma
 					e.n = first + uint64(lsn-chunk.From)
 				}
 				if !skip.has(e.n) {
-					e.Entry, e.lsn, e.time = x, lsn, t
+					e.Entry = x
+					e.lsn = lsn
+					e.time = t
 					failed = f(&e)
 				}
 				e.n++
@@ -297,9 +311,13 @@ func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitma
 // unchanged returns an error if the run is in vain. With another base, entries have other numbers.
 func (v *visit) unchanged() (err error) {
 	v.cfg.Meta.View(func(m *fsm.State) {
-		if l, ok := m.Log(v.id); !ok || l.Base != nil && l.Base.Log != v.log.Base.ID() || l.ConfigVersion != v.log.ConfigVersion {
+		l, ok := m.Log(v.id)
+		switch {
+		case !ok, l.ConfigVersion != v.log.ConfigVersion:
 			err = errChanged
-		} else if m.Collection().Paused {
+		case l.Base != nil && l.Base.Log != v.log.Base.ID(): // another run has set its base
+			err = errChanged
+		case m.Collection().Paused:
 			err = api.ErrGCPaused
 		}
 	})
@@ -338,7 +356,8 @@ func (o *output) add(ctx context.Context, piece []byte) error {
 			return err
 		}
 	}
-	o.request.Entries, o.bytes = append(o.request.Entries, fragment.Entry{Data: piece}), o.bytes+len(piece)
+	o.request.Entries = append(o.request.Entries, fragment.Entry{Data: piece})
+	o.bytes += len(piece)
 	return nil
 }
 
@@ -355,6 +374,8 @@ func (o *output) flush(ctx context.Context) error {
 		return fmt.Errorf("write the new base: %w", err)
 	}
 	o.v.stats.WrittenBytes += uint64(o.bytes)
-	o.request.Entries, o.request.IfTail, o.bytes = nil, ack.To, 0
+	o.request.Entries = nil
+	o.request.IfTail = ack.To
+	o.bytes = 0
 	return nil
 }

@@ -61,7 +61,10 @@ func (s *spill) add(m *keyMap) (err error) {
 	slices.SortFunc(used, compareSlots)
 	w := bufio.NewWriterSize(s.file, spillBytes)
 	for _, x := range used {
-		if _, err := w.Write(le.AppendUint64(le.AppendUint64(le.AppendUint64(w.AvailableBuffer(), x.hi), x.lo), x.after)); err != nil {
+		b := le.AppendUint64(w.AvailableBuffer(), x.hi)
+		b = le.AppendUint64(b, x.lo)
+		b = le.AppendUint64(b, x.after)
+		if _, err := w.Write(b); err != nil {
 			return fmt.Errorf("write the scratch file: %w", err)
 		}
 	}

@@ -107,18 +107,21 @@ func (j *joiner) join(ctx context.Context) ([]byte, error) {
 			return nil, err
 		}
 		follows := lsn == j.next && j.partial != nil
-		switch j.next = lsn + 1; {
+		j.next = lsn + 1
+		switch {
 		case len(piece) < 2 || piece[0] > pieceWhole, piece[0]&pieceFirst == 0 && !follows:
 			j.partial = nil // the caller finds the block missing
 			continue
 		case piece[0]&pieceFirst != 0:
-			j.at, j.partial = lsn, nil
+			j.at = lsn
+			j.partial = nil
 		}
-		whole := append(j.partial, piece[1:]...)
-		if j.partial = nil; piece[0]&pieceLast != 0 {
+		j.partial = append(j.partial, piece[1:]...)
+		if piece[0]&pieceLast != 0 {
+			whole := j.partial
+			j.partial = nil
 			return whole, nil
 		}
-		j.partial = whole
 	}
 }
 
@@ -182,7 +185,9 @@ func (r *Reader) Block(ctx context.Context, lsn fragment.LSN) (fragment.Batch, e
 func (r *Reader) loss(from, to fragment.LSN) error {
 	loss := r.base.Loss(r.log, from, to, errNoBlock)
 	if r.cause != nil {
-		loss.Object, loss.Err, r.cause = r.cause.Object, r.cause.Err, nil
+		loss.Object = r.cause.Object
+		loss.Err = r.cause.Err
+		r.cause = nil
 	}
 	return loss
 }
@@ -199,7 +204,9 @@ func (r *Reader) Unload(lsn fragment.LSN) (api.Stream, fragment.LSN) {
 		r.next = r.at
 	}
 	p := r.pieces.(*StreamPieces)
-	*p, r.block, r.partial = StreamPieces{Stream: p.Stream}, fragment.Batch{}, nil
+	*p = StreamPieces{Stream: p.Stream}
+	r.block = fragment.Batch{}
+	r.partial = nil
 	return p.Stream, r.next
 }
 

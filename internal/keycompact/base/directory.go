@@ -45,9 +45,12 @@ type Mark struct {
 
 func (b *Block) add(t fragment.Micros, e fragment.Entry) {
 	if b.Entries == 0 {
-		b.TimeMin, b.Timestamp = t, math.MinInt64
+		b.TimeMin = t
+		b.Timestamp = math.MinInt64
 	}
-	b.Entries, b.TimeMax, b.Timestamp = b.Entries+1, t, max(b.Timestamp, e.Timestamp(t))
+	b.Entries++
+	b.TimeMax = t
+	b.Timestamp = max(b.Timestamp, e.Timestamp(t))
 }
 
 // Row presents the block as a slice, for code that measures or searches a log by its index. It locates nothing.
@@ -89,18 +92,22 @@ func decodeDirectory(data []byte, of *fragment.Base) (*Directory, error) {
 		if n <= 0 {
 			return nil, errDirectory
 		}
-		all, data = append(all, v), data[n:]
+		all = append(all, v)
+		data = data[n:]
 	}
 	if len(all) < 2 || all[0] != directoryVersion || all[1] < 1 || all[1] > int64(len(all)-2)/blockFields {
 		return nil, errDirectory
 	}
-	d, last, marks := &Directory{}, Block{To: of.From}, 2+all[1]*blockFields
+	d := &Directory{}
+	last := Block{To: of.From}
+	marks := 2 + all[1]*blockFields // where they begin
 	for f := range slices.Chunk(all[2:marks], blockFields) {
 		b := Block{fragment.LSN(f[0]), last.To, fragment.LSN(f[1]), uint32(f[2]), uint32(f[3]), fragment.Micros(f[4]), fragment.Micros(f[5]), f[6]}
 		if b.Piece <= last.Piece || b.To <= b.From || b.Entries == 0 {
 			return nil, errDirectory
 		}
-		d.Blocks, last = append(d.Blocks, b), b
+		d.Blocks = append(d.Blocks, b)
+		last = b
 	}
 	for f := range slices.Chunk(all[marks:], markFields) {
 		if n := len(d.Marks); len(f) < markFields || n > 0 && fragment.LSN(f[0]) <= d.Marks[n-1].To {
@@ -180,7 +187,8 @@ func (b *Base) Check(ctx context.Context, log fragment.LogID) (lost []*api.DataL
 	if err != nil {
 		return nil, 0, err
 	}
-	if left, _ := found.sums(); len(lost) > 0 {
+	if len(lost) > 0 {
+		left, _ := found.sums()
 		return lost, b.Entries - min(left, b.Entries), nil
 	}
 	return nil, 0, b.compare(ctx, found)
@@ -202,7 +210,8 @@ func (b *Base) compare(ctx context.Context, found *Directory) error {
 
 func (d *Directory) sums() (entries, bytes uint64) {
 	for _, b := range d.Blocks {
-		entries, bytes = entries+uint64(b.Entries), bytes+uint64(b.Bytes)
+		entries += uint64(b.Entries)
+		bytes += uint64(b.Bytes)
 	}
 	return entries, bytes
 }

@@ -36,7 +36,9 @@ func Clip(ctx context.Context, b fragment.Batch, from fragment.LSN, r api.ReadRe
 		to = min(to, r.To)
 	}
 	late := func(t fragment.Micros) bool { return r.Until != 0 && t >= r.Until }
-	if from == b.From() && to == b.To() && !late(b.Time()) && (r.Limit == 0 || uint64(b.Count()) <= r.Limit) {
+	wholeRange := from == b.From() && to == b.To()
+	withinLimit := r.Limit == 0 || uint64(b.Count()) <= r.Limit
+	if wholeRange && withinLimit && !late(b.Time()) {
 		return b, nil
 	}
 	var part fragment.SparseBuilder

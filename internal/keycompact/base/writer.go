@@ -65,8 +65,10 @@ func (w *Writer) endBlock() error {
 		return nil
 	}
 	b := w.builder.Finish(w.log, w.open.To, w.meta)
-	w.open.Piece, w.open.Bytes = w.next, uint32(b.Len())
-	w.directory.Blocks, w.open = append(w.directory.Blocks, w.open), Block{From: w.open.To}
+	w.open.Piece = w.next
+	w.open.Bytes = uint32(b.Len())
+	w.directory.Blocks = append(w.directory.Blocks, w.open)
+	w.open = Block{From: w.open.To}
 	return w.split(b.Bytes())
 }
 
@@ -79,7 +81,8 @@ func (w *Writer) split(data []byte) error {
 		if err := w.store(slices.Concat([]byte{flags}, data[:n])); err != nil {
 			return err
 		}
-		data, w.next = data[n:], w.next+1
+		data = data[n:]
+		w.next++
 	}
 	return nil
 }
