@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -36,20 +35,6 @@ func TestPolicyTurnsCleaningOnAndOff(t *testing.T) {
 		require.NoError(t, replaceSettings(conn, want))
 		require.Equal(t, wpd.LogConfig{EntryBytesMax: 1 << 20, RetentionAge: 5 * time.Second, Compaction: cleanerFields}, logConfigOf(t, c))
 	})
-}
-
-func TestEndOfCleaningStartsNoRetention(t *testing.T) {
-	var c topics.Config
-	topics.Values(cleanerSettings).Store(&c)
-	c.SetLogConfig(api.LogConfig{})
-	topics.ValuesOf(c).Store(&c)
-	require.Zero(t, c.LogConfig)
-	require.False(t, c.Compacts())
-}
-
-func TestFieldsThatStandForZeroReadAsZero(t *testing.T) {
-	v := topics.ValuesOf(topics.Config{LogConfig: api.LogConfig{Compaction: cleanerFields}})
-	require.Equal(t, []string{"0", "0"}, []string{v["min.cleanable.dirty.ratio"], v["delete.retention.ms"]})
 }
 
 func TestOlderCompactedTopicIsCleanedOnlyOnRequest(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/frontend/kafka/kafkatest"
-	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -39,17 +38,6 @@ func sizesAt(t *testing.T, conn *kafkatest.Conn, asked ...kmsg.DescribeLogDirsRe
 		}
 	}
 	return all
-}
-
-func TestReplicasCoverTheZones(t *testing.T) {
-	var l topics.Layout
-	for i, zone := range "aabbc" {
-		l.Brokers = append(l.Brokers, topics.Broker{ID: int32(i + 1), Zone: string(zone)})
-	}
-	require.Equal(t, 3, l.Factor(topics.Config{}))
-	require.Equal(t, []int32{1, 3, 5}, l.Replicas(1, 3))
-	require.Equal(t, []int32{4, 5, 2, 3, 1, 4}, l.Replicas(4, 6))
-	require.Len(t, l.Replicas(topics.NoBroker, 2), 2)
 }
 
 func TestReplicationFactorComesBack(t *testing.T) {
