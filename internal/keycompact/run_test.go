@@ -95,17 +95,19 @@ func TestTombstoneAgeCountsFromItsFirstCleaning(t *testing.T) {
 		w.requireEntries("2:!a 3:empty=")
 
 		time.Sleep(40 * time.Minute)
-		w.append("!b c=1")
+		w.append("!b c=0")
 		w.run(eager)
-		w.requireEntries("2:!a 3:empty= 4:!b 5:c=1")
+		w.append("c=1")
+		w.run(eager)
+		w.requireEntries("2:!a 3:empty= 4:!b 6:c=1")
 		require.Zero(w, w.log().Base.Dropped)
 
 		w.requireDueAfter(eager, 20*time.Minute)
-		w.requireEntries("3:empty= 4:!b 5:c=1")
+		w.requireEntries("3:empty= 4:!b 6:c=1")
 		require.EqualValues(w, 2, w.log().Base.Dropped)
 
 		w.requireDueAfter(eager, 40*time.Minute)
-		w.requireEntries("3:empty= 5:c=1")
+		w.requireEntries("3:empty= 6:c=1")
 
 		w.append("c=2")
 		w.run(eager)

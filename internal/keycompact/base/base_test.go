@@ -54,7 +54,7 @@ func write(t testing.TB, codec fragment.Codec, sizes ...int) (_ fragment.Base, a
 		if size == 0 {
 			e.Headers = append(e.Headers, fragment.TombstoneHeader())
 		}
-		require.NoError(t, w.Add(source, fragment.LSN(10*i+10), fragment.Micros(1_790_000_000_000_000+i), e))
+		require.NoError(t, w.Add(source, fragment.LSN(10*i+10), firstTime+fragment.Micros(i), e))
 	}
 	b, err := w.Finish([]Mark{{To: 21, Time: 77}})
 	require.NoError(t, err)

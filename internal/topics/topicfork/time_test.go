@@ -41,6 +41,18 @@ func TestForkLeavesOutAHalfCommittedTransaction(t *testing.T) {
 	})
 }
 
+// By the clock of partition 1, the second transaction has not even begun at the time of the fork.
+func TestSearchAllowsForAClockThatIsAhead(t *testing.T) {
+	inWorld(t, 2, func(w *world) {
+		w.partitions[1].skew = 4 * time.Second
+		w.begin(1, 1)
+		w.mark(1, true, 1)
+		w.begin(2, 0, 1)
+		w.mark(2, true, 0, 1)
+		w.fork(&logv1.ForkTopicRequest{AtMicros: proto.Int64(time.Now().UnixMicro() + 1)}, 1, 0)
+	})
+}
+
 func TestForkMaySplitAnAbort(t *testing.T) {
 	inWorld(t, 2, func(w *world) {
 		w.begin(1, 0, 1)
