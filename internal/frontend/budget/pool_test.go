@@ -70,7 +70,11 @@ func holding(t *testing.T, p *Pool, charge int) *Hold {
 // taking calls Take, and returns when that has returned or waits. The channel gets its result.
 func taking(ctx context.Context, h *Hold, n int) <-chan error {
 	result := make(chan error, 1)
-	go func() { result <- h.Take(ctx, n) }()
+	go func() {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // a lost waiter fails the test instead of hanging it
+		defer cancel()
+		result <- h.Take(ctx, n)
+	}()
 	synctest.Wait()
 	return result
 }
@@ -154,7 +158,7 @@ func TestInOrderOutgrowsThePoolOnlyByTake(t *testing.T) {
 		p := NewPool(8*mib, InOrder)
 		h := holding(t, p, 4*mib)
 		require.False(t, h.TryTake(8*mib))
-		require.NoError(t, h.Take(t.Context(), 8*mib))
+		require.NoError(t, <-taking(t.Context(), h, 8*mib))
 		require.Equal(t, 8*mib, p.Used())
 
 		other := taking(t.Context(), p.Hold(nil), mib)
@@ -230,7 +234,7 @@ func TestNewestWaiterComesFirstAfterAnAbort(t *testing.T) {
 		blocked(t, p, time.Now(), 20*mib)
 		older := taking(t.Context(), p.Hold(nil), 20*mib)
 		h := p.Hold(nil)
-		require.NoError(t, h.Take(t.Context(), 20*mib))
+		require.NoError(t, <-taking(t.Context(), h, 20*mib))
 		require.True(t, waits(older))
 		h.Release()
 		require.NoError(t, <-older)
