@@ -252,7 +252,6 @@ func BenchmarkLatency(b *testing.B) {
 }
 
 // BenchmarkInFlight compares five requests in flight with one, on the profile of S3.
-// When it is idempotent, this version of franz-go keeps only four in flight.
 func BenchmarkInFlight(b *testing.B) {
 	c := kafkatest.Start(b, 1, nil, testcluster.WithLinks(testcluster.Link{}, testcluster.Link{}),
 		testcluster.WithHedging(), testcluster.WithStore(blobtest.LikeS3(blobtest.NewMem(), 1)))
