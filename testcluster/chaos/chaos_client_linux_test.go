@@ -65,7 +65,7 @@ func runLoad(text string) error {
 // chaosClient is a client in a process of its own, through all its lives. What
 // it has noted outlives it.
 type chaosClient struct {
-	w    *storm
+	sc   *scenario
 	log  string
 	load testcluster.Load
 	life *clientLife
@@ -78,38 +78,38 @@ type clientLife struct {
 	ended chan struct{} // closed once all that it noted is in the ledger
 }
 
-func newChaosClient(w *storm, log string, load testcluster.Load) *chaosClient {
-	w.ledgers[log] = testcluster.NewLedger(*seedFlag, nil)
-	x := &chaosClient{w: w, log: log, load: load}
+func newChaosClient(sc *scenario, log string, load testcluster.Load) *chaosClient {
+	sc.ledgers[log] = testcluster.NewLedger(*seedFlag, nil)
+	x := &chaosClient{sc: sc, log: log, load: load}
 	x.start()
-	w.Cleanup(func() { x.signal(syscall.SIGKILL) })
+	sc.Cleanup(func() { x.signal(syscall.SIGKILL) })
 	return x
 }
 
 // start begins the next life.
 func (x *chaosClient) start() {
-	x.w.lives++
+	x.sc.lives++
 	load := x.load
-	load.Logs, load.Life, load.Seed, load.Pause = []string{x.log}, x.w.lives, *seedFlag, stormPause
-	spec, err := json.Marshal(loadSpec{strings.Join(x.w.addrs(x.w.all()...), ","), *seedFlag, load, x.w.secure})
-	require.NoError(x.w, err)
-	file, err := os.OpenFile(filepath.Join(x.w.dir, "ledger-"+filepath.Base(x.log)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	require.NoError(x.w, err)
+	load.Logs, load.Life, load.Seed, load.Pause = []string{x.log}, x.sc.lives, *seedFlag, loadPause
+	spec, err := json.Marshal(loadSpec{strings.Join(x.sc.addrs(x.sc.all()...), ","), *seedFlag, load, x.sc.secure})
+	require.NoError(x.sc, err)
+	file, err := os.OpenFile(filepath.Join(x.sc.dir, "ledger-"+filepath.Base(x.log)), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	require.NoError(x.sc, err)
 	life := &clientLife{cmd: exec.Command(os.Args[0]), ended: make(chan struct{})}
 	life.cmd.Env = append(os.Environ(), loadEnv+"="+string(spec))
 	life.cmd.Stderr = &life.said
 	life.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	out, err := life.cmd.StdoutPipe()
-	require.NoError(x.w, err)
-	require.NoError(x.w, life.cmd.Start())
+	require.NoError(x.sc, err)
+	require.NoError(x.sc, life.cmd.Start())
 	x.life = life
-	ledger := x.w.ledgers[x.log]
+	ledger := x.sc.ledgers[x.log]
 	go func() {
 		defer close(life.ended)
 		defer file.Close() //nolint:errcheck // for people
 		err := ledger.Replay(context.Background(), io.TeeReader(out, file))
 		if err := errors.Join(err, life.cmd.Wait()); err != nil && !life.meant.Load() {
-			x.w.failed(fmt.Errorf("client of %s: %w: %s", x.log, err, &life.said))
+			x.sc.failed(fmt.Errorf("client of %s: %w: %s", x.log, err, &life.said))
 		}
 	}()
 }
@@ -124,10 +124,10 @@ func (x *chaosClient) signal(s syscall.Signal) *os.ProcessState {
 
 func (x *chaosClient) kill() {
 	state := x.signal(syscall.SIGKILL).Sys().(syscall.WaitStatus)
-	require.Equal(x.w, syscall.SIGKILL, state.Signal(), "client of %s: %s", x.log, &x.life.said)
+	require.Equal(x.sc, syscall.SIGKILL, state.Signal(), "client of %s: %s", x.log, &x.life.said)
 }
 
 // end has a client wait for all outcomes, and end.
 func (x *chaosClient) end() {
-	require.Zero(x.w, x.signal(syscall.SIGTERM).ExitCode(), "client of %s: %s", x.log, &x.life.said)
+	require.Zero(x.sc, x.signal(syscall.SIGTERM).ExitCode(), "client of %s: %s", x.log, &x.life.said)
 }

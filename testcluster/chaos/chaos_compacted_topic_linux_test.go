@@ -41,12 +41,12 @@ func (c *chaos) startTopic() *chaosTopic {
 	for _, x := range c.nodes {
 		t.brokers = append(t.brokers, x.kafka)
 	}
-	require.NoError(c, t.withClient(c.ctx, skyWait, t.create))
+	require.NoError(c, t.withClient(c.ctx, waitMax, t.create))
 	// A collection after the faults would delete the chains that the test counts and audits.
 	c.await("a replay over cleaned offsets", func() bool {
 		_, err := c.client.RunGC(c.ctx)
 		require.NoError(c, err)
-		require.NoError(c, t.round(c.ctx, skyWait))
+		require.NoError(c, t.round(c.ctx, waitMax))
 		return t.topicReplays > 0
 	})
 	t.topicReplays = 0
@@ -59,7 +59,7 @@ func (c *chaos) startTopic() *chaosTopic {
 	c.Cleanup(t.stop)
 	running.Go(func() {
 		for said := ""; retry.Sleep(ctx, 100*time.Millisecond) == nil; {
-			if err := t.round(ctx, 4*skyTTL); err != nil && err.Error() != said { // faults cause these; a wrong result fails the test
+			if err := t.round(ctx, 4*leaseTTL); err != nil && err.Error() != said { // faults cause these; a wrong result fails the test
 				said = err.Error()
 				c.Logf("topic %s: %s", chaosTopicName, said)
 			}
@@ -71,9 +71,9 @@ func (c *chaos) startTopic() *chaosTopic {
 // finish must follow the end of all faults.
 func (t *chaosTopic) finish() {
 	t.stop()
-	require.NoError(t, t.round(t.ctx, skyWait))
+	require.NoError(t, t.round(t.ctx, waitMax))
 	// The audit needs a bucket that does not change.
-	require.NoError(t, t.withClient(t.ctx, skyWait, t.endCleaning))
+	require.NoError(t, t.withClient(t.ctx, waitMax, t.endCleaning))
 	t.Logf("topic %s: %d changes, %d replays over cleaned offsets", chaosTopicName, t.changes, t.topicReplays)
 }
 

@@ -31,7 +31,7 @@ func (c *chaos) happen(want map[string]int) {
 		name := missing[c.rnd.IntN(len(missing))]
 		c.Logf("%s: %s", time.Now().Format("15:04:05.000"), name)
 		begin[name]()
-		c.pass(c.draw(0, 2*skyTTL))
+		c.pass(c.draw(0, 2*leaseTTL))
 	}
 }
 
@@ -40,7 +40,7 @@ func (c *chaos) happen(want map[string]int) {
 func (c *chaos) victims(most int) []int {
 	serving := c.serving()
 	for ; len(serving) == 0; serving = c.serving() {
-		c.pass(skyTTL / 10)
+		c.pass(leaseTTL / 10)
 	}
 	c.rnd.Shuffle(len(serving), func(i, j int) { serving[i], serving[j] = serving[j], serving[i] })
 	writer := c.tryWriter(c.users[c.rnd.IntN(len(c.users))].log)
@@ -51,7 +51,7 @@ func (c *chaos) victims(most int) []int {
 }
 
 // kills kills one node or two.
-func (c *chaos) kills() { c.killFor(2*skyTTL, c.victims(1+c.rnd.IntN(2))...) }
+func (c *chaos) kills() { c.killFor(2*leaseTTL, c.victims(1+c.rnd.IntN(2))...) }
 
 // killFor kills nodes, and starts each again at a time of its own.
 func (c *chaos) killFor(most time.Duration, which ...int) {
@@ -62,15 +62,15 @@ func (c *chaos) killFor(most time.Duration, which ...int) {
 
 // death kills all nodes, so that none runs, not even one that had only begun to.
 func (c *chaos) death() {
-	for len(c.serving()) == 0 || slices.ContainsFunc(c.nodes, func(x *skyNode) bool { return x.paused }) {
-		c.pass(skyTTL / 10) // a pause is to last
+	for len(c.serving()) == 0 || slices.ContainsFunc(c.nodes, func(x *clusterNode) bool { return x.paused }) {
+		c.pass(leaseTTL / 10) // a pause is to last
 	}
 	which := c.up()
 	for _, i := range which {
 		c.nodes[i].end()
 	}
 	c.fault("death of all", 1)
-	c.revive(skyTTL, which...)
+	c.revive(leaseTTL, which...)
 }
 
 // revive starts nodes, each at a time of its own.
@@ -81,13 +81,13 @@ func (c *chaos) revive(within time.Duration, which ...int) {
 }
 
 // pauses stops a node for longer than its lease lasts.
-func (c *chaos) pauses() { c.pauseFor(c.victims(1)[0], c.draw(skyTTL+skyTTL/4, 3*skyTTL)) }
+func (c *chaos) pauses() { c.pauseFor(c.victims(1)[0], c.draw(leaseTTL+leaseTTL/4, 3*leaseTTL)) }
 
 func (c *chaos) pauseFor(i int, d time.Duration) {
 	c.pause(i)
 	start := time.Now()
 	c.in(d, func() {
-		require.Greater(c, time.Since(start), skyTTL)
+		require.Greater(c, time.Since(start), leaseTTL)
 		c.resume(i) // it looks whether it was stopped all the time
 		c.fault("pause beyond the lease", 1)
 	})
@@ -104,7 +104,7 @@ func (c *chaos) outage() {
 		for _, r := range rules {
 			hits += r.Count().Hits
 		}
-		if hits == 0 { // nobody was there to notice
+		if hits == 0 { // no request has met the outage yet
 			c.in(100*time.Millisecond, over)
 			return
 		}
@@ -114,7 +114,7 @@ func (c *chaos) outage() {
 		}
 		c.fault("outage", 1)
 	}
-	c.in(c.draw(skyTTL/2, 2*skyTTL), over)
+	c.in(c.draw(leaseTTL/2, 2*leaseTTL), over)
 }
 
 // lateCreate holds fragments of a node back on their way to the store, kills or
@@ -127,15 +127,15 @@ func (c *chaos) lateCreate() {
 			late = append(late, r.URL.Path)
 			return true
 		}})
-	c.in(c.draw(skyTTL/5, skyTTL/2), func() {
+	c.in(c.draw(leaseTTL/5, leaseTTL/2), func() {
 		if slices.Contains(c.serving(), i) {
 			if c.rnd.IntN(2) == 0 {
-				c.killFor(4*skyTTL, i)
+				c.killFor(4*leaseTTL, i)
 			} else {
-				c.pauseFor(i, c.draw(skyTTL+skyTTL/4, 4*skyTTL))
+				c.pauseFor(i, c.draw(leaseTTL+leaseTTL/4, 4*leaseTTL))
 			}
 		}
-		c.in(c.draw(skyTTL, 3*skyTTL), func() {
+		c.in(c.draw(leaseTTL, 3*leaseTTL), func() {
 			rule.Remove()
 			rule.Release()
 			c.fault("late create", rule.Count().Hits)

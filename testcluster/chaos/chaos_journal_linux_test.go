@@ -22,8 +22,8 @@ func (c *chaos) switchDurability(name string) (stop func()) {
 	ctx, cancel := context.WithCancel(c.ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for retry.Sleep(ctx, 2*skyTTL) == nil {
-			limited, cancel := context.WithTimeout(ctx, skyTTL)
+		for retry.Sleep(ctx, 2*leaseTTL) == nil {
+			limited, cancel := context.WithTimeout(ctx, leaseTTL)
 			log, err := c.client.Log(limited, c.log(name))
 			if err == nil {
 				err = log.Configure(limited, func(config *wpd.LogConfig) {

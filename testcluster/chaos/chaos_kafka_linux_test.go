@@ -21,7 +21,7 @@ func (c *chaos) startKafka() *kafkaload.Running {
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		},
-		Pause: 50 * time.Millisecond, Backoff: 50 * time.Millisecond, Timeout: 2 * skyTTL, Session: skyTTL,
+		Pause: 50 * time.Millisecond, Backoff: 50 * time.Millisecond, Timeout: 2 * leaseTTL, Session: leaseTTL,
 	}
 	if c.secure.Dir != "" {
 		dialer := &tls.Dialer{Config: c.secure.tls()}
@@ -43,7 +43,7 @@ func (c *chaos) startKafka() *kafkaload.Running {
 // finishKafka waits for the Kafka clients to catch up, after all faults have ended. Only then do
 // their logs join the others, so that their progress cannot hide another client's stall.
 func (c *chaos) finishKafka(load *kafkaload.Running) {
-	ctx, cancel := context.WithTimeout(c.ctx, skyWait)
+	ctx, cancel := context.WithTimeout(c.ctx, waitMax)
 	defer cancel()
 	var err error
 	c.kafka, err = load.Finish(ctx)

@@ -12,11 +12,11 @@ var growths = map[string]float64{
 const usageEntries = 4000
 
 // uses is what each node uses, by metric.
-func (s *sky) uses() (all []map[string]float64) {
-	for i := range s.nodes {
+func (cl *cluster) uses() (all []map[string]float64) {
+	for i := range cl.nodes {
 		m := make(map[string]float64)
 		for name := range growths {
-			m[name] = s.metric(i, name)
+			m[name] = cl.metric(i, name)
 		}
 		all = append(all, m)
 	}

@@ -34,7 +34,7 @@ var chaosLogs = map[string]testcluster.Load{
 // clients in processes of their own. Everything happens to it by chance, and at
 // a time.
 type chaos struct {
-	*storm
+	*scenario
 	rnd     *rand.Rand
 	store   *chaosStore
 	users   []*chaosClient
@@ -76,7 +76,7 @@ func (c *chaos) run() {
 	c.happen(want)
 	c.recover()
 	stop()
-	c.acked(max(stormSome, c.enough-c.count()))
+	c.acked(max(someEntries, c.enough-c.count()))
 	c.steady()
 	c.finishKafka(kafka)
 	finishTable()
@@ -109,28 +109,28 @@ func (c *chaos) record() {
 
 // newChaos starts the store, the nodes and the clients. All that they leave is
 // in the test's directory of artifacts. change may be nil.
-func newChaos(t *testing.T, change func(s *sky)) *chaos {
+func newChaos(t *testing.T, change func(cl *cluster)) *chaos {
 	t.Logf("seed %d", *seedFlag)
 	dir := t.ArtifactDir()
 	c := &chaos{rnd: rand.New(rand.NewPCG(*seedFlag, 0)), store: newChaosStore(t)}
-	s := newSky(t, 3, func(s *sky) {
-		s.dir = dir
-		s.enough = figures.Scale(2000, 50_000)
-		s.bucket, s.seen, s.brokers = c.store.url, c.store.way, true
+	cl := newCluster(t, 3, func(cl *cluster) {
+		cl.dir = dir
+		cl.enough = figures.Scale(2000, 50_000)
+		cl.bucket, cl.seen, cl.brokers = c.store.url, c.store.way, true
 		if change != nil {
-			change(s)
+			change(cl)
 		}
-		s.addKeyStore()
+		cl.addKeyStore()
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
-	c.storm = &storm{T: t, sky: s, name: "chaos", ctx: ctx, ledgers: make(map[string]*testcluster.Ledger), faults: make(map[string]int)}
-	c.client = c.dial(s.all()...)
+	c.scenario = &scenario{T: t, cluster: cl, name: "chaos", ctx: ctx, ledgers: make(map[string]*testcluster.Ledger), faults: make(map[string]int)}
+	c.client = c.dial(cl.all()...)
 	t.Cleanup(func() {
 		_ = c.client.Close() // it only asked
 		if t.Failed() {
 			c.store.keep(filepath.Join(dir, "objects"))
-			t.Logf("the nodes say:\n%s", s.said())
+			t.Logf("the nodes say:\n%s", cl.said())
 		}
 	})
 	_, err := c.client.Create(ctx, c.log(chaosJournalLog), wpd.LogConfig{Durability: wpd.DurabilityJournal, Encrypt: true})
@@ -138,7 +138,7 @@ func newChaos(t *testing.T, change func(s *sky)) *chaos {
 	_, err = c.client.Create(ctx, c.log("a"), wpd.LogConfig{Encrypt: true})
 	require.NoError(t, err)
 	for _, name := range slices.Sorted(maps.Keys(chaosLogs)) {
-		c.users = append(c.users, newChaosClient(c.storm, c.log(name), chaosLogs[name]))
+		c.users = append(c.users, newChaosClient(c.scenario, c.log(name), chaosLogs[name]))
 	}
 	return c
 }

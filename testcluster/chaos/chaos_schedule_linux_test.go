@@ -26,8 +26,8 @@ func (c *chaos) draw(from, to time.Duration) time.Duration {
 	return from + time.Duration(c.rnd.Int64N(int64(to-from)))
 }
 
-// chaosExits are what nodes may end with that have only begun to: the store is
-// out, or whoever was asked for a chain epoch died before it answered.
+// chaosExits are the exit codes that a starting node may have: the store is out, or the
+// leader died before it granted a chain epoch.
 var chaosExits = []int{exit.Unavailable, exit.Unknown}
 
 // watch starts nodes again that gave up, and fails the test if one ended for

@@ -21,9 +21,9 @@ const chaosRetention = 10 * time.Second
 // retention, compaction and collection run every few seconds.
 func TestChaosSecured(t *testing.T) {
 	testlevel.FullOnly(t, "faults on real processes, in real time")
-	c := newChaos(t, func(s *sky) {
-		s.secure = newCredentials(t, filepath.Join(s.dir, "certs"))
-		s.more = []string{"--gc-interval", "2s", "--compaction-delay", "2s", "--encrypt-new-logs"}
+	c := newChaos(t, func(cl *cluster) {
+		cl.secure = newCredentials(t, filepath.Join(cl.dir, "certs"))
+		cl.more = []string{"--gc-interval", "2s", "--compaction-delay", "2s", "--encrypt-new-logs"}
 	})
 	_, err := wpd.Dial(t.Context(), c.nodes[0].grpc)
 	require.ErrorIs(t, err, wpd.ErrNotAllowed, "a client without TLS")
@@ -31,7 +31,7 @@ func TestChaosSecured(t *testing.T) {
 	name := c.log("expiring")
 	log, err := c.client.Create(t.Context(), name, wpd.LogConfig{Durability: wpd.DurabilityJournal, RetentionAge: chaosRetention})
 	require.NoError(t, err)
-	c.users = append(c.users, newChaosClient(c.storm, name, testcluster.Load{Anonymous: 1, Named: 1}))
+	c.users = append(c.users, newChaosClient(c.scenario, name, testcluster.Load{Anonymous: 1, Named: 1}))
 	// These rules end with the faults.
 	deletes := c.store.fail(tamper.Fault{Do: tamper.Slow, Kind: tamper.Delete, Delay: time.Microsecond})
 
@@ -48,7 +48,7 @@ func TestChaosSecured(t *testing.T) {
 	figures.Record(t, figures.ChaosDeletions, deleted)
 }
 
-// endRetention waits for retention to trim a log that nobody writes any more, and checks that
+// endRetention waits for retention to trim a log whose clients have ended, and checks that
 // only old entries went. Then it stops all collection, because the audit's second decoder
 // needs a bucket that does not change. It returns the log's first LSN.
 func (c *chaos) endRetention(log *wpd.Log) wpd.LSN {

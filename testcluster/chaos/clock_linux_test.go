@@ -28,41 +28,41 @@ func TestWeatherClock(t *testing.T) {
 	}
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	s := newSky(t, 3, func(s *sky) {
-		s.binary = buildWithMovableClock(t)
-		s.env = func(name string) []string {
+	cl := newCluster(t, 3, func(cl *cluster) {
+		cl.binary = buildWithMovableClock(t)
+		cl.env = func(name string) []string {
 			require.NoError(t, os.WriteFile(file(name), make([]byte, 8), 0o600))
 			return []string{clockEnv + "=" + file(name)}
 		}
 	})
-	s.weather(t, "clocks jump by a day", map[string]int{"clock": 8}, func(w *storm) {
-		log := w.log("a")
-		writer := w.writer(log)
-		leader := w.lead(w.others(writer)[0])
+	cl.runScenario(t, "clocks jump by a day", map[string]int{"clock": 8}, func(sc *scenario) {
+		log := sc.log("a")
+		writer := sc.writer(log)
+		leader := sc.lead(sc.others(writer)[0])
 		for _, i := range []int{writer, leader} {
 			seen := writer // whose clock is told from the leader's
 			for _, days := range []int64{1, 0, -1, 0} {
-				moveClock(w, file(w.nodes[i].name), days*24*60*60)
-				w.await("the clock to be seen moved", func() bool {
-					skew := w.metric(seen, "wpd_cluster_lease_clock_skew_seconds")
+				moveClock(sc, file(sc.nodes[i].name), days*24*60*60)
+				sc.await("the clock to be seen moved", func() bool {
+					skew := sc.metric(seen, "wpd_cluster_lease_clock_skew_seconds")
 					return math.Abs(math.Abs(skew)-math.Abs(float64(days*24*60*60))) < 60
 				})
-				w.fault("clock", 1)
-				w.ackedTo(log, stormSome)
+				sc.fault("clock", 1)
+				sc.ackedTo(log, someEntries)
 			}
-			require.Equal(w, leader, w.leader(), "who leads is another one than was meant")
+			require.Equal(sc, leader, sc.leader(), "who leads is another one than was meant")
 		}
 	})
 }
 
 // moveClock sets how far a clock is ahead, in seconds.
-func moveClock(w *storm, file string, ahead int64) {
-	w.Helper()
+func moveClock(sc *scenario, file string, ahead int64) {
+	sc.Helper()
 	f, err := os.OpenFile(file, os.O_WRONLY, 0)
-	require.NoError(w, err)
+	require.NoError(sc, err)
 	_, err = f.Write(binary.NativeEndian.AppendUint64(nil, uint64(ahead)))
-	require.NoError(w, err)
-	require.NoError(w, f.Close())
+	require.NoError(sc, err)
+	require.NoError(sc, f.Close())
 }
 
 // buildWithMovableClock builds wpd with testdata/movable_clock.go as one more file of its main package.

@@ -16,10 +16,10 @@ import (
 )
 
 // ask asks the nodes that run.
-func (s *sky) ask(f func(ctx context.Context, a *client.Admin) error) error {
-	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Second)
+func (cl *cluster) ask(f func(ctx context.Context, a *client.Admin) error) error {
+	ctx, cancel := context.WithTimeout(cl.t.Context(), 5*time.Second)
 	defer cancel()
-	a, err := client.DialAdmin(ctx, s.secure.config(s.addrs(s.up()...)))
+	a, err := client.DialAdmin(ctx, cl.secure.config(cl.addrs(cl.up()...)))
 	if err != nil {
 		return err
 	}
@@ -27,10 +27,10 @@ func (s *sky) ask(f func(ctx context.Context, a *client.Admin) error) error {
 	return f(ctx, a)
 }
 
-// members are the nodes of the cluster, as those that run see them; none if
-// nobody says.
-func (s *sky) members() (all []*adminv1.Node) {
-	_ = s.ask(func(ctx context.Context, a *client.Admin) (err error) { // who asks comes again
+// members returns the nodes of the cluster as the running nodes see them, or nil if none
+// of those answers.
+func (cl *cluster) members() (all []*adminv1.Node) {
+	_ = cl.ask(func(ctx context.Context, a *client.Admin) (err error) { // the callers poll
 		all, err = a.Nodes(ctx)
 		return err
 	})
@@ -39,22 +39,22 @@ func (s *sky) members() (all []*adminv1.Node) {
 
 // whole waits until all nodes that run, and no others, are in the cluster, and
 // hold their leases.
-func (s *sky) whole() {
-	s.t.Helper()
-	s.await("the cluster to be whole", func() bool {
-		all := s.members()
+func (cl *cluster) whole() {
+	cl.t.Helper()
+	cl.await("the cluster to be whole", func() bool {
+		all := cl.members()
 		well, leads := devcluster.CountHealthy(all)
-		return leads && well == len(s.up()) && len(all) == well
+		return leads && well == len(cl.up()) && len(all) == well
 	})
 }
 
 // voters waits until so many of the nodes vote: one that is new does after a
 // while.
-func (s *sky) voters(n int) {
-	s.t.Helper()
-	s.await(fmt.Sprintf("%d voters", n), func() bool {
+func (cl *cluster) voters(n int) {
+	cl.t.Helper()
+	cl.await(fmt.Sprintf("%d voters", n), func() bool {
 		votes := 0
-		for _, m := range s.members() {
+		for _, m := range cl.members() {
 			if m.GetRole() == "leader" || m.GetRole() == "voter" {
 				votes++
 			}
@@ -64,12 +64,12 @@ func (s *sky) voters(n int) {
 }
 
 // leader is the node that leads.
-func (s *sky) leader() (i int) {
-	s.t.Helper()
-	s.await("a leader", func() bool {
-		for _, n := range s.members() {
+func (cl *cluster) leader() (i int) {
+	cl.t.Helper()
+	cl.await("a leader", func() bool {
+		for _, n := range cl.members() {
 			if n.GetRole() == "leader" {
-				i = s.index(n.GetNodeId())
+				i = cl.index(n.GetNodeId())
 				return i >= 0
 			}
 		}
@@ -79,9 +79,9 @@ func (s *sky) leader() (i int) {
 }
 
 // index is the number of the node of a name that runs; -1 if none does.
-func (s *sky) index(name string) int {
-	for _, i := range s.up() {
-		if s.nodes[i].name == name {
+func (cl *cluster) index(name string) int {
+	for _, i := range cl.up() {
+		if cl.nodes[i].name == name {
 			return i
 		}
 	}
@@ -89,14 +89,14 @@ func (s *sky) index(name string) int {
 }
 
 // lead makes a node the leader.
-func (s *sky) lead(i int) int {
-	s.t.Helper()
-	s.await(s.nodes[i].name+" to lead", func() bool {
-		if s.leader() == i {
+func (cl *cluster) lead(i int) int {
+	cl.t.Helper()
+	cl.await(cl.nodes[i].name+" to lead", func() bool {
+		if cl.leader() == i {
 			return true
 		}
-		_ = s.ask(func(ctx context.Context, a *client.Admin) error { // whoever led may be another one by now
-			_, err := a.TransferLeader(ctx, s.nodes[i].name)
+		_ = cl.ask(func(ctx context.Context, a *client.Admin) error { // the leader may have changed; await tries again
+			_, err := a.TransferLeader(ctx, cl.nodes[i].name)
 			return err
 		})
 		return false
@@ -105,15 +105,15 @@ func (s *sky) lead(i int) int {
 }
 
 // remove takes a node out of the cluster.
-func (s *sky) remove(i int) {
-	s.t.Helper()
-	name := s.nodes[i].name
+func (cl *cluster) remove(i int) {
+	cl.t.Helper()
+	name := cl.nodes[i].name
 	gone := func() bool {
-		all := s.members()
+		all := cl.members()
 		return len(all) > 0 && !slices.ContainsFunc(all, func(n *adminv1.Node) bool { return n.GetNodeId() == name })
 	}
-	s.await(name+" to be removed", func() bool {
-		err := s.ask(func(ctx context.Context, a *client.Admin) error {
+	cl.await(name+" to be removed", func() bool {
+		err := cl.ask(func(ctx context.Context, a *client.Admin) error {
 			_, err := a.RemoveNode(ctx, name)
 			return err
 		})
@@ -122,16 +122,16 @@ func (s *sky) remove(i int) {
 }
 
 // metric is a number of a node's, the sum of all with that name and those words.
-func (s *sky) metric(i int, name string, words ...string) (sum float64) {
-	s.t.Helper()
-	sum, err := s.tryMetric(i, name, words...)
-	require.NoError(s.t, err)
+func (cl *cluster) metric(i int, name string, words ...string) (sum float64) {
+	cl.t.Helper()
+	sum, err := cl.tryMetric(i, name, words...)
+	require.NoError(cl.t, err)
 	return sum
 }
 
 // tryMetric is metric of a node that may be about to end.
-func (s *sky) tryMetric(i int, name string, words ...string) (sum float64, err error) {
-	_, text, err := s.nodes[i].life.get("/metrics")
+func (cl *cluster) tryMetric(i int, name string, words ...string) (sum float64, err error) {
+	_, text, err := cl.nodes[i].life.get("/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -151,7 +151,7 @@ func (s *sky) tryMetric(i int, name string, words ...string) (sum float64, err e
 		sum, found = sum+v, true
 	}
 	if !found {
-		return 0, fmt.Errorf("%s has no metric %s with %v", s.nodes[i].name, name, words)
+		return 0, fmt.Errorf("%s has no metric %s with %v", cl.nodes[i].name, name, words)
 	}
 	return sum, nil
 }

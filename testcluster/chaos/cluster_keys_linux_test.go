@@ -13,24 +13,24 @@ import (
 )
 
 // addKeyStore gives the nodes, which are not started yet, a key store and a master key.
-func (s *sky) addKeyStore() {
-	s.keyStore, s.masterKey = "file://"+filepath.Join(s.dir, "keys"), filepath.Join(s.dir, "master.key")
-	require.NoError(s.t, os.WriteFile(s.masterKey, keystore.Generate(), 0o600))
-	s.more = append(s.more, "--key-store", s.keyStore, "--master-key-file", s.masterKey)
+func (cl *cluster) addKeyStore() {
+	cl.keyStore, cl.masterKey = "file://"+filepath.Join(cl.dir, "keys"), filepath.Join(cl.dir, "master.key")
+	require.NoError(cl.t, os.WriteFile(cl.masterKey, keystore.Generate(), 0o600))
+	cl.more = append(cl.more, "--key-store", cl.keyStore, "--master-key-file", cl.masterKey)
 }
 
 // keys returns the nodes' keys; nil if they have none.
-func (s *sky) keys() keys.Store {
-	if s.keyStore == "" {
+func (cl *cluster) keys() keys.Store {
+	if cl.keyStore == "" {
 		return nil
 	}
-	ctx := s.t.Context()
-	master, err := keystore.OpenMaster(ctx, s.masterKey, "")
-	require.NoError(s.t, err)
-	place, err := blobstore.Open(ctx, s.keyStore, blobstore.Options{})
-	require.NoError(s.t, err)
-	s.t.Cleanup(func() { require.NoError(s.t, place.Close()) })
+	ctx := cl.t.Context()
+	master, err := keystore.OpenMaster(ctx, cl.masterKey, "")
+	require.NoError(cl.t, err)
+	place, err := blobstore.Open(ctx, cl.keyStore, blobstore.Options{})
+	require.NoError(cl.t, err)
+	cl.t.Cleanup(func() { require.NoError(cl.t, place.Close()) })
 	store, err := keystore.Open(ctx, place, master)
-	require.NoError(s.t, err)
+	require.NoError(cl.t, err)
 	return keystore.NewCache(store, slog.New(slog.DiscardHandler))
 }

@@ -24,17 +24,17 @@ import (
 )
 
 const (
-	// skyTTL is that of the leases: shorter than the default, so that a test
+	// leaseTTL is that of the leases: shorter than the default, so that a test
 	// that waits for many to lapse comes to an end.
-	skyTTL = 1500 * time.Millisecond
-	// skyPorts is how many ports a node listens at.
-	skyPorts = 5
-	// skyWait is how long anything may take that must happen.
-	skyWait = 60 * time.Second
+	leaseTTL = 1500 * time.Millisecond
+	// portsPerNode is how many ports a node listens at.
+	portsPerNode = 5
+	// waitMax is how long anything may take that must happen.
+	waitMax = 60 * time.Second
 )
 
-// sky is a cluster of real processes, for the weather to happen to it.
-type sky struct {
+// cluster is a cluster of real wpd processes. Its methods take nodes by their index.
+type cluster struct {
 	keyStore, masterKey string // URL and file; empty: the nodes have none
 
 	t       *testing.T // of the present scenario
@@ -50,12 +50,12 @@ type sky struct {
 	secure  credentials                      // empty: no TLS and no tokens
 	brokers bool                             // nodes serve Kafka clients
 	enough  int                              // entries that a scenario has to see acknowledged
-	nodes   []*skyNode
+	nodes   []*clusterNode
 	made    int // nodes, those that are gone included: names are not used twice
 }
 
-// skyNode is a node through all its lives.
-type skyNode struct {
+// clusterNode is a node across its restarts.
+type clusterNode struct {
 	name, dir          string
 	grpc, http, gossip string
 	kafka              string
@@ -64,64 +64,64 @@ type skyNode struct {
 	paused             bool
 }
 
-// newSky starts n nodes. They end with the test.
-func newSky(t *testing.T, n int, change func(s *sky)) *sky {
+// newCluster starts n nodes. They end with the test.
+func newCluster(t *testing.T, n int, change func(cl *cluster)) *cluster {
 	dir := t.TempDir()
-	s := &sky{t: t, dir: dir, bucket: connect.FileURL(filepath.Join(dir, "objects")), enough: stormEnough}
+	cl := &cluster{t: t, dir: dir, bucket: connect.FileURL(filepath.Join(dir, "objects")), enough: enoughEntries}
 	if change != nil {
-		change(s)
+		change(cl)
 	}
-	if s.binary == "" {
-		s.binary = clitest.Built(t)
+	if cl.binary == "" {
+		cl.binary = clitest.Built(t)
 	}
 	t.Cleanup(func() {
-		for _, x := range s.nodes {
+		for _, x := range cl.nodes {
 			x.end()
 		}
 	})
-	first, err := devcluster.FreePorts(skyPorts * n) // of all at a time: of those drawn one by one, two could be the same
+	first, err := devcluster.FreePorts(portsPerNode * n) // of all at a time: of those drawn one by one, two could be the same
 	require.NoError(t, err)
 	for i := range n {
-		s.addAt(first + skyPorts*i)
+		cl.addAt(first + portsPerNode*i)
 	}
-	for _, x := range s.nodes {
+	for _, x := range cl.nodes {
 		x.args = append(x.args, "--bootstrap-expect", strconv.Itoa(n))
 	}
-	s.start(s.all()...)
-	s.whole()
-	return s
+	cl.start(cl.all()...)
+	cl.whole()
+	return cl
 }
 
 // add makes a node that knows of the first three, and does not start it. All
 // others run, or have gone for good.
-func (s *sky) add() int {
-	port, err := devcluster.FreePorts(skyPorts)
-	require.NoError(s.t, err)
-	return s.addAt(port)
+func (cl *cluster) add() int {
+	port, err := devcluster.FreePorts(portsPerNode)
+	require.NoError(cl.t, err)
+	return cl.addAt(port)
 }
 
 // addAt is add with the first port of the node.
-func (s *sky) addAt(port int) (i int) {
-	i = len(s.nodes)
+func (cl *cluster) addAt(port int) (i int) {
+	i = len(cl.nodes)
 	host := "127.0.0.1"
-	if s.host != nil {
-		host = s.host(i)
+	if cl.host != nil {
+		host = cl.host(i)
 	}
 	at := func(k int) string { return net.JoinHostPort(host, strconv.Itoa(port+k)) }
-	s.made++
-	x := &skyNode{name: fmt.Sprintf("n%d", s.made), grpc: at(0), gossip: at(2), http: at(3)}
-	x.dir = filepath.Join(cmp.Or(s.disk, s.dir), x.name)
-	s.nodes = append(s.nodes, x)
-	bucket := s.bucket
-	if s.seen != nil {
-		bucket = s.seen(i)
+	cl.made++
+	x := &clusterNode{name: fmt.Sprintf("n%d", cl.made), grpc: at(0), gossip: at(2), http: at(3)}
+	x.dir = filepath.Join(cmp.Or(cl.disk, cl.dir), x.name)
+	cl.nodes = append(cl.nodes, x)
+	bucket := cl.bucket
+	if cl.seen != nil {
+		bucket = cl.seen(i)
 	}
 	x.args = append([]string{
 		"serve", "--node-id", x.name, "--data-dir", x.dir, "--bucket", bucket, "--log-level", "warn",
 		"--listen", x.grpc, "--raft-listen", at(1), "--gossip-listen", x.gossip, "--http-listen", x.http,
-		"--lease-ttl", skyTTL.String(),
-	}, slices.Concat(s.more, s.secure.issue(s.t, x.name, host))...)
-	if s.brokers {
+		"--lease-ttl", leaseTTL.String(),
+	}, slices.Concat(cl.more, cl.secure.issue(cl.t, x.name, host))...)
+	if cl.brokers {
 		x.kafka = at(4)
 		x.args = append(x.args, "--kafka-listen", x.kafka)
 	}
@@ -129,15 +129,15 @@ func (s *sky) addAt(port int) (i int) {
 }
 
 // all are the numbers of all nodes, up those of the ones that run.
-func (s *sky) all() (all []int) {
-	for i := range s.nodes {
+func (cl *cluster) all() (all []int) {
+	for i := range cl.nodes {
 		all = append(all, i)
 	}
 	return all
 }
 
-func (s *sky) up() (up []int) {
-	for i, x := range s.nodes {
+func (cl *cluster) up() (up []int) {
+	for i, x := range cl.nodes {
 		if x.life != nil && !x.paused {
 			up = append(up, i)
 		}
@@ -146,38 +146,38 @@ func (s *sky) up() (up []int) {
 }
 
 // others are the nodes that run, but some.
-func (s *sky) others(but ...int) []int {
-	return slices.DeleteFunc(s.up(), func(i int) bool { return slices.Contains(but, i) })
+func (cl *cluster) others(but ...int) []int {
+	return slices.DeleteFunc(cl.up(), func(i int) bool { return slices.Contains(but, i) })
 }
 
 // launch starts nodes, which may wait for each other, or refuse to run.
-func (s *sky) launch(which ...int) {
+func (cl *cluster) launch(which ...int) {
 	var join []string
-	for _, x := range s.nodes[:min(3, len(s.nodes))] {
+	for _, x := range cl.nodes[:min(3, len(cl.nodes))] {
 		join = append(join, x.gossip)
 	}
 	for _, i := range which {
-		x := s.nodes[i]
-		require.Nil(s.t, x.life, "%s runs", x.name)
-		cmd := exec.Command(s.binary, append(slices.Clone(x.args), "--join", strings.Join(join, ","))...)
-		life := newProcess(cmd, s.secure)
+		x := cl.nodes[i]
+		require.Nil(cl.t, x.life, "%s runs", x.name)
+		cmd := exec.Command(cl.binary, append(slices.Clone(x.args), "--join", strings.Join(join, ","))...)
+		life := newProcess(cmd, cl.secure)
 		cmd.Env = environ()
-		if s.env != nil {
-			cmd.Env = append(cmd.Env, s.env(x.name)...)
+		if cl.env != nil {
+			cmd.Env = append(cmd.Env, cl.env(x.name)...)
 		}
-		file, err := os.OpenFile(filepath.Join(s.dir, x.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-		require.NoError(s.t, err)
-		cmd.Stderr = io.MultiWriter(life, file) // which has what it said in all its lives
+		file, err := os.OpenFile(filepath.Join(cl.dir, x.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+		require.NoError(cl.t, err)
+		cmd.Stderr = io.MultiWriter(life, file) // the file has the output of all its runs
 		// Whatever becomes of the test, none is left behind, not even one that is
 		// stopped.
 		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		cmd.WaitDelay = skyTTL // strace can stay behind, with the pipe, where its child is killed as it starts
-		if s.begin != nil {
-			err = s.begin(i, cmd)
+		cmd.WaitDelay = leaseTTL // strace can stay behind, with the pipe, where its child is killed as it starts
+		if cl.begin != nil {
+			err = cl.begin(i, cmd)
 		} else {
 			err = cmd.Start()
 		}
-		require.NoError(s.t, err)
+		require.NoError(cl.t, err)
 		x.life = life
 		go func() {
 			life.wait()
@@ -187,27 +187,27 @@ func (s *sky) launch(which ...int) {
 }
 
 // start starts nodes, and waits until they serve.
-func (s *sky) start(which ...int) {
-	s.t.Helper()
-	s.launch(which...)
+func (cl *cluster) start(which ...int) {
+	cl.t.Helper()
+	cl.launch(which...)
 	for _, i := range which {
-		s.nodes[i].life.waitReady(s.t)
+		cl.nodes[i].life.waitReady(cl.t)
 	}
 }
 
 // supervise starts nodes again that have ended by themselves, as systemd does, and
 // returns how many. They may do so only with certain exit codes.
-func (s *sky) supervise(codes ...int) (again int) {
-	s.t.Helper()
-	for i, x := range s.nodes {
+func (cl *cluster) supervise(codes ...int) (again int) {
+	cl.t.Helper()
+	for i, x := range cl.nodes {
 		if x.life == nil {
 			continue
 		}
 		select {
 		case <-x.life.ended:
 			said := x.life.said()
-			require.Contains(s.t, codes, s.ended(i).ExitCode(), "%s ended by itself: %s", x.name, said)
-			s.launch(i)
+			require.Contains(cl.t, codes, cl.ended(i).ExitCode(), "%s ended by itself: %s", x.name, said)
+			cl.launch(i)
 			again++
 		default:
 		}
@@ -216,10 +216,10 @@ func (s *sky) supervise(codes ...int) (again int) {
 }
 
 // serving are the nodes that run, and have got ready.
-func (s *sky) serving() []int {
-	return slices.DeleteFunc(s.up(), func(i int) bool {
+func (cl *cluster) serving() []int {
+	return slices.DeleteFunc(cl.up(), func(i int) bool {
 		select {
-		case <-s.nodes[i].life.ready:
+		case <-cl.nodes[i].life.ready:
 			return false
 		default:
 			return true
@@ -229,32 +229,32 @@ func (s *sky) serving() []int {
 
 // settle waits until all nodes serve, and supervises them until then. A node whose
 // disk has failed it needs a moment to end: it is not ready any more by then.
-func (s *sky) settle(codes ...int) {
-	s.t.Helper()
-	s.await("all nodes to be ready", func() bool {
-		s.supervise(codes...)
-		return len(s.serving()) == len(s.nodes) && !slices.ContainsFunc(s.nodes, func(x *skyNode) bool {
+func (cl *cluster) settle(codes ...int) {
+	cl.t.Helper()
+	cl.await("all nodes to be ready", func() bool {
+		cl.supervise(codes...)
+		return len(cl.serving()) == len(cl.nodes) && !slices.ContainsFunc(cl.nodes, func(x *clusterNode) bool {
 			code, _, err := x.life.get("/readyz")
 			return err != nil || code != http.StatusOK
 		})
 	})
-	s.whole()
+	cl.whole()
 }
 
 // refuses starts a node that must not run, and returns what it says.
-func (s *sky) refuses(i int) string {
-	s.t.Helper()
-	s.launch(i)
-	life := s.nodes[i].life
-	s.ended(i)
-	require.Positive(s.t, life.cmd.ProcessState.ExitCode(), "%s: %s", s.nodes[i].name, life.said())
+func (cl *cluster) refuses(i int) string {
+	cl.t.Helper()
+	cl.launch(i)
+	life := cl.nodes[i].life
+	cl.ended(i)
+	require.Positive(cl.t, life.cmd.ProcessState.ExitCode(), "%s: %s", cl.nodes[i].name, life.said())
 	return life.said()
 }
 
 // await waits until something is so.
-func (s *sky) await(what string, so func() bool) {
-	s.t.Helper()
-	late := time.NewTimer(skyWait)
+func (cl *cluster) await(what string, so func() bool) {
+	cl.t.Helper()
+	late := time.NewTimer(waitMax)
 	defer late.Stop()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -262,15 +262,15 @@ func (s *sky) await(what string, so func() bool) {
 		select {
 		case <-tick.C:
 		case <-late.C:
-			s.t.Fatalf("waited %v for %s; the nodes say:\n%s", skyWait, what, s.said())
+			cl.t.Fatalf("waited %v for %s; the nodes say:\n%s", waitMax, what, cl.said())
 		}
 	}
 }
 
 // said is what the nodes that run have said.
-func (s *sky) said() string {
+func (cl *cluster) said() string {
 	var b strings.Builder
-	for _, x := range s.nodes {
+	for _, x := range cl.nodes {
 		if x.life != nil {
 			said := x.life.said()
 			fmt.Fprintf(&b, "%s, pid %d:\n%s\n", x.name, x.life.cmd.Process.Pid, said[max(0, len(said)-4000):])
@@ -280,9 +280,9 @@ func (s *sky) said() string {
 }
 
 // addrs are the gRPC addresses of nodes.
-func (s *sky) addrs(which ...int) (all []string) {
+func (cl *cluster) addrs(which ...int) (all []string) {
 	for _, i := range which {
-		all = append(all, s.nodes[i].grpc)
+		all = append(all, cl.nodes[i].grpc)
 	}
 	return all
 }

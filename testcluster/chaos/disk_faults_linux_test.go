@@ -43,12 +43,12 @@ func (d *disk) unmount() {
 	require.NoError(d.t, err, "%s", out)
 }
 
-// sky starts three nodes on the disk.
-func (d *disk) sky(change func(s *sky)) *sky {
-	return newSky(d.t, 3, func(s *sky) {
-		s.disk, s.bucket, s.enough = d.dir, connect.FileURL(filepath.Join(d.dir, "objects")), 2000
+// startCluster starts three nodes on the disk.
+func (d *disk) startCluster(change func(cl *cluster)) *cluster {
+	return newCluster(d.t, 3, func(cl *cluster) {
+		cl.disk, cl.bucket, cl.enough = d.dir, connect.FileURL(filepath.Join(d.dir, "objects")), 2000
 		if change != nil {
-			change(s)
+			change(cl)
 		}
 	})
 }
@@ -73,35 +73,35 @@ func (d *disk) plug() { d.mount("-o", "loop,data=writeback", d.image) }
 
 // lose cuts the power off under all nodes, and starts them again on what the disk
 // holds then. What was written and not synced is not there any more.
-func (d *disk) lose(w *storm) {
-	w.Helper()
-	canary := w.canary(d.dir)
+func (d *disk) lose(sc *scenario) {
+	sc.Helper()
+	canary := sc.canary(d.dir)
 	top, err := os.Open(d.dir)
-	require.NoError(w, err)
-	require.NoError(w, unix.IoctlSetPointerInt(int(top.Fd()), ext4Shutdown, ext4NoLogFlush))
-	require.NoError(w, top.Close())
-	for _, x := range w.nodes {
+	require.NoError(sc, err)
+	require.NoError(sc, unix.IoctlSetPointerInt(int(top.Fd()), ext4Shutdown, ext4NoLogFlush))
+	require.NoError(sc, top.Close())
+	for _, x := range sc.nodes {
 		x.end() // it may have, by itself
 	}
 	d.unmount()
 	d.plug()
 	left, err := os.ReadFile(canary)
-	require.NotEqual(w, "not synced", string(left), "the disk has kept what was not synced: %v", err)
-	w.fault("power loss", 1)
-	w.launch(w.all()...)
-	w.settle(exit.Unexpected, exit.Unknown)
+	require.NotEqual(sc, "not synced", string(left), "the disk has kept what was not synced: %v", err)
+	sc.fault("power loss", 1)
+	sc.launch(sc.all()...)
+	sc.settle(exit.Unexpected, exit.Unknown)
 }
 
 // canary writes what is not synced, to a new file: ext4 starts to write at once what
 // replaces the contents of an old one (its auto_da_alloc), and any sync of another
 // file would complete that.
-func (w *storm) canary(dir string) (path string) {
-	w.Helper()
+func (sc *scenario) canary(dir string) (path string) {
+	sc.Helper()
 	f, err := os.CreateTemp(dir, "canary-")
-	require.NoError(w, err)
+	require.NoError(sc, err)
 	_, err = f.WriteString("not synced")
-	require.NoError(w, err)
-	require.NoError(w, f.Close())
+	require.NoError(sc, err)
+	require.NoError(sc, f.Close())
 	return f.Name()
 }
 
@@ -114,20 +114,20 @@ const (
 // TestPowerLossOnDisk has all nodes and the bucket lose their power at a time, at
 // random moments.
 func TestPowerLossOnDisk(t *testing.T) {
-	if !apart(t) {
+	if !isolated(t) {
 		return
 	}
 	d := newExt4(t)
 	rnd := rand.New(rand.NewPCG(*seedFlag, 0))
-	d.sky(nil).weather(t, "power loss", map[string]int{"power loss": 3}, func(w *storm) {
+	d.startCluster(nil).runScenario(t, "power loss", map[string]int{"power loss": 3}, func(sc *scenario) {
 		for i := range 3 {
-			w.acked(1 + rnd.IntN(stormSome))
-			large := w.log(fmt.Sprintf("large-%d", i)) // such objects are written in another way
-			w.load(large, testcluster.Load{Anonymous: 1, BytesMax: 512 << 10, Rounds: 50}, w.client)
-			w.ackedTo(large, 1+rnd.IntN(20))
-			d.lose(w)
+			sc.acked(1 + rnd.IntN(someEntries))
+			large := sc.log(fmt.Sprintf("large-%d", i)) // such objects are written in another way
+			sc.load(large, testcluster.Load{Anonymous: 1, BytesMax: 512 << 10, Rounds: 50}, sc.client)
+			sc.ackedTo(large, 1+rnd.IntN(20))
+			d.lose(sc)
 		}
-		w.acked(stormSome)
+		sc.acked(someEntries)
 	})
 }
 
@@ -135,7 +135,7 @@ func TestPowerLossOnDisk(t *testing.T) {
 // about to die, and then the power goes off: what rested on them is not there, and
 // must not have been acknowledged.
 func TestFsyncFails(t *testing.T) {
-	if !apart(t) {
+	if !isolated(t) {
 		return
 	}
 	strace, err := exec.LookPath("strace")
@@ -146,8 +146,8 @@ func TestFsyncFails(t *testing.T) {
 		t.Skipf("strace may not trace here: %v: %s", err, out)
 	}
 	d, calls, failing := newExt4(t), filepath.Join(t.TempDir(), "calls"), true
-	s := d.sky(func(s *sky) {
-		s.begin = func(i int, cmd *exec.Cmd) error {
+	cl := d.startCluster(func(cl *cluster) {
+		cl.begin = func(i int, cmd *exec.Cmd) error {
 			if i == 0 && failing { // with -D it is the node that is our child, not strace
 				cmd.Args = append([]string{strace, "-D", "-f", "--seccomp-bpf", "-qq", "-A", "-o", calls,
 					"-e", "trace=fsync,fdatasync", "-e", "inject=fsync,fdatasync:error=EIO:when=60+20", cmd.Path}, cmd.Args[1:]...)
@@ -156,57 +156,57 @@ func TestFsyncFails(t *testing.T) {
 			return cmd.Start()
 		}
 	})
-	s.weather(t, "syncs fail", map[string]int{"power loss": 3}, func(w *storm) {
+	cl.runScenario(t, "syncs fail", map[string]int{"power loss": 3}, func(sc *scenario) {
 		before := 0 // the first may have failed by now
 		for round := range 3 {
 			ended := 0
-			w.await("a sync to fail that the node can't do without", func() bool {
-				ended += w.supervise(exit.Unexpected, exit.Unknown)
-				if ended == 0 && w.tryWriter(w.log("a")) > 0 { // it must have something to sync
-					_ = w.ask(func(ctx context.Context, a *client.Admin) error { // or the next time
-						_, err := a.MoveLog(ctx, w.log("a"), w.nodes[0].name)
+			sc.await("a sync to fail that the node can't do without", func() bool {
+				ended += sc.supervise(exit.Unexpected, exit.Unknown)
+				if ended == 0 && sc.tryWriter(sc.log("a")) > 0 { // it must have something to sync
+					_ = sc.ask(func(ctx context.Context, a *client.Admin) error { // or the next time
+						_, err := a.MoveLog(ctx, sc.log("a"), sc.nodes[0].name)
 						return err
 					})
 				}
 				return ended > 0
 			})
-			failed := injected(w, calls)
-			require.Greater(w, failed, before)
+			failed := injected(sc, calls)
+			require.Greater(sc, failed, before)
 			before = failed
 			failing = round < 2 // the audit needs all nodes
-			d.lose(w)           // which is the restart that a directory needs whose sync has failed
+			d.lose(sc)          // which is the restart that a directory needs whose sync has failed
 		}
 	})
 }
 
 // injected counts the calls that strace had fail.
-func injected(w *storm, calls string) int {
+func injected(sc *scenario, calls string) int {
 	b, err := os.ReadFile(calls)
-	require.NoError(w, err)
+	require.NoError(sc, err)
 	return strings.Count(string(b), "(INJECTED)")
 }
 
 // TestDiskFull fills the disk of the bucket, and that of the data directories, and
 // then makes room again.
 func TestDiskFull(t *testing.T) {
-	if !apart(t) {
+	if !isolated(t) {
 		return
 	}
 	bucket, data := newTmpfs(t, "size=256m"), newTmpfs(t, "size=320m") // nodes want 256 MiB free
-	s := newSky(t, 3, func(s *sky) { s.disk, s.bucket, s.enough = data.dir, connect.FileURL(bucket.dir), 2000 })
+	cl := newCluster(t, 3, func(cl *cluster) { cl.disk, cl.bucket, cl.enough = data.dir, connect.FileURL(bucket.dir), 2000 })
 	fill := func(what string, d *disk, metric string) {
-		s.weather(t, what, map[string]int{"full": 1}, func(w *storm) {
-			makeRoom := d.fill(w)
-			w.await("nodes to notice", func() bool {
-				w.supervise(exit.Limit)
-				return slices.ContainsFunc(w.serving(), func(i int) bool {
-					noticed, err := w.tryMetric(i, metric)
+		cl.runScenario(t, what, map[string]int{"full": 1}, func(sc *scenario) {
+			makeRoom := d.fill(sc)
+			sc.await("nodes to notice", func() bool {
+				sc.supervise(exit.Limit)
+				return slices.ContainsFunc(sc.serving(), func(i int) bool {
+					noticed, err := sc.tryMetric(i, metric)
 					return err == nil && noticed > 0
 				})
 			})
 			makeRoom()
-			w.fault("full", 1)
-			w.settle(exit.Limit)
+			sc.fault("full", 1)
+			sc.settle(exit.Limit)
 		})
 	}
 	fill("the bucket is full", bucket, "wpd_blobstore_creates_failing")
@@ -221,17 +221,17 @@ func newTmpfs(t *testing.T, options string) *disk {
 }
 
 // fill leaves no room at all, until makeRoom is called.
-func (d *disk) fill(w *storm) (makeRoom func()) {
-	w.Helper()
+func (d *disk) fill(sc *scenario) (makeRoom func()) {
+	sc.Helper()
 	ballast := filepath.Join(d.dir, "ballast")
 	f, err := os.Create(ballast)
-	require.NoError(w, err)
+	require.NoError(sc, err)
 	for err == nil {
 		_, err = f.Write(make([]byte, 1<<20))
 	}
-	require.ErrorIs(w, err, unix.ENOSPC)
+	require.ErrorIs(sc, err, unix.ENOSPC)
 	return func() {
-		require.NoError(w, f.Close())
-		require.NoError(w, os.Remove(ballast))
+		require.NoError(sc, f.Close())
+		require.NoError(sc, os.Remove(ballast))
 	}
 }

@@ -21,9 +21,9 @@ import (
 func TestHTTPProducerThroughKill(t *testing.T) {
 	testlevel.FullOnly(t, "three processes, and two takeovers in real time")
 	ctx := t.Context()
-	s := newSky(t, 3, func(s *sky) { s.more = []string{"--http-api"} })
+	cl := newCluster(t, 3, func(cl *cluster) { cl.more = []string{"--http-api"} })
 	var urls []string
-	for _, x := range s.nodes {
+	for _, x := range cl.nodes {
 		urls = append(urls, "http://"+x.http+"/v1/stream/orders")
 	}
 	client := &http.Client{Transport: &http.Transport{}, Timeout: time.Minute}
@@ -49,7 +49,7 @@ func TestHTTPProducerThroughKill(t *testing.T) {
 	}
 	code, _ := do(0, "PUT", 0)
 	require.Equal(t, 201, code)
-	admin, err := wpd.Dial(ctx, strings.Join(s.addrs(s.all()...), ","))
+	admin, err := wpd.Dial(ctx, strings.Join(cl.addrs(cl.all()...), ","))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, admin.Close()) }()
 	log, err := admin.Log(ctx, "orders")
@@ -77,21 +77,21 @@ func TestHTTPProducerThroughKill(t *testing.T) {
 	}()
 	progress := func() {
 		enough := acknowledged.Load() + 20
-		require.Eventually(t, func() bool { return acknowledged.Load() >= enough }, skyWait, time.Millisecond)
+		require.Eventually(t, func() bool { return acknowledged.Load() >= enough }, waitMax, time.Millisecond)
 	}
 	for range 2 {
 		progress()
 		info, err := log.Info(ctx)
 		require.NoError(t, err)
-		writer := s.index(info.Writer)
+		writer := cl.index(info.Writer)
 		require.GreaterOrEqual(t, writer, 0, "no node is named %q", info.Writer)
 		at.Store(int64(writer))
 		progress()
 		before := repeated.Load()
-		s.kill(writer)
+		cl.kill(writer)
 		progress()
 		require.Greater(t, repeated.Load(), before, "the producer noticed the kill")
-		s.start(writer)
+		cl.start(writer)
 	}
 	stop.Store(true)
 	<-stopped

@@ -16,88 +16,88 @@ import (
 func TestWeather(t *testing.T) {
 	testlevel.FullOnly(t, "faults on real processes, in real time")
 	t.Parallel()
-	s := newSky(t, 3, nil)
-	s.weather(t, "kill writer and leader", map[string]int{"kill": 5}, func(w *storm) {
-		log := w.log("a")
-		w.killAndGoOn(log, w.writer(log))
-		writer := w.writer(log)
-		w.killAndGoOn(log, w.lead(writer))
-		writer = w.writer(log)
-		w.killAndGoOn(w.log("b"), w.lead(w.others(writer)[0]))
-		writer = w.writer(log)
-		leader := w.lead(w.others(writer)[0])
-		w.kill(writer, leader)
-		w.fault("kill", 2)
-		w.start(writer, leader)
-		w.ackedTo(log, stormSome)
+	cl := newCluster(t, 3, nil)
+	cl.runScenario(t, "kill writer and leader", map[string]int{"kill": 5}, func(sc *scenario) {
+		log := sc.log("a")
+		sc.killAndGoOn(log, sc.writer(log))
+		writer := sc.writer(log)
+		sc.killAndGoOn(log, sc.lead(writer))
+		writer = sc.writer(log)
+		sc.killAndGoOn(sc.log("b"), sc.lead(sc.others(writer)[0]))
+		writer = sc.writer(log)
+		leader := sc.lead(sc.others(writer)[0])
+		sc.kill(writer, leader)
+		sc.fault("kill", 2)
+		sc.start(writer, leader)
+		sc.ackedTo(log, someEntries)
 	})
-	s.weather(t, "rolling restart", map[string]int{"restart": 3}, func(w *storm) {
-		for _, i := range w.up() {
-			before := w.member(i).GetBoot()
-			w.stop(i)
-			w.acked(stormSome)
-			w.start(i)
-			w.whole()
-			require.Greater(w, w.member(i).GetBoot(), before)
-			w.fault("restart", 1)
+	cl.runScenario(t, "rolling restart", map[string]int{"restart": 3}, func(sc *scenario) {
+		for _, i := range sc.up() {
+			before := sc.member(i).GetBoot()
+			sc.stop(i)
+			sc.acked(someEntries)
+			sc.start(i)
+			sc.whole()
+			require.Greater(sc, sc.member(i).GetBoot(), before)
+			sc.fault("restart", 1)
 		}
 	})
-	s.weather(t, "a node is restored from an old copy and then wiped", map[string]int{"old copy": 1, "wipe": 1}, func(w *storm) {
-		i := w.writer(w.log("a"))
-		x, old := w.nodes[i], w.TempDir()
-		before := w.member(i).GetIdentity()
-		w.stop(i)
-		require.NoError(w, os.CopyFS(old, os.DirFS(x.dir)))
-		w.start(i)
-		w.whole()
-		w.acked(stormSome)
-		w.kill(i)
-		require.NoError(w, os.RemoveAll(x.dir))
-		require.NoError(w, os.CopyFS(x.dir, os.DirFS(old)))
-		require.Contains(w, w.refuses(i), "was copied, or restored from an older copy")
-		w.fault("old copy", 1)
-		require.NoError(w, os.RemoveAll(x.dir)) // with it goes who the node was
-		w.start(i)
-		w.whole()
-		require.NotEqual(w, before, w.member(i).GetIdentity())
-		w.fault("wipe", 1)
+	cl.runScenario(t, "a node is restored from an old copy and then wiped", map[string]int{"old copy": 1, "wipe": 1}, func(sc *scenario) {
+		i := sc.writer(sc.log("a"))
+		x, old := sc.nodes[i], sc.TempDir()
+		before := sc.member(i).GetIdentity()
+		sc.stop(i)
+		require.NoError(sc, os.CopyFS(old, os.DirFS(x.dir)))
+		sc.start(i)
+		sc.whole()
+		sc.acked(someEntries)
+		sc.kill(i)
+		require.NoError(sc, os.RemoveAll(x.dir))
+		require.NoError(sc, os.CopyFS(x.dir, os.DirFS(old)))
+		require.Contains(sc, sc.refuses(i), "was copied, or restored from an older copy")
+		sc.fault("old copy", 1)
+		require.NoError(sc, os.RemoveAll(x.dir)) // this also removes the node's identity
+		sc.start(i)
+		sc.whole()
+		require.NotEqual(sc, before, sc.member(i).GetIdentity())
+		sc.fault("wipe", 1)
 	})
-	s.weather(t, "two more and one less", map[string]int{"join": 2, "removal": 1}, func(w *storm) {
+	cl.runScenario(t, "two more and one less", map[string]int{"join": 2, "removal": 1}, func(sc *scenario) {
 		for range 2 {
-			i := w.add()
-			w.start(i)
-			w.whole()
-			w.fault("join", 1)
-			w.acked(stormSome)
+			i := sc.add()
+			sc.start(i)
+			sc.whole()
+			sc.fault("join", 1)
+			sc.acked(someEntries)
 		}
-		w.voters(3)
-		gone := w.writer(w.log("a"))
-		w.stop(gone)
-		w.remove(gone)
-		require.Contains(w, w.refuses(gone), "was removed from the cluster")
-		w.fault("removal", 1)
-		w.awaitOther(w.log("a"), gone)
-		w.ackedTo(w.log("a"), stormSome)
+		sc.voters(3)
+		gone := sc.writer(sc.log("a"))
+		sc.stop(gone)
+		sc.remove(gone)
+		require.Contains(sc, sc.refuses(gone), "was removed from the cluster")
+		sc.fault("removal", 1)
+		sc.awaitOther(sc.log("a"), gone)
+		sc.ackedTo(sc.log("a"), someEntries)
 	})
 }
 
 // killAndGoOn kills a node: a log goes on without it, and with it again.
-func (w *storm) killAndGoOn(log string, i int) {
-	w.Helper()
-	w.kill(i)
-	w.fault("kill", 1)
-	w.awaitOther(log, i)
-	w.ackedTo(log, stormSome)
-	w.start(i)
-	w.whole()
+func (sc *scenario) killAndGoOn(log string, i int) {
+	sc.Helper()
+	sc.kill(i)
+	sc.fault("kill", 1)
+	sc.awaitOther(log, i)
+	sc.ackedTo(log, someEntries)
+	sc.start(i)
+	sc.whole()
 }
 
 // member is a node as the cluster sees it.
-func (w *storm) member(i int) (m *adminv1.Node) {
-	w.Helper()
-	w.await("a member of that name", func() bool {
-		for _, n := range w.members() {
-			if n.GetNodeId() == w.nodes[i].name {
+func (sc *scenario) member(i int) (m *adminv1.Node) {
+	sc.Helper()
+	sc.await("a member of that name", func() bool {
+		for _, n := range sc.members() {
+			if n.GetNodeId() == sc.nodes[i].name {
 				m = n
 			}
 		}

@@ -37,39 +37,39 @@ func TestWeatherStore(t *testing.T) {
 		t.Setenv(key, value)
 	}
 	proxies := make(map[int]*storeProxy) // by the node behind it
-	s := newSky(t, 3, func(s *sky) {
-		s.bucket, s.more = store.BucketURL(), []string{"--window", strconv.Itoa(heldMost)}
-		s.seen = func(i int) string {
+	cl := newCluster(t, 3, func(cl *cluster) {
+		cl.bucket, cl.more = store.BucketURL(), []string{"--window", strconv.Itoa(heldMost)}
+		cl.seen = func(i int) string {
 			p := newStoreProxy(t, store)
 			proxies[i] = p
-			return strings.ReplaceAll(s.bucket, store.URL, p.URL)
+			return strings.ReplaceAll(cl.bucket, store.URL, p.URL)
 		}
 	})
-	s.weather(t, "late creates of one that was killed", map[string]int{"late create": heldMost, "kill": 1}, func(w *storm) {
-		log := w.log("a")
-		writer := w.writer(log)
-		proxies[writer].holdAndWait(w, log)
-		w.kill(writer)
-		w.fault("kill", 1)
-		w.awaitOther(log, writer)
-		w.ackedTo(log, stormSome)
-		proxies[writer].release(w)
-		w.start(writer)
-		w.whole()
-		w.ackedTo(log, stormSome)
+	cl.runScenario(t, "late creates of one that was killed", map[string]int{"late create": heldMost, "kill": 1}, func(sc *scenario) {
+		log := sc.log("a")
+		writer := sc.writer(log)
+		proxies[writer].holdAndWait(sc, log)
+		sc.kill(writer)
+		sc.fault("kill", 1)
+		sc.awaitOther(log, writer)
+		sc.ackedTo(log, someEntries)
+		proxies[writer].release(sc)
+		sc.start(writer)
+		sc.whole()
+		sc.ackedTo(log, someEntries)
 	})
-	s.weather(t, "late creates of one that was stopped", map[string]int{"late create": heldMost, "stop": 1}, func(w *storm) {
-		log := w.log("a")
-		writer := w.writer(log)
-		proxies[writer].holdAndWait(w, log)
-		w.pause(writer)
-		w.awaitOther(log, writer)
-		w.ackedTo(log, stormSome)
-		proxies[writer].release(w)
-		w.resume(writer)
-		w.fault("stop", 1)
-		w.ackedTo(log, stormSome)
-		w.whole()
+	cl.runScenario(t, "late creates of one that was stopped", map[string]int{"late create": heldMost, "stop": 1}, func(sc *scenario) {
+		log := sc.log("a")
+		writer := sc.writer(log)
+		proxies[writer].holdAndWait(sc, log)
+		sc.pause(writer)
+		sc.awaitOther(log, writer)
+		sc.ackedTo(log, someEntries)
+		proxies[writer].release(sc)
+		sc.resume(writer)
+		sc.fault("stop", 1)
+		sc.ackedTo(log, someEntries)
+		sc.whole()
 	})
 }
 
@@ -117,11 +117,11 @@ func (p *storeProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	select {
 	case <-h.landed:
-	case <-r.Context().Done(): // who sent it is gone; the create is not
+	case <-r.Context().Done(): // the node is gone, but its create stays held
 		return
 	}
 	w.WriteHeader(h.answer.Code)
-	_, _ = w.Write(h.answer.Body.Bytes()) // whoever asked may have left
+	_, _ = w.Write(h.answer.Body.Bytes()) // the node may be gone
 }
 
 // hold takes a request in that is to be held back; nil: it is not.
@@ -153,13 +153,13 @@ func (p *storeProxy) hold(r *http.Request) *heldCreate {
 // holdAndWait holds the next creates back, and waits until they are there. It
 // goes on appending to a log meanwhile: what the load has sent may be waiting for
 // the first of them.
-func (p *storeProxy) holdAndWait(w *storm, log string) {
-	w.Helper()
-	drop := w.drip(log)
+func (p *storeProxy) holdAndWait(sc *scenario, log string) {
+	sc.Helper()
+	drop := sc.drip(log)
 	p.mu.Lock()
 	p.left = heldMost
 	p.mu.Unlock()
-	w.await("creates to be held back", func() bool {
+	sc.await("creates to be held back", func() bool {
 		drop()
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -170,8 +170,8 @@ func (p *storeProxy) holdAndWait(w *storm, log string) {
 // release lets the creates land, the last one first. The take-over has put its
 // seal where the first would be; those beyond find their places free, and count
 // for nothing.
-func (p *storeProxy) release(w *storm) {
-	w.Helper()
+func (p *storeProxy) release(sc *scenario) {
+	sc.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	slices.SortFunc(p.held, func(a, b *heldCreate) int { return cmp.Compare(a.key, b.key) })
@@ -182,9 +182,9 @@ func (p *storeProxy) release(w *storm) {
 		if i == 0 {
 			want = http.StatusPreconditionFailed
 		}
-		require.Equal(w, want, h.answer.Code, "create %d of those held back, %s", i, h.key)
+		require.Equal(sc, want, h.answer.Code, "create %d of those held back, %s", i, h.key)
 		close(h.landed)
 	}
-	w.fault("late create", len(p.held))
+	sc.fault("late create", len(p.held))
 	p.held = nil
 }

@@ -24,16 +24,16 @@ func needsMachines(t *testing.T) {
 	}
 }
 
-// apartEnv tells a test that it runs in namespaces of its own.
-const apartEnv = "WPD_TEST_APART"
+// isolatedEnv tells a test that it runs in namespaces of its own.
+const isolatedEnv = "WPD_TEST_ISOLATED"
 
 // skipped finds why a test was: with -test.v that is said before its end.
 var skipped = regexp.MustCompile(`(?s)_test\.go:\d+: (.*?)\n--- SKIP: `)
 
-// apart runs the present test again, in a process that has a network and mounts
+// isolated runs the present test again, in a process that has a network and mounts
 // of its own, and returns false once it has. There it returns true.
-func apart(t *testing.T) bool {
-	if os.Getenv(apartEnv) == t.Name() {
+func isolated(t *testing.T) bool {
+	if os.Getenv(isolatedEnv) == t.Name() {
 		return true
 	}
 	needsMachines(t)
@@ -43,7 +43,7 @@ func apart(t *testing.T) bool {
 	here, err := os.Getwd()
 	require.NoError(t, err)
 	out, err := clitest.RunIsolated(t, fmt.Sprintf("unset %s; export %s=%s; cd %q\nexec %q -test.run '^%s$' -test.v -seed %d\n",
-		clitest.RunEnv, apartEnv, t.Name(), here, binary, t.Name(), *seedFlag))
+		clitest.RunEnv, isolatedEnv, t.Name(), here, binary, t.Name(), *seedFlag))
 	if errors.Is(err, syscall.EPERM) {
 		t.Skipf("no namespaces without root here: %v", err)
 	}

@@ -16,8 +16,8 @@ import (
 // none.
 const callerPatience = 60 * time.Second
 
-// callers are those who use a node while its store is out, each in its own way, on a
-// log that no load has.
+// callers use a node through the Go API and the raw gRPC client while its store is out.
+// They have a log of their own.
 type callers struct {
 	client *wpd.Client
 	log    *wpd.Log
@@ -54,13 +54,13 @@ func (c *callers) open(ctx context.Context, addr string) (err error) {
 }
 
 func (c *callers) close() {
-	_ = c.wire.Close() // what it has appended, nobody asks for
+	_ = c.wire.Close() // the audit does not read its log
 	_ = c.client.Close()
 }
 
-// ask looks at what callers get: reads of what the cache has, or a refusal of those
-// for which there is none; and a refusal of appends, where none is acknowledged. alone: nobody else fills the
-// node's room.
+// ask checks what the callers get during the outage. With reads, cached entries must be
+// readable; without it, reads must be refused. With refuses, appends must be refused too.
+// alone means that no other client fills the node's buffer.
 func (c *callers) ask(reads, refuses, alone bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), callerPatience)
 	defer cancel()

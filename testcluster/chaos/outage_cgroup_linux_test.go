@@ -12,25 +12,25 @@ import (
 	"testing"
 )
 
-// cageBytes is the memory that a node under an outage may use.
-const cageBytes = 512 << 20
+// memoryLimit is the memory that a node under an outage may use.
+const memoryLimit = 512 << 20
 
-// cage is a control group with that much memory: a process in it that wants more is
+// cgroup is a control group with that much memory: a process in it that wants more is
 // killed. Where the test may not make one, there is none, and only what the process
 // has used at most is held against the limit.
-type cage struct {
+type cgroup struct {
 	dir   string // empty: there is none
 	limit string // name of the file with the limit
 }
 
-// cageKinds are where control groups of memory are, of either version.
-var cageKinds = []cage{
+// cgroupKinds are where control groups of memory are, of either version.
+var cgroupKinds = []cgroup{
 	{"/sys/fs/cgroup/memory", "memory.limit_in_bytes"},
 	{"/sys/fs/cgroup", "memory.max"},
 }
 
-func newCage(t *testing.T) *cage {
-	for _, k := range cageKinds {
+func newCgroup(t *testing.T) *cgroup {
+	for _, k := range cgroupKinds {
 		c := k
 		if _, err := os.Stat(c.dir); err != nil {
 			continue
@@ -46,30 +46,30 @@ func newCage(t *testing.T) *cage {
 			return &c
 		}
 	}
-	return &cage{}
+	return &cgroup{}
 }
 
 // set puts the limit into force. It makes no file: where there is none, this is no
 // control group.
-func (c *cage) set() error {
+func (c *cgroup) set() error {
 	f, err := os.OpenFile(filepath.Join(c.dir, c.limit), os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString(strconv.Itoa(cageBytes))
+	_, err = f.WriteString(strconv.Itoa(memoryLimit))
 	return errors.Join(err, f.Close())
 }
 
-func (c *cage) String() string {
+func (c *cgroup) String() string {
 	if c.dir == "" {
 		return "measured, no control group"
 	}
-	return fmt.Sprintf("in a control group of %d MiB", cageBytes>>20)
+	return fmt.Sprintf("in a control group of %d MiB", memoryLimit>>20)
 }
 
-// command is what a shell is started with that runs a command in the cage, from its
+// command is what a shell is started with that runs a command in the cgroup, from its
 // first instruction on.
-func (c *cage) command(name string, args ...string) []string {
+func (c *cgroup) command(name string, args ...string) []string {
 	script := `exec "$0" "$@"`
 	if c.dir != "" {
 		script = "echo $$ >" + filepath.Join(c.dir, "cgroup.procs") + " && " + script
@@ -78,7 +78,7 @@ func (c *cage) command(name string, args ...string) []string {
 }
 
 // holds finds out whether the limit is in force for a process.
-func (c *cage) holds(pid int) error {
+func (c *cgroup) holds(pid int) error {
 	if c.dir == "" {
 		return nil
 	}
@@ -90,13 +90,13 @@ func (c *cage) holds(pid int) error {
 	if err != nil {
 		return err
 	}
-	if limit != cageBytes || string(bytes.TrimSpace(inside)) != strconv.Itoa(pid) {
-		return fmt.Errorf("%s has a limit of %d bytes and the processes %q, want %d and %d", c.dir, limit, inside, cageBytes, pid)
+	if limit != memoryLimit || string(bytes.TrimSpace(inside)) != strconv.Itoa(pid) {
+		return fmt.Errorf("%s has a limit of %d bytes and the processes %q, want %d and %d", c.dir, limit, inside, memoryLimit, pid)
 	}
 	return nil
 }
 
-func (c *cage) number(file string) (int64, error) {
+func (c *cgroup) number(file string) (int64, error) {
 	b, err := os.ReadFile(filepath.Join(c.dir, file))
 	if err != nil {
 		return 0, err
@@ -105,7 +105,7 @@ func (c *cage) number(file string) (int64, error) {
 }
 
 // peak is the most memory that a process has had, in bytes.
-func (c *cage) peak(pid int) (int64, error) {
+func (c *cgroup) peak(pid int) (int64, error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err

@@ -51,12 +51,10 @@ func outages() []*outage {
 	}
 }
 
-// TestOutage has stores that are slow, full or gone, all at the same time, each
-// under a node in a process of its own that has 512 MiB of memory and more to write
-// than it can hold. Nothing is acknowledged that is not durable; whoever
-// appends waits, and is told then when to try again; what the cache has can be read;
-// and when the store is back, everything goes on by itself, in order, and nothing is
-// there twice.
+// TestOutage makes stores slow, full or unreachable, all at the same time. Each has one node,
+// with 512 MiB of memory and more to write than it can hold. The node acknowledges only what is
+// durable. An appending client waits, and is then told when to retry. Cached entries stay
+// readable. When the store is back, the appends go on by themselves, in order and without duplicates.
 func TestOutage(t *testing.T) {
 	needsMachines(t)
 	servers := stores.StartAll(t)

@@ -43,7 +43,7 @@ type outage struct {
 	proxy  *tamper.Proxy
 	bucket string // as the test sees it
 	node   *process
-	cage   *cage
+	cgroup *cgroup
 
 	clients []*wpd.Client
 	callers callers
@@ -68,7 +68,7 @@ func (o *outage) open(t *testing.T, server *stores.Server, binary string) {
 	o.proxy, err = tamper.Start(server.Addr(), nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, o.proxy.Close()) })
-	o.cage = newCage(t)
+	o.cgroup = newCgroup(t)
 	seen := strings.ReplaceAll(o.bucket, server.Addr(), o.proxy.Addr())
 	args := []string{"serve", "--bucket", seen, "--data-dir", filepath.Join(t.TempDir(), "node"), "--log-level", "warn"}
 	if o.flood < 3 {
@@ -76,7 +76,7 @@ func (o *outage) open(t *testing.T, server *stores.Server, binary string) {
 	}
 	args = append(args, o.flags...)
 	args = append(args, "--listen", "127.0.0.1:0", "--http-listen", "127.0.0.1:0")
-	cmd := exec.Command("/bin/sh", o.cage.command(binary, args...)...)
+	cmd := exec.Command("/bin/sh", o.cgroup.command(binary, args...)...)
 	cmd.Env = append(environ(), server.EnvVia(o.proxy.Addr())...)
 	o.node = newProcess(cmd, credentials{})
 	require.NoError(t, cmd.Start())
@@ -93,7 +93,7 @@ func (o *outage) warm() error {
 	case <-time.After(outageWait):
 		return fmt.Errorf("not ready after %v", outageWait)
 	}
-	if err := o.cage.holds(o.node.cmd.Process.Pid); err != nil {
+	if err := o.cgroup.holds(o.node.cmd.Process.Pid); err != nil {
 		return err
 	}
 	o.ctx, o.stop = context.WithCancel(context.Background())
@@ -327,7 +327,7 @@ func (o *outage) end() error {
 
 // measure holds what the node has used so far against the limit.
 func (o *outage) measure() (err error) {
-	if o.peak, err = o.cage.peak(o.node.cmd.Process.Pid); err == nil && o.peak > cageBytes {
+	if o.peak, err = o.cgroup.peak(o.node.cmd.Process.Pid); err == nil && o.peak > memoryLimit {
 		err = fmt.Errorf("the node has needed %d MiB of memory", o.peak>>20)
 	}
 	return err
@@ -340,5 +340,5 @@ func (o *outage) report() string {
 	}
 	return fmt.Sprintf("%s, on %s: %d entries acknowledged before, %d during, %d in all; %d requests were struck, %d answered by the server; went on after %v; at most %d MiB (%s)%s",
 		o.name, o.on, o.before, o.during, o.ledger.Entries(testcluster.Acknowledged), o.count.Hits, o.reached,
-		o.back.Round(time.Millisecond), o.peak>>20, o.cage, said)
+		o.back.Round(time.Millisecond), o.peak>>20, o.cgroup, said)
 }

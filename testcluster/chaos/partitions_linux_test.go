@@ -22,74 +22,74 @@ import (
 // TestPartitions cuts nodes off from each other, each in a network namespace of its
 // own. Clients and the bucket, which is a directory, are reached by all nodes.
 func TestPartitions(t *testing.T) {
-	if !apart(t) {
+	if !isolated(t) {
 		return
 	}
 	n := newBridge(t)
-	s := newSky(t, 3, func(s *sky) {
-		s.host, s.begin, s.enough, s.more = n.join, n.start, 3000, []string{"--insecure"} // they are on no loopback
+	cl := newCluster(t, 3, func(cl *cluster) {
+		cl.host, cl.begin, cl.enough, cl.more = n.join, n.start, 3000, []string{"--insecure"} // they are on no loopback
 	})
 	cutOff := func(name, log string, deaf bool) {
-		s.weather(t, name, map[string]int{"cut": 1}, func(w *storm) {
-			log := w.log(log)
-			writer := w.writer(log)
-			for _, i := range w.others(writer) {
-				n.cut(w, writer, i)
+		cl.runScenario(t, name, map[string]int{"cut": 1}, func(sc *scenario) {
+			log := sc.log(log)
+			writer := sc.writer(log)
+			for _, i := range sc.others(writer) {
+				n.cut(sc, writer, i)
 				if deaf {
-					n.cut(w, i, writer)
+					n.cut(sc, i, writer)
 				}
 			}
-			w.awaitOther(log, writer)
-			w.goesOnAndHeals(n, log)
+			sc.awaitOther(log, writer)
+			sc.goesOnAndHeals(n, log)
 		})
 	}
 	cutOff("the writer is cut off from all others", "a", true)
 	cutOff("the writer is not heard by others and hears them", "b", false)
-	s.weather(t, "writer and leader do not reach each other and the third reaches both", map[string]int{"cut": 1}, func(w *storm) {
-		log := w.log("c")
-		writer := w.writer(log)
-		leader := w.lead(w.others(writer)[0])
-		n.cut(w, writer, leader)
-		n.cut(w, leader, writer)
-		w.goesOnAndHeals(n, log)
+	cl.runScenario(t, "writer and leader do not reach each other and the third reaches both", map[string]int{"cut": 1}, func(sc *scenario) {
+		log := sc.log("c")
+		writer := sc.writer(log)
+		leader := sc.lead(sc.others(writer)[0])
+		n.cut(sc, writer, leader)
+		n.cut(sc, leader, writer)
+		sc.goesOnAndHeals(n, log)
 	})
-	s.weather(t, "the ports of a live writer refuse the others", map[string]int{"cut": 1}, func(w *storm) {
-		log := w.log("a")
-		writer := w.writer(log)
-		leader := w.lead(w.others(writer)[0])
-		old, err := w.dial(writer).Log(w.ctx, log)
-		require.NoError(w, err)
-		before := w.metric(leader, "wpd_cluster_lease_crash_takeovers_total")
-		n.refuse(w, w.others(writer), writer)
-		w.await("a wrong verdict", func() bool { return w.metric(leader, "wpd_cluster_lease_crash_takeovers_total") > before })
+	cl.runScenario(t, "the ports of a live writer refuse the others", map[string]int{"cut": 1}, func(sc *scenario) {
+		log := sc.log("a")
+		writer := sc.writer(log)
+		leader := sc.lead(sc.others(writer)[0])
+		old, err := sc.dial(writer).Log(sc.ctx, log)
+		require.NoError(sc, err)
+		before := sc.metric(leader, "wpd_cluster_lease_crash_takeovers_total")
+		n.refuse(sc, sc.others(writer), writer)
+		sc.await("a wrong verdict", func() bool { return sc.metric(leader, "wpd_cluster_lease_crash_takeovers_total") > before })
 		// The writer still holds its lease. The audit holds its tails against the acknowledgements.
 		const maxLag = 50 * time.Millisecond
-		ledger := w.ledgers[log]
-		w.load(log, testcluster.Load{Anonymous: 1}, w.dial(leader))
-		for range skyTTL / maxLag {
+		ledger := sc.ledgers[log]
+		sc.load(log, testcluster.Load{Anonymous: 1}, sc.dial(leader))
+		for range leaseTTL / maxLag {
 			since := ledger.Now()
 			time.Sleep(maxLag + time.Millisecond)
-			w.loads.Go(func() {
-				ctx, cancel := context.WithTimeout(w.ctx, skyTTL)
+			sc.loads.Go(func() {
+				ctx, cancel := context.WithTimeout(sc.ctx, leaseTTL)
 				defer cancel()
 				if tail, err := old.Tail(ctx, wpd.MaxLag(maxLag)); err == nil {
 					ledger.Tail(log, since, tail)
 				}
 			})
 		}
-		w.goesOnAndHeals(n, log)
+		sc.goesOnAndHeals(n, log)
 	})
 }
 
 // goesOnAndHeals: a log goes on while nodes are cut off, and when they are not any
 // more.
-func (w *storm) goesOnAndHeals(n *bridge, log string) {
-	w.Helper()
-	w.ackedTo(log, stormSome)
+func (sc *scenario) goesOnAndHeals(n *bridge, log string) {
+	sc.Helper()
+	sc.ackedTo(log, someEntries)
 	n.heal()
-	w.fault("cut", 1)
-	w.whole()
-	w.ackedTo(log, stormSome)
+	sc.fault("cut", 1)
+	sc.whole()
+	sc.ackedTo(log, someEntries)
 }
 
 // bridge joins the network namespaces of nodes with that of the test.
@@ -159,31 +159,31 @@ func (b *bridge) start(i int, cmd *exec.Cmd) (err error) {
 	return err
 }
 
-// cut loses all that one node sends to another, without telling anybody: it goes
-// to a machine that there is not.
-func (b *bridge) cut(w *storm, from, to int) {
-	w.Helper()
+// cut silently drops all packets from one node to another, by sending them to an unused
+// MAC address.
+func (b *bridge) cut(sc *scenario, from, to int) {
+	sc.Helper()
 	route := func(mac string) {
 		b.within(from, func() { b.ip("neigh replace " + hostOf(to) + " lladdr " + mac + " dev eth0 nud permanent") })
 	}
 	route("02:00:00:00:ff:ff")
 	b.healed = append(b.healed, func() { route(macOf(to)) })
 	b.within(from, func() {
-		_, err := net.DialTimeout("tcp", w.nodes[to].grpc, 100*time.Millisecond)
+		_, err := net.DialTimeout("tcp", sc.nodes[to].grpc, 100*time.Millisecond)
 		timeout, ok := errors.AsType[net.Error](err)
-		require.True(w, ok && timeout.Timeout(), "it is not cut off: %v", err)
+		require.True(sc, ok && timeout.Timeout(), "it is not cut off: %v", err)
 	})
 }
 
 // refuse has some nodes find all ports of another closed. Its address becomes one of their own,
 // at which nothing listens.
-func (b *bridge) refuse(w *storm, from []int, to int) {
-	w.Helper()
+func (b *bridge) refuse(sc *scenario, from []int, to int) {
+	sc.Helper()
 	for _, i := range from {
 		b.within(i, func() {
 			b.ip("addr add " + hostOf(to) + "/32 dev lo")
-			_, err := net.DialTimeout("tcp", w.nodes[to].grpc, time.Second)
-			require.ErrorIs(w, err, unix.ECONNREFUSED)
+			_, err := net.DialTimeout("tcp", sc.nodes[to].grpc, time.Second)
+			require.ErrorIs(sc, err, unix.ECONNREFUSED)
 		})
 		b.healed = append(b.healed, func() { b.within(i, func() { b.ip("addr del " + hostOf(to) + "/32 dev lo") }) })
 	}

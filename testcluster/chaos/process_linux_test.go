@@ -72,7 +72,7 @@ func (p *process) waitReady(t *testing.T) {
 	case <-p.ready:
 	case <-p.ended:
 		t.Fatalf("it ended: %s", p.said())
-	case <-time.After(skyWait):
+	case <-time.After(waitMax):
 		t.Fatalf("not ready: %s", p.said())
 	}
 }

@@ -12,14 +12,14 @@ import (
 func TestWeatherStores(t *testing.T) {
 	testlevel.FullOnly(t, "faults on real processes, in real time")
 	stores.Each(t, func(t *testing.T, server *stores.Server) {
-		s := newSky(t, 3, func(s *sky) { s.bucket, s.enough = server.URL(t), 3000 })
-		s.weather(t, "kill the writer and then all", map[string]int{"kill": 4}, func(w *storm) {
-			w.killAndGoOn(w.log("a"), w.writer(w.log("a")))
-			all := w.up()
-			w.kill(all...)
-			w.fault("kill", len(all))
-			w.start(all...)
-			w.acked(stormSome)
+		cl := newCluster(t, 3, func(cl *cluster) { cl.bucket, cl.enough = server.URL(t), 3000 })
+		cl.runScenario(t, "kill the writer and then all", map[string]int{"kill": 4}, func(sc *scenario) {
+			sc.killAndGoOn(sc.log("a"), sc.writer(sc.log("a")))
+			all := sc.up()
+			sc.kill(all...)
+			sc.fault("kill", len(all))
+			sc.start(all...)
+			sc.acked(someEntries)
 		})
 	})
 }

@@ -31,27 +31,27 @@ func TestWeatherVersions(t *testing.T) {
 	t.Parallel()
 	old, missing := previousBinary(t)
 	present := clitest.Built(t)
-	s := newSky(t, 3, func(s *sky) { s.binary = cmp.Or(old, present) })
+	cl := newCluster(t, 3, func(cl *cluster) { cl.binary = cmp.Or(old, present) })
 	if missing != "" {
 		t.Run("rolling upgrade", func(t *testing.T) { t.Skip(missing) })
 	} else {
-		s.weather(t, "rolling upgrade", map[string]int{"upgrade": 3}, func(w *storm) {
-			w.binary = present
-			for _, i := range w.up() {
-				require.Equal(w, old, w.running(i))
-				w.stop(i)
-				w.acked(stormSome)
-				w.start(i)
-				w.whole()
-				require.NotEqual(w, old, w.running(i))
-				w.fault("upgrade", 1)
-				w.acked(stormSome) // of both versions, until the last
+		cl.runScenario(t, "rolling upgrade", map[string]int{"upgrade": 3}, func(sc *scenario) {
+			sc.binary = present
+			for _, i := range sc.up() {
+				require.Equal(sc, old, sc.running(i))
+				sc.stop(i)
+				sc.acked(someEntries)
+				sc.start(i)
+				sc.whole()
+				require.NotEqual(sc, old, sc.running(i))
+				sc.fault("upgrade", 1)
+				sc.acked(someEntries) // of both versions, until the last
 			}
 		})
 	}
 	t.Run("unknown command", func(t *testing.T) {
-		s.t = t
-		s.unknownCommand()
+		cl.t = t
+		cl.unknownCommand()
 	})
 }
 
@@ -62,45 +62,45 @@ func TestWeatherReleased(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released binary, and restarts real processes")
 	t.Parallel()
 	released := compat.ReleasedBinary(t)
-	s := newSky(t, 3, func(s *sky) { s.binary = released })
-	s.weather(t, "from the release", map[string]int{"upgrade": 3}, func(w *storm) {
-		w.binary = clitest.Built(t)
-		upgraded := &clitest.World{T: w.T, Flags: []string{"--addr", w.addrs(0)[0]}}
-		for i := range w.nodes {
+	cl := newCluster(t, 3, func(cl *cluster) { cl.binary = released })
+	cl.runScenario(t, "from the release", map[string]int{"upgrade": 3}, func(sc *scenario) {
+		sc.binary = clitest.Built(t)
+		upgraded := &clitest.World{T: sc.T, Flags: []string{"--addr", sc.addrs(0)[0]}}
+		for i := range sc.nodes {
 			if i > 0 {
-				require.Contains(w, upgraded.Fails(exit.Conflict, "cluster", "upgrade"), w.nodes[i].name)
+				require.Contains(sc, upgraded.Fails(exit.Conflict, "cluster", "upgrade"), sc.nodes[i].name)
 			}
-			w.stop(i)
-			w.nodes[i].args = append(w.nodes[i].args, "--gc-interval", "1s")
-			w.start(i)
-			w.whole()
-			require.NotEqual(w, released, w.running(i))
-			w.fault("upgrade", 1)
-			w.lead(i)
-			w.acked(stormSome)
-			_, err := w.dial(0).RunGC(w.Context())
-			require.ErrorContains(w, err, "wpd cluster upgrade")
+			sc.stop(i)
+			sc.nodes[i].args = append(sc.nodes[i].args, "--gc-interval", "1s")
+			sc.start(i)
+			sc.whole()
+			require.NotEqual(sc, released, sc.running(i))
+			sc.fault("upgrade", 1)
+			sc.lead(i)
+			sc.acked(someEntries)
+			_, err := sc.dial(0).RunGC(sc.Context())
+			require.ErrorContains(sc, err, "wpd cluster upgrade")
 			upgraded.OK("cluster", "snapshot", "save", filepath.Join(t.TempDir(), "metadata"))
 		}
 		for _, dir := range []string{"packs", "checkpoints", "checkpoint-parts"} {
-			require.NoDirExists(w, filepath.Join(w.dir, "objects", dir))
+			require.NoDirExists(sc, filepath.Join(sc.dir, "objects", dir))
 		}
 		// The released verify fails on an object in a newer format.
-		out, err := exec.Command(released, "verify", "--bucket", w.bucket).CombinedOutput()
-		require.NoError(w, err, "%s", out)
+		out, err := exec.Command(released, "verify", "--bucket", sc.bucket).CombinedOutput()
+		require.NoError(sc, err, "%s", out)
 
 		// Object 1 is a fragment where there is an object 2.
-		second, err := filepath.Glob(filepath.Join(w.dir, "objects", "chains", "*", fmt.Sprintf("%016x", 2)))
-		require.NoError(w, err)
-		require.NotEmpty(w, second)
+		second, err := filepath.Glob(filepath.Join(sc.dir, "objects", "chains", "*", fmt.Sprintf("%016x", 2)))
+		require.NoError(sc, err)
+		require.NotEmpty(sc, second)
 		first := filepath.Join(filepath.Dir(second[0]), fmt.Sprintf("%016x", 1))
-		require.FileExists(w, first)
+		require.FileExists(sc, first)
 		var result map[string]any
-		require.NoError(w, json.Unmarshal([]byte(upgraded.OK("cluster", "upgrade", "-o", "json")), &result))
-		require.EqualValues(w, fsm.FeatureLevel, result["feature_level"])
-		_, err = w.client.RunGC(w.Context())
-		require.NoError(w, err)
-		require.NoFileExists(w, first)
+		require.NoError(sc, json.Unmarshal([]byte(upgraded.OK("cluster", "upgrade", "-o", "json")), &result))
+		require.EqualValues(sc, fsm.FeatureLevel, result["feature_level"])
+		_, err = sc.client.RunGC(sc.Context())
+		require.NoError(sc, err)
+		require.NoFileExists(sc, first)
 	})
 }
 
@@ -110,34 +110,34 @@ func TestTakeoverBesideReleased(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released binary, and kills real processes")
 	t.Parallel()
 	released, present := compat.ReleasedBinary(t), clitest.Built(t)
-	s := newSky(t, 3, func(s *sky) { s.binary, s.enough = released, 3000 })
-	s.weather(t, "mixed", map[string]int{"kill": 3}, func(w *storm) {
+	cl := newCluster(t, 3, func(cl *cluster) { cl.binary, cl.enough = released, 3000 })
+	cl.runScenario(t, "mixed", map[string]int{"kill": 3}, func(sc *scenario) {
 		binaries := []string{released, present, present}
 		for _, i := range []int{1, 2} {
-			w.binary = binaries[i]
-			w.stop(i)
-			w.start(i)
-			w.whole()
+			sc.binary = binaries[i]
+			sc.stop(i)
+			sc.start(i)
+			sc.whole()
 		}
-		require.Equal(w, released, w.running(0))
-		log, admin := w.log("a"), &clitest.World{T: w.T, Flags: []string{"--addr", strings.Join(w.addrs(1, 2), ",")}}
+		require.Equal(sc, released, sc.running(0))
+		log, admin := sc.log("a"), &clitest.World{T: sc.T, Flags: []string{"--addr", strings.Join(sc.addrs(1, 2), ",")}}
 		for _, round := range []struct{ writer, leader int }{{0, 1}, {1, 0}, {2, 2}} {
-			w.lead(round.leader)
-			admin.OK("cluster", "move", log, w.nodes[round.writer].name)
-			w.binary = binaries[round.writer]
-			w.killAndGoOn(log, round.writer)
+			sc.lead(round.leader)
+			admin.OK("cluster", "move", log, sc.nodes[round.writer].name)
+			sc.binary = binaries[round.writer]
+			sc.killAndGoOn(log, round.writer)
 			for _, i := range []int{1, 2} {
-				require.Zero(w, w.metric(i, "wpd_cluster_lease_crash_takeovers_total"))
+				require.Zero(sc, sc.metric(i, "wpd_cluster_lease_crash_takeovers_total"))
 			}
 		}
 	})
 }
 
 // running is the path of the binary that a node runs.
-func (s *sky) running(i int) string {
-	s.t.Helper()
-	path, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", s.nodes[i].life.cmd.Process.Pid))
-	require.NoError(s.t, err)
+func (cl *cluster) running(i int) string {
+	cl.t.Helper()
+	path, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", cl.nodes[i].life.cmd.Process.Pid))
+	require.NoError(cl.t, err)
 	return path
 }
 
@@ -187,23 +187,23 @@ func buildCommit(t *testing.T, commit string) string {
 
 // unknownCommand has the cluster commit a command that no node knows. None goes
 // on, at that moment or after a restart, and what is in the bucket is untouched.
-func (s *sky) unknownCommand() {
-	s.kill(s.up()...)
-	// A node that nobody else can be elected without, and another: a majority.
-	newest := s.newestRaftLog()
-	why := fmt.Sprintf("raft log entry %d: unknown command", s.forge(newest))
+func (cl *cluster) unknownCommand() {
+	cl.kill(cl.up()...)
+	// Two nodes are a majority. The one with the newest log must win their election.
+	newest := cl.newestRaftLog()
+	why := fmt.Sprintf("raft log entry %d: unknown command", cl.forge(newest))
 	met := map[int]int{newest: 0, (newest + 1) % 3: 0}
-	s.await("each of two nodes to stop twice", func() bool {
+	cl.await("each of two nodes to stop twice", func() bool {
 		enough := true
 		for i := range met {
-			if s.nodes[i].life == nil {
-				s.launch(i) // the other may not have heard that it is committed
+			if cl.nodes[i].life == nil {
+				cl.launch(i) // the other may not have heard that it is committed
 			}
-			life := s.nodes[i].life
+			life := cl.nodes[i].life
 			select {
 			case <-life.ended:
-				require.Positive(s.t, s.ended(i).ExitCode(), life.said())
-				require.Contains(s.t, life.said(), why)
+				require.Positive(cl.t, cl.ended(i).ExitCode(), life.said())
+				require.Contains(cl.t, life.said(), why)
 				met[i]++
 			default:
 			}
@@ -211,24 +211,24 @@ func (s *sky) unknownCommand() {
 		}
 		return enough
 	})
-	code, stdout, stderr := clitest.Run("verify", "--bucket", s.bucket)
-	require.Zero(s.t, code, "%s\n%s", stdout, stderr)
+	code, stdout, stderr := clitest.Run("verify", "--bucket", cl.bucket)
+	require.Zero(cl.t, code, "%s\n%s", stdout, stderr)
 }
 
 // raftLog opens the raft log of a node that does not run.
-func (s *sky) raftLog(i int) *raftboltdb.BoltStore {
-	s.t.Helper()
-	b, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(s.nodes[i].dir, "raft", "raft.db")})
-	require.NoError(s.t, err)
+func (cl *cluster) raftLog(i int) *raftboltdb.BoltStore {
+	cl.t.Helper()
+	b, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(cl.nodes[i].dir, "raft", "raft.db")})
+	require.NoError(cl.t, err)
 	return b
 }
 
 // newestRaftLog is the node whose raft log ends last.
-func (s *sky) newestRaftLog() (newest int) {
-	s.t.Helper()
+func (cl *cluster) newestRaftLog() (newest int) {
+	cl.t.Helper()
 	var most raft.Log
-	for i := range s.nodes {
-		last := s.lastOf(i)
+	for i := range cl.nodes {
+		last := cl.lastOf(i)
 		if last.Term > most.Term || last.Term == most.Term && last.Index > most.Index {
 			newest, most = i, last
 		}
@@ -236,26 +236,26 @@ func (s *sky) newestRaftLog() (newest int) {
 	return newest
 }
 
-func (s *sky) lastOf(i int) (last raft.Log) {
-	s.t.Helper()
-	b := s.raftLog(i)
+func (cl *cluster) lastOf(i int) (last raft.Log) {
+	cl.t.Helper()
+	b := cl.raftLog(i)
 	defer b.Close() //nolint:errcheck // it was only read
 	index, err := b.LastIndex()
-	require.NoError(s.t, err)
-	require.NoError(s.t, b.GetLog(index, &last))
+	require.NoError(cl.t, err)
+	require.NoError(cl.t, b.GetLog(index, &last))
 	return last
 }
 
-// forge puts a command that nobody knows behind a node's raft log, as a leader of
-// a newer version would have.
-func (s *sky) forge(i int) (index uint64) {
-	s.t.Helper()
-	last := s.lastOf(i)
+// forge appends an unknown command to a node's raft log, as a leader of a newer version
+// would have.
+func (cl *cluster) forge(i int) (index uint64) {
+	cl.t.Helper()
+	last := cl.lastOf(i)
 	command := []byte{0x9a, 0x06, 0x00} // field 99, of no bytes
 	sum := crc32.Checksum(command, crc32.MakeTable(crc32.Castagnoli))
 	data := append(binary.LittleEndian.AppendUint32([]byte{1}, sum), command...)
-	b := s.raftLog(i)
-	require.NoError(s.t, b.StoreLog(&raft.Log{Index: last.Index + 1, Term: last.Term, Type: raft.LogCommand, Data: data}))
-	require.NoError(s.t, b.Close())
+	b := cl.raftLog(i)
+	require.NoError(cl.t, b.StoreLog(&raft.Log{Index: last.Index + 1, Term: last.Term, Type: raft.LogCommand, Data: data}))
+	require.NoError(cl.t, b.Close())
 	return last.Index + 1
 }
