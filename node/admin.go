@@ -77,9 +77,8 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 // isDraining says whether Close has begun.
 func (n *Node) isDraining() bool { return n.stopping.Err() != nil }
 
-// Stats are the node's counters. The times of acknowledgements are those of
-// the last second, whoever asks and whenever. Before the node is open, those of
-// the logs are 0.
+// Stats returns the node's counters. The acknowledgement latencies cover the last second,
+// however often Stats is called. The counters of the logs are 0 until the node is open.
 func (n *Node) Stats() *adminv1.Stats {
 	s := n.counters()
 	rss, peak := process.RSS()

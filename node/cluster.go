@@ -34,7 +34,7 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 	}
 	m, err := cluster.Open(ctx, member)
 	if err != nil {
-		return err // who asks meanwhile finds the member that Serve has told of, closed
+		return err // if Serve has set n.member, calls find that member closed
 	}
 	if n.peers == nil {
 		n.setMember(m) // in a cluster Serve has done that
@@ -84,7 +84,8 @@ func (n *Node) openCompany(member *cluster.Config) (err error) {
 	n.router.SetPeers(client, n.dialer())
 	n.closers = append(n.closers, func(context.Context) error { return n.router.Close() })
 	member.Serve = func(m *cluster.Member) {
-		n.setMember(m) // Open is waited for by whoever looks at it outside of calls
+		// n.member needs no lock: gRPC calls begin below, and other readers wait for Open.
+		n.setMember(m)
 		n.openCursors()
 		n.early = n.serveGRPC()
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// This is the cluster as who runs it sees it from this node. What the leader, or
-// another node, has to do is asked there.
+// The methods of this file serve an operator's calls about the cluster. They forward a call that
+// the leader or another node must serve.
 var _ server.Cluster = (*Node)(nil)
 
 // Cluster tells how the cluster is, as this node sees it.
@@ -186,7 +186,7 @@ func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) 
 	if err := n.member.TransferLeader(ctx, identity); err != nil {
 		return "", refusal("transfer leadership", err)
 	}
-	// Who leads then, this member hears of as everybody does.
+	// Confirm waits until this member knows the new leader.
 	if err := n.member.Confirm(ctx); err != nil {
 		return "", notNow("find out who leads", err)
 	}

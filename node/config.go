@@ -127,9 +127,9 @@ type Config struct {
 	Auth AuthConfig
 	// Encryption gives the node the keys of encrypted logs.
 	Encryption EncryptionConfig
-	// Insecure allows listeners on other addresses than the loopback's,
-	// although TLS is not required: whoever reaches them can read and write
-	// everything. Without it, Open returns an *InsecureError.
+	// Insecure allows listeners beyond the loopback although TLS is not required. Any client that
+	// reaches them can read and write everything. Without Insecure, Open returns an *InsecureError
+	// for such a listener.
 	Insecure bool
 	// AllowBench lets clients measure the bucket, which costs requests and
 	// space, under a scratch prefix.
@@ -141,8 +141,8 @@ type Config struct {
 	// Limits is what the gRPC listener grants its clients.
 	Limits server.Limits
 
-	// Version and Commit of the program, and Settings, without secrets, are
-	// told to whoever asks for them.
+	// Version and Commit describe the program. The node reports them, and Settings, through the
+	// admin API, so Settings must hold no secrets.
 	Version, Commit string
 	Settings        []Setting
 	// Level is that of Logger, if it can be changed while the node runs; nil:
@@ -235,8 +235,8 @@ func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore
 		}
 		closeStore = b.Close
 	}
-	// A bucket that is not there, or not ours to read, must not look like one
-	// that is slow: whoever creates something there waits until it works.
+	// Fail now if the bucket is missing or may not be read. Creates are retried until they succeed,
+	// so later it would only look slow.
 	if err := readable(ctx, b); err != nil {
 		return nil, nil, errors.Join(&BucketError{URL: b.URL(), Err: err}, closeStore())
 	}

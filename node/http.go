@@ -33,7 +33,7 @@ const (
 	levelBytesMax      = 64 // of the body of PUT /loglevel
 )
 
-// httpPaths are told to whoever asks for another.
+// httpPaths lists the routes, in the responses to / and to unknown paths.
 const httpPaths = `/metrics        for Prometheus
 /healthz        200 while the process is up
 /readyz         200 while the node can append and read; otherwise 503, and why not

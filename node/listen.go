@@ -27,8 +27,8 @@ const (
 	gossipListener = "gossip"
 )
 
-// listen takes an address, and serves nobody there yet. Its errors wrap those
-// of the system (syscall.EADDRINUSE).
+// listen binds an address, but does not serve it yet. Its errors wrap those of the system, such
+// as syscall.EADDRINUSE.
 func (c *Config) listen(name, addr string) (net.Listener, error) {
 	tcp, err := c.checkListen(name, addr)
 	if err != nil {
@@ -59,9 +59,9 @@ func (c *Config) checkListen(name, addr string) (*net.TCPAddr, error) {
 	return tcp, nil
 }
 
-// takeAddresses takes the addresses that the node is to serve, before anything
-// else is touched: one that is in use costs nothing then. Whoever comes before
-// an address is served waits.
+// takeAddresses binds the node's addresses before anything else is opened, so that an address in
+// use fails the start without side effects. A client that connects early waits until the address
+// is served.
 func (n *Node) takeAddresses() (err error) {
 	for _, x := range []struct {
 		name, addr string
@@ -105,8 +105,8 @@ func addrOf(l net.Listener) net.Addr {
 	return l.Addr()
 }
 
-// serve runs a server until it ends. One that ends by itself takes the node
-// with it: nobody could reach it any more.
+// serve runs a server until it ends. If it ends before Close, the node fails, because clients
+// could no longer reach it.
 func (n *Node) serve(name string, run func() error) {
 	n.wg.Go(func() {
 		err := run()

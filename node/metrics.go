@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/metricset"
 )
 
-// registerMetrics exports who the node is, and how.
+// registerMetrics exports the node's identity and state.
 func (n *Node) registerMetrics() error {
 	set := metricset.Set{All: []prometheus.Collector{n.cursors, n.groups.Admin(), n.txns}}
 	if n.certs != nil {

@@ -12,12 +12,12 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// moveTries is how often a log is handed over until the node that it is for
-// has it: whoever uses it in between may have made another one take it.
+// moveTries limits the attempts to hand a log over. An attempt can fail because a client's
+// append between release and take gave the log to another node.
 const moveTries = 5
 
-// handOver makes a node the writer of a log. This node leads. A crash in the
-// middle leaves the log to whoever uses it next.
+// handOver makes m.To the writer of a log. This node must be the leader. A crash between release
+// and take leaves the log without a writer, and its next use gives it one.
 func (n *Node) handOver(ctx context.Context, m cluster.Move) error {
 	for try := 1; ; try++ {
 		if err := n.member.Steer(ctx, m.Log, m.To); err != nil {
@@ -43,7 +43,7 @@ func (n *Node) handOver(ctx context.Context, m cluster.Move) error {
 	}
 }
 
-// release has a node give up a log; empty: nobody writes it.
+// release has a node give up a log. An empty identity means that the log has no writer.
 func (n *Node) release(ctx context.Context, identity string, log fragment.LogID) error {
 	switch identity {
 	case "":
@@ -58,7 +58,7 @@ func (n *Node) release(ctx context.Context, identity string, log fragment.LogID)
 	return n.peers.Release(ctx, identity, log)
 }
 
-// take has a node become the writer of a log that nobody writes.
+// take has a node become the writer of a log that has none.
 func (n *Node) take(ctx context.Context, identity string, log fragment.LogID) error {
 	if identity == n.member.Identity() {
 		logs, err := n.router.AwaitLocal(ctx)
@@ -70,8 +70,8 @@ func (n *Node) take(ctx context.Context, identity string, log fragment.LogID) er
 	return n.peers.Take(ctx, identity, log)
 }
 
-// MoveLog hands a log over. The leader does it: it is asked where the log belongs
-// while nobody writes it.
+// MoveLog hands a log over to a node. It runs at the leader, because the leader chooses the
+// writer of a log that has none.
 func (n *Node) MoveLog(ctx context.Context, name, node string) (string, error) {
 	to, err := n.find(node)
 	if err != nil {

@@ -251,10 +251,10 @@ func (n *Node) Client() *wpd.Client { return n.client }
 // Logs returns the service behind the client.
 func (n *Node) Logs() *wal.Service { return n.logs }
 
-// Failed is closed when the node can't write any more: something foreign
-// stands in its chain, its metadata can't be trusted, or nobody can reach it.
-// Err says why. Close it then. If its bucket was recovered elsewhere, Err is a
-// *cluster.OverError, and all calls fail with that cause, reads too.
+// Failed is closed when the node can't write any more: its chain holds a foreign object, its
+// metadata can't be trusted, or one of its listeners has ended. Err says why. The caller should
+// then close the node. If its bucket was recovered elsewhere, Err is a *cluster.OverError, and
+// all calls fail with that cause, reads too.
 func (n *Node) Failed() <-chan struct{} { return n.logs.Failed() }
 
 // Err says why Failed is closed.

@@ -146,7 +146,7 @@ func (p *peers) Release(ctx context.Context, node string, log fragment.LogID) er
 	return router.PeerError(err)
 }
 
-// Take has a node write a log that nobody writes. Errors are those of wal/api.
+// Take has a node become the writer of a log that has none. Errors are those of wal/api.
 func (p *peers) Take(ctx context.Context, node string, log fragment.LogID) error {
 	addr, err := p.find(node)
 	if err != nil {

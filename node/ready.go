@@ -115,8 +115,8 @@ func (n *Node) checkStore(ctx context.Context) error {
 	return checkForRecovery(ctx, n.store, n.member)
 }
 
-// storeCheck finds out whether the store answers, and remembers it for a while,
-// so that nobody's curiosity costs many requests.
+// storeCheck finds out whether the store answers. It caches the result, so that frequent
+// readiness probes cost few requests.
 type storeCheck struct {
 	mu  sync.Mutex
 	at  time.Time
@@ -135,7 +135,7 @@ func (c *storeCheck) run(check func(context.Context) error) error {
 	if !c.at.IsZero() && time.Since(c.at) < checkEvery {
 		return c.err
 	}
-	// Of nobody's context: the answer is for others too.
+	// The check does not use the caller's context, because other callers share its result.
 	ctx, cancel := context.WithTimeout(context.Background(), checkPatience)
 	defer cancel()
 	c.err = check(ctx)

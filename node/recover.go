@@ -190,8 +190,8 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.Begin(ctx, r.found); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
-	// Whoever opens a chain looks for a later incarnation before it writes
-	// there: so what counts is there by now, or is never written.
+	// A node that opens a chain checks for a later incarnation before it writes entries there. So
+	// each chain with entries exists by now, and this look finds it.
 	found, err := r.look(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("recover: %w", err)

@@ -37,7 +37,7 @@ type oldJournals map[string]*oldJournal
 type oldJournal struct {
 	*journal.Store
 	dir  string
-	user string // who has it in use; empty: its node is stopped
+	user string // the process that has it open; empty: its node is stopped
 }
 
 // openOldJournals opens the journals in the data directory and in RecoverConfig.JournalDirs.

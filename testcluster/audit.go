@@ -11,12 +11,10 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 )
 
-// Audit ends all faults, starts what does not run, and judges what the cluster
-// has promised: everything that the ledger knows of is read back through every
-// node, through a new one with an empty disk that joins for that, and from the
-// bucket alone, once by [ReadBucket] and once by [ReadSecond], and each time held
-// against the ledger as by [Check]. Nobody may write meanwhile. The report is that of
-// the bucket.
+// Audit ends all faults, starts the nodes that are down, and checks the cluster's promises. It
+// reads the ledger's logs back through every node, through a new node with an empty disk, and
+// from the bucket alone with [ReadBucket] and [ReadSecond]. It compares each result with the
+// ledger, as [Check] does. All appends must have ended. The report is that of the bucket.
 //
 // It refuses to be content with little: expect must say how many entries were
 // acknowledged at least, and some fault must have taken effect, all that were
@@ -66,8 +64,9 @@ func (c *Cluster) Audit(ctx context.Context, l *Ledger, expect Expect) (Report, 
 	return report, errors.Join(append(errs, err, err2)...)
 }
 
-// AwaitUploads waits until the bucket has the entries of some logs that rest on journals, so that
-// it can be read alone. Nobody may write meanwhile.
+// AwaitUploads waits until the bucket has all entries of the named logs, including those that
+// were acknowledged from journals. The bucket can then be read alone. All appends must have
+// ended.
 func AwaitUploads(ctx context.Context, client *wpd.Client, names []string) error {
 	for _, name := range names {
 		var tail wpd.LSN

@@ -31,7 +31,7 @@ type end struct {
 	other         *end
 
 	in      inflow
-	closed  bool  // by who has it
+	closed  bool  // Close was called on this end
 	broken  error // by the network
 	writing bool  // one Write at a time
 	readBy  time.Time
@@ -159,7 +159,7 @@ func (c *cable) waitLocked(times ...time.Time) {
 	}
 	if !first.IsZero() {
 		t := time.AfterFunc(time.Until(first), func() {
-			c.mu.Lock() // who waits has begun to
+			c.mu.Lock() // so the Broadcast cannot come before the Wait below
 			defer c.mu.Unlock()
 			c.cond.Broadcast()
 		})
@@ -168,7 +168,7 @@ func (c *cable) waitLocked(times ...time.Time) {
 	c.cond.Wait()
 }
 
-// stateLocked is the error of whoever reads or writes, if there is one.
+// stateLocked returns the error that a Read or Write gets now, or nil.
 func (e *end) stateLocked(deadline time.Time) error {
 	switch {
 	case e.closed:

@@ -46,9 +46,9 @@ func (c *Cluster) Stop(nodes ...int) {
 	}
 }
 
-// Kill kills nodes as SIGKILL does: they say nothing to anybody any more, and
-// their connections break. Requests to the store that have left them may still
-// land there. A pause ends with its node. Start gives them another life.
+// Kill kills nodes as SIGKILL does: they send nothing more, and their connections break.
+// Requests that they have already sent may still reach the store. Kill also ends a node's pause.
+// Start restarts a killed node.
 func (c *Cluster) Kill(nodes ...int) {
 	c.t.Helper()
 	for _, i := range nodes { // at once: none may notice that another is gone
@@ -99,9 +99,9 @@ func (s *Switch) Around(host string) Counts {
 	return s.Counts(host, "").plus(s.Counts("", host), 1)
 }
 
-// Partition disconnects, both ways, the hosts of different groups, by stalling:
-// nobody is told. What is within a group, and hosts of no group, stay as they
-// are: clients and the store, if they are not named, reach all nodes.
+// Partition stalls the links between hosts of different groups, both ways, so connections hang
+// without an error. Links within a group do not change, nor do those of hosts in no group. So
+// clients and the store reach all nodes, unless a group names them.
 func (c *Cluster) Partition(groups ...[]string) {
 	c.t.Helper()
 	c.note("partition %v", groups)

@@ -8,7 +8,7 @@ import (
 // Clock is the wall clock that a node judges leases by, in all its lives. Safe for
 // concurrent use.
 type Clock struct {
-	ahead atomic.Int64 // of everybody else's, in ns
+	ahead atomic.Int64 // of the other clocks, in ns
 	reads atomic.Int64
 }
 

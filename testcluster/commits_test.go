@@ -127,9 +127,9 @@ func TestCommits(t *testing.T) {
 	})
 }
 
-// TestTailAge: over the wire, too, a node says how old its answer about another
-// node's log may be, also while it hears of nobody, and refuses what is older than
-// was asked for.
+// TestTailAge: over the wire, too, a node says how old its answer about another node's log may
+// be, also while it is cut off from its peers. It refuses an answer that is older than the
+// client allows.
 func TestTailAge(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := New(t, 3)

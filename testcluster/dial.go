@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// dialPatience ends a dial that nobody answers, as Linux does.
+// dialPatience is the timeout of a dial that gets no answer. It is that of Linux.
 const dialPatience = 127 * time.Second
 
-// Dial connects to an address. It takes a round trip; nobody there:
-// syscall.ECONNREFUSED, a broken link: syscall.EHOSTUNREACH, a stalled one: as
-// long as ctx lasts, and then its error, or syscall.ETIMEDOUT.
+// Dial connects to an address, which takes a round trip. It returns syscall.ECONNREFUSED if the
+// address has no listener, and syscall.EHOSTUNREACH if the link is broken. On a stalled link it
+// waits until ctx ends, or returns syscall.ETIMEDOUT after dialPatience.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	s := h.net
 	name, port, err := s.resolve(h.name, addr)

@@ -353,7 +353,7 @@ func TestNotReadyWithoutTheWriter(t *testing.T) {
 		x.Heal()
 		x.AwaitReady()
 
-		x.Pause(0) // a writer that is about to be taken over makes nobody unready
+		x.Pause(0) // a writer that is about to be taken over makes no other node unready
 		for range 30 {
 			time.Sleep(leaseTTL / 6)
 			require.NoError(x, ready(2))
@@ -430,7 +430,7 @@ func TestRetriesShareConfirmations(t *testing.T) {
 	})
 }
 
-// Without a fault, nothing is taken over and nobody is elected.
+// Without a fault, nothing is taken over and no election is held.
 func TestCalmHour(t *testing.T) {
 	testlevel.FullOnly(t, "simulates an hour with the default timings")
 	bubble.Test(t, func(t *testing.T) {

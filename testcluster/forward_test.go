@@ -65,7 +65,7 @@ func TestForward(t *testing.T) {
 }
 
 // TestForwardToCutOff: the leader has a log written by a node that has just been cut
-// off from it. Whoever forwards there hears so, and is told of another one.
+// off from it. A node that forwards there is refused, and gets another writer.
 func TestForwardToCutOff(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := New(t, 3, WithConfig(func(i int, conf *node.Config) { conf.Cluster.Zone = fmt.Sprint("zone-", i) }))

@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// The ports that are given to whoever asks for any.
+// The range of ephemeral ports, for dials and for listeners on port 0.
 const (
 	portsFirst = 32768
 	portsMax   = 65535
@@ -87,7 +87,7 @@ func (s *Switch) unplugLocked(e *end) {
 	}
 }
 
-// forget drops a cable that nobody holds any more.
+// forget drops a cable whose two ends are no longer in use.
 func (s *Switch) forget(c *cable) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

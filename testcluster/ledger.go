@@ -84,7 +84,7 @@ type resumed struct {
 	at            int
 }
 
-// tailed is a durable tail that somebody was told, asked for at event from.
+// tailed is a durable tail that a client asked for at event from, and got at event at.
 type tailed struct {
 	log      string
 	lsn      wpd.LSN

@@ -16,9 +16,8 @@ type Cutting int
 const (
 	// Whole is not disconnected at all.
 	Whole Cutting = iota
-	// Stalled loses everything, and nobody is told: connections are silent,
-	// dials hang, packets are lost. Once it is whole again, connections go on,
-	// as TCP does by sending again.
+	// Stalled drops everything without an error: connections are silent, dials hang, and packets are
+	// lost. Once the link is whole again, connections go on, as they do when TCP retransmits.
 	Stalled
 	// Broken breaks connections at once, and refuses new ones; packets are
 	// lost. What a connection held is lost with it.

@@ -89,7 +89,7 @@ func (l *listener) closeLocked() {
 	l.closed = true
 	delete(l.host.listeners, l.addr.port)
 	for _, e := range l.backlog {
-		l.host.net.unplugLocked(e) // nobody will ever accept it
+		l.host.net.unplugLocked(e) // a closed listener never accepts it
 	}
 	l.backlog = nil
 }

@@ -30,8 +30,8 @@ type Load struct {
 	Flood bool
 	// Rounds bounds what each producer does; 0: until ctx ends.
 	Rounds int
-	// Pause is what a producer waits before each round, and who trims before the
-	// next time; 0: nothing.
+	// Pause is how long a producer waits before each round, and the trimmer between two trims. 0
+	// means no pause.
 	Pause time.Duration
 	// BytesMax bounds an entry's length; default 200.
 	BytesMax int

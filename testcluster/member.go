@@ -71,8 +71,8 @@ func (n *Node) Node() *node.Node {
 	return n.life.node
 }
 
-// Client is the node's own, which is in the same process as it: whoever uses it
-// asks this node, and not another. It fails the test if the node does not run.
+// Client returns the node's in-process client. Its calls always go to this node. Client fails
+// the test if the node does not run.
 func (n *Node) Client() *wpd.Client {
 	n.cluster.t.Helper()
 	up := n.Node()
@@ -111,7 +111,7 @@ func (n *Node) Start(ctx context.Context) error {
 	killed := l.dead.Err() != nil
 	n.mu.Unlock()
 	n.cluster.came(n)
-	if killed { // by somebody who has not seen that it is open
+	if killed { // Kill ran before l.node was set, so it did not close the node
 		l.end(up)
 		return ErrCut
 	}
@@ -176,7 +176,7 @@ func (n *Node) Kill() bool {
 	if up != nil {
 		go l.end(up)
 	}
-	return true // one that is not open yet is ended by who opens it
+	return true // if the node is not open yet, Start ends it
 }
 
 // end ends what is left of a life.

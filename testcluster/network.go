@@ -89,7 +89,7 @@ func (n *Network) Break() {
 	}
 }
 
-// Unplug breaks all connections. Until the next node opens, nobody answers.
+// Unplug breaks all connections. No new one is accepted until the next node opens.
 func (n *Network) Unplug() {
 	n.mu.Lock()
 	l := n.node

@@ -42,10 +42,10 @@ func WithConfig(change func(i int, c *node.Config)) Option {
 // is told anyway if the test fails.
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
 
-// WithLinks sets how the network is while nothing is wrong: between nodes and
-// clients, and between nodes and the store. Default: 0.2 to 0.5 ms, and 0.5
-// to 2.5 ms. In a testing/synctest bubble neither may be without a delay: as long as
-// somebody has something to do there, its clock stands still.
+// WithLinks sets the links of a network without faults: peers between nodes and clients, and
+// store between nodes and the store. Their default delays are 0.2 to 0.5 ms and 0.5 to 2.5 ms.
+// In a testing/synctest bubble both need a delay, because the bubble's clock advances only while
+// all its goroutines are blocked.
 func WithLinks(peers, store Link) Option {
 	return func(o *options) { o.peers, o.bucket = peers, store }
 }

@@ -117,8 +117,8 @@ func (r Report) Err() error {
 	return fmt.Errorf("%d violations:%s", len(r.Violations), b.String())
 }
 
-// Check holds what was read back of all logs against a ledger. Nobody may
-// write to it meanwhile.
+// Check compares the logs, as they were read back, with a ledger. All clients that record in the
+// ledger must have ended.
 func Check(l *Ledger, logs []Contents, expect Expect) Report {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -54,7 +54,7 @@ func (l *Ledger) LastSent(logs []Contents) (moment int) {
 	defer l.mu.Unlock()
 	for _, log := range logs {
 		for _, e := range log.Entries {
-			// Check reports the entries that nobody has appended.
+			// Check reports the entries that the ledger does not know.
 			if got, err := ParseEntry(e.Data); err == nil && l.appends[got.Nonce] != nil {
 				moment = max(moment, l.appends[got.Nonce].sent)
 			}

@@ -50,7 +50,7 @@ func (h *Host) ListenPacket(addr string) (net.PacketConn, error) {
 	return c, nil
 }
 
-// wakePacketsLocked lets all who read packets look again.
+// wakePacketsLocked wakes the goroutines that wait for packets.
 func (h *Host) wakePacketsLocked() {
 	for _, p := range h.packets {
 		p.wake()
@@ -108,7 +108,7 @@ func (p *packetConn) WriteTo(b []byte, to net.Addr) (int, error) {
 		return len(b), nil
 	}
 	if there == nil {
-		return len(b), nil // nobody is there to get it
+		return len(b), nil // no socket has that address; UDP reports no error
 	}
 	x := packet{data: slices.Clone(b), from: p.addr, link: l}
 	there.deliver(x, rule)

@@ -2,9 +2,8 @@ package testcluster
 
 import "github.com/wpd-io/wpd/fragment"
 
-// The zstd coders are made on first use, and hold channels, which must not
-// belong to the bubble of whichever test comes first: no other could use them.
-// So whoever links this package has them from the start.
+// The zstd coders are made on first use, and hold channels. If a test made them inside its
+// synctest bubble, no other test could use them. So init makes them, outside any bubble.
 func init() {
 	var b fragment.BatchBuilder
 	_ = b.Add(nil, make([]byte, 1000))

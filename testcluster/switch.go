@@ -79,9 +79,9 @@ func (s *Switch) linkLocked(from, to string) *link {
 	return l
 }
 
-// Normal sets how links are while nobody says otherwise, and makes them so,
-// which ends their disconnections; "" stands for all hosts, now and later. Within a host
-// everything goes at once.
+// Normal sets the default rule of the links from one host to another, and applies it now, which
+// ends their disconnections. The name "" stands for all hosts, present and future. Traffic
+// within a host has no delay.
 func (s *Switch) Normal(from, to string, rule Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,7 +104,7 @@ func (n normal) covers(r route) bool {
 	return r.from != r.to && (n.from == "" || n.from == r.from) && (n.to == "" || n.to == r.to)
 }
 
-// normalLocked is the rule of a link that nobody has set: the last that covers
+// normalLocked returns the default rule of a link: that of the last call of Normal that covers
 // it.
 func (s *Switch) normalLocked(r route) Link {
 	for _, n := range slices.Backward(s.normal) {

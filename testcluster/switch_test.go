@@ -146,7 +146,7 @@ func TestSwitchStalls(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := newTestSwitch()
 		c, d := pair(t, s, "a", "b")
-		write(t, c, "1") // has arrived, though nobody has read it yet
+		write(t, c, "1") // has arrived, though it is not read yet
 		s.Partition(Stalled, []string{"a"}, []string{"b", "x"})
 		expectRead(t, d, "1")
 		write(t, c, "2")

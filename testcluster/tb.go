@@ -87,8 +87,8 @@ func (r *runner) recovered() {
 	}
 }
 
-// err is nil if nobody complained. What was logged is told only if somebody
-// did, as in a test.
+// err returns the reported errors, or nil. As in a test, the log lines are included only after
+// an error.
 func (r *runner) err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -67,7 +67,7 @@ func inWeather(t *testing.T, expect map[string]int, script func(w *weather)) {
 			if t.Failed() {
 				t.Logf("at last:\n%s", w.journal) // whatever comes of the loads
 			}
-			w.Heal() // whoever waits for something that is cut off waits no more
+			w.Heal() // unblocks the goroutines that wait on a stalled link
 			w.Resume(w.All()...)
 			w.loads.Wait()
 		}()
@@ -459,7 +459,7 @@ func (c *Cluster) lead(i int) int {
 		}
 		ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
 		defer cancel()
-		_, _ = c.Node(i).Node().TransferLeader(ctx, c.Node(i).Name) // whoever led may be another one by now
+		_, _ = c.Node(i).Node().TransferLeader(ctx, c.Node(i).Name) // the leader may have changed; await tries again
 		return false
 	})
 	return i
@@ -509,7 +509,7 @@ func (w *weather) lateCreates(log string, cut, mend func(writer int)) {
 		}}))
 	}
 	require.NoError(w, held[0].Wait(w.ctx, 1))
-	// Whoever appends may wait for that fragment; somebody new makes another.
+	// The running clients may all wait for that fragment, so a new client causes the next.
 	w.load(Load{Ledger: w.ledger, Logs: []string{log}, Anonymous: 1}, w.Client())
 	require.NoError(w, held[1].Wait(w.ctx, 1))
 	cut(writer)

@@ -151,8 +151,8 @@ func (p *Proc) Cut() { p.stop() }
 // WhenCut returns a context that ends when the node is disconnected.
 func (p *Proc) WhenCut() context.Context { return p.disconnected }
 
-// Kill disconnects the node and stops its logs, without a chance to flush or
-// seal: whoever still uses it finds it closed. Crash must follow.
+// Kill disconnects the node and stops its logs, without a chance to flush or seal. Later calls
+// find the node closed. Crash must follow.
 func (p *Proc) Kill() {
 	p.Cut()
 	p.mu.Lock()
@@ -162,7 +162,7 @@ func (p *Proc) Kill() {
 		net.Unplug()
 	}
 	if s != nil {
-		_ = s.Close() // there is nobody left to hear of it
+		_ = s.Close() // a killed node reports no errors
 	}
 	if n != nil {
 		dead, cancel := context.WithCancel(context.Background())

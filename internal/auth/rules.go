@@ -156,7 +156,7 @@ var rules = map[string]rule{
 	"GET /debug/pprof/trace":   onCluster(Admin),
 }
 
-// rule says who may make a call. The zero rule allows nobody.
+// rule says who may make a call. The zero rule denies every call.
 type rule struct {
 	kind   ruleKind
 	need   Permission // any one of these

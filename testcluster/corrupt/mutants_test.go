@@ -68,8 +68,8 @@ type trial struct {
 
 // counts are shared by the trials of a run.
 type counts struct {
-	// Mutants: all, those that somebody noticed, those that passed for something
-	// else, and those that a node was started on.
+	// Numbers of mutants: all, those that a reader detected, those that passed for something else,
+	// and those that a node was started on.
 	tried, found, accepted, started atomic.Int64
 }
 
@@ -175,8 +175,8 @@ func (tr *trial) try(t *testing.T, rnd *rand.Rand, s specimen, dir string) {
 	}
 }
 
-// look puts a mutant into a world of its own, and reads that in every way. found says
-// that anybody noticed.
+// look puts a mutant into a world of its own, and reads that through every view. found reports
+// whether any view detected the damage.
 func (tr *trial) look(t *testing.T, s specimen, m mutant, dir string) (found bool, err error) {
 	if s.key+s.file == "" {
 		return tr.restore(t, m, dir)

@@ -14,7 +14,7 @@ import (
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// contents is what somebody reads of a log.
+// contents is what one view reads of a log.
 type contents struct {
 	about   string // what is said of the log
 	entries map[uint64]string

@@ -120,7 +120,7 @@ func small() wal.Config {
 	return wal.Config{Window: 4, FragmentBytes: 64 << 10, CutFragments: 8}
 }
 
-// open opens a node. each is told of its requests to the store; nil: nobody is.
+// open opens a node. each, if not nil, is called for its requests to the store.
 func open(ctx context.Context, w *testcluster.World, each func(blobtest.Op)) (*testcluster.Proc, error) {
 	p := w.Proc()
 	p.Faults.Hook(func(ctx context.Context, op blobtest.Op) error {

@@ -12,11 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Record runs a process to its end and records what it does to the files below
-// dir, in one order: of the calls that count, the next begins when the last is
-// over. What it writes to its descriptor 3 is what it tells the world outside. The
-// failSync-th sync, from 1, fails with EIO; 0: none does. The output of cmd must go to
-// files, as nobody calls its Wait.
+// Record runs a process to its end, and records what it does to the files below dir. The
+// recorded system calls run one at a time, so they have one order. What the process writes to
+// descriptor 3 is recorded as its messages to the outside. Sync number failSync, counted from 1,
+// fails with EIO; with 0, none does. The output of cmd must go to files, because Record does not
+// call cmd.Wait.
 func Record(cmd *exec.Cmd, dir string, failSync int) (*Recording, error) {
 	w, err := newWitness(dir)
 	if err != nil {

@@ -43,9 +43,9 @@ func Scale(few, full int) int {
 	return few
 }
 
-// Record adds to a figure what a test has really done, not what it meant to do.
-// Call it also where the value is 0: a figure that nobody has spoken of is missed.
-// In an ordinary run it only logs.
+// Record adds to a figure what a test has really done, not what it meant to do. Call it also for
+// a value of 0: the report fails on a figure that no test has recorded. In an ordinary run it
+// only logs.
 func Record(t testing.TB, f Figure, value int) {
 	t.Helper()
 	t.Logf("%s: %d", f.Name, value)

@@ -79,7 +79,7 @@ func (m *model) append(tail wpd.LSN, o *operation) (bool, wpd.LSN) {
 }
 
 // never says whether an append of unknown outcome did not take place before the
-// last read. It explains nothing, and stands in nobody's way.
+// last read. It explains nothing, and conflicts with no other operation.
 func (m *model) never(o *operation) bool {
 	return o.kind == appends && o.outcome == testcluster.Unknown && m.place[o.entries[0]] == 0
 }

@@ -76,7 +76,7 @@ func (w *weather) isolate(i int) {
 	w.Heal()
 }
 
-// depose has nobody hear the leader, who hears them.
+// depose drops all that the leader sends to its peers. It still hears them.
 func (w *weather) depose(int) {
 	i := w.Leader()
 	for _, other := range w.Names((i+1)%3, (i+2)%3) {
@@ -99,8 +99,8 @@ func (w *weather) failStore(i int) {
 	w.lasts(lease / 3)
 }
 
-// delayCreates has creates land long after they were sent, when somebody else may
-// write the node's logs: it says nothing to its peers meanwhile.
+// delayCreates has creates land long after they were sent. The node is isolated meanwhile, so
+// another node may write its logs by then.
 func (w *weather) delayCreates(i int) {
 	rule := w.Node(i).Faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: "chains/", Late: true, Count: 2})
 	w.lasts(lease / 30)

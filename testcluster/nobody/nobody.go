@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package nobody runs tests of what a file system denies, which root, and so
-// most CI, is never denied.
+// Package nobody runs a test as the unprivileged user "nobody". Tests of file permissions need
+// that, because most CI runs as root, and the file system denies root nothing.
 package nobody
 
 import (

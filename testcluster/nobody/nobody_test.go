@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster/nobody"
 )
 
-// TestRun: whoever we are, the test is denied what its own user forbids.
+// TestRun: file permissions apply to the test, even if root starts it.
 func TestRun(t *testing.T) {
 	nobody.Run(t, func(t *testing.T) {
 		require.NotZero(t, os.Geteuid())

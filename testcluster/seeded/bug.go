@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// bug is a mistake that somebody could make, as a patch of the code.
+// bug is a plausible programming mistake, as a patch of the code.
 type bug struct {
 	Name   string   `json:"name"`   // of the patch, without .patch
 	What   string   `json:"what"`   // it does

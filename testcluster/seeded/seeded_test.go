@@ -11,8 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPatches: whoever changes what a bug is put into learns of it at once, not
-// when all bugs are tried again.
+// TestPatches fails as soon as a change breaks a patch, long before all bugs are tried again.
 func TestPatches(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	require.NoError(t, err)

@@ -235,8 +235,8 @@ func (c *caller) deleteErased(ctx context.Context, r *recoveries.Recovered) erro
 	return nil
 }
 
-// judge looks whether the caller's own logs are as they should be: what was deleted
-// is gone, and what nobody has tried to delete is there.
+// judge checks the caller's own logs. A deleted log must be gone. A log that the caller never
+// tried to delete must reach as far as its acknowledged entries.
 func (c *caller) judge(ctx context.Context, through *testcluster.Node) error {
 	for _, x := range c.own {
 		tail := wpd.LSN(1)

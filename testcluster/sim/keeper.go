@@ -26,7 +26,7 @@ type keeper struct {
 	mu      sync.Mutex // guards what follows
 	down    bool       // the node is to stay as it is
 	broken  bool       // a write to its disk has failed: it may fail
-	removed bool       // somebody has begun to remove it from the cluster
+	removed bool       // its removal from the cluster has begun
 }
 
 func newKeeper(w *world, i int) *keeper {

@@ -39,8 +39,7 @@ func (d dice) store() fault {
 	return d.rules("store-"+k.name, fmt.Sprintf("one in %d, %v", one, k.fault.Kind), k.fault, some)
 }
 
-// denial has the store deny everybody one kind of request, as a policy does that
-// somebody has got wrong.
+// denial has the store deny one kind of request to all nodes, as a wrong bucket policy does.
 func (d dice) denial() fault {
 	kind := []blobtest.Kind{blobtest.Create, blobtest.Read, blobtest.List}[d.IntN(3)]
 	return d.rules("store-denies-"+string(kind), "", blobtest.Fault{Kind: kind, Before: fs.ErrPermission}, d.Perm(d.nodes))

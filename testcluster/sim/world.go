@@ -210,7 +210,7 @@ const slowness = 8
 
 // configure makes nodes that are in no hurry, and their chains of small fragments, with
 // so many cuts that some are merged before the next fault ends the chain. With every other
-// seed the raft log is so short that who was away needs a snapshot.
+// seed the raft log is so short that a node that was away needs a snapshot.
 //
 // With most seeds, cycles are so frequent that a node can miss several of them in one fault.
 // With some, reads have no cache.
@@ -269,7 +269,7 @@ func (w *world) live(events []event) {
 	var all sync.WaitGroup
 	defer func() {
 		cancel()
-		w.Heal() // whoever waits for something that is cut off waits no more
+		w.Heal() // unblocks the goroutines that wait on a stalled link
 		all.Wait()
 		w.closing.Wait()
 	}()
@@ -318,7 +318,7 @@ func (w *world) live(events []event) {
 // logs are those that clients write to. The load trims the last.
 var logs = []string{"a", "b", expiring, "c"}
 
-// clients starts those who use the cluster, until ctx ends. The logs are there then.
+// clients starts the clients, which run until ctx ends. Their logs exist when it returns.
 func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	var err error
 	if w.retention, err = newRetention(ctx, w); err != nil {

@@ -58,7 +58,7 @@ func (p program) install(ctx context.Context, out io.Writer, root string) error 
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(tmp) //nolint:errcheck // gone, or of no use to anybody
+	defer os.RemoveAll(tmp) //nolint:errcheck // it was renamed, or is not needed
 	cmd := exec.CommandContext(ctx, "go", "install", p.module+"@"+p.version)
 	cmd.Env = append(os.Environ(), "GOBIN="+tmp, "CGO_ENABLED=0")
 	if p.module == "" {
@@ -77,7 +77,7 @@ func (p program) install(ctx context.Context, out io.Writer, root string) error 
 	if err := os.Chmod(tmp, 0o755); err != nil {
 		return err
 	}
-	// Where it exists by now, somebody else was faster.
+	// If the directory exists by now, another process has installed the program.
 	if err := os.Rename(tmp, p.dir(root)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}

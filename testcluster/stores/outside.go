@@ -66,8 +66,8 @@ func (o *Outside) do(f func(ctx context.Context)) {
 	o.lines <- l
 }
 
-// Open opens a bucket, of which a part that nobody else has is used. Its URL must
-// not have a prefix. What Close does not do, CloseBucket does.
+// Open opens a bucket under a new random prefix, so the URL must have none. Close it with
+// [Bucket.CloseBucket].
 func (o *Outside) Open(url string) (*Bucket, error) {
 	sep := "?"
 	if strings.Contains(url, "?") {

@@ -180,8 +180,7 @@ func (l *lives) begin() *life {
 	return x
 }
 
-// open opens the node, and again if a read has failed too often, as whoever
-// watches over its process would.
+// open opens the node. Like a process supervisor, it tries again if a read has failed too often.
 func (x *life) open() (err error) {
 	ctx, cancel := context.WithTimeout(x.t.Context(), patience)
 	defer cancel()

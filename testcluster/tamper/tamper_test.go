@@ -20,7 +20,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
 
-// patience bounds what must happen, and what nobody is to wait for.
+// patience is the timeout of requests and waits that must succeed.
 const patience = time.Minute
 
 // rig is a proxy before a store, and a client of it.

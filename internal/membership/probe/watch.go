@@ -25,7 +25,7 @@ type WatchConfig struct {
 }
 
 // Watch finds the writers that this node cannot reach. It pings only after a call of Check, so
-// it costs nothing while nobody asks. Safe for concurrent use.
+// an unused Watch costs nothing. Safe for concurrent use.
 type Watch struct {
 	WatchConfig
 	asked chan struct{}

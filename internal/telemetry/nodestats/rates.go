@@ -21,7 +21,7 @@ type Rates struct {
 	ReadMBPerS   float64   `json:"read_mb_per_s"`
 	CreatesPerS  float64   `json:"creates_per_s"`
 	CreateMBPerS float64   `json:"created_mb_per_s"`
-	CacheHits    *float64  `json:"cache_hit_percent,omitempty"` // nil: nobody asked the cache
+	CacheHits    *float64  `json:"cache_hit_percent,omitempty"` // nil: the cache had no lookups
 	InFlight     uint64    `json:"in_flight_bytes"`
 	Appenders    uint64    `json:"append_streams"`
 	Readers      uint64    `json:"read_streams"`
