@@ -155,7 +155,8 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		if err != nil {
 			return err
 		}
-		if k.cache.Unlock(claim); claim.Refusal() != nil {
+		k.cache.Unlock(claim)
+		if claim.Refusal() != nil {
 			n.cfg.Logger.Warn("encrypted logs can be read and written, but this cluster does not own its key store", "err", claim.Refusal())
 		}
 		return nil
@@ -164,10 +165,13 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		if locked == nil {
 			locked = unlock(starting)
 		}
-		if locked != nil && !errs.Has[*keystore.OutdatedError](locked) && (!errors.Is(locked, keys.ErrUnreachable) || ctx.Err() != nil) {
-			return nil, &KeyError{locked}
-		}
 		if locked != nil {
+			// The node starts without its keys only if a later try can succeed.
+			outdated := errs.Has[*keystore.OutdatedError](locked)
+			unreachable := errors.Is(locked, keys.ErrUnreachable) && ctx.Err() == nil
+			if !outdated && !unreachable {
+				return nil, &KeyError{locked}
+			}
 			k.cache.StillLocked(locked)
 			n.cfg.Logger.Error("encrypted logs are locked at this node until it can open the key store; it serves all other logs", "err", locked)
 		}

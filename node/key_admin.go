@@ -118,7 +118,9 @@ func (k *keyAdmin) KeyStore(ctx context.Context) (_ *adminv1.GetKeyStoreResponse
 		}
 		r.Adoption = owner.Adoption()
 	}
-	r.Id, r.ClusterKey, r.PublicKey = store.ID().String(), store.Writing().String(), k.cache.PublicKey()
+	r.Id = store.ID().String()
+	r.ClusterKey = store.Writing().String()
+	r.PublicKey = k.cache.PublicKey()
 	return r, nil
 }
 

@@ -55,21 +55,29 @@ func (l *Log) clean(base Base, stored *Log) {
 	var at, next uint64
 	for _, piece := range stored.Entries {
 		if piece.Encrypted { // only the last entry is known to exist
-			part.Entries, part.Next = []Entry{{LSN: base.To - 1, Encrypted: true}}, base.To
+			part.Entries = []Entry{{LSN: base.To - 1, Encrypted: true}}
+			part.Next = base.To
 			break
 		}
-		if piece.Data[0]&1 != 0 {
+		firstPiece := piece.Data[0]&1 != 0
+		lastPiece := piece.Data[0]&2 != 0
+		if firstPiece {
 			at, data = piece.LSN, nil
 		} else if piece.LSN != next {
 			continue
 		}
-		switch data, next = append(data, piece.Data[1:]...), piece.LSN+1; {
-		case piece.Data[0]&2 == 0:
+		data = append(data, piece.Data[1:]...)
+		next = piece.LSN + 1
+		if !lastPiece {
+			continue
+		}
+		switch {
 		case at < base.Directory:
 			part.reach(u64(data[24:]), 0)
 			entries := sparseBatch(data, base.Log)
 			last := entries[len(entries)-1]
-			part.Entries, part.Next = append(part.Entries, entries...), last.LSN+1
+			part.Entries = append(part.Entries, entries...)
+			part.Next = last.LSN + 1
 			described = append(described, int64(at), int64(part.Next), int64(len(entries)), int64(len(data)), entries[0].Time, last.Time)
 		case len(stored.Lost) == 0:
 			must(at == base.Directory && next == base.Tail && uint64(len(part.Entries)) == base.Entries, "the base of log %d and its record", l.ID)
@@ -77,7 +85,9 @@ func (l *Log) clean(base Base, stored *Log) {
 		}
 	}
 	part.reach(base.To, 0)
-	l.First, l.Entries, l.Lost = first, append(part.Entries, l.Entries...), append(part.Lost, l.Lost...)
+	l.First = first
+	l.Entries = append(part.Entries, l.Entries...)
+	l.Lost = append(part.Lost, l.Lost...)
 }
 
 func baseDirectory(c *cursor, described []int64) {

@@ -86,7 +86,8 @@ func (b *Batch) open(batch []byte, header int, log uint64, keys Keys) {
 		}
 		more, entries = decrypt(batch, log, keyVersion(batch, key))
 	}
-	if extensions(more); kafka {
+	extensions(more)
+	if kafka {
 		b.records(batch[:104], entries)
 		return
 	}

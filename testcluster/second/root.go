@@ -98,7 +98,10 @@ func indexOf(o *Object, get func(key string) ([]byte, error)) *Index {
 			i, found := slices.BinarySearchFunc(x.States, s.Log, func(s State, log uint64) int { return cmp.Compare(s.Log, log) })
 			must(found, "producers of log %d, which has no end", s.Log)
 			whole := &x.States[i]
-			whole.Producers, whole.Stream, whole.Kafka, whole.Txns = s.Producers, s.Stream, s.Kafka, s.Txns
+			whole.Producers = s.Producers
+			whole.Stream = s.Stream
+			whole.Kafka = s.Kafka
+			whole.Txns = s.Txns
 		}
 	}
 	return x

@@ -31,7 +31,9 @@ type table struct {
 
 func newTable(w *world) *table {
 	t := &table{w: w, client: w.Dial("table")}
-	t.Name, t.Seed, t.Quick = "table", w.seed, 55*time.Second // two clocks can be two minutes apart
+	t.Name = "table"
+	t.Seed = w.seed
+	t.Quick = 55 * time.Second // two clocks can be two minutes apart
 	t.Config.Compaction = wpd.Compaction{Enabled: true, TombstoneAge: 3 * time.Minute, MaxLag: 30 * time.Second}
 	if w.seed/4%2 == 1 {
 		t.Config.Durability = wpd.DurabilityJournal
@@ -56,11 +58,12 @@ func (t *table) write(ctx context.Context, rnd *rand.Rand) {
 // replay reads the log until ctx ends: over the network, and within nodes that may be cut off.
 func (t *table) replay(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, 2*readerPause) {
-		client, through, stall := t.client, "the network", time.Duration(0)
+		client, through := t.client, "the network"
 		n := t.w.keepers[rnd.IntN(len(t.w.keepers))].node
 		if up := n.Node(); up != nil && rnd.IntN(4) > 0 {
 			client, through = up.Client(), n.Name
 		}
+		var stall time.Duration
 		if rnd.IntN(3) == 0 {
 			stall = time.Duration(rnd.Int64N(int64(t.Quick)))
 		}

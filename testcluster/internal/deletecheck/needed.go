@@ -32,14 +32,19 @@ func describe(key string, body []byte, deletedBefore bool) object {
 	}
 	if e, n, err := fragment.ParseChainKey(key); err == nil {
 		head, err := fragment.DecodeHead(body[:min(len(body), fragment.HeadLen)])
-		o.epoch, o.inChain, o.n = e, true, n
+		o.epoch = e
+		o.inChain = true
+		o.n = n
 		o.permanent = !deletedBefore && (err != nil || head.Kind != fragment.KindFragment)
 	} else if e, id, err := fragment.ParsePackKey(key); err == nil {
-		o.epoch, o.job = e, id.Job
+		o.epoch = e
+		o.job = id.Job
 	} else if e, _, _, _, err := fragment.ParseIndexKey(key); err == nil {
 		o.epoch = e
 	} else if e, id, ok := indexstore.ParsePartKey(key); ok {
-		o.epoch, o.job, o.isPart = e, id.Job, true
+		o.epoch = e
+		o.job = id.Job
+		o.isPart = true
 	}
 	return o
 }
