@@ -37,7 +37,7 @@ type oldJournals map[string]*oldJournal
 type oldJournal struct {
 	*journal.Store
 	dir  string
-	user string // the process that has it open; empty: its node is stopped
+	user string // describes the node or process that uses it; empty: its node is stopped
 }
 
 // openOldJournals opens the journals in the data directory and in RecoverConfig.JournalDirs.
