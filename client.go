@@ -20,6 +20,7 @@ type Client struct {
 	budget    byteBudget   // shared by all writers
 	submitted atomic.Int64 // the bytes of budget whose batches were passed to the service at least once
 
+	node     embeddedNode    // the service, if it is a node of this process; otherwise nil
 	dialled  bool            // the service is in another process
 	logger   *slog.Logger    // for the warnings of readers; nil: none
 	reads    context.Context // ends when the client is closed
@@ -47,7 +48,8 @@ func NewClient(s api.Service, closers ...func() error) *Client {
 	}
 	_, c.dialled = s.(*client.Service)
 	c.reads, c.endReads = context.WithCancel(context.Background())
-	if node, ok := s.(interface{ ClientLogger() *slog.Logger }); ok {
+	if node, ok := s.(embeddedNode); ok {
+		c.node = node
 		c.logger = node.ClientLogger()
 	}
 	return c

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,7 +25,7 @@ type CursorReader struct {
 
 // SkipLost lets a CursorReader commit past entries that it has reported as lost. The cursor then
 // does not return them, even after a repair. Other readers ignore it.
-func SkipLost() ReadOption { return func(o *readOptions) { o.skipLost = true } }
+func SkipLost() ReadOption { return func(o *readopts.Options) { o.SkipLost = true } }
 
 // CursorReader opens a reader where the cursor stands, and fences the cursor's earlier readers:
 // their commits fail from now on. A cursor that does not exist is created at start. Its name has
@@ -50,7 +51,7 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if c.Created {
 		r.warner.deletions.Start(start.from)
 	}
-	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch, skipLost: o.skipLost}, nil
+	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch, skipLost: o.SkipLost}, nil
 }
 
 // Commit moves the cursor behind all entries that the reader has returned or filtered out.

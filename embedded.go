@@ -3,6 +3,7 @@ package wpd
 import (
 	"bytes"
 	"context"
+	"log/slog"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -11,6 +12,12 @@ import (
 // A connection gives a reader its own bytes, and ends all calls when it is closed. For a service in
 // the same process, the client does both. Such a service returns the very bytes that it has yet to
 // upload, and those of its cache, from which it also compacts and cleans.
+
+// embeddedNode is the service that package node makes its client of.
+type embeddedNode interface {
+	ClientLogger() *slog.Logger
+	Incarnation() uint64
+}
 
 // ownBatch returns a batch whose entries share no memory with the service. The entries of a
 // compressed batch never do.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -23,10 +24,10 @@ type FilterCounts = api.FilterCounts
 //
 // Opening the reader gives ErrInvalid if the expression is wrong, or the node is too old to filter.
 // Reading gives ErrInvalid if the expression costs too much for the entry at Reader.Position.
-func Where(expression string) ReadOption { return func(o *readOptions) { o.where = expression } }
+func Where(expression string) ReadOption { return func(o *readopts.Options) { o.Where = expression } }
 
 // CountOnly returns no entries. When the reader has ended, Reader.Counts has the number of matches.
-func CountOnly() ReadOption { return func(o *readOptions) { o.countOnly = true } }
+func CountOnly() ReadOption { return func(o *readopts.Options) { o.CountOnly = true } }
 
 // Counts says what became of the entries scanned so far, including matches that Next has yet to
 // return. It is zero without Where and CountOnly.
@@ -36,8 +37,6 @@ func (r *Reader) Counts() FilterCounts {
 	}
 	return r.filter.page.Counts
 }
-
-func (o readOptions) filters() bool { return o.where != "" || o.countOnly }
 
 // filtering is the source of a Reader with a filter.
 type filtering struct {
@@ -55,15 +54,16 @@ func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, er
 		return nil, err
 	}
 	reader := &Reader{client: l.client, log: l.id, filter: &filtering{stream: stream}, pos: stream.Position()}
-	return reader.handingOn(ctx, stream), nil
+	reader.remote = asRemote(stream)
+	return reader, nil
 }
 
 // checkFilter has the service compile the expression, so that a wrong one fences no cursor.
-func (l *Log) checkFilter(ctx context.Context, o readOptions) error {
-	if !o.filters() {
+func (l *Log) checkFilter(ctx context.Context, o readopts.Options) error {
+	if !o.Filters() {
 		return nil
 	}
-	r, err := openFiltered(ctx, l, api.FilterRequest{ReadRequest: api.ReadRequest{Log: l.id, From: api.FromTail}, Where: o.where, CountOnly: true})
+	r, err := openFiltered(ctx, l, api.FilterRequest{ReadRequest: api.ReadRequest{Log: l.id, From: api.FromTail}, Where: o.Where, CountOnly: true})
 	if err != nil {
 		return err
 	}
@@ -112,7 +112,7 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 		return err
 	}
 	page, err := whileOpen(ctx, r.client, r.filter.stream.Next)
-	r.noteIncarnation(r.filter.stream)
+	r.noteIncarnation()
 	if err == nil {
 		if r.done = r.warner.checkDeletions(r.pos, page.Cleaned); r.done != nil {
 			return r.done

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -69,8 +70,8 @@ func (l *Log) tail(ctx context.Context, stable bool, opts []ReadOption) (LSN, er
 		return 0, err
 	}
 	o := makeOptions(opts)
-	level := o.request.Level
-	if o != (readOptions{request: api.ReadRequest{Level: level}}) {
+	level := o.Request.Level
+	if o != (readopts.Options{Request: api.ReadRequest{Level: level}}) {
 		return 0, fmt.Errorf("%w: Tail takes only AtLeast, Linearizable and MaxLag", ErrInvalid)
 	}
 	level.Stable = stable
@@ -153,7 +154,10 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 	if err != nil {
 		return nil, err
 	}
-	r.warner = newWarner(ctx, l, p, o)
+	r.warner = newWarner(l, p, o)
+	if o.Incarnation != nil {
+		r.shareIncarnation(o.Incarnation)
+	}
 	return r, nil
 }
 

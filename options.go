@@ -3,7 +3,7 @@ package wpd
 import (
 	"time"
 
-	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/internal/readopts"
 )
 
 const (
@@ -98,56 +98,49 @@ func IfTail(lsn LSN) AppendOption {
 }
 
 // A ReadOption changes what a read returns.
-type ReadOption func(*readOptions)
-
-type readOptions struct {
-	request   api.ReadRequest
-	where     string
-	countOnly bool
-	skipLost  bool
-	strict    bool
-	onWarning *func(error) // a pointer keeps the options comparable
-}
+type ReadOption func(*readopts.Options)
 
 // To ends the read before this LSN. 0 means no end. Any read ends at the
 // durable tail, too, unless it follows. In a compacted log, a read that ends before
 // LogInfo.Cleaning.To lacks the keys that have a newer value after its end: see ReplacedValuesError.
-func To(lsn LSN) ReadOption { return func(o *readOptions) { o.request.To = lsn } }
+func To(lsn LSN) ReadOption { return func(o *readopts.Options) { o.Request.To = lsn } }
 
 // Until ends the read before the first entry that was appended at t or later.
 // A read that follows ends once the service's clock has reached t and all earlier
 // entries are returned. The zero time means no end. For compacted logs, see To.
 func Until(t time.Time) ReadOption {
-	return func(o *readOptions) {
-		o.request.Until = 0
+	return func(o *readopts.Options) {
+		o.Request.Until = 0
 		if !t.IsZero() {
-			o.request.Until = max(microsOf(t), 1) // 0 would mean no end
+			o.Request.Until = max(microsOf(t), 1) // 0 would mean no end
 		}
 	}
 }
 
 // Limit ends the read after n entries. 0 means no end.
-func Limit(n uint64) ReadOption { return func(o *readOptions) { o.request.Limit = n } }
+func Limit(n uint64) ReadOption { return func(o *readopts.Options) { o.Request.Limit = n } }
 
 // Follow waits at the durable tail, and goes on as entries become durable. After the last entry
 // of a log that was closed over HTTP, the read ends with ErrLogClosed.
-func Follow() ReadOption { return func(o *readOptions) { o.request.Follow = true } }
+func Follow() ReadOption { return func(o *readopts.Options) { o.Request.Follow = true } }
 
 // AtLeast waits until the entry at this LSN is durable and visible. Pass the LSN of an append to
 // read your own writes. 0 means not to wait.
-func AtLeast(lsn LSN) ReadOption { return func(o *readOptions) { o.request.Level.AtLeast = lsn } }
+func AtLeast(lsn LSN) ReadOption { return func(o *readopts.Options) { o.Request.Level.AtLeast = lsn } }
 
 // Linearizable sees every entry that was acknowledged to any client before the call, and a later
 // linearizable call never sees less. The log's writer must confirm the tail. If it is unreachable
 // and not replaced within some seconds, the call fails with ErrUnavailable. Without Follow, a read
 // ends at the tail that the log had when the read began.
 func Linearizable() ReadOption {
-	return func(o *readOptions) { o.request.Level.Linearizable = true }
+	return func(o *readopts.Options) { o.Request.Level.Linearizable = true }
 }
 
 // MaxLag refuses answers that may be older than d, with ErrUnavailable. 0
 // means any age.
-func MaxLag(d time.Duration) ReadOption { return func(o *readOptions) { o.request.Level.MaxLag = d } }
+func MaxLag(d time.Duration) ReadOption {
+	return func(o *readopts.Options) { o.Request.Level.MaxLag = d }
+}
 
 func makeOptions[O any, F ~func(*O)](opts []F) O {
 	var o O

@@ -52,25 +52,36 @@ type Reader struct {
 
 	firstLoss   atomic.Pointer[DataLossError] // the first one returned; CursorReader.CommitTo reads it
 	incarnation atomic.Uint64                 // of the cluster that pos belongs to, also for CommitTo; 0: unknown
-	handOn      *uint64                       // see readopts.WithIncarnation; may be nil
+	shared      *uint64                       // the caller's copy of incarnation: see readopts.WithIncarnation; may be nil
+	remote      remoteStream                  // the stream, if it comes over the network; otherwise nil
 }
 
-func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader, error) {
-	r := o.request
+// remoteStream is a stream that knows its cluster's incarnation. Only one over the network does,
+// because a client in the node's process does not outlive a recovery.
+type remoteStream interface{ Incarnation() uint64 }
+
+// asRemote returns nil unless an api.Stream or api.FilterStream is a remoteStream.
+func asRemote(stream any) remoteStream {
+	remote, _ := stream.(remoteStream)
+	return remote
+}
+
+func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*Reader, error) {
+	r := o.Request
 	r.Log, r.From, r.Value = l.id, p.from, p.value
 	switch p.from {
 	case api.FromLSN:
 		if p.value == 0 {
 			return nil, fmt.Errorf("%w: From(0); LSNs start at 1", ErrInvalid)
 		}
-		if at := readopts.Incarnation(ctx); at != nil {
-			r.Level.Incarnation = *at
+		if o.Incarnation != nil {
+			r.Level.Incarnation = *o.Incarnation
 		}
 	case api.FromTime:
 		r.Time = microsOf(p.time)
 	}
-	if o.filters() {
-		return openFiltered(ctx, l, api.FilterRequest{ReadRequest: r, Where: o.where, CountOnly: o.countOnly})
+	if o.Filters() {
+		return openFiltered(ctx, l, api.FilterRequest{ReadRequest: r, Where: o.Where, CountOnly: o.CountOnly})
 	}
 	r.KafkaBatches, r.Sparse = true, true
 	stream, err := l.client.service.Read(ctx, r)
@@ -78,16 +89,17 @@ func openReader(ctx context.Context, l *Log, p Position, o readOptions) (*Reader
 		return nil, err
 	}
 	reader := &Reader{client: l.client, log: l.id, stream: stream, since: r.Time, pos: stream.Position(), left: r.Limit, noLimit: r.Limit == 0}
+	reader.remote = asRemote(stream)
 	if r.Limit != 0 {
 		reader.unlimited = func(ctx context.Context, at LSN) (api.Stream, error) {
 			r.From, r.Value, r.Time, r.Limit = api.FromLSN, uint64(at), 0, 0
 			return l.client.service.Read(ctx, r)
 		}
 	}
-	if local, ok := l.client.service.(interface{ Incarnation() uint64 }); ok && readopts.Incarnation(ctx) != nil {
-		*readopts.Incarnation(ctx) = local.Incarnation() // the streams of an embedded node have none
+	if o.Incarnation != nil && l.client.node != nil {
+		*o.Incarnation = l.client.node.Incarnation() // the streams of an embedded node have none
 	}
-	return reader.handingOn(ctx, stream), nil
+	return reader, nil
 }
 
 // Next returns the next entry. It blocks while it fetches and, with Follow, until a new entry is
@@ -223,7 +235,10 @@ func (r *Reader) dropLimit(ctx context.Context) error {
 		return err
 	}
 	old := r.stream
-	r.stream, r.unlimited, r.chunk = stream, nil, api.Chunk{}
+	r.stream = stream
+	r.remote = asRemote(stream)
+	r.unlimited = nil
+	r.chunk = api.Chunk{}
 	return old.Close()
 }
 
@@ -232,7 +247,7 @@ var errMissing = errors.New("the answer left it out")
 // fetch asks for the next chunk.
 func (r *Reader) fetch(ctx context.Context) error {
 	c, err := whileOpen(ctx, r.client, r.stream.Next)
-	r.noteIncarnation(r.stream)
+	r.noteIncarnation()
 	switch {
 	case err == nil:
 		if r.done = r.warner.checkDeletions(r.pos, c.Cleaned); r.done != nil {
@@ -274,22 +289,22 @@ func (r *Reader) lost(to LSN, err error) error {
 	return loss
 }
 
-// noteIncarnation remembers the incarnation of a stream. Only one over the network has any,
-// because a client in the node's process does not outlive a recovery.
-func (r *Reader) noteIncarnation(stream any) {
-	if s, ok := stream.(interface{ Incarnation() uint64 }); ok {
-		if r.incarnation.Store(s.Incarnation()); r.handOn != nil {
-			*r.handOn = s.Incarnation()
-		}
+// noteIncarnation remembers the incarnation of a remote stream.
+func (r *Reader) noteIncarnation() {
+	if r.remote == nil {
+		return
+	}
+	id := r.remote.Incarnation()
+	r.incarnation.Store(id)
+	if r.shared != nil {
+		*r.shared = id
 	}
 }
 
-// handingOn makes a new reader follow readopts.WithIncarnation.
-func (r *Reader) handingOn(ctx context.Context, stream any) *Reader {
-	if r.handOn = readopts.Incarnation(ctx); r.handOn != nil {
-		r.noteIncarnation(stream)
-	}
-	return r
+// shareIncarnation makes a new reader keep *at up to date.
+func (r *Reader) shareIncarnation(at *uint64) {
+	r.shared = at
+	r.noteIncarnation()
 }
 
 // noteLoss remembers err if it is the first loss.

@@ -32,7 +32,7 @@ func (w *warner) notePassed(lsns LSN, entries uint64, part api.CleanedPart) {
 // checkEnd is for a reader whose stream has ended. A read that has reached its limit is not taken for a whole table.
 func (r *Reader) checkEnd(ctx context.Context) error {
 	w := &r.warner
-	request := w.options.request
+	request := w.options.Request
 	limited := request.Limit != 0 && r.filter != nil && r.Counts().Matched >= request.Limit
 	if w.callerChecksEnd || limited {
 		return nil

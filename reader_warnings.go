@@ -1,7 +1,6 @@
 package wpd
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -37,11 +36,11 @@ func (e *MissedDeletionsError) Error() string {
 
 // Strict ends a read with an *OpenTransactionError, a *MissedDeletionsError or a *ReplacedValuesError
 // where it would otherwise only be warned. The reader's position stays before the entries that it lacks.
-func Strict() ReadOption { return func(o *readOptions) { o.strict = true } }
+func Strict() ReadOption { return func(o *readopts.Options) { o.Strict = true } }
 
 // OnWarning has Next and NextBatch call f with each warning of a read that is not Strict.
 // Without it, they are in Reader.Warnings, and are logged: see WithLogger.
-func OnWarning(f func(error)) ReadOption { return func(o *readOptions) { o.onWarning = &f } }
+func OnWarning(f func(error)) ReadOption { return func(o *readopts.Options) { o.OnWarning = &f } }
 
 // Warnings says, for people, why the read may lack entries: an open transaction has ended it, or
 // compaction has removed them (see Strict). It also describes likely mistakes in the expression of Where: a
@@ -78,7 +77,7 @@ type warningTimes [warningKinds]atomic.Int64
 // warner tells the caller of one read what that lacks.
 type warner struct {
 	log       *Log
-	options   readOptions
+	options   readopts.Options
 	deletions *readopts.Deletions
 	last      [warningKinds]error
 
@@ -86,10 +85,13 @@ type warner struct {
 	callerChecksEnd bool // see readopts.WithDeletions
 }
 
-func newWarner(ctx context.Context, l *Log, p Position, o readOptions) warner {
-	deletions := readopts.DeletionsOf(ctx)
+func newWarner(l *Log, p Position, o readopts.Options) warner {
+	deletions := o.Deletions
+	if deletions == nil {
+		deletions = &readopts.Deletions{}
+	}
 	deletions.Start(p.from)
-	return warner{log: l, options: o, deletions: deletions, callerChecksEnd: readopts.HasDeletions(ctx)}
+	return warner{log: l, options: o, deletions: deletions, callerChecksEnd: o.Deletions != nil}
 }
 
 // checkDeletions is called before the reader takes the entries from an LSN on. An error ends the read.
@@ -103,7 +105,7 @@ func (w *warner) checkDeletions(at LSN, part api.CleanedPart) error {
 // end returns the error for a read whose stream has ended at an LSN.
 func (w *warner) end(at LSN, atTransaction bool) error {
 	// A linearizable read has waited for all transactions but those that began after it.
-	if !atTransaction || w.options.request.Level.Linearizable {
+	if !atTransaction || w.options.Request.Level.Linearizable {
 		return io.EOF
 	}
 	if err := w.warn(openTransaction, &OpenTransactionError{LSN: at}); err != nil {
@@ -114,10 +116,10 @@ func (w *warner) end(at LSN, atTransaction bool) error {
 
 // warn passes a warning on, or returns it if the read is strict.
 func (w *warner) warn(kind warningKind, warning error) error {
-	if w.options.strict {
+	if w.options.Strict {
 		return warning
 	}
-	if f := w.options.onWarning; f != nil && *f != nil {
+	if f := w.options.OnWarning; f != nil && *f != nil {
 		(*f)(warning)
 		return nil
 	}

@@ -257,7 +257,8 @@ func (s *selection) read(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	began := time.Now()
-	r, err := log.Reader(readopts.WithDeletions(ctx, &out.tracked), s.from.position(), s.options(out)...)
+	opts := append(s.options(out), readopts.WithDeletions(&out.tracked))
+	r, err := log.Reader(ctx, s.from.position(), opts...)
 	if err != nil {
 		return err
 	}

@@ -100,11 +100,11 @@ func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlag
 			return err
 		}
 		c := &cursorRead{cursorFlags: flags, selection: s, cmd: cmd, log: name, out: newReadOutput(cmd, s)}
-		opts := s.options(c.out)
+		opts := append(s.options(c.out), readopts.WithDeletions(&c.out.tracked))
 		if flags.skipLost {
 			opts = append(opts, wpd.SkipLost())
 		}
-		if c.r, err = log.CursorReader(readopts.WithDeletions(ctx, &c.out.tracked), flags.name, s.from.position(), opts...); err != nil {
+		if c.r, err = log.CursorReader(ctx, flags.name, s.from.position(), opts...); err != nil {
 			return c.advise(err)
 		}
 		defer c.r.Close() //nolint:errcheck // it only frees

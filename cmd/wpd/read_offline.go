@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -89,7 +88,8 @@ func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
 			info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.from.kind == placeLSN,
 		}
 		var met wpd.CleaningInfo
-		next, err := s.copyOffline(readopts.WithCleaning(ctx, &met), b, l, o, out)
+		o.Cleaning = &met
+		next, err := s.copyOffline(ctx, b, l, o, out)
 		end := next
 		if s.until.IsZero() {
 			end = s.to

@@ -72,7 +72,7 @@ func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
 }
 
 func (s *logSource) incarnation(ctx context.Context) (id uint64, _ error) {
-	r, err := s.log.Reader(readopts.WithIncarnation(ctx, &id), wpd.Tail)
+	r, err := s.log.Reader(ctx, wpd.Tail, readopts.WithIncarnation(&id))
 	if err != nil {
 		return 0, err
 	}
@@ -139,12 +139,12 @@ func (s *bucketSource) Cleaned(context.Context) (wpd.CleaningInfo, error) {
 }
 
 func (s *bucketSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
-	o := offline.ReadOptions{From: r.From, To: r.To}
+	o := offline.ReadOptions{From: r.From, To: r.To, Cleaning: &s.met}
 	if r.To == s.log.End {
 		o.To = 0 // only a read without an end reports that the end of the log is lost
 	}
 	return func(yield func(wpd.Entry, error) bool) {
-		for e, err := range s.bucket.Read(readopts.WithCleaning(ctx, &s.met), s.log, o) {
+		for e, err := range s.bucket.Read(ctx, s.log, o) {
 			if err == nil && e.LSN >= r.To { // a cleaning has moved the end
 				return
 			}

@@ -61,7 +61,8 @@ func (s *Subscription) Choose(all []fragment.Slice) []int {
 
 type subscriptionKey struct{}
 
-// From returns the Subscription of a context from [Registry.Open], or nil.
+// From returns the Subscription of a context from [Registry.Open], or nil. It is not a parameter, because
+// it passes wal.Service.Feed and segment.Writer.Feed, whose signatures are released.
 func From(ctx context.Context) *Subscription {
 	s, _ := ctx.Value(subscriptionKey{}).(*Subscription)
 	return s

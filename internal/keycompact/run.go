@@ -13,7 +13,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/keycompact/base"
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -208,8 +208,12 @@ type entry struct {
 	batch fragment.Batch
 }
 
+func (v *visit) request(from, to fragment.LSN) api.ReadRequest {
+	return api.ReadRequest{Log: v.id, From: api.FromLSN, Value: uint64(from), To: to, KafkaBatches: true, Sparse: true}
+}
+
 func (v *visit) read(ctx context.Context, from, to fragment.LSN) (api.Stream, error) {
-	return v.cfg.Logs.Read(ctx, api.ReadRequest{Log: v.id, From: api.FromLSN, Value: uint64(from), To: to, KafkaBatches: true, Sparse: true})
+	return v.cfg.Logs.Read(ctx, v.request(from, to))
 }
 
 // scan calls f with the log's entries before end, except those in skip. Any loss ends it: a base
@@ -251,14 +255,16 @@ func (x *numbering) first(c api.Chunk) (uint64, error) {
 
 func (v *visit) scanFrom(ctx context.Context, from, end fragment.LSN, skip bitmap, f func(*entry) error) error {
 	numbers := numbering{log: v.log, blocks: v.old.Blocks}
-	stream, err := v.read(ctx, from, end)
+	request := v.request(from, end)
+	request.Memory = &readmem.Options{BorrowChunks: true}
+	stream, err := v.cfg.Logs.Read(ctx, request)
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
 	var e entry
-	for borrowing := readopts.WithBorrowedChunks(ctx); stream.Position() < end; {
-		chunk, err := stream.Next(borrowing)
+	for stream.Position() < end {
+		chunk, err := stream.Next(ctx)
 		if err = cmp.Or(v.unchanged(), err); err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}

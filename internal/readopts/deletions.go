@@ -1,7 +1,6 @@
 package readopts
 
 import (
-	"context"
 	"math"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -42,23 +41,4 @@ func (d *Deletions) Observe(at fragment.LSN, part api.CleanedPart) bool {
 	}
 	d.NeededFrom = min(d.NeededFrom, part.To)
 	return risen
-}
-
-type deletionsKey struct{}
-
-// WithDeletions makes a wpd.Reader use d, so that a read can open one reader after another. The end of
-// one reader is then not that of the read, so the caller checks whether it ends in the cleaned part.
-func WithDeletions(ctx context.Context, d *Deletions) context.Context {
-	return context.WithValue(ctx, deletionsKey{}, d)
-}
-
-// HasDeletions reports whether the context is from WithDeletions.
-func HasDeletions(ctx context.Context) bool { return ctx.Value(deletionsKey{}) != nil }
-
-// DeletionsOf returns the value of WithDeletions, or else a new one.
-func DeletionsOf(ctx context.Context) *Deletions {
-	if d, ok := ctx.Value(deletionsKey{}).(*Deletions); ok {
-		return d
-	}
-	return &Deletions{}
 }

@@ -1,33 +1,35 @@
-// Package readopts passes options of a read from a front end to the reading code in the context.
-// They concern only the memory of one process, so they are not fields of api.ReadRequest.
+// Package readopts has what this module's own readers need beyond the public API: further options
+// for a wpd.Reader, and the Planner of a node's streams.
 package readopts
 
-import "context"
+import "github.com/wpd-io/wpd/wal/api"
 
-type fetchGateKey struct{}
+// Options is what the wpd.ReadOptions of one read have set. It is defined here so that
+// this package can make options that users of package wpd cannot.
+type Options struct {
+	Request   api.ReadRequest
+	Where     string
+	CountOnly bool
+	SkipLost  bool
+	Strict    bool
+	OnWarning *func(error) // a pointer keeps the options comparable
 
-// WithFetchGate returns a context whose reads call gate before they fetch a slice of so many
-// bytes that they need at once. No budget of the log service covers those, so a front end with
-// thousands of readers must bound them. An error of gate becomes that of the read.
-func WithFetchGate(ctx context.Context, gate func(ctx context.Context, bytes int) error) context.Context {
-	return context.WithValue(ctx, fetchGateKey{}, gate)
+	Deletions   *Deletions // see WithDeletions; may be nil
+	Incarnation *uint64    // see WithIncarnation; may be nil
 }
 
-// AwaitFetch calls the context's gate, if it has one.
-func AwaitFetch(ctx context.Context, bytes int) error {
-	if gate, ok := ctx.Value(fetchGateKey{}).(func(context.Context, int) error); ok {
-		return gate(ctx, bytes)
-	}
-	return nil
+// Filters reports whether the read needs a filter.
+func (o Options) Filters() bool { return o.Where != "" || o.CountOnly }
+
+// WithDeletions is a wpd.ReadOption that makes the reader use d, so that a read can open one reader after another.
+// The end of one reader is then not that of the read, so the caller checks whether it ends in the cleaned part.
+func WithDeletions(d *Deletions) func(*Options) {
+	return func(o *Options) { o.Deletions = d }
 }
 
-type borrowKey struct{}
-
-// WithBorrowedChunks is for a reader that is done with a chunk when it calls Next of that stream
-// again. The stream may then use the chunk's memory anew. Close gives up no chunk.
-func WithBorrowedChunks(ctx context.Context) context.Context {
-	return context.WithValue(ctx, borrowKey{}, true)
+// WithIncarnation is a wpd.ReadOption for a read that opens one reader after another. Each keeps the
+// cluster's incarnation in *at, and the next has its start checked against it, as a stream that resumes does.
+// So a restore from a backup between two readers is noticed.
+func WithIncarnation(at *uint64) func(*Options) {
+	return func(o *Options) { o.Incarnation = at }
 }
-
-// BorrowsChunks reports whether the context is from WithBorrowedChunks.
-func BorrowsChunks(ctx context.Context) bool { return ctx.Value(borrowKey{}) != nil }

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
@@ -43,6 +43,7 @@ type reading struct {
 }
 
 func newReading(s *Server, r api.ReadRequest, stream grpc.ServerStream) *reading {
+	r.Memory = &readmem.Options{BorrowChunks: true}
 	x := &reading{s: s, r: r, stream: stream, ctx: stream.Context(), left: r.Limit}
 	x.stall = time.AfterFunc(time.Hour, x.stalled)
 	x.stall.Stop()
@@ -54,7 +55,7 @@ func (x *reading) run() error {
 	x.s.reads.Add(1)
 	x.s.metrics.reads.Inc()
 	next, cancel := context.WithCancelCause(x.ctx)
-	x.next = readopts.WithBorrowedChunks(next)
+	x.next = next
 	undrain := context.AfterFunc(x.s.drained, func() { cancel(fmt.Errorf("this node is about to stop: %w", api.ErrClosed)) })
 	defer func() {
 		undrain()

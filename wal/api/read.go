@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/readmem"
 )
 
 // Level says how fresh an answer must be. The zero Level accepts what the node already knows, which may lag.
@@ -59,6 +60,8 @@ type ReadRequest struct {
 	// (fragment.Batch.Marker). Otherwise the stream skips aborted entries and markers. At an open transaction
 	// it ends, or waits if it follows or its Level promises later entries.
 	Uncommitted bool
+	// Memory is for the node's own front ends; other callers leave it nil. It is not sent over gRPC.
+	Memory *readmem.Options
 }
 
 // Stream gives a log's batches in order. Not safe for concurrent use.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/keycompact/base"
-	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -59,7 +58,9 @@ func (r *reading) cleaned(o ReadOptions) error {
 	if !l.Base.Holds(r.next) || r.over() && r.last == 0 {
 		return nil
 	}
-	readopts.NoteCleaning(r.ctx, api.CleaningInfo{To: l.Base.To, DroppedTombstone: l.Base.Dropped})
+	if o.Cleaning != nil {
+		*o.Cleaning = api.CleaningInfo{To: l.Base.To, DroppedTombstone: l.Base.Dropped}
+	}
 	b := r.bucket.baseOf(l)
 	if dense := uint64(l.End - b.To); r.last > dense {
 		from, err := b.Last(r.ctx, r.last-dense)

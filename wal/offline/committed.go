@@ -30,7 +30,7 @@ func (g *ledger) advanceState(s fragment.LogState, n uint64) {
 // lastCommitted turns o.Last into o.From. If that lies in the base, it raises o.Last by the skipped LSNs instead.
 func (b *Bucket) lastCommitted(ctx context.Context, l *Log, o ReadOptions) (ReadOptions, error) {
 	from, lacks, err := txn.Last(l.uncleaned(), l.Stable(), o.Last, func(from, to fragment.LSN, most uint64) (n uint64, end fragment.LSN, _ error) {
-		for e, err := range b.Read(ctx, l, ReadOptions{From: from, To: to, Limit: most}) {
+		for e, err := range b.Read(ctx, l, ReadOptions{From: from, To: to, Limit: most, Cleaning: o.Cleaning}) {
 			if err == nil {
 				n, end = n+1, e.LSN+1
 			} else if !errs.Has[*api.DataLossError](err) { // the read that follows reports a loss

@@ -29,6 +29,10 @@ type ReadOptions struct {
 	Last  uint64       // start this many entries before the end instead
 	To    fragment.LSN // end before this LSN; 0: at the end
 	Limit uint64       // end after this many entries; 0: no limit
+
+	// Cleaning, unless nil, gets To and DroppedTombstone of the cleaned part when the read enters that.
+	// It is newer than Log.Base if a cleaning overtakes the read.
+	Cleaning *api.CleaningInfo
 }
 
 // start is the LSN that a read begins at.

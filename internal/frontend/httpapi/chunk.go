@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/largebatch"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -137,9 +138,10 @@ func (s *Server) read(ctx context.Context, st stream, from, to fragment.LSN, q g
 }
 
 func (c *chunk) fill(ctx context.Context, s *Server, log fragment.LogID, to fragment.LSN) error {
-	ctx, release := s.limitFetches(ctx)
+	gate, release := s.limitFetches(ctx)
 	defer release()
 	request := api.ReadRequest{Log: log, From: api.FromLSN, Value: uint64(c.from), To: to, Level: api.Level{AtLeast: to - 1}, KafkaBatches: true, Sparse: true}
+	request.Memory = &readmem.Options{FetchGate: gate}
 	if c.from == 0 {
 		request.From = api.FromEarliest
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -15,8 +16,9 @@ import (
 // endOfLimit returns the LSN at which a read with To and Limit ends. It has to count the entries of the
 // cleaned part, and all if the log skips LSNs for transactions. A later cleaning can only leave fewer entries before that LSN.
 func (s *Server) endOfLimit(ctx context.Context, r api.ReadRequest, skips bool) (fragment.LSN, error) {
-	ctx, release := s.limitFetches(ctx)
+	gate, release := s.limitFetches(ctx)
 	defer release()
+	r.Memory = &readmem.Options{FetchGate: gate}
 	r.KafkaBatches, r.Sparse = true, true
 	source, err := s.cfg.Logs.Read(ctx, r)
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/wpd-io/wpd/internal/frontend/budget"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
 	"github.com/wpd-io/wpd/internal/frontend/syntax"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -128,8 +129,9 @@ type entriesRead struct {
 	st     stream
 	state  streams.Result
 	scan   *filter.Scan
-	to     fragment.LSN // where the read ends at the latest
-	left   uint64       // entries until the limit
+	memory readmem.Options // of scan; each fill sets its own gate
+	to     fragment.LSN    // where the read ends at the latest
+	left   uint64          // entries until the limit
 	follow bool
 	name   string // of the log
 	paged  bool   // to is where the limit ends, and more entries follow
@@ -214,6 +216,7 @@ func (e *entriesRead) open(ctx context.Context, st stream, q entriesRequest) (er
 	e.warner = q.warner
 	wantsMore := q.to == 0 || q.to > e.to
 	e.toStable = wantsMore && heldAt(e.to, e.state) && !q.follow
+	read.Memory = &e.memory
 	e.scan, err = filter.Open(ctx, e.s.cfg.Logs, read)
 	if q.start.From == api.FromLast && errs.Has[*api.TrimmedError](err) { // since the log was found
 		read.From, read.Value = api.FromEarliest, 0
@@ -331,8 +334,9 @@ func (e *entriesRead) fill(ctx context.Context, most int) error {
 	most, began := e.hold.Fair(most), time.Now()
 	ctx, cancel := context.WithTimeout(ctx, heartbeat+callTimeout)
 	defer cancel()
-	ctx, releaseFetch := e.s.limitFetches(ctx)
+	gate, releaseFetch := e.s.limitFetches(ctx)
 	defer releaseFetch()
+	e.memory.FetchGate = gate
 	encoder := jsonlines.NewEncoder(&e.lines)
 	for !e.done() && !e.caughtUp() && e.lines.Len() < most && time.Since(began) < heartbeat && e.s.ctx.Err() == nil {
 		at := e.scan.Position()

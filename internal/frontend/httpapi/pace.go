@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/internal/frontend/budget"
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -53,16 +53,16 @@ func (s *Server) holdResponse(ctx context.Context) *budget.Hold {
 	return s.responses.Hold(pacerOf(ctx))
 }
 
-// limitFetches returns a context for api.Stream.Next that waits for memory before a slice is
+// limitFetches returns a gate that makes a read wait for memory before a slice is
 // fetched from the bucket. That is held until the next fetch, or until release.
-func (s *Server) limitFetches(ctx context.Context) (_ context.Context, release func()) {
+func (s *Server) limitFetches(ctx context.Context) (_ readmem.Gate, release func()) {
 	hold := s.fetches.Hold(pacerOf(ctx))
-	return readopts.WithFetchGate(ctx, func(ctx context.Context, bytes int) error {
+	return func(ctx context.Context, bytes int) error {
 		if hold.Release(); hold.Take(ctx, bytes) != nil {
 			return &api.BusyError{What: "too many reads are waiting for the bucket"}
 		}
 		return nil
-	}), hold.Release
+	}, hold.Release
 }
 
 // do runs one read or write.

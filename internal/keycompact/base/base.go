@@ -40,6 +40,8 @@ type Base struct {
 	fragment.Base
 	// Open reads the LSNs [from, to) of the base's log.
 	Open func(ctx context.Context, from, to fragment.LSN) (Pieces, error)
+	// SharedDirectory, unless nil, keeps the directory for several Bases that read the same base.
+	SharedDirectory *atomic.Pointer[Directory]
 
 	directory atomic.Pointer[Directory]
 }

@@ -1,6 +1,7 @@
 package base
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -124,7 +125,8 @@ func decodeDirectory(data []byte, of *fragment.Base) (*Directory, error) {
 // ReadDirectory returns the directory. If that is lost, it is rebuilt from the blocks. It then has
 // no marks, so tombstones stay longer.
 func (b *Base) ReadDirectory(ctx context.Context) (*Directory, error) {
-	if d := b.directory.Load(); d != nil {
+	kept := cmp.Or(b.SharedDirectory, &b.directory)
+	if d := kept.Load(); d != nil {
 		return d, nil
 	}
 	d, err := b.storedDirectory(ctx)
@@ -132,7 +134,7 @@ func (b *Base) ReadDirectory(ctx context.Context) (*Directory, error) {
 		d, err = b.scan(ctx, b.Log, func(*api.DataLossError) {}) // it has them as lost blocks
 	}
 	if err == nil {
-		b.directory.Store(d)
+		kept.Store(d)
 	}
 	return d, err
 }

@@ -88,9 +88,9 @@ type partition struct {
 }
 
 func (p *partition) reader(ctx context.Context, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
-	ctx = readopts.WithDeletions(ctx, &p.tracked)
+	opts = append(opts, readopts.WithDeletions(&p.tracked), readopts.WithIncarnation(&p.incarnation))
 	opts = append(opts, wpd.OnWarning(func(error) {})) // Progress has both kinds
-	return p.log.Reader(readopts.WithIncarnation(ctx, &p.incarnation), from, opts...)
+	return p.log.Reader(ctx, from, opts...)
 }
 
 func (p *partition) release() {

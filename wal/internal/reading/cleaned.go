@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/keycompact/base"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -17,13 +19,34 @@ import (
 // The cleaned part of a log is read from its base. A cleaning may replace that at any moment, and
 // makes the entries that it covers look trimmed. A reader then goes on at its LSN in the new base.
 
-// baseOf returns the base of a log that has one. The log keeps it for its directory.
-func (s *Service) baseOf(l *Log, m *fsm.Log) *base.Base {
+// keptBase is what all readers of a log share of its base.
+type keptBase struct {
+	fragment.Base
+	directory atomic.Pointer[base.Directory]
+}
+
+// keepBase returns the log's keptBase, which it replaces after a cleaning.
+func (s *Service) keepBase(l *Log, m *fsm.Log) *keptBase {
 	old := l.base.Load()
 	if old != nil && old.Log == m.Base.Log {
 		return old
 	}
-	b := base.OnNode(*m.Base, s.cfg.Read)
+	kept := &keptBase{Base: *m.Base}
+	l.base.Store(kept)
+	if old != nil {
+		s.cfg.ForgetDeleted(old.Log)
+	}
+	return kept
+}
+
+// baseOf returns the base of a log that has one, for a read with the given options.
+func (s *Service) baseOf(l *Log, m *fsm.Log, memory *readmem.Options) *base.Base {
+	kept := s.keepBase(l, m)
+	b := base.OnNode(kept.Base, func(ctx context.Context, r api.ReadRequest) (api.Stream, error) {
+		r.Memory = memory
+		return s.cfg.Read(ctx, r)
+	})
+	b.SharedDirectory = &kept.directory
 	open := b.Open
 	b.Open = func(ctx context.Context, from, to fragment.LSN) (base.Pieces, error) {
 		pieces, err := open(ctx, from, to)
@@ -31,9 +54,6 @@ func (s *Service) baseOf(l *Log, m *fsm.Log) *base.Base {
 			return &base.StreamPieces{Stream: &missingBase{loss: b.Loss(l.id, from, to, fs.ErrNotExist)}}, nil
 		}
 		return pieces, err
-	}
-	if l.base.Store(b); old != nil {
-		s.cfg.ForgetDeleted(old.Log)
 	}
 	return b
 }
@@ -70,7 +90,7 @@ func (s *Service) withLog(l *Log, f func(*fsm.Log) error) error {
 
 // cleanedRows is Rows for an LSN in the cleaned part. It skips the blocks whose timestamps are below millis.
 func (s *Service) cleanedRows(ctx context.Context, l *Log, m *fsm.Log, from fragment.LSN, millis int64, most int) (rows []fragment.Row, _ error) {
-	d, err := s.baseOf(l, m).ReadDirectory(ctx)
+	d, err := s.baseOf(l, m, nil).ReadDirectory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -88,9 +108,9 @@ func (s *Service) cleanedRows(ctx context.Context, l *Log, m *fsm.Log, from frag
 func (s *Service) cleanedAtTime(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRequest) (fragment.LSN, error) {
 	// Uncommitted is for trims and forks, which build no table. A fork has entries from before its creation.
 	if r.Uncommitted || r.Time <= m.Created && m.Fork == nil {
-		return s.baseOf(l, m).AtTime(ctx, r.Time)
+		return s.baseOf(l, m, r.Memory).AtTime(ctx, r.Time)
 	}
-	return s.baseOf(l, m).ResumeAt(ctx, r.Time)
+	return s.baseOf(l, m, r.Memory).ResumeAt(ctx, r.Time)
 }
 
 // unlessSparse refuses a read at a cleaned LSN, unless the reader knows sparse batches.
@@ -122,7 +142,7 @@ func (st *stream) enterBase(ctx context.Context, m *fsm.Log) error {
 	st.leaveBase()
 	st.have = nil
 	st.ahead.drop()
-	r, err := st.s.baseOf(st.l, m).Read(ctx, m.ID, st.next)
+	r, err := st.s.baseOf(st.l, m, st.r.Memory).Read(ctx, m.ID, st.next)
 	if err == nil {
 		st.cleaned = cleanedPart{Reader: r, log: m.Base.Log}
 	}

@@ -110,6 +110,7 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 	lsn, lacks, err := txn.Last(m.First, end, r.Value, func(from, to fragment.LSN, most uint64) (uint64, fragment.LSN, error) {
 		st, err := s.Read(ctx, l, api.ReadRequest{
 			Log: l.id, From: api.FromLSN, Value: uint64(from), To: to, Limit: most, Level: api.Level{AtLeast: to - 1}, KafkaBatches: true, Sparse: true,
+			Memory: r.Memory,
 		}, false)
 		if err != nil {
 			return 0, 0, err
@@ -119,7 +120,7 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 	if trimmed, ok := errors.AsType[*api.TrimmedError](err); ok {
 		return trimmed.First, nil
 	} else if err == nil && lacks > 0 && m.Base != nil {
-		lsn, err = s.baseOf(l, m).Last(ctx, lacks)
+		lsn, err = s.baseOf(l, m, r.Memory).Last(ctx, lacks)
 	}
 	return max(lsn, m.Start()), err
 }
@@ -186,7 +187,8 @@ func (st *stream) findMarker(ctx context.Context, first, horizon fragment.LSN) e
 	if !st.lookahead.Covers(st.next) {
 		if st.scout == nil || st.scout.next != st.next {
 			st.closeScout()
-			st.scout = &stream{s: st.s, l: st.l, r: api.ReadRequest{Uncommitted: true}, left: math.MaxUint64, ahead: newPrefetcher(st.s, st.l)}
+			r := api.ReadRequest{Uncommitted: true, Memory: st.r.Memory}
+			st.scout = &stream{s: st.s, l: st.l, r: r, left: math.MaxUint64, ahead: newPrefetcher(st.s, st.l, r.Memory)}
 		}
 		st.lookahead, st.scout.next, st.scout.have = txn.NewLookahead(st.next), st.next, st.have
 	}

@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
 )
 
@@ -28,7 +27,7 @@ func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, size in
 	if err != nil {
 		return nil, err
 	}
-	buf := st.buffer(ctx, size)
+	buf := st.buffer(size)
 	for i, b := range batches {
 		secret, err := key.SecretOf(b.KeyVersion())
 		if err != nil && i == 0 {
@@ -57,8 +56,8 @@ func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, size in
 var buffers sync.Pool
 
 // buffer returns memory for a decrypted chunk.
-func (st *stream) buffer(ctx context.Context, size int) []byte {
-	if size < decryptBytesMax/4 || !readopts.BorrowsChunks(ctx) {
+func (st *stream) buffer(size int) []byte {
+	if size < decryptBytesMax/4 || !st.r.Memory.Borrows() {
 		return make([]byte, size)
 	}
 	b, _ := buffers.Get().(*[]byte)

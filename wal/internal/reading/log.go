@@ -10,7 +10,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/keycompact/base"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
 )
@@ -39,7 +38,7 @@ type Log struct {
 	key    fragment.KeyID // zero unless it is encrypted
 	writer Writer
 	asks   rounds[fragment.LSN]
-	base   atomic.Pointer[base.Base]         // the last one that was read
+	base   atomic.Pointer[keptBase]          // the last one that was read
 	txns   atomic.Pointer[fragment.TxnState] // changed under mu
 
 	mu      sync.Mutex

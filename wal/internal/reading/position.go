@@ -52,7 +52,7 @@ func (s *Service) position(ctx context.Context, l *Log, m *fsm.Log, r api.ReadRe
 			return s.lastCommitted(ctx, l, m, r, tail)
 		}
 		if dense := uint64(tail - m.First); m.Base != nil && r.Value > dense {
-			lsn, err := s.baseOf(l, m).Last(ctx, r.Value-dense)
+			lsn, err := s.baseOf(l, m, r.Memory).Last(ctx, r.Value-dense)
 			return max(lsn, first), err
 		}
 		return tail - fragment.LSN(min(r.Value, uint64(tail-first))), nil

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/chains"
@@ -37,10 +37,11 @@ const (
 // to the sweep, which loads them. It prefetches one slice at first, and four times as many with each
 // slice that was used. Not safe for concurrent use.
 type prefetcher struct {
-	s     *Service
-	l     *Log
-	sweep *sweep
-	wake  chan struct{} // signals that the sweep has started to load the first slice of queue
+	s      *Service
+	l      *Log
+	sweep  *sweep
+	memory *readmem.Options // of the read
+	wake   chan struct{}    // signals that the sweep has started to load the first slice of queue
 
 	tailing bool // the reader has reached the end of its log or chain, and has stayed near it
 	closed  bool
@@ -97,8 +98,8 @@ type fetch struct {
 	from  origin
 }
 
-func newPrefetcher(s *Service, l *Log) *prefetcher {
-	return &prefetcher{s: s, l: l, sweep: s.sweep, wake: make(chan struct{}, 1)}
+func newPrefetcher(s *Service, l *Log, memory *readmem.Options) *prefetcher {
+	return &prefetcher{s: s, l: l, sweep: s.sweep, memory: memory, wake: make(chan struct{}, 1)}
 }
 
 func (p *prefetcher) close() {
@@ -252,7 +253,7 @@ func (p *prefetcher) await(ctx context.Context, w *want) (segment.SliceRead, err
 		if batches := p.s.cfg.Cache.Row(w.epoch(), w.at.attachment, w.stored()); batches != nil {
 			return segment.SliceRead{Slice: segment.Slice{Batches: batches}}, nil
 		}
-		if err := readopts.AwaitFetch(ctx, int(w.length)); err != nil {
+		if err := p.memory.AwaitFetch(ctx, int(w.length)); err != nil {
 			return segment.SliceRead{}, err
 		}
 	} else if l.ready() {
@@ -299,7 +300,7 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN) {
 	p.used = sw.now()
 	ahead := p.queue[1:min(len(p.queue), p.depth+1)]
 	// A front end holds the slice until it asks for the next. An embedded client owns it from now on.
-	if p.driven || w.load != nil && readopts.BorrowsChunks(ctx) {
+	if p.driven || w.load != nil && p.memory.Borrows() {
 		sw.markInUse(w.load)
 	} else {
 		p.popLocked()

@@ -78,7 +78,7 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 	if r.Limit == 0 {
 		st.left = 1<<64 - 1
 	}
-	st.ahead = newPrefetcher(s, l)
+	st.ahead = newPrefetcher(s, l, r.Memory)
 	st.close = st.ahead.close
 	if r.Follow {
 		st.close = sync.OnceFunc(func() {

@@ -1,0 +1,32 @@
+// Package readmem lets a caller in a node's process control the memory that its read takes.
+// The options travel in api.ReadRequest.Memory, and are never sent to another node.
+package readmem
+
+import "context"
+
+// Options apply to a stream and to the reads that it makes for itself, such as those of a
+// log's base. A nil *Options has the defaults. The stream keeps the pointer, so the caller may
+// change the options between two calls of the stream.
+type Options struct {
+	// FetchGate may be nil.
+	FetchGate Gate
+	// BorrowChunks says that the caller is done with a chunk when it calls Next again. The stream
+	// may then reuse the chunk's memory. Close gives up no chunk.
+	BorrowChunks bool
+}
+
+// Gate is called before a read fetches a slice of so many bytes that it needs at once. No budget
+// of the log service covers those, so a front end with thousands of readers must bound them.
+// The gate's error becomes that of the read.
+type Gate func(ctx context.Context, bytes int) error
+
+// AwaitFetch calls the fetch gate, if there is one.
+func (o *Options) AwaitFetch(ctx context.Context, bytes int) error {
+	if o == nil || o.FetchGate == nil {
+		return nil
+	}
+	return o.FetchGate(ctx, bytes)
+}
+
+// Borrows reports whether BorrowChunks is set.
+func (o *Options) Borrows() bool { return o != nil && o.BorrowChunks }
