@@ -26,6 +26,12 @@ type Client struct {
 	reads    context.Context // ends when the client is closed
 	endReads context.CancelFunc
 
+	// Optional parts of the service; nil if it lacks them. serviceAs finds the others.
+	producers     api.Writers
+	remoteCursors remoteCursors
+	gc            api.Collector
+	tokenStore    api.Tokens
+
 	tracer atomic.Pointer[tracing.Tracer] // for new writers; nil: they do not trace
 
 	mu      sync.Mutex
@@ -47,6 +53,10 @@ func NewClient(s api.Service, closers ...func() error) *Client {
 		closeService: sync.OnceValue(func() error { return closeAll(closers) }),
 	}
 	_, c.dialled = s.(*client.Service)
+	c.producers, _ = s.(api.Writers)
+	c.remoteCursors, _ = s.(remoteCursors)
+	c.gc, _ = s.(api.Collector)
+	c.tokenStore, _ = s.(api.Tokens)
 	c.reads, c.endReads = context.WithCancel(context.Background())
 	if node, ok := s.(embeddedNode); ok {
 		c.node = node

@@ -78,7 +78,7 @@ func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
 	if err != nil {
 		return err
 	}
-	if remote, ok := cursors.(remoteCursors); ok {
+	if remote := r.log.client.remoteCursors; remote != nil {
 		_, err = remote.CommitCursorFrom(ctx, r.log.id, r.name, r.epoch, next, r.incarnation.Load())
 	} else {
 		_, err = cursors.CommitCursor(ctx, r.log.id, r.name, r.epoch, next)

@@ -3,7 +3,6 @@ package wpd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/wpd-io/wpd/internal/readopts"
@@ -45,9 +44,9 @@ type filtering struct {
 }
 
 func openFiltered(ctx context.Context, l *Log, r api.FilterRequest) (*Reader, error) {
-	filters, ok := l.client.service.(api.Filters)
-	if !ok {
-		return nil, fmt.Errorf("%w: the service %T does not implement api.Filters", ErrInvalid, l.client.service)
+	filters, err := serviceAs[api.Filters](l.client)
+	if err != nil {
+		return nil, err
 	}
 	stream, err := filters.Filter(ctx, r)
 	if err != nil {

@@ -97,9 +97,8 @@ func (c *Client) Usage(ctx context.Context, prefix string) (Usage, error) {
 }
 
 func (c *Client) collector() (api.Collector, error) {
-	s, ok := c.service.(api.Collector)
-	if !ok {
+	if c.gc == nil {
 		return nil, fmt.Errorf("%w: this service has no garbage collection", errors.ErrUnsupported)
 	}
-	return s, c.check()
+	return c.gc, c.check()
 }

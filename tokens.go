@@ -88,9 +88,8 @@ func (c *Client) ResumeToken(ctx context.Context, name string) error {
 }
 
 func (c *Client) tokens() (api.Tokens, error) {
-	s, ok := c.service.(api.Tokens)
-	if !ok {
+	if c.tokenStore == nil {
 		return nil, fmt.Errorf("%w: this service has no tokens", errors.ErrUnsupported)
 	}
-	return s, c.check()
+	return c.tokenStore, c.check()
 }

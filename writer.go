@@ -71,8 +71,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 		return nil, fmt.Errorf("%w: unknown %v", ErrInvalid, o.codec)
 	}
 	service := l.client.service
-	_, closes := service.(api.Writers)
-	reuse := closes && o.name == ""
+	reuse := l.client.producers != nil && o.name == ""
 	// A term is sent without Exclusive. An older node ignores the term, and must not fence other
 	// writers.
 	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive && o.term == 0, Term: o.term, Reuse: reuse})
@@ -367,7 +366,7 @@ func (w *Writer) closeProducer() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeProducerWait)
 	defer cancel()
-	_ = w.service.(api.Writers).CloseProducer(ctx, w.log, p.id, p.epoch)
+	_ = w.client.producers.CloseProducer(ctx, w.log, p.id, p.epoch)
 }
 
 // stopLocked makes further appends fail with err, unless the writer was stopped before.

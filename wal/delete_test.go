@@ -170,10 +170,10 @@ func TestDeletedLogIsFreed(t *testing.T) {
 		}
 		retained := map[fragment.LogID][]func() bool{}
 		for _, m := range []*member{a, b} {
-			w := m.Topics().Watch()
+			w := topics.Extend(m.Topics()).NewFollower()
 			defer w.Close()
 			for _, id := range []fragment.LogID{written, unwritten, kept} {
-				_, err := w.(topics.Follower).Follow(g.Context(), id)
+				_, err := w.Follow(g.Context(), id)
 				require.NoError(g, err)
 				retained[id] = append(retained[id], m.Retains(g, id))
 			}

@@ -14,12 +14,9 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 )
 
-var (
-	_ topics.LocalDetails = (*localTopics)(nil)
-	_ topics.Follower     = (*watcher)(nil)
-)
+var _ topics.Extended = (*localTopics)(nil)
 
-// localTopics implements topics.Local.
+// localTopics implements topics.Extended.
 type localTopics struct {
 	*catalog.Catalog
 	s        *Service

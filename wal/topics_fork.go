@@ -10,8 +10,6 @@ import (
 	"github.com/wpd-io/wpd/internal/topics"
 )
 
-var _ topics.Forker = (*localTopics)(nil)
-
 // Fork implements topics.Forker.
 func (t *localTopics) Fork(ctx context.Context, source *topics.Topic, name string, at []fragment.LSN) (*topics.Topic, error) {
 	points := make([]*fsmpb.ForkLog, len(at))

@@ -18,7 +18,10 @@ import (
 const leaseCheckEvery = time.Second
 
 // Watch implements topics.Local.
-func (t *localTopics) Watch() topics.Watcher {
+func (t *localTopics) Watch() topics.Watcher { return t.NewFollower() }
+
+// NewFollower implements topics.Extended.
+func (t *localTopics) NewFollower() topics.Follower {
 	t.watching.Do(func() { t.s.tasks.Go(t.s.watchWaited) })
 	w := &watcher{s: t.s, changed: make(chan struct{}, 1), logs: make(map[fragment.LogID]*watched)}
 	t.watchers.Store(w, nil)
@@ -33,7 +36,7 @@ func (t *localTopics) freeDeleted() {
 	}
 }
 
-// watcher implements topics.Watcher.
+// watcher implements topics.Follower.
 type watcher struct {
 	s       *Service
 	changed chan struct{}

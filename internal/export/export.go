@@ -105,7 +105,7 @@ func (x *Exporter) Report() Report {
 	}
 	r.Trimmed, r.Lost, r.Values = slices.Clone(x.trimmed), lost, x.tally.values(r.Columns)
 	r.Filter, r.MissedDeletions = filterCounts(x.cfg.Filter), x.dest.expired.missed > 0
-	r.OpenTransaction = r.Tail > 0 && endsAtTransaction(x.cfg.Source)
+	r.OpenTransaction = r.Tail > 0 && x.cfg.Source.EndsAtTransaction()
 	if t := x.dest.tally; t != nil {
 		r.Total = &Total{t.values(r.Columns), x.dest.fileCount - t.files}
 	}
@@ -361,7 +361,7 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 			}
 		}
 		if !r.empty() && r.From >= first {
-			if s, ok := x.cfg.Source.(skipper); ok && s.skips() {
+			if x.cfg.Source.Skips() {
 				x.passCleaned(r)
 				return nil
 			}

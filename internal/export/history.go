@@ -38,7 +38,7 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) (comparison, 
 		}
 		if f.To > now.To {
 			ahead := fmt.Sprintf("it has entries up to %s, but the log ends before %s", l.name(f.To-1), l.name(now.To))
-			if _, lags := x.cfg.Source.(*bucketSource); !lags {
+			if !x.cfg.Source.MayLag() {
 				return 0, l.restored(ahead)
 			}
 			if !x.warnedAhead { // a later pass compares, before it exports anything behind the file

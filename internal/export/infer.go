@@ -156,6 +156,7 @@ func inferTypes(ctx context.Context, logs []span, columns []Column) ([]Column, e
 type span struct {
 	log Source
 	Range
+	filtered bool // log yields only the matches of a filter
 }
 
 // sample visits the oldest and the newest entries of spans that are not empty. They share the limits.
@@ -172,7 +173,7 @@ func (s span) sample(ctx context.Context, most, mostBytes int, visit func(data [
 	// The oldest are counted, because compaction by key may have left few in the first LSNs.
 	newest := max(s.To, s.From+wpd.LSN(most)) - wpd.LSN(most)
 	parts := []Range{{s.From, newest}, {newest, s.To}}
-	if _, filtered := s.log.(firstMatches); filtered { // there may be none at either end
+	if s.filtered { // there may be none at either end
 		parts, most = []Range{s.Range}, 2*most
 	}
 	for _, part := range parts {

@@ -17,11 +17,6 @@ const incarnationsPrefix = "_wpd/incarnations/"
 // whether that kept all exported entries. See Config.AcceptRecovery.
 var ErrUnverified = errors.New("the export may join two histories")
 
-// recoverable is a Source that knows the id of its cluster's incarnation. Older servers give 0.
-type recoverable interface {
-	incarnation(context.Context) (uint64, error)
-}
-
 // comparison is the outcome of a checkHistory that has found no difference.
 type comparison int
 
@@ -35,8 +30,8 @@ const (
 // checkRecovery is checkHistory, and lets no recovery pass in silence for want of an entry to compare.
 func (x *Exporter) checkRecovery(ctx context.Context, bounds Range) (err error) {
 	var id uint64
-	if s, ok := x.cfg.Source.(recoverable); ok && bounds.To > 1 {
-		if id, err = s.incarnation(ctx); err != nil {
+	if bounds.To > 1 {
+		if id, err = x.cfg.Source.Incarnation(ctx); err != nil {
 			return err
 		}
 	}

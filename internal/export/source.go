@@ -21,25 +21,14 @@ type Source interface {
 	Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error]
 	// Cleaned says how far compaction by key has got.
 	Cleaned(ctx context.Context) (wpd.CleaningInfo, error)
-}
-
-// skipper is a Source whose reads may pass over the last LSNs of a range, which are markers or aborted entries.
-type skipper interface{ skips() bool }
-
-// A read with AtLeast never ends before that LSN.
-func (*logSource) skips() bool { return true }
-
-func (s *bucketSource) skips() bool { return s.log.Transactional() }
-
-// endsAtTransaction reports whether an open transaction has ended a source's last Bounds.
-func endsAtTransaction(source Source) bool {
-	switch s := source.(type) {
-	case *logSource:
-		return s.held
-	case *bucketSource:
-		return s.log.Stable() < s.log.End
-	}
-	return false
+	// Incarnation returns the id of the cluster's incarnation. Older servers give 0.
+	Incarnation(ctx context.Context) (uint64, error)
+	// Skips reports whether a read may pass over the last LSNs of a range, which are markers or aborted entries.
+	Skips() bool
+	// EndsAtTransaction reports whether an open transaction has ended the last Bounds.
+	EndsAtTransaction() bool
+	// MayLag reports whether Bounds may lack entries that were acknowledged before the call.
+	MayLag() bool
 }
 
 // FromLog reads through a node. It sees every entry that was acknowledged before Bounds was called,
@@ -71,7 +60,14 @@ func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {
 	return info.Cleaning, err
 }
 
-func (s *logSource) incarnation(ctx context.Context) (id uint64, _ error) {
+// A read with AtLeast never ends before that LSN.
+func (*logSource) Skips() bool { return true }
+
+func (s *logSource) EndsAtTransaction() bool { return s.held }
+
+func (*logSource) MayLag() bool { return false }
+
+func (s *logSource) Incarnation(ctx context.Context) (id uint64, _ error) {
 	r, err := s.log.Reader(ctx, wpd.Tail, readopts.WithIncarnation(&id))
 	if err != nil {
 		return 0, err
@@ -114,7 +110,13 @@ func (s *bucketSource) Bounds(ctx context.Context) (Range, error) {
 	return Range{s.log.First, s.log.Stable()}, nil
 }
 
-func (s *bucketSource) incarnation(ctx context.Context) (uint64, error) {
+func (s *bucketSource) Skips() bool { return s.log.Transactional() }
+
+func (s *bucketSource) EndsAtTransaction() bool { return s.log.Stable() < s.log.End }
+
+func (*bucketSource) MayLag() bool { return true }
+
+func (s *bucketSource) Incarnation(ctx context.Context) (uint64, error) {
 	var last uint64
 	for key, err := range s.store.List(ctx, fragment.IncarnationsPrefix(), "") {
 		if err != nil {

@@ -100,9 +100,10 @@ func (w *warner) warnOfFilter(f *filter.Filter) {
 
 // sampled is the log as inference sees it.
 func (x *Exporter) sampled(bounds Range) span {
-	s := span{x.cfg.Source, Range{max(bounds.From, x.cfg.From), bounds.To}}
+	s := span{log: x.cfg.Source, Range: Range{max(bounds.From, x.cfg.From), bounds.To}}
 	if x.cfg.Filter != nil {
 		s.log = firstMatches{s.log, x.cfg.Filter.Source()}
+		s.filtered = true
 	}
 	return s
 }

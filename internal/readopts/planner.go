@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Planner is implemented by a node's own streams. It is for a front end that serves many logs to
@@ -19,6 +20,12 @@ type Planner interface {
 	Plan(ctx context.Context, owner any, lsn fragment.LSN) Next
 	// Prefetch starts to load the next slice if there is memory for it.
 	Prefetch()
+}
+
+// PlannerOf returns nil unless a stream is a Planner. api.Stream is released, so it cannot gain the methods.
+func PlannerOf(stream api.Stream) Planner {
+	planner, _ := stream.(Planner)
+	return planner
 }
 
 // Next describes the slice that a stream reads next.

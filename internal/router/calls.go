@@ -199,8 +199,10 @@ func (s *Router) DeleteProducer(ctx context.Context, log fragment.LogID, name st
 // CursorsAtWriter implements cursors.Config.AtWriter.
 func (s *Router) CursorsAtWriter(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error {
 	return s.atWriter(ctx, log, repeatable, func(ctx context.Context, l writer) error {
-		remote, _ := l.(api.Cursors) // nil for this node's logs
-		return f(ctx, remote)
+		if remote, ok := l.(*client.Service); ok {
+			return f(ctx, remote)
+		}
+		return f(ctx, nil) // this node writes the log
 	})
 }
 

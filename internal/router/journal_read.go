@@ -71,8 +71,9 @@ type routedStream struct {
 	logs *wal.Service
 	r    api.ReadRequest // what is still to come
 
-	src   api.Stream // nil: it is to be opened again
-	ended bool
+	src     api.Stream       // nil: it is to be opened again
+	planner readopts.Planner // of src, if that reads at this node
+	ended   bool
 
 	uploaded *uploadedPart // src, while that reads the uploaded part of another node's journal log
 
@@ -107,6 +108,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 		case part != nil:
 			st.drop()
 			st.src, st.uploaded = part, part
+			st.planner = readopts.PlannerOf(part.Stream)
 			// In a compacted log, a cleaning during the read may leave a key's only value beyond this tail.
 			if st.r.Level.Linearizable && !st.r.Follow && !part.compacted && (st.r.To == 0 || st.r.To > part.tail) {
 				st.r.To = part.tail // as at the writer
@@ -123,6 +125,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 func (st *routedStream) openLocal(ctx context.Context) (err error) {
 	st.drop()
 	st.src, err = st.logs.ReadUntilMoved(ctx, st.r)
+	st.planner = readopts.PlannerOf(st.src)
 	return err
 }
 
@@ -166,7 +169,11 @@ func (st *routedStream) drop() {
 	if st.leave != nil {
 		st.leave()
 	}
-	st.src, st.uploaded, st.addr, st.left, st.leave = nil, nil, "", nil, nil
+	st.src = nil
+	st.planner = nil
+	st.uploaded = nil
+	st.addr = ""
+	st.left, st.leave = nil, nil
 }
 
 // mark makes the request begin where the source stands.
@@ -247,20 +254,10 @@ func (st *routedStream) ReadsAt() string {
 	return st.addr
 }
 
-// planner returns the source if it reads at this node.
-func (st *routedStream) planner() (readopts.Planner, bool) {
-	src := st.src
-	if st.uploaded != nil {
-		src = st.uploaded.Stream
-	}
-	local, ok := src.(readopts.Planner)
-	return local, ok
-}
-
 // Plan implements readopts.Planner. A source at another node has no plan, and cannot step back.
 func (st *routedStream) Plan(ctx context.Context, owner any, lsn fragment.LSN) readopts.Next {
-	if local, ok := st.planner(); ok {
-		return local.Plan(ctx, owner, lsn)
+	if st.planner != nil {
+		return st.planner.Plan(ctx, owner, lsn)
 	}
 	if st.Position() != lsn {
 		st.drop()
@@ -271,8 +268,8 @@ func (st *routedStream) Plan(ctx context.Context, owner any, lsn fragment.LSN) r
 
 // Prefetch implements readopts.Planner.
 func (st *routedStream) Prefetch() {
-	if local, ok := st.planner(); ok {
-		local.Prefetch()
+	if st.planner != nil {
+		st.planner.Prefetch()
 	}
 }
 

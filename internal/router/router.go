@@ -14,6 +14,8 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/internal/streams"
+	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/rpc/peer"
@@ -90,6 +92,8 @@ func (s *Router) SetMeta(m Meta) { s.meta = m }
 // Start lets calls through to the node's logs.
 func (s *Router) Start(logs *wal.Service, history positions.History) {
 	s.logs, s.history, s.incarnation = logs, history, history.Current()
+	s.topics.own = topics.Extend(logs.Topics())
+	s.streams.digester = logs.Streams().(streams.Digester)
 	logs.SetSettle(s.txns.settle)
 	s.topics.start(func() { close(s.started) })
 }

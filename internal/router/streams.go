@@ -28,6 +28,7 @@ const (
 // Streams implements httpapi.Logs. It passes each request to the log's writer.
 type Streams struct {
 	router       *Router
+	digester     streams.Digester // set by Router.Start
 	calls, waits chan struct{}
 	ids          postIDs
 }
@@ -52,7 +53,7 @@ func (s *Streams) Create(ctx context.Context, c streams.Creation) (l streams.Log
 
 // Digest implements httpapi.Logs.
 func (s *Streams) Digest(ctx context.Context, log fragment.LogID, digest string) (string, error) {
-	return s.router.logs.Streams().(streams.Digester).Digest(ctx, log, digest)
+	return s.digester.Digest(ctx, log, digest)
 }
 
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {

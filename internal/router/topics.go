@@ -30,6 +30,7 @@ const (
 // forwards no batch.
 type Topics struct {
 	router  *Router
+	own     topics.Extended // this node's; set by Router.Start
 	queues  queues
 	joining queues // see queueOf
 	refused refusedBatches
@@ -60,8 +61,9 @@ func (t *Topics) Advertise(address string) {
 func (t *Topics) start(open func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if open(); t.address != "" {
-		t.router.logs.Topics().Advertise(t.address)
+	open()
+	if t.address != "" {
+		t.own.Advertise(t.address)
 	}
 }
 
@@ -128,8 +130,8 @@ func (t *Topics) FindID(ctx context.Context, id topics.ID) (*topics.Topic, error
 
 // Producers implements topics.Service.
 func (t *Topics) Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error) {
-	return locally(ctx, t.router, func(l *wal.Service) ([]*fragment.KafkaProducer, error) {
-		return l.Topics().(topics.LocalDetails).Producers(ctx, log)
+	return locally(ctx, t.router, func(*wal.Service) ([]*fragment.KafkaProducer, error) {
+		return t.own.Producers(ctx, log)
 	})
 }
 
@@ -146,7 +148,10 @@ func (t *Topics) Layout(logs []fragment.LogID) topics.Layout {
 }
 
 // Watch implements topics.Service. It may be called only after Start.
-func (t *Topics) Watch() topics.Watcher { return t.router.logs.Topics().Watch() }
+func (t *Topics) Watch() topics.Watcher { return t.own.Watch() }
+
+// NewFollower implements topics.Service. It may be called only after Start.
+func (t *Topics) NewFollower() topics.Follower { return t.own.NewFollower() }
 
 // Delete implements topics.Admin. Once it has returned nil, no node acknowledges a later append.
 func (t *Topics) Delete(ctx context.Context, name string) error {

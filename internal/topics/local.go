@@ -38,31 +38,36 @@ type Local interface {
 	AppendNow(ctx context.Context, b Batch, resumes func() bool, done func(api.Ack, error)) (bool, error)
 }
 
-// Package wal exports Local and Watcher, so they get no further methods. Its implementations also have these.
-type (
-	// LocalDetails extends a Local.
-	LocalDetails interface {
-		Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
-		// Settings returns the Config.Settings of a log's topic, as this node knows them.
-		Settings(log fragment.LogID) (map[string]string, error)
-	}
+// Extended is what wal.Service.Topics returns in fact. Package wal has released Local and Watcher,
+// so further methods go here and into Follower.
+type Extended interface {
+	Local
+	Forker
+	Producers(ctx context.Context, log fragment.LogID) ([]*fragment.KafkaProducer, error)
+	NewFollower() Follower
+	// Settings returns the Config.Settings of a log's topic, as this node knows them.
+	Settings(log fragment.LogID) (map[string]string, error)
+}
 
-	// Forker extends a Local.
-	Forker interface {
-		// MarkersEnd waits until a log is in the bucket up to a tail that it has had. It returns an LSN from which on
-		// there is no marker up to that tail; 0 if the log has had no transaction.
-		MarkersEnd(ctx context.Context, log fragment.LogID, tail fragment.LSN) (fragment.LSN, error)
-		// Fork creates a topic whose partitions share the source's entries before the given LSNs. If the source was
-		// configured, cleaned or trimmed meanwhile, the error is api.ErrUnavailable. Further errors: those of Create.
-		Fork(ctx context.Context, source *Topic, name string, at []fragment.LSN) (*Topic, error)
-	}
+// Extend returns the result of wal.Service.Topics with all its methods. It panics for another Local.
+func Extend(l Local) Extended { return l.(Extended) }
 
-	// Follower extends a Watcher.
-	Follower interface {
-		// Follow is Bounds, also for a log that another node writes.
-		Follow(ctx context.Context, log fragment.LogID) (Bounds, error)
-	}
-)
+// Forker makes the fork of a topic.
+type Forker interface {
+	// MarkersEnd waits until a log is in the bucket up to a tail that it has had. It returns an LSN from which on
+	// there is no marker up to that tail; 0 if the log has had no transaction.
+	MarkersEnd(ctx context.Context, log fragment.LogID, tail fragment.LSN) (fragment.LSN, error)
+	// Fork creates a topic whose partitions share the source's entries before the given LSNs. If the source was
+	// configured, cleaned or trimmed meanwhile, the error is api.ErrUnavailable. Further errors: those of Create.
+	Fork(ctx context.Context, source *Topic, name string, at []fragment.LSN) (*Topic, error)
+}
+
+// Follower is a Watcher that can also watch the logs of other nodes.
+type Follower interface {
+	Watcher
+	// Follow is Bounds, also for a log that another node writes.
+	Follow(ctx context.Context, log fragment.LogID) (Bounds, error)
+}
 
 // ForksAtOnce bounds the partitions that the fork of a topic works on at a time.
 const ForksAtOnce = 64

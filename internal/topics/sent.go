@@ -13,10 +13,12 @@ type Sent struct {
 	Bytes []byte
 }
 
-// Forwarder is a Service for producers that do not find a partition's writer themselves.
+// Forwarder serves producers that do not find a partition's writer themselves. Methods without a
+// comment are those of Service.
 type Forwarder interface {
-	Service
+	Describe(ctx context.Context, name string) (*Topic, error)
+	StoresAsSent() bool
 	// AppendAtWriter stores a batch, and returns its first LSN. If this node writes the log, it appends the
-	// result of decode, which it calls for each attempt. Errors: those of decode and of Append.
+	// result of decode, which it calls for each attempt. Errors: those of decode and of Service.Append.
 	AppendAtWriter(ctx context.Context, s Sent, decode func() (Batch, error)) (fragment.LSN, error)
 }

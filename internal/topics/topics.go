@@ -56,6 +56,8 @@ type Service interface {
 	Append(ctx context.Context, b Batch, done func(api.Ack, error))
 	// Watch returns a new Watcher, which the caller must close.
 	Watch() Watcher
+	// NewFollower is Watch for a caller that also watches the logs of other nodes.
+	NewFollower() Follower
 }
 
 // Admin lists and changes topics. Names are those of Kafka; see LogName. Changes are visible

@@ -17,9 +17,14 @@ type adaptedLogs struct {
 	api.Writers
 	api.Retention
 	api.Forks
-	eraser    api.Eraser // may be nil
-	noWriters bool
+	eraser     api.Eraser          // may be nil
+	deleter    api.ProducerDeleter // may be nil
+	recoveries recoveries          // may be nil
+	noWriters  bool
 }
+
+// recoveries is an optional part of Logs.
+type recoveries interface{ Incarnation() uint64 }
 
 func adapt(l Logs) *adaptedLogs {
 	a := &adaptedLogs{Logs: l, Aged: fallback{l}, Writers: fallback{l}, noWriters: true}
@@ -32,15 +37,17 @@ func adapt(l Logs) *adaptedLogs {
 	a.Retention, _ = l.(api.Retention)
 	a.Forks, _ = l.(api.Forks)
 	a.eraser, _ = l.(api.Eraser)
+	a.deleter, _ = l.(api.ProducerDeleter)
+	a.recoveries, _ = l.(recoveries)
 	return a
 }
 
 // incarnation returns the cluster's, or 0 if the logs do not know of recoveries.
 func (a *adaptedLogs) incarnation() uint64 {
-	if l, ok := a.Logs.(interface{ Incarnation() uint64 }); ok {
-		return l.Incarnation()
+	if a.recoveries == nil {
+		return 0
 	}
-	return 0
+	return a.recoveries.Incarnation()
 }
 
 // fallback implements Aged and api.Writers for Logs that do not.

@@ -52,6 +52,17 @@ type clusterService struct {
 	admin   *adminService
 	cluster Cluster
 	saving  sync.Mutex // one snapshot at a time is in memory
+
+	// The optional parts of cluster; nil if it lacks them.
+	moments momentSaver
+	losses  journalLoss
+}
+
+func newClusterService(admin *adminService, cluster Cluster) *clusterService {
+	c := &clusterService{admin: admin, cluster: cluster}
+	c.moments, _ = cluster.(momentSaver)
+	c.losses, _ = cluster.(journalLoss)
+	return c
 }
 
 func (c *clusterService) GetCluster(ctx context.Context, _ *adminv1.GetClusterRequest) (*adminv1.GetClusterResponse, error) {
@@ -115,8 +126,8 @@ func (c *clusterService) SaveSnapshot(r *adminv1.SaveSnapshotRequest, stream grp
 	w := &pieces{send: func(b []byte) error {
 		return c.admin.sendSoon(ctx, stream, &adminv1.SaveSnapshotResponse{Data: b})
 	}}
-	if saver, ok := c.cluster.(momentSaver); ok && r.GetMoment() {
-		moment, err := saver.SaveMoment(ctx, w)
+	if c.moments != nil && r.GetMoment() {
+		moment, err := c.moments.SaveMoment(ctx, w)
 		if err == nil {
 			err = w.flush()
 		}
@@ -156,11 +167,10 @@ type journalLoss interface {
 }
 
 func (c *clusterService) AcceptJournalLoss(ctx context.Context, r *adminv1.AcceptJournalLossRequest) (*adminv1.AcceptJournalLossResponse, error) {
-	j, ok := c.cluster.(journalLoss)
-	if !ok {
+	if c.losses == nil {
 		return c.UnimplementedClusterServiceServer.AcceptJournalLoss(ctx, r)
 	}
-	lost, err := j.AcceptJournalLoss(ctx, r.GetChainEpoch())
+	lost, err := c.losses.AcceptJournalLoss(ctx, r.GetChainEpoch())
 	return &adminv1.AcceptJournalLossResponse{Lost: lost}, err
 }
 

@@ -72,7 +72,8 @@ type Config struct {
 
 	Transactions logv1.TransactionServiceServer // nil: there is no TransactionService
 
-	TopicForks topicForker // nil: there is no TopicForkService
+	TopicForks topicForker      // nil: there is no TopicForkService
+	Records    topics.Forwarder // nil: there is no RecordService
 
 	Topics    topics.Admin     // nil: there is no TopicService
 	Keys      keys.Eraser      // nil: there is no KeyService

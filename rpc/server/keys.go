@@ -19,7 +19,13 @@ type KeyStoreAdmin interface {
 // keyService is wpd.admin.v1.KeyService.
 type keyService struct {
 	adminv1.UnimplementedKeyServiceServer
-	keys keys.Eraser
+	keys  keys.Eraser
+	admin KeyStoreAdmin // keys, or nil if that is none
+}
+
+func newKeyService(eraser keys.Eraser) *keyService {
+	admin, _ := eraser.(KeyStoreAdmin)
+	return &keyService{keys: eraser, admin: admin}
 }
 
 func (s *keyService) EraseKey(ctx context.Context, r *adminv1.EraseKeyRequest) (*adminv1.EraseKeyResponse, error) {
@@ -33,22 +39,22 @@ func (s *keyService) EraseKey(ctx context.Context, r *adminv1.EraseKeyRequest) (
 var errNoKeyStoreAdmin = fmt.Errorf("%w: this server does not manage a key store", api.ErrInvalid)
 
 func (s *keyService) GetKeyStore(ctx context.Context, _ *adminv1.GetKeyStoreRequest) (*adminv1.GetKeyStoreResponse, error) {
-	if a, ok := s.keys.(KeyStoreAdmin); ok {
-		return a.KeyStore(ctx)
+	if s.admin == nil {
+		return nil, errNoKeyStoreAdmin
 	}
-	return nil, errNoKeyStoreAdmin
+	return s.admin.KeyStore(ctx)
 }
 
 func (s *keyService) AdoptKeyStore(ctx context.Context, _ *adminv1.AdoptKeyStoreRequest) (*adminv1.AdoptKeyStoreResponse, error) {
-	if a, ok := s.keys.(KeyStoreAdmin); ok {
-		return &adminv1.AdoptKeyStoreResponse{}, a.AdoptKeyStore(ctx)
+	if s.admin == nil {
+		return nil, errNoKeyStoreAdmin
 	}
-	return nil, errNoKeyStoreAdmin
+	return &adminv1.AdoptKeyStoreResponse{}, s.admin.AdoptKeyStore(ctx)
 }
 
 func (s *keyService) AddClusterKey(ctx context.Context, r *adminv1.AddClusterKeyRequest) (*adminv1.AddClusterKeyResponse, error) {
-	if a, ok := s.keys.(KeyStoreAdmin); ok {
-		return &adminv1.AddClusterKeyResponse{}, a.AddClusterKey(ctx, r.GetSealedKey(), r.GetWrite())
+	if s.admin == nil {
+		return nil, errNoKeyStoreAdmin
 	}
-	return nil, errNoKeyStoreAdmin
+	return &adminv1.AddClusterKeyResponse{}, s.admin.AddClusterKey(ctx, r.GetSealedKey(), r.GetWrite())
 }

@@ -21,7 +21,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
-	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/internal/frames"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -129,8 +128,8 @@ func New(c Config) (*Server, error) {
 	}
 	appending := semaphore.NewWeighted(l.ReceiveBytes)
 	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: appending})
-	if forwarder, ok := c.Topics.(topics.Forwarder); ok {
-		logv1.RegisterRecordServiceServer(r, &recordService{limits: l, topics: forwarder, appending: appending})
+	if c.Records != nil {
+		logv1.RegisterRecordServiceServer(r, &recordService{limits: l, topics: c.Records, appending: appending})
 	}
 	logv1.RegisterFilterServiceServer(r, &filterService{s: s})
 	if c.Cursors != nil {
@@ -153,7 +152,7 @@ func New(c Config) (*Server, error) {
 		admin := newAdminService(s)
 		adminv1.RegisterAdminServiceServer(r, admin)
 		if c.Cluster != nil {
-			adminv1.RegisterClusterServiceServer(r, &clusterService{admin: admin, cluster: c.Cluster})
+			adminv1.RegisterClusterServiceServer(r, newClusterService(admin, c.Cluster))
 		}
 		if c.Collector != nil {
 			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector})
@@ -163,7 +162,7 @@ func New(c Config) (*Server, error) {
 		adminv1.RegisterTokenServiceServer(r, &tokenService{tokens: c.Tokens})
 	}
 	if c.Keys != nil {
-		adminv1.RegisterKeyServiceServer(r, &keyService{keys: c.Keys})
+		adminv1.RegisterKeyServiceServer(r, newKeyService(c.Keys))
 	}
 	if c.Register != nil {
 		c.Register(registrar{Server: s.grpc, s: s, peers: true})

@@ -21,8 +21,8 @@ func (l *logService) ReleaseExclusive(ctx context.Context, r *logv1.ReleaseExclu
 
 func (l *logService) DeleteProducer(ctx context.Context, r *logv1.DeleteProducerRequest) (*logv1.DeleteProducerResponse, error) {
 	auth.From(ctx).Audit("name", r.GetName()) // a deletion can explain later duplicates
-	deleter, ok := l.s.logs.Logs.(api.ProducerDeleter)
-	if !ok {
+	deleter := l.s.logs.deleter
+	if deleter == nil {
 		return nil, fmt.Errorf("%w: this service cannot delete a producer", api.ErrInvalid)
 	}
 	return &logv1.DeleteProducerResponse{}, deleter.DeleteProducer(ctx, fragment.LogID(r.GetLogId()), r.GetName())

@@ -67,7 +67,7 @@ func (f *fetching) bounds(ctx context.Context, p *fetchPart) (topics.Bounds, err
 	if f.rack == "" || f.rack != f.h.zone {
 		return w.Bounds(ctx, p.log)
 	}
-	b, err := w.(topics.Follower).Follow(ctx, p.log)
+	b, err := w.Follow(ctx, p.log)
 	if err == nil && b.Followed && p.journaled() && p.next >= b.Tail {
 		err = f.returnToLeader(p)
 	}

@@ -37,7 +37,7 @@ const (
 // ErrNoJournals means that a journal chain could not be opened. Its logs go to a bucket chain.
 var ErrNoJournals = errors.New("no journal chain")
 
-// journalMeta is the part of a Meta that journal chains need.
+// journalMeta is the part of a Meta that journal chains need. wal.Meta is released without it.
 type journalMeta interface {
 	GrantJournaled(ctx context.Context, window uint32, log fragment.LogID, journals []string) (fragment.Epoch, error)
 	Renews(identity string) bool
@@ -45,6 +45,8 @@ type journalMeta interface {
 
 // journals is what a Set knows about journals beyond its chains.
 type journals struct {
+	meta journalMeta // nil if the metadata cannot grant journal chains
+
 	// room is separate from the buffer of bucket chains. Otherwise their waiting batches would stop journal logs during
 	// an outage of the bucket.
 	room     *semaphore.Weighted
@@ -123,14 +125,14 @@ func (s *Set) candidates() (nodes []members.Node) {
 		}
 	})
 	for i, n := range nodes {
-		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.meta.Source.(journalMeta).Renews(n.Identity)) && !s.journals.failures.Recent(n)
+		nodes[i].Up = (n.Identity == s.meta.Self.Node || s.journals.meta.Renews(n.Identity)) && !s.journals.failures.Recent(n)
 	}
 	return nodes
 }
 
 // chooseMembers returns the members that a new journal chain would get, or why there can be none.
 func (s *Set) chooseMembers() ([]members.Node, error) {
-	if _, ok := s.meta.Source.(journalMeta); !ok || s.cfg.Journals == nil {
+	if s.journals.meta == nil || s.cfg.Journals == nil {
 		return nil, errors.New("this node has no journals")
 	}
 	j := &s.journals
@@ -153,7 +155,7 @@ func (s *Set) grant(ctx context.Context, c *Chain, k Slot) (err error) {
 	if c.journal.members, err = s.chooseMembers(); err != nil {
 		return err
 	}
-	c.Epoch, err = s.meta.Source.(journalMeta).GrantJournaled(ctx, s.cfg.Window, k.Log, c.journal.identities())
+	c.Epoch, err = s.journals.meta.GrantJournaled(ctx, s.cfg.Window, k.Log, c.journal.identities())
 	if errs.Has[*fsm.RemovedError](err) || errs.Has[*fsm.NotFoundError](err) {
 		return errors.New(err.Error()) // drop the type: it may concern another node, and must not stop this one
 	}

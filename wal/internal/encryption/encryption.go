@@ -30,6 +30,7 @@ const storeTimeout = 5 * time.Second
 // Keys is the keys of a node's logs. Its errors are those of wal/api. Safe for concurrent use.
 type Keys struct {
 	Store   keys.Store
+	Owned   keys.Owned // Store, if only one cluster may change that; otherwise nil
 	Meta    *metadata.Client
 	Default bool // every new log is encrypted
 }
@@ -77,10 +78,10 @@ func needsOperator(err error) bool {
 
 // checkOwner returns why the store would refuse to destroy a key.
 func (k *Keys) checkOwner(ctx context.Context) error {
-	if owned, ok := k.Store.(keys.Owned); ok {
-		return owned.CheckOwner(ctx)
+	if k.Owned == nil {
+		return nil
 	}
-	return nil
+	return k.Owned.CheckOwner(ctx)
 }
 
 // Assign gives a new key to the log or topic that a command creates, if the caller or the node's

@@ -192,7 +192,8 @@ func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 func (st *stream) planBase(ctx context.Context, owner any, m *fsm.Log) readopts.Next {
 	if st.enterBase(ctx, m) == nil {
 		pieces, at := st.cleaned.Unload(st.next)
-		if st.cleaned.planned, _ = pieces.(readopts.Planner); st.cleaned.planned != nil {
+		st.cleaned.planned = readopts.PlannerOf(pieces)
+		if st.cleaned.planned != nil {
 			return st.cleaned.planned.Plan(ctx, owner, at)
 		}
 	}

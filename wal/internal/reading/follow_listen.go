@@ -9,7 +9,6 @@ import (
 
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/chainmeta"
-	"github.com/wpd-io/wpd/internal/feedslices"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
@@ -84,8 +83,8 @@ func (f *follow) receiveFeed() (err error) {
 
 // subscribe has the open feed carry the small slices that readers wait for, until ctx ends.
 func (f *follow) subscribe(ctx context.Context) {
-	if to, ok := f.s.cfg.Peers.(feedslices.Subscriber); ok {
-		f.interest.Send(ctx, to, f.node, f.epoch, f.s.meta.Logger)
+	if f.s.subscriber != nil {
+		f.interest.Send(ctx, f.s.subscriber, f.node, f.epoch, f.s.meta.Logger)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/feedslices"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -51,13 +52,16 @@ type Service struct {
 	sweep   *sweep
 	follows follows
 	settle  atomic.Pointer[txn.Settle] // nil until the node has started
+
+	subscriber feedslices.Subscriber // Config.Peers, unless that is a user's own and cannot subscribe
 }
 
 // New returns a Service. The caller runs Watch, and calls Close after the tasks have stopped.
 func New(meta *metadata.Client, own *chains.Set, cfg Config) *Service {
 	reader := segment.NewReaderWithDisk(meta.Store, cfg.Cache, cfg.DiskCache)
+	subscriber, _ := cfg.Peers.(feedslices.Subscriber)
 	return &Service{
-		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader,
+		cfg: cfg, meta: meta, tasks: meta.Tasks, chains: own, follows: newFollows(), reader: reader, subscriber: subscriber,
 		sweep: &sweep{
 			reader: reader, tasks: meta.Tasks, aheadMax: cfg.PrefetchNodeBytes, eachMax: cfg.PrefetchBytes,
 			objects: make(map[objectKey]*object), readers: make(map[*prefetcher]struct{}), counts: make(map[cohort]peerCount),
