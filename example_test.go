@@ -87,11 +87,11 @@ func ExampleIfTail() {
 	_, err = w.Append(ctx, []byte("open account"), wpd.IfTail(1))
 	var tail *wpd.TailError
 	if errors.As(err, &tail) {
-		fmt.Println("somebody was faster, the tail is", tail.Tail)
+		fmt.Println("another writer was faster, the tail is", tail.Tail)
 	}
 	// Output:
 	// <nil>
-	// somebody was faster, the tail is 2
+	// another writer was faster, the tail is 2
 }
 
 // A source is ingested line by line, and each line is in the log once,

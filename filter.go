@@ -113,11 +113,14 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 	page, err := whileOpen(ctx, r.client, r.filter.stream.Next)
 	r.noteIncarnation()
 	if err == nil {
-		if r.done = r.warner.checkDeletions(r.pos, page.Cleaned); r.done != nil {
+		r.done = r.warner.checkDeletions(r.pos, page.Cleaned)
+		if r.done != nil {
 			return r.done
 		}
 		r.warner.notePassed(page.Next-r.pos, page.Counts.Scanned-r.filter.page.Counts.Scanned, page.Cleaned)
-		r.filter.page, r.tail, r.age = page, page.Tail, page.Age
+		r.filter.page = page
+		r.tail = page.Tail
+		r.age = page.Age
 	} else if errors.Is(err, io.EOF) {
 		err = r.finish(ctx, page.OpenTransaction)
 	}

@@ -48,7 +48,7 @@ type writerOptions struct {
 func Exclusive() WriterOption { return func(o *writerOptions) { o.exclusive = true } }
 
 // ExclusiveAt is Exclusive for a writer with a term of its own, such as a database's epoch.
-// If the log has seen a higher term, the open gets a *FencedError and fences nobody. Of equal
+// If the log has seen a higher term, the open gets a *FencedError and fences no writer. Of equal
 // terms the last to open wins. A log's term never falls, also not by ReleaseExclusive or a
 // recovery, and Exclusive counts as term 0. A higher term needs feature level 4 (*LevelError).
 func ExclusiveAt(term uint32) WriterOption {

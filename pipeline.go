@@ -60,7 +60,9 @@ func (p *pipeline) renumber(b *batch) {
 	if p.flight[0] == b {
 		b.meta.LowestSeq = p.seq
 	}
-	b.renumbered, b.unknown, b.answer = true, false, nil
+	b.renumbered = true
+	b.unknown = false
+	b.answer = nil
 	p.seq += uint64(b.count)
 }
 

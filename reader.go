@@ -178,7 +178,9 @@ func (r *Reader) entry() (Entry, bool) {
 		case !ok || lsn >= r.end:
 			r.pos = r.end
 		case lsn >= r.pos && micros >= r.since:
-			if r.pos, r.left = lsn+1, r.left-1; r.left == 0 && !r.noLimit {
+			r.pos = lsn + 1
+			r.left--
+			if r.left == 0 && !r.noLimit {
 				r.end = r.pos
 			}
 			if micros != r.micros {
@@ -216,7 +218,8 @@ func (r *Reader) advance(ctx context.Context) error {
 		return r.lost(min(b.From(), r.chunk.To), errMissing)
 	}
 	early := b.Time() < r.since && b.Verify(r.log) == nil
-	if r.unlimited != nil && (early || b.Sparse() && r.since > 0) { // a sparse batch may be early in part
+	mayBePartlyEarly := b.Sparse() && r.since > 0
+	if r.unlimited != nil && (early || mayBePartlyEarly) {
 		return r.dropLimit(ctx)
 	}
 	r.chunk.Batches = r.chunk.Batches[1:]
@@ -250,11 +253,14 @@ func (r *Reader) fetch(ctx context.Context) error {
 	r.noteIncarnation()
 	switch {
 	case err == nil:
-		if r.done = r.warner.checkDeletions(r.pos, c.Cleaned); r.done != nil {
+		r.done = r.warner.checkDeletions(r.pos, c.Cleaned)
+		if r.done != nil {
 			return r.done
 		}
 		r.warner.notePassed(c.To-c.From, c.Count(), c.Cleaned)
-		r.chunk, r.tail, r.age = c, c.Tail, c.Age
+		r.chunk = c
+		r.tail = c.Tail
+		r.age = c.Age
 		if c.From > r.pos {
 			return r.lost(c.From, errMissing)
 		}
@@ -276,7 +282,9 @@ func (r *Reader) open(b fragment.Batch, end LSN) error {
 	if err != nil {
 		return r.lost(end, err)
 	}
-	r.end, r.micros, r.time = end, b.Time(), timeOf(b.Time())
+	r.end = end
+	r.micros = b.Time()
+	r.time = timeOf(b.Time())
 	return nil
 }
 

@@ -160,13 +160,20 @@ func (w *Writer) reopenedLocked(o api.Opened) {
 		p.acked, p.lastAck = 0, api.Ack{}
 		w.forgetLocked()
 	}
-	p.id, p.epoch, p.seq = o.ID, o.Epoch, o.Last+1
-	p.reopen, p.forgotten, p.raisingTo, p.next = false, false, 0, 0
+	p.id = o.ID
+	p.epoch = o.Epoch
+	p.seq = o.Last + 1
+	p.reopen = false
+	p.forgotten = false
+	p.raisingTo = 0
+	p.next = 0
 	for _, b := range p.flight {
 		switch {
 		case b.settled:
 		case b.lastSeq() <= stored:
-			b.stored, b.awaitsReopen, b.answer = true, false, nil
+			b.stored = true
+			b.awaitsReopen = false
+			b.answer = nil
 		case b.awaitsReopen:
 			w.failLocked(b, b.answer)
 		}

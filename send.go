@@ -141,7 +141,9 @@ func (w *Writer) answered(b *batch, ack api.Ack, err error, taken bool) {
 		}
 		p.roundFailed = true
 	}
-	if p.roundFailed && p.outstanding == 0 || !p.roundFailed && (len(p.flight) == 0 || w.batcher.ready()) {
+	canRetry := p.roundFailed && p.outstanding == 0
+	canSend := !p.roundFailed && (len(p.flight) == 0 || w.batcher.ready())
+	if canRetry || canSend {
 		w.signal()
 	}
 }

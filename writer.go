@@ -361,7 +361,9 @@ func (w *Writer) closeProducer() {
 	w.mu.Lock()
 	p := w.pipeline
 	w.mu.Unlock()
-	if !w.closable || p.uncertain || p.forgotten || p.raisingTo != 0 || p.outstanding > 0 || p.seq == 1 {
+	stateUnknown := p.uncertain || p.forgotten || p.raisingTo != 0 || p.outstanding > 0
+	unused := p.seq == 1
+	if !w.closable || stateUnknown || unused {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeProducerWait)

@@ -36,7 +36,9 @@ func (p *pipeline) mayBeLost() bool {
 func (w *Writer) endIfLost(ctx context.Context, o api.Opened) (ended bool) {
 	w.mu.Lock()
 	p := &w.pipeline
-	ack, certain, doubt := p.lastAck, !p.forgotten && o.Last < p.acked, p.mayBeLost()
+	ack := p.lastAck
+	certain := !p.forgotten && o.Last < p.acked
+	doubt := p.mayBeLost()
 	w.mu.Unlock()
 	if !certain && !doubt {
 		return false

@@ -77,7 +77,8 @@ func (f *AppendFrame) marshal() mem.BufferSlice { return f.out }
 
 func (f *AppendFrame) unmarshal(data mem.BufferSlice) {
 	f.Free()
-	f.in, f.left, f.rest = data.Reader(), 0, 0 // the reader holds the data until Free
+	f.in = data.Reader() // it holds the data until Free
+	f.left, f.rest = 0, 0
 }
 
 // Next returns the head of the next part, or false at the end. It skips any uncopied data of the previous part. An

@@ -139,38 +139,74 @@ func setDetails(err error, e *logv1.Error) bool {
 		return false // an unknown outcome takes precedence over its cause
 	}
 	if x, ok := errors.AsType[*api.ElsewhereError](err); ok {
-		e.Reason, e.Node, e.Addr = logv1.ErrorReason_ERROR_REASON_ELSEWHERE, x.Node, x.Addr
+		e.Reason = logv1.ErrorReason_ERROR_REASON_ELSEWHERE
+		e.Node = x.Node
+		e.Addr = x.Addr
 		return true
 	}
 	if errors.Is(err, api.ErrMoved) {
 		return false
 	}
 	if x, ok := errors.AsType[*api.FencedError](err); ok {
-		e.Reason, e.What, e.Have, e.Want = logv1.ErrorReason_ERROR_REASON_FENCED, x.What, x.Have, x.Want
+		e.Reason = logv1.ErrorReason_ERROR_REASON_FENCED
+		e.What = x.What
+		e.Have = x.Have
+		e.Want = x.Want
 	} else if x, ok := errors.AsType[*api.TailError](err); ok {
-		e.Reason, e.Want, e.Tail = logv1.ErrorReason_ERROR_REASON_TAIL, uint64(x.Want), uint64(x.Tail)
+		e.Reason = logv1.ErrorReason_ERROR_REASON_TAIL
+		e.Want = uint64(x.Want)
+		e.Tail = uint64(x.Tail)
 	} else if x, ok := errors.AsType[*api.TrimmedError](err); ok {
-		e.Reason, e.Lsn, e.First = logv1.ErrorReason_ERROR_REASON_TRIMMED, uint64(x.LSN), uint64(x.First)
+		e.Reason = logv1.ErrorReason_ERROR_REASON_TRIMMED
+		e.Lsn = uint64(x.LSN)
+		e.First = uint64(x.First)
 	} else if x, ok := errors.AsType[*api.BeyondTailError](err); ok {
-		e.Reason, e.Lsn, e.Tail, e.Conflict = logv1.ErrorReason_ERROR_REASON_BEYOND_TAIL, uint64(x.LSN), uint64(x.Tail), x.Restored
+		e.Reason = logv1.ErrorReason_ERROR_REASON_BEYOND_TAIL
+		e.Lsn = uint64(x.LSN)
+		e.Tail = uint64(x.Tail)
+		e.Conflict = x.Restored
 	} else if x, ok := errors.AsType[*api.SequenceError](err); ok {
-		e.Reason, e.Have, e.Last, e.Conflict = logv1.ErrorReason_ERROR_REASON_SEQUENCE, x.Have, x.Last, x.Conflict
+		e.Reason = logv1.ErrorReason_ERROR_REASON_SEQUENCE
+		e.Have = x.Have
+		e.Last = x.Last
+		e.Conflict = x.Conflict
 	} else if x, ok := errors.AsType[*api.LimitError](err); ok {
-		e.Reason, e.What, e.Limit, e.Value = logv1.ErrorReason_ERROR_REASON_LIMIT, x.What, x.Limit, x.Value
+		e.Reason = logv1.ErrorReason_ERROR_REASON_LIMIT
+		e.What = x.What
+		e.Limit = x.Limit
+		e.Value = x.Value
 	} else if x, ok := errors.AsType[*fragment.LimitError](err); ok {
-		e.Reason, e.What, e.Limit, e.Value = logv1.ErrorReason_ERROR_REASON_LIMIT, x.What, x.Limit, x.Value
+		e.Reason = logv1.ErrorReason_ERROR_REASON_LIMIT
+		e.What = x.What
+		e.Limit = x.Limit
+		e.Value = x.Value
 	} else if x, ok := errors.AsType[*api.StaleError](err); ok {
-		e.Reason, e.What, e.Have, e.Want = logv1.ErrorReason_ERROR_REASON_STALE, x.What, x.Have, x.Want
+		e.Reason = logv1.ErrorReason_ERROR_REASON_STALE
+		e.What = x.What
+		e.Have = x.Have
+		e.Want = x.Want
 	} else if x, ok := errors.AsType[*api.DataLossError](err); ok {
-		e.Reason, e.LogId, e.From, e.To, e.Object = logv1.ErrorReason_ERROR_REASON_DATA_LOSS, uint64(x.Log), uint64(x.From), uint64(x.To), x.Object
+		e.Reason = logv1.ErrorReason_ERROR_REASON_DATA_LOSS
+		e.LogId = uint64(x.Log)
+		e.From = uint64(x.From)
+		e.To = uint64(x.To)
+		e.Object = x.Object
 	} else if x, ok := errors.AsType[*api.WrongClusterError](err); ok {
-		e.Reason, e.What = logv1.ErrorReason_ERROR_REASON_WRONG_CLUSTER, x.Have
+		e.Reason = logv1.ErrorReason_ERROR_REASON_WRONG_CLUSTER
+		e.What = x.Have
 	} else if x, ok := errors.AsType[*api.LagError](err); ok {
-		e.Reason, e.AgeMicros, e.MaxLagMicros = logv1.ErrorReason_ERROR_REASON_LAG, durationTo(x.Age), durationTo(x.MaxLag)
+		e.Reason = logv1.ErrorReason_ERROR_REASON_LAG
+		e.AgeMicros = durationTo(x.Age)
+		e.MaxLagMicros = durationTo(x.MaxLag)
 	} else if x, ok := errors.AsType[*api.HeldError](err); ok {
-		e.Reason, e.What, e.Hold, e.From = logv1.ErrorReason_ERROR_REASON_HELD, x.Log, x.Hold.Name, uint64(x.Hold.From)
+		e.Reason = logv1.ErrorReason_ERROR_REASON_HELD
+		e.What = x.Log
+		e.Hold = x.Hold.Name
+		e.From = uint64(x.Hold.From)
 	} else if x, ok := errors.AsType[*api.LevelError](err); ok {
-		e.Reason, e.Have, e.Want = logv1.ErrorReason_ERROR_REASON_LEVEL, x.Have, x.Need
+		e.Reason = logv1.ErrorReason_ERROR_REASON_LEVEL
+		e.Have = x.Have
+		e.Want = x.Need
 	} else {
 		return false
 	}

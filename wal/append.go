@@ -62,7 +62,8 @@ func checkProducer(w *write) verdict {
 		return verdictRefuse
 	}
 	var v producers.Verdict
-	switch v, w.ack, w.err = l.lookUp(b); {
+	v, w.ack, w.err = l.lookUp(b)
+	switch {
 	case v != producers.Next:
 	case b.Producer() > l.producers.Highest(l.attachment):
 		w.err = api.ErrUnknownProducer // it was never given out
@@ -73,7 +74,8 @@ func checkProducer(w *write) verdict {
 	case w.ifTail != 0 && w.ifTail != l.assigned:
 		w.err = &api.TailError{Want: w.ifTail, Tail: l.assigned}
 	default:
-		if w.err = l.producers.AdmitBatch(b); w.err == nil {
+		w.err = l.producers.AdmitBatch(b)
+		if w.err == nil {
 			return verdictStore
 		}
 	}

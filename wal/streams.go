@@ -96,7 +96,9 @@ func (w streamWriter) state(ctx context.Context, l *log) (streams.Result, error)
 		return streams.Result{}, err
 	}
 	l.mu.Lock()
-	r, end, c, n := streams.Result{Tail: l.read.Durable(), Closed: l.stream.closed()}, l.assigned, l.chain, l.last
+	r := streams.Result{Tail: l.read.Durable(), Closed: l.stream.closed()}
+	end := l.assigned
+	c, n := l.chain, l.last
 	sealed := c == nil && !l.loaded // sealed in the meantime; what was not durable is gone
 	l.mu.Unlock()
 	if sealed {
@@ -106,9 +108,11 @@ func (w streamWriter) state(ctx context.Context, l *log) (streams.Result, error)
 	if err != nil {
 		return streams.Result{}, err
 	}
-	if r.Skips = w.s.reads.MaySkip(l.read, m); !r.Closed || c == nil {
+	r.Skips = w.s.reads.MaySkip(l.read, m)
+	if !r.Closed || c == nil {
 		stable := l.read.Stable(m, r.Tail)
-		r.Tail, r.Unstable = stable, r.Tail-stable
+		r.Unstable = r.Tail - stable
+		r.Tail = stable
 		return r, nil
 	}
 	r.Tail = end

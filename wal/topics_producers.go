@@ -18,7 +18,8 @@ func (t *localTopics) Producers(ctx context.Context, id fragment.LogID) ([]*frag
 		return nil, err
 	}
 	l.mu.Lock()
-	state, c, n := l.kafka.State(), l.chain, l.last
+	state := l.kafka.State()
+	c, n := l.chain, l.last
 	l.mu.Unlock()
 	if state == nil {
 		return nil, nil

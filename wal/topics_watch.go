@@ -54,8 +54,12 @@ type watched struct {
 	unfollow func()        // guarded by watcher.mu; nil unless another node writes the log
 }
 
+// isCurrent reports whether the look has succeeded, and the log has not changed since. The caller holds watcher.mu.
+func (x *watched) isCurrent() bool { return x.bounds.Tail != 0 && !x.woken.Load() }
+
 func (x *watched) stop() {
-	if x.log.read.StopNotify(x); x.unfollow != nil {
+	x.log.read.StopNotify(x)
+	if x.unfollow != nil {
 		x.unfollow()
 	}
 }
@@ -81,7 +85,7 @@ func (w *watcher) Follow(ctx context.Context, id fragment.LogID) (topics.Bounds,
 
 func (w *watcher) look(ctx context.Context, id fragment.LogID, follow bool) (topics.Bounds, error) {
 	w.mu.Lock()
-	if x := w.logs[id]; x != nil && x.bounds.Tail != 0 && !x.woken.Load() && (follow || !x.bounds.Followed) {
+	if x := w.logs[id]; x != nil && x.isCurrent() && (follow || !x.bounds.Followed) {
 		defer w.mu.Unlock()
 		return x.bounds, nil
 	}
@@ -97,7 +101,8 @@ func (w *watcher) look(ctx context.Context, id fragment.LogID, follow bool) (top
 	b, err := w.s.bounds(ctx, l, follow)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if x.bounds = b; b.Followed && w.logs[id] == x {
+	x.bounds = b
+	if b.Followed && w.logs[id] == x {
 		x.unfollow = l.read.KeepFollowing()
 	}
 	return b, err

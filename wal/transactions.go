@@ -43,7 +43,8 @@ type membership struct {
 func (m *membership) admit(w *write) verdict {
 	l := w.log
 	o, open := l.txns.Find(m.ID)
-	switch w.txns = nil; {
+	w.txns = nil
+	switch {
 	case open && m.join == nil:
 		w.err = fmt.Errorf("%w: producer %d has an open transaction, and the batch is not marked as transactional", api.ErrInvalid, m.ID)
 	case m.join == nil:
@@ -198,10 +199,18 @@ func (s *Service) SetSettle(settle txn.Settle) { s.reads.SetSettle(settle) }
 func (p participant) AllOpen(context.Context) map[fragment.LogID][]fragment.OpenTxn {
 	all := map[fragment.LogID][]fragment.OpenTxn{}
 	for _, l := range p.s.allLogs() {
-		if open := l.read.Txns().AllOpen(); len(open) > 0 {
-			if at, err := p.s.chains.Locate(l.id); err == nil && (at.Mine != nil || at.Chain == nil && l.Knows(at.Last.Attachment)) {
-				all[l.id] = open
-			}
+		open := l.read.Txns().AllOpen()
+		if len(open) == 0 {
+			continue
+		}
+		at, err := p.s.chains.Locate(l.id)
+		if err != nil {
+			continue
+		}
+		writtenHere := at.Mine != nil
+		hasNoWriter := at.Chain == nil
+		if writtenHere || hasNoWriter && l.Knows(at.Last.Attachment) {
+			all[l.id] = open
 		}
 	}
 	return all

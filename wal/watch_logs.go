@@ -65,7 +65,8 @@ func (s *Service) attachedLogs() []*log {
 func (s *Service) lookAtLog(l *log) {
 	var m *fsm.Log
 	s.meta.View(func(st *fsm.State) { m, _ = st.Log(l.id) })
-	if s.applyMetadata(l, m); m == nil {
+	s.applyMetadata(l, m)
+	if m == nil {
 		return
 	}
 	s.noteFallback(l)

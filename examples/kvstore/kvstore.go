@@ -105,11 +105,13 @@ func (s *Store) catchUp(ctx context.Context) error {
 }
 
 func (s *Store) apply(entry wpd.Entry) {
-	if key, ok := entry.Key(); entry.IsTombstone() {
+	key, hasKey := entry.Key()
+	switch {
+	case entry.IsTombstone():
 		delete(s.values, string(key))
-	} else if ok {
+	case hasKey:
 		s.values[string(key)] = string(entry.Data)
-	} else if len(entry.Headers) > 0 && entry.Headers[0].Key == "key" { // as earlier versions wrote it
+	case len(entry.Headers) > 0 && entry.Headers[0].Key == "key": // as earlier versions wrote it
 		s.values[string(entry.Headers[0].Value)] = string(entry.Data)
 	}
 }

@@ -22,7 +22,7 @@
 // Two runs may cut the log at different LSNs, and their files would overlap under different
 // names. So a run creates claim N+1 before each file, and may do so only if it has listed the
 // files after reading claim N, or wrote claim N itself. A run that loses a claim lists again.
-// Only the file of the newest claim can be unfinished: whoever finds it missing writes it, under
+// Only the file of the newest claim can be unfinished: a run that finds it missing writes it, under
 // the claimed name, before making another claim. No run waits for another, and a killed run
 // leaves no lock.
 package export

@@ -233,7 +233,9 @@ func (x *Exporter) settleColumns(ctx context.Context, bounds Range) error {
 	if m == nil {
 		return x.skipTrimmed(ctx, bounds)
 	}
-	x.encoder, x.report.Columns, x.dest.typed = newEncoder(logLayout, m.Columns), m.Columns, len(m.Columns) > 0
+	x.encoder = newEncoder(logLayout, m.Columns)
+	x.report.Columns = m.Columns
+	x.dest.typed = len(m.Columns) > 0
 	return nil
 }
 
@@ -345,7 +347,7 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 				r.From, err = e.LSN+1, write(e)
 			} else if lost, ok := errors.AsType[*wpd.DataLossError](err); ok {
 				gone := Range{r.From, min(lost.To, r.To)}
-				if r.empty() { // a bucket has lost the end of the log, whose length nobody knows
+				if r.empty() { // a bucket has lost the end of the log, and its length is unknown
 					gone.To = lost.To
 				}
 				r.From, err = max(r.From, lost.To), onLoss(gone, lost)

@@ -70,9 +70,11 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) (comparison, 
 	}
 	// Compaction by key has removed that entry. Times never decrease, so the closest one before it is no newer.
 	for to, span := lsn, wpd.LSN(sampleEntries); to > bounds.From; span *= 4 {
-		from, found := to-min(span, to-bounds.From), false
+		from := to - min(span, to-bounds.From)
+		found := false
 		for e, err := range x.cfg.Source.Read(ctx, Range{from, to}) {
-			switch found = true; {
+			found = true
+			switch {
 			case errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.DataLossError](err):
 			case err != nil:
 				return 0, err
@@ -80,9 +82,10 @@ func (x *Exporter) checkHistory(ctx context.Context, bounds Range) (comparison, 
 				return 0, l.restored(fmt.Sprintf("%s of the log is newer than %s in %s", l.name(e.LSN), l.name(lsn), x.dest.fileKey(f)))
 			}
 		}
-		if to = from; found {
+		if found {
 			break
 		}
+		to = from
 	}
 	return entryCleaned, nil
 }

@@ -174,7 +174,8 @@ func (s span) sample(ctx context.Context, most, mostBytes int, visit func(data [
 	newest := max(s.To, s.From+wpd.LSN(most)) - wpd.LSN(most)
 	parts := []Range{{s.From, newest}, {newest, s.To}}
 	if s.filtered { // there may be none at either end
-		parts, most = []Range{s.Range}, 2*most
+		parts = []Range{s.Range}
+		most *= 2
 	}
 	for _, part := range parts {
 		if part.empty() {
@@ -189,7 +190,9 @@ func (s span) sample(ctx context.Context, most, mostBytes int, visit func(data [
 				return err
 			}
 			visit(e.Data)
-			if count, bytes = count+1, bytes+len(e.Data); count == most || bytes >= mostBytes {
+			count++
+			bytes += len(e.Data)
+			if count == most || bytes >= mostBytes {
 				break
 			}
 		}

@@ -244,7 +244,8 @@ func (t *TopicExporter) write(ctx context.Context) error {
 		p.encoder.partition = number
 		err := p.untilCurrent(ctx, p.bounds, p.tryPass)
 		t.encoders <- p.encoder
-		if p.encoder = nil; err == nil {
+		p.encoder = nil
+		if err == nil {
 			p.endPass(p.bounds)
 		}
 		return err

@@ -53,7 +53,8 @@ func offsetsOf(lsns []Range) (all []Offsets) {
 
 // Report says what has been done so far.
 func (t *TopicExporter) Report() TopicReport {
-	id, stored := t.cfg.Identity, newTally(0)
+	id := t.cfg.Identity
+	stored := newTally(0)
 	r := TopicReport{Cluster: id.Cluster, Topic: id.Log, ID: id.ID, To: t.cfg.To.URL(), Filter: filterCounts(t.cfg.Filter), complete: t.complete}
 	for number, p := range t.parts {
 		part := PartitionReport{Partition: number}
@@ -61,9 +62,13 @@ func (t *TopicExporter) Report() TopicReport {
 			log := p.Report()
 			r.add(log.Counts)
 			stored.add(p.tally)
-			part.Entries, part.Trimmed, part.Lost, part.MissedDeletions = log.Entries, offsetsOf(log.Trimmed), offsetsOf(log.Lost), log.MissedDeletions
+			part.Entries = log.Entries
+			part.Trimmed = offsetsOf(log.Trimmed)
+			part.Lost = offsetsOf(log.Lost)
+			part.MissedDeletions = log.MissedDeletions
 			if log.Tail > 0 {
-				part.End, part.OpenTransaction = new(log.Tail-1), log.OpenTransaction
+				part.End = new(log.Tail - 1)
+				part.OpenTransaction = log.OpenTransaction
 			}
 		}
 		r.Partitions = append(r.Partitions, part)
@@ -71,7 +76,8 @@ func (t *TopicExporter) Report() TopicReport {
 	if t.manifest != nil && len(t.manifest.Columns) > 0 {
 		sum, files := t.totals()
 		r.Columns = t.manifest.Columns
-		r.Values, r.Total = stored.values(r.Columns), &Total{sum.values(r.Columns), files - sum.files}
+		r.Values = stored.values(r.Columns)
+		r.Total = &Total{sum.values(r.Columns), files - sum.files}
 	}
 	return r
 }

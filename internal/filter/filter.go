@@ -118,7 +118,11 @@ type variables struct {
 }
 
 func (v *variables) reset(e api.Match) {
-	v.entry, v.visible, v.hasHeaders, v.nullKey, v.json = e, e.Headers, false, false, nil
+	v.entry = e
+	v.visible = e.Headers
+	v.hasHeaders = false
+	v.nullKey = false
+	v.json = nil
 }
 
 // ResolveName implements interpreter.Activation.

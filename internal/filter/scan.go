@@ -109,7 +109,10 @@ func (s *Scan) fetch(ctx context.Context) (err error) {
 		return nil
 	case s.source == nil:
 		r := s.request
-		r.From, r.Value, r.Time, r.Level, r.Limit = api.FromLSN, uint64(s.at), 0, txn.Resumed(r.Level, 0), min(r.Limit, s.left)
+		r.From, r.Value = api.FromLSN, uint64(s.at)
+		r.Time = 0
+		r.Level = txn.Resumed(r.Level, 0)
+		r.Limit = min(r.Limit, s.left)
 		source, err := s.logs.Read(ctx, r)
 		if err != nil {
 			return err

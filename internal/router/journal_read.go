@@ -109,8 +109,10 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 			st.drop()
 			st.src, st.uploaded = part, part
 			st.planner = readopts.PlannerOf(part.Stream)
+			endsAtTail := st.r.Level.Linearizable && !st.r.Follow
+			asksForMore := st.r.To == 0 || st.r.To > part.tail
 			// In a compacted log, a cleaning during the read may leave a key's only value beyond this tail.
-			if st.r.Level.Linearizable && !st.r.Follow && !part.compacted && (st.r.To == 0 || st.r.To > part.tail) {
+			if endsAtTail && asksForMore && !part.compacted {
 				st.r.To = part.tail // as at the writer
 			}
 			return nil

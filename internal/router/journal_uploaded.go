@@ -56,10 +56,13 @@ func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploa
 	s.meta.View(func(m *fsm.State) {
 		skips = m.UsesTransactions()
 		if l, ok := m.Log(r.Log); ok {
-			first, uncleaned, compacted = l.Start(), l.First, l.Config.Compaction.Enabled
+			first = l.Start()
+			uncleaned = l.First
+			compacted = l.Config.Compaction.Enabled
 		}
 	})
-	if err != nil || r.Level.Uploaded || end <= first || r.From == api.FromLSN && fragment.LSN(r.Value) >= end {
+	nothingUploaded := end <= first || r.From == api.FromLSN && fragment.LSN(r.Value) >= end
+	if err != nil || r.Level.Uploaded || nothingUploaded {
 		return nil, true, nil // the writer serves the read, or says what is wrong with it
 	}
 	p := &uploadedPart{s: s, addr: addr, log: r.Log, maxLag: r.Level.MaxLag, opened: time.Now(), compacted: compacted}
@@ -77,7 +80,8 @@ func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploa
 	if r.Level.Linearizable && s.meta.Confirm(ctx) != nil { // this node must know of all trims
 		return nil, true, nil
 	}
-	r.Follow, r.Level = false, api.Level{AtLeast: end - 1}
+	r.Follow = false
+	r.Level = api.Level{AtLeast: end - 1}
 	if r.To == 0 || r.To > end {
 		r.To = end
 	}

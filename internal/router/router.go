@@ -91,7 +91,9 @@ func (s *Router) SetMeta(m Meta) { s.meta = m }
 
 // Start lets calls through to the node's logs.
 func (s *Router) Start(logs *wal.Service, history positions.History) {
-	s.logs, s.history, s.incarnation = logs, history, history.Current()
+	s.logs = logs
+	s.history = history
+	s.incarnation = history.Current()
 	s.topics.own = topics.Extend(logs.Topics())
 	s.streams.digester = logs.Streams().(streams.Digester)
 	logs.SetSettle(s.txns.settle)

@@ -59,7 +59,8 @@ func (s *Streams) Digest(ctx context.Context, log fragment.LogID, digest string)
 func streamLogOf(m *fsm.Log) (l streams.Log, err error) {
 	l = streams.Log{ID: m.ID, Created: m.Created, First: m.Start(), EntryBytesMax: int(m.Config.EntryBytesMax), Origin: m.Fork, Encrypted: !m.Config.Key.IsZero()}
 	l.Partitions = m.Partitions()
-	if l.Compacted = m.Config.Compaction.Enabled; m.Base != nil {
+	l.Compacted = m.Config.Compaction.Enabled
+	if m.Base != nil {
 		l.Compacted, l.CleanedTo = true, m.Base.To
 	}
 	l.Attributes, err = streams.ParseAttributes(m.Config.Attributes)
@@ -82,12 +83,16 @@ func (s *Streams) Find(ctx context.Context, name string, fresh bool) (streams.Lo
 			if m, _ = st.FindLog(name); m == nil {
 				first, _ = st.Partition(name, 0)
 			}
-			cluster, level, gone = st.Cluster().ID, st.Cluster().Feature, fresh && m == nil && st.DeletedSource(name)
+			cluster = st.Cluster().ID
+			level = st.Cluster().Feature
+			gone = fresh && m == nil && st.DeletedSource(name)
 		})
 		switch {
 		case m != nil && level >= fsm.LevelStreams:
 			l, err := streamLogOf(m)
-			l.Cluster, l.Level, l.Incarnation = cluster, level, s.router.incarnation
+			l.Cluster = cluster
+			l.Level = level
+			l.Incarnation = s.router.incarnation
 			return l, err
 		case !fresh:
 		case level < fsm.LevelStreams:

@@ -87,7 +87,9 @@ func (f *feed) open(ctx context.Context) (err error) {
 		return protocolErrorf("a read does not begin with its start")
 	}
 	f.start = fragment.LSN(start.Start.GetPosition())
-	f.next, f.writer, f.incarnation = f.start, start.Start.GetWriterAddr(), start.Start.GetIncarnation()
+	f.next = f.start
+	f.writer = start.Start.GetWriterAddr()
+	f.incarnation = start.Start.GetIncarnation()
 	if want := f.r.Value; f.start == 0 || f.r.From == api.FromLSN && uint64(f.start) != want {
 		return protocolErrorf("a read starts at LSN %d", f.start)
 	}

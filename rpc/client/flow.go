@@ -151,7 +151,8 @@ func willResend(err error) bool {
 func (r *routes) sendHeld(log fragment.LogID, f *flow, behind int) {
 	r.mu.Lock()
 	why := f.resendErr
-	if f.resendErr = nil; why != nil && behind > 0 {
+	f.resendErr = nil
+	if why != nil && behind > 0 {
 		back := f.held[:behind]
 		f.held = f.held[behind:]
 		r.mu.Unlock()
@@ -160,7 +161,8 @@ func (r *routes) sendHeld(log fragment.LogID, f *flow, behind int) {
 		}
 		r.mu.Lock()
 	}
-	f.at, f.moved = r.targetLocked(log), time.Now()
+	f.at = r.targetLocked(log)
+	f.moved = time.Now()
 	held := f.held
 	f.held = nil
 	for len(held) > 0 && f.at.appends.put(held[0]) {

@@ -30,8 +30,13 @@ func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, err
 		a, err := ask(ctx, s.pool, nonIdempotent, q, forksOf, logv1.ForkServiceClient.ForkLog)
 		return a.GetLog(), err
 	}
-	if r.Config != nil && (r.Config.ContentType != "" || r.Config.Encrypt || r.Config.Compaction != api.Compaction{} || r.Config.ProducerExpiry != 0) {
+	if r.Config != nil && isNewerThanForks(*r.Config) {
 		return s.withConfig(ctx, *r.Config, call)
 	}
 	return s.logOf(call())
+}
+
+// isNewerThanForks reports whether c has a setting that a node may not know, although it has forks.
+func isNewerThanForks(c api.LogConfig) bool {
+	return c.ContentType != "" || c.Encrypt || c.Compaction != api.Compaction{} || c.ProducerExpiry != 0
 }

@@ -203,7 +203,8 @@ func (n *node) failed() {
 // another one is tried.
 func (n *node) noteResponse(err error) {
 	n.pool.mu.Lock()
-	if n.unavailable++; !errors.Is(err, api.ErrUnavailable) {
+	n.unavailable++
+	if !errors.Is(err, api.ErrUnavailable) {
 		n.unavailable = 0
 	}
 	leave := n.unavailable >= unavailableMax

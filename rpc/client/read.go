@@ -69,7 +69,11 @@ func (st *stream) goToWriter(ctx context.Context, relayed *feed) {
 	ctx, cancel := context.WithTimeout(ctx, writerWait)
 	defer cancel()
 	n := st.pool.routes.follow(st.r.Log, relayed.node, &api.ElsewhereError{Addr: relayed.writer})
-	if n == nil || relayed.node.isNear() && !n.isNear() || n.greetQuickly(ctx) != nil {
+	if n == nil {
+		return
+	}
+	farther := relayed.node.isNear() && !n.isNear()
+	if farther || n.greetQuickly(ctx) != nil {
 		return
 	}
 	if f, err := openFeed(ctx, n, st.r); err == nil {
@@ -130,8 +134,8 @@ func (st *stream) take(x item) (again bool, err error) {
 	case x.err == nil:
 		st.pause = pauses{}
 		st.moved(x.chunk.To)
-		if n := x.chunk.Count(); st.r.Limit != 0 {
-			st.r.Limit -= n // the feed has checked that n is within the limit
+		if st.r.Limit != 0 {
+			st.r.Limit -= x.chunk.Count() // the feed has checked that it is within the limit
 			st.ended = st.r.Limit == 0
 		}
 		return false, nil

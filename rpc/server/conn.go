@@ -186,7 +186,9 @@ func (c *conn) reset(now time.Time, answered bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if now.Sub(c.since) > resetWindow {
-		c.since, c.resets, c.unanswered = now, 0, 0
+		c.since = now
+		c.resets = 0
+		c.unanswered = 0
 	}
 	if answered {
 		c.resets++

@@ -28,8 +28,11 @@ func (l *logService) logs() logcall.Logs { return l.s.logs }
 func (l *logService) Hello(context.Context, *logv1.HelloRequest) (*logv1.HelloResponse, error) {
 	c := l.s.cfg
 	m := &logv1.HelloResponse{ClusterId: c.ClusterID, NodeId: c.NodeID, Version: c.Version, Addr: c.Addr, Zone: c.Zone}
-	m.KnowsRetention, m.KnowsForks = l.s.logs.Retention != nil, l.s.logs.Forks != nil
-	m.KnowsDurability, m.KnowsContentType, m.KnowsCompaction = true, true, true
+	m.KnowsRetention = l.s.logs.Retention != nil
+	m.KnowsForks = l.s.logs.Forks != nil
+	m.KnowsDurability = true
+	m.KnowsContentType = true
+	m.KnowsCompaction = true
 	m.KnowsProducerExpiry = true
 	m.KnowsEncryption = l.s.logs.eraser != nil
 	if c.Nodes != nil {

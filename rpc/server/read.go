@@ -167,7 +167,9 @@ func reportOpenTransaction(stream grpc.ServerStream) {
 // open opens the source at an LSN. left is the number of entries until the limit.
 func (x *reading) open(at fragment.LSN, left uint64) error {
 	r := x.r
-	r.From, r.Value, r.Time, r.Level = api.FromLSN, uint64(at), 0, txn.Resumed(r.Level, 0)
+	r.From, r.Value = api.FromLSN, uint64(at)
+	r.Time = 0
+	r.Level = txn.Resumed(r.Level, 0)
 	if r.Limit != 0 {
 		r.Limit = left
 	}

@@ -213,10 +213,12 @@ func (r *receiver) discard(b *incoming, n int) error {
 // batches in many parts.
 func (r *receiver) reserve(b *incoming, whole bool) error {
 	s := r.a.s
-	if b.budget = s.receiveParts; whole {
+	b.budget = s.receiveParts
+	if whole {
 		b.budget = s.receiveWhole
 	} else if c := r.a.call.conn; c != nil && c.isPenalized() {
-		if b.penalized = s.penalized.TryAcquire(1); !b.penalized {
+		b.penalized = s.penalized.TryAcquire(1)
+		if !b.penalized {
 			c.addDelay(s.evictLimit.Reserve().Delay())
 			return errEvicted
 		}

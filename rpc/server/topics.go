@@ -52,7 +52,8 @@ func topicTo(ctx context.Context, t *topics.Topic) *logv1.Topic {
 		Config: rpc.ConfigTo(t.Config.LogConfig), ConfigVersion: t.Version, CreatedMicros: t.Created.UnixMicro(),
 	}
 	if t.Origin.Log != 0 {
-		if m.ForkOf = (&logv1.TopicOrigin{Id: uint64(t.Origin.Log)}); auth.From(ctx).Sees(t.Origin.Name) {
+		m.ForkOf = &logv1.TopicOrigin{Id: uint64(t.Origin.Log)}
+		if auth.From(ctx).Sees(t.Origin.Name) {
 			m.ForkOf.Name = t.Origin.Name
 		}
 	}
@@ -67,7 +68,8 @@ func changeTopicConfig(c *topics.Config, config *logv1.LogConfig, settings []*lo
 	older := config != nil && config.Compaction == nil // the client does not know these settings
 	if config != nil {
 		next := rpc.ConfigFrom(config)
-		if next.Encrypt = next.Encrypt || c.Encrypt; older {
+		next.Encrypt = next.Encrypt || c.Encrypt
+		if older {
 			next.Compaction = c.Compaction
 		}
 		if config.ProducerExpiryMicros == nil {

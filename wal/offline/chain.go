@@ -255,7 +255,8 @@ func readIndex(ctx context.Context, store segment.Store, c segment.Chain, k inde
 	}
 	h := f.Head
 	misplaced := &segment.MisplacedError{Object: k.key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
-	if !isIndex(h.Kind) || h.Epoch != c.Epoch || !c.Cluster.IsZero() && h.Cluster != c.Cluster {
+	otherCluster := !c.Cluster.IsZero() && h.Cluster != c.Cluster
+	if !isIndex(h.Kind) || h.Epoch != c.Epoch || otherCluster {
 		return x, size, misplaced
 	}
 	stored, err := indexstore.Of(f.Object)

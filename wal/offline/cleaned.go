@@ -96,7 +96,9 @@ func (r *reading) cleaned(o ReadOptions) error {
 func (v *verifier) base(ctx context.Context, l *Log) error {
 	for i := range v.r.Problems {
 		if p := &v.r.Problems[i]; p.Log == l.Base.Log {
-			p.Log, p.Name, p.From, p.To, p.Detail = l.ID, l.Name, 0, 0, p.Detail+"; it belongs to the log's cleaned part"
+			p.Log, p.Name = l.ID, l.Name
+			p.From, p.To = 0, 0
+			p.Detail += "; it belongs to the log's cleaned part"
 		}
 	}
 	lost, entries, err := v.baseOf(l).Check(ctx, l.ID)

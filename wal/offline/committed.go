@@ -39,8 +39,12 @@ func (b *Bucket) lastCommitted(ctx context.Context, l *Log, o ReadOptions) (Read
 		}
 		return n, end, nil
 	})
-	if o.From, o.Last = from, 0; lacks > 0 {
-		o.From, o.Last = 0, uint64(l.End-from)+min(lacks, math.MaxInt64)
+	if lacks > 0 {
+		o.From = 0
+		o.Last = uint64(l.End-from) + min(lacks, math.MaxInt64)
+	} else {
+		o.From = from
+		o.Last = 0
 	}
 	return o, err
 }

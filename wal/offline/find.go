@@ -233,7 +233,8 @@ func (f *Finder) completeStays(ctx context.Context, stays []FoundStay, latest ma
 func (x *FoundChain) noteDamage(o *segment.Scanned, durable uint64) {
 	gap := o.Kind == fragment.KindGap
 	followsDamage := x.Damaged && o.Kind != fragment.KindSeal
-	if o.Damage != nil || followsDamage || gap && o.N <= durable {
+	lostDurable := gap && o.N <= durable
+	if o.Damage != nil || followsDamage || lostDurable {
 		x.Incomplete = true
 	}
 	if o.Damage != nil || gap {

@@ -43,10 +43,15 @@ const overtakenTries = 2
 // found. Either that is lost, or it was appended after the source's chain was listed.
 func (b *Bucket) overtaken() bool {
 	return slices.ContainsFunc(b.logs, func(l *Log) bool {
-		if stored := b.logByID(l.Base.ID()); l.Metadata == nil && l.Base != nil && (stored == nil || stored.End < l.Base.Tail) {
-			return true
+		if l.Metadata != nil {
+			return false
 		}
-		return l.Metadata == nil && slices.ContainsFunc(l.shared, func(p sharedPlace) bool { return !p.chain.sealed && p.endsShort() })
+		if l.Base != nil {
+			if stored := b.logByID(l.Base.ID()); stored == nil || stored.End < l.Base.Tail {
+				return true
+			}
+		}
+		return slices.ContainsFunc(l.shared, func(p sharedPlace) bool { return !p.chain.sealed && p.endsShort() })
 	})
 }
 

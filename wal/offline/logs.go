@@ -95,17 +95,26 @@ func (b *Bucket) withExtents(l *fsm.Log, places []*place) []*place {
 func (b *Bucket) assembleLog(id fragment.LogID, places []*place) *Log {
 	l := &Log{ID: id, First: 1, Metadata: b.meta.logs[id], places: places}
 	if m := l.Metadata; m != nil {
-		l.Name, l.EntryBytesMax, l.Generation, l.First = m.Name, m.Config.EntryBytesMax, m.Generation, m.Start()
-		l.Key, l.Compaction = m.Config.Key, m.Config.Compaction
+		l.Name = m.Name
+		l.EntryBytesMax = m.Config.EntryBytesMax
+		l.Generation = m.Generation
+		l.First = m.Start()
+		l.Key = m.Config.Key
+		l.Compaction = m.Config.Compaction
 	}
 	l.Fork, l.Base = forkOf(l.Metadata, places)
 	end := l.Fork.Start()
 	for i, p := range places {
 		if a := p.attached; a != nil && a.Attachment > b.meta.highestAttachment {
-			l.Name, l.EntryBytesMax, l.Generation, l.First = a.Name, a.EntryBytesMax, a.Generation, max(l.First, a.Trim)
-			l.Key, l.Compaction = cmp.Or(l.Key, a.Key), cmp.Or(a.Cleaning, &fragment.Cleaning{}).Settings
+			l.Name = a.Name
+			l.EntryBytesMax = a.EntryBytesMax
+			l.Generation = a.Generation
+			l.First = max(l.First, a.Trim)
+			l.Key = cmp.Or(l.Key, a.Key)
+			l.Compaction = cmp.Or(a.Cleaning, &fragment.Cleaning{}).Settings
 		}
-		if l.txns = l.txns.Merge(p.txns); p.first == 0 {
+		l.txns = l.txns.Merge(p.txns)
+		if p.first == 0 {
 			p.first = end
 		}
 		end = cmp.Or(p.limit, max(p.first, p.next))

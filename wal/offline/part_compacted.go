@@ -181,7 +181,9 @@ func (p CompactedPart) decode(key string, b []byte, kind fragment.Kind, id fragm
 	}
 	h := f.Head
 	sameKind := h.Kind == kind || isIndex(h.Kind) && isIndex(kind)
-	if !sameKind || h.Epoch != p.Chain.Epoch || h.N != id.N || h.Job() != id.Job || !p.Chain.Cluster.IsZero() && h.Cluster != p.Chain.Cluster {
+	sameObject := h.Epoch == p.Chain.Epoch && h.N == id.N && h.Job() == id.Job
+	sameCluster := p.Chain.Cluster.IsZero() || h.Cluster == p.Chain.Cluster
+	if !sameKind || !sameObject || !sameCluster {
 		return f, &segment.MisplacedError{Object: key, Kind: h.Kind, Epoch: h.Epoch, N: h.N, Cluster: h.Cluster}
 	}
 	return f, nil

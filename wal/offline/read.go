@@ -236,9 +236,16 @@ func (r *reading) stored(key string, b fragment.Batch) {
 	plain, err := r.bucket.decrypt(r.ctx, &r.decrypter, b, r.storedBy, r.key)
 	if errors.Is(err, fragment.ErrAuthentication) {
 		r.lose(b.From(), b.To(), key, err)
-	} else if r.halted = err; err != nil || !r.shows(plain) {
 		return
-	} else if lsn, err := r.batch(plain); err != nil {
+	}
+	if err != nil {
+		r.halted = err
+		return
+	}
+	if !r.shows(plain) {
+		return
+	}
+	if lsn, err := r.batch(plain); err != nil {
 		r.lose(lsn, b.To(), key, err)
 	}
 }

@@ -118,7 +118,8 @@ func (r *Report) problem(p Problem) {
 	if p.Objects == 1 {
 		p.Objects = 0
 	}
-	switch r.ProblemsTotal++; p.Kind {
+	r.ProblemsTotal++
+	switch p.Kind {
 	case KindNewer:
 		r.NewerTotal++
 	case KindKey:

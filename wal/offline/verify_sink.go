@@ -36,10 +36,13 @@ func (cc *chainCheck) lost(st *position, from, to fragment.LSN, at []*loss) {
 	case len(at) > 0 && !needed:
 		return // the damaged objects are reported by themselves
 	case len(at) > 0:
-		p.Kind, p.Object, p.Detail = kindOf(at[0].err), at[0].key, reason(at[0].err)
+		p.Kind = kindOf(at[0].err)
+		p.Object = at[0].key
+		p.Detail = reason(at[0].err)
 		for i, l := range at {
 			l.named = true
-			if p.Objects++; l.err != errIndexLost { // the count of errIndexLost is that of the collected objects
+			p.Objects++
+			if l.err != errIndexLost { // the count of errIndexLost is that of the collected objects
 				p.Objects += l.count - 1
 			}
 			if i > 0 {

@@ -82,7 +82,8 @@ func (s *Service) withLog(l *Log, f func(*fsm.Log) error) error {
 		if err != nil {
 			return err
 		}
-		if err = f(m); !s.cleanedSince(m) {
+		err = f(m)
+		if !s.cleanedSince(m) {
 			return err
 		}
 	}
@@ -180,10 +181,12 @@ func (st *stream) fromBase(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 	if b, err = base.Clip(ctx, b, st.next, api.ReadRequest{Log: m.ID, To: st.r.To, Until: st.r.Until, Limit: st.left}); err != nil {
 		return api.Chunk{}, err
 	}
-	if st.ended = b.Len() == 0; st.ended {
+	st.ended = b.Len() == 0
+	if st.ended {
 		return api.Chunk{}, io.EOF
 	}
-	st.next, st.left = b.To(), st.left-uint64(b.Count())
+	st.next = b.To()
+	st.left -= uint64(b.Count())
 	part := api.CleanedPart{To: m.Base.To, DroppedTombstone: m.Base.Dropped}
 	return api.Chunk{Batches: []fragment.Batch{b}, From: b.From(), To: b.To(), Age: st.s.age(st.l), Tail: st.l.tailBy(m), Cleaned: part}, nil
 }

@@ -190,10 +190,13 @@ func (st *stream) findMarker(ctx context.Context, first, horizon fragment.LSN) e
 			r := api.ReadRequest{Uncommitted: true, Memory: st.r.Memory}
 			st.scout = &stream{s: st.s, l: st.l, r: r, left: math.MaxUint64, ahead: newPrefetcher(st.s, st.l, r.Memory)}
 		}
-		st.lookahead, st.scout.next, st.scout.have = txn.NewLookahead(st.next), st.next, st.have
+		st.lookahead = txn.NewLookahead(st.next)
+		st.scout.next = st.next
+		st.scout.have = st.have
 	}
 	scout := st.scout
-	scout.r.To, scout.counted = horizon, math.MaxUint64
+	scout.r.To = horizon
+	scout.counted = math.MaxUint64
 	for st.lookahead.To < horizon && (st.lookahead.Outcome(first, st.next) == txn.Forgotten || scout.have != nil) {
 		c, err := scout.Next(ctx)
 		if loss, ok := errors.AsType[*api.DataLossError](err); ok {

@@ -78,14 +78,17 @@ func (x *expander) Next(ctx context.Context) (api.Chunk, error) {
 		if err != nil {
 			return api.Chunk{}, eof.Hide(err)
 		}
-		c.Batches, c.To, bytes = append(c.Batches, b), min(b.To(), x.rest.To), bytes+b.Len()
+		c.Batches = append(c.Batches, b)
+		c.To = min(b.To(), x.rest.To)
+		bytes += b.Len()
 		x.advance(c.To)
 	}
 	return c, nil
 }
 
 func (x *expander) advance(to fragment.LSN) {
-	if x.rest.From = to; to >= x.rest.To {
+	x.rest.From = to
+	if to >= x.rest.To {
 		x.rest = api.Chunk{}
 		x.closeBatch()
 	} else if to >= x.rest.Batches[0].To() {
@@ -121,7 +124,8 @@ func (x *expander) next(ctx context.Context) (_ fragment.Batch, err error) {
 		if err = stored.Verify(x.log); err == nil {
 			x.entries, err = stored.Entries()
 		}
-		if x.at = stored.From(); err != nil {
+		x.at = stored.From()
+		if err != nil {
 			return fragment.Batch{}, lost(err)
 		}
 	}
@@ -162,7 +166,9 @@ func (x *expander) build(to fragment.LSN) (b fragment.BatchBuilder, tooLarge int
 		if err != nil && b.Count() > 0 {
 			break
 		}
-		if x.entries, x.at = rest, x.at+1; err != nil {
+		x.entries = rest
+		x.at++
+		if err != nil {
 			return b, size + len(e.Data)
 		}
 	}
@@ -180,12 +186,16 @@ func headerBytes(headers ...fragment.Header) (n int) {
 // omitHeaders keeps the headers that fit, in order, and adds one that names the others.
 func omitHeaders(headers []fragment.Header) (kept []fragment.Header) {
 	var names []string
-	room, nameRoom, unnamed := fragment.HeaderBytesMax-omittedBytesMax, omittedBytesMax-64, 0
+	room := fragment.HeaderBytesMax - omittedBytesMax
+	nameRoom := omittedBytesMax - 64
+	unnamed := 0
 	for _, h := range headers {
 		if n := headerBytes(h); n <= room {
-			kept, room = append(kept, h), room-n
+			kept = append(kept, h)
+			room -= n
 		} else if name := fmt.Sprintf("%.40q (%d bytes)", h.Key, len(h.Value)); len(name)+2 <= nameRoom {
-			names, nameRoom = append(names, name), nameRoom-len(name)-2
+			names = append(names, name)
+			nameRoom -= len(name) + 2
 		} else {
 			unnamed++
 		}

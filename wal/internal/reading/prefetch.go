@@ -140,7 +140,8 @@ func (p *prefetcher) pass(lsn fragment.LSN) {
 
 // seek leaves the queue empty, or beginning with the slice that holds lsn.
 func (p *prefetcher) seek(lsn fragment.LSN) {
-	if p.pass(lsn); len(p.queue) > 0 && p.queue[0].row.First > lsn {
+	p.pass(lsn)
+	if len(p.queue) > 0 && p.queue[0].row.First > lsn {
 		p.drop()
 	}
 }
@@ -178,7 +179,8 @@ func (p *prefetcher) trySlice(ctx context.Context, lsn, end fragment.LSN) (*fetc
 
 // first returns the want of the slice that holds lsn, which it makes the first of the queue.
 func (p *prefetcher) first(ctx context.Context, lsn, end fragment.LSN) (*want, error) {
-	if p.seek(lsn); len(p.queue) > 0 {
+	p.seek(lsn)
+	if len(p.queue) > 0 {
 		return p.queue[0], nil
 	}
 	if err := p.lookUp(ctx, lsn, end, plannedMax); err != nil {
@@ -218,7 +220,8 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 	defer p.sweep.mu.Unlock()
 	if starts {
 		p.began = p.sweep.now()
-		if p.used = p.began; !p.driven {
+		p.used = p.began
+		if !p.driven {
 			p.group = nil
 		}
 	}
@@ -312,7 +315,8 @@ func (p *prefetcher) advance(ctx context.Context, w *want, end fragment.LSN) {
 		if next.load != nil || next.cached {
 			continue
 		}
-		if next.cached = p.isCached(next); !next.cached && !sw.prefetch(next) {
+		next.cached = p.isCached(next)
+		if !next.cached && !sw.prefetch(next) {
 			break
 		}
 	}

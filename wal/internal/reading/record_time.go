@@ -17,10 +17,13 @@ const searchRowsMax = 4096
 // RowsByRecordTime is wal.Service.RowsByRecordTime.
 func (s *Service) RowsByRecordTime(ctx context.Context, l *Log, from, to fragment.LSN, millis int64) (next fragment.LSN, rows []fragment.Row, err error) {
 	search := func(m *fsm.Log) (err error) {
-		if next, rows = max(from, m.Start()), nil; m.Base.Holds(next) {
+		next = max(from, m.Start())
+		rows = nil
+		if m.Base.Holds(next) {
 			if rows, err = s.cleanedRows(ctx, l, m, next, millis, searchRowsMax); err != nil {
 				return err
-			} else if len(rows) > 0 {
+			}
+			if len(rows) > 0 {
 				next = max(next, rows[0].First)
 				return nil
 			}

@@ -154,7 +154,9 @@ func (st *stream) count(batches []fragment.Batch) {
 	var n, bytes uint64
 	for _, b := range batches {
 		if b.To() > st.counted {
-			n, bytes, st.counted = n+1, bytes+uint64(b.Len()), b.To()
+			n++
+			bytes += uint64(b.Len())
+			st.counted = b.To()
 		}
 	}
 	st.s.Batches.Add(n)
@@ -231,9 +233,13 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 	}
 	end = min(end, st.have.row.End()) // a fork point may lie inside the last batch
 	chunk := api.Chunk{From: st.next, Tail: tail, Age: age}
-	to, ended := st.next, false
-	encrypted, bytes := !st.have.from.key.IsZero(), 0
-	all, outcome := st.have.slice.Batches, txn.Show
+	to := st.next
+	ended := false
+	encrypted := !st.have.from.key.IsZero()
+	smallChunks := encrypted || st.ahead.driven
+	bytes := 0
+	all := st.have.slice.Batches
+	outcome := txn.Show
 	for _, b := range all[sort.Search(len(all), func(i int) bool { return all[i].To() > st.next }):] {
 		if b.From() > to && b.From() > st.next || b.From() >= end {
 			break // damage comes first, or the end
@@ -242,13 +248,14 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 			ended = true
 			break
 		}
-		if (encrypted || st.ahead.driven) && bytes > 0 && bytes+b.Len() > decryptBytesMax {
+		if smallChunks && bytes > 0 && bytes+b.Len() > decryptBytesMax {
 			break
 		}
 		if bytes == 0 {
 			if outcome, err = st.decide(ctx, b, m); err != nil || outcome == txn.Wait {
 				return api.Chunk{}, err
-			} else if outcome == txn.Skip && st.r.Sparse {
+			}
+			if outcome == txn.Skip && st.r.Sparse {
 				end = min(unlimited, st.have.row.End())
 			}
 		} else if st.outcome(b, m) != outcome {
@@ -267,15 +274,18 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 			return api.Chunk{}, err
 		}
 		last := chunk.Batches[len(chunk.Batches)-1].To()
-		to, ended = last, ended && last == to
+		ended = ended && last == to
+		to = last
 	}
-	st.ended, chunk.To = ended, min(to, end)
+	st.ended = ended
+	chunk.To = min(to, end)
 	if outcome == txn.Skip { // after decrypting, which has authenticated the reason
 		st.blank(&chunk)
 		st.ended = false
 	}
 	st.left -= chunk.Count()
-	if st.next = chunk.To; st.next >= st.have.row.End() {
+	st.next = chunk.To
+	if st.next >= st.have.row.End() {
 		st.have = nil // a follower may wait for long, and must not hold it
 	}
 	return chunk, nil

@@ -11,7 +11,8 @@ import (
 func (st *stream) Plan(ctx context.Context, owner any, lsn fragment.LSN) readopts.Next {
 	p, sw := st.ahead, st.s.sweep
 	st.takeBack()
-	st.have, st.next = nil, lsn
+	st.have = nil
+	st.next = lsn
 	if !p.driven {
 		sw.mu.Lock()
 		p.driven, p.group = true, owner
@@ -21,7 +22,8 @@ func (st *stream) Plan(ctx context.Context, owner any, lsn fragment.LSN) readopt
 		return st.planBase(ctx, owner, m)
 	}
 	st.leaveBase()
-	if p.seek(lsn); len(p.queue) == 0 {
+	p.seek(lsn)
+	if len(p.queue) == 0 {
 		uploaded := st.l.Uploaded()
 		if lsn >= uploaded || p.lookUp(ctx, lsn, uploaded, plannedMax) != nil {
 			return readopts.Next{Ready: true} // Next has the entries in memory, or reports why it has none

@@ -109,7 +109,9 @@ func (sw *sweep) add(w *want) (shared bool) {
 	if n := len(o.wants); n > 0 {
 		shared = o.wants[n-1].p.l != w.p.l
 	}
-	w.object, o.wants, o.sorted = o, append(o.wants, w), false
+	w.object = o
+	o.wants = append(o.wants, w)
+	o.sorted = false
 	o.live++
 	sw.readers[w.p] = struct{}{}
 	return shared
@@ -118,7 +120,9 @@ func (sw *sweep) add(w *want) (shared bool) {
 func (sw *sweep) remove(w *want) {
 	sw.unload(w)
 	if o := w.object; o != nil {
-		if w.object, o.live = nil, o.live-1; o.live == 0 {
+		w.object = nil
+		o.live--
+		if o.live == 0 {
 			delete(sw.objects, o.key)
 		}
 	}
@@ -144,7 +148,8 @@ func (sw *sweep) loadOf(w *want) *load {
 // attach gives w a load, and wakes its reader if that is blocked.
 func (sw *sweep) attach(w *want, l *load) {
 	w.load = l
-	if l.refs++; w.blocked != nil {
+	l.refs++
+	if w.blocked != nil {
 		w.unblock()
 		select {
 		case w.p.wake <- struct{}{}:
@@ -161,7 +166,8 @@ func (sw *sweep) unload(w *want) {
 }
 
 func (sw *sweep) release(l *load) {
-	if l.refs--; l.refs == 0 {
+	l.refs--
+	if l.refs == 0 {
 		sw.markInUse(l)
 		sw.inUse -= l.bytes
 	}
@@ -171,7 +177,9 @@ func (sw *sweep) release(l *load) {
 func (sw *sweep) markInUse(l *load) {
 	if l != nil && l.ahead != nil {
 		l.ahead.ahead -= l.bytes
-		sw.ahead, sw.inUse, l.ahead = sw.ahead-l.bytes, sw.inUse+l.bytes, nil
+		sw.ahead -= l.bytes
+		sw.inUse += l.bytes
+		l.ahead = nil
 	}
 }
 
@@ -203,7 +211,11 @@ func (sw *sweep) requestFor(w *want, include func(*want) bool) request {
 		o.tidy()
 		r.wants = r.wants[:0]
 		for _, x := range o.wants {
-			if x.load != nil || x != w && (x.offset == w.offset && !x.needed || !include(x)) {
+			if x.load != nil {
+				continue
+			}
+			duplicate := x.offset == w.offset && !x.needed // w's slice, for a reader that does not wait for it yet
+			if x != w && (duplicate || !include(x)) {
 				continue
 			}
 			if n := len(r.wants); n > 0 {
@@ -229,7 +241,9 @@ func (sw *sweep) requestFor(w *want, include func(*want) bool) request {
 		}
 	}
 	for _, x := range r.wants {
-		r.backlog, r.loaded, r.far = r.backlog+x.backlog(), r.loaded+x.p.ahead, r.far || x != w && sw.far(x)
+		r.backlog += x.backlog()
+		r.loaded += x.p.ahead
+		r.far = r.far || x != w && sw.far(x)
 	}
 	last := r.wants[len(r.wants)-1]
 	r.bytes = int64(last.offset + last.length - r.wants[0].offset)
@@ -335,7 +349,9 @@ func (sw *sweep) start(w *want, r request) {
 		l := &load{done: done, bytes: bytes, refs: 1}
 		switch {
 		case !x.needed:
-			l.ahead, x.p.ahead, sw.ahead = x.p, x.p.ahead+bytes, sw.ahead+bytes
+			l.ahead = x.p
+			x.p.ahead += bytes
+			sw.ahead += bytes
 		case x.object == nil: // readers at the tail all hold the same few fragments
 			l.bytes = 0
 		default:
@@ -349,7 +365,8 @@ func (sw *sweep) start(w *want, r request) {
 		if i == 0 || x.offset != r.wants[i-1].offset {
 			l := newLoad(x, int64(x.length))
 			l.Stay, l.Row = x.at.attachment, x.stored()
-			reads, gaps = append(reads, &l.SliceRead), gaps-int64(x.length)
+			reads = append(reads, &l.SliceRead)
+			gaps -= int64(x.length)
 		}
 		sw.attach(x, loads[len(loads)-1])
 		x.p.shares = x.p.shares || len(r.wants) > 1
@@ -362,7 +379,8 @@ func (sw *sweep) start(w *want, r request) {
 	at, alone := w.at, w.object == nil
 	go func() {
 		ctx := sw.tasks.Context()
-		if x := reads[0]; alone {
+		if alone {
+			x := reads[0]
 			x.Slice, x.Err = sw.reader.SliceIn(ctx, at.view.View, x.Stay, x.Row)
 		} else {
 			sw.reader.ReadSlices(ctx, at.view.Chain.Epoch, reads)

@@ -153,17 +153,21 @@ func (sw *sweep) gathering(p *prefetcher) bool {
 func (sw *sweep) need(w *want) *load {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
-	switch w.needed = true; {
+	w.needed = true
+	switch {
 	case w.load != nil || w.blocked != nil:
 	case w.object == nil:
 		sw.start(w, sw.requestFor(w, nil))
 	default:
 		w.blocked = &block{since: sw.now()}
-		if w.object.blocked++; w.object.blocked == 1 && sw.tryStart(w, false) {
+		w.object.blocked++
+		if w.object.blocked == 1 && sw.tryStart(w, false) {
 			break
 		}
-		if sw.blocked = append(sw.blocked, w); !sw.polling {
-			sw.polling, sw.polled = true, time.Now()
+		sw.blocked = append(sw.blocked, w)
+		if !sw.polling {
+			sw.polling = true
+			sw.polled = time.Now()
 			time.AfterFunc(pollEvery, sw.poll)
 		}
 	}
@@ -181,9 +185,11 @@ func (sw *sweep) endNeed(w *want) {
 func (sw *sweep) poll() {
 	sw.mu.Lock()
 	defer sw.mu.Unlock()
-	sw.late, sw.polled = sw.late+max(time.Since(sw.polled)-lateMax, 0), time.Now()
+	sw.late += max(time.Since(sw.polled)-lateMax, 0)
+	sw.polled = time.Now()
 	sw.blocked = slices.DeleteFunc(sw.blocked, func(w *want) bool { return w.blocked == nil })
-	if sw.polling = len(sw.blocked) > 0; !sw.polling {
+	sw.polling = len(sw.blocked) > 0
+	if !sw.polling {
 		return
 	}
 	time.AfterFunc(pollEvery, sw.poll)
@@ -193,7 +199,8 @@ func (sw *sweep) poll() {
 	var objects []*object
 	byObject := make(map[*object][]*want)
 	for _, w := range sw.blocked {
-		if w.blocked.tried = false; byObject[w.object] == nil {
+		w.blocked.tried = false
+		if byObject[w.object] == nil {
 			objects = append(objects, w.object)
 		}
 		byObject[w.object] = append(byObject[w.object], w)
@@ -209,7 +216,8 @@ func (sw *sweep) poll() {
 	}
 	// Readers that are slow or stalled may hold all the memory. The others still advance, but more
 	// slowly the further the limit is exceeded.
-	now, wait := sw.now(), patience+time.Duration(max(-sw.free(), 0)>>20)*overdraftDelay
+	now := sw.now()
+	wait := patience + time.Duration(max(-sw.free(), 0)>>20)*overdraftDelay
 	if b := longest.blocked; b != nil && (min(now.Sub(b.since), now.Sub(sw.turn)) < wait || !sw.tryStart(longest, true)) {
 		return
 	}
@@ -260,7 +268,8 @@ func (sw *sweep) tryStart(w *want, overdraw bool) bool {
 			r.markTried(w)
 			return false
 		}
-		if sw.dropIdle(); r.bytes > sw.free() {
+		sw.dropIdle()
+		if r.bytes > sw.free() {
 			r = sw.requestFor(w, func(x *want) bool { return include(x) && x.lag() == 0 })
 		}
 	}
@@ -302,7 +311,8 @@ func (sw *sweep) awaitsPeers(w *want, r request) bool {
 		b.lagging = time.Time{}
 		return true
 	}
-	if room && (len(behind) == 0 || !b.far && r.backlog <= b.goal) {
+	caughtUp := len(behind) == 0 || !b.far && r.backlog <= b.goal
+	if room && caughtUp {
 		return false
 	}
 	count := sw.countPeers(w.p, now)
@@ -326,8 +336,12 @@ func (sw *sweep) dropIdle() {
 	now := sw.now()
 	for _, o := range sw.objects {
 		for _, w := range o.wants {
-			// A slice that is being sent would stay in memory anyway.
-			if w.load != nil && !w.p.queue[0].needed && (!w.taken || w.p.driven) && now.Sub(w.p.used) > idleAfter {
+			if w.load == nil {
+				continue
+			}
+			idle := !w.p.queue[0].needed && now.Sub(w.p.used) > idleAfter
+			beingSent := w.taken && !w.p.driven // such a slice would stay in memory anyway
+			if idle && !beingSent {
 				sw.unload(w)
 			}
 		}
