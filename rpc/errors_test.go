@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/readmem"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -250,11 +251,13 @@ func TestConvert(t *testing.T) {
 	require.NotZero(t, LevelFrom(LevelTo(api.Level{MaxLag: 1})).MaxLag, "a tiny bound is a bound")
 	for from := api.FromEarliest; from <= api.FromTime; from++ {
 		read := api.ReadRequest{Log: 1, From: from, Value: 2, Time: 3, To: 4, Until: 5, Limit: 6, Follow: true, Level: level, KafkaBatches: true, Sparse: true, Uncommitted: true}
+		read.Memory = &readmem.Options{BorrowChunks: true}
 		if from != api.FromEarliest {
 			filled(t, read)
 		}
 		got, err := ReadFrom(ReadTo(read))
 		require.NoError(t, err)
+		read.Memory = nil // it stays in its process
 		require.Equal(t, read, got)
 	}
 	for _, m := range []*logv1.ReadRequest{{From: 99}, {TimeMicros: -1}, {UntilMicros: -1}} {
