@@ -108,7 +108,7 @@ func (s *Service) applyFloor(ctx context.Context, log fragment.LogID, asOf, floo
 	holds := holdsOf(l)
 	var keep hold
 	if floor != 0 {
-		keep = hold{asOf, max(floor, l.Start())} // it is below only if somebody has released the hold
+		keep = hold{asOf, max(floor, l.Start())} // it is below only if an operator has released the hold
 		var newest fragment.LSN
 		for _, h := range holds {
 			if h.asOf <= asOf {

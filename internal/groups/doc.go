@@ -6,9 +6,9 @@
 // The shard's table has each group's offsets and its last completed rebalance, or for an
 // incremental group each step of its members.
 //
-// The node that writes the shard's log is the coordinator. It begins by storing a random term, and
-// each of its later calls fails unless the table still has that term. That fences an old
-// coordinator. Heartbeats and classic rebalances in progress are only in the coordinator's memory.
+// The node that writes the shard's log is the coordinator. It serves for one [shardlog.Term], which
+// fences it once it is replaced. Heartbeats and classic rebalances in progress are only in the
+// coordinator's memory.
 //
 // [Service] is for the Kafka front end, and checks no permissions. [Admin] is for wpd group, the
 // console and the metrics.

@@ -126,23 +126,27 @@ func (e entry) encode() []byte {
 			}
 		}
 		put(b, r.name)
-		if b.number(flags); !r.keep {
+		b.number(flags)
+		if !r.keep {
 			continue
 		}
-		if b.number(uint64(r.used)); e.extended {
+		b.number(uint64(r.used))
+		if e.extended {
 			put(b, r.token)
 		}
 		b.count(len(r.offsets))
 		for _, o := range r.offsets {
 			b.number(uint64(o.Log))
 			b.number(uint64(o.Next))
-			if put(b, o.Metadata); e.extended {
+			put(b, o.Metadata)
+			if e.extended {
 				b.number(uint64(o.Epoch))
 				b.number(uint64(r.used - o.Time))
 				b.number(uint64(o.Retention.Milliseconds()))
 			}
 		}
-		if b.logs(r.removed); r.generation != nil {
+		b.logs(r.removed)
+		if r.generation != nil {
 			b.generation(r.generation)
 		}
 		if r.partial {
@@ -253,25 +257,32 @@ func decodeEntry(b []byte) (e entry, _ error) {
 		return e, fmt.Errorf("it does not begin with the version %d or %d", entryVersion, extendedVersion)
 	}
 	d := &decoder{rest: b[1:]}
-	e.extended, e.base, e.term = b[0] == extendedVersion, fragment.LSN(d.number()), d.number()
+	e.extended = b[0] == extendedVersion
+	e.base = fragment.LSN(d.number())
+	e.term = d.number()
 	for len(d.rest) > 0 {
-		r, flags := record{name: d.text()}, d.number()
+		r := record{name: d.text()}
+		flags := d.number()
 		if flags == flagPending && e.extended && r.name == "" {
 			e.pending = append(e.pending, d.pending())
 			continue
 		}
-		r.drop, r.keep, r.partial = flags&flagDrop != 0, flags&flagKeep != 0, flags&flagPartial != 0
+		r.drop = flags&flagDrop != 0
+		r.keep = flags&flagKeep != 0
+		r.partial = flags&flagPartial != 0
 		if d.err == nil && !e.allows(flags) {
 			return e, fmt.Errorf("record %d has the flags %#x", len(e.records)+1, flags)
 		}
 		if r.keep {
-			if r.used = fragment.Micros(d.number()); e.extended {
+			r.used = fragment.Micros(d.number())
+			if e.extended {
 				r.token = d.text()
 			}
 			r.offsets = list(d, func() Offset { return d.offset(r.used, e.extended) })
 			r.removed = list(d, d.log)
 		}
-		if incremental := flags&flagIncremental != 0; incremental || flags&flagClassic != 0 {
+		incremental := flags&flagIncremental != 0
+		if incremental || flags&flagClassic != 0 {
 			r.generation = &Generation{int32(d.number()), d.text(), d.text(), d.text(), list(d, func() Member { return d.member(incremental) }), incremental}
 		}
 		if r.partial {
@@ -286,7 +297,9 @@ func decodeEntry(b []byte) (e entry, _ error) {
 func (d *decoder) offset(used fragment.Micros, extended bool) Offset {
 	o := Offset{Log: d.log(), Next: int64(d.number()), Metadata: d.text(), Time: used}
 	if extended {
-		o.Epoch, o.Time, o.Retention = uint32(d.number()), used-fragment.Micros(d.number()), d.duration()
+		o.Epoch = uint32(d.number())
+		o.Time = used - fragment.Micros(d.number())
+		o.Retention = d.duration()
 	}
 	return o
 }

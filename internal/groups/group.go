@@ -345,7 +345,7 @@ func (g *group) store(done func(refusal error)) {
 	g.storing++
 	g.c.enqueue(func(t *table) error { return g.c.service.storeGeneration(t, g.name, token, next) }, func(err error) {
 		if err != nil && !errs.Has[*api.LimitError](err) {
-			g.c.resign(err)
+			g.c.term.End(err)
 			return
 		}
 		g.storing--

@@ -158,10 +158,7 @@ func (s *Service) collectLimits(out chan<- prometheus.Metric, all []Description)
 
 // liveAccounts has the members in the memory of a shard's coordinator, if that is this node.
 func (s *Service) liveAccounts(shard int) (a accounts) {
-	s.mu.Lock()
-	c := s.coordinators[shard]
-	s.mu.Unlock()
-	if c != nil {
+	if c, ok := s.coordinators.Running(shard); ok {
 		c.locked(func() { a = accounts{c.accounts.total, maps.Clone(c.accounts.tokens)} })
 	}
 	return a

@@ -50,19 +50,29 @@ func (b *encoder) pending(p pending) {
 	}
 }
 
-func (d *decoder) pending() pending {
-	open := fragment.OpenTxn{Producer: int64(d.number()), Epoch: int16(d.number()), Serial: d.number(), Time: fragment.Micros(d.number())}
-	return pending{open, d.text(), list(d, func() (o pendingOffset) {
-		o.Log, o.Next, o.Epoch, o.order, o.Metadata, o.group = d.log(), int64(d.number()), uint32(d.number()), fragment.LSN(d.number()), d.text(), d.text()
-		return o
-	})}
+func (d *decoder) pending() (p pending) {
+	p.OpenTxn = fragment.OpenTxn{Producer: int64(d.number()), Epoch: int16(d.number()), Serial: d.number(), Time: fragment.Micros(d.number())}
+	p.token = d.text()
+	p.offsets = list(d, d.pendingOffset)
+	return p
+}
+
+func (d *decoder) pendingOffset() (o pendingOffset) {
+	o.Log = d.log()
+	o.Next = int64(d.number())
+	o.Epoch = uint32(d.number())
+	o.order = fragment.LSN(d.number())
+	o.Metadata = d.text()
+	o.group = d.text()
+	return o
 }
 
 func (t *table) putPending(producer int64, p pending) {
 	old := t.pending[producer]
 	t.accounts.add(old.token, old.usage().times(-1))
 	t.accounts.add(p.token, p.usage())
-	if t.pending[producer] = p; len(p.offsets) == 0 {
+	t.pending[producer] = p
+	if len(p.offsets) == 0 {
 		delete(t.pending, producer)
 	}
 }
@@ -71,7 +81,8 @@ func (t *table) putPending(producer int64, p pending) {
 func (t *table) setPending(p pending) {
 	old := t.pending[p.Producer]
 	t.putPending(p.Producer, p)
-	t.changedPending, t.undo = append(t.changedPending, p), append(t.undo, func() { t.putPending(p.Producer, old) })
+	t.changedPending = append(t.changedPending, p)
+	t.undo = append(t.undo, func() { t.putPending(p.Producer, old) })
 }
 
 // supersede drops the pending offsets that a later write has replaced. So the order of the writes counts,
@@ -92,7 +103,8 @@ func (t *table) end(d txn.Decision) {
 	if !open || !ends {
 		return
 	}
-	if t.setPending(pending{OpenTxn: p.OpenTxn}); !commit {
+	t.setPending(pending{OpenTxn: p.OpenTxn})
+	if !commit {
 		return
 	}
 	type key struct {
@@ -102,7 +114,8 @@ func (t *table) end(d txn.Decision) {
 	orders := map[key]fragment.LSN{}
 	for _, o := range p.offsets {
 		g := t.use(o.group)
-		o.Time, orders[key{o.group, o.Log}] = g.used, o.order
+		o.Time = g.used
+		orders[key{o.group, o.Log}] = o.order
 		t.setToken(o.group, cmp.Or(g.token, p.token))
 		t.setOffset(o.group, o.Log, o.Offset)
 	}
@@ -150,7 +163,8 @@ func (s *Service) Stage(ctx context.Context, who Identity, token string, produce
 }
 
 func (s *Service) stage(t *table, name, token string, next pending, offsets []Offset) (err error) {
-	old, given := t.pending[next.Producer], map[fragment.LogID]Offset{}
+	old := t.pending[next.Producer]
+	given := map[fragment.LogID]Offset{}
 	for _, o := range offsets {
 		given[o.Log] = o
 	}
@@ -158,12 +172,15 @@ func (s *Service) stage(t *table, name, token string, next pending, offsets []Of
 	for _, o := range given {
 		next.offsets = append(next.offsets, pendingOffset{o, name, t.Tail()})
 	}
-	if next.token, err = s.admit(t, name, token, next.usage().plus(old.usage().times(-1))); err == nil && len(given) > 0 {
-		t.use(name)
-		t.setToken(name, next.token)
-		t.setPending(next)
+	growth := next.usage().plus(old.usage().times(-1))
+	next.token, err = s.admit(t, name, token, growth)
+	if err != nil || len(given) == 0 {
+		return err
 	}
-	return err
+	t.use(name)
+	t.setToken(name, next.token)
+	t.setPending(next)
+	return nil
 }
 
 // End implements txn.Participants.
@@ -178,8 +195,10 @@ func (s *Service) End(ctx context.Context, log fragment.LogID, e txn.End) (fragm
 	}
 	c.tickets.End(e)
 	return start(ctx, c, true, func(t *table) (fragment.Micros, error) {
-		if t.end(e.Decision); e.Probe != 0 {
-			t.setTerm(c.term) // an entry keeps an earlier one with an unknown outcome from being stored later
+		t.end(e.Decision)
+		if e.Probe != 0 {
+			// This forces an entry, which keeps an earlier one with an unknown outcome from being stored later.
+			t.SetTerm(t.Term())
 		}
 		return t.pending[e.Probe].Time, nil
 	})()
@@ -220,7 +239,8 @@ func (t *table) fetch(name string) fetched {
 	f := fetched{offsets: t.groups[name].list()}
 	for _, p := range t.pending {
 		for i, o := range filter(p.offsets, func(o pendingOffset) bool { return o.group == name }) {
-			if f.pending = append(f.pending, o.Offset); i == 0 {
+			f.pending = append(f.pending, o.Offset)
+			if i == 0 {
 				f.open = append(f.open, p.OpenTxn)
 			}
 		}
@@ -233,9 +253,11 @@ func (t *table) setBackPending(limit shardlog.Limit) error {
 	for _, p := range t.pending {
 		p.offsets = slices.Clone(p.offsets)
 		for i, o := range p.offsets {
-			if lsn, err := limit(o.group, o.Log, o.LSN()); err != nil {
+			lsn, err := limit(o.group, o.Log, o.LSN())
+			if err != nil {
 				return err
-			} else if lsn < o.LSN() {
+			}
+			if lsn < o.LSN() {
 				p.offsets[i].Next, p.offsets[i].Epoch = int64(lsn)-1, 0
 			}
 		}

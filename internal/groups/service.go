@@ -15,7 +15,6 @@ import (
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/topics"
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 const (
@@ -43,21 +42,24 @@ type Config struct {
 
 // Service is one node's part in all groups. Safe for concurrent use.
 type Service struct {
-	cfg     Config
-	shards  *shardlog.Set[*table]
-	history history
-
-	mu           sync.Mutex
-	coordinators [shardlog.Count]*coordinator
+	cfg          Config
+	shards       *shardlog.Set[*table]
+	coordinators *shardlog.Coordinators[*table, *coordinator]
+	history      history
 }
 
 // New returns a Service that works until ctx ends. It does nothing by itself.
 func New(ctx context.Context, c Config) *Service {
 	c.Settings = c.withDefaults()
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config[*table]{
+	s := &Service{cfg: c}
+	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
 		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
-	})}
+	})
+	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
+		Numbering: shardlog.RandomTerms, NotCoordinator: errNotCoordinator, Watchers: c.Topics, New: s.newCoordinator,
+	})
+	return s
 }
 
 // Close ends all coordinators and rounds.
@@ -105,25 +107,12 @@ func (s *Service) coordinatorOf(ctx context.Context, group string) (*coordinator
 }
 
 func (s *Service) coordinator(ctx context.Context, shard int) (*coordinator, error) {
-	log := s.shards.Log(shard)
-	here, err := s.shards.Place(ctx, log) // a client may come back to a restarted node without asking for the coordinator
-	if err != nil || here == 0 {
-		return nil, cmp.Or(err, errNotCoordinator)
+	// Get also places the shard: a client may come back to a restarted node without asking for the coordinator.
+	c, err := s.coordinators.Get(ctx, shard, s.shards.Log(shard))
+	if err != nil {
+		return nil, err
 	}
-	s.mu.Lock()
-	c := s.coordinators[shard]
-	if c != nil && c.attachment != here {
-		c.resign(errNotCoordinator)
-	}
-	if c == nil || c.ctx.Err() != nil {
-		c = newCoordinator(s, s.shards.Shard(shard, log), here)
-		s.coordinators[shard] = c
-		if !s.shards.Go(c.run) {
-			c.resign(api.ErrClosed)
-		}
-	}
-	s.mu.Unlock()
-	_, err = await(ctx, c, c.loaded)
+	_, err = await(ctx, c, c.term.Loaded())
 	return c, err
 }
 

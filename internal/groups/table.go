@@ -136,7 +136,8 @@ func (t *table) put(name string, g *stored) {
 	}
 	count(t.groups[name], -1)
 	count(g, 1)
-	if t.groups[name] = g; g == nil {
+	t.groups[name] = g
+	if g == nil {
 		delete(t.groups, name)
 	}
 }
@@ -146,7 +147,8 @@ func (t *table) putOffset(g *stored, log fragment.LogID, o Offset) {
 	more := o.size() - g.offsets[log].size()
 	g.bytes += more
 	t.accounts.add(g.token, usage{offsets: more})
-	if g.offsets[log] = o; o.Log == 0 {
+	g.offsets[log] = o
+	if o.Log == 0 {
 		delete(g.offsets, log)
 	}
 }
@@ -168,11 +170,16 @@ func newStored() *stored {
 	return &stored{generation: &Generation{}, offsets: map[fragment.LogID]Offset{}}
 }
 
+// Term implements shardlog.TermTable.
+func (t *table) Term() uint64 { return t.term }
+
 // The methods from here to Changes make changes that the round stores or undoes.
 
-func (t *table) setTerm(term uint64) {
+// SetTerm implements shardlog.TermTable.
+func (t *table) SetTerm(term uint64) {
 	old := t.term
-	t.term, t.undo = term, append(t.undo, func() { t.term = old })
+	t.term = term
+	t.undo = append(t.undo, func() { t.term = old })
 }
 
 // touch gives a group a record in the round's entry.
@@ -193,7 +200,8 @@ func (t *table) use(name string) *stored {
 		t.undo = append(t.undo, func() { t.put(name, nil) })
 	}
 	old := g.used
-	g.used, t.undo = now(), append(t.undo, func() { g.used = old })
+	g.used = now()
+	t.undo = append(t.undo, func() { g.used = old })
 	return g
 }
 
@@ -210,7 +218,8 @@ func (t *table) setOffset(name string, log fragment.LogID, o Offset) {
 	g := t.groups[name]
 	old := g.offsets[log]
 	t.putOffset(g, log, o)
-	t.touch(name).logs[log], t.undo = true, append(t.undo, func() { t.putOffset(g, log, old) })
+	t.touch(name).logs[log] = true
+	t.undo = append(t.undo, func() { t.putOffset(g, log, old) })
 }
 
 func (t *table) setGeneration(name string, next *Generation) {
@@ -218,7 +227,8 @@ func (t *table) setGeneration(name string, next *Generation) {
 	old := g.generation
 	t.putGeneration(g, next)
 	c := t.changed[name]
-	c.before, t.undo = cmp.Or(c.before, old), append(t.undo, func() { t.putGeneration(g, old) })
+	c.before = cmp.Or(c.before, old)
+	t.undo = append(t.undo, func() { t.putGeneration(g, old) })
 }
 
 func (t *table) remove(name string) {
@@ -269,7 +279,9 @@ func (t *table) Pending() (_ []byte, base fragment.LSN) {
 	if data := e.encode(); !t.SnapshotDue() && len(data) <= shardBytesMax {
 		return data, e.base
 	}
-	e.base, e.records, e.pending = t.Tail(), nil, slices.Collect(maps.Values(t.pending))
+	e.base = t.Tail()
+	e.records = nil
+	e.pending = slices.Collect(maps.Values(t.pending))
 	for name, g := range t.groups {
 		e.records = append(e.records, record{name: name, keep: true, used: g.used, token: g.token, generation: g.generation, offsets: slices.Collect(maps.Values(g.offsets))})
 	}
@@ -289,8 +301,11 @@ func (c *change) record(name string, g *stored) record {
 	if g == nil {
 		return r
 	}
-	if r.used, r.token = g.used, g.token; c.before != nil {
-		r.generation, r.partial = g.generation, g.generation.Incremental && c.before.Incremental
+	r.used = g.used
+	r.token = g.token
+	if c.before != nil {
+		r.generation = g.generation
+		r.partial = g.generation.Incremental && c.before.Incremental
 	}
 	if r.partial {
 		r.generation, r.left = g.generation.since(c.before)
@@ -311,7 +326,9 @@ func (t *table) Replay(lsn fragment.LSN, data []byte) (fragment.LSN, error) {
 	if err != nil {
 		return 0, err
 	}
-	if t.term, t.extended = e.term, t.extended || e.extended; e.base == lsn {
+	t.term = e.term
+	t.extended = t.extended || e.extended
+	if e.base == lsn {
 		clear(t.groups)
 		clear(t.pending)
 		t.accounts = newAccounts()
@@ -327,10 +344,12 @@ func (t *table) Replay(lsn fragment.LSN, data []byte) (fragment.LSN, error) {
 			t.put(r.name, newStored())
 		}
 		g := t.groups[r.name]
-		if t.putToken(r.name, r.token); r.partial {
+		t.putToken(r.name, r.token)
+		if r.partial {
 			r.generation = g.generation.with(r.generation, r.left)
 		}
-		if g.used = r.used; r.generation != nil {
+		g.used = r.used
+		if r.generation != nil {
 			t.putGeneration(g, r.generation)
 		}
 		for _, o := range r.offsets {

@@ -103,7 +103,7 @@ func TestEntriesReplayToTheTable(t *testing.T) {
 			case 1:
 				live.setGeneration(name, &Generation{Number: int32(round), Members: []Member{{ID: fmt.Sprint(round), Assignment: []byte{1}}}})
 			case 2:
-				live.setTerm(rnd.Uint64())
+				live.SetTerm(rnd.Uint64())
 			case 3:
 				live.use(name)
 				live.setOffset(name, log, Offset{})

@@ -15,13 +15,15 @@ import (
 // setBack changes the positions that are beyond what a recovery kept of their log. It comes first
 // in a round, so the shard's first complete entry after a recovery has the changes.
 func (sh *Shard[T]) setBack(ctx context.Context) (err error) {
-	t, p, cfg := sh.table, sh.table.progress(), &sh.set.cfg
+	t, p := sh.table, sh.table.progress()
+	cfg := &sh.set.cfg
 	if p.checked || p.applied == 0 {
 		return nil
 	}
 	if p.recovery == nil {
 		c := positions.Cluster{View: cfg.Meta.View, Confirm: sh.set.Confirm, Tail: cfg.Logs.Tail}
-		if p.recovery, err = positions.Find(ctx, c, sh.Log, p.applied); p.recovery == nil {
+		p.recovery, err = positions.Find(ctx, c, sh.Log, p.applied)
+		if p.recovery == nil {
 			p.checked = err == nil
 			return err
 		}

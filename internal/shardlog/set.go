@@ -108,29 +108,37 @@ func (s *Set[T]) Log(i int) (id fragment.LogID) {
 
 // Create makes the log of a shard, unless it exists, and returns its id.
 func (s *Set[T]) Create(ctx context.Context, i int) (fragment.LogID, error) {
-	name, config := logName(s.cfg.Noun, i), fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax, Journal: s.cfg.Journal}
+	name := logName(s.cfg.Noun, i)
+	config := fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax, Journal: s.cfg.Journal}
 	r, err := s.cfg.Meta.Propose(ctx, fsm.NewCreateInternalLog(name, config, fragment.Micros(time.Now().UnixMicro())))
 	if other, ok := errors.AsType[*fsm.ExistsError](err); ok {
 		return other.ID, nil
-	} else if level, ok := errors.AsType[*fsm.LevelError](err); ok {
+	}
+	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
 		return 0, &api.LevelError{Need: level.Need, Have: level.Have}
-	} else if err != nil {
+	}
+	if err != nil {
 		return 0, fmt.Errorf("%w: create %s: %v", api.ErrUnavailable, name, err)
 	}
 	return r.Log.ID, nil
 }
 
 // Choose returns all shards that exist, or this node's share: those that it writes and, on the
-// leader, those that nobody writes. It frees the memory of the others.
+// leader, those without a writer. It frees the memory of the others.
 func (s *Set[T]) Choose(all bool) map[int]*Shard[T] {
 	leads, me := s.cfg.Meta.Leads(), s.cfg.Meta.Identity()
 	var logs [Count]fragment.LogID
 	s.cfg.Meta.View(func(m *fsm.State) {
 		for i := range Count {
-			if l, ok := m.LogByName(logName(s.cfg.Noun, i)); ok {
-				if c, attached := m.Owner(l.ID); all || attached && c.Node == me || !attached && leads {
-					logs[i] = l.ID
-				}
+			l, ok := m.LogByName(logName(s.cfg.Noun, i))
+			if !ok {
+				continue
+			}
+			chain, attached := m.Owner(l.ID)
+			writtenHere := attached && chain.Node == me
+			leftToLeader := !attached && leads
+			if all || writtenHere || leftToLeader {
+				logs[i] = l.ID
 			}
 		}
 	})
@@ -177,6 +185,15 @@ func (s *Set[T]) Confirm(ctx context.Context) error {
 		return fmt.Errorf("%w: ask the leader: %v", api.ErrUnavailable, err)
 	}
 	return nil
+}
+
+// Require returns an *api.LevelError if the cluster is below a feature level.
+func (s *Set[T]) Require(level uint64) (err error) {
+	s.cfg.Meta.View(func(m *fsm.State) { err = m.Require(level) })
+	if level, ok := errors.AsType[*fsm.LevelError](err); ok {
+		return &api.LevelError{Need: level.Need, Have: level.Have}
+	}
+	return err
 }
 
 // Deleted reports whether this node knows that a log was deleted.

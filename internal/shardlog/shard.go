@@ -95,7 +95,8 @@ func (sh *Shard[T]) Enqueue(ctx context.Context, apply func(context.Context, T) 
 	if !sh.running && !sh.set.Go(sh.run) {
 		return api.ErrClosed
 	}
-	sh.running, sh.waiting = true, append(sh.waiting, &call[T]{ctx: ctx, apply: apply, done: done})
+	sh.running = true
+	sh.waiting = append(sh.waiting, &call[T]{ctx: ctx, apply: apply, done: done})
 	select {
 	case sh.arrived <- struct{}{}:
 	default:
@@ -165,7 +166,8 @@ func (sh *Shard[T]) take() []*call[T] {
 	sh.waiting = slices.DeleteFunc(sh.waiting, func(c *call[T]) bool { return c.ctx.Err() != nil })
 	n := min(len(sh.waiting), RoundCallsMax)
 	calls := sh.waiting[:n]
-	sh.waiting, sh.running = slices.Clone(sh.waiting[n:]), n > 0
+	sh.waiting = slices.Clone(sh.waiting[n:])
+	sh.running = n > 0
 	return calls
 }
 
@@ -202,7 +204,9 @@ func (sh *Shard[T]) round(calls []*call[T]) error {
 			if current {
 				return nil
 			}
-		} else if err := sh.write(ctx); !errs.Has[*api.TailError](err) {
+			continue
+		}
+		if err := sh.write(ctx); !errs.Has[*api.TailError](err) {
 			return err
 		}
 	}
@@ -213,9 +217,11 @@ func (sh *Shard[T]) write(ctx context.Context) error {
 	t, p := sh.table, sh.table.progress()
 	entry, base := t.Pending()
 	last, err := sh.store(ctx, entry, base)
-	if t.Settle(err == nil); errors.Is(err, api.ErrStored) {
+	t.Settle(err == nil)
+	if errors.Is(err, api.ErrStored) {
 		return api.ErrUncertain // the next round reads it
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	p.advance(p.Tail(), last, base, len(entry))

@@ -1,13 +1,3 @@
-// Package shardlog keeps tables in internal logs, without a Raft commit per update. Cursors and
-// consumer groups are stored this way.
-//
-// A [Set] has sixteen shards. A shard is an internal log that is created on first use. Each of its
-// entries is either a snapshot of the shard's table or the changes of one round of calls. A large one
-// is stored in parts.
-//
-// Each entry is appended on the condition that the log's tail is the one that it was computed
-// from. So any node may work on any shard at any time, and sending calls to the node that writes
-// the log only avoids conflicts.
 package shardlog
 
 import (

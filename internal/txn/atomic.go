@@ -59,7 +59,8 @@ func CheckAtomic(r api.AtomicRequest) (size int, _ error) {
 	for i, p := range r.Parts {
 		if len(p.Entries) == 0 {
 			return 0, fmt.Errorf("%w: part %d of the atomic append has no entries", api.ErrInvalid, i+1)
-		} else if seen[p.Log] != 0 {
+		}
+		if seen[p.Log] != 0 {
 			return 0, fmt.Errorf("%w: parts %d and %d of the atomic append are for the same log; want one part for each", api.ErrInvalid, seen[p.Log], i+1)
 		}
 		seen[p.Log] = i + 1
@@ -74,7 +75,9 @@ func CheckAtomic(r api.AtomicRequest) (size int, _ error) {
 // Only a refusal that this attempt would get too is final.
 func AfterDoubt(err error) error {
 	tail, _ := errors.AsType[*api.TailError](err)
-	if err == nil || tail != nil && tail.Tail > tail.Want || errs.Has[*api.SequenceError](err) || errors.Is(err, api.ErrUncertain) {
+	tailHasPassed := tail != nil && tail.Tail > tail.Want
+	final := tailHasPassed || errs.Has[*api.SequenceError](err)
+	if err == nil || final || errors.Is(err, api.ErrUncertain) {
 		return err
 	}
 	return fmt.Errorf("%w: the atomic append may be stored: %v", api.ErrUncertain, err)

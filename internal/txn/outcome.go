@@ -93,7 +93,8 @@ func (a *Lookahead) See(b fragment.Batch, to fragment.LSN) {
 	a.To = min(b.To(), to)
 	switch first := b.Txn(); {
 	case b.Marker():
-		if delete(a.open, first); !b.Commits() {
+		delete(a.open, first)
+		if !b.Commits() {
 			a.aborted[first] = b.From()
 		}
 	case first != 0:
@@ -102,11 +103,15 @@ func (a *Lookahead) See(b fragment.Batch, to fragment.LSN) {
 }
 
 // Lose takes the next range, which is lost.
-func (a *Lookahead) Lose(loss *api.DataLossError) { a.To, a.losses = loss.To, append(a.losses, loss) }
+func (a *Lookahead) Lose(loss *api.DataLossError) {
+	a.To = loss.To
+	a.losses = append(a.losses, loss)
+}
 
 // Pass says that the reader needs nothing before an LSN any more.
 func (a *Lookahead) Pass(lsn fragment.LSN) {
-	if a.From = lsn; len(a.aborted) > a.pruneAt {
+	a.From = lsn
+	if len(a.aborted) > a.pruneAt {
 		maps.DeleteFunc(a.aborted, func(_, marker fragment.LSN) bool { return marker < lsn })
 		a.pruneAt = 2*len(a.aborted) + 64
 	}
@@ -153,7 +158,8 @@ func Last(first, end fragment.LSN, n uint64, count func(from, to fragment.LSN, m
 		if err != nil {
 			return 0, 0, err
 		}
-		end, n = from, n-min(found, n)
+		end = from
+		n -= min(found, n)
 	}
 	return end, n, nil
 }
@@ -163,13 +169,15 @@ func Last(first, end fragment.LSN, n uint64, count func(from, to fragment.LSN, m
 func Count(ctx context.Context, s api.Stream) (n uint64, end fragment.LSN, _ error) {
 	defer s.Close()
 	for {
-		switch c, err := s.Next(ctx); {
+		c, err := s.Next(ctx)
+		switch {
 		case err == io.EOF:
 			return n, end, nil
 		case err != nil && !errs.Has[*api.DataLossError](err):
 			return 0, 0, err
 		case c.Count() > 0:
-			n, end = n+c.Count(), c.To
+			n += c.Count()
+			end = c.To
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
@@ -30,21 +29,22 @@ func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.
 		return nil, err
 	}
 	token := auth.From(ctx).Creator()
-	ctx, cancel := s.own(ctx, 2*atomicTimeout)
+	ctx, cancel := s.outgoing(ctx, 2*atomicTimeout)
 	defer cancel()
 	if _, err := s.Locate(ctx, r.ID); err != nil {
 		return nil, err
 	}
 	given := r.Parts // a retry may have them in another order
 	r.Parts = slices.SortedFunc(slices.Values(given), func(a, b api.AtomicPart) int { return cmp.Compare(a.Log, b.Log) })
-	a, err := s.atShard(ctx, ShardOf(r.ID), &peerv1.TransactRequest{Token: token, Call: &peerv1.TransactRequest_Append{Append: rpc.AtomicTo(r)}})
+	a, err := s.callShard(ctx, ShardOf(r.ID), &peerv1.TransactRequest{Token: token, Call: &peerv1.TransactRequest_Append{Append: rpc.AtomicTo(r)}})
 	if logcall.RepeatablePost.Retries(err) {
 		err = txn.AfterDoubt(err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	sorted, acks := rpc.AtomicAcksFrom(a.GetAppended()), make([]api.Ack, len(given))
+	sorted := rpc.AtomicAcksFrom(a.GetAppended())
+	acks := make([]api.Ack, len(given))
 	for i, p := range given {
 		acks[i] = sorted[slices.IndexFunc(r.Parts, func(q api.AtomicPart) bool { return q.Log == p.Log })]
 	}
@@ -56,10 +56,11 @@ func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.
 func (s *Service) digest(ctx context.Context, r api.AtomicRequest) (_ uint64, names []string, _ error) {
 	all := sha256.New()
 	for _, p := range r.Parts {
-		l, err := s.find(ctx, p.Log)
+		l, err := s.findLog(ctx, p.Log)
 		if err != nil {
 			return 0, nil, err
-		} else if fsm.Internal(l.Name) {
+		}
+		if fsm.Internal(l.Name) {
 			return 0, nil, fmt.Errorf("log %d: %w", p.Log, api.ErrNotFound)
 		}
 		part := sha256.New()
@@ -80,83 +81,123 @@ func (s *Service) digest(ctx context.Context, r api.AtomicRequest) (_ uint64, na
 	return binary.LittleEndian.Uint64(all.Sum(nil)), names, nil
 }
 
+// appendHere is AppendAtomic at the coordinator.
 func (s *Service) appendHere(ctx context.Context, r api.AtomicRequest, token string) (acks []api.Ack, _ error) {
-	digest, names, unknown := s.digest(ctx, r)
-	if errors.Is(unknown, api.ErrUnavailable) {
-		return nil, &api.BusyError{What: unknown.Error()}
+	digest, names, digestErr := s.digest(ctx, r)
+	if errors.Is(digestErr, api.ErrUnavailable) {
+		return nil, &api.BusyError{What: digestErr.Error()}
 	}
-	err := s.with(ctx, r.ID, func(c *coordinator, x *state) error {
-		return c.through(ctx, x, &x.appending, func() error {
+	err := s.atCoordinator(ctx, r.ID, func(c *coordinator, t *transaction) error {
+		return c.holdGate(ctx, t, &t.appendGate, func() error {
+			var committed bool
 			var p txn.Producer
-			err := c.exclusive(ctx, x, func() (err error) {
-				switch old := x.row; {
-				case old.producer.ID != 0 && !old.atomic:
-					return fmt.Errorf("%w: the id %q belongs to a Kafka producer", api.ErrInvalid, r.ID)
-				case old.acks != nil && r.Sequence == old.sequence && unknown != nil:
-					return fmt.Errorf("%w: sequence %d of %q was committed, but cannot be compared: %v", api.ErrStored, r.Sequence, r.ID, unknown)
-				case old.acks != nil && r.Sequence == old.sequence && digest == old.digest:
-					return nil
-				case old.acks != nil && r.Sequence <= old.sequence:
-					return &api.SequenceError{Have: r.Sequence, Last: old.sequence, Conflict: r.Sequence == old.sequence}
-				case unknown != nil:
-					return unknown
+			err := c.exclusively(ctx, t, func() (err error) {
+				committed, err = t.row.checkAppend(r, digest, digestErr)
+				if err != nil || committed {
+					return err
 				}
-				p, err = c.beginAppend(ctx, x, r, token)
+				p, err = c.beginAppend(ctx, t, r, token)
 				return err
 			})
-			if err == nil && p.ID != 0 {
-				err = c.finishAppend(ctx, x, p, r, digest, names)
-			}
 			if err != nil {
 				return err
 			}
+			if !committed {
+				if err := c.finishAppend(ctx, t, p, r, digest, names); err != nil {
+					return err
+				}
+			}
 			// The commit holds without its markers. They only let the caller's next read see it at once.
-			acks = x.row.acks
-			c.linger(ctx, x)
+			acks = t.row.acks
+			c.awaitDeliveryBriefly(ctx, t)
 			return nil
 		})
 	})
 	return acks, err
 }
 
-// linger waits a while for the markers.
-func (c *coordinator) linger(ctx context.Context, x *state) {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	_ = c.awaitDelivery(ctx, x) // the outcome is known either way
+// checkAppend reports whether a request repeats the id's last committed one, or returns why it cannot be the next.
+// digestErr says why the request has no digest, for example because one of its logs is deleted.
+func (r *row) checkAppend(q api.AtomicRequest, digest uint64, digestErr error) (committed bool, _ error) {
+	if r.exists() && !r.atomic {
+		return false, fmt.Errorf("%w: the id %q belongs to a Kafka producer", api.ErrInvalid, q.ID)
+	}
+	if r.acks == nil || q.Sequence > r.sequence {
+		return false, digestErr
+	}
+	sameSequence := q.Sequence == r.sequence
+	switch {
+	case sameSequence && digestErr != nil:
+		return false, fmt.Errorf("%w: sequence %d of %q was committed, but cannot be compared: %v", api.ErrStored, q.Sequence, q.ID, digestErr)
+	case sameSequence && digest == r.digest:
+		return true, nil
+	}
+	return false, &api.SequenceError{Have: q.Sequence, Last: r.sequence, Conflict: sameSequence}
 }
 
 // beginAppend opens a transaction under an epoch that no earlier attempt has used.
-func (c *coordinator) beginAppend(ctx context.Context, x *state, r api.AtomicRequest, token string) (txn.Producer, error) {
+func (c *coordinator) beginAppend(ctx context.Context, t *transaction, r api.AtomicRequest, token string) (txn.Producer, error) {
 	var logs []fragment.LogID
 	for _, p := range r.Parts {
 		logs = append(logs, p.Log)
 	}
-	if isNew := x.row.producer.ID == 0; isNew || x.inherited || x.began != 0 {
-		next := c.raised(x.row)
+	isNew := !t.row.exists()
+	if isNew || t.open.inherited || t.isOpen() {
+		next := c.withNextEpoch(t.row)
 		if isNew {
-			next.atomic, next.token, next.timeout, next.participants = true, token, atomicTimeout, union(logs)
+			next.atomic = true
+			next.token = token
+			next.timeout = atomicTimeout
+			next.participants = union(logs)
 		}
-		if err := c.replace(ctx, x, next, byProducer); err != nil {
+		if err := c.replaceProducer(ctx, t, next, byProducer); err != nil {
 			return txn.Producer{}, err
 		}
 	}
-	if err := c.awaitDelivery(ctx, x); err != nil {
+	if err := c.awaitDelivery(ctx, t); err != nil {
 		return txn.Producer{}, err
 	}
-	return x.row.producer, c.enlist(ctx, x, logs, false)
+	return t.row.producer, c.registerParticipants(ctx, t, logs, false)
 }
 
-// finishAppend writes the parts, and decides.
-func (c *coordinator) finishAppend(ctx context.Context, x *state, p txn.Producer, r api.AtomicRequest, digest uint64, names []string) error {
-	acks, failures := make([]api.Ack, len(r.Parts)), make([]error, len(r.Parts))
-	staging, cancel := context.WithTimeout(ctx, atomicTimeout)
-	defer cancel()
-	var wg sync.WaitGroup
+// finishAppend writes the parts. It commits if all are stored, and aborts otherwise.
+func (c *coordinator) finishAppend(ctx context.Context, t *transaction, p txn.Producer, r api.AtomicRequest, digest uint64, names []string) error {
+	acks, failed := c.stageParts(ctx, p, r, names)
+	commit := failed == nil
+	err := c.exclusively(c.ctx, t, func() error {
+		if t.row.producer != p {
+			return &api.BusyError{What: "the atomic append was aborted by " + causeNames[t.row.last.cause]}
+		}
+		next := c.withNextEpoch(t.row)
+		if commit {
+			next.sequence = r.Sequence
+			next.digest = digest
+			next.acks = acks
+		}
+		return c.decide(c.ctx, t, next, commit, byClient)
+	})
+	if err != nil || commit {
+		return err
+	}
+	if logcall.RepeatablePost.Retries(failed) {
+		return &api.BusyError{What: fmt.Sprintf("the atomic append was aborted: %v", failed)}
+	}
+	c.awaitDeliveryBriefly(ctx, t) // so that the caller finds the tails for its next attempt
+	return failed
+}
+
+// stageParts writes all parts at once, and returns the error of the first that has failed. It releases mu meanwhile.
+func (c *coordinator) stageParts(ctx context.Context, p txn.Producer, r api.AtomicRequest, names []string) ([]api.Ack, error) {
 	c.mu.Unlock()
+	defer c.mu.Lock()
+	ctx, cancel := context.WithTimeout(ctx, atomicTimeout)
+	defer cancel()
+	acks := make([]api.Ack, len(r.Parts))
+	failures := make([]error, len(r.Parts))
+	var wg sync.WaitGroup
 	for i, part := range rpc.AtomicTo(r).Parts {
 		wg.Go(func() {
-			a, err := c.service.call(staging, r.Parts[i].Log, &peerv1.TransactRequest{
+			a, err := c.service.callWriter(ctx, r.Parts[i].Log, &peerv1.TransactRequest{
 				Id: r.ID, Producer: p.ID, Epoch: int32(p.Epoch), Call: &peerv1.TransactRequest_Stage{Stage: part},
 			})
 			if err != nil {
@@ -166,24 +207,5 @@ func (c *coordinator) finishAppend(ctx context.Context, x *state, p txn.Producer
 		})
 	}
 	wg.Wait()
-	c.mu.Lock()
-	failed := cmp.Or(failures...)
-	err := c.exclusive(c.ctx, x, func() error {
-		if x.row.producer != p {
-			return &api.BusyError{What: "the atomic append was aborted by " + causeNames[x.row.last.cause]}
-		}
-		next := c.raised(x.row)
-		if failed == nil {
-			next.sequence, next.digest, next.acks = r.Sequence, digest, acks
-		}
-		return c.decide(c.ctx, x, next, failed == nil, byClient)
-	})
-	if err != nil || failed == nil {
-		return err
-	}
-	if logcall.RepeatablePost.Retries(failed) {
-		return &api.BusyError{What: fmt.Sprintf("the atomic append was aborted: %v", failed)}
-	}
-	c.linger(ctx, x) // so that the caller finds the tails for its next attempt
-	return failed
+	return acks, cmp.Or(failures...)
 }

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -17,9 +18,9 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// own returns a context for the calls that this node makes while it serves one. The router would not pass
+// outgoing returns a context for the calls that this node makes while it serves one. The router would not pass
 // on a call whose context says that it was forwarded.
-func (s *Service) own(ctx context.Context, most time.Duration) (context.Context, context.CancelFunc) {
+func (s *Service) outgoing(ctx context.Context, most time.Duration) (context.Context, context.CancelFunc) {
 	own, cancel := context.WithTimeout(s.shards.Context(), most)
 	stop := context.AfterFunc(ctx, cancel)
 	return own, func() {
@@ -28,22 +29,41 @@ func (s *Service) own(ctx context.Context, most time.Duration) (context.Context,
 	}
 }
 
-func (s *Service) call(ctx context.Context, log fragment.LogID, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
+// callWriter makes a call at the node that writes a log.
+func (s *Service) callWriter(ctx context.Context, log fragment.LogID, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
 	return s.cfg.Router.Transact(ctx, log, q, s.serve)
 }
 
-func (s *Service) atShard(ctx context.Context, shard int, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
+// callShard makes a call at a shard's coordinator. It creates the shard if need be.
+func (s *Service) callShard(ctx context.Context, shard int, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
 	log, err := s.shardLog(ctx, shard)
 	if err != nil {
 		return nil, err
 	}
 	q.Shard = uint32(shard)
-	return s.call(ctx, log, q)
+	return s.callWriter(ctx, log, q)
 }
 
-// atAllShards makes a call that stores nothing at each shard that exists. The other answers are nil.
-func (s *Service) atAllShards(ctx context.Context, most time.Duration, request func() *peerv1.TransactRequest) ([]*peerv1.TransactResponse, error) {
-	ctx, cancel := s.own(ctx, most)
+// callExistingShard makes a call about an id, without creating its shard.
+func (s *Service) callExistingShard(ctx context.Context, shard int, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
+	ctx, cancel := s.outgoing(ctx, callPatience)
+	defer cancel()
+	if err := s.shards.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	if s.shards.Log(shard) == 0 {
+		return nil, notFound(q.GetId())
+	}
+	a, err := s.callShard(ctx, shard, q)
+	if errors.Is(err, api.ErrMoved) {
+		err = fmt.Errorf("%w: %v", api.ErrUnavailable, err)
+	}
+	return a, err
+}
+
+// callAllShards makes a call that stores nothing at each shard that exists. The other answers are nil.
+func (s *Service) callAllShards(ctx context.Context, most time.Duration, request func() *peerv1.TransactRequest) ([]*peerv1.TransactResponse, error) {
+	ctx, cancel := s.outgoing(ctx, most)
 	defer cancel()
 	if err := s.shards.Confirm(ctx); err != nil {
 		return nil, err
@@ -53,7 +73,7 @@ func (s *Service) atAllShards(ctx context.Context, most time.Duration, request f
 	for shard := range answers {
 		if s.shards.Log(shard) != 0 {
 			g.Go(func() (err error) {
-				if answers[shard], err = s.atShard(ctx, shard, request()); err != nil {
+				if answers[shard], err = s.callShard(ctx, shard, request()); err != nil {
 					return fmt.Errorf("%w: the transactions of shard %d: %v", api.ErrUnavailable, shard, err)
 				}
 				return nil
@@ -69,17 +89,19 @@ func (s *Service) Serve(ctx context.Context, q *peerv1.TransactRequest) (*peerv1
 	if s.cfg.Router.Participant() == nil {
 		return nil, fmt.Errorf("%w: the node is starting", api.ErrUnavailable)
 	}
-	ctx, cancel := s.own(ctx, 2*callPatience)
+	ctx, cancel := s.outgoing(ctx, 2*callPatience)
 	defer cancel()
 	return s.serve(ctx, q)
 }
 
 func (s *Service) serve(ctx context.Context, q *peerv1.TransactRequest) (_ *peerv1.TransactResponse, err error) {
-	a, p := &peerv1.TransactResponse{}, txn.Producer{ID: q.GetProducer(), Epoch: int16(q.GetEpoch())}
+	a := &peerv1.TransactResponse{}
+	p := txn.Producer{ID: q.GetProducer(), Epoch: int16(q.GetEpoch())}
 	switch call := q.GetCall().(type) {
 	case *peerv1.TransactRequest_Join:
 		g, err := s.joinHere(ctx, q.GetId(), p, fragment.LogID(call.Join.GetParticipant()), call.Join.GetImplicit())
-		a.Serial, a.Decision = g.Serial, decisionTo(g.Last)
+		a.Serial = g.Serial
+		a.Decision = decisionTo(g.Last)
 		return a, err
 	case *peerv1.TransactRequest_End:
 		a.Ended, err = s.endHere(ctx, call.End.GetParticipants(), txn.End{Decision: decisionFrom(call.End.GetDecision()), Probe: p.ID})
@@ -107,7 +129,7 @@ func (s *Service) serve(ctx context.Context, q *peerv1.TransactRequest) (_ *peer
 	if ctx.Err() != nil && err != nil {
 		return nil, err
 	}
-	return a, cmp.Or(c.confirm(ctx), err)
+	return a, cmp.Or(c.term.Confirm(ctx), err)
 }
 
 // serve answers the calls about a whole shard.
@@ -120,7 +142,8 @@ func (c *coordinator) serve(ctx context.Context, q *peerv1.TransactRequest, p tx
 	case *peerv1.TransactRequest_CheckEpoch:
 		return c.checkEpoch(p)
 	case *peerv1.TransactRequest_Pause:
-		if a.Progress = []uint64{uint64(c.start), c.commits}; !call.Pause.GetResume() {
+		a.Progress = []uint64{uint64(c.start), c.commits}
+		if !call.Pause.GetResume() {
 			return c.pause(ctx, call.Pause.GetPause())
 		}
 		c.resume(call.Pause.GetPause())
@@ -129,13 +152,13 @@ func (c *coordinator) serve(ctx context.Context, q *peerv1.TransactRequest, p tx
 		a.Transactions = c.list(call.List)
 	case *peerv1.TransactRequest_Describe:
 		c.awaitProbes(ctx)
-		x := c.ids[q.GetId()]
-		if x == nil || x.row.producer.ID == 0 {
+		t := c.ids[q.GetId()]
+		if t == nil || !t.row.exists() {
 			return notFound(q.GetId())
 		}
-		a.Transactions = append(a.Transactions, c.describeFully(x))
+		a.Transactions = append(a.Transactions, c.describeFully(t))
 	case *peerv1.TransactRequest_Abort:
-		return c.abort(ctx, q.GetId(), p)
+		return c.abortForOperator(ctx, q.GetId(), p)
 	default:
 		return fmt.Errorf("%w: this node does not know the call", api.ErrInvalid)
 	}

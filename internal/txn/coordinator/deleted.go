@@ -10,8 +10,8 @@ import (
 
 // mayReplaceDeleted reports whether a log is newer than a deleted participant of the open transaction. A producer announces
 // partitions by name, so it does not announce those of a re-created topic again. A deleted log's name is not known.
-func (s *Service) mayReplaceDeleted(x *state, log fragment.LogID) bool {
-	for joined := range x.joined {
+func (s *Service) mayReplaceDeleted(t *transaction, log fragment.LogID) bool {
+	for joined := range t.open.joined {
 		if joined < log && s.shards.Deleted(joined) {
 			return true
 		}

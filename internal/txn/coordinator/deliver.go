@@ -9,12 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/router/logcall"
-	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -26,8 +22,6 @@ const (
 	callPatience = 15 * time.Second
 	// endsAtOnce bounds the participants of one call, whose errors must fit a message.
 	endsAtOnce = 512
-	// strayAge is how long a transaction is open at a participant before that asks the coordinator about it.
-	strayAge = 10 * time.Second
 )
 
 // delivery is a decision on its way to the participants.
@@ -40,21 +34,30 @@ type delivery struct {
 	done  chan struct{}
 }
 
-func (c *coordinator) awaitDelivery(ctx context.Context, x *state) error {
-	if x.delivery == nil {
+// awaitDelivery waits until all participants have the id's last decision. Errors: those of await.
+func (c *coordinator) awaitDelivery(ctx context.Context, t *transaction) error {
+	if t.delivery == nil {
 		return nil
 	}
-	return c.wait(ctx, x.delivery.done)
+	return c.await(ctx, t.delivery.done)
 }
 
-// deliver begins an attempt, unless one runs. tend begins the next.
-func (c *coordinator) deliver(x *state) {
-	d := x.delivery
+// awaitDeliveryBriefly is for a call whose answer does not depend on the markers.
+func (c *coordinator) awaitDeliveryBriefly(ctx context.Context, t *transaction) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	_ = c.awaitDelivery(ctx, t) // the outcome is known either way
+}
+
+// deliver begins an attempt, unless one runs. If it fails, startDueWork begins the next. When no participant is
+// left, the id goes from its Prepare state to the Complete one.
+func (c *coordinator) deliver(t *transaction) {
+	d := t.delivery
 	if d.busy {
 		return
 	}
 	if len(d.logs) == 0 {
-		x.delivery = nil
+		t.delivery = nil
 		close(d.done)
 		return
 	}
@@ -63,26 +66,37 @@ func (c *coordinator) deliver(x *state) {
 		c.service.recordDeletions(c.ctx, d.logs, answers)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		warned := d.err != nil
-		d.logs, d.busy, d.err = nil, false, nil
-		for log, a := range answers {
-			if a.err != nil {
-				d.logs, d.err = append(d.logs, log), fmt.Errorf("log %d: %w", log, a.err)
-			} else if a.began != 0 {
-				c.note(x, log, a.began)
-			}
-		}
-		if d.err == nil {
-			c.deliver(x)
-		} else if !warned && c.ctx.Err() == nil {
-			c.service.cfg.Logger.Warn("cannot write a transaction's marker yet", "id", x.row.id, "err", d.err)
-		}
+		c.finishAttempt(t, d, answers)
 	})
+}
+
+// finishAttempt keeps the participants that have failed in the delivery, and adds those that a probe has found to the open transaction.
+func (c *coordinator) finishAttempt(t *transaction, d *delivery, answers map[fragment.LogID]endAnswer) {
+	warned := d.err != nil
+	d.busy = false
+	d.logs = nil
+	d.err = nil
+	for log, answer := range answers {
+		switch {
+		case answer.err != nil:
+			d.logs = append(d.logs, log)
+			d.err = fmt.Errorf("log %d: %w", log, answer.err)
+		case answer.began != 0:
+			c.addParticipant(t, log, answer.began)
+		}
+	}
+	if d.err == nil {
+		c.deliver(t)
+		return
+	}
+	if !warned && c.ctx.Err() == nil {
+		c.service.cfg.Logger.Warn("cannot write a transaction's marker yet", "id", t.row.id, "err", d.err)
+	}
 }
 
 // endAnswer is that of one participant.
 type endAnswer struct {
-	began fragment.Micros
+	began fragment.Micros // of the open transaction that a probe has found; 0: none
 	err   error
 }
 
@@ -97,7 +111,7 @@ func (s *Service) endAll(ctx context.Context, logs []fragment.LogID, e txn.End) 
 	send = func(some ...uint64) {
 		wg.Go(func() {
 			q := &peerv1.TransactRequest{Producer: e.Probe, Call: &peerv1.TransactRequest_End{End: &peerv1.TxnEnd{Participants: some, Decision: decisionTo(e.Decision)}}}
-			all, err := s.call(ctx, fragment.LogID(some[0]), q)
+			all, err := s.callWriter(ctx, fragment.LogID(some[0]), q)
 			mu.Lock()
 			defer mu.Unlock()
 			for i, log := range some {
@@ -132,22 +146,25 @@ func (s *Service) endAll(ctx context.Context, logs []fragment.LogID, e txn.End) 
 
 // endHere applies a decision at participants of this node.
 func (s *Service) endHere(ctx context.Context, logs []uint64, e txn.End) ([]*peerv1.TxnEnded, error) {
-	all, failed := make([]*peerv1.TxnEnded, len(logs)), make([]error, len(logs))
+	all := make([]*peerv1.TxnEnded, len(logs))
+	failed := make([]error, len(logs))
 	var wg sync.WaitGroup
 	for i, log := range logs {
 		wg.Go(func() {
 			began, err := s.endOne(ctx, fragment.LogID(log), e)
-			all[i], failed[i] = &peerv1.TxnEnded{BeganMicros: int64(began), Error: rpc.ToError(err)}, err
+			all[i] = &peerv1.TxnEnded{BeganMicros: int64(began), Error: rpc.ToError(err)}
+			failed[i] = err
 		})
 	}
-	if wg.Wait(); len(logs) == 1 {
+	wg.Wait()
+	if len(logs) == 1 {
 		return all, failed[0]
 	}
 	return all, nil
 }
 
 func (s *Service) endOne(ctx context.Context, log fragment.LogID, e txn.End) (fragment.Micros, error) {
-	l, err := s.find(ctx, log)
+	l, err := s.findLog(ctx, log)
 	if err != nil {
 		return 0, err
 	}
@@ -155,90 +172,4 @@ func (s *Service) endOne(ctx context.Context, log fragment.LogID, e txn.End) (fr
 		return s.cfg.Groups.End(ctx, log, e)
 	}
 	return s.cfg.Router.Participant().End(ctx, log, e)
-}
-
-// resolve returns the decision about a transaction that is open at a participant; zero while it may still be committed.
-// A transaction that no row knows has its markers already, or its row is lost.
-func (c *coordinator) resolve(ctx context.Context, producer int64, serial uint64, log fragment.LogID) (txn.Decision, error) {
-	for _, x := range c.byProducer(producer) {
-		if last := x.row.last; last.of.ID == producer && last.serial == serial {
-			return last.public(), nil
-		} else if x.row.producer.ID == producer && x.row.serial == serial {
-			c.note(x, log, now())
-			if !x.orphaned() && !x.row.restored {
-				return txn.Decision{}, nil
-			}
-			// exclusive itself aborts the transaction of a restored row.
-			if err := c.exclusive(ctx, x, func() error { return c.abortOrphan(ctx, x) }); err != nil {
-				return txn.Decision{}, err
-			}
-			return c.resolve(ctx, producer, serial, log)
-		}
-	}
-	return txn.Decision{Producer: producer, Serial: serial}, nil
-}
-
-// byProducer returns the ids whose present or last transaction is of a producer.
-func (c *coordinator) byProducer(producer int64) (all []*state) {
-	for _, x := range c.ids {
-		if x.row.producer.ID == producer || x.row.last.of.ID == producer {
-			all = append(all, x)
-		}
-	}
-	return all
-}
-
-// Resolve asks the coordinators about transactions that are open at a participant, and applies the
-// decisions. Afterwards the participant has all of them that were acknowledged before the call.
-func (s *Service) Resolve(ctx context.Context, log fragment.LogID, open []fragment.OpenTxn) error {
-	var g errgroup.Group
-	g.SetLimit(64)
-	for _, o := range open {
-		g.Go(func() error {
-			a, err := s.atShard(ctx, int(o.Producer%shardlog.Count), &peerv1.TransactRequest{
-				Producer: o.Producer, Call: &peerv1.TransactRequest_Resolve{Resolve: &peerv1.TxnResolve{Participant: uint64(log), Serial: o.Serial}},
-			})
-			if d := decisionFrom(a.GetDecision()); err == nil && d.Producer != 0 {
-				err = s.endAll(ctx, []fragment.LogID{log}, txn.End{Decision: d})[log].err
-			}
-			return err
-		})
-	}
-	return g.Wait()
-}
-
-// Settle is a txn.Settle.
-func (s *Service) Settle(ctx context.Context, log fragment.LogID) error {
-	if !s.inUse() {
-		return nil
-	}
-	ctx, cancel := s.own(ctx, callPatience)
-	defer cancel()
-	_, err := s.call(ctx, log, &peerv1.TransactRequest{Call: &peerv1.TransactRequest_Settle{Settle: uint64(log)}})
-	if logcall.RepeatablePost.Retries(err) {
-		return fmt.Errorf("%w: wait for the markers of log %d: %v", api.ErrUnavailable, log, err)
-	}
-	return err
-}
-
-// Open returns the open transactions of a log that no other node writes.
-func (s *Service) Open(ctx context.Context, log fragment.LogID) ([]fragment.OpenTxn, error) {
-	return s.cfg.Router.Participant().Open(ctx, log)
-}
-
-// sweep ends the transactions that their coordinator will not, because a marker or a row was lost.
-func (s *Service) sweep(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, callPatience)
-	defer cancel()
-	var g errgroup.Group
-	g.SetLimit(16)
-	for _, p := range []txn.Participants{s.cfg.Router.Participant(), s.cfg.Groups} {
-		for log, open := range p.AllOpen(ctx) {
-			old := slices.DeleteFunc(slices.Clone(open), func(o fragment.OpenTxn) bool { return since(o.Time).Abs() < strayAge })
-			g.Go(func() error { return s.Resolve(ctx, log, old) })
-		}
-	}
-	if err := g.Wait(); err != nil {
-		s.cfg.Logger.Debug("the next sweep asks about open transactions again", "err", err)
-	}
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/auth"
-	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
@@ -23,81 +22,93 @@ import (
 // pageMax keeps a page of ids within a message.
 const pageMax = 1000
 
-// States are those of a transactional id, by Kafka's names.
-var States = []string{"Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"}
-
 func notFound(id string) error { return fmt.Errorf("transactional id %q: %w", id, api.ErrNotFound) }
 
 // awaitProbes gives a new coordinator a moment to learn which transactions are open.
 func (c *coordinator) awaitProbes(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	for x := range c.active {
-		if x.inherited && c.awaitDelivery(ctx, x) != nil {
+	for t := range c.active {
+		if t.open.inherited && c.awaitDelivery(ctx, t) != nil {
 			return
 		}
 	}
 }
 
-// logs returns the participants that have no marker yet.
-func (x *state) logs() []fragment.LogID {
-	return union(slices.Collect(maps.Keys(x.joined)), cmp.Or(x.delivery, &delivery{}).logs)
+// unmarkedLogs returns the participants that have no marker yet.
+func (t *transaction) unmarkedLogs() []fragment.LogID {
+	var undelivered []fragment.LogID
+	if t.delivery != nil {
+		undelivered = t.delivery.logs
+	}
+	return union(slices.Collect(maps.Keys(t.open.joined)), undelivered)
 }
 
-func (x *state) describe() *logv1.Transaction {
-	r, outcome := x.row, "Abort"
-	t := &logv1.Transaction{
-		Id: r.id, State: "Empty", ProducerId: r.producer.ID, Epoch: int32(r.producer.Epoch), TimeoutMicros: r.timeout.Microseconds(),
+func (t *transaction) describe() *logv1.Transaction {
+	r := t.row
+	state := t.state()
+	d := &logv1.Transaction{
+		Id: r.id, State: string(state), ProducerId: r.producer.ID, Epoch: int32(r.producer.Epoch), TimeoutMicros: r.timeout.Microseconds(),
 		UpdatedMicros: int64(r.updated), EndedBy: causeNames[r.last.cause],
 	}
-	if r.last.commit {
-		outcome = "Commit"
-	}
-	switch {
-	case x.began != 0:
-		t.State, t.BeganMicros = "Ongoing", int64(x.began)
-	case x.delivery != nil && r.last.cause != 0:
-		t.State, t.BeganMicros = "Prepare"+outcome, int64(cmp.Or(x.delivery.began, r.updated))
-	case r.last.next == r.producer, r.last.cause == byRecovery && r.producer.Epoch == 0:
-		t.State = "Complete" + outcome
+	switch state {
+	case stateOngoing:
+		d.BeganMicros = int64(t.open.began)
+	case statePrepareCommit, statePrepareAbort:
+		d.BeganMicros = int64(cmp.Or(t.delivery.began, r.updated))
 	}
 	if r.acks != nil {
-		t.Sequence = new(r.sequence)
+		d.Sequence = new(r.sequence)
 	}
-	return t
+	return d
 }
 
-func (c *coordinator) describeFully(x *state) *logv1.Transaction {
-	t := x.describe()
+// describeFully adds the participants, and why a marker is missing.
+func (c *coordinator) describeFully(t *transaction) *logv1.Transaction {
+	d := t.describe()
 	c.service.cfg.Meta.View(func(m *fsm.State) {
-		for _, log := range x.logs() {
-			if l, ok := m.Log(log); ok && fsm.Internal(l.Name) {
-				t.Offsets = true
-			} else if ok {
-				t.Logs = append(t.Logs, l.Name)
+		for _, log := range t.unmarkedLogs() {
+			l, ok := m.Log(log)
+			if !ok {
+				continue
+			}
+			if fsm.Internal(l.Name) {
+				d.Offsets = true
+			} else {
+				d.Logs = append(d.Logs, l.Name)
 			}
 		}
 	})
-	if d := x.delivery; d != nil && d.err != nil {
-		t.Problem = strings.ToValidUTF8(d.err.Error(), "?")
+	if t.delivery != nil && t.delivery.err != nil {
+		d.Problem = strings.ToValidUTF8(t.delivery.err.Error(), "?")
 	}
-	return t
+	return d
 }
 
 func byID(a, b *logv1.Transaction) int { return cmp.Compare(a.Id, b.Id) }
 
 // list returns one more than a page, if there are so many.
 func (c *coordinator) list(r *logv1.ListTransactionsRequest) (all []*logv1.Transaction) {
-	for id, x := range c.ids {
-		switch finished := x.began == 0 && x.delivery == nil; {
-		case x.row.producer.ID == 0, id <= r.GetAfter(), !strings.HasPrefix(id, r.GetPrefix()):
-		case finished && (r.GetOpen() || strings.HasPrefix(id, txn.AnonymousPrefix)):
-		case r.GetLogId() == 0 || slices.Contains(x.logs(), fragment.LogID(r.GetLogId())):
-			all = append(all, x.describe())
+	for _, t := range c.ids {
+		if t.matches(r) {
+			all = append(all, t.describe())
 		}
 	}
 	slices.SortFunc(all, byID)
 	return all[:min(len(all), pageMax+1)]
+}
+
+// matches reports whether a request lists the id. Anonymous ids are listed only while they are unfinished.
+func (t *transaction) matches(r *logv1.ListTransactionsRequest) bool {
+	id := t.row.id
+	if !t.row.exists() || id <= r.GetAfter() || !strings.HasPrefix(id, r.GetPrefix()) {
+		return false
+	}
+	onlyUnfinished := r.GetOpen() || strings.HasPrefix(id, txn.AnonymousPrefix)
+	if onlyUnfinished && t.isFinished() {
+		return false
+	}
+	return r.GetLogId() == 0 || slices.Contains(t.unmarkedLogs(), fragment.LogID(r.GetLogId()))
 }
 
 // ListHere returns the ids of Kafka producers that this node coordinates.
@@ -109,14 +120,15 @@ func (s *Service) ListHere(ctx context.Context) (all []*logv1.Transaction, _ err
 		c, err := s.coordinator(ctx, shard)
 		if c == nil && errors.Is(err, errNotCoordinator) {
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		c.mu.Lock()
 		c.awaitProbes(ctx)
-		for _, x := range c.ids {
-			if x.row.producer.ID != 0 && !x.row.atomic {
-				all = append(all, x.describe())
+		for _, t := range c.ids {
+			if t.row.exists() && !t.row.atomic {
+				all = append(all, t.describe())
 			}
 		}
 		c.mu.Unlock()
@@ -124,70 +136,19 @@ func (s *Service) ListHere(ctx context.Context) (all []*logv1.Transaction, _ err
 	return all, nil
 }
 
-// about makes a call about an id, without creating its shard.
-func (s *Service) about(ctx context.Context, shard int, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
-	ctx, cancel := s.own(ctx, callPatience)
-	defer cancel()
-	if err := s.shards.Confirm(ctx); err != nil {
-		return nil, err
-	} else if s.shards.Log(shard) == 0 {
-		return nil, notFound(q.GetId())
-	}
-	a, err := s.atShard(ctx, shard, q)
-	if errors.Is(err, api.ErrMoved) {
-		err = fmt.Errorf("%w: %v", api.ErrUnavailable, err)
-	}
-	return a, err
-}
-
 // Show describes an id, with the logs that the caller may know of.
 func (s *Service) Show(ctx context.Context, caller *auth.Call, id string) (*logv1.Transaction, error) {
 	if err := cmp.Or(txn.CheckID(id), caller.AllowTransaction(id)); err != nil {
 		return nil, err
 	}
-	a, err := s.about(ctx, ShardOf(id), &peerv1.TransactRequest{Id: id, Call: &peerv1.TransactRequest_Describe{}})
+	a, err := s.callExistingShard(ctx, ShardOf(id), &peerv1.TransactRequest{Id: id, Call: &peerv1.TransactRequest_Describe{}})
 	if err != nil {
 		return nil, err
 	}
-	t := a.Transactions[0]
-	if t.Logs = slices.DeleteFunc(t.Logs, func(log string) bool { return !caller.Sees(log) }); t.Problem != "" && !caller.IsAdmin() {
-		t.Problem = "a log does not take its marker; an administrator sees why"
+	d := a.Transactions[0]
+	d.Logs = slices.DeleteFunc(d.Logs, func(log string) bool { return !caller.Sees(log) })
+	if d.Problem != "" && !caller.IsAdmin() {
+		d.Problem = "a log does not take its marker; an administrator sees why"
 	}
-	return t, nil
-}
-
-// AbortAt aborts the whole transaction that a producer has open in a log, unless it is decided.
-func (s *Service) AbortAt(ctx context.Context, log fragment.LogID, p txn.Producer) error {
-	if err := s.Settle(ctx, log); err != nil {
-		return err
-	}
-	open, err := s.Open(ctx, log)
-	if err != nil {
-		return err
-	}
-	if !slices.ContainsFunc(open, func(o fragment.OpenTxn) bool { return o.Producer == p.ID }) {
-		return fmt.Errorf("%w: producer %d has no open transaction in the partition", txn.ErrState, p.ID)
-	}
-	_, err = s.about(ctx, int(p.ID%shardlog.Count), &peerv1.TransactRequest{Producer: p.ID, Epoch: int32(p.Epoch), Call: &peerv1.TransactRequest_Abort{}})
-	return err
-}
-
-// abort ends the open transaction of an id or, without one, of a producer.
-func (c *coordinator) abort(ctx context.Context, id string, p txn.Producer) error {
-	x := c.ids[id]
-	if id == "" {
-		x = cmp.Or(c.byProducer(p.ID)...)
-	}
-	if x == nil || x.row.producer.ID == 0 {
-		return notFound(id)
-	}
-	return c.exclusive(ctx, x, func() error {
-		if id == "" && p != x.row.producer {
-			return x.fenced(p)
-		} else if x.began == 0 {
-			return fmt.Errorf("%w: %q has no open transaction; its state is %s", txn.ErrState, x.row.id, x.describe().State)
-		}
-		defer c.linger(ctx, x)
-		return c.decide(ctx, x, c.raised(x.row), false, byOperator)
-	})
+	return d, nil
 }

@@ -27,9 +27,9 @@ func (s *Service) CheckUnmarked(ctx context.Context, p txn.Producer) (transactio
 	if p.ID < idempotentIDs || s.shards.Log(shard) == 0 {
 		return false, nil
 	}
-	ctx, cancel := s.own(ctx, callPatience)
+	ctx, cancel := s.outgoing(ctx, callPatience)
 	defer cancel()
-	_, err := s.atShard(ctx, shard, &peerv1.TransactRequest{Producer: p.ID, Epoch: int32(p.Epoch), Call: &peerv1.TransactRequest_CheckEpoch{}})
+	_, err := s.callShard(ctx, shard, &peerv1.TransactRequest{Producer: p.ID, Epoch: int32(p.Epoch), Call: &peerv1.TransactRequest_CheckEpoch{}})
 	olderCoordinator := errors.Is(err, api.ErrInvalid)
 	if olderCoordinator || errors.Is(err, api.ErrUnknownProducer) {
 		return false, nil
@@ -38,8 +38,8 @@ func (s *Service) CheckUnmarked(ctx context.Context, p txn.Producer) (transactio
 }
 
 func (c *coordinator) checkEpoch(p txn.Producer) error {
-	for _, x := range c.ids {
-		if err := x.check(p); err != errUnknownID {
+	for _, t := range c.ids {
+		if err := t.checkProducer(p); err != errUnknownID {
 			return err
 		}
 	}

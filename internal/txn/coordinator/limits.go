@@ -38,9 +38,11 @@ func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 
 func since(t fragment.Micros) time.Duration { return time.Since(time.UnixMicro(int64(t))) }
 
+// count adds a row to the sums, or with sign -1 takes it out.
 func (c *coordinator) count(r *row, sign int) {
 	c.bytes += sign * r.size()
-	if c.tokens[r.token] += sign * r.size(); c.tokens[r.token] == 0 {
+	c.tokens[r.token] += sign * r.size()
+	if c.tokens[r.token] == 0 {
 		delete(c.tokens, r.token)
 	}
 }
@@ -67,20 +69,21 @@ func (c *coordinator) makeRoom(token string) {
 		return
 	}
 	c.evicted = time.Now()
-	idle := c.idle(func(r *row) bool { return (r.token == token || r.token == "") && since(r.updated) >= RetentionMin })
-	slices.SortFunc(idle, func(a, b *state) int { return cmp.Compare(a.row.updated, b.row.updated) })
+	idle := c.idleIDs(func(r *row) bool { return (r.token == token || r.token == "") && since(r.updated) >= RetentionMin })
+	slices.SortFunc(idle, func(a, b *transaction) int { return cmp.Compare(a.row.updated, b.row.updated) })
 	idle = idle[:min(len(idle), len(c.ids)/16+1)]
-	c.remove(idle)
+	c.removeIDs(idle)
 	if len(idle) > 0 {
 		c.service.cfg.Logger.Warn("forgot idle transactional ids early, to make room for others; set transaction_retention to prevent that",
-			"shard", c.shard.Name, "ids", len(idle), "token", token)
+			"shard", c.term.Shard().Name, "ids", len(idle), "token", token)
 	}
 }
 
 func (c *coordinator) checkRoom(old, next *row) error {
 	const where = "in one of the 16 shards (unused ids expire after transaction_retention)"
-	limit, more := shardBytesMax, next.size()-old.size()
-	if old.producer.ID == 0 {
+	more := next.size() - old.size()
+	limit := shardBytesMax
+	if !old.exists() {
 		limit = idsBytesMax
 	}
 	switch {
@@ -92,8 +95,8 @@ func (c *coordinator) checkRoom(old, next *row) error {
 	return txn.Within("bytes of transactional ids "+where, c.bytes+more, limit)
 }
 
-// used returns how close the shard, or one of its tokens, is to being refused a new id.
-func (c *coordinator) used() float64 {
+// usedRatio returns how close the shard, or one of its tokens, is to being refused a new id.
+func (c *coordinator) usedRatio() float64 {
 	ratio := float64(c.bytes) / idsBytesMax
 	for token, own := range c.tokens {
 		if token != "" {
@@ -103,33 +106,33 @@ func (c *coordinator) used() float64 {
 	return min(ratio, 1)
 }
 
-// idle returns the ids that have nothing in progress, and match.
-func (c *coordinator) idle(match func(*row) bool) (all []*state) {
-	for _, x := range c.ids {
-		if x.users == 0 && x.began == 0 && x.delivery == nil && match(x.row) {
-			all = append(all, x)
+// idleIDs returns the ids that have nothing in progress, and match.
+func (c *coordinator) idleIDs(match func(*row) bool) (all []*transaction) {
+	for _, t := range c.ids {
+		if t.users == 0 && t.isFinished() && match(t.row) {
+			all = append(all, t)
 		}
 	}
 	return all
 }
 
-// remove forgets idle ids. It does not wait: if that is not stored, they only come back.
-func (c *coordinator) remove(all []*state) {
+// removeIDs forgets idle ids. It does not wait: if that is not stored, they only come back.
+func (c *coordinator) removeIDs(all []*transaction) {
 	var gone []*row
-	for _, x := range all {
-		c.count(x.row, -1)
-		delete(c.ids, x.row.id)
-		delete(c.active, x)
-		gone = append(gone, &row{id: x.row.id})
+	for _, t := range all {
+		c.count(t.row, -1)
+		delete(c.ids, t.row.id)
+		delete(c.active, t)
+		gone = append(gone, &row{id: t.row.id})
 	}
 	if len(gone) > 0 {
 		c.enqueue(gone...)
 	}
 }
 
-// expire forgets the ids that are past their retention.
-func (c *coordinator) expire() {
-	c.remove(c.idle(func(r *row) bool {
+// expireIDs forgets the ids that are past their retention.
+func (c *coordinator) expireIDs() {
+	c.removeIDs(c.idleIDs(func(r *row) bool {
 		if strings.HasPrefix(r.id, txn.AnonymousPrefix) {
 			return since(r.updated) >= RetentionMin
 		}

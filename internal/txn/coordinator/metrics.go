@@ -45,12 +45,14 @@ func (s *Service) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (s *Service) Collect(out chan<- prometheus.Metric) {
 	var ids, unfinished, used, oldest, limit float64
-	s.eachLocal(func(c *coordinator) {
-		ids, used = ids+float64(len(c.ids)), max(used, float64(c.bytes)/idsBytesMax)
-		limit = max(limit, c.used())
-		for x := range c.active {
-			if began := x.describe().BeganMicros; began != 0 {
-				unfinished, oldest = unfinished+1, max(oldest, since(fragment.Micros(began)).Seconds())
+	s.eachCoordinator(func(c *coordinator) {
+		ids += float64(len(c.ids))
+		used = max(used, float64(c.bytes)/idsBytesMax)
+		limit = max(limit, c.usedRatio())
+		for t := range c.active {
+			if began := t.describe().BeganMicros; began != 0 {
+				unfinished++
+				oldest = max(oldest, since(fragment.Micros(began)).Seconds())
 			}
 		}
 	})

@@ -23,7 +23,7 @@ const (
 func (c *coordinator) admitCommit(ctx context.Context) error {
 	for until := time.Now().Add(overlapMax); len(c.pauses) > 0 && time.Now().Before(until); {
 		for _, over := range slices.Collect(maps.Values(c.pauses)) {
-			if err := c.wait(ctx, over); err != nil {
+			if err := c.await(ctx, over); err != nil {
 				return err
 			}
 		}
@@ -49,9 +49,12 @@ func (c *coordinator) pause(ctx context.Context, id uint64) error {
 			c.resume(id)
 		})
 	}
-	for _, x := range slices.Collect(maps.Keys(c.active)) {
-		if d := x.delivery; d != nil && d.Commit && c.wait(ctx, d.done) != nil {
-			return fmt.Errorf("%w: the commit of %q lacks markers; see wpd transaction show", api.ErrUnavailable, x.row.id)
+	for _, t := range slices.Collect(maps.Keys(c.active)) {
+		if t.delivery == nil || !t.delivery.Commit {
+			continue
+		}
+		if c.awaitDelivery(ctx, t) != nil {
+			return fmt.Errorf("%w: the commit of %q lacks markers; see wpd transaction show", api.ErrUnavailable, t.row.id)
 		}
 	}
 	return nil
@@ -60,7 +63,7 @@ func (c *coordinator) pause(ctx context.Context, id uint64) error {
 // PauseCommits is a txn.Pauser.
 func (s *Service) PauseCommits(ctx context.Context, id uint64, resume bool) ([]uint64, error) {
 	q := &peerv1.TransactRequest_Pause{Pause: &logv1.PauseCommitsRequest{Pause: id, Resume: resume}}
-	answers, err := s.atAllShards(ctx, pauseMax/2, func() *peerv1.TransactRequest { return &peerv1.TransactRequest{Call: q} })
+	answers, err := s.callAllShards(ctx, pauseMax/2, func() *peerv1.TransactRequest { return &peerv1.TransactRequest{Call: q} })
 	var progress []uint64
 	for _, a := range answers {
 		progress = append(progress, a.GetProgress()...)

@@ -35,23 +35,16 @@ func (s *Service) Server() *Server {
 }
 
 // AppendAtomic implements logv1.TransactionServiceServer.
-func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest) (_ *logv1.AppendAtomicResponse, err error) {
-	caller, r := auth.From(ctx), rpc.AtomicFrom(q)
-	if err = txn.Within("logs of an atomic append", len(r.Parts), txn.AtomicLogsMax); err == nil && !strings.HasPrefix(r.ID, txn.AnonymousPrefix) {
-		err = caller.AllowTransaction(r.ID)
-	}
-	for i := 0; i < len(r.Parts) && err == nil; i++ {
-		if name := q.Parts[i].GetLog(); name == "" {
-			err = caller.AllowID(ctx, auth.Append, r.Parts[i].Log)
-		} else if err = caller.Allow(auth.Append, name); err == nil {
-			r.Parts[i].Log, err = v.s.cfg.Router.Lookup(ctx, name)
-		}
-	}
-	size, invalid := txn.CheckAtomic(r)
-	if err = cmp.Or(err, invalid); err == nil {
-		err = caller.Charge(ctx, size)
-	}
+func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest) (*logv1.AppendAtomicResponse, error) {
+	r, err := v.authorizeAppend(ctx, q)
 	if err != nil {
+		return nil, err
+	}
+	size, err := txn.CheckAtomic(r)
+	if err != nil {
+		return nil, err
+	}
+	if err := auth.From(ctx).Charge(ctx, size); err != nil {
 		return nil, err
 	}
 	if !v.appending.TryAcquire(int64(size)) {
@@ -62,16 +55,48 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	return rpc.AtomicAcksTo(acks), err
 }
 
+// authorizeAppend checks the permissions on the id and the logs, and returns the request with the ids of the logs that it names.
+func (v *Server) authorizeAppend(ctx context.Context, q *logv1.AppendAtomicRequest) (r api.AtomicRequest, err error) {
+	caller := auth.From(ctx)
+	r = rpc.AtomicFrom(q)
+	if err := txn.Within("logs of an atomic append", len(r.Parts), txn.AtomicLogsMax); err != nil {
+		return r, err
+	}
+	if !strings.HasPrefix(r.ID, txn.AnonymousPrefix) {
+		if err := caller.AllowTransaction(r.ID); err != nil {
+			return r, err
+		}
+	}
+	for i := range r.Parts {
+		name := q.Parts[i].GetLog()
+		if name == "" {
+			if err := caller.AllowID(ctx, auth.Append, r.Parts[i].Log); err != nil {
+				return r, err
+			}
+			continue
+		}
+		if err := caller.Allow(auth.Append, name); err != nil {
+			return r, err
+		}
+		r.Parts[i].Log, err = v.s.cfg.Router.Lookup(ctx, name)
+		if err != nil {
+			return r, err
+		}
+	}
+	return r, nil
+}
+
 // ListTransactions implements logv1.TransactionServiceServer.
 func (v *Server) ListTransactions(ctx context.Context, r *logv1.ListTransactionsRequest) (*logv1.ListTransactionsResponse, error) {
-	caller, page := auth.From(ctx), &logv1.ListTransactionsResponse{More: true}
+	caller := auth.From(ctx)
+	page := &logv1.ListTransactionsResponse{More: true}
 	if log := fragment.LogID(r.GetLogId()); log != 0 {
 		if err := caller.AllowID(ctx, auth.Any, log); err != nil {
 			return nil, err
 		}
 	}
 	for r = proto.CloneOf(r); page.More && len(page.Transactions) == 0; {
-		answers, err := v.s.atAllShards(ctx, callPatience, func() *peerv1.TransactRequest {
+		answers, err := v.s.callAllShards(ctx, callPatience, func() *peerv1.TransactRequest {
 			return &peerv1.TransactRequest{Call: &peerv1.TransactRequest_List{List: r}}
 		})
 		if err != nil {
@@ -82,8 +107,10 @@ func (v *Server) ListTransactions(ctx context.Context, r *logv1.ListTransactions
 			all = append(all, a.GetTransactions()...)
 		}
 		slices.SortFunc(all, byID)
-		if page.More = len(all) > pageMax; page.More {
-			all, r.After = all[:pageMax], all[pageMax-1].Id
+		page.More = len(all) > pageMax
+		if page.More {
+			all = all[:pageMax]
+			r.After = all[pageMax-1].Id
 		}
 		page.Transactions = slices.DeleteFunc(all, func(t *logv1.Transaction) bool { return !caller.SeesTransaction(t.Id) })
 	}
@@ -101,7 +128,7 @@ func (v *Server) AbortTransaction(ctx context.Context, r *logv1.AbortTransaction
 	auth.From(ctx).Audit("transaction", r.GetId())
 	err := cmp.Or(txn.CheckID(r.GetId()), auth.From(ctx).AllowTransaction(r.GetId()))
 	if err == nil {
-		_, err = v.s.about(ctx, ShardOf(r.GetId()), &peerv1.TransactRequest{Id: r.GetId(), Call: &peerv1.TransactRequest_Abort{}})
+		_, err = v.s.callExistingShard(ctx, ShardOf(r.GetId()), &peerv1.TransactRequest{Id: r.GetId(), Call: &peerv1.TransactRequest_Abort{}})
 	}
 	return &logv1.AbortTransactionResponse{}, err
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/topics"
@@ -25,11 +23,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-const (
-	noun = "transaction"
-	// tick is how late a timeout may be noticed.
-	tick = 500 * time.Millisecond
-)
+const noun = "transaction"
 
 // Router reaches the writers of logs.
 type Router interface {
@@ -59,49 +53,28 @@ type Config struct {
 
 // Service is one node's part in all transactions. Safe for concurrent use.
 type Service struct {
-	cfg    Config
-	shards *shardlog.Set[*table]
-	ended  *prometheus.CounterVec
+	cfg          Config
+	shards       *shardlog.Set[*table]
+	coordinators *shardlog.Coordinators[*table, *coordinator]
+	ended        *prometheus.CounterVec
 
 	checkpointing     *semaphore.Weighted // guards deletionsRecorded
 	deletionsRecorded uint64              // how many logs had been deleted at the last Config.Checkpoint
-
-	mu           sync.Mutex
-	coordinators [shardlog.Count]*coordinator
 }
 
 // New returns a Service that works until ctx ends.
 func New(ctx context.Context, c Config) *Service {
-	return &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1), shards: shardlog.New(ctx, shardlog.Config[*table]{
+	s := &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1)}
+	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
 		Noun: noun, Meta: c.Meta, Logs: c.Router, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
-	})}
-}
-
-// Start begins the work that needs no client, as soon as the cluster has a transactional id.
-func (s *Service) Start() {
-	ctx := s.shards.Context()
-	every := func(d time.Duration, f func()) {
-		s.shards.Go(func() {
-			for retry.Sleep(ctx, d) == nil {
-				f()
-			}
-		})
-	}
-	s.shards.Go(func() {
-		for changed := s.cfg.Changed(); !s.inUse(); changed = s.cfg.Changed() {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
-			if retry.Sleep(ctx, tick) != nil {
-				return
-			}
-		}
-		every(tick, func() { s.lead(ctx) })
-		every(tick, func() { s.eachLocal((*coordinator).tend) })
-		every(time.Minute, func() { s.eachLocal((*coordinator).expire) })
-		every(strayAge, func() { s.sweep(ctx) })
 	})
+	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
+		Numbering:      shardlog.AttachmentTerms, // most joins are answered from memory
+		NotCoordinator: errNotCoordinator,
+		Watchers:       c.Topics,
+		New:            s.newCoordinator,
+	})
+	return s
 }
 
 // Close ends all coordinators.
@@ -110,40 +83,6 @@ func (s *Service) Close() { s.shards.Close() }
 func (s *Service) inUse() (is bool) {
 	s.cfg.Meta.View(func(m *fsm.State) { is = m.UsesTransactions() })
 	return is
-}
-
-// lead starts the coordinators of this node. At the leader, it also finds a node for each shard that has none.
-func (s *Service) lead(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, callPatience)
-	defer cancel()
-	var wg sync.WaitGroup
-	for i := range s.shards.Choose(false) {
-		wg.Go(func() {
-			if _, err := s.coordinator(ctx, i); err != nil {
-				s.cfg.Logger.Debug("this node does not coordinate a shard of transactions", "shard", i, "err", err)
-			}
-		})
-	}
-	wg.Wait()
-}
-
-// eachLocal calls f with each coordinator of this node, whose mu it holds.
-func (s *Service) eachLocal(f func(*coordinator)) {
-	s.mu.Lock()
-	for i, c := range s.coordinators {
-		if c != nil && c.ended() != nil {
-			s.coordinators[i] = nil
-		}
-	}
-	all := s.coordinators
-	s.mu.Unlock()
-	for _, c := range all {
-		if c != nil {
-			c.mu.Lock()
-			f(c)
-			c.mu.Unlock()
-		}
-	}
 }
 
 // Maintain trims the shards' logs to their newest snapshots: with all every shard, otherwise this node's share.
@@ -193,42 +132,41 @@ func (s *Service) coordinator(ctx context.Context, shard int) (*coordinator, err
 	if err != nil {
 		return nil, err
 	}
-	term, err := s.shards.Place(ctx, log)
-	if err != nil || term == 0 {
-		return nil, cmp.Or(err, errNotCoordinator)
+	c, err := s.coordinators.Get(ctx, shard, log)
+	if err != nil {
+		return nil, err
 	}
-	s.mu.Lock()
-	c := s.coordinators[shard]
-	if c != nil && c.term < term {
-		c.resign(errNotCoordinator)
-	}
-	if c == nil || c.ended() != nil {
-		c = &coordinator{
-			service: s, index: shard, shard: s.shards.Shard(shard, log), term: term, loaded: make(chan struct{}),
-			ids: map[string]*state{}, active: map[*state]bool{}, tokens: map[string]int{}, pauses: map[uint64]chan struct{}{},
-		}
-		c.ctx, c.resign = context.WithCancelCause(s.shards.Context())
-		s.coordinators[shard] = c
-		s.shards.Go(c.run) // if the set is closed, so is c.ctx
-	}
-	s.mu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c, c.wait(ctx, c.loaded)
+	return c, c.await(ctx, c.term.Loaded())
 }
 
-// find returns a log's metadata. Errors: api.ErrDeleted, api.ErrNotFound, api.ErrUnavailable.
-func (s *Service) find(ctx context.Context, log fragment.LogID) (l *fsm.Log, _ error) {
+// eachCoordinator calls f with each coordinator of this node, whose mu it holds.
+func (s *Service) eachCoordinator(f func(*coordinator)) {
+	for shard := range shardlog.Count {
+		if c, ok := s.coordinators.Running(shard); ok {
+			c.mu.Lock()
+			f(c)
+			c.mu.Unlock()
+		}
+	}
+}
+
+// findLog returns a log's metadata. Errors: api.ErrDeleted, api.ErrNotFound, api.ErrUnavailable.
+func (s *Service) findLog(ctx context.Context, log fragment.LogID) (l *fsm.Log, _ error) {
 	look := func(m *fsm.State) { l, _ = m.Log(log) }
-	if s.cfg.Meta.View(look); l != nil {
+	s.cfg.Meta.View(look)
+	if l != nil {
 		return l, nil
 	}
 	if err := s.shards.Confirm(ctx); err != nil {
 		return nil, err
 	}
-	if s.cfg.Meta.View(look); l != nil {
+	s.cfg.Meta.View(look)
+	if l != nil {
 		return l, nil
-	} else if s.shards.Deleted(log) {
+	}
+	if s.shards.Deleted(log) {
 		return nil, fmt.Errorf("log %d: %w", log, api.ErrDeleted)
 	}
 	return nil, fmt.Errorf("log %d: %w", log, api.ErrNotFound)

@@ -35,7 +35,7 @@ func TestGoldenEntry(t *testing.T) {
 	text, err := os.ReadFile("testdata/entry.hex")
 	require.NoError(t, err)
 	written, read := newTable(), newTable()
-	written.setTerm(2)
+	written.SetTerm(2)
 	written.set(r)
 	entry, _ := written.Pending()
 	require.Equal(t, strings.Join(strings.Fields(string(text)), ""), hex.EncodeToString(entry))
@@ -58,7 +58,7 @@ func TestOneTokenLeavesRoomForOthers(t *testing.T) {
 			c.count(r, 1)
 		}
 		require.Greater(t, c.tokens[token], idsBytesMax/9)
-		require.InDelta(t, 1, c.used(), 0.01, "although the shard has room")
+		require.InDelta(t, 1, c.usedRatio(), 0.01, "although the shard has room")
 		require.ErrorContains(t, c.admit(&row{}, r), fmt.Sprintf("token %q", token))
 		grown := *r
 		grown.participants = make([]fragment.LogID, 100)
