@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -24,6 +25,7 @@ type text struct {
 	Progress
 	stored, added string
 	drops         int
+	lost          uint64
 }
 
 func newText() *text { return &text{} }
@@ -53,24 +55,34 @@ func (t *text) Settle(stored bool) {
 }
 
 func (t *text) Changes() int                   { return len(t.added) }
-func (t *text) Lost(uint64)                    {}
+func (t *text) Lost(entries uint64)            { t.lost += entries }
 func (t *text) Drop(func(fragment.LogID) bool) { t.drops++ }
-func (t *text) SetBack(Limit) error            { return nil }
+
+func (t *text) SetBack(Limit) error {
+	t.added += "(set back)"
+	return nil
+}
 
 const shardID fragment.LogID = 1
 
 var errRefused = errors.New("the test refuses the append")
 
-// world is the metadata and the log of one shard. A test makes one call at a time.
+// world is the metadata and the log of one shard. A test lets one goroutine use it at a time.
 type world struct {
 	Meta
 	logcall.Logs
 	t       *testing.T
 	state   *fsm.State
 	batches []fragment.Batch // from LSN 1 on
+	epoch   fragment.Epoch   // of the newest chain
 	first   fragment.LSN
 	lost    fragment.LSN // 0: none is
 	refused fragment.LSN // appends at it fail
+	// onAppend, unless nil, gets each append that meets its condition, and decides whether to store and to answer it.
+	onAppend func(store func() error, answer func(error))
+	commands []*fsmpb.Command // that state has
+	trims    int
+	readFrom fragment.LSN // where the last read began
 }
 
 func newWorld(t *testing.T, level uint64, partBytes int) *world {
@@ -85,6 +97,37 @@ func newWorld(t *testing.T, level uint64, partBytes int) *world {
 func (w *world) apply(c *fsmpb.Command) {
 	r, err := w.state.Apply(w.state.AppliedIndex()+1, c)
 	require.NoError(w.t, errors.Join(err, r.Err))
+	w.commands = append(w.commands, c)
+}
+
+// inWorld runs a test in fake time. The shard's log exists, and has no writer. The nodes "a" and "b" are registered.
+func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
+	bubble.Test(t, func(t *testing.T) {
+		w := newWorld(t, fsm.LevelShardParts, PartBytes)
+		for _, name := range []string{"a", "b"} {
+			w.apply(fsm.NewRegisterBoot(fsm.Node{Identity: name, Name: name, Boot: 1, Feature: fsm.LevelShardParts}))
+		}
+		w.apply(fsm.NewCreateInternalLog(logName("text", 0), fsm.LogConfig{EntryBytesMax: fragment.EntryBytesMax}, 1))
+		test(t, w)
+	})
+}
+
+// detach leaves the shard's log without a writer.
+func (w *world) detach() (last fragment.Attachment) {
+	l, _ := w.state.Log(shardID)
+	extent, _ := l.Last()
+	if _, attached := w.state.Owner(shardID); attached {
+		w.apply(fsm.NewDetach(shardID, extent.Attachment, w.tail()))
+	}
+	return extent.Attachment
+}
+
+// move gives the shard's log to a new chain of a node.
+func (w *world) move(node string) {
+	previous := w.detach()
+	w.apply(fsm.NewGrantChain(node, 1, 8, fsm.KindObjects, 0))
+	w.epoch++
+	w.apply(fsm.NewAttach(shardID, w.epoch, w.tail(), previous, false))
 }
 
 // node returns the shard at a node that has not read it yet.
@@ -123,6 +166,15 @@ func (w *world) tail() fragment.LSN { return fragment.LSN(len(w.batches)) + 1 }
 
 func (w *world) View(f func(*fsm.State)) { f(w.state) }
 
+func (w *world) Confirm(context.Context) error { return nil }
+
+func (w *world) Trim(_ context.Context, log fragment.LogID, before fragment.LSN) error {
+	w.apply(fsm.NewTrim(log, before, w.tail()))
+	w.first = before
+	w.trims++
+	return nil
+}
+
 func (w *world) Tail(context.Context, fragment.LogID, api.Level) (fragment.LSN, error) {
 	return w.tail(), nil
 }
@@ -137,9 +189,20 @@ func (w *world) Append(_ context.Context, r api.AppendRequest, done func(api.Ack
 	} else if r.IfTail == w.refused {
 		return errRefused
 	}
-	r.Batch.Stamp(fragment.Stamp{Log: shardID, Attachment: 1, Epoch: 1, From: r.IfTail, Time: 1})
-	w.batches = append(w.batches, r.Batch)
-	done(api.Ack{From: r.IfTail, To: r.IfTail + 1}, nil)
+	store := func() error {
+		if r.IfTail != w.tail() {
+			return &api.TailError{Want: r.IfTail, Tail: w.tail()}
+		}
+		r.Batch.Stamp(fragment.Stamp{Log: shardID, Attachment: 1, Epoch: 1, From: r.IfTail, Time: 1})
+		w.batches = append(w.batches, r.Batch)
+		return nil
+	}
+	answer := func(err error) { done(api.Ack{From: r.IfTail, To: r.IfTail + 1}, err) }
+	if w.onAppend != nil {
+		w.onAppend(store, answer)
+	} else {
+		answer(store())
+	}
 	return nil
 }
 
@@ -150,7 +213,18 @@ func (w *world) Read(_ context.Context, r api.ReadRequest) (api.Stream, error) {
 	} else if from < w.first {
 		return nil, &api.TrimmedError{LSN: from, First: w.first}
 	}
+	w.readFrom = from
 	return &stream{w, from, r.To}, nil
+}
+
+// holdAppend makes the next append wait. release stores it, if its condition still holds, and answers it.
+func (w *world) holdAppend() (release func()) {
+	var held func()
+	w.onAppend = func(store func() error, answer func(error)) {
+		w.onAppend = nil
+		held = func() { answer(store()) }
+	}
+	return func() { held() }
 }
 
 type stream struct {
