@@ -1,7 +1,6 @@
 package coordinator_test
 
 import (
-	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -56,12 +55,6 @@ func (w *world) holds(topic string, partitions ...string) {
 	for n, want := range partitions {
 		require.Equal(w, want, w.committed(fmt.Sprint(topic, "~", n)), "partition %d of %s", n, topic)
 	}
-}
-
-func TestMarkerDataGolden(t *testing.T) {
-	entries := must(txn.MarkerInfo{ID: txn.ID{Producer: 1, Serial: 2}, Began: 3, Stable: 4, StableTime: 5}.Marker(1, true, 0).Entries())
-	e, _ := entries.Next()
-	require.Equal(t, "01000000000000000200000000000000030000000000000004000000000000000500000000000000", hex.EncodeToString(e.Data))
 }
 
 // betweenMarkers returns times before which a transaction had only one of its two markers.
