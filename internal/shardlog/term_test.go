@@ -56,22 +56,22 @@ func (t *termText) Settle(stored bool) {
 	t.text.Settle(stored)
 }
 
-// scribe is a coordinator that records what it is told.
-type scribe struct {
+// recorder is a coordinator that records what it is told.
+type recorder struct {
 	*Term[*termText]
 	started []string // the text of each start
 	stops   int
 }
 
-func (s *scribe) Load(t *termText) func() {
+func (s *recorder) Load(t *termText) func() {
 	loaded := t.stored
 	return func() { s.started = append(s.started, loaded) }
 }
 
-func (s *scribe) Stop() { s.stops++ }
+func (s *recorder) Stop() { s.stops++ }
 
 // startAdding is not bound to the term's context, so only Fence can stop it.
-func (s *scribe) startAdding(more string) (wait func() (uint64, error)) {
+func (s *recorder) startAdding(more string) (wait func() (uint64, error)) {
 	defer synctest.Wait()
 	return Start(context.Background(), s.Shard(), true, func(_ context.Context, t *termText) (term uint64, _ error) {
 		if err := s.Fence(t); err != nil {
@@ -82,7 +82,7 @@ func (s *scribe) startAdding(more string) (wait func() (uint64, error)) {
 	})
 }
 
-func (s *scribe) add(more string) error {
+func (s *recorder) add(more string) error {
 	_, err := s.startAdding(more)()
 	return err
 }
@@ -92,7 +92,7 @@ type peer struct {
 	Meta
 	w       *world
 	name    string
-	all     *Coordinators[*termText, *scribe]
+	all     *Coordinators[*termText, *recorder]
 	changed chan struct{}
 
 	paused   bool  // Confirm was answered before the world's last changes
@@ -111,9 +111,9 @@ func (w *world) peer(name string, numbering Numbering) *peer {
 		Noun: "text", Meta: p, Logs: w, NewTable: func() *termText { return &termText{} }, Logger: slog.New(slog.DiscardHandler),
 	})
 	w.t.Cleanup(set.Close)
-	p.all = NewCoordinators(set, CoordinatorConfig[*termText, *scribe]{
+	p.all = NewCoordinators(set, CoordinatorConfig[*termText, *recorder]{
 		Numbering: numbering, NotCoordinator: errNotCoordinator, Watchers: p,
-		New: func(_ int, term *Term[*termText]) *scribe { return &scribe{Term: term} },
+		New: func(_ int, term *Term[*termText]) *recorder { return &recorder{Term: term} },
 	})
 	return p
 }
@@ -136,7 +136,7 @@ func (p *peer) notice() {
 }
 
 // coordinator returns the node's coordinator once that has done all that it can.
-func (p *peer) coordinator() *scribe {
+func (p *peer) coordinator() *recorder {
 	p.w.t.Helper()
 	s, err := p.all.Get(p.w.t.Context(), 0, shardID)
 	require.NoError(p.w.t, err)
@@ -178,7 +178,7 @@ func inBothNumberings(t *testing.T, test func(t *testing.T, w *world, numbering 
 	}
 }
 
-func isLoaded(s *scribe) bool {
+func isLoaded(s *recorder) bool {
 	select {
 	case <-s.Loaded():
 		return true
@@ -188,7 +188,7 @@ func isLoaded(s *scribe) bool {
 }
 
 // requireServing checks that a coordinator has started once, with a text, and that its term lasts.
-func requireServing(t *testing.T, s *scribe, loaded string) {
+func requireServing(t *testing.T, s *recorder, loaded string) {
 	t.Helper()
 	require.NoError(t, s.Err())
 	require.True(t, isLoaded(s))
@@ -196,7 +196,7 @@ func requireServing(t *testing.T, s *scribe, loaded string) {
 	require.Zero(t, s.stops)
 }
 
-func requireEnded(t *testing.T, s *scribe) {
+func requireEnded(t *testing.T, s *recorder) {
 	t.Helper()
 	synctest.Wait()
 	require.ErrorIs(t, s.Err(), errNotCoordinator)
