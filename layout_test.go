@@ -236,7 +236,7 @@ var known = map[string]struct {
 	"cel.dev/cel-go":            {"internal/filter", nil},
 }
 
-// TestKnownInOneRoom: whoever else needs one of these libraries, asks the room
+// TestKnownInOneRoom: a package that needs one of these libraries asks the package
 // that knows it.
 func TestKnownInOneRoom(t *testing.T) {
 	within := func(path, root string) bool { return path == root || strings.HasPrefix(path, root+"/") }

@@ -172,7 +172,7 @@ func TestOtherErrors(t *testing.T) {
 	require.ErrorIs(t, FromError(&logv1.Error{Reason: 9999, Message: "of a newer node"}), api.ErrUncertain)
 }
 
-// TestStatusOfAnother: an error that comes from a call to somebody else, as those of
+// TestStatusOfAnother: an error that comes from a call to another service, as those of
 // Google's clients do, is told as what it means here.
 func TestStatusOfAnother(t *testing.T) {
 	theirs := status.Error(codes.PermissionDenied, "a secret")

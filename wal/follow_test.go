@@ -225,7 +225,7 @@ func TestWriterDead(t *testing.T) {
 				st = b.follow(id, api.Level{})
 				require.Equal(g, w.all, words(g, st, 30, time.Second))
 			} else {
-				require.Equal(g, w.all[30:], words(g, st, 3, time.Second), "while somebody waits, the bucket tells")
+				require.Equal(g, w.all[30:], words(g, st, 3, time.Second), "while a reader waits, the node polls the bucket")
 			}
 			require.Equal(g, w.all, c.all(id, api.Level{}))
 			tail, age, err := c.TailAge(g.Context(), id, api.Level{MaxLag: time.Second})
@@ -399,7 +399,7 @@ func TestLag(t *testing.T) {
 		idle, cancel := context.WithTimeout(ctx, time.Minute)
 		_, err = strict.Next(idle)
 		cancel()
-		require.ErrorIs(g, err, context.DeadlineExceeded, "as long as somebody answers")
+		require.ErrorIs(g, err, context.DeadlineExceeded, "as long as a node answers")
 		rule = b.faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true})
 		time.AfterFunc(5*time.Second, func() { wires.cut("b", "a") })
 		begun := time.Now()

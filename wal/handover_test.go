@@ -102,7 +102,7 @@ func TestReleaseFlushes(t *testing.T) {
 }
 
 // TestReleaseRaisedEpoch: an epoch that was raised and never used goes with the
-// log, too: whoever had the one before stays fenced.
+// log, too: the writer with the earlier epoch stays fenced.
 func TestReleaseRaisedEpoch(t *testing.T) {
 	inGroup(t, func(g *group) {
 		a, b := g.node("a"), g.node("b")

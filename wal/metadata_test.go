@@ -92,7 +92,7 @@ const (
 	notDone            // refused, and nothing was done
 	leaderless         // the same, once ctx has ended
 	lost               // committed, and the answer lost
-	late               // not committed until somebody calls view.release, and the answer lost
+	late               // not committed until the test calls view.release, and the answer lost
 	committed          // committed, and the node never hears of it
 	toldLate           // done, and the answer takes a second
 )

@@ -39,7 +39,7 @@ func TestReasons(t *testing.T) {
 	}
 }
 
-// TestRecentTimes: what is recorded shows for a second, to everybody who asks,
+// TestRecentTimes: what is recorded shows for a second, to every caller,
 // and no longer.
 func TestRecentTimes(t *testing.T) {
 	var r recentTimes

@@ -11,7 +11,7 @@ import (
 )
 
 // TestLinearizableIsTheWriters: a fragment is in the bucket, and its writer does
-// not know, since the answer to the create is lost. Whoever sees it there must not
+// not know, since the answer to the create is lost. A node that sees it there must not
 // tell a linearizable tail by it as long as the writer may tell one without it.
 func TestLinearizableIsTheWriters(t *testing.T) {
 	inGroup(t, func(g *group) {

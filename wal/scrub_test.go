@@ -128,12 +128,12 @@ func TestScrubRate(t *testing.T) {
 }
 
 // TestScrubShares: every object is read by one node alone in each pass; those of
-// chains whose writer is gone by somebody; when a node goes, others take its share.
+// chains whose writer is gone by another node; when a node goes, others take its share.
 func TestScrubShares(t *testing.T) {
 	inScrubbedGroup(t, func(g *group) {
 		var w *writer
 		id := g.create("x", api.LogConfig{})
-		for i := range 12 { // chains of somebody who does not come back
+		for i := range 12 { // chains of a node that does not come back
 			old := g.start("old", nil)
 			if w = old.writer(id); i%2 == 0 {
 				w.puts(20)

@@ -227,7 +227,7 @@ func TestMovedMidPipeline(t *testing.T) {
 
 // TestDeadWriter: a node that dies loses its routes: what was under way is
 // uncertain, the rest goes by way of another node, and directly again once that
-// one is back and somebody says so.
+// one is back and a node says so.
 func TestDeadWriter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newTown(t, 3)
@@ -264,7 +264,7 @@ func TestDeadWriter(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		dialled := w.dialled("n2:1")
 		w.stores(s, 7, 4)
-		require.Equal(t, dialled, w.dialled("n2:1"), "not before somebody says so")
+		require.Equal(t, dialled, w.dialled("n2:1"), "not before a node says so")
 		_, err = s.OpenProducer(t.Context(), api.OpenRequest{Log: 7})
 		require.NoError(t, err)
 		o = newOutcomes() // it tries once more
@@ -306,7 +306,7 @@ func TestWrongHints(t *testing.T) {
 					defer w.mu.Unlock()
 					delete(w.nodes[0].claim, 7)
 					if opened.Load() {
-						t.Error("it was opened before anybody could know where")
+						t.Error("it was opened before the client could know where")
 					}
 				}()
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)

@@ -164,7 +164,7 @@ func TestErrors(t *testing.T) {
 	require.Equal(t, given, err, "with its facts")
 }
 
-// TestStrangers: whoever is of another cluster, does not say who it is, asks in
+// TestStrangers: a caller that is of another cluster, does not say who it is, asks in
 // the name of another, or comes on a client's connection, is refused, and nothing
 // is done.
 func TestStrangers(t *testing.T) {

@@ -61,12 +61,12 @@ func admitted(t *testing.T, s *Server) (gone *conn) {
 		require.NoError(t, a.err)
 		return a.silent
 	case <-time.After(20 * time.Second):
-		require.Fail(t, "it waits, and holds up everybody")
+		require.Fail(t, "it waits, and holds up all other connections")
 		return nil
 	}
 }
 
-// TestAdmitWaitsForNobody: whoever comes when there are as many trials as may be
+// TestAdmitWaitsForNobody: a connection that comes when there are as many trials as may be
 // takes the place of the oldest at once, though that one is being read.
 func TestAdmitWaitsForNobody(t *testing.T) {
 	for range 10 { // who reads may come too late to be in the way

@@ -397,7 +397,7 @@ func TestStalledBatch(t *testing.T) {
 }
 
 // TestHalfBatchesKeepNobodyWaiting: clients that stop in the middle of as many
-// batches as there is memory for: whoever sends whole ones is served, and the
+// batches as there is memory for: a client that sends whole ones is served, and the
 // others once the stalled ones are ended.
 func TestHalfBatchesKeepNobodyWaiting(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -23,7 +23,7 @@ func fills(b *backlog, c *call, n int) (late []*call) {
 }
 
 // TestBacklogLying: of messages that are not complete, those end that have lain there for
-// longest, and whoever goes on sending stays.
+// longest, and a call that goes on sending stays.
 func TestBacklogLying(t *testing.T) {
 	b := newBacklog(32 * mib / 3) // 4 MiB of these
 	active, idle, small := &call{}, []*call{{}, {}, {}, {}}, &call{}
@@ -59,7 +59,7 @@ func TestBacklogQueued(t *testing.T) {
 	require.Zero(t, b.incomplete.cost)
 }
 
-// TestBacklogHolds: a connection waits before anybody has to go. If its call has a message,
+// TestBacklogHolds: a connection waits before any call is cancelled. If its call has a message,
 // it waits for the server to take that; otherwise, it is only slower.
 func TestBacklogHolds(t *testing.T) {
 	b := newBacklog(8 * mib) // 11 MiB in all

@@ -258,7 +258,7 @@ func TestHalfMessages(t *testing.T) {
 		s := openAppend(t, conn)
 		s.send(part{request: 1, log: 1, data: p.batch(make([]byte, 200_000))})
 		var m logv1.AppendResponse
-		if s.RecvMsg(&m) == nil { // or else it was evicted, as anybody may be
+		if s.RecvMsg(&m) == nil { // or else it was evicted, as any call may be
 			require.Nil(t, m.Results[0].Error)
 			require.NoError(t, s.end())
 			taken++

@@ -246,7 +246,7 @@ func whereabouts(t *testing.T) (c server.Config, move func(log fragment.LogID, a
 	}
 }
 
-// TestWriterAddr: whoever asks for a node, or for a log, hears where it is.
+// TestWriterAddr: a client that asks for a node, or for a log, hears where it is.
 func TestWriterAddr(t *testing.T) {
 	c, move := whereabouts(t)
 	move(7, "n2:1")

@@ -370,7 +370,7 @@ func TestVanishedReader(t *testing.T) {
 }
 
 // TestLossWhileSlow: what a slow reader was being sent can't be read again:
-// its stream ends, and the loss is found by whoever reads on.
+// its stream ends, and the next read finds the loss.
 func TestLossWhileSlow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p, mem := newNode(t, wal.Config{FragmentBytes: 1 << 20, CacheBytes: -1})

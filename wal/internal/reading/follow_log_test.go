@@ -23,7 +23,7 @@ type viewed struct {
 
 func (m *viewed) View(f func(*fsm.State)) { m.view(f) }
 
-// TestViewWaitsForNoFollower: whoever views the metadata keeps new commands from
+// TestViewWaitsForNoFollower: a view of the metadata keeps new commands from
 // being applied, and must not wait for a chain that is taking in its feed. So the
 // metadata are viewed here while the Follower is in the middle of that: it calls
 // Reset then.
