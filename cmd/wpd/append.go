@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
@@ -140,11 +139,11 @@ func (c *appendCommand) check(cmd *cobra.Command) error {
 	return nil
 }
 
-// options are those of the writer.
-func (c *appendCommand) options(cmd *cobra.Command) ([]wpd.WriterOption, error) {
+// options turns the flags into the options of the run.
+func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appendOptions, error) {
 	codec, err := wpd.ParseCodec(c.compress)
 	if err != nil {
-		return nil, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
+		return appendOptions{}, exit.Usagef(cmd, "--compress is %q; want none, s2 or zstd", c.compress)
 	}
 	opts := []wpd.WriterOption{wpd.ProducerID(c.producer), wpd.Compress(codec), wpd.StopOnError()}
 	if c.exclusive || cmd.Flags().Changed("term") {
@@ -153,10 +152,24 @@ func (c *appendCommand) options(cmd *cobra.Command) ([]wpd.WriterOption, error) 
 	if cmd.Flags().Changed("linger") {
 		opts = append(opts, wpd.Linger(c.linger))
 	}
-	return opts, nil
+	return appendOptions{
+		name:          c.log,
+		file:          c.file,
+		typed:         c.file == "-" && output.IsTerminalInput(cmd.InOrStdin()),
+		format:        c.format,
+		headers:       headers,
+		keys:          c.keys.entryKeys,
+		writerOptions: opts,
+		patience:      c.patience,
+		streams:       output.StreamsOf(cmd),
+		producer:      c.producer,
+		resume:        c.resume,
+		atomic:        c.atomic,
+		ifTail:        c.ifTail,
+	}, nil
 }
 
-func (c *appendCommand) run(cmd *cobra.Command) (err error) {
+func (c *appendCommand) run(cmd *cobra.Command) error {
 	if err := c.check(cmd); err != nil {
 		return err
 	}
@@ -167,7 +180,7 @@ func (c *appendCommand) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
-	opts, err := c.options(cmd)
+	o, err := c.options(cmd, headers)
 	if err != nil {
 		return err
 	}
@@ -180,57 +193,12 @@ func (c *appendCommand) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	a := newAppending(cmd, c, headers)
-	defer func() { err = a.disconnect(done, err) }()
-	limit, err := a.openWriter(ctx, client, opts)
+	log, err := c.openLog(ctx, cmd, client)
 	if err != nil {
+		_ = done() // its error would say the same once more
 		return err
 	}
-	f := feed(in, c.format, limit, headers, c.keys)
-	defer f.close()
-	return a.run(ctx, f)
-}
-
-// openWriter opens the log and a writer, and finds out where to go on. It
-// returns how many bytes of the input fit into an entry.
-func (a *appending) openWriter(ctx context.Context, client *wpd.Client, opts []wpd.WriterOption) (limit int, err error) {
-	log, err := a.openLog(ctx, a.cmd, client)
-	if err != nil {
-		return 0, err
-	}
-	info, err := log.Info(ctx)
-	if err != nil {
-		return 0, err
-	}
-	if limit, err = dataLimit(info.Config, a.given); err != nil {
-		return 0, err
-	}
-	if _, keyed := (wpd.Entry{Headers: a.given}).Key(); info.Config.Compaction.Enabled && !keyed && !a.keys.given() && a.format != "json" {
-		fmt.Fprintf(a.cmd.ErrOrStderr(), "warning: log %s is compacted by key, and cleaning never removes entries without one; see --key and --key-separator\n", a.log)
-	} else if a.keys.tombstone && !info.Config.Compaction.Enabled {
-		fmt.Fprintf(a.cmd.ErrOrStderr(), "warning: log %s is not compacted by key, so the values before a tombstone stay readable\n", a.log)
-	}
-	a.writer, err = log.Writer(ctx, opts...)
-	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "generation" {
-		take := "--exclusive"
-		if term := wpd.Generation(fenced.Want).Term(); term != 0 {
-			take = fmt.Sprint("--term ", term)
-		}
-		err = exit.Advise(err, "add "+take+" to take over, or let all writers in: wpd log release "+a.log+" --exclusive")
-	} else if ok && fenced.What == "term" {
-		err = exit.Advise(err, fmt.Sprintf("only if this writer is meant to take over: --term %d, or higher", fenced.Want))
-	}
-	if err != nil {
-		return 0, err
-	}
-	a.batchBytesMax = fragment.Limits{EntryBytesMax: int(info.Config.EntryBytesMax)}.BatchBytesMax()
-	if stored := a.writer.Stored(); a.resume {
-		a.last, err = findLastStored(ctx, log, a.producer, stored)
-	} else if stored > 0 {
-		fmt.Fprintf(a.cmd.ErrOrStderr(), "warning: producer %s has stored %s before; without --resume the whole input is appended, also if it is the same\n",
-			a.producer, output.Entries(stored))
-	}
-	return limit, err
+	return appendToLog(ctx, log, in, done, o)
 }
 
 // open opens the input. Before, it tells who sits at a terminal what is
@@ -282,4 +250,21 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 		fmt.Fprintf(cmd.ErrOrStderr(), "created log %s\n", c.log)
 	}
 	return log, err
+}
+
+// parseHeaders reads the values of -H: KEY=VALUE, where VALUE may have any
+// bytes, and KEY any but "=".
+func parseHeaders(flags []string) ([]wpd.Header, error) {
+	var headers []wpd.Header
+	for _, s := range flags {
+		key, value, ok := strings.Cut(s, "=")
+		switch {
+		case !ok:
+			return nil, fmt.Errorf("-H is %q; want KEY=VALUE", s)
+		case key == "":
+			return nil, fmt.Errorf("-H is %q; the key is empty", s)
+		}
+		headers = append(headers, wpd.Header{Key: key, Value: []byte(value)})
+	}
+	return headers, nil
 }

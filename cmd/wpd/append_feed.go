@@ -53,7 +53,7 @@ func (c *chunk) reset() {
 // so that nothing is held back by an input that pauses.
 type feeder struct {
 	headers []wpd.Header // for every entry, behind its own
-	keys    entryKeyFlags
+	keys    entryKeys
 	in      decoder
 	chunks  chan *chunk   // closed at the end; then err and number are set
 	free    chan *chunk   // given back, to be used again
@@ -68,12 +68,12 @@ type feeder struct {
 
 // feed starts to decode r. The caller takes chunks until the channel is
 // closed, gives each back by done, and at the end calls close.
-func feed(r io.Reader, format string, limit int, headers []wpd.Header, keys entryKeyFlags) *feeder {
+func feed(r io.Reader, format string, limit int, headers []wpd.Header, keys entryKeys) *feeder {
 	return startFeeder(r, headers, keys, func(r io.Reader) decoder { return newDecoder(r, format, limit) })
 }
 
 // startFeeder is feed with any decoder.
-func startFeeder(r io.Reader, headers []wpd.Header, keys entryKeyFlags, decode func(io.Reader) decoder) *feeder {
+func startFeeder(r io.Reader, headers []wpd.Header, keys entryKeys, decode func(io.Reader) decoder) *feeder {
 	f := &feeder{
 		headers: headers, keys: keys, chunks: make(chan *chunk), free: make(chan *chunk, 2),
 		stop: make(chan struct{}), over: make(chan struct{}), current: &chunk{},

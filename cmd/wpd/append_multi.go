@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
 	"strings"
@@ -16,13 +14,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/wpd-io/wpd"
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
-	"github.com/wpd-io/wpd/internal/txn"
 )
 
 const appendMultiLong = `
@@ -64,47 +59,6 @@ func (m *multiFlags) args(cmd *cobra.Command, args []string) (err error) {
 		}
 	})
 	return err
-}
-
-// multiPart is the input for one log.
-type multiPart struct {
-	wpd.Part
-	name string
-}
-
-func readMulti(in io.Reader, headers []wpd.Header) (parts []multiPart, _ error) {
-	lines, size := lineDecoder{r: bufio.NewReader(in), most: 7 * txn.AtomicBytesMax}, 0
-	for {
-		line, _, err := lines.line()
-		if errors.Is(err, io.EOF) {
-			return parts, nil
-		} else if err != nil && len(lines.buf) > txn.AtomicBytesMax {
-			err = txn.Within("bytes of an atomic append", len(lines.buf), txn.AtomicBytesMax)
-		} else if line = jsonlines.Trim(line); err == nil && len(line) > 0 {
-			parts, err = addMultiLine(parts, line, headers, &size)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("line %d: %w; nothing was appended", lines.number, err)
-		}
-	}
-}
-
-func addMultiLine(parts []multiPart, line []byte, headers []wpd.Header, size *int) ([]multiPart, error) {
-	e, to, err := jsonlines.ParseAddressed(line)
-	i := slices.IndexFunc(parts, func(p multiPart) bool { return p.name == to.Log })
-	switch {
-	case err != nil:
-		return nil, malformed("it is no entry: %w", err)
-	case to.Log == "":
-		return nil, malformed(`it names no log; want for example {"log":"orders","data":"…"}`)
-	case to.IfTail != nil && (i >= 0 || *to.IfTail == 0):
-		return nil, malformed(`"if_tail" must be 1 or more, and on the first line for its log`)
-	case i < 0:
-		i, parts = len(parts), append(parts, multiPart{wpd.Part{IfTail: *cmp.Or(to.IfTail, new(wpd.LSN))}, to.Log})
-	}
-	e.Headers = slices.Concat(headers, e.Headers)
-	parts[i].Entries, *size = append(parts[i].Entries, e), *size+txn.EntryBytes(fragment.Entry{Headers: e.Headers, Data: e.Data})
-	return parts, cmp.Or(txn.Within("bytes of an atomic append", *size, txn.AtomicBytesMax), txn.Within("logs of an atomic append", len(parts), txn.AtomicLogsMax))
 }
 
 func (c *appendCommand) runMulti(cmd *cobra.Command) error {

@@ -89,7 +89,7 @@ func (a *appending) pass(c *chunk) (int, error) {
 		return n, nil
 	}
 	here := c.entries[n-1]
-	if what := s.differs(here, len(a.given)); what != "" {
+	if what := s.differs(here, len(a.headers)); what != "" {
 		return 0, a.at(c.numbers[n-1], s.otherInput(conflict("it is not what producer %s stored last, at LSN %d: %s", s.producer, s.entry.LSN, what)))
 	}
 	return n, nil

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -36,9 +34,7 @@ var (
 // goroutine of its own; run hands them to the writer; collect waits for their
 // outcomes, in order; watch looks at the time.
 type appending struct {
-	*appendCommand
-	cmd    *cobra.Command
-	given  []wpd.Header // by -H
+	appendOptions
 	writer *wpd.Writer
 	last   lastStored // of the producer, with --resume
 	tally  *tally
@@ -56,8 +52,8 @@ type appending struct {
 	abandoned bool                    // there are outcomes that were not waited for
 }
 
-func newAppending(cmd *cobra.Command, c *appendCommand, given []wpd.Header) *appending {
-	return &appending{appendCommand: c, cmd: cmd, given: given, tally: newTally(), start: time.Now()}
+func newAppending(o appendOptions) *appending {
+	return &appending{appendOptions: o, tally: newTally(), start: time.Now()}
 }
 
 // run appends what f gives, and tells what became of it.
@@ -144,7 +140,7 @@ func (a *appending) handOver(feeding, waiting context.Context, f *feeder) error 
 				return err
 			}
 			if a.format == "lines" && c.numbers[0] == 1 && jsonlines.LooksLikeUTF16(c.entries[0].Data) {
-				fmt.Fprintln(a.cmd.ErrOrStderr(), "warning: the input looks like UTF-16; it is split at each byte 0x0A and stored as it is; "+jsonlines.ConvertUTF16)
+				fmt.Fprintln(a.streams.Err, "warning: the input looks like UTF-16; it is split at each byte 0x0A and stored as it is; "+jsonlines.ConvertUTF16)
 			}
 			rest, err := a.pass(c)
 			switch {
@@ -285,8 +281,8 @@ func (a *appending) settle(n uint64, bytes int64, first wpd.LSN, err error) {
 		first, err = 0, nil
 	}
 	a.tally.settle(n, bytes, first, err)
-	if err == nil && output.WantsObjects(a.cmd) {
-		if err = output.Object(a.cmd, ackJSON{first, n}); err != nil {
+	if err == nil && a.streams.WantsObjects() {
+		if err = a.streams.Object(ackJSON{first, n}); err != nil {
 			a.tally.fail(err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/compat"
 	"github.com/wpd-io/wpd/node"
 )
@@ -93,10 +94,7 @@ func TestFollowEnds(t *testing.T) {
 
 func TestReadThatPrintedIsDoneInPart(t *testing.T) {
 	for _, cause := range []error{context.DeadlineExceeded, wpd.ErrUnavailable, wpd.ErrClosed} {
-		cmd := newReadCommand()
-		cmd.SetOut(io.Discard)
-		cmd.SetErr(io.Discard)
-		out := newReadOutput(cmd, &selection{format: "lines"})
+		out := newReadOutput(&selection{format: "lines", streams: output.Streams{Out: io.Discard, Err: io.Discard}})
 		code, _ := exit.Classify(out.end("a", 1, cause))
 		require.Equal(t, exit.Unavailable, code)
 

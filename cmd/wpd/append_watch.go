@@ -36,7 +36,7 @@ func (a *appending) watch(over <-chan struct{}) {
 		case quiet > stallNotice && noticed != c.changed:
 			noticed = c.changed
 			say.Clear()
-			fmt.Fprintf(a.cmd.ErrOrStderr(), "no acknowledgement for %s; trying on\n", output.Duration(stallNotice))
+			fmt.Fprintf(a.streams.Err, "no acknowledgement for %s; trying on\n", output.Duration(stallNotice))
 		}
 	}
 }
@@ -44,11 +44,10 @@ func (a *appending) watch(over <-chan struct{}) {
 // progress is silent where it would be in the way: of who types the entries,
 // or of acknowledgements on the same screen.
 func (a *appending) progress() *output.Progress {
-	typing := a.file == "-" && output.IsTerminalInput(a.cmd.InOrStdin())
-	if typing || output.WantsObjects(a.cmd) && output.IsTerminal(a.cmd.OutOrStdout()) {
+	if a.typed || a.streams.WantsObjects() && output.IsTerminal(a.streams.Out) {
 		return &output.Progress{}
 	}
-	return output.NewProgress(a.cmd)
+	return a.streams.NewProgress()
 }
 
 func (a *appending) say(p *output.Progress, c counts) {
@@ -68,11 +67,11 @@ func (a *appending) rate(c counts) string {
 // of the rest and how to go on. With -o json a success needs no words.
 func (a *appending) tell(err error) error {
 	c := a.tally.snapshot()
-	w := a.cmd.ErrOrStderr()
+	w := a.streams.Err
 	if a.unmarked {
 		fmt.Fprintln(w, "the last line of the input fills an entry; it is read back with a newline, though it has none")
 	}
-	if exit.IsBrokenPipe(err) || err == nil && output.WantsObjects(a.cmd) {
+	if exit.IsBrokenPipe(err) || err == nil && a.streams.WantsObjects() {
 		return nil
 	}
 	said := []string{"appended " + output.Entries(c.stored)}
@@ -103,7 +102,7 @@ func (a *appending) tell(err error) error {
 
 // tellRest says what an error has left open, and how to go on.
 func (a *appending) tellRest(c counts, cause error) error {
-	w := a.cmd.ErrOrStderr()
+	w := a.streams.Err
 	if c.unknown > 0 {
 		fmt.Fprintf(w, "%s more may or may not be stored\n", output.Entries(c.unknown))
 	}
@@ -113,7 +112,7 @@ func (a *appending) tellRest(c counts, cause error) error {
 	case code == exit.NotFound:
 		return nil // the log is gone
 	case c.holes:
-		how = fmt.Sprintf("compare the input with wpd read %s --from %d: entries behind the first that is not stored are", a.log, c.first)
+		how = fmt.Sprintf("compare the input with wpd read %s --from %d: entries behind the first that is not stored are", a.name, c.first)
 	case code == exit.Conflict && a.producer != "":
 		return nil // a rerun would meet the same conflict, or fence the writer that took over
 	case (code == exit.Usage || code == exit.Limit) && a.producer != "" && c.stored+c.skipped > 0:
@@ -125,9 +124,9 @@ func (a *appending) tellRest(c counts, cause error) error {
 	case a.producer != "":
 		how = "run the same command on the same input, with --resume"
 	case code == exit.DataLoss:
-		how = fmt.Sprintf("some of the appended entries are lost; wpd read %s --from %d shows which are left", a.log, max(c.first, 1))
+		how = fmt.Sprintf("some of the appended entries are lost; wpd read %s --from %d shows which are left", a.name, max(c.first, 1))
 	case c.unknown > 0:
-		how = fmt.Sprintf("wpd read %s --from %d shows which of them are; --producer and --resume find it out by themselves", a.log, max(c.end, 1))
+		how = fmt.Sprintf("wpd read %s --from %d shows which of them are; --producer and --resume find it out by themselves", a.name, max(c.end, 1))
 	case c.stored > 0 && a.format == "json": // blank lines count for nothing
 		how = fmt.Sprintf("the input from its object %d on is not stored", c.stored+1)
 	case c.stored > 0 && a.format != "whole":

@@ -134,8 +134,13 @@ func (c *exportCommand) parse(cmd *cobra.Command, parseColumns func(string) ([]e
 			return cfg, fmt.Errorf("--json-columns: %w", err)
 		}
 	}
-	if cfg.Filter, err = (&filterFlags{where: c.where}).compile(cmd); err != nil {
+	if err := checkWhere(cmd, c.where); err != nil {
 		return cfg, err
+	}
+	if c.where != "" {
+		if cfg.Filter, err = compileWhere(c.where); err != nil {
+			return cfg, err
+		}
 	}
 	if cfg.Filter != nil && cfg.Filter.UsesClock() {
 		return cfg, errors.New("--where uses now(), but every run must select the same entries; --from takes a time")
@@ -178,7 +183,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 			}
 			cfg.Identity = export.Identity{Cluster: b.Cluster(), Log: log.Name, ID: log.ID}
 			cfg.Source = export.FromBucket(b, log, store, offline.Options{Keys: keys})
-			defer noteHeld(cmd, log.Name, log.Stable(), log.End)
+			defer noteHeld(cmd.ErrOrStderr(), log.Name, log.Stable(), log.End)
 			return errors.Join(c.export(ctx, cmd, cfg, say), store.Close(), closeKeys())
 		})
 	}
@@ -202,7 +207,7 @@ func (c *exportCommand) run(cmd *cobra.Command, name string) (err error) {
 		name = info.Name
 	}
 	cfg.Identity, cfg.Source = export.Identity{Cluster: cluster, Log: name, ID: log.ID()}, export.FromLog(log)
-	defer noteHeldAt(ctx, cmd, log, 0)
+	defer noteHeldAt(ctx, cmd.ErrOrStderr(), log, 0)
 	return c.export(ctx, cmd, cfg, say)
 }
 

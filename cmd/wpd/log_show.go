@@ -108,7 +108,7 @@ of LSNs that one chain of objects holds.`,
 		if err != nil {
 			return err
 		}
-		defer noteHeldAt(ctx, cmd, log, 0)
+		defer noteHeldAt(ctx, cmd.ErrOrStderr(), log, 0)
 		return output.Result(cmd, makeLogJSON(info), func(w io.Writer, ink output.Ink) error { return printLog(w, ink, info) })
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -16,9 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/filter"
-	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/wal/offline"
 )
 
 // readCommand is what the flags of wpd read and wpd tail say.
@@ -80,8 +77,8 @@ return entries that were removed since.
   wpd read --bucket file:///var/lib/wpd/objects orders`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeLogs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.run(cmd, args[0])
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.run(cmd)
 		},
 	}
 	c.addFlags(cmd)
@@ -108,12 +105,12 @@ runs until it is interrupted or the log is closed, and continues across server r
   wpd tail orders --where 'json.status >= 500'`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: completeLogs,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.follow, c.from = true, "tail"
 			if last > 0 {
 				c.from = fmt.Sprintf("-%d", last)
 			}
-			return c.run(cmd, args[0])
+			return c.run(cmd)
 		},
 	}
 	c.addFlags(cmd)
@@ -138,27 +135,24 @@ func (c *readCommand) addFlags(cmd *cobra.Command) {
 	cmdline.CompleteValues(cmd, "format", readFormats...)
 }
 
-// selection is what to read, and how to write it.
-type selection struct {
-	from         place
-	to           wpd.LSN   // 0: no end
-	until        time.Time // zero: no end
-	limit        uint64    // 0: no end
-	follow       bool
-	strict       bool
-	linearizable bool
-	maxLag       time.Duration // 0: any
-	format       string
-	separator    separatorFlag
-	filterFlags
-	filter *filter.Filter // nil without --where and --count
-}
-
 // parse makes sense of the flags together.
 func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error) {
 	f := cmd.Flags()
-	s := selection{to: wpd.LSN(c.to), limit: c.limit, follow: c.follow, linearizable: c.linearizable, maxLag: c.maxLag, format: c.format, filterFlags: c.filter}
-	s.strict = c.strict
+	s := selection{
+		name:         f.Arg(0),
+		to:           wpd.LSN(c.to),
+		limit:        c.limit,
+		follow:       c.follow,
+		strict:       c.strict,
+		linearizable: c.linearizable,
+		maxLag:       c.maxLag,
+		where:        c.filter.where,
+		countOnly:    c.filter.count,
+		format:       c.format,
+		separator:    c.separator,
+		streams:      output.StreamsOf(cmd),
+		isTail:       cmd.Name() == "tail",
+	}
 	switch {
 	case !slices.Contains(readFormats, c.format):
 		return s, fmt.Errorf("--format is %q; want %s", c.format, output.OneOf(readFormats))
@@ -167,7 +161,7 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 	case output.WantsObjects(cmd):
 		s.format = output.Format(cmd)
 	}
-	if s.separator = c.separator; s.separator != "" && s.format != "lines" {
+	if s.separator != "" && s.format != "lines" {
 		return s, errors.New("--key-separator needs --format lines; JSON has the key in a field")
 	}
 	var err error
@@ -201,7 +195,7 @@ func (c *readCommand) parse(cmd *cobra.Command, now time.Time) (selection, error
 	return s, nil
 }
 
-func (c *readCommand) run(cmd *cobra.Command, log string) error {
+func (c *readCommand) run(cmd *cobra.Command) error {
 	s, err := c.parse(cmd, time.Now())
 	if err == nil {
 		err = c.cursor.check(cmd)
@@ -211,119 +205,47 @@ func (c *readCommand) run(cmd *cobra.Command, log string) error {
 	}
 	cmdline.SayZone(cmd, "from", "until")
 	if c.cursor.name != "" {
-		return s.readCursor(cmd, log, c.cursor)
+		return readUnderCursor(cmd, &s, c.cursor.cursorOptions)
 	}
 	if bucket := offlineBucket(cmd); bucket != "" {
-		return s.readOffline(cmd, bucket, log)
+		return readBucket(cmd, bucket, &s)
 	}
-	return s.read(cmd, log)
+	return readLog(cmd, &s)
 }
 
-// options are those of a reader.
-func (s *selection) options(out *readOutput) []wpd.ReadOption {
-	opts := []wpd.ReadOption{wpd.To(s.to), wpd.Until(s.until), wpd.Limit(s.limit), wpd.Where(s.where), wpd.MaxLag(s.maxLag), wpd.OnWarning(out.readerWarns)}
-	if s.strict {
-		opts = append(opts, wpd.Strict())
-	}
-	if s.count {
-		opts = append(opts, wpd.CountOnly())
-	}
-	if s.follow {
-		opts = append(opts, wpd.Follow())
-	}
-	if s.linearizable {
-		opts = append(opts, wpd.Linearizable())
-	}
-	return opts
-}
-
-// read reads from a server, or from a node in this process.
-func (s *selection) read(cmd *cobra.Command, name string) (err error) {
+func readLog(cmd *cobra.Command, s *selection) error {
 	ctx, client, done, err := connect.Client(cmd)
 	if err != nil {
 		return err
 	}
-	out := newReadOutput(cmd, s)
-	var next wpd.LSN
-	defer func() {
-		closeErr := done()
-		if err == nil {
-			closeErr = out.partly(next, closeErr)
-		}
-		err = errors.Join(err, closeErr)
-	}()
-	log, err := findPartition(ctx, cmd, client, name)
+	log, err := findPartition(ctx, cmd, client, s.name)
 	if err != nil {
-		return err
+		return errors.Join(err, done())
 	}
-	began := time.Now()
-	opts := append(s.options(out), readopts.WithDeletions(&out.tracked))
-	r, err := log.Reader(ctx, s.from.position(), opts...)
-	if err != nil {
-		return err
-	}
-	defer r.Close() //nolint:errcheck // nothing was written
-	defer out.progress.Clear()
-	if s.follow {
-		var cancel context.CancelCauseFunc
-		ctx, cancel = context.WithCancelCause(ctx)
-		defer cancel(nil)
-		defer watchReaderOf(cmd.OutOrStdout(), cancel)()
-	}
-	out.deletions = deletionCheck{info: log.Info, from: r.Position(), began: time.Now(), resumes: s.from.kind == placeLSN}
-	from := r.Position()
-	err = s.copy(ctx, r, out)
-	if err == nil {
-		err = out.checkBound(ctx, log, r, from, began)
-	}
-	if err == nil && !s.follow {
-		defer out.noteTransaction(ctx, log, r.Position())
-	}
-	next = r.Position()
-	return out.end(name, next, err)
+	return readFromLog(ctx, log, done, s)
 }
 
-// atTail reports whether a reader has returned all entries that it knows of.
-func atTail(r *wpd.Reader) bool {
-	tail, _ := r.Tail()
-	return r.Position() >= tail
-}
-
-// copy writes all that a reader gives. It outlasts a server that goes away
-// only if it follows.
-func (s *selection) copy(ctx context.Context, r *wpd.Reader, out *readOutput) error {
-	for {
-		entries, err := r.NextBatch(ctx)
-		out.counts, out.warnings = r.Counts(), r.Warnings()
-		if s.follow && atTail(r) {
-			out.warn()
-		}
-		if err == nil {
-			if err = out.write(entries); err == nil && s.follow {
-				err = out.w.Flush()
-			}
-		}
-		if errors.Is(err, io.EOF) || err == nil && s.follow && atTail(r) {
-			out.checkDeletions(ctx, r.Position())
-		}
-		switch {
-		case err == nil:
-		case errors.Is(err, io.EOF):
-			return nil
-		case errors.Is(err, wpd.ErrLogClosed):
-			return out.closed()
-		case errs.Has[*wpd.DataLossError](err):
-			if err := out.lost(err); err != nil {
-				return err
-			}
-		case s.follow && errors.Is(err, wpd.ErrUnavailable) && ctx.Err() == nil:
-			if err := out.unavailable(ctx, err); err != nil {
-				return err
-			}
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		default:
+func readUnderCursor(cmd *cobra.Command, s *selection, cursor cursorOptions) error {
+	return withClient(cmd, func(ctx context.Context, client *wpd.Client) error {
+		log, err := findPartition(ctx, cmd, client, s.name)
+		if err != nil {
 			return err
 		}
-	}
+		return readFromCursor(ctx, log, cursor, s)
+	})
 }
+
+func readBucket(cmd *cobra.Command, url string, s *selection) error {
+	if s.follow || s.linearizable || s.maxLag > 0 || s.from.kind == placeTail {
+		return exit.Usagef(cmd, "a direct read from the bucket cannot follow a log or find its tail: --follow, --linearizable, --max-lag and --from tail need a server, or --data-dir")
+	}
+	return withOfflineBucket(cmd, url, s.newProgress(), func(ctx context.Context, b *offline.Bucket) error {
+		log, err := findPartitionInBucket(cmd, b, s.name)
+		if err != nil {
+			return err
+		}
+		return readFromBucket(ctx, b, log, s)
+	})
+}
+
+const strictUsage = "fail with exit code 4, instead of warning, if an open transaction ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part"

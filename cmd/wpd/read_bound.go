@@ -16,21 +16,21 @@ import (
 // bounded reports whether --to or --until may have ended the read. A read that has reached its --limit
 // is not taken for a whole table.
 func (o *readOutput) bounded() bool {
-	s := o.selection
+	s := o.options
 	return !o.limited() && (s.to != 0 || !s.until.IsZero())
 }
 
 // limited reports whether the read has reached its --limit.
 func (o *readOutput) limited() bool {
-	s := o.selection
-	return s.limit != 0 && (o.count >= s.limit || s.count && o.counts.Matched >= s.limit)
+	s := o.options
+	return s.limit != 0 && (o.count >= s.limit || s.countOnly && o.counts.Matched >= s.limit)
 }
 
 // mayLackKeys reports whether a bounded read of the LSNs [from, next) may have passed a removed entry.
 // --until ends a read before the removed entries that come last.
 func (o *readOutput) mayLackKeys(from, next wpd.LSN) bool {
 	gaps := next > from+wpd.LSN(max(o.count, o.counts.Scanned))
-	return o.bounded() && (gaps || !o.selection.until.IsZero())
+	return o.bounded() && (gaps || !o.options.until.IsZero())
 }
 
 // checkBound checks a reader that has ended. It began at an LSN and a time.
@@ -72,6 +72,6 @@ func (o *readOutput) endedInCleanedPart(overtaken bool) error {
 	}
 	o.failIfStrict(errReplacedValues)
 	o.progress.Clear()
-	_, err := fmt.Fprintln(o.cmd.ErrOrStderr(), "warning: this read ends in the cleaned part, so it lacks the values that later ones have replaced;", advice)
+	_, err := fmt.Fprintln(o.streams.Err, "warning: this read ends in the cleaned part, so it lacks the values that later ones have replaced;", advice)
 	return err
 }

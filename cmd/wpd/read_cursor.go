@@ -15,28 +15,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/readopts"
 	"github.com/wpd-io/wpd/internal/retry"
 )
-
-const readCursorLong = `With --cursor, the read starts where that cursor stands, and moves it behind the entries
-that were written to stdout. A start is used only if the cursor does not exist yet. A newer
-read of the cursor fences this one (exit code 4). After a crash, entries may come again.
-With --where, the cursor also moves past the entries that do not match. At lost entries,
-the read ends with exit code 7 and the cursor stays before them, unless --skip-lost is given.
-
-With --exec, entries go to the stdin of a shell command instead, up to --batch at a time.
-The cursor moves only after the command has succeeded. If it fails, wpd ends with exit
-code 1. The command finds CURSOR_LOG, CURSOR_NAME, CURSOR_FROM (the first entry's LSN) and
-CURSOR_TO (the LSN after the last) in its environment. An entry with a newline would
-reach it as several lines, which gives a warning; --format json or length keeps entries apart.
-
-`
 
 const (
 	// groupBytes ends a group of entries, whatever --batch allows.
@@ -47,45 +30,20 @@ const (
 	lastCommitPatience = 10 * time.Second
 )
 
-// cursorFlags are the flags of wpd read that are about a cursor.
-type cursorFlags struct {
-	name, exec string
-	batch      uint64
-	skipLost   bool
-}
-
-func (c *cursorFlags) add(cmd *cobra.Command) {
-	f := cmd.Flags()
-	f.StringVar(&c.name, "cursor", "", "read from this cursor's position, and advance it")
-	f.StringVar(&c.exec, "exec", "", "with --cursor: pass entries to this shell command, and commit after it has succeeded")
-	f.Uint64Var(&c.batch, "batch", 1000, "with --exec: the most entries for one run of the command")
-	f.BoolVar(&c.skipLost, "skip-lost", false, "with --cursor: move the cursor past lost entries instead of stopping at them")
-}
-
-func (c *cursorFlags) check(cmd *cobra.Command) error {
-	switch f := cmd.Flags(); {
-	case f.Changed("cursor") && c.name == "":
-		return errors.New("--cursor is empty; want the name of a cursor")
-	case f.Changed("exec") && (c.exec == "" || c.name == ""):
-		return errors.New("--exec needs a command, and --cursor")
-	case f.Changed("batch") && (c.batch == 0 || c.exec == ""):
-		return errors.New("--batch needs a number from 1, and --exec")
-	case c.skipLost && c.name == "":
-		return errors.New("--skip-lost needs --cursor; other reads always continue after lost entries")
-	case c.name != "" && offlineBucket(cmd) != "":
-		return errors.New("--cursor needs a server or --data-dir: a read from the bucket alone writes nothing")
-	}
-	return nil
+// cursorOptions says which cursor a read moves, and where its entries go.
+type cursorOptions struct {
+	name     string
+	exec     string // a shell command that gets the entries; empty: they go to stdout
+	batch    uint64 // the most entries that are handed over at once; at least 1
+	skipLost bool   // move past lost entries instead of stopping at them
 }
 
 // cursorRead is one wpd read --cursor.
 type cursorRead struct {
-	cursorFlags
-	*selection
-	cmd *cobra.Command
-	log string
-	r   *wpd.CursorReader
-	out *readOutput
+	cursor  cursorOptions
+	options *selection
+	r       *wpd.CursorReader
+	out     *readOutput
 
 	start     wpd.LSN       // where the cursor stood at first
 	done      atomic.Uint64 // the entries before this LSN are handed over, or do not match
@@ -93,33 +51,29 @@ type cursorRead struct {
 	committed wpd.LSN
 }
 
-func (s *selection) readCursor(cmd *cobra.Command, name string, flags cursorFlags) error {
-	return withClient(cmd, func(ctx context.Context, client *wpd.Client) error {
-		log, err := findPartition(ctx, cmd, client, name)
-		if err != nil {
-			return err
-		}
-		c := &cursorRead{cursorFlags: flags, selection: s, cmd: cmd, log: name, out: newReadOutput(cmd, s)}
-		opts := append(s.options(c.out), readopts.WithDeletions(&c.out.tracked))
-		if flags.skipLost {
-			opts = append(opts, wpd.SkipLost())
-		}
-		if c.r, err = log.CursorReader(ctx, flags.name, s.from.position(), opts...); err != nil {
-			return c.advise(err)
-		}
-		defer c.r.Close() //nolint:errcheck // it only frees
-		defer c.out.progress.Clear()
-		c.start, c.committed = c.r.Position(), c.r.Position()
-		c.out.deletions = deletionCheck{info: log.Info, from: c.start, began: time.Now(), resumes: true}
-		if err := c.run(ctx); err != nil {
-			c.out.summarize()
-			return c.advise(err)
-		}
-		defer c.out.noteTransaction(ctx, log, c.r.Position())
-		// A cleaning during the read counts as an earlier one, because the cursor's next read gets the newer values.
-		err = c.out.checkBound(ctx, log, c.r.Reader, c.start, time.Now())
-		return c.out.end(name, c.r.Position(), err)
-	})
+// readFromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
+// The start in s counts only if the cursor does not exist yet.
+func readFromCursor(ctx context.Context, log *wpd.Log, cursor cursorOptions, s *selection) (err error) {
+	c := &cursorRead{cursor: cursor, options: s, out: newReadOutput(s)}
+	opts := s.readerOptions(c.out)
+	if cursor.skipLost {
+		opts = append(opts, wpd.SkipLost())
+	}
+	if c.r, err = log.CursorReader(ctx, cursor.name, s.from.position(), opts...); err != nil {
+		return c.advise(err)
+	}
+	defer c.r.Close() //nolint:errcheck // it only frees
+	defer c.out.progress.Clear()
+	c.start, c.committed = c.r.Position(), c.r.Position()
+	c.out.deletions = deletionCheck{info: log.Info, from: c.start, began: time.Now(), resumes: true}
+	if err := c.run(ctx); err != nil {
+		c.out.summarize()
+		return c.advise(err)
+	}
+	defer c.out.noteTransaction(ctx, log, c.r.Position())
+	// A cleaning during the read counts as an earlier one, because the cursor's next read gets the newer values.
+	err = c.out.checkBound(ctx, log, c.r.Reader, c.start, time.Now())
+	return c.out.end(s.name, c.r.Position(), err)
 }
 
 // run reads, and commits what was handed over, also after an error.
@@ -127,10 +81,10 @@ func (c *cursorRead) run(ctx context.Context) error {
 	reading, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var background sync.WaitGroup
-	if c.exec == "" && c.follow {
-		defer watchReaderOf(c.cmd.OutOrStdout(), cancel)()
+	if c.cursor.exec == "" && c.options.follow {
+		defer watchReaderOf(c.options.streams.Out, cancel)()
 	}
-	if c.exec == "" || c.where != "" {
+	if c.cursor.exec == "" || c.options.where != "" {
 		background.Go(func() {
 			for retry.Sleep(reading, commitEvery) == nil {
 				if err := c.commit(reading); err != nil {
@@ -160,8 +114,8 @@ func (c *cursorRead) commit(ctx context.Context) error {
 		transient := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
 		if err == nil {
 			c.committed = next
-		} else if !transient || !c.follow || retry.Sleep(ctx, time.Second) != nil {
-			return fmt.Errorf("commit cursor %s at LSN %d: %w", c.name, next, err)
+		} else if !transient || !c.options.follow || retry.Sleep(ctx, time.Second) != nil {
+			return fmt.Errorf("commit cursor %s at LSN %d: %w", c.cursor.name, next, err)
 		}
 	}
 	return nil
@@ -174,9 +128,9 @@ func (c *cursorRead) copy(ctx context.Context) error {
 			continue // later entries may withdraw the warning; the cursor waits for that
 		}
 		if c.out.warn() {
-			fmt.Fprintf(c.cmd.ErrOrStderr(), "the cursor also moves past entries that do not match; wpd cursor set %s %s %d undoes this read\n", c.log, c.name, c.start)
+			fmt.Fprintf(c.options.streams.Err, "the cursor also moves past entries that do not match; wpd cursor set %s %s %d undoes this read\n", c.options.name, c.cursor.name, c.start)
 		}
-		for part := range slices.Chunk(entries, int(min(c.batch, math.MaxInt32))) {
+		for part := range slices.Chunk(entries, int(min(c.cursor.batch, math.MaxInt32))) {
 			if ctx.Err() != nil {
 				break
 			}
@@ -184,7 +138,7 @@ func (c *cursorRead) copy(ctx context.Context) error {
 				return err
 			}
 		}
-		if ctx.Err() == nil && err == nil && c.follow && atTail(c.r.Reader) {
+		if ctx.Err() == nil && err == nil && c.options.follow && atTail(c.r.Reader) {
 			c.out.checkDeletions(ctx, c.r.Position())
 		}
 		switch {
@@ -197,12 +151,12 @@ func (c *cursorRead) copy(ctx context.Context) error {
 		case errors.Is(err, wpd.ErrLogClosed):
 			c.done.Store(uint64(c.r.Position()))
 			return c.out.closed()
-		case c.skipLost && errs.Has[*wpd.DataLossError](err):
+		case c.cursor.skipLost && errs.Has[*wpd.DataLossError](err):
 			if err := c.out.lost(err); err != nil {
 				return err
 			}
 			c.done.Store(uint64(c.r.Position()))
-		case c.follow && errors.Is(err, wpd.ErrUnavailable):
+		case c.options.follow && errors.Is(err, wpd.ErrUnavailable):
 			if err := c.out.unavailable(ctx, err); err != nil {
 				return err
 			}
@@ -215,20 +169,20 @@ func (c *cursorRead) copy(ctx context.Context) error {
 
 // group returns the entries that are there without waiting at the tail. The error comes after them.
 func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error) {
-	if c.where != "" { // Next would wait for a match
+	if c.options.where != "" { // Next would wait for a match
 		entries, err = c.r.NextBatch(ctx)
 		c.out.counts, c.out.warnings = c.r.Counts(), c.r.Warnings()
 		return entries, err
 	}
 	rest := ctx
-	for size := 0; uint64(len(entries)) < c.batch && size < groupBytes; {
+	for size := 0; uint64(len(entries)) < c.cursor.batch && size < groupBytes; {
 		e, err := c.r.Next(rest)
 		if errors.Is(err, context.DeadlineExceeded) && rest.Err() != nil && ctx.Err() == nil {
 			break
 		} else if err != nil {
 			return entries, err
 		}
-		if len(entries) == 0 && c.follow { // only a marker or an open transaction may lie before the tail
+		if len(entries) == 0 && c.options.follow { // only a marker or an open transaction may lie before the tail
 			var cancel context.CancelFunc
 			rest, cancel = context.WithTimeout(ctx, 250*time.Millisecond)
 			defer cancel()
@@ -242,7 +196,7 @@ func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error)
 }
 
 func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err error) {
-	if c.exec != "" {
+	if c.cursor.exec != "" {
 		err = c.runCommand(entries)
 	} else if err = c.out.write(entries); err == nil {
 		err = c.out.w.Flush()
@@ -251,7 +205,7 @@ func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err err
 		return err
 	}
 	c.done.Store(uint64(entries[len(entries)-1].LSN + 1))
-	if c.exec != "" {
+	if c.cursor.exec != "" {
 		return c.commit(ctx)
 	}
 	return nil
@@ -262,8 +216,8 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 	c.warnOfNewlines(entries)
 	var input bytes.Buffer
 	w := bufio.NewWriter(&input)
-	encoder := newEntryWriter(w, c.format, false)
-	encoder.separator = c.separator
+	encoder := newEntryWriter(w, c.options.format, false)
+	encoder.separator = c.options.separator
 	for _, e := range entries {
 		if err := encoder.write(e); err != nil {
 			return err
@@ -273,12 +227,12 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 		return err
 	}
 	from, to := entries[0].LSN, entries[len(entries)-1].LSN+1
-	command := exec.Command("sh", "-c", c.exec)
-	command.Stdin, command.Stdout, command.Stderr = &input, c.cmd.OutOrStdout(), c.cmd.ErrOrStderr()
-	command.Env = append(os.Environ(), "CURSOR_LOG="+c.log, "CURSOR_NAME="+c.name, fmt.Sprintf("CURSOR_FROM=%d", from), fmt.Sprintf("CURSOR_TO=%d", to))
+	command := exec.Command("sh", "-c", c.cursor.exec)
+	command.Stdin, command.Stdout, command.Stderr = &input, c.options.streams.Out, c.options.streams.Err
+	command.Env = append(os.Environ(), "CURSOR_LOG="+c.options.name, "CURSOR_NAME="+c.cursor.name, fmt.Sprintf("CURSOR_FROM=%d", from), fmt.Sprintf("CURSOR_TO=%d", to))
 	if err := command.Run(); err != nil {
 		return exit.Advise(fmt.Errorf("the command failed for the LSNs [%d, %d): %v", from, to, err),
-			fmt.Sprintf("the next read gets these entries again; wpd cursor set %s %s %d skips them", c.log, c.name, to))
+			fmt.Sprintf("the next read gets these entries again; wpd cursor set %s %s %d skips them", c.options.name, c.cursor.name, to))
 	}
 	c.out.count, c.out.away = c.out.count+uint64(len(entries)), false
 	return nil
@@ -286,7 +240,7 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 
 // warnOfNewlines says before each run of the command that it will see more lines than entries.
 func (c *cursorRead) warnOfNewlines(entries []wpd.Entry) {
-	if c.format != "lines" {
+	if c.options.format != "lines" {
 		return
 	}
 	split := slices.DeleteFunc(slices.Clone(entries), func(e wpd.Entry) bool { return bytes.IndexByte(e.Data, '\n') < 0 })
@@ -298,7 +252,7 @@ func (c *cursorRead) warnOfNewlines(entries []wpd.Entry) {
 		which += fmt.Sprintf(" and %d more", len(split)-1)
 	}
 	c.out.progress.Clear()
-	fmt.Fprintf(c.cmd.ErrOrStderr(), "warning: the command gets %s as several lines; --format json or --format length keeps entries apart\n", which)
+	fmt.Fprintf(c.options.streams.Err, "warning: the command gets %s as several lines; --format json or --format length keeps entries apart\n", which)
 }
 
 func (c *cursorRead) advise(err error) error {
@@ -307,9 +261,9 @@ func (c *cursorRead) advise(err error) error {
 	case beyond != nil && beyond.Restored:
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "the same command goes on at the cursor as the backup has it")
 	case errs.Has[*wpd.TrimmedError](err):
-		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.log, c.name))
+		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.options.name, c.cursor.name))
 	case errs.Has[*wpd.MissedDeletionsError](err):
-		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest starts anew; a read without --strict goes on", c.log, c.name))
+		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest starts anew; a read without --strict goes on", c.options.name, c.cursor.name))
 	case errs.Has[*wpd.DataLossError](err):
 		return exit.Advise(err, "the cursor stays before these entries; wpd verify says what to repair, and --skip-lost gives them up")
 	case errs.Has[*wpd.FencedError](err):

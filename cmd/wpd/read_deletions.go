@@ -50,7 +50,7 @@ func (o *readOutput) checkDeletions(ctx context.Context, next wpd.LSN) {
 	}
 	info, err := c.info(ctx)
 	o.progress.Clear()
-	if w := o.cmd.ErrOrStderr(); err != nil {
+	if w := o.streams.Err; err != nil {
 		fmt.Fprintf(w, "warning: it is not known whether this read has missed deletions: %v\n", err)
 	} else if c.missed(info) {
 		o.missedDeletions(info.Cleaning.DroppedTombstone)

@@ -1,67 +1,12 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/wpd-io/wpd/internal/cli/output"
-	"github.com/wpd-io/wpd/internal/filter"
 )
-
-const readFilterLong = `--where keeps the entries for which a CEL expression is true. It can use lsn, time, size,
-headers, key (a string, or null), tombstone, Kafka's offset and timestamp, text (the entry
-as a string) and json (the entry as JSON). The server filters, so that
-only matches travel. An entry that lacks a field or is not JSON does not match, and a
-summary on stderr counts those. A field that no entry has, and a number that is compared
-with a string, give a warning. --limit counts matches; a start N entries before the tail
-counts all entries. --count prints the number of matches instead of the entries, when the
-read ends or a follower is interrupted.
-
-`
-
-// filterFlags are the flags of wpd read and wpd tail that are about a filter.
-type filterFlags struct {
-	where string
-	count bool
-}
-
-func (c *filterFlags) add(cmd *cobra.Command) {
-	f := cmd.Flags()
-	f.StringVar(&c.where, "where", "", `only entries for which this CEL expression is true, such as 'json.status >= 500'`)
-	f.BoolVar(&c.count, "count", false, "print the number of entries that match, instead of the entries")
-}
-
-// compile returns nil if the read has no filter. It refuses a wrong expression without a server.
-func (c *filterFlags) compile(cmd *cobra.Command) (*filter.Filter, error) {
-	switch f := cmd.Flags(); {
-	case f.Changed("where") && c.where == "":
-		return nil, errors.New("--where is empty; want an expression, such as 'json.status >= 500'")
-	case c.count && f.Changed("cursor"):
-		return nil, errors.New("--count would move the cursor past entries that were not delivered; wpd cursor list shows a cursor's lag")
-	case c.where == "" && !c.count:
-		return nil, nil
-	}
-	f, err := filter.Compile(c.where)
-	if wrong, ok := errors.AsType[*filter.Error](err); ok {
-		return nil, fmt.Errorf("--where, line %d, column %d%s: %s", wrong.Line, wrong.Column, quoteFrom(c.where, wrong), wrong.Reason)
-	}
-	return f, err
-}
-
-// quoteFrom quotes the expression from an error's position on.
-func quoteFrom(expression string, at *filter.Error) string {
-	lines := strings.Split(expression, "\n")
-	line := []rune(lines[min(at.Line, len(lines))-1])
-	if at.Column > len(line) {
-		return ""
-	}
-	return fmt.Sprintf(", at %.20q", string(line[at.Column-1:]))
-}
 
 // countJSON is what --count prints with -o json.
 type countJSON struct {
@@ -76,11 +21,11 @@ type countJSON struct {
 // printCount prints the result of --count.
 func (o *readOutput) printCount() error {
 	c := o.counts
-	result := countJSON{c.Matched, c.Scanned, c.ScannedBytes, c.MissingField, c.NotJSON, c.Failed}
-	return output.Result(o.cmd, result, func(w io.Writer, _ output.Ink) error {
-		_, err := fmt.Fprintln(w, c.Matched)
-		return err
-	})
+	if o.streams.WantsObjects() {
+		return o.streams.Object(countJSON{c.Matched, c.Scanned, c.ScannedBytes, c.MissingField, c.NotJSON, c.Failed})
+	}
+	_, err := fmt.Fprintln(o.streams.Out, c.Matched)
+	return err
 }
 
 // unwarned returns the filter's warnings that were not printed yet.
@@ -93,7 +38,7 @@ func (o *readOutput) warn() bool {
 	fresh := o.unwarned()
 	for _, warning := range fresh {
 		o.progress.Clear()
-		fmt.Fprintln(o.cmd.ErrOrStderr(), "warning:", warning)
+		fmt.Fprintln(o.streams.Err, "warning:", warning)
 	}
 	o.warned = append(o.warned, fresh...)
 	return len(fresh) > 0
@@ -113,7 +58,7 @@ func (o *readOutput) summarize() {
 			skipped = append(skipped, output.Count(kind.n)+" "+kind.what)
 		}
 	}
-	if o.selection.where == "" || o.selection.count && len(skipped) == 0 {
+	if o.options.where == "" || o.options.countOnly && len(skipped) == 0 {
 		return
 	}
 	said := fmt.Sprintf("matched %s of %s", output.Count(c.Matched), o.noun(c.Scanned))
@@ -121,5 +66,5 @@ func (o *readOutput) summarize() {
 		said += "; skipped " + strings.Join(skipped, ", ")
 	}
 	o.progress.Clear()
-	fmt.Fprintln(o.cmd.ErrOrStderr(), said)
+	fmt.Fprintln(o.streams.Err, said)
 }

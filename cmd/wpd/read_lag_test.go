@@ -27,11 +27,7 @@ func TestReadMaxLag(t *testing.T) {
 			read := readCommand{from: "earliest", format: "lines", maxLag: maxLag}
 			s, err := read.parse(newReadCommand(), time.Now())
 			require.NoError(t, err)
-			r, err := log.Reader(t.Context(), wpd.Earliest, s.options(&readOutput{})...)
-			if err == nil {
-				require.NoError(t, r.Close())
-			}
-			return err
+			return readFromLog(t.Context(), log, func() error { return nil }, &s)
 		}
 		require.NoError(t, open(time.Second))
 		c.Partition(c.Names(0), c.Names(1, 2))

@@ -4,118 +4,58 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/cli/connect"
-	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
-// offlineOptions are those of a read from a bucket alone; what of the
-// selection they can't say, readOffline does.
-func (s *selection) offlineOptions() (offline.ReadOptions, error) {
+// readFromBucket writes the entries that a bucket has of a log, without a node. It cannot follow
+// the log, start at its tail, or promise that the entries are recent.
+func readFromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *selection) error {
 	o := offline.ReadOptions{To: s.to}
-	switch {
-	case s.follow, s.linearizable, s.maxLag > 0, s.from.kind == placeTail:
-		return o, errors.New("a direct read from the bucket cannot follow a log or find its tail: --follow, --linearizable, --max-lag and --from tail need a server, or --data-dir")
-	case s.from.kind == placeLSN:
+	switch s.from.kind {
+	case placeLSN:
 		o.From = wpd.LSN(s.from.n)
-	case s.from.kind == placeLast:
+	case placeLast:
 		o.Last = s.from.n
 	}
-	return o, nil
-}
-
-// offlineBucket returns the URL of the bucket if the flags ask for the bucket alone, and otherwise "".
-func offlineBucket(cmd *cobra.Command) string {
-	if dir, _ := cmd.Flags().GetString("data-dir"); dir != "" {
-		return ""
+	out := newReadOutput(s)
+	info := offlineLogInfo(l)
+	out.deletions = deletionCheck{
+		info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.from.kind == placeLSN,
 	}
-	bucket, _ := cmd.Flags().GetString("bucket")
-	return bucket
-}
-
-// withOfflineBucket finds the logs of a bucket without a node, and calls f with them.
-func withOfflineBucket(cmd *cobra.Command, url string, say *output.Progress, f func(context.Context, *offline.Bucket) error) (err error) {
-	ctx, store, done, err := connect.OfflineBucket(cmd, url)
-	if err != nil {
-		return err
+	var met wpd.CleaningInfo
+	o.Cleaning = &met
+	next, err := s.copyOffline(ctx, b, l, o, out)
+	end := next
+	if s.until.IsZero() {
+		end = s.to
 	}
-	defer func() { err = errors.Join(err, done()) }()
-	keys, closeKeys, err := connect.OfflineKeys(ctx, cmd)
-	if err != nil {
-		return err
+	if err == nil && met.To > end && out.mayLackKeys(max(o.From, l.First), end) {
+		err = out.endedInCleanedPart(met.To > info.Cleaning.To)
 	}
-	defer func() { err = errors.Join(err, closeKeys()) }()
-	b, err := offline.Open(ctx, store, offline.Options{Keys: keys, Progress: func(p offline.Progress) {
-		say.Say("looking for logs: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
-	}})
-	say.Clear()
-	if errors.Is(err, offline.ErrNoCheckpoint) {
-		return exit.WithCode(exit.DataLoss, err)
+	if met.DroppedTombstone > info.Cleaning.DroppedTombstone { // a cleaning has overtaken the read
+		info.Cleaning.Time, info.Cleaning.DroppedTombstone = time.Now(), met.DroppedTombstone
 	}
-	if err != nil {
-		return err
+	if s.from.kind == placeTime && out.deletions.missedSince(s.from.time, info) {
+		out.missedDeletions(info.Cleaning.DroppedTombstone)
+	} else {
+		out.checkDeletions(ctx, next)
 	}
-	if damage := b.Checkpoint().Damage; damage != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: the newest checkpoint is not used: %v\n", damage)
+	if err == nil && s.limit == 0 && s.until.IsZero() && (s.to == 0 || s.to > l.Stable()) {
+		if max(next, l.Stable()) < l.End {
+			out.failIfStrict(errCutShort)
+		}
+		defer noteHeld(s.streams.Err, l.Name, max(next, l.Stable()), l.End)
 	}
-	return f(ctx, b)
-}
-
-// readOffline reads from a bucket alone.
-func (s *selection) readOffline(cmd *cobra.Command, bucket, ref string) error {
-	o, err := s.offlineOptions()
-	if err != nil {
-		return exit.UsageError(cmd, err)
+	if s.filter != nil {
+		out.warnings = s.filter.Warnings()
 	}
-	out := newReadOutput(cmd, s)
-	return withOfflineBucket(cmd, bucket, out.progress, func(ctx context.Context, b *offline.Bucket) error {
-		l, err := findPartitionInBucket(cmd, b, ref)
-		if err != nil {
-			return err
-		}
-		info := offlineLogInfo(l)
-		out.deletions = deletionCheck{
-			info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.from.kind == placeLSN,
-		}
-		var met wpd.CleaningInfo
-		o.Cleaning = &met
-		next, err := s.copyOffline(ctx, b, l, o, out)
-		end := next
-		if s.until.IsZero() {
-			end = s.to
-		}
-		if err == nil && met.To > end && out.mayLackKeys(max(o.From, l.First), end) {
-			err = out.endedInCleanedPart(met.To > info.Cleaning.To)
-		}
-		if met.DroppedTombstone > info.Cleaning.DroppedTombstone { // a cleaning has overtaken the read
-			info.Cleaning.Time, info.Cleaning.DroppedTombstone = time.Now(), met.DroppedTombstone
-		}
-		if s.from.kind == placeTime && out.deletions.missedSince(s.from.time, info) {
-			out.missedDeletions(info.Cleaning.DroppedTombstone)
-		} else {
-			out.checkDeletions(ctx, next)
-		}
-		if err == nil && s.limit == 0 && s.until.IsZero() && (s.to == 0 || s.to > l.Stable()) {
-			if max(next, l.Stable()) < l.End {
-				out.failIfStrict(errCutShort)
-			}
-			defer noteHeld(cmd, l.Name, max(next, l.Stable()), l.End)
-		}
-		if s.filter != nil {
-			out.warnings = s.filter.Warnings()
-		}
-		return out.end(l.Ref(), next, err)
-	})
+	return out.end(l.Ref(), next, err)
 }
 
 // copyOffline writes what the bucket has of a log, and returns the LSN behind
@@ -158,7 +98,7 @@ func (s *selection) copyOffline(ctx context.Context, b *offline.Bucket, l *offli
 			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return next, err
 			}
-			if out.counts = s.filter.Counts(); !matched || s.count {
+			if out.counts = s.filter.Counts(); !matched || s.countOnly {
 				entries = nil
 			}
 		}

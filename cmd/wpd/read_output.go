@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
@@ -19,12 +17,12 @@ import (
 // readOutput is where the entries go that wpd read reads, and what it has to
 // say about it.
 type readOutput struct {
-	cmd       *cobra.Command
-	selection *selection
-	w         *bufio.Writer
-	entries   *entryWriter
-	progress  *output.Progress
-	noun      func(uint64) string // a number of entries or records, in words
+	options  *selection
+	streams  output.Streams
+	w        *bufio.Writer
+	entries  *entryWriter
+	progress *output.Progress
+	noun     func(uint64) string // a number of entries or records, in words
 
 	warnings, warned []string // of the filter: the current ones, and those that were printed
 
@@ -42,15 +40,19 @@ type readOutput struct {
 	away   bool      // the server is, and that was told
 }
 
-func newReadOutput(cmd *cobra.Command, s *selection) *readOutput {
-	out := cmd.OutOrStdout()
-	o := &readOutput{cmd: cmd, selection: s, w: bufio.NewWriterSize(out, 256<<10), progress: &output.Progress{}, byTime: s.from.kind == placeTime}
-	o.entries = newEntryWriter(o.w, s.format, !s.follow && !output.IsTerminal(out))
-	o.entries.separator, o.noun = s.separator, output.Entries
-	if s.count || !s.follow && !output.IsTerminal(out) {
-		o.progress = output.NewProgress(cmd)
+func newReadOutput(s *selection) *readOutput {
+	w := bufio.NewWriterSize(s.streams.Out, 256<<10)
+	entries := newEntryWriter(w, s.format, s.wholeOutput())
+	entries.separator = s.separator
+	return &readOutput{
+		options:  s,
+		streams:  s.streams,
+		w:        w,
+		entries:  entries,
+		progress: s.newProgress(),
+		noun:     output.Entries,
+		byTime:   s.from.kind == placeTime,
 	}
-	return o
 }
 
 func (o *readOutput) write(entries []wpd.Entry) error {
@@ -69,7 +71,7 @@ func (o *readOutput) write(entries []wpd.Entry) error {
 func (o *readOutput) sayProgress() {
 	if now := time.Now(); now.Sub(o.said) > 100*time.Millisecond {
 		o.said = now
-		if c := o.counts; o.selection.filter != nil {
+		if c := o.counts; o.options.filter != nil {
 			o.progress.Say("matched %s of %s, %s", output.Count(c.Matched), o.noun(c.Scanned), output.Size(int64(c.ScannedBytes)))
 		} else {
 			o.progress.Say("read %s, %s", o.noun(o.count), output.Size(o.bytes))
@@ -84,7 +86,7 @@ func (o *readOutput) lost(err error) error {
 		return err
 	}
 	o.progress.Clear()
-	_, err = fmt.Fprintf(o.cmd.ErrOrStderr(), "%s: %v\n", o.cmd.CommandPath(), err)
+	_, err = fmt.Fprintf(o.streams.Err, "%s: %v\n", o.streams.Command, err)
 	return err
 }
 
@@ -94,14 +96,14 @@ func (o *readOutput) closed() error {
 		return err
 	}
 	o.progress.Clear()
-	_, err := fmt.Fprintf(o.cmd.ErrOrStderr(), "%s: the log is closed, so no more entries will come\n", o.cmd.CommandPath())
+	_, err := fmt.Fprintf(o.streams.Err, "%s: the log is closed, so no more entries will come\n", o.streams.Command)
 	return err
 }
 
 // unavailable waits a moment before it is tried again.
 func (o *readOutput) unavailable(ctx context.Context, err error) error {
 	if !o.away {
-		fmt.Fprintf(o.cmd.ErrOrStderr(), "%s: %v; trying on\n", o.cmd.CommandPath(), err)
+		fmt.Fprintf(o.streams.Err, "%s: %v; trying on\n", o.streams.Command, err)
 	}
 	o.away = true
 	select {
@@ -122,7 +124,7 @@ func (o *readOutput) end(log string, next wpd.LSN, err error) error {
 func (o *readOutput) conclude(what string, err error, stopped func(error) error) error {
 	o.progress.Clear()
 	flushErr := o.w.Flush()
-	if s := o.selection; s.count && (err == nil || s.follow) { // a follower has no other end
+	if s := o.options; s.countOnly && (err == nil || s.follow) { // a follower has no other end
 		flushErr = o.printCount()
 	}
 	switch {
@@ -161,13 +163,13 @@ func (o *readOutput) stopped(next wpd.LSN, err error) error {
 	default:
 		said += "; to go on: " + o.resume(next)
 	}
-	fmt.Fprintln(o.cmd.ErrOrStderr(), said)
+	fmt.Fprintln(o.streams.Err, said)
 	return o.partly(next, err)
 }
 
 // done says how much was read.
 func (o *readOutput) done() string {
-	if o.selection.count {
+	if o.options.countOnly {
 		return "counted " + o.noun(o.counts.Matched)
 	}
 	return "read " + o.noun(o.count)
@@ -175,12 +177,12 @@ func (o *readOutput) done() string {
 
 // resume says how to read on at an LSN.
 func (o *readOutput) resume(at wpd.LSN) string {
-	if o.cmd.Name() == "tail" { // it has no --from
-		command := fmt.Sprintf("wpd read %s --follow --from %d", o.cmd.Flags().Arg(0), at)
-		if o.selection.where != "" {
-			command += " " + output.ShellWords("--where", o.selection.where)
+	if o.options.isTail {
+		command := fmt.Sprintf("wpd read %s --follow --from %d", o.options.name, at)
+		if o.options.where != "" {
+			command += " " + output.ShellWords("--where", o.options.where)
 		}
-		if o.selection.count {
+		if o.options.countOnly {
 			command += " --count"
 		}
 		return command

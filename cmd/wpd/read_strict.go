@@ -11,8 +11,6 @@ import (
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 )
 
-const strictUsage = "fail with exit code 4, instead of warning, if an open transaction ends the read early, tombstones have expired ahead of it, or it ends in the cleaned part"
-
 var (
 	errCutShort        = exit.WithCode(exit.Conflict, errors.New("an open transaction has ended the read early"))
 	errReplacedValues  = exit.WithCode(exit.Conflict, errors.New("this read may lack keys"))
@@ -21,7 +19,7 @@ var (
 
 // failIfStrict is for what the command finds out by itself. A strict wpd.Reader fails at once.
 func (o *readOutput) failIfStrict(err error) {
-	if o.selection.strict {
+	if o.options.strict {
 		o.incomplete = err
 	}
 }
@@ -37,21 +35,21 @@ func (o *readOutput) readerWarns(warning error) {
 // noteTransaction is noteHeldAt for a read. The transaction that has ended it may be over by now.
 func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd.LSN) {
 	if !o.held { // a node of an earlier release does not tell the reader
-		noteHeldAt(ctx, o.cmd, log, next)
+		noteHeldAt(ctx, o.streams.Err, log, next)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, showPatience)
 	defer cancel()
 	if tail, err := log.Tail(ctx); err == nil && tail > next {
-		noteHeld(o.cmd, log.Name(), next, tail)
+		noteHeld(o.streams.Err, log.Name(), next, tail)
 	} else {
-		fmt.Fprintln(o.cmd.ErrOrStderr(), "note:", &wpd.OpenTransactionError{LSN: next})
+		fmt.Fprintln(o.streams.Err, "note:", &wpd.OpenTransactionError{LSN: next})
 	}
 }
 
 func (o *readOutput) missedDeletions(tombstone wpd.LSN) {
 	o.progress.Clear()
-	fmt.Fprintf(o.cmd.ErrOrStderr(), "warning: %v: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age\n",
+	fmt.Fprintf(o.streams.Err, "warning: %v: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age\n",
 		errMissedDeletions, tombstone)
 	o.failIfStrict(errMissedDeletions)
 }
@@ -59,11 +57,11 @@ func (o *readOutput) missedDeletions(tombstone wpd.LSN) {
 // missedInPartition is for topicio.Query.MissedDeletions.
 func (o *topicOutput) missedInPartition(partition int, tombstone wpd.LSN) error {
 	err := fmt.Errorf("%w: %v", errMissedDeletions, topicio.InPartition(partition, expiredInPartition(tombstone)))
-	if o.selection.strict {
+	if o.options.strict {
 		return err
 	}
 	o.progress.Clear()
-	fmt.Fprintln(o.cmd.ErrOrStderr(), "warning:", err)
+	fmt.Fprintln(o.streams.Err, "warning:", err)
 	return nil
 }
 

@@ -2,9 +2,9 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 	"github.com/wpd-io/wpd/rpc"
+	"github.com/wpd-io/wpd/rpc/client"
 )
 
 // topicAppendCommand is what the flags and arguments of wpd topic append say.
@@ -112,12 +113,12 @@ func (c *topicAppendCommand) checkPartitioning(cmd *cobra.Command) (err error) {
 	return nil
 }
 
-func (c *topicAppendCommand) run(cmd *cobra.Command) (err error) {
+func (c *topicAppendCommand) run(cmd *cobra.Command) error {
 	headers, err := parseHeaders(c.headers)
 	if err = cmp.Or(err, c.keys.check(cmd, c.format), c.checkPartitioning(cmd)); err != nil {
 		return exit.UsageError(cmd, err)
 	}
-	opts, err := c.options(cmd)
+	o, err := c.options(cmd, headers)
 	if err = cmp.Or(err, c.check(cmd), checkTopicArg(cmd, c.log)); err != nil {
 		return err
 	}
@@ -130,24 +131,39 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	a := newTopicAppending(cmd, c, opts)
-	defer func() { err = a.disconnect(done, err) }()
+	topic, config, err := c.findTopic(ctx, cmd, client, admin)
+	if err != nil {
+		_ = done() // its error would say the same once more
+		return err
+	}
+	return appendToTopic(ctx, topic, admin, in, done, topicAppendOptions{
+		appendOptions:  o,
+		config:         config,
+		partition:      c.partition,
+		keepPartitions: c.keepPartitions,
+		hash:           c.hash,
+		searchKeys:     c.searchKeys,
+		formatGiven:    c.formatGiven,
+		compress:       c.compress,
+	})
+}
+
+// findTopic returns the topic with its settings. It refuses a --partition that the topic does not have.
+func (c *topicAppendCommand) findTopic(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, admin *client.Admin) (_ *topicio.Topic, config topics.Config, _ error) {
 	described, _, err := admin.Topic(ctx, asLogName(c.log)) // a wpd.Client does not tell the Kafka settings
 	if errors.Is(err, wpd.ErrNotFound) {
-		return exit.Advise(err, "wpd topic create "+c.log+" makes it")
-	} else if err != nil {
-		return err
+		return nil, config, exit.Advise(err, "wpd topic create "+c.log+" makes it")
 	}
-	if a.topic, err = openTopic(ctx, cmd, client, c.log); err != nil {
-		return err
-	} else if uint64(a.topic.Info.ID) != described.GetId() {
-		return fmt.Errorf("topic %s: %w", c.log, wpd.ErrDeleted)
-	} else if err := checkPartitions(a.topic, max(c.partition, 0)); err != nil {
-		return err
+	if err != nil {
+		return nil, config, err
 	}
-	a.producer = topicio.NewProducer(admin, a.topic)
-	config := topics.Config{LogConfig: rpc.ConfigFrom(described.GetConfig()), Settings: settingsOf(described)}
-	f := startFeeder(in, nil, entryKeyFlags{}, func(r io.Reader) decoder { return newRecordDecoder(r, c, config, headers, a.warnOnce) })
-	defer f.close()
-	return a.run(ctx, f)
+	topic, err := openTopic(ctx, cmd, logs, c.log)
+	if err != nil {
+		return nil, config, err
+	}
+	if uint64(topic.Info.ID) != described.GetId() {
+		return nil, config, fmt.Errorf("topic %s: %w", c.log, wpd.ErrDeleted)
+	}
+	config = topics.Config{LogConfig: rpc.ConfigFrom(described.GetConfig()), Settings: settingsOf(described)}
+	return topic, config, checkPartitions(topic, max(c.partition, 0))
 }

@@ -19,28 +19,26 @@ import (
 // recordDecoder is the decoder of wpd topic append. It refuses what the topic would refuse from a
 // Kafka producer, because a partition's log takes any entry.
 type recordDecoder struct {
-	flags   *topicAppendCommand
+	options *topicAppendOptions
 	in      decoder
-	config  topics.Config
-	headers []wpd.Header // by -H
 	warn    func(string)
 
 	partition int    // that the last record has named; -1: none
 	batch     []byte // the last record as a Kafka batch; nil if it fits an entry
 }
 
-func newRecordDecoder(r io.Reader, c *topicAppendCommand, config topics.Config, headers []wpd.Header, warn func(string)) *recordDecoder {
-	limit := batchBytesMax(config)
-	if c.compressesToFit() {
+func newRecordDecoder(r io.Reader, o *topicAppendOptions, warn func(string)) *recordDecoder {
+	limit := batchBytesMax(o.config)
+	if o.compressesToFit() {
 		limit = fragment.KafkaRawBytesMax
 	}
-	return &recordDecoder{flags: c, in: newDecoder(r, c.format, limit), config: config, headers: headers, warn: warn}
+	return &recordDecoder{options: o, in: newDecoder(r, o.format, limit), warn: warn}
 }
 
 func (d *recordDecoder) next() (wpd.Entry, uint64, error) {
 	r, number, err := d.record()
 	if err == nil {
-		r.Headers = append(r.Headers, d.headers...)
+		r.Headers = append(r.Headers, d.options.headers...)
 		err = d.admit(&r)
 	}
 	e := r.Entry()
@@ -49,7 +47,7 @@ func (d *recordDecoder) next() (wpd.Entry, uint64, error) {
 	}
 	if err != nil {
 		if code, _ := exit.Classify(err); code == exit.Limit {
-			err = exit.Advise(err, "wpd topic set "+d.flags.log+" --config max.message.bytes=N raises the limit, up to 16000000; with --compress, it counts compressed bytes")
+			err = exit.Advise(err, "wpd topic set "+d.options.name+" --config max.message.bytes=N raises the limit, up to 16000000; with --compress, it counts compressed bytes")
 		}
 		return wpd.Entry{}, number, err
 	}
@@ -70,25 +68,25 @@ func (d *recordDecoder) record() (r records.Record, number uint64, err error) {
 		return r, in.lines.number, err
 	}
 	e, number, err := d.in.next()
-	for err == nil && d.flags.keys.skips(trimLine(e.Data), number) {
+	for err == nil && d.options.keys.skips(trimLine(e.Data), number) {
 		e, number, err = d.in.next()
 	}
 	if err != nil {
 		return r, number, err
 	}
-	if d.flags.format == "lines" {
+	if d.options.format == "lines" {
 		e = wpd.Entry{Data: trimLine(e.Data)}
 		switch {
 		case number > 1:
 		case jsonlines.LooksLikeUTF16(e.Data):
 			return r, number, malformed("it looks like UTF-16; %s", jsonlines.ConvertUTF16)
-		case printedRecord.Match(e.Data) && !d.flags.formatGiven:
+		case printedRecord.Match(e.Data) && !d.options.formatGiven:
 			return r, number, exit.Advise(malformed("it looks like the JSON of wpd topic read"), "--format json appends those records, and --format lines makes each line a value")
 		case bytes.ContainsRune(e.Data, '\r'):
 			d.warn("line 1 contains a carriage return, which is stored; only LF and CRLF end a line")
 		}
 	}
-	e, err = d.flags.keys.apply(e)
+	e, err = d.options.keys.apply(e)
 	return topicio.RecordOf(-1, e), number, err
 }
 
@@ -115,21 +113,21 @@ func (d *recordDecoder) parseTime(text string) (time.Time, error) {
 // admit applies the topic's settings.
 func (d *recordDecoder) admit(r *records.Record) error {
 	switch {
-	case r.Key == nil && d.config.Compacts():
+	case r.Key == nil && d.options.config.Compacts():
 		return exit.Advise(malformed("it has no key, and the topic's cleanup.policy is compact"), `give keys with --key, --key-separator, or "key" in --format json`)
-	case d.flags.keepPartitions && r.Partition < 0:
+	case d.options.keepPartitions && r.Partition < 0:
 		return malformed(`it has no "partition", which --keep-partitions needs`)
-	case d.flags.keys.tombstone && !d.config.Compaction.Enabled:
+	case d.options.keys.tombstone && !d.options.config.Compaction.Enabled:
 		d.warn("the topic is not compacted by key, so the values before a tombstone stay readable")
 	}
-	if r.CreateTime && d.config.Settings[topics.TimestampType] == topics.LogAppendTime {
+	if r.CreateTime && d.options.config.Settings[topics.TimestampType] == topics.LogAppendTime {
 		r.CreateTime = false
 		d.warn("the topic's message.timestamp.type is LogAppendTime, so the timestamps of the input are replaced")
 	}
 	if !r.CreateTime || r.Timestamp == -1 { // Kafka's "no timestamp"
 		return nil
 	}
-	before, after := d.config.TimestampLimits()
+	before, after := d.options.config.TimestampLimits()
 	switch w := records.NewWindow(time.Now().UnixMilli(), before, after); {
 	case w != nil && r.Timestamp < w.From:
 		return malformed("its timestamp is %d; the topic's message.timestamp.before.max.ms wants at least %d", r.Timestamp, w.From)

@@ -20,25 +20,25 @@ var kafkaCodecs = map[string]records.Codec{"s2": records.Snappy, "zstd": records
 
 // compressesToFit reports whether a record may exceed max.message.bytes before compression. The JSON
 // of wpd topic read does not say whether a record's producer has compressed it.
-func (c *topicAppendCommand) compressesToFit() bool {
-	return c.format == "json" || kafkaCodecs[c.compress] != records.None
+func (o *topicAppendOptions) compressesToFit() bool {
+	return o.format == "json" || kafkaCodecs[o.compress] != records.None
 }
 
 func batchBytesMax(c topics.Config) int { return min(c.MessageBytesMax(), fragment.KafkaBytesMax) }
 
 // batchOf returns a record as a Kafka batch, or nil if it can be appended as the entry e.
 func (d *recordDecoder) batchOf(r records.Record, e fragment.Entry) ([]byte, error) {
-	size, most := r.BatchLen(), batchBytesMax(d.config)
+	size, most := r.BatchLen(), batchBytesMax(d.options.config)
 	headers := headerBytes(e.Headers)
-	entryMax := int(cmp.Or(d.config.EntryBytesMax, fragment.EntryBytesDefault))
+	entryMax := int(cmp.Or(d.options.config.EntryBytesMax, fragment.EntryBytesDefault))
 	fitsEntry := headers <= fragment.HeaderBytesMax && headers+len(e.Data) <= entryMax
 	switch {
 	case size <= most && fitsEntry:
 		return nil, nil
-	case size > most && !d.flags.compressesToFit():
+	case size > most && !d.options.compressesToFit():
 		return nil, recordTooLarge(size, "a Kafka batch", most)
 	}
-	batch, err := r.Batch(kafkaCodecs[d.flags.compress], most)
+	batch, err := r.Batch(kafkaCodecs[d.options.compress], most)
 	if len(batch) > most {
 		return nil, recordTooLarge(len(batch), "a compressed Kafka batch", most)
 	}

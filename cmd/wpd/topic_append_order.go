@@ -29,7 +29,7 @@ func newKeyOrder() keyOrder {
 // A read of the topic merges by append time, and so gets them first.
 func (a *topicAppending) keepKeyOrder(ctx context.Context, e wpd.Entry, partition int) error {
 	o := &a.order
-	if !a.flags.keepPartitions || o.waits > orderWaitsMax {
+	if !a.options.keepPartitions || o.waits > orderWaitsMax {
 		return nil
 	}
 	key, keyed := e.Key()

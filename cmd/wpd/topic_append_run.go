@@ -3,23 +3,20 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/topics/topicio"
+	"github.com/wpd-io/wpd/rpc/client"
 )
 
 // chunksInFlight bounds the input whose outcome is open, and so the list of lines after a failure.
@@ -28,10 +25,9 @@ const chunksInFlight = 128
 // topicAppending is an appending with an anonymous writer for each partition. Those fence no other producer.
 type topicAppending struct {
 	*appending
-	outageNotice
-	flags *topicAppendCommand
-	opts  []wpd.WriterOption
-	sent  chan []sentRecord // in the order of the input
+	outage  outageNotice
+	options *topicAppendOptions
+	sent    chan []sentRecord // in the order of the input
 
 	mu     sync.Mutex
 	warned []string
@@ -69,15 +65,39 @@ type itemOutcome struct {
 	effect bool // a record is stored, or may be
 }
 
-func newTopicAppending(cmd *cobra.Command, c *topicAppendCommand, opts []wpd.WriterOption) *topicAppending {
+// topicAppendOptions are the appendOptions for a topic.
+type topicAppendOptions struct {
+	appendOptions
+	config         topics.Config // the topic's
+	partition      int           // for all records; -1: any
+	keepPartitions bool          // each record names its partition
+	hash           topicio.Hash  // otherwise, this chooses the partition of a key
+	searchKeys     bool          // a tombstone also goes to the other partitions that hold its key
+	formatGiven    bool          // the user has chosen the format, so it is not questioned
+	compress       string        // none, s2 or zstd: the same as in the writer's options
+}
+
+// appendToTopic is appendToLog for the records of a topic. Those that are too large for an entry go through admin.
+func appendToTopic(ctx context.Context, topic *topicio.Topic, admin *client.Admin, in io.Reader, disconnect func() error, o topicAppendOptions) (err error) {
 	a := &topicAppending{
-		appending: newAppending(cmd, &c.appendCommand, nil), outageNotice: outageNotice{to: cmd}, flags: c, opts: opts,
-		sent: make(chan []sentRecord, chunksInFlight), used: make(map[int]bool),
-		refreshed: time.Now(), partitioner: topicio.Partitioner{Hash: c.hash, Sticky: rand.IntN(1 << 30)},
-		search: keySearch{deleting: make(map[string]bool)}, order: newKeyOrder(),
+		appending:   newAppending(o.appendOptions),
+		outage:      outageNotice{streams: o.streams},
+		options:     &o,
+		sent:        make(chan []sentRecord, chunksInFlight),
+		topic:       topic,
+		refreshed:   time.Now(),
+		partitioner: topicio.Partitioner{Hash: o.hash, Sticky: rand.IntN(1 << 30)},
+		producer:    topicio.NewProducer(admin, topic),
+		search:      keySearch{deleting: make(map[string]bool)},
+		order:       newKeyOrder(),
+		used:        make(map[int]bool),
 	}
 	a.ofTopic = true
-	return a
+	defer func() { err = a.disconnect(disconnect, err) }()
+	// The decoder adds the headers and keys itself, because it checks the size of the whole record.
+	f := startFeeder(in, nil, entryKeys{}, func(r io.Reader) decoder { return newRecordDecoder(r, &o, a.warnOnce) })
+	defer f.close()
+	return a.run(ctx, f)
 }
 
 func (a *topicAppending) warnOnce(text string) {
@@ -85,7 +105,7 @@ func (a *topicAppending) warnOnce(text string) {
 	defer a.mu.Unlock()
 	if !slices.Contains(a.warned, text) {
 		a.warned = append(a.warned, text)
-		fmt.Fprintln(a.cmd.ErrOrStderr(), "warning:", text)
+		fmt.Fprintln(a.streams.Err, "warning:", text)
 	}
 }
 
@@ -150,9 +170,9 @@ func (a *topicAppending) countPartitions(ctx context.Context) error {
 func (a *topicAppending) route(c *chunk) error {
 	for i, e := range c.entries {
 		switch named := c.partitions[i]; {
-		case a.flags.partition >= 0:
-			c.partitions[i] = a.flags.partition
-		case a.flags.keepPartitions:
+		case a.options.partition >= 0:
+			c.partitions[i] = a.options.partition
+		case a.options.keepPartitions:
 			if err := checkPartitions(a.topic, named); err != nil {
 				c.partitions = c.partitions[:i]
 				return a.at(c.numbers[i], err)
@@ -174,7 +194,7 @@ func (a *topicAppending) openWriters(ctx context.Context, partitions []int) erro
 	return topicio.Each(ctx, len(missing), func(ctx context.Context, i int) (err error) {
 		p := missing[i]
 		log := a.topic.Partitions[p]
-		a.writers[p], err = topicio.Await(ctx, a.patience, a.Unavailable, func() (*wpd.Writer, error) { return log.Writer(ctx, a.opts...) })
+		a.writers[p], err = topicio.Await(ctx, a.patience, a.outage.Unavailable, func() (*wpd.Writer, error) { return log.Writer(ctx, a.writerOptions...) })
 		if errs.Has[*wpd.FencedError](err) {
 			err = exit.Advise(err, "wpd log release "+log.Name()+" --exclusive lets all writers in")
 		}
@@ -244,116 +264,4 @@ func (a *topicAppending) flush(ctx context.Context) error {
 		}
 	}
 	return context.Cause(ctx)
-}
-
-// topicAckJSON tells of acknowledged records with consecutive offsets.
-type topicAckJSON struct {
-	Partition   int   `json:"partition"`
-	FirstOffset int64 `json:"first_offset"`
-	Count       int64 `json:"count"`
-}
-
-// collect waits for the outcomes. Once ctx has ended, those that have not come count as unknown.
-func (a *topicAppending) collect(ctx context.Context) {
-	defer a.endItem(false) // the rest of its records were not sent
-	prints := output.WantsObjects(a.cmd)
-	for sent := range a.sent {
-		var acks []*topicAckJSON
-		newest := make(map[int]*topicAckJSON)
-		for _, r := range sent {
-			offset, ok := a.await(ctx, r)
-			if !ok || !prints {
-				continue
-			}
-			if k := newest[r.partition]; k == nil || k.FirstOffset < 0 || k.FirstOffset+k.Count != offset {
-				newest[r.partition] = &topicAckJSON{Partition: r.partition, FirstOffset: offset}
-				acks = append(acks, newest[r.partition])
-			}
-			newest[r.partition].Count++
-		}
-		for _, k := range acks {
-			if err := output.Object(a.cmd, k); err != nil {
-				a.tally.fail(err)
-				a.stop(err)
-			}
-		}
-	}
-}
-
-// await notes the outcome of a record.
-func (a *topicAppending) await(ctx context.Context, r sentRecord) (offset int64, stored bool) {
-	lsn, err := r.pending.Wait(ctx)
-	if err == nil || errors.Is(err, wpd.ErrStored) {
-		err, a.used[r.partition] = nil, true
-	} else {
-		err = topicio.InPartition(r.partition, err)
-		a.stop(err)
-	}
-	a.item.number = r.number
-	a.item.failed = a.item.failed || err != nil
-	a.item.effect = a.item.effect || err == nil || errors.Is(err, wpd.ErrUncertain)
-	if !r.more {
-		a.endItem(!a.item.failed)
-	}
-	a.tally.settle(1, int64(r.bytes), 0, err)
-	return int64(lsn) - 1, err == nil
-}
-
-// endItem lists the current item of the input. One that is stored in part counts as unknown.
-func (a *topicAppending) endItem(stored bool) {
-	if stored {
-		a.stored.add(a.previous, a.item.number)
-	} else if a.item.effect {
-		a.unknown.add(a.previous, a.item.number)
-	}
-	a.previous = a.item.number
-	a.item = itemOutcome{}
-}
-
-// tell sums up on stderr. Partitions fail apart, so after an error the stored part of the input may have gaps.
-func (a *topicAppending) tell(err error) {
-	c, w := a.tally.snapshot(), a.cmd.ErrOrStderr()
-	said := "appended " + recordsText(c.stored)
-	if c.stored > 0 {
-		said += fmt.Sprintf(" to %s, %s in %s", output.Plural(len(a.used), "partition"), output.Size(c.bytes), output.Duration(time.Since(a.start)))
-	}
-	if err != nil || !output.WantsObjects(a.cmd) {
-		fmt.Fprintln(w, said)
-	}
-	if err == nil || c.stored+c.unknown == 0 {
-		return
-	}
-	noun, state := inputNoun(a.format), "stored"
-	if errs.Has[*wpd.DataLossError](err) || errors.Is(err, wpd.ErrDeleted) {
-		state = "acknowledged, but no longer all there"
-	}
-	if len(a.stored) > 0 {
-		fmt.Fprintf(w, "%s: %s %v\n", state, noun, a.stored)
-	}
-	if len(a.unknown) > 0 {
-		fmt.Fprintf(w, "may or may not be stored: %s %v\n", noun, a.unknown)
-	}
-	fmt.Fprintln(w, "the rest of the input is not stored")
-}
-
-// numberRanges are ascending ranges of numbers in the input, each with its first and last.
-type numberRanges [][2]uint64
-
-// add adds the number of a record. previous is that of the record before it, as blank lines may lie between.
-func (r *numberRanges) add(previous, n uint64) {
-	if last := len(*r) - 1; last >= 0 && (*r)[last][1] == previous {
-		(*r)[last][1] = n
-	} else {
-		*r = append(*r, [2]uint64{n, n})
-	}
-}
-
-func (r numberRanges) String() string {
-	texts := make([]string, len(r))
-	for i, x := range r {
-		if texts[i] = fmt.Sprint(x[0]); x[1] > x[0] {
-			texts[i] += fmt.Sprint("-", x[1])
-		}
-	}
-	return strings.Join(texts, ",")
 }

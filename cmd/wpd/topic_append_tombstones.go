@@ -31,12 +31,12 @@ type keySearch struct {
 // searchKeys brings the index up to date if a chunk has a tombstone, and the user has not chosen its partition.
 func (a *topicAppending) searchKeys(ctx context.Context, c *chunk) error {
 	s := &a.search
-	chosen := a.flags.partition >= 0 || a.flags.keepPartitions || !a.flags.searchKeys
+	chosen := a.options.partition >= 0 || a.options.keepPartitions || !a.options.searchKeys
 	notDue := c.size >= bulkBytes && time.Since(s.updated) < topicio.RefreshEvery
 	if chosen || notDue || !slices.ContainsFunc(c.entries, wpd.Entry.IsTombstone) {
 		return nil
 	}
-	_, err := topicio.Await(ctx, a.patience, a.Unavailable, func() (struct{}, error) { return struct{}{}, a.countPartitions(ctx) })
+	_, err := topicio.Await(ctx, a.patience, a.outage.Unavailable, func() (struct{}, error) { return struct{}{}, a.countPartitions(ctx) })
 	if err != nil {
 		return fmt.Errorf("search for the keys to delete: %w", err)
 	}
@@ -55,7 +55,7 @@ func (a *topicAppending) searchKeys(ctx context.Context, c *chunk) error {
 		a.warnOnce("the search for the keys to delete reads the whole topic, and waits for open transactions; --search-keys=false leaves it out")
 	})
 	defer slow.Stop()
-	_, err = topicio.Await(ctx, a.patience, a.Unavailable, func() (struct{}, error) { return struct{}{}, s.index.Update(ctx) })
+	_, err = topicio.Await(ctx, a.patience, a.outage.Unavailable, func() (struct{}, error) { return struct{}{}, s.index.Update(ctx) })
 	if err != nil {
 		return fmt.Errorf("search for the keys to delete: %w", err)
 	}

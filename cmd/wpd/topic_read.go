@@ -68,7 +68,7 @@ the append. To select by the producer's timestamp, use --where.
   wpd topic read clicks --from -1h --where 'key == "user-7"'
   wpd topic read clicks --partition 3 --from 1200 --limit 10
   wpd topic read prices --key-separator =`,
-		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd, args[0]) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
 	}
 	c.addFlags(cmd)
 	f := cmd.Flags()
@@ -94,13 +94,13 @@ server restarts. It fails when the topic is deleted.
 		Example: `  wpd topic tail clicks
   wpd topic tail clicks -n 10 -o json
   wpd topic tail clicks --from -5m --where 'key.startsWith("eu/")'`,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if last > 0 && cmd.Flags().Changed("from") {
 				return exit.Usagef(cmd, "-n and --from both set the start; give one of them")
 			} else if last > 0 {
 				c.from = fmt.Sprintf("-%d", last)
 			}
-			return c.run(cmd, args[0])
+			return c.run(cmd)
 		},
 	}
 	c.addFlags(cmd)
@@ -148,7 +148,7 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s selection,
 		return s, q, err
 	}
 	q.From, q.Since, q.To, q.Until, q.Limit = s.from.position(), s.from.time, s.to, s.until, s.limit
-	q.Where, q.CountOnly, q.Follow, q.Linearizable = filter.ForRecords(s.where), s.count, s.follow, s.linearizable
+	q.Where, q.CountOnly, q.Follow, q.Linearizable = filter.ForRecords(s.where), s.countOnly, s.follow, s.linearizable
 	if cmd.Flags().Changed("partition") && len(c.partitions) == 0 {
 		c.partitions = []string{""}
 	}
@@ -188,14 +188,14 @@ func checkPartitions(t *topicio.Topic, numbers ...int) error {
 	return nil
 }
 
-func (c *topicReadCommand) run(cmd *cobra.Command, name string) error {
+func (c *topicReadCommand) run(cmd *cobra.Command) error {
 	s, q, err := c.query(cmd, time.Now())
 	if err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	cmdline.SayZone(cmd, "from", "until")
 	return withClient(cmd, func(ctx context.Context, client *wpd.Client) error {
-		t, err := openTopic(ctx, cmd, client, name)
+		t, err := openTopic(ctx, cmd, client, s.name)
 		if err != nil {
 			return err
 		}
@@ -205,22 +205,6 @@ func (c *topicReadCommand) run(cmd *cobra.Command, name string) error {
 		if len(t.Partitions) > 1 {
 			memory.PrepareBuffers(topicReadHeap)
 		}
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		out := &topicOutput{readOutput: newReadOutput(cmd, &s), outageNotice: outageNotice{to: cmd}, topic: t}
-		out.noun = recordsText
-		q.MissedDeletions = out.missedInPartition
-		began := time.Now()
-		if out.reader, err = topicio.NewReader(ctx, t, q, out); err != nil {
-			return adviseOnOffsets(t, err)
-		}
-		defer watchReaderOf(cmd.OutOrStdout(), cancel)()
-		if err = out.copy(ctx, s.from.kind == placeLSN || q.FromEach != nil); err != nil && ctx.Err() != nil {
-			err = context.Cause(ctx)
-		}
-		if err == nil {
-			err = out.checkBounds(began)
-		}
-		return out.conclude("topic "+name, err, out.stopped)
+		return readFromTopic(ctx, t, q, &s)
 	})
 }

@@ -7,10 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync/atomic"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
@@ -20,10 +17,31 @@ import (
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 )
 
+// readFromTopic writes the records that q selects from a topic. q must agree with s.
+func readFromTopic(ctx context.Context, t *topicio.Topic, q topicio.Query, s *selection) (err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	out := &topicOutput{readOutput: newReadOutput(s), outage: outageNotice{streams: s.streams}, topic: t}
+	out.noun = recordsText
+	q.MissedDeletions = out.missedInPartition
+	began := time.Now()
+	if out.reader, err = topicio.NewReader(ctx, t, q, out); err != nil {
+		return adviseOnOffsets(t, err)
+	}
+	defer watchReaderOf(s.streams.Out, cancel)()
+	if err = out.copy(ctx, s.from.kind == placeLSN || q.FromEach != nil); err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if err == nil {
+		err = out.checkBounds(began)
+	}
+	return out.conclude("topic "+s.name, err, out.stopped)
+}
+
 // topicOutput is the readOutput of a topic. It implements topicio.Output.
 type topicOutput struct {
 	*readOutput
-	outageNotice
+	outage outageNotice
 	topic  *topicio.Topic
 	reader *topicio.Reader
 }
@@ -35,22 +53,9 @@ func recordsText(n uint64) string {
 	return output.Count(n) + " records"
 }
 
-// outageNotice tells of an outage once, however many partitions meet it.
-type outageNotice struct {
-	to   *cobra.Command
-	last atomic.Int64 // when a partition last met it, in seconds since 1970
-}
-
-// Unavailable implements topicio.Output.
-func (n *outageNotice) Unavailable(err error) {
-	if now := time.Now().Unix(); now-n.last.Swap(now) > 30 {
-		fmt.Fprintf(n.to.ErrOrStderr(), "%s: %v; trying on\n", n.to.CommandPath(), err)
-	}
-}
-
 // Encode implements topicio.Output.
 func (o *topicOutput) Encode(dst *bytes.Buffer, partition int, e wpd.Entry) error {
-	switch s := o.selection; s.format {
+	switch s := o.options; s.format {
 	case "lines":
 		if s.separator != "" {
 			dst.Write(s.separator.appendKey(dst.AvailableBuffer(), e))
@@ -80,6 +85,9 @@ func (o *topicOutput) Records(b []byte, n int) error {
 	return nil
 }
 
+// Unavailable implements topicio.Output.
+func (o *topicOutput) Unavailable(err error) { o.outage.Unavailable(err) }
+
 // Lost implements topicio.Output.
 func (o *topicOutput) Lost(err error) error { return o.lost(err) }
 
@@ -87,7 +95,7 @@ func (o *topicOutput) Lost(err error) error { return o.lost(err) }
 func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
 	r, began := o.reader, time.Now()
 	defer func() { o.counts, o.warnings = r.Counts(), r.Warnings() }()
-	if o.selection.linearizable { // Merge will wait
+	if o.options.linearizable { // Merge will wait
 		o.noteTransactions()
 	}
 	if err := r.Merge(ctx); err != nil {
@@ -97,11 +105,11 @@ func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
 		return err
 	}
 	o.progress.Clear()
-	if !o.selection.linearizable {
+	if !o.options.linearizable {
 		o.noteTransactions()
 	}
 	o.noteDeletions(ctx, began, resumes)
-	if !o.selection.follow {
+	if !o.options.follow {
 		return nil
 	}
 	err := r.Follow(ctx, func() error {
@@ -119,7 +127,7 @@ func (o *topicOutput) copy(ctx context.Context, resumes bool) error {
 func (o *topicOutput) noteTransactions() {
 	var held []string
 	for _, p := range o.reader.Progress() {
-		if at := max(p.Stable, p.Start); at < p.Tail && (p.Next >= at || o.selection.linearizable) {
+		if at := max(p.Stable, p.Start); at < p.Tail && (p.Next >= at || o.options.linearizable) {
 			held = append(held, fmt.Sprintf("partition %d at offset %d of %d", p.Partition, at-1, p.Tail-1))
 		}
 	}
@@ -127,8 +135,8 @@ func (o *topicOutput) noteTransactions() {
 		held = append(held[:7], fmt.Sprintf("and %d more", len(held)-7))
 	}
 	if held != nil {
-		fmt.Fprintf(o.cmd.ErrOrStderr(), "note: an open transaction holds back the read of %s; see wpd transaction list --open\n", strings.Join(held, ", "))
-		if !o.selection.linearizable && !o.selection.follow && !o.limited() {
+		fmt.Fprintf(o.streams.Err, "note: an open transaction holds back the read of %s; see wpd transaction list --open\n", strings.Join(held, ", "))
+		if !o.options.linearizable && !o.options.follow && !o.limited() {
 			o.failIfStrict(errCutShort)
 		}
 	}
@@ -152,7 +160,7 @@ func (o *topicOutput) noteDeletions(ctx context.Context, began time.Time, resume
 		return topicio.InPartition(p.Partition, err)
 	})
 	if err != nil {
-		fmt.Fprintf(o.cmd.ErrOrStderr(), "warning: this read may have missed deletions: %v\n", err)
+		fmt.Fprintf(o.streams.Err, "warning: this read may have missed deletions: %v\n", err)
 		o.failIfStrict(errMissedDeletions)
 	}
 }
@@ -168,10 +176,10 @@ func (o *topicOutput) stopped(err error) error {
 	}
 	said := o.done()
 	// Offsets can't replace a start that has not come yet, and stand for other records after a restore.
-	if !errors.Is(err, wpd.ErrNotFound) && !o.selection.from.time.After(time.Now()) && !errs.Has[*wpd.BeyondTailError](err) {
+	if !errors.Is(err, wpd.ErrNotFound) && !o.options.from.time.After(time.Now()) && !errs.Has[*wpd.BeyondTailError](err) {
 		said += "; to go on: --from " + strings.Join(offsets, ",")
 	}
-	fmt.Fprintln(o.cmd.ErrOrStderr(), said)
+	fmt.Fprintln(o.streams.Err, said)
 	if code, _ := exit.Classify(err); code == exit.Unavailable && o.count > 0 {
 		return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{o.noun(o.count), err}), "the --from above goes on behind them")
 	}

@@ -205,23 +205,3 @@ func adviseTransaction(err error, id string) error {
 	}
 	return err
 }
-
-// noteHeld says so if an open transaction holds back the readers of a log.
-func noteHeld(cmd *cobra.Command, log string, stable, tail wpd.LSN) {
-	if stable < tail {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: reads end at LSN %d, before an open transaction; the log's tail is %d; see %s\n",
-			stable, tail, output.ShellWords("wpd", "transaction", "list", "--log", log))
-	}
-}
-
-// noteHeldAt is noteHeld at a node, for a command that has got to the LSN next; 0: anywhere. The
-// command's work is done, so a node that does not answer is no error.
-func noteHeldAt(ctx context.Context, cmd *cobra.Command, log *wpd.Log, next wpd.LSN) {
-	ctx, cancel := context.WithTimeout(ctx, showPatience)
-	defer cancel()
-	if tail, err := log.Tail(ctx); err == nil && tail > next {
-		if stable, err := log.Stable(ctx); err == nil && (next == 0 || stable <= next) {
-			noteHeld(cmd, log.Name(), max(stable, next), tail)
-		}
-	}
-}

@@ -18,9 +18,6 @@ func Format(cmd *cobra.Command) string {
 	return format
 }
 
-// wantsJSON says whether results are to be printed as JSON.
-func wantsJSON(cmd *cobra.Command) bool { return Format(cmd) == "json" }
-
 // WantsObjects says whether results are to be printed for programs, by
 // Object: as JSON or YAML.
 func WantsObjects(cmd *cobra.Command) bool { return Format(cmd) != "table" }
@@ -37,10 +34,7 @@ func Result(cmd *cobra.Command, v any, table func(w io.Writer, ink Ink) error) e
 // Object prints v to stdout, in one write, as -o wants it: as one line of
 // JSON, or as a YAML document with the same keys in the same order.
 func Object(cmd *cobra.Command, v any) error {
-	if wantsJSON(cmd) {
-		return JSON(cmd.OutOrStdout(), v)
-	}
-	return YAML(cmd.OutOrStdout(), v)
+	return Streams{Out: cmd.OutOrStdout(), Format: Format(cmd)}.Object(v)
 }
 
 // JSON prints v as one line.

@@ -18,13 +18,7 @@ type Progress struct {
 }
 
 // NewProgress returns a progress line on the command's stderr.
-func NewProgress(cmd *cobra.Command) *Progress {
-	w := cmd.ErrOrStderr()
-	if !IsTerminal(w) {
-		return &Progress{}
-	}
-	return &Progress{w: w, ink: InkFor(cmd, w)}
-}
+func NewProgress(cmd *cobra.Command) *Progress { return StreamsOf(cmd).NewProgress() }
 
 // Say replaces the line.
 func (p *Progress) Say(format string, args ...any) {
