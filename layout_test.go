@@ -267,7 +267,7 @@ func TestOnlyTheCommandExportsTraces(t *testing.T) {
 			linking = append(linking, strings.TrimPrefix(pkg, module+"/"))
 		}
 	}
-	require.ElementsMatch(t, []string{"cmd/wpd", "internal/cli/traceexport"}, linking)
+	require.ElementsMatch(t, []string{"cmd/wpd", "internal/cli/rootcmd", "internal/cli/traceexport"}, linking)
 }
 
 // TestTestsStayOutside: nothing that ships links what only tests need. That
@@ -299,7 +299,7 @@ func TestOnlyTheCommandLinksParquet(t *testing.T) {
 			linkers = append(linkers, pkg)
 		}
 	}
-	require.ElementsMatch(t, []string{module + "/cmd/wpd", module + "/internal/export"}, linkers)
+	require.ElementsMatch(t, commandAnd("internal/cli/topiccmd", "internal/cli/exportcmd", "internal/export"), linkers)
 }
 
 // TestOnlyTheCommandLinksKeyServices: a program that embeds wpd chooses its own key service.
@@ -312,7 +312,7 @@ func TestOnlyTheCommandLinksKeyServices(t *testing.T) {
 			linkers = append(linkers, pkg)
 		}
 	}
-	require.Subset(t, []string{module + "/cmd/wpd", module + "/internal/keys/services"}, linkers)
+	require.Subset(t, commandAnd("internal/keys/services"), linkers)
 }
 
 // TestOnlyTheCommandLinksPostgreSQL keeps its driver out of the programs that import wpd.
@@ -323,7 +323,25 @@ func TestOnlyTheCommandLinksPostgreSQL(t *testing.T) {
 			linkers = append(linkers, pkg)
 		}
 	}
-	require.ElementsMatch(t, []string{module + "/cmd/wpd", module + "/internal/postgres"}, linkers)
+	require.ElementsMatch(t, commandAnd("internal/cli/pgcmd", "internal/postgres"), linkers)
+}
+
+// commandAnd returns the import paths of the two packages that link all of wpd's commands, and of the others.
+func commandAnd(others ...string) (paths []string) {
+	for _, dir := range append(others, "cmd/wpd", "internal/cli/rootcmd") {
+		paths = append(paths, path.Join(module, dir))
+	}
+	return paths
+}
+
+// TestEnginesKnowNoFlags: the engines of commands take plain options. Only the commands parse flags.
+func TestEnginesKnowNoFlags(t *testing.T) {
+	for _, engine := range []string{"./internal/cli/appendrun", "./internal/cli/readrun"} {
+		imports := lines(t, `{{join .Imports "\n"}}`, engine)
+		require.Contains(t, imports, module)
+		require.NotContains(t, imports, "github.com/spf13/cobra", engine)
+		require.NotContains(t, imports, "github.com/spf13/pflag", engine)
+	}
 }
 
 // listAll returns a field of go list, such as Imports, for each package of the module.

@@ -144,7 +144,7 @@ func TestOnlyReviewedFilesUseTheFieldExtents(t *testing.T) {
 		"cluster/internal/adopt/logs.go", "node/recover.go", "wal/internal/reading/measure.go", "wal/internal/reading/state.go",
 		"wal/offline/logs.go", "wal/offline/metadata.go",
 		// The field is that of another type.
-		"cmd/wpd/log_list_offline.go", "cmd/wpd/log_show.go", "internal/cli/demo/demo.go", "internal/frontend/jsonlines/log.go",
+		"internal/cli/demo/demo.go", "internal/cli/logcmd/show.go", "internal/cli/lookup/bucket.go", "internal/frontend/jsonlines/log.go",
 		"rpc/convert.go", "wal/offline/read.go", "wal/offline/verify.go",
 	}
 	use := regexp.MustCompile(`(?m)^[^/\n]*\.Extents\b`)

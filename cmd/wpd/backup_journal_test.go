@@ -42,7 +42,7 @@ func crashedWithJournals(t *testing.T) (image string) {
 func TestEmbeddedCommandsTakeTheJournalDirectory(t *testing.T) {
 	t.Parallel()
 	dir := crashedWithJournals(t)
-	w, journals := embeddedWorld(t, dir), filepath.Join(dir, "journals")
+	w, journals := clitest.EmbeddedWorld(t, dir), filepath.Join(dir, "journals")
 	w.OK("gc", "status", "--journal-dir", journals)
 	require.Regexp(t, `commits +1 +5\n`, w.OK("backup", "--to", t.TempDir(), "--journal-dir", journals))
 	offline := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket, "--journal-dir", journals}}
@@ -56,7 +56,7 @@ func TestBackupAndSnapshotNameIncompleteLogs(t *testing.T) {
 	t.Parallel()
 	t.Run("backup", func(t *testing.T) {
 		t.Parallel()
-		code, stdout, stderr := embeddedWorld(t, crashedWithJournals(t)).Run("backup", "--to", t.TempDir())
+		code, stdout, stderr := clitest.EmbeddedWorld(t, crashedWithJournals(t)).Run("backup", "--to", t.TempDir())
 		require.Equal(t, exit.Unknown, code, stderr)
 		require.Contains(t, stdout, "incomplete log commits")
 		require.Contains(t, stderr, "--journal-dir")

@@ -23,15 +23,15 @@ func TestBackup(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	w := &clitest.World{T: t, Flags: []string{"--addr", n.Addr().String()}}
-	after := embeddedWorld(t, restored)
+	after := clitest.EmbeddedWorld(t, restored)
 
-	appended(w, "orders", 1, 5)
+	w.AppendNumbers("orders", 1, 5)
 	require.Regexp(t, `orders +1 +5\n`, w.OK("backup", "--to", after.Bucket))
-	appended(w, "orders", 6, 10)
+	w.AppendNumbers("orders", 6, 10)
 	var r node.BackupReport
 	require.NoError(t, json.Unmarshal([]byte(w.OK("backup", "--to", after.Bucket, "-o", "json")), &r))
 	require.Equal(t, []node.BackupRange{{Log: "orders", First: 1, End: 16}}, r.Logs)
-	appended(w, "orders", 16, 1)
+	w.AppendNumbers("orders", 16, 1)
 
 	link := filepath.Join(t.TempDir(), "link")
 	require.NoError(t, os.Symlink(objects, link))
@@ -61,9 +61,9 @@ func TestBackup(t *testing.T) {
 
 	offline := &clitest.World{T: t, Flags: []string{"--bucket", after.Bucket}}
 	require.Contains(t, offline.OK("verify"), "whole")
-	holds(offline, "orders", 15)
+	offline.RequireNumbers("orders", 15)
 	require.Contains(t, after.Fails(exit.Conflict, "log", "list"), "backup copy")
 	after.OK("cluster", "recover", "--yes")
-	holds(after, "orders", 15)
+	after.RequireNumbers("orders", 15)
 	require.Regexp(t, `orders +1 +15\n`, after.OK("backup", "--to", connect.FileURL(t.TempDir())))
 }

@@ -14,6 +14,11 @@ import (
 func TestCursorCommands(t *testing.T) {
 	w := clitest.BenchServer(t, false)
 	add := func(lines string) { w.OK("append", "jobs", clitest.InputFile(t, lines), "--create") }
+	type cursorJSON struct {
+		NextLSN uint64 `json:"next_lsn"`
+		Hold    bool   `json:"hold"`
+		Trimmed bool   `json:"trimmed"`
+	}
 	cursor := func() cursorJSON {
 		var all []cursorJSON
 		require.NoError(t, json.Unmarshal([]byte(w.OK("cursor", "list", "jobs", "-o", "json")), &all))

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -32,10 +33,10 @@ func TestGroupCommands(t *testing.T) {
 	} {
 		require.Contains(t, w.Fails(exit.Usage, append([]string{"group"}, args...)...), says)
 	}
-	require.Contains(t, saidBy(w, "group", "list"), "no groups")
+	require.Contains(t, w.Said("group", "list"), "no groups")
 	w.OK("topic", "create", "shop/t", "--partitions", "2")
-	require.Contains(t, saidBy(w, "group", "reset", "g", "--to", "latest", "--topic", "shop/t", "--dry-run"), "nothing was changed")
-	require.Contains(t, saidBy(w, "group", "reset", "g", "--to", "2001-02-03T04:05:06+01:00", "--topic", "shop/t", "--dry-run"), "appended at 2001-02-03T03:05:06Z or later")
+	require.Contains(t, w.Said("group", "reset", "g", "--to", "latest", "--topic", "shop/t", "--dry-run"), "nothing was changed")
+	require.Contains(t, w.Said("group", "reset", "g", "--to", "2001-02-03T04:05:06+01:00", "--topic", "shop/t", "--dry-run"), "appended at 2001-02-03T03:05:06Z or later")
 	for _, args := range [][]string{{"show", "g"}, {"delete", "g"}, {"reset", "g", "--to", "0"}, {"reset", "g", "--to", "0", "--topic", "shop/t:2"}} {
 		w.Fails(exit.NotFound, append([]string{"group"}, args...)...)
 	}
@@ -57,7 +58,10 @@ func TestGroupCommands(t *testing.T) {
 	c.Close()
 
 	lag := func() uint64 {
-		var j groupJSON
+		var j struct {
+			Expires *time.Time `json:"expires"`
+			Lag     uint64     `json:"lag"`
+		}
 		require.NoError(t, json.Unmarshal([]byte(w.OK("group", "show", "g", "-o", "json")), &j))
 		require.NotNil(t, j.Expires)
 		return j.Lag

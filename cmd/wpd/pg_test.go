@@ -14,7 +14,7 @@ import (
 // PostgreSQL would take an exit code up to 125 for the end of the WAL.
 func TestPGFetchFailsAbove125(t *testing.T) {
 	t.Parallel()
-	w, out := serverWorld(t), filepath.Join(t.TempDir(), "out")
+	w, out := clitest.ServerWorld(t), filepath.Join(t.TempDir(), "out")
 	const segment = "000000010000000000000001"
 	w.OK("log", "create", "empty/control")
 	w.OK("append", "foreign/control", "--create", clitest.InputFile(t, "hello\n"))
@@ -37,7 +37,7 @@ func TestPGFetchFailsAbove125(t *testing.T) {
 
 func TestPGUsage(t *testing.T) {
 	t.Parallel()
-	w := serverWorld(t)
+	w := clitest.ServerWorld(t)
 	for args, message := range map[string]string{
 		"restore db":                                                      "--to is missing",
 		"restore db --to x --standby --failover":                          "--standby excludes",

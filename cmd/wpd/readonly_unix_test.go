@@ -18,8 +18,8 @@ import (
 func TestWriteProtectedBucket(t *testing.T) {
 	t.Setenv(clitest.RunEnv, "") // the child process runs this test, not a command
 	nobody.Run(t, func(t *testing.T) {
-		w := embeddedWorld(t, t.TempDir())
-		appended(w, "a", 1, 3)
+		w := clitest.EmbeddedWorld(t, t.TempDir())
+		w.AppendNumbers("a", 1, 3)
 		objects := strings.TrimPrefix(w.Bucket, "file://")
 		chmod := func(mode fs.FileMode) {
 			require.NoError(t, filepath.WalkDir(objects, func(path string, _ fs.DirEntry, err error) error {
@@ -33,7 +33,7 @@ func TestWriteProtectedBucket(t *testing.T) {
 		defer chmod(0o700)
 		require.ErrorIs(t, os.WriteFile(filepath.Join(objects, "x"), nil, 0o600), fs.ErrPermission)
 		offline := &clitest.World{T: t, Flags: []string{"--bucket", w.Bucket}}
-		holds(offline, "a", 3)
+		offline.RequireNumbers("a", 3)
 		offline.OK("verify")
 		offline.OK("log", "list")
 		offline.OK("inspect", "cluster.json")

@@ -48,7 +48,7 @@ func TestLongWaitIsShown(t *testing.T) {
 	bucket := strings.ReplaceAll(store.BucketURL(), store.URL, proxy.URL)
 	for _, args := range [][]string{{"log", "create", "a", "--data-dir", t.TempDir()}, {"verify"}} {
 		stderr.warning.Store(nil)
-		require.Equal(t, exit.Done, run(append(args, "--bucket", bucket), io.Discard, &stderr), args)
+		require.Equal(t, exit.Done, clitest.RunTo(append(args, "--bucket", bucket), io.Discard, &stderr), args)
 		require.Contains(t, *stderr.warning.Load(), "SlowDown")
 		t.Log(*stderr.warning.Load())
 	}

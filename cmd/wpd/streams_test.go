@@ -55,7 +55,7 @@ func TestStreamsInCommands(t *testing.T) {
 
 func TestExecWarnsOfNewlines(t *testing.T) {
 	t.Parallel()
-	w := serverWorld(t)
+	w := clitest.ServerWorld(t)
 	w.OK("append", "a", clitest.InputFile(t, `{"data":"one"}`+"\n"+`{"data":"two\nlines"}`+"\n"+`{"data":"end\n"}`), "--format", "json", "--create")
 	code, stdout, stderr := w.Run("read", "a", "--cursor", "lines", "--exec", "wc -l")
 	require.Zero(t, code)

@@ -98,7 +98,6 @@ func TestCommandsOverTLS(t *testing.T) {
 	}
 	w.OK("health", "--addr", secure, "--tls-ca", "ca.crt")
 	w.OK("log", "create", "a", "--addr", secure, "--tls-ca", "ca.crt", "--token-file", "root.token")
-	require.True(t, answers(t.Context(), "any", secure), "a recovery must notice a secured node")
 	t.Setenv("WPD_TLS_CA", "ca.crt")
 	t.Setenv("WPD_TOKEN", tlsRootToken)
 	w.OK("log", "show", "a", "--addr", secure)
@@ -106,21 +105,6 @@ func TestCommandsOverTLS(t *testing.T) {
 	w.OK("status", "--addr", plain, "--tls=false")
 	w.OK("config", "show") // a client's variables are no unknown settings
 	require.Contains(t, w.Fails(exit.Usage, "status", "--addr", secure, "--token-file", "missing"), "read the token")
-}
-
-func TestEveryConnectingCommandTakesCredentials(t *testing.T) {
-	var visit func(*cobra.Command)
-	visit = func(cmd *cobra.Command) {
-		if cmd.Flag("addr") != nil && !cmd.Hidden {
-			for _, name := range []string{"tls", "tls-ca", "tls-cert", "tls-key", "token-file"} {
-				require.NotNil(t, cmd.Flag(name), "%s --%s", cmd.CommandPath(), name)
-			}
-		}
-		for _, sub := range cmd.Commands() {
-			visit(sub)
-		}
-	}
-	visit(newRootCommand())
 }
 
 func TestHTTPOverTLS(t *testing.T) {

@@ -20,6 +20,8 @@ import (
 	tracepb "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 )
 
 // spanCollector receives OTLP at loopback addresses.
@@ -62,7 +64,7 @@ func (c *spanCollector) Export(_ context.Context, r *collectorpb.ExportTraceServ
 
 // appendWith runs wpd append in a process of its own, with more variables.
 func appendWith(t *testing.T, env []string, args ...string) (code int, output string) {
-	ctx, cancel := context.WithTimeout(t.Context(), serveWait)
+	ctx, cancel := context.WithTimeout(t.Context(), clitest.ServeWait)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, os.Args[0], append([]string{"append", "orders", "--create"}, args...)...)
 	cmd.Env, cmd.Stdin = append(os.Environ(), env...), strings.NewReader("private entry\n")
@@ -75,18 +77,18 @@ func TestTraceExport(t *testing.T) {
 	t.Parallel()
 	const traceID, spanID, token = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331", "private-token"
 	c := newSpanCollector(t)
-	s := serveBinary(t, os.Args[0], []string{
+	s := clitest.ServeBinary(t, os.Args[0], []string{
 		"OTEL_EXPORTER_OTLP_ENDPOINT=" + c.grpcURL, "OTEL_EXPORTER_OTLP_PROTOCOL=grpc", "OTEL_BSP_SCHEDULE_DELAY=3600000", "OTEL_RESOURCE_ATTRIBUTES=zone=west",
-	}, "serve", "--bucket", "mem://").waitReady()
-	require.Contains(t, s.said(), `msg="exporting traces" to=`+c.grpcURL)
+	}, "serve", "--bucket", "mem://").WaitReady()
+	require.Contains(t, s.Said(), `msg="exporting traces" to=`+c.grpcURL)
 	code, out := appendWith(t, []string{
 		"OTEL_EXPORTER_OTLP_ENDPOINT=" + c.httpURL, "OTEL_EXPORTER_OTLP_HEADERS=x-key=a%20b", "OTEL_SERVICE_NAME=importer",
 		"TRACEPARENT=00-" + traceID + "-" + spanID + "-01", "WPD_TOKEN=" + token,
-	}, "--addr", s.grpc, "-H", "key=private")
+	}, "--addr", s.GRPC, "-H", "key=private")
 	require.Zero(t, code, out)
-	s.signal(syscall.SIGTERM)
-	require.Zero(t, s.end(), s.said())
-	require.NotContains(t, out+s.said(), "not exported")
+	s.Signal(syscall.SIGTERM)
+	require.Zero(t, s.End(), s.Said())
+	require.NotContains(t, out+s.Said(), "not exported")
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -130,22 +132,22 @@ func TestTraceCollectorHangs(t *testing.T) {
 	}))
 	defer collector.Close()
 	defer close(release)
-	s := serveBinary(t, os.Args[0], []string{
+	s := clitest.ServeBinary(t, os.Args[0], []string{
 		"OTEL_EXPORTER_OTLP_ENDPOINT=" + collector.URL, "OTEL_EXPORTER_OTLP_TIMEOUT=3600000",
 		"OTEL_BSP_EXPORT_TIMEOUT=3600000", "OTEL_BSP_MAX_QUEUE_SIZE=1", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=1",
-	}, "serve", "--bucket", "mem://").waitReady()
+	}, "serve", "--bucket", "mem://").WaitReady()
 	for range 2 {
-		code, out := appendWith(t, nil, "--addr", s.grpc)
+		code, out := appendWith(t, nil, "--addr", s.GRPC)
 		require.Zero(t, code, out)
 		select {
 		case <-hanging:
-		case <-s.ended:
-			t.Fatal(s.said())
+		case <-s.Ended:
+			t.Fatal(s.Said())
 		}
 	}
-	s.signal(syscall.SIGTERM)
-	require.Zero(t, s.end(), s.said())
-	require.Contains(t, s.said(), `level=WARN msg="spans were not exported"`)
+	s.Signal(syscall.SIGTERM)
+	require.Zero(t, s.End(), s.Said())
+	require.Contains(t, s.Said(), `level=WARN msg="spans were not exported"`)
 }
 
 func TestTraceWrongVariable(t *testing.T) {

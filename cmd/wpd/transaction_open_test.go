@@ -7,15 +7,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
 func TestOpenTransactionInExportAndKeySearch(t *testing.T) {
-	w := newTopicWorld(t, "2")
-	w.put("0", "one\n")
+	w := clitest.NewTopicWorld(t, "2")
+	w.Put("0", "one\n")
 	export := []string{"export", "t~0", "--to", t.TempDir(), "-o", "json"}
 	require.NotContains(t, w.OK(export...), "open_transaction")
-	producer := w.kafka(kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	producer := w.Kafka(kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	require.NoError(t, producer.BeginTransaction())
 	require.NoError(t, producer.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
 	require.Contains(t, w.OK(export...), "open_transaction")

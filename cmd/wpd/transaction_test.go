@@ -50,7 +50,7 @@ func TestTransactionCommandsAndReaders(t *testing.T) {
 	w.OK(multi("two")...)
 	files := t.TempDir()
 	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"log", "show", "a"}, {"export", "a", "--to", files}} {
-		require.Contains(t, saidBy(w, args...), "LSN 3, before an open transaction")
+		require.Contains(t, w.Said(args...), "LSN 3, before an open transaction")
 	}
 	for _, args := range [][]string{{"read", "a"}, {"read", "a", "--cursor", "once"}, {"topic", "read", "a"}} {
 		code, _, said := w.Run(append(args, "--strict")...)

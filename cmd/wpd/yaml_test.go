@@ -46,7 +46,7 @@ func TestYAML(t *testing.T) {
 func TestYAMLDocumentsFollowEachOther(t *testing.T) {
 	var out bytes.Buffer
 	for i := range 3 {
-		require.NoError(t, output.YAML(&out, ackJSON{1, uint64(i)}))
+		require.NoError(t, output.YAML(&out, clitest.Ack{FirstLSN: 1, Count: uint64(i)}))
 	}
 	d := yaml.NewDecoder(&out)
 	for i := range 3 {
@@ -64,7 +64,7 @@ func TestReadAsYAML(t *testing.T) {
 	for _, text := range texts {
 		require.NoError(t, output.JSON(&input, jsonlines.DataOf([]byte(text))))
 	}
-	d := newDevServer(t)
+	d := clitest.NewDevServer(t)
 	d.OK("append", "a", clitest.InputFile(t, input.String()), "--create", "--format", "json")
 	documents := yaml.NewDecoder(bytes.NewBufferString(d.OK("read", "a", "-o", "yaml")))
 	for i, text := range texts {

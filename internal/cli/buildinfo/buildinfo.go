@@ -36,3 +36,14 @@ func Read() Info {
 	}
 	return v
 }
+
+// CommitText describes the commit of a build, for people.
+func CommitText(commit string, modified bool) string {
+	switch {
+	case commit == "":
+		return "commit unknown"
+	case modified:
+		return commit + " and changes"
+	}
+	return commit
+}

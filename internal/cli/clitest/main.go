@@ -40,6 +40,9 @@ func Run(args ...string) (code int, stdout, stderr string) {
 	return code, out.String(), errs.String()
 }
 
+// RunTo is Run with the given streams.
+func RunTo(args []string, stdout, stderr io.Writer) int { return program(args, stdout, stderr) }
+
 // MainWith is Main for a wpd that has only the given commands. It calls commands
 // for each command line, because commands keep the values of their flags.
 func MainWith(m *testing.M, commands func() []*cobra.Command) int {

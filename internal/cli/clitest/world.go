@@ -143,3 +143,33 @@ func BenchServer(t *testing.T, allowed bool) *World {
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	return &World{t, []string{"--addr", n.Addr().String()}, bucket}
 }
+
+// Worlds runs a test against a node within each command's process, and against
+// a server, beside other tests.
+func Worlds(t *testing.T, test func(t *testing.T, w *World)) {
+	t.Parallel()
+	t.Run("embedded", func(t *testing.T) {
+		t.Parallel()
+		test(t, EmbeddedWorld(t, t.TempDir()))
+	})
+	t.Run("server", func(t *testing.T) {
+		t.Parallel()
+		test(t, ServerWorld(t))
+	})
+}
+
+// EmbeddedWorld has its bucket and data directory in dir. Each command opens a node in its own process.
+func EmbeddedWorld(t *testing.T, dir string) *World {
+	bucket := connect.FileURL(filepath.Join(dir, "objects"))
+	return &World{T: t, Flags: []string{"--bucket", bucket, "--data-dir", filepath.Join(dir, "node")}, Bucket: bucket}
+}
+
+// ServerWorld is a server in this process.
+func ServerWorld(t *testing.T) *World {
+	dir := t.TempDir()
+	bucket := connect.FileURL(filepath.Join(dir, "objects"))
+	n, err := node.Open(t.Context(), node.Config{Bucket: bucket, DataDir: filepath.Join(dir, "node"), Listen: "127.0.0.1:0"})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	return &World{T: t, Flags: []string{"--addr", n.Addr().String()}, Bucket: bucket}
+}

@@ -252,3 +252,12 @@ func JoinDone(err error, done func() error) error {
 	}
 	return err
 }
+
+// WithClient connects, runs, and closes.
+func WithClient(cmd *cobra.Command, run func(ctx context.Context, c *wpd.Client) error) error {
+	ctx, c, done, err := Client(cmd)
+	if err != nil {
+		return err
+	}
+	return errors.Join(run(ctx, c), done())
+}

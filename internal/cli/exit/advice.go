@@ -59,3 +59,12 @@ func targetFlags(cmd *cobra.Command, try string) (flags []string) {
 	})
 	return flags
 }
+
+// AdviseIncomplete says what to do about logs whose newest entries may be only in journals.
+func AdviseIncomplete(cmd *cobra.Command, err error) error {
+	try := "wpd status names the chains that wait for their writer or for journals; run the command again once there are none"
+	if cmd.Flags().Changed("bucket") {
+		try = "if the node keeps its journals outside its data directory, run the command again with --journal-dir DIR"
+	}
+	return Advise(WithCode(Unknown, err), try)
+}

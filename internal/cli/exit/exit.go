@@ -319,3 +319,12 @@ func (e *UnsafeError) Error() string {
 type QuietError struct{ Code int }
 
 func (e *QuietError) Error() string { return fmt.Sprintf("exit code %d", e.Code) }
+
+// UntilInterrupt makes an interrupt a quiet end, of what would never end by
+// itself.
+func UntilInterrupt(cmd *cobra.Command, err error) error {
+	if err != nil && cmd.Context().Err() != nil {
+		return &QuietError{Code: Interrupted}
+	}
+	return err
+}

@@ -3,6 +3,7 @@ package output
 import (
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 )
@@ -33,3 +34,6 @@ func (p *Progress) Clear() {
 		fmt.Fprint(p.w, clearLine)
 	}
 }
+
+// ProgressEvery is how often to update a progress line, so that the terminal does not slow the work.
+const ProgressEvery = 100 * time.Millisecond

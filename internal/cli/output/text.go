@@ -97,3 +97,27 @@ func Batches(n uint64) string {
 	}
 	return Count(n) + " batches"
 }
+
+// Share gives a percentage. Only nothing is 0%.
+func Share(share float64) string {
+	if share > 0 && share < 0.01 {
+		return "<1%"
+	}
+	return fmt.Sprintf("%.0f%%", 100*share)
+}
+
+// Moment is a time to the second, in UTC.
+func Moment(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.UTC().Format("2006-01-02T15:04:05Z")
+}
+
+// Records is a number of records, in words.
+func Records(n uint64) string {
+	if n == 1 {
+		return "1 record"
+	}
+	return Count(n) + " records"
+}

@@ -1,5 +1,5 @@
 // Package traceexport exports spans as the standard OTEL_* variables ask. It is the only package
-// that uses the OpenTelemetry SDK and its exporters, and only cmd/wpd imports it.
+// that uses the OpenTelemetry SDK and its exporters, and only cmd/wpd links it.
 package traceexport
 
 import (

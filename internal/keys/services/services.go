@@ -1,5 +1,5 @@
 // Package services registers the key services that a master key URL can name. Only cmd/wpd
-// imports it. A program that embeds a node imports the driver that it needs. AWS KMS is part of
+// links it. A program that embeds a node imports the driver that it needs. AWS KMS is part of
 // package keystore.
 package services
 

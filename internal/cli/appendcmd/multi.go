@@ -1,0 +1,119 @@
+package appendcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/appendrun"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+)
+
+const appendMultiLong = `
+
+With --multi there is no LOG. Each line is an entry in JSON that also names its "log",
+and the whole input is one transaction: readers get all of it or nothing. It holds up to
+256 logs and 1 MB. The first line for a log may have "if_tail". With --id the command is
+safe to run again: the same --id and --sequence are stored once.`
+
+// multiFlags are the flags of an append to several logs.
+type multiFlags struct {
+	on       bool
+	id       string
+	sequence uint64
+}
+
+func (m *multiFlags) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&m.on, "multi", false, `append JSON lines that each name their "log", all or nothing`)
+	f.StringVar(&m.id, "id", "", "with --multi, a transactional id under which a rerun is stored only once")
+	f.Uint64Var(&m.sequence, "sequence", 0, "with --id, the number of this append; each new one needs a higher number")
+}
+
+// args implements cobra.PositionalArgs.
+func (m *multiFlags) args(cmd *cobra.Command, args []string) (err error) {
+	switch f := cmd.Flags(); {
+	case !m.on && (f.Changed("id") || f.Changed("sequence")):
+		return exit.Usagef(cmd, "--id and --sequence need --multi; for one log, see --producer")
+	case !m.on:
+		return cobra.RangeArgs(1, 2)(cmd, args)
+	case m.id == "" && (f.Changed("id") || f.Changed("sequence")):
+		return exit.Usagef(cmd, "--id is missing or empty; want a name")
+	case len(args) > 1:
+		return exit.Usagef(cmd, `--multi takes no LOG, only a FILE: each line names its "log"`)
+	}
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		if slices.Contains(strings.Fields("if-tail producer resume exclusive term compress linger key key-separator tombstone"), f.Name) || f.Name == "format" && f.Value.String() != "json" {
+			err = exit.Usagef(cmd, "--multi and --%s exclude each other", f.Name)
+		}
+	})
+	return err
+}
+
+func (c *appendCommand) runMulti(cmd *cobra.Command) error {
+	c.file, c.format = cmp.Or(cmd.Flags().Arg(0), "-"), "json"
+	headers, err := parseHeaders(c.headers)
+	if err = cmp.Or(err, c.check(cmd)); err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	in, err := c.open(cmd)
+	if err != nil {
+		return err
+	}
+	defer in.Close() //nolint:errcheck // it was read only
+	parts, err := appendrun.ReadMulti(in, headers)
+	if err != nil {
+		return err
+	} else if len(parts) == 0 {
+		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "the input is empty: nothing was appended")
+		return err
+	}
+	ctx, logs, done, err := connect.Client(cmd)
+	if err != nil {
+		return err
+	}
+	return connect.JoinDone(c.commitMulti(ctx, cmd, logs, parts), done)
+}
+
+func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, logs *wpd.Client, parts []appendrun.MultiPart) (err error) {
+	a := wpd.Atomic{ID: c.multi.id, Sequence: c.multi.sequence}
+	for _, p := range parts {
+		c.log = p.Name
+		if p.Log, err = c.openLog(ctx, cmd, logs); err != nil {
+			return err
+		}
+		a.Parts = append(a.Parts, p.Part)
+	}
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.patience, math.MaxInt64))
+	defer cancel()
+	acks, err := logs.AppendAtomic(ctx, a)
+	switch {
+	case errors.Is(err, wpd.ErrUncertain) && a.ID != "":
+		return exit.Advise(err, "run the same command again: it is stored once")
+	case errors.Is(err, wpd.ErrUncertain):
+		return exit.Advise(err, "all entries are stored or none; read one of the logs, and use --id to make a rerun safe")
+	case errs.Has[*wpd.SequenceError](err):
+		return exit.Advise(err, "this id has committed an append before, and nothing was appended now; only if this is another append, give it a higher --sequence or another --id")
+	case err != nil:
+		return err
+	}
+	for i, ack := range acks {
+		name, count := a.Parts[i].Log.Name(), uint64(ack.To-ack.From)
+		if fmt.Fprintf(cmd.ErrOrStderr(), "committed %s to %s from LSN %d on, at %s\n", output.Entries(count), name, ack.From, ack.Time.Format(time.RFC3339)); output.WantsObjects(cmd) {
+			err = errors.Join(err, output.Object(cmd, map[string]any{"log": name, "first_lsn": ack.From, "count": count}))
+		}
+	}
+	return err
+}

@@ -1,0 +1,57 @@
+package appendrun
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/txn"
+)
+
+// MultiPart is the input for one log.
+type MultiPart struct {
+	wpd.Part
+	Name string
+}
+
+// ReadMulti reads the whole input of an atomic append to several logs. It adds the headers to each entry.
+func ReadMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) {
+	lines, size := lineDecoder{r: bufio.NewReader(in), most: 7 * txn.AtomicBytesMax}, 0
+	for {
+		line, _, err := lines.line()
+		if errors.Is(err, io.EOF) {
+			return parts, nil
+		} else if err != nil && len(lines.buf) > txn.AtomicBytesMax {
+			err = txn.Within("bytes of an atomic append", len(lines.buf), txn.AtomicBytesMax)
+		} else if line = jsonlines.Trim(line); err == nil && len(line) > 0 {
+			parts, err = addMultiLine(parts, line, headers, &size)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w; nothing was appended", lines.number, err)
+		}
+	}
+}
+
+func addMultiLine(parts []MultiPart, line []byte, headers []wpd.Header, size *int) ([]MultiPart, error) {
+	e, to, err := jsonlines.ParseAddressed(line)
+	i := slices.IndexFunc(parts, func(p MultiPart) bool { return p.Name == to.Log })
+	switch {
+	case err != nil:
+		return nil, malformed("it is no entry: %w", err)
+	case to.Log == "":
+		return nil, malformed(`it names no log; want for example {"log":"orders","data":"…"}`)
+	case to.IfTail != nil && (i >= 0 || *to.IfTail == 0):
+		return nil, malformed(`"if_tail" must be 1 or more, and on the first line for its log`)
+	case i < 0:
+		i, parts = len(parts), append(parts, MultiPart{wpd.Part{IfTail: *cmp.Or(to.IfTail, new(wpd.LSN))}, to.Log})
+	}
+	e.Headers = slices.Concat(headers, e.Headers)
+	parts[i].Entries, *size = append(parts[i].Entries, e), *size+txn.EntryBytes(fragment.Entry{Headers: e.Headers, Data: e.Data})
+	return parts, cmp.Or(txn.Within("bytes of an atomic append", *size, txn.AtomicBytesMax), txn.Within("logs of an atomic append", len(parts), txn.AtomicLogsMax))
+}

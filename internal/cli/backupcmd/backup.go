@@ -1,0 +1,135 @@
+// Package backupcmd implements wpd backup.
+package backupcmd
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/node"
+)
+
+// NewCommand returns wpd backup.
+func NewCommand() *cobra.Command {
+	var c node.BackupConfig
+	cmd := &cobra.Command{
+		Use:   "backup --to DIR|URL",
+		Short: "Copy a running cluster to another bucket",
+		Long: `Make a consistent copy of the cluster in another bucket, and print up to where each
+log is in it. The copy holds every entry that was acknowledged before the command began.
+wpd cluster recover, wpd read --bucket and wpd verify --bucket open it.
+
+The copy is of one moment: with each write, it holds all that was acknowledged before that
+one began. Acknowledgements pause for a few round trips between the nodes for that. If a node
+cannot take part, the command still makes the copy, and warns (one_moment with -o json).
+
+The target must be empty, or hold an earlier backup of this cluster. Then only new
+objects are copied, and what the cluster has trimmed or deleted leaves the copy too. An
+interrupted run leaves the previous backup whole, and the next run resumes it.
+
+This process does the copying, so it needs access to both buckets. It checks every object
+before it stores it, and reads it back afterwards. The exit code is 7 if objects of the
+cluster's bucket are damaged or missing; the backup then holds everything else.
+It is 6 if logs with durability journal may lack their newest entries, because no writer
+uploaded them; the backup then holds everything else, and the command names those logs.`,
+		Example: `  wpd backup --to s3://our-wal-backup
+  wpd backup --to /mnt/backup/wpd -o json | jq '.logs[]'
+  wpd backup --to gs://our-wal-backup --from file:///mnt/wpd/objects`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return runBackup(cmd, c) },
+	}
+	connect.AddFlags(cmd)
+	cmd.Flags().StringVar(&c.To, "to", "", "where the copy goes: a directory, or file:///path, s3://, gs://, azblob://")
+	cmd.Flags().StringVar(&c.From, "from", "", "directory or URL under which this machine reaches the cluster's bucket (default: the server's URL)")
+	cmd.Flags().BoolVar(&c.Recheck, "recheck", false, "look for every object of the copy, and copy missing ones again (default: once a week)")
+	return cmd
+}
+
+func runBackup(cmd *cobra.Command, c node.BackupConfig) (err error) {
+	if c.To == "" {
+		return exit.Usagef(cmd, "--to is missing; want an empty directory or bucket URL, or an earlier backup")
+	}
+	if c.To, err = dirurl.Parse(c.To); err == nil && c.From != "" {
+		c.From, err = dirurl.Parse(c.From)
+	}
+	if err != nil {
+		return exit.UsageError(cmd, err)
+	}
+	ctx, a, done, err := connect.Admin(cmd)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	if c.From == "" {
+		// The URL that a node reports has no secrets in it.
+		c.From, _ = cmd.Flags().GetString("bucket")
+	}
+	say := output.NewProgress(cmd)
+	var said time.Time
+	c.Progress = func(p node.BackupProgress) {
+		if time.Since(said) >= output.ProgressEvery {
+			said = time.Now()
+			say.Say("backing up: %s of %s cuts; copied %s objects, %s", output.Count(p.Cuts), output.Count(p.Of), output.Count(p.Objects), output.Size(int64(p.Bytes)))
+		}
+	}
+	c.Logger = output.Warnings(cmd.ErrOrStderr())
+	r, err := node.Backup(ctx, a, c)
+	say.Clear()
+	if e, ok := errors.AsType[*node.BucketError](err); ok && e.URL != blobstore.Redact(c.To) {
+		err = exit.Advise(err, "this process reads the cluster's bucket itself: say with --from URL how it reaches it")
+	}
+	if errs.Has[*node.BackupIncompleteError](err) {
+		err = exit.AdviseIncomplete(cmd, err)
+	}
+	if errs.Has[*node.BackupDamageError](err) {
+		err = exit.Advise(exit.WithCode(exit.DataLoss, err), "restore the objects in the cluster's bucket, or trim their entries and run wpd gc run; then back up again")
+	}
+	if r == nil {
+		return err
+	}
+	return errors.Join(err, output.Result(cmd, r, func(w io.Writer, ink output.Ink) error { return printBackup(w, ink, r, c.To) }))
+}
+
+func printBackup(w io.Writer, ink output.Ink, r *node.BackupReport, to string) error {
+	var rows [][]string
+	for _, l := range r.Logs {
+		first, last := "-", "-"
+		if l.End > l.First {
+			first, last = fmt.Sprint(uint64(l.First)), fmt.Sprint(uint64(l.End-1))
+		}
+		rows = append(rows, []string{l.Log, first, last})
+	}
+	if err := output.Table(w, ink, []output.Column{{Title: "LOG", Left: true}, {Title: "FIRST"}, {Title: "LAST"}}, rows); err != nil {
+		return err
+	}
+	fmt.Fprintln(w)
+	if !r.OneMoment {
+		fmt.Fprintln(w, ink.Red("not of one moment:"), r.OneMomentFailure)
+	}
+	for _, name := range r.Incomplete {
+		fmt.Fprintln(w, ink.Red("incomplete"), "log "+name+": its newest entries may be only in journals")
+	}
+	for _, d := range r.Damaged {
+		fmt.Fprintln(w, ink.Red("damaged"), d)
+	}
+	if left := int(r.DamagedTotal) - len(r.Damaged); left > 0 {
+		fmt.Fprintf(w, "… and %s\n", output.Plural(left, "more damaged object"))
+	}
+	notice.NeededKeys(w, r.Keys)
+	return output.Fields(w, ink, [][2]string{
+		{"backup", fmt.Sprintf("as of %s, raft index %d", r.Began.Format(time.RFC3339), r.RaftIndex)},
+		{"bucket", blobstore.Redact(to)},
+		{"copied", output.Plural(int(r.CopiedObjects), "object") + ", " + output.Size(int64(r.CopiedBytes))},
+		{"deleted", output.Plural(int(r.DeletedObjects), "object") + ", " + output.Size(int64(r.DeletedBytes))},
+	})
+}

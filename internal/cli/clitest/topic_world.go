@@ -1,0 +1,54 @@
+package clitest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/wpd-io/wpd/node"
+)
+
+// TopicWorld is a server with a Kafka listener and the topic t.
+type TopicWorld struct {
+	*World
+	Node *node.Node
+}
+
+// NewTopicWorld starts the server, and lets the test run beside others.
+func NewTopicWorld(t *testing.T, partitions string) TopicWorld {
+	t.Parallel()
+	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, n.Close()) })
+	w := TopicWorld{&World{T: t, Flags: []string{"--addr", n.Addr().String()}}, n}
+	w.OK("topic", "create", "t", "--partitions", partitions)
+	return w
+}
+
+// Kafka returns a client that produces to t by default.
+func (w TopicWorld) Kafka(opts ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(w.Node.KafkaAddr().String()), kgo.DefaultProduceTopic("t"))...)
+	require.NoError(w.T, err)
+	w.T.Cleanup(c.Close)
+	return c
+}
+
+// Put appends lines to a partition of t.
+func (w TopicWorld) Put(partition, lines string) {
+	w.OK("topic", "append", "t", "-p", partition, InputFile(w.T, lines))
+}
+
+// TopicRead returns the arguments of a read of t.
+func TopicRead(flags string) []string { return strings.Fields("topic read t " + flags) }
+
+// KeyLines returns a file with a line for each key in [from, to).
+func KeyLines(t *testing.T, format string, from, to int) string {
+	var lines strings.Builder
+	for key := from; key < to; key++ {
+		fmt.Fprintf(&lines, format+"\n", key)
+	}
+	return InputFile(t, lines.String())
+}

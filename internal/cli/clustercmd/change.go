@@ -1,0 +1,156 @@
+package clustercmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/complete"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/rpc/client"
+)
+
+func newClusterMoveCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "move LOG NODE",
+		Short: "Move a log to another node",
+		Long: `Make NODE the writer of LOG. The move takes milliseconds and clients see no error:
+appends in flight are answered first, or retried at the new node.`,
+		Example:           "  wpd cluster move orders n2",
+		Args:              cobra.ExactArgs(2),
+		ValidArgsFunction: complete.Logs,
+	}
+	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
+		from, err := a.MoveLog(ctx, args[0], args[1])
+		if err != nil {
+			return err
+		}
+		result := struct {
+			Log  string `json:"log"`
+			From string `json:"from"` // "": nobody wrote it
+			To   string `json:"to"`
+		}{args[0], from, args[1]}
+		switch from {
+		case "":
+			return tellResult(cmd, result, "log %s is written by %s now; it had no writer before", args[0], args[1])
+		case args[1]:
+			return tellResult(cmd, result, "nothing to do: log %s is written by %s", args[0], args[1])
+		}
+		return tellResult(cmd, result, "log %s is written by %s now, and no more by %s", args[0], args[1], from)
+	})
+}
+
+func newClusterDrainCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "drain NODE",
+		Short: "Move all logs off a node so that it can be stopped",
+		Long: `Move all logs from NODE to the other nodes, and assign it no new ones. Clients see
+no errors, and the node keeps serving reads.
+
+The command returns when the node can be stopped: it writes no log, and the other
+healthy voters form a majority. If they cannot, as in a cluster of two, the node gives
+up its vote first. If the command is interrupted, run it again to continue.
+wpd cluster fill or a restart of the node ends the drain and gives the vote back.`,
+		Example: "  wpd cluster drain n2 --timeout 1m",
+		Args:    cobra.ExactArgs(1),
+	}
+	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
+		p, empty := output.NewProgress(cmd), false
+		err := a.DrainNode(ctx, args[0], func(left uint64) {
+			if empty = left == 0; empty {
+				p.Say("no log left on %s; waiting until the others are a majority without it", args[0])
+				return
+			}
+			p.Say("%s left on %s", output.Plural(int(left), "log"), args[0])
+		})
+		p.Clear()
+		switch {
+		case err != nil && empty:
+			return fmt.Errorf("%s writes no log any more, but the others are no majority without it: %w", args[0], err)
+		case err != nil:
+			return err
+		}
+		c, err := a.Cluster(ctx)
+		if err != nil {
+			return err
+		}
+		result := struct {
+			Node string `json:"node"`
+			Safe bool   `json:"safe_to_stop"`
+		}{args[0], c.GetNodes() > 1}
+		if !result.Safe {
+			return tellResult(cmd, result, "%s writes no log any more; it is the only node, so the service stops with it", args[0])
+		}
+		return tellResult(cmd, result, "%s writes no log any more, and may be stopped", args[0])
+	})
+}
+
+func newClusterFillCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "fill NODE",
+		Short:   "Assign logs to a drained node again",
+		Example: "  wpd cluster fill n2",
+		Args:    cobra.ExactArgs(1),
+	}
+	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
+		if err := a.FillNode(ctx, args[0]); err != nil {
+			return err
+		}
+		return tellResult(cmd, struct {
+			Node string `json:"node"`
+		}{args[0]}, "%s gets logs again", args[0])
+	})
+}
+
+func newClusterRemoveCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "remove NODE",
+		Short: "Remove a node from the cluster permanently",
+		Long: `Remove a node from the cluster permanently. Other nodes take over its chains, its
+data directory cannot be used again, and its name becomes free for a new node. If the
+node is running, drain it first.
+
+The command asks for confirmation. Without a terminal it requires --yes.`,
+		Example: "  wpd cluster remove n3\n  wpd cluster remove n3 --yes",
+		Args:    cobra.ExactArgs(1),
+	}
+	clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
+		if err := cmdline.Confirm(ctx, cmd, fmt.Sprintf("This takes node %s out of the cluster, for ever", args[0]), args[0]); err != nil {
+			return err
+		}
+		identity, err := a.RemoveNode(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		return tellResult(cmd, struct {
+			Node     string `json:"node"`
+			Identity string `json:"identity"`
+		}{args[0], identity}, "removed %s (%s); its data directory is of no use any more", args[0], identity)
+	})
+	cmdline.AddYesFlag(cmd)
+	return cmd
+}
+
+func newClusterLeaderCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "transfer-leader [NODE]",
+		Short:   "Make another voter the Raft leader",
+		Example: "  wpd cluster transfer-leader\n  wpd cluster transfer-leader n2",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	return clusterCommand(cmd, func(ctx context.Context, a *client.Admin, args []string) error {
+		node := ""
+		if len(args) > 0 {
+			node = args[0]
+		}
+		leader, err := a.TransferLeader(ctx, node)
+		if err != nil {
+			return err
+		}
+		return tellResult(cmd, struct {
+			Leader string `json:"leader"`
+		}{leader}, "%s leads now", leader)
+	})
+}

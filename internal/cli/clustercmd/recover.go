@@ -1,0 +1,300 @@
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/daemon"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// aliveWait is how long a node is given to answer before it counts as gone.
+const aliveWait = 3 * time.Second
+
+// supersededWait is longer than a node remembers its last look at the bucket.
+const supersededWait = 10 * time.Second
+
+const recoverLong = `The command works offline, on one node's data directory. It starts a new incarnation of
+the metadata with that node as the only member. All other nodes are removed permanently,
+whatever their state, and must rejoin as new nodes with empty data directories. The command
+refuses to run while it finds a node running, unless --force is given.
+
+The bucket's newest checkpoint replaces the given metadata unless that is newer. The
+command searches the bucket for data that the metadata lacks, seals every chain, and
+recovers every log and every acknowledged entry. Before it does so, it prints its findings
+and asks for confirmation; --dry-run stops after the findings.
+
+If the metadata knows of entries that the bucket lacks, the command lists them and exits
+with 7, also with --dry-run. The recovery is still complete, and their LSNs are not reused.
+
+Logs with durability journal may have entries that are only in the nodes' journals. Give
+the journal directories of other stopped nodes with --journal-dir: each chain needs two of
+its three. With fewer, the command refuses unless --accept-journal-loss is given.
+The journals of a node that runs do not count, even with --force.
+If journals are lost, the command lists the cursors and groups that may be ahead of their results.
+
+Cursors and holds that are beyond the end of their log are set back to it, and listed.
+
+It cannot recover facts that only the lost metadata held. Its report lists them under
+"it can't know". You can interrupt it at any point and run it again.`
+
+func newClusterRecoverCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "recover --bucket URL --data-dir DIR",
+		Short: "Recover a cluster that has lost its majority or all its metadata",
+		Long: `Recover a cluster that has permanently lost a majority of its nodes. Give the data
+directory of a surviving node, preferably the one with the newest metadata. With a new
+data directory, the command rebuilds the metadata from the bucket alone.
+
+` + recoverLong,
+		Example: `  wpd cluster recover --bucket s3://our-wal --data-dir /var/lib/wpd/node
+  wpd cluster recover --bucket file:///srv/wpd --data-dir /var/lib/wpd/new --node-id n1 --dry-run`,
+		Args: cobra.NoArgs,
+	}
+	return recoverCommand(cmd)
+}
+
+func newSnapshotRestoreCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore FILE --bucket URL --data-dir DIR",
+		Short: "Restore a cluster's metadata from a file",
+		Long: `Restore a cluster's metadata from a file written by "wpd cluster snapshot save", and
+recover the cluster from there. Stop all nodes first. The data directory may be a
+node's or a new one.
+
+` + recoverLong,
+		Example: `  wpd cluster snapshot restore wpd-metadata.snap --bucket s3://our-wal --data-dir /var/lib/wpd/node
+  wpd cluster snapshot restore wpd-metadata.snap --bucket file:///srv/wpd --data-dir /var/lib/wpd/new --node-id n1 --yes`,
+		Args: cobra.ExactArgs(1),
+	}
+	return recoverCommand(cmd)
+}
+
+// recoverCommand makes cmd begin another incarnation, from the file that its
+// first argument names, or without one from the data directory.
+func recoverCommand(cmd *cobra.Command) *cobra.Command {
+	f := cmd.Flags()
+	bucket := f.String("bucket", "", "URL of the cluster's bucket")
+	dir := f.String("data-dir", "", "data directory of the node that continues the cluster; created if missing")
+	name := f.String("node-id", "", "name of that node (default: the name in the data directory, or n1)")
+	dry := f.Bool("dry-run", false, "print the findings and the plan, then stop")
+	force := f.Bool("force", false, "go on although nodes of the cluster are running; they stop, and must rejoin as new nodes")
+	journals := f.StringArray("journal-dir", nil, "journal directory of a stopped node, beside the one in the data directory; may be repeated")
+	acceptLoss := f.Bool("accept-journal-loss", false, "go on with too few journals, and give up the entries that were not uploaded")
+	pauseRetention := f.Bool("pause-retention", false, "pause retention and cleaning until wpd gc resume --retention, even if no entry has expired yet")
+	cmdline.AddYesFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case *bucket == "":
+			return exit.Usagef(cmd, "no bucket: --bucket URL of the cluster's bucket")
+		case *dir == "":
+			return exit.Usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one")
+		}
+		return recoverCluster(cmd, node.RecoverConfig{
+			Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry,
+			JournalDirs: *journals, AcceptJournalLoss: *acceptLoss, PauseRetention: *pauseRetention,
+		}, args, *dry)
+	}
+	return cmd
+}
+
+func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry bool) (err error) {
+	ctx := cmd.Context()
+	if len(file) > 0 {
+		f, err := os.Open(file[0])
+		if err != nil {
+			return err
+		}
+		defer f.Close() //nolint:errcheck // it was only read
+		c.Snapshot = f
+	}
+	// A directory that is not there is no bucket to be made.
+	probe, err := connect.OpenExistingBucket(ctx, c.Bucket)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, probe.Close()) }()
+	if dry { // the bucket may be write-protected
+		c.Store = probe
+	}
+	say := output.NewProgress(cmd)
+	c.Progress = func(p offline.Progress) {
+		say.Say("looking: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
+	}
+	r, err := node.OpenRecovery(ctx, c)
+	if err != nil {
+		return recoverAdvice(err)
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	found, err := r.Look(ctx)
+	say.Clear()
+	if err != nil {
+		return err
+	}
+	var running []node.RunningNode
+	if c.Force { // otherwise they make the recovery refuse
+		if running, err = r.Running(ctx); err != nil {
+			return err
+		}
+	}
+	var names []string
+	for _, n := range running {
+		names = append(names, n.Description)
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: nodes of the cluster are running: %s. A recovery stops them for good, and needs --force while they run\n", strings.Join(names, ", "))
+	}
+	if dry {
+		return cmp.Or(tellRecovery(cmd, found, c, false, names...), lossError(found, "nothing was changed; if this bucket is a copy, complete it first"))
+	}
+	if !output.WantsObjects(cmd) {
+		if err := tellRecovery(cmd, found, c, false); err != nil {
+			return err
+		}
+	}
+	what := fmt.Sprintf("This begins incarnation %d of the cluster, with node %s alone; no node of an earlier one starts again", found.Incarnation, found.Node)
+	if len(found.Lost) > 0 {
+		what += ". It gives up the entries that the bucket lacks"
+	}
+	if err := cmdline.Confirm(ctx, cmd, what, found.Node); err != nil {
+		return err
+	}
+	done, err := runAndStopNodes(ctx, r, running)
+	say.Clear()
+	if err != nil {
+		return runAdvice(err)
+	}
+	lost := lossError(done, "the recovery is complete, so do not run it again; start the node, and wpd verify names the missing objects")
+	if output.WantsObjects(cmd) {
+		return cmp.Or(tellRecovery(cmd, done, c, true), lost)
+	}
+	if !sameFindings(found, done) { // somebody wrote meanwhile
+		if err := tellRecovery(cmd, done, c, true); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(sayGoOn(cmd, done, c), lost)
+}
+
+// lossError is the error for the entries that a report lists as lost; nil if there are none.
+func lossError(r *cluster.RecoveryReport, advice string) error {
+	if len(r.Lost) == 0 {
+		return nil
+	}
+	text := "data loss: the metadata know of more than the bucket holds: " + lostText(r.Lost[0])
+	if more := len(r.Lost) - 1; more > 0 {
+		text += ", and " + output.Plural(more, "more range")
+	}
+	return exit.Advise(exit.WithCode(exit.DataLoss, errors.New(text)), advice)
+}
+
+// answers tells whether a node of a cluster serves at an address.
+func answers(ctx context.Context, clusterID, addr string) bool {
+	ctx, cancel := context.WithTimeout(ctx, aliveWait)
+	defer cancel()
+	a, err := connect.AdminAt(ctx, addr)
+	if err != nil {
+		return errors.Is(err, wpd.ErrNotAllowed) // a secured node does not tell its cluster
+	}
+	defer a.Close() //nolint:errcheck // nothing is under way
+	s, err := a.Status(ctx)
+	return err == nil && s.GetClusterId() == clusterID
+}
+
+// runAndStopNodes runs a recovery, and then waits up to supersededWait for the running nodes to
+// stop. It checks their health from the start, because a seal cannot overtake a busy writer.
+func runAndStopNodes(ctx context.Context, r *node.Recovery, running []node.RunningNode) (*cluster.RecoveryReport, error) {
+	checking, cancel := context.WithCancel(ctx)
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		stopSuperseded(checking, running)
+	}()
+	report, err := r.Run(ctx)
+	if err == nil {
+		select {
+		case <-stopped:
+		case <-time.After(supersededWait):
+		}
+	}
+	cancel()
+	<-stopped
+	return report, err
+}
+
+// stopSuperseded asks nodes for their health until they have stopped or ctx ends. A health check
+// makes a node look for a later incarnation, which releases up to feature level 5 do not do by themselves.
+func stopSuperseded(ctx context.Context, nodes []node.RunningNode) {
+	var asking sync.WaitGroup
+	for _, n := range nodes {
+		if n.Addr == "" {
+			continue
+		}
+		asking.Go(func() {
+			for stillWorks(ctx, n.Addr) {
+				if retry.Sleep(ctx, waitPause) != nil {
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
+}
+
+// stillWorks checks a node's health, and reports whether another check may make it stop.
+func stillWorks(ctx context.Context, addr string) bool {
+	if err := client.CheckHealth(ctx, client.Config{Addrs: []string{addr}}); errors.Is(err, wpd.ErrNotAllowed) {
+		return false // it needs TLS
+	}
+	a, err := connect.AdminAt(ctx, addr)
+	if err != nil {
+		return errors.Is(err, wpd.ErrNotAllowed) // it needs a token, but not for its health
+	}
+	s, err := a.Status(ctx)
+	return errors.Join(err, a.Close()) == nil && s.GetFailure() == ""
+}
+
+// runAdvice says what to do about a recovery that was to begin, and has not
+// succeeded. While nodes are alive, it does not begin.
+func runAdvice(err error) error {
+	if errs.Has[*node.AliveError](err) {
+		return recoverAdvice(err)
+	}
+	if errs.Has[*node.JournalLossError](err) {
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, or give those entries up with --accept-journal-loss")
+	}
+	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
+}
+
+// recoverAdvice says what to do where the error alone leaves that open.
+func recoverAdvice(err error) error {
+	switch {
+	case errs.Has[*node.AliveError](err):
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop them; a cluster that has a majority needs no recovery. --force goes on anyway, and stops them for good")
+	case errs.Has[*cluster.SnapshotError](err):
+		return exit.Advise(exit.WithCode(exit.Conflict, err), "use the file and the bucket that belong together")
+	case errs.Has[*cluster.BaseError](err):
+		return exit.WithCode(exit.DataLoss, err)
+	case errs.Has[*cluster.DataDirError](err):
+		return exit.Advise(err, "use a new --data-dir, with a saved snapshot if there is one")
+	}
+	return daemon.OpenAdvice(err)
+}

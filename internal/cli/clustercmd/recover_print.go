@@ -1,0 +1,213 @@
+package clustercmd
+
+import (
+	"fmt"
+	"io"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/node"
+)
+
+// recoverLogsShown is how many logs are listed for people; -o json has all.
+const recoverLogsShown = 50
+
+// recoveryJSON is what the commands print for programs.
+type recoveryJSON struct {
+	*cluster.RecoveryReport
+	Done    bool   `json:"done"` // false: it is what would be done
+	DataDir string `json:"data_dir"`
+	// Running are the nodes that a dry run found running.
+	Running []string `json:"nodes_running,omitempty"`
+}
+
+// tellRecovery prints what was found, and what was or would be done with it.
+func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig, done bool, running ...string) error {
+	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, running}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
+}
+
+func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {
+	from := map[string]string{
+		"none":           "no snapshot; rebuilt from the bucket",
+		"snapshot":       "saved",
+		"data directory": "of data directory " + c.DataDir,
+		"checkpoint":     "the bucket's checkpoint",
+	}[r.Base]
+	behind := "the bucket shows nothing newer"
+	if r.BucketRaftIndex > r.RaftIndex {
+		behind = fmt.Sprintf("the bucket records raft index %d: they are behind", r.BucketRaftIndex)
+	}
+	if r.RaftIndex > 0 {
+		from += fmt.Sprintf(", at raft index %d; %s", r.RaftIndex, behind)
+	}
+	err := output.Fields(w, ink, [][2]string{
+		{"cluster", r.Cluster},
+		{"metadata", from},
+		{"because", r.BaseReason},
+		{"feature level", output.Count(r.FeatureLevel)},
+		{"incarnation", fmt.Sprintf("%d is begun by node %s", r.Incarnation, r.Node)},
+		{"chains", fmt.Sprintf("%s; %s not in the metadata, %s to seal", output.Count(r.Chains), output.Count(r.ChainsAdopted), output.Count(r.ChainsSealed))},
+		{"logs", fmt.Sprintf("%s; %s", output.Count(r.LogsTotal), logsText(r))},
+		{"put out", strings.Join(r.Removed, ", ")},
+	})
+	if err != nil {
+		return err
+	}
+	if err := printRecoveredLogs(w, ink, r); err != nil {
+		return err
+	}
+	for _, l := range r.Dropped {
+		fmt.Fprintf(w, "not taken in: log %s (%d): %s\n", l.Name, l.ID, l.Reason)
+	}
+	for _, text := range r.Conflicts {
+		fmt.Fprintln(w, ink.Red("conflict: ")+text)
+	}
+	for _, l := range r.Lost[:min(len(r.Lost), recoverLogsShown)] {
+		fmt.Fprintln(w, ink.Red("lost: ")+lostText(l))
+	}
+	if left := len(r.Lost) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more lost range"))
+	}
+	for _, p := range r.SetBack[:min(len(r.SetBack), recoverLogsShown)] {
+		fmt.Fprintf(w, "set back: %s %s of log %s, from LSN %d to %d, where the log ends\n", p.Kind, p.Name, p.Log, p.From, p.To)
+	}
+	if left := len(r.SetBack) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more position"))
+	}
+	printAhead(w, ink, r)
+	for _, t := range r.Aborted {
+		fmt.Fprintf(w, "aborted: the open transaction of %q (producer %d, epoch %d), in logs %q and groups %q\n", t.ID, t.Producer, t.Epoch, t.Logs, t.Groups)
+	}
+	switch {
+	case r.CollectionPaused && len(r.Conflicts) > 0:
+		fmt.Fprintln(w, "garbage collection is paused because of the conflicts: check these logs, then run wpd gc resume")
+	case r.CollectionPaused:
+		fmt.Fprintln(w, "garbage collection is paused, as it was in these metadata: wpd gc resume lets it go on")
+	}
+	printExpired(w, ink, r)
+	if r.TokensSuspended > 0 {
+		fmt.Fprintf(w, "%s suspended, because these metadata may lack a revocation: with the root token, run wpd token list, then wpd token resume NAME\n", output.Plural(r.TokensSuspended, "token"))
+	}
+	if notice.NeededKeys(w, r.Keys); len(r.Keys) > 0 {
+		fmt.Fprintln(w, "a cluster on a copy of the bucket creates and erases no key. If it replaces the original for good, start it and run wpd key adopt")
+	}
+	_, err = fmt.Fprint(w, cantKnow(r))
+	return err
+}
+
+// printAhead names each consumer that may be ahead of its results once, however many logs it reads.
+func printAhead(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	if len(r.MayBeAhead) == 0 {
+		return
+	}
+	for rest := r.MayBeAhead; len(rest) > 0; {
+		p := rest[0]
+		logs := make(map[string]bool)
+		for len(rest) > 0 && rest[0].Kind == p.Kind && rest[0].Name == p.Name {
+			logs[rest[0].Log] = true
+			rest = rest[1:]
+		}
+		text := fmt.Sprintf("%s %q, in log %s", p.Kind, p.Name, p.Log)
+		if len(logs) > 1 {
+			text += " and " + output.Plural(len(logs)-1, "more log")
+		}
+		fmt.Fprintln(w, ink.Red("may be ahead: ")+text)
+	}
+	fmt.Fprintf(w, "results written since %s may be lost. If one of these consumers writes to a log that has lost entries, move it back before you start it\n",
+		r.JournalsLostSince.Format(time.RFC3339))
+}
+
+func lostText(l cluster.LostRange) string {
+	if l.Cleaned {
+		return fmt.Sprintf("log %s (%d), entries among the cleaned LSNs %d to %d; wpd verify says which", l.Name, l.ID, l.From, l.To-1)
+	}
+	if l.To == 0 {
+		return fmt.Sprintf("log %s (%d), an unknown number of entries from LSN %d on", l.Name, l.ID, l.From)
+	}
+	return fmt.Sprintf("log %s (%d), LSNs %d to %d", l.Name, l.ID, l.From, l.To-1)
+}
+
+// logsText counts the logs by what became of them.
+func logsText(r *cluster.RecoveryReport) string {
+	count := map[string]int{}
+	for _, l := range r.Logs {
+		count[l.State]++
+	}
+	text := fmt.Sprintf("%s not in the metadata, %s went on elsewhere since", output.Count(count["adopted"]), output.Count(count["went on"]))
+	if r.Fenced > 0 {
+		text += fmt.Sprintf("; exclusive writers of %s must open again", output.Plural(r.Fenced, "log"))
+	}
+	return text
+}
+
+func printRecoveredLogs(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) error {
+	var rows [][]string
+	for _, l := range r.Logs[:min(len(r.Logs), recoverLogsShown)] {
+		tail := output.Count(uint64(l.Tail))
+		if l.Missing {
+			tail += " at least: objects are lost"
+		}
+		rows = append(rows, []string{l.Name, output.Count(uint64(l.ID)), l.State, output.Count(uint64(l.First)), tail})
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	if err := output.Table(w, ink, []output.Column{{Title: "log", Left: true}, {Title: "id"}, {Title: "state", Left: true}, {Title: "first"}, {Title: "tail"}}, rows); err != nil {
+		return err
+	}
+	if left := len(r.Logs) - len(rows); left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
+	}
+	_, err := fmt.Fprintln(w)
+	return err
+}
+
+// cantKnow says what is lost with the metadata.
+func cantKnow(r *cluster.RecoveryReport) string {
+	if r.RaftIndex == 0 {
+		return `it can't know, as there are no metadata:
+  - which logs were deleted: all that have entries are back, but for those whose name another log got
+  - how far logs were trimmed since a node took them last: that is readable again
+  - logs without any entry, and which logs had a chain of their own, a zone, retention, holds or durability journal
+`
+	}
+	return `it can't know, of what came after these metadata:
+  - which logs were deleted: they are back
+  - how far logs were trimmed since a node took them last: that is readable again
+  - new logs without any entry, and new settings: a log that is not in the metadata has no chain of its own, no zone, no retention and durability bucket
+  - new holds and longer retention: set them again at once, before the old retention trims those entries, or add --pause-retention
+`
+}
+
+func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
+	for _, name := range r.Expired[:min(len(r.Expired), recoverLogsShown)] {
+		fmt.Fprintf(w, "%slog %s may lose entries at once to its retention or expiry\n", ink.Red("expired: "), name)
+	}
+	if left := len(r.Expired) - recoverLogsShown; left > 0 {
+		fmt.Fprintf(w, "… and %s; -o json lists all\n", output.Plural(left, "more log"))
+	}
+	if len(r.Expired) > 0 {
+		fmt.Fprintln(w, "to keep such a log, raise its limit with wpd log set. An HTTP stream's expiry cannot be raised: use wpd log hold")
+	}
+	if r.RetentionPaused > 0 {
+		fmt.Fprintln(w, "retention is "+notice.RetentionPausedText(r.RetentionPaused))
+	}
+}
+
+func sameFindings(a, b *cluster.RecoveryReport) bool { return reflect.DeepEqual(a, b) }
+
+// sayGoOn says what comes next.
+func sayGoOn(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig) error {
+	_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in %s
+now: start node %s on it, as before; then give every other node an empty data directory, and start it with --join: it becomes a new member
+then: wpd verify --bucket %s
+`, r.Incarnation, c.DataDir, r.Node, c.Bucket)
+	return err
+}

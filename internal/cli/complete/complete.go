@@ -1,0 +1,78 @@
+// Package complete offers the names of logs and topics to a shell's completion.
+package complete
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+)
+
+const (
+	// completeWait is how long a shell waits for the names of logs; whoever
+	// presses Tab does not wait longer.
+	completeWait = time.Second
+	// completeMax is how many names are offered.
+	completeMax = 200
+)
+
+// Logs completes the one argument LOG by what a server has.
+func Logs(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return logNames(cmd, prefix), cobra.ShellCompDirectiveNoFileComp
+}
+
+// LogThenFile completes the arguments LOG [FILE].
+func LogThenFile(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	switch len(args) {
+	case 0:
+		return Logs(cmd, args, prefix)
+	case 1:
+		return nil, cobra.ShellCompDirectiveDefault
+	}
+	return nil, cobra.ShellCompDirectiveNoFileComp
+}
+
+// logNames asks a server for names that start with prefix. No answer in time
+// is no names: a completion has nowhere to say what is wrong. A node in this
+// process is not opened for it.
+func logNames(cmd *cobra.Command, prefix string) (names []string) {
+	t, err := connect.TargetOf(cmd)
+	if err != nil || t.Bucket != "" {
+		return nil
+	}
+	ctx := cmd.Context()
+	if ctx == nil {
+		ctx = context.Background()
+	}
+	ctx, cancel := context.WithTimeout(ctx, completeWait)
+	defer cancel()
+	c, err := t.Dial(ctx)
+	if err != nil {
+		return nil
+	}
+	defer c.Close() //nolint:errcheck // nothing was written
+	for info, err := range c.Logs(ctx, prefix) {
+		if err != nil || len(names) == completeMax {
+			break
+		}
+		names = append(names, info.Name)
+	}
+	return names
+}
+
+// Topics completes the one argument TOPIC by what a server has.
+func Topics(cmd *cobra.Command, args []string, prefix string) (names []string, _ cobra.ShellCompDirective) {
+	logs, directive := Logs(cmd, args, prefix)
+	for _, log := range logs {
+		if topic, partition := fsm.SplitPartition(log); partition == 0 {
+			names = append(names, topic)
+		}
+	}
+	return names, directive
+}

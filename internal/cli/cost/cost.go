@@ -1,0 +1,45 @@
+// Package cost has what wpd du and wpd status share to price requests to the bucket.
+package cost
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
+)
+
+// NoPrices stands in place of a cost where the bucket has no provider.
+const NoPrices = "this bucket has no list prices; --prices s3, gs or azblob shows what it would cost there"
+
+// AddPricesFlag adds --prices, and refuses a wrong value before the command does any work.
+func AddPricesFlag(cmd *cobra.Command, prices *[]string) {
+	price.AddFlag(cmd.Flags(), prices)
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		if _, err := price.Of("", *prices); err != nil {
+			return exit.UsageError(cmd, err)
+		}
+		return nil
+	}
+}
+
+// RequestRates are requests to the bucket per hour.
+type RequestRates struct {
+	Create float64 `json:"create"`
+	Read   float64 `json:"read"`
+	List   float64 `json:"list"`
+	Delete float64 `json:"delete"`
+}
+
+// Sum is the rate of all requests.
+func (r RequestRates) Sum() float64 { return r.Create + r.Read + r.List + r.Delete }
+
+// DollarsPerMonth is what the requests cost at these rates.
+func (r RequestRates) DollarsPerMonth(p *price.List) float64 {
+	return p.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth
+}
+
+// Rounded returns the rates as they are printed.
+func (r RequestRates) Rounded() RequestRates {
+	return RequestRates{output.Round(r.Create), output.Round(r.Read), output.Round(r.List), output.Round(r.Delete)}
+}

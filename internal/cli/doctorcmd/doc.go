@@ -1,0 +1,2 @@
+// Package doctorcmd implements wpd doctor. Package doctor examines the store.
+package doctorcmd

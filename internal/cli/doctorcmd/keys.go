@@ -1,0 +1,82 @@
+package doctorcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/dirurl"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/keys/keystore"
+)
+
+// keyStoreFinding is what wpd doctor found out about a key store.
+type keyStoreFinding struct {
+	URL          string `json:"url"`
+	KeepsDeleted string `json:"keeps_deleted"` // yes, no or unknown
+	Detail       string `json:"detail,omitempty"`
+}
+
+// examineKeyStore returns nil without a key store. It needs no master key.
+func (c *doctorConfig) examineKeyStore(cmd *cobra.Command) (_ *keyStoreFinding, err error) {
+	if !cmd.Flags().Changed("key-store") {
+		c.keyStore = os.Getenv("WPD_KEY_STORE")
+	}
+	if c.keyStore == "" {
+		return nil, nil
+	}
+	url, err := dirurl.Parse(c.keyStore)
+	if err != nil {
+		return nil, exit.UsageError(cmd, fmt.Errorf("key store: %w", err))
+	}
+	if keystore.Overlap(url, c.bucket) {
+		return nil, exit.Usagef(cmd, "the key store and the bucket overlap, so a node refuses them; the key store needs a place of its own")
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), min(c.timeout, time.Minute))
+	defer cancel()
+	place, err := blobstore.Open(ctx, url, blobstore.Options{})
+	if err != nil {
+		return nil, fmt.Errorf("key store: %w", err)
+	}
+	defer func() { err = errors.Join(err, place.Close()) }()
+	if err := place.Probe(ctx); errs.Has[*blobstore.ProbeError](err) {
+		return nil, exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("key store %s: %w", place.URL(), err)), "use another store")
+	} else if err != nil {
+		return nil, exit.Advise(exit.WithCode(exit.Unavailable, fmt.Errorf("key store %s: %v", place.URL(), err)), exit.CheckAccess)
+	}
+	f := &keyStoreFinding{URL: place.URL(), KeepsDeleted: "unknown"}
+	switch how, err := place.KeepsDeleted(ctx); {
+	case errors.Is(err, errors.ErrUnsupported):
+		f.Detail = "snapshots and backups of a file system cannot be seen from here"
+	case err != nil:
+		f.Detail = "the store does not tell: " + err.Error()
+	case how == "":
+		f.KeepsDeleted = "no"
+	default:
+		f.KeepsDeleted, f.Detail = "yes", how
+	}
+	return f, nil
+}
+
+func (f *keyStoreFinding) print(w io.Writer, ink output.Ink) (err error) {
+	if f == nil {
+		return nil
+	}
+	switch f.KeepsDeleted {
+	case "yes":
+		_, err = fmt.Fprintf(w, "%s the key store %s keeps deleted objects: %s. An erased log stays readable as long as its key is kept.\n", ink.Red("warning:"), f.URL, f.Detail)
+	case "no":
+		_, err = fmt.Fprintf(w, "the key store %s works, and keeps no deleted objects\n", f.URL)
+	default:
+		_, err = fmt.Fprintf(w, "the key store %s works. Make sure that it keeps no deleted objects; %s\n", f.URL, f.Detail)
+	}
+	return err
+}

@@ -1,0 +1,81 @@
+package entryformat
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"slices"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+)
+
+// The formats of entries, as append takes them and read gives them.
+var (
+	ForAppend = []string{"lines", "length", "json", "whole"}
+	ForRead   = []string{"lines", "length", "json", "raw"}
+)
+
+// NewlineHeader marks the entry of an input's last line if that line had no
+// newline, so that it has none when it is read back either.
+const NewlineHeader = "wpd-newline"
+
+var newlineNone = []byte("none")
+
+// Unterminated is what the last line of an input is marked with if it has no newline.
+var Unterminated = []wpd.Header{{Key: NewlineHeader, Value: newlineNone}}
+
+// LacksNewline says whether an entry was a line without a newline.
+func LacksNewline(headers []wpd.Header) bool {
+	return slices.ContainsFunc(headers, func(h wpd.Header) bool {
+		return h.Key == NewlineHeader && bytes.Equal(h.Value, newlineNone)
+	})
+}
+
+// Writer writes entries in a format.
+type Writer struct {
+	w      *bufio.Writer
+	format string
+	// settle: a line without a newline gets one only if another entry follows.
+	settle bool
+	owed   bool // the last entry's newline
+	json   *json.Encoder
+	// separator, unless empty, puts each entry's key in front of its line.
+	Separator Separator
+}
+
+// NewWriter writes to w. With settle, a last line that had no newline
+// when it was appended gets none.
+func NewWriter(w *bufio.Writer, format string, settle bool) *Writer {
+	return &Writer{w: w, format: format, settle: settle, json: jsonlines.NewEncoder(w)}
+}
+
+// Write writes one entry. Its errors are those of the writer below.
+func (x *Writer) Write(e wpd.Entry) error {
+	switch x.format {
+	case "json":
+		return x.json.Encode(jsonlines.EntryOf(e))
+	case "yaml":
+		return output.YAML(x.w, jsonlines.EntryOf(e))
+	case "length":
+		var n [4]byte
+		binary.BigEndian.PutUint32(n[:], uint32(len(e.Data)))
+		_, _ = x.w.Write(n[:]) // the next one returns its error again
+	case "lines":
+		if x.owed {
+			_ = x.w.WriteByte('\n')
+		}
+		if x.Separator != "" {
+			_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), e))
+		}
+		_, err := x.w.Write(e.Data)
+		if x.owed = x.settle && len(e.Headers) > 0 && LacksNewline(e.Headers); !x.owed {
+			err = x.w.WriteByte('\n')
+		}
+		return err
+	}
+	_, err := x.w.Write(e.Data)
+	return err
+}

@@ -1,0 +1,157 @@
+package gccmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/cli/cost"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/telemetry/price"
+)
+
+// duRow is a log, or the total. The dollars are nil if no price is known.
+type duRow struct {
+	Name             string   `json:"name,omitempty"`
+	Bytes            uint64   `json:"bytes"`
+	LiveBytes        uint64   `json:"live_bytes"`
+	ReclaimableBytes uint64   `json:"reclaimable_bytes"`
+	Objects          uint64   `json:"objects"`
+	RequestsPerHour  float64  `json:"requests_per_hour"`
+	StorageDollars   *float64 `json:"storage_dollars_per_month,omitempty"`
+	RequestDollars   *float64 `json:"request_dollars_per_month,omitempty"`
+	Dollars          *float64 `json:"dollars_per_month,omitempty"`
+	UncleanedBytes   *uint64  `json:"uncleaned_bytes,omitempty"` // nil unless the log is compacted by key
+	UncleanedShare   *float64 `json:"uncleaned_share,omitempty"`
+
+	storage, requests float64 // dollars, not rounded
+}
+
+type duResult struct {
+	Bucket             string            `json:"bucket"`
+	Prices             string            `json:"prices,omitempty"`
+	Logs               []duRow           `json:"logs"`
+	Total              duRow             `json:"total"`
+	ReclaimableObjects uint64            `json:"reclaimable_objects"`
+	Requests           cost.RequestRates `json:"requests_per_hour"`
+	Skipped            []string          `json:"skipped,omitempty"`
+}
+
+// NewDuCommand returns wpd du.
+func NewDuCommand() *cobra.Command {
+	var prices []string
+	cmd := &cobra.Command{
+		Use:   "du [PREFIX]",
+		Short: "Show the space and the cost of each log",
+		Long: `Show what each log, and the whole cluster, takes of the bucket. PREFIX limits the logs
+that are listed; the total always covers everything.
+
+  STORED       its objects, or its share of those that hold several logs
+  LIVE         its batches that are neither trimmed nor expired, as stored
+  RECLAIMABLE  what wpd gc run would free
+  OBJECTS      objects with entries of it; a shared one counts for each of its logs
+  REQUESTS/H   requests to the bucket, averaged over the last hour. A log has its share
+               of the creates. Reads, listings and deletes count only in the total.
+  $/MONTH      storage and requests at list prices, without traffic
+  UNCLEANED    the share of LIVE that waits for cleaning, if a log is compacted by key
+
+The total also has indexes, checkpoints, deleted logs and objects that wait for deletion.
+The figures of a log are estimates; docs/retention.md says how they are made.
+
+The command lists the bucket, reads every index, and makes one small read of each object
+that a cycle would delete.`,
+		Example: `  wpd du
+  wpd du orders/ --prices s3
+  wpd du --prices gs,storage=0.023 -o json | jq .total`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	cost.AddPricesFlag(cmd, &prices)
+	return onCluster(cmd, new(true), func(ctx context.Context, c *wpd.Client, args []string) error {
+		prefix := ""
+		if len(args) > 0 {
+			prefix = args[0]
+		}
+		u, err := c.Usage(ctx, prefix)
+		if err != nil {
+			return err
+		}
+		if bucket, _ := cmd.Flags().GetString("bucket"); bucket != "" {
+			u.Bucket = blobstore.Redact(bucket) // the sandbox has no URL
+		}
+		p, err := price.Of(u.Bucket, prices)
+		if err != nil {
+			return err
+		}
+		warnSkipped(cmd, u.Skipped)
+		r := duOf(u, p)
+		return output.Result(cmd, r, r.print)
+	})
+}
+
+func duOf(u wpd.Usage, p *price.List) *duResult {
+	row := func(name string, s wpd.Space, requests cost.RequestRates) duRow {
+		r := duRow{Name: name, Bytes: s.Bytes, LiveBytes: s.LiveBytes, ReclaimableBytes: s.ReclaimableBytes, Objects: s.Objects, RequestsPerHour: output.Round(requests.Sum())}
+		if p != nil {
+			r.storage, r.requests = p.StoragePerMonth(s.Bytes), requests.DollarsPerMonth(p)
+			r.StorageDollars, r.RequestDollars, r.Dollars = new(price.Round(r.storage)), new(price.Round(r.requests)), new(price.Round(r.storage+r.requests))
+		}
+		return r
+	}
+	all := cost.RequestRates(u.Requests)
+	r := &duResult{Bucket: u.Bucket, Logs: []duRow{}, Total: row("", u.Space, all), ReclaimableObjects: u.ReclaimableObjects, Requests: all.Rounded(), Skipped: u.Skipped}
+	if p != nil {
+		r.Prices = p.Source
+	}
+	for _, l := range u.Logs {
+		x := row(l.Name, l.Space, cost.RequestRates{Create: l.CreatesPerHour})
+		if l.Compacted {
+			x.UncleanedBytes, x.UncleanedShare = &l.UncleanedBytes, new(float64(l.UncleanedBytes)/float64(max(l.LiveBytes, 1)))
+		}
+		r.Logs = append(r.Logs, x)
+	}
+	return r
+}
+
+func (r *duResult) print(w io.Writer, ink output.Ink) error {
+	var rows [][]string
+	compacted := slices.ContainsFunc(r.Logs, func(x duRow) bool { return x.UncleanedShare != nil })
+	add := func(name string, x duRow) {
+		dollars := "-"
+		if x.Dollars != nil {
+			dollars = price.Text(x.storage + x.requests)
+		}
+		row := []string{
+			name, output.Size(int64(x.Bytes)), output.Size(int64(x.LiveBytes)), output.Size(int64(x.ReclaimableBytes)),
+			output.Count(x.Objects), output.Count(int64(math.Round(x.RequestsPerHour))), dollars,
+		}
+		if x.UncleanedShare != nil {
+			row = append(row, output.Share(*x.UncleanedShare))
+		} else if compacted {
+			row = append(row, "-")
+		}
+		rows = append(rows, row)
+	}
+	for _, l := range r.Logs {
+		add(l.Name, l)
+	}
+	add("(total)", r.Total) // no log can have that name
+	columns := []output.Column{{Title: "LOG", Left: true}, {Title: "STORED"}, {Title: "LIVE"}, {Title: "RECLAIMABLE"}, {Title: "OBJECTS"}, {Title: "REQUESTS/H"}, {Title: "$/MONTH"}}
+	if compacted {
+		columns = append(columns, output.Column{Title: "UNCLEANED"})
+	}
+	if err := output.Table(w, ink, columns, rows); err != nil {
+		return err
+	}
+	note := cost.NoPrices
+	if r.Prices != "" {
+		note = fmt.Sprintf("per month: %s for storage, %s for requests (list prices without traffic: %s)", price.Text(r.Total.storage), price.Text(r.Total.requests), r.Prices)
+	}
+	_, err := fmt.Fprintf(w, "\n%s\n", ink.Dim(note))
+	return err
+}

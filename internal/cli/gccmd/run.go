@@ -1,0 +1,147 @@
+package gccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+)
+
+func newGCRunCommand() *cobra.Command {
+	var wait, dryRun bool
+	cmd := &cobra.Command{
+		Use:   "run [--wait | --dry-run]",
+		Short: "Do a whole cycle now",
+		Long: `Do a whole cycle for the whole cluster now: apply retention, clean the logs with
+--compact that are due, compact all that is durable, and delete what is dead. The node
+that answers does the work.
+
+Without flags, the command starts the cycle and returns; wpd gc status shows how it ends.
+With --wait, it returns when the space is free, and says what was freed. There is no time
+limit unless --timeout sets one. Interrupting the command or stopping the node ends the
+cycle, and what it did stays done. With --bucket, the command always waits.
+
+--dry-run lists the objects that the cycle would delete, and then their totals. It changes
+nothing, with --bucket neither in the bucket nor in the data directory. It also works
+during a pause. It does not foresee what cleaning frees.`,
+		Example: `  wpd gc run --wait
+  wpd gc run --dry-run -o json | jq -r '.key // empty'
+  wpd gc run --bucket file:///var/lib/wpd/objects --data-dir /var/lib/wpd/node`,
+	}
+	cmd.Flags().BoolVar(&wait, "wait", false, "return when the space is free")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would be deleted, and change nothing")
+	return onCluster(cmd, &dryRun, func(ctx context.Context, c *wpd.Client, _ []string) error {
+		run := startGC
+		switch bucket, _ := cmd.Flags().GetString("bucket"); {
+		case dryRun:
+			run = planGC
+		case wait || bucket != "": // an embedded node ends with the command
+			run = runGC
+		}
+		if err := run(ctx, cmd, c); err != nil {
+			return err
+		}
+		warnOfPausedRetention(ctx, cmd, c)
+		return nil
+	})
+}
+
+func startGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
+	if err := c.StartGC(ctx); err != nil {
+		return err
+	}
+	return output.Result(cmd, map[string]bool{"started": true}, func(w io.Writer, _ output.Ink) error {
+		_, err := fmt.Fprintln(w, "started a cycle; wpd gc status shows how it ends")
+		return err
+	})
+}
+
+type gcReport struct {
+	TrimmedLogs    uint64  `json:"trimmed_logs"`
+	CleanedLogs    uint64  `json:"cleaned_logs"`
+	RemovedEntries uint64  `json:"removed_entries"`
+	Compactions    uint64  `json:"compactions"`
+	ReadBytes      uint64  `json:"read_bytes"`
+	WrittenBytes   uint64  `json:"written_bytes"`
+	RetiredChains  uint64  `json:"retired_chains"`
+	DeletedObjects uint64  `json:"deleted_objects"`
+	DeletedBytes   uint64  `json:"deleted_bytes"`
+	FreedBytes     uint64  `json:"freed_bytes"`
+	Seconds        float64 `json:"seconds"`
+}
+
+func runGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
+	start, progress := time.Now(), output.NewProgress(cmd)
+	progress.Say("compacting and collecting")
+	r, err := c.RunGC(ctx)
+	progress.Clear()
+	const again = "the cycle's progress is kept; run it again"
+	switch {
+	case err == nil:
+	case errors.Is(err, wpd.ErrUncertain):
+		return exit.Advise(err, again)
+	case r == wpd.GCReport{}, cmd.Context().Err() != nil:
+		return err
+	default:
+		err = exit.Advise(exit.WithCode(exit.Unknown, err), again)
+	}
+	v := gcReport{
+		r.TrimmedLogs, r.CleanedLogs, r.RemovedEntries, r.Compactions, r.ReadBytes, r.WrittenBytes, r.RetiredChains, r.DeletedObjects, r.DeletedBytes,
+		r.DeletedBytes - min(r.WrittenBytes, r.DeletedBytes), output.Round(time.Since(start).Seconds()),
+	}
+	return errors.Join(err, output.Result(cmd, v, func(w io.Writer, ink output.Ink) error {
+		return output.Fields(w, ink, [][2]string{
+			{"trimmed", output.Plural(int(v.TrimmedLogs), "log") + " by retention"},
+			{"cleaned", output.Plural(int(v.CleanedLogs), "log") + " by key: removed " + output.Entries(v.RemovedEntries)},
+			{"compacted", fmt.Sprintf("%s: read %s, wrote %s", output.Plural(int(v.Compactions), "job"), output.Size(int64(v.ReadBytes)), output.Size(int64(v.WrittenBytes)))},
+			{"retired", output.Plural(int(v.RetiredChains), "chain")},
+			{"deleted", objectsText(v.DeletedObjects, v.DeletedBytes)},
+			{"freed", output.Size(int64(v.FreedBytes))},
+			{"took", output.Duration(output.Seconds(v.Seconds))},
+		})
+	}))
+}
+
+type garbageJSON struct {
+	Key         string `json:"key"`
+	Reason      string `json:"reason"`
+	Bytes       uint64 `json:"bytes"`
+	CopiedBytes uint64 `json:"copied_bytes"`
+}
+
+// gcPlan follows the objects of a dry run.
+type gcPlan struct {
+	DryRun      bool     `json:"dry_run"`
+	Objects     uint64   `json:"objects"`
+	Bytes       uint64   `json:"bytes"`
+	CopiedBytes uint64   `json:"copied_bytes"`
+	FreedBytes  uint64   `json:"freed_bytes"`
+	Skipped     []string `json:"skipped,omitempty"`
+}
+
+// planGC prints each object as it comes, so that a list of any length takes no memory.
+func planGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
+	p, err := c.PlanGC(ctx, func(o wpd.Garbage) error {
+		return output.Result(cmd, garbageJSON(o), func(w io.Writer, ink output.Ink) error {
+			_, err := fmt.Fprintf(w, "%9s  %s  %s\n", output.Size(int64(o.Bytes)), o.Key, ink.Dim(o.Reason))
+			return err
+		})
+	})
+	if err != nil {
+		return err
+	}
+	warnSkipped(cmd, p.Skipped)
+	v := gcPlan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped}
+	return output.Result(cmd, v, func(w io.Writer, _ output.Ink) error {
+		_, err := fmt.Fprintf(w, "a cycle would delete %s, copy about %s of that first, and free about %s\n",
+			objectsText(v.Objects, v.Bytes), output.Size(int64(v.CopiedBytes)), output.Size(int64(v.FreedBytes)))
+		return err
+	})
+}

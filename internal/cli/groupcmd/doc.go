@@ -1,0 +1,2 @@
+// Package groupcmd implements wpd group, for Kafka's consumer groups.
+package groupcmd

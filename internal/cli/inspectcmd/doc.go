@@ -1,0 +1,2 @@
+// Package inspectcmd implements wpd inspect, which prints the stored objects.
+package inspectcmd

@@ -1,0 +1,2 @@
+// Package keycmd implements wpd key, for the key store and its master keys.
+package keycmd

@@ -1,0 +1,280 @@
+package keycmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/keys"
+	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/rpc/client"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// keyStatus is the result of wpd key status.
+type keyStatus struct {
+	KeyStore string                `json:"key_store"`
+	ID       keys.ID               `json:"id"`
+	Masters  []keystore.MasterInfo `json:"master_keys"`
+	Keys     []keyUse              `json:"keys"`
+	Problems int                   `json:"problems"`
+	// WithLogs is false if no server was asked, so that the keys have no logs.
+	WithLogs bool `json:"with_logs"`
+	// ClusterKeys are oldest first. Each rotation with new data keys has added one.
+	ClusterKeys []keys.ID `json:"cluster_keys"`
+	NotOwner    string    `json:"not_owner,omitempty"`     // why the server's cluster may not change the store
+	Locked      string    `json:"server_locked,omitempty"` // why the server has not opened it
+}
+
+type keyUse struct {
+	keystore.KeyInfo
+	Logs []string `json:"logs,omitempty"` // that need the key
+}
+
+func newKeyStatusCommand() *cobra.Command {
+	var all, storeOnly bool
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Check that every log's key can be unwrapped",
+		Long: `Ask a server which keys its logs need, and unwrap each from the key store. Running nodes
+hold their keys in memory, so this finds a loss that they would notice only after a restart.
+
+The command lists the keys with a problem, and then exits with code 3. It counts the keys
+that no log uses: those of logs that were deleted without --erase. --all lists these too.`,
+		Example: `  wpd key status --key-store s3://our-wal-keys --master-key-file master.key
+  wpd key status --all
+  wpd key status --store-only --key-store /mnt/backup/keys`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return showKeyStatus(cmd, all, storeOnly) },
+	}
+	connect.AddServerFlags(cmd)
+	connect.AddKeyFlags(cmd)
+	cmd.Flags().BoolVar(&all, "all", false, "list every key")
+	cmd.Flags().BoolVar(&storeOnly, "store-only", false, "ask no server, and check only the keys that are stored")
+	return cmd
+}
+
+// keysInUse is what a server says of a key store. It is zero if none was asked.
+type keysInUse struct {
+	admin  *client.Admin
+	server *adminv1.GetKeyStoreResponse // nil from an older server
+	logs   map[keys.ID][]string         // that need each key, by its current metadata
+}
+
+// withKeysInUse calls f with the key store, and with what a server says of it.
+func withKeysInUse(cmd *cobra.Command, e node.EncryptionConfig, f func(context.Context, *keystore.Store, keysInUse) error) error {
+	return withKeyStore(cmd.Context(), e, func(_ context.Context, store *keystore.Store) error {
+		ctx, a, done, err := connect.Admin(cmd)
+		if err != nil {
+			return err
+		}
+		defer done() //nolint:errcheck // nothing is under way
+		server, err := serverKeyStore(ctx, a, store)
+		if err != nil {
+			return err
+		}
+		var snapshot bytes.Buffer
+		if err := a.SaveSnapshot(ctx, &snapshot); err != nil && !errors.As(err, new(*api.IncompleteError)) {
+			return err
+		}
+		state, err := fsm.RestorePacked(&snapshot)
+		if err != nil {
+			return exit.Advise(fmt.Errorf("read the server's metadata: %v", err), "use the cluster's version of wpd")
+		}
+		logs := make(map[keys.ID][]string)
+		for l := range state.Logs("") {
+			for _, id := range l.Keys() {
+				logs[keys.ID(id)] = append(logs[keys.ID(id)], l.Name)
+			}
+		}
+		return f(ctx, store, keysInUse{a, server, logs})
+	})
+}
+
+func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
+	if storeOnly && cmd.Flags().Changed("addr") {
+		return exit.Usagef(cmd, "--store-only and --addr exclude each other")
+	}
+	e, _, err := neededKeys(cmd)
+	if err != nil {
+		return err
+	}
+	show := func(ctx context.Context, store *keystore.Store, use keysInUse) (err error) {
+		logs := use.logs
+		s := keyStatus{KeyStore: blobstore.Redact(e.KeyStore), ID: store.ID(), Keys: []keyUse{}, WithLogs: !storeOnly}
+		s.ClusterKeys, s.NotOwner, s.Locked = store.ClusterKeys(), use.server.GetNotOwner(), use.server.GetLocked()
+		if s.Masters, err = store.Masters(ctx); err != nil {
+			return err
+		}
+		infos, err := store.Survey(ctx, slices.Collect(maps.Keys(logs)))
+		if err != nil {
+			return err
+		}
+		for _, info := range infos {
+			if s.Keys = append(s.Keys, keyUse{info, logs[info.ID]}); info.State != keystore.StateOK {
+				s.Problems++
+			}
+		}
+		slices.SortStableFunc(s.Keys, func(a, b keyUse) int { return cmp.Or(cmp.Compare(a.Log, b.Log), a.Created.Compare(b.Created)) })
+		err = output.Result(cmd, s, func(w io.Writer, ink output.Ink) error { return s.print(w, ink, all) })
+		if id := use.server.GetClusterKey(); err == nil && id != "" && !holdsClusterKey(store, id) {
+			return fmt.Errorf("%w: the server encrypts with the cluster key %s, which this key store and master key do not open", keys.ErrMissing, id)
+		}
+		if err != nil || s.Problems == 0 {
+			return err
+		}
+		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("%s cannot be used", output.Plural(s.Problems, "key"))),
+			"missing or damaged: wpd key backup --key-store COPY --to KEY_STORE restores it. erasing: wpd key erase ID. erased: delete its logs")
+	}
+	if !storeOnly {
+		return withKeysInUse(cmd, e, show)
+	}
+	return withKeyStore(cmd.Context(), e, func(ctx context.Context, store *keystore.Store) error { return show(ctx, store, keysInUse{}) })
+}
+
+func holdsClusterKey(store *keystore.Store, id string) bool {
+	return slices.ContainsFunc(store.ClusterKeys(), func(have keys.ID) bool { return have.String() == id })
+}
+
+func (s *keyStatus) print(w io.Writer, ink output.Ink, all bool) error {
+	var rows [][]string
+	unused := 0
+	for _, k := range s.Keys {
+		if len(k.Logs) == 0 {
+			unused++
+		}
+		state, created := k.State, "-"
+		if state != keystore.StateOK {
+			state = ink.Red(state)
+		} else if !all {
+			continue
+		}
+		if !k.Created.IsZero() {
+			created = k.Created.Format(time.RFC3339)
+		}
+		// The key store's label is not checked like a log's name.
+		rows = append(rows, []string{k.ID.String(), state, created, cmp.Or(strings.Trim(strconv.Quote(k.Log), `"`), "-"), notice.KeyUsersText(k.Logs)})
+	}
+	if len(rows) > 0 {
+		columns := []output.Column{{Title: "KEY", Left: true}, {Title: "STATE", Left: true}, {Title: "CREATED", Left: true}, {Title: "FOR", Left: true}, {Title: "USED BY", Left: true}}
+		if !s.WithLogs {
+			columns = columns[:4]
+			for i := range rows {
+				rows[i] = rows[i][:4]
+			}
+		}
+		if err := output.Table(w, ink, columns, rows); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
+	count := fmt.Sprintf("%d of %d can be unwrapped", len(s.Keys)-s.Problems, len(s.Keys))
+	if s.NotOwner != "" && unused > 0 {
+		count += fmt.Sprintf("; %d that this cluster does not use, but another may", unused)
+	} else if s.WithLogs && unused > 0 {
+		count += fmt.Sprintf("; %d used by no log", unused)
+	}
+	fields := [][2]string{{"key store", s.KeyStore}, {"id", s.ID.String()}}
+	if n := len(s.ClusterKeys); n > 1 {
+		fields = append(fields, [2]string{"data keys", fmt.Sprintf("renewed %s; the newest cluster key is %s", output.Plural(n-1, "time"), s.ClusterKeys[n-1])})
+	}
+	if s.NotOwner != "" {
+		fields = append(fields, [2]string{"owner", ink.Red(s.NotOwner)})
+	}
+	if s.Locked != "" {
+		fields = append(fields, [2]string{"locked", ink.Red("the server has no key: " + s.Locked)})
+	}
+	return output.Fields(w, ink, append(append(fields, masterFields(s.Masters)...), [2]string{"keys", count}))
+}
+
+func masterFields(masters []keystore.MasterInfo) (fields [][2]string) {
+	for _, m := range masters {
+		fields = append(fields, [2]string{"master key", m.String() + ", since " + m.Since.Format(time.RFC3339)})
+	}
+	return fields
+}
+
+func newKeyEraseCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "erase ID",
+		Short: "Destroy the key of a log that is deleted already",
+		Long: `Destroy a key for good, so that its entries cannot be read from any backup. This erases a
+log that was deleted without --erase, and finishes an erasure that was interrupted.
+wpd key status --all shows the ids. A server destroys the key, and records that in its
+audit log. A key that a log or a fork still uses is refused, and so is any key if the
+server's cluster does not own the key store. At a terminal, the command asks first.`,
+		Example: `  wpd key erase 7b7c831d1c902015740489ea15542638`,
+		Args:    cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := keys.ParseID(args[0])
+			if err != nil {
+				return exit.Advise(exit.WithCode(exit.Usage, err), "wpd key status --all shows the ids; to erase a log by its name: wpd log delete LOG --erase")
+			}
+			e, _, err := neededKeys(cmd)
+			if err != nil {
+				return err
+			}
+			return withKeysInUse(cmd, e, func(ctx context.Context, store *keystore.Store, use keysInUse) error {
+				return eraseKey(ctx, cmd, store, use, id)
+			})
+		},
+	}
+	connect.AddServerFlags(cmd)
+	connect.AddKeyFlags(cmd)
+	cmdline.AddYesFlag(cmd)
+	return cmd
+}
+
+func eraseKey(ctx context.Context, cmd *cobra.Command, store *keystore.Store, use keysInUse, id keys.ID) error {
+	if use.server.GetNotOwner() != "" {
+		return notOwner(use.server)
+	}
+	if logs := use.logs[id]; len(logs) > 0 {
+		return exit.Advise(exit.WithCode(exit.Conflict, fmt.Errorf("key %s is used by log %s", id, notice.KeyUsersText(logs))), "wpd log delete LOG --erase")
+	}
+	info, err := store.Describe(ctx, id)
+	if err != nil {
+		return err
+	}
+	if info.State == keystore.StateMissing {
+		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("the key store has no key %s", id)), "wpd key status --all")
+	}
+	// Scripts may call the command without --yes, so only a terminal is asked.
+	if output.IsTerminalInput(cmd.InOrStdin()) && output.IsTerminal(cmd.ErrOrStderr()) && info.State != keystore.StateErased {
+		what := fmt.Sprintf("This destroys the key of the deleted log %q, and makes it unreadable in all backups", info.Log)
+		if err := cmdline.Confirm(ctx, cmd, what, "erase"); err != nil {
+			return err
+		}
+	}
+	if err := use.admin.EraseKey(ctx, fragment.KeyID(id)); errors.Is(err, wpd.ErrUncertain) {
+		return exit.Advise(err, "run the command again")
+	} else if err != nil {
+		return err
+	}
+	info.State = keystore.StateErased
+	return output.Result(cmd, info, func(w io.Writer, _ output.Ink) error {
+		_, err := fmt.Fprintf(w, "erased key %s; copies of the key store keep it until the next wpd key backup to them\n", id)
+		return err
+	})
+}

@@ -1,0 +1,180 @@
+package logcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/logconfig"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+)
+
+func newLogTrimCommand() *cobra.Command {
+	var before lsnFlag
+	var beforeTime string
+	cmd := &cobra.Command{
+		Use:   "trim LOG {--before LSN | --before-time TIME}",
+		Short: "Drop the entries before an LSN or a time",
+		Long: `Permanently drop the entries of a log before an LSN, or those appended before a time.
+A trim past a hold fails with exit code 4. The command asks for confirmation. Without
+a terminal it requires --yes.`,
+		Example: `  wpd log trim orders --before 1000
+  wpd log trim orders --before-time 2026-01-31T15:04:05Z
+  wpd log trim orders --before-time -30d --yes`,
+	}
+	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
+		byTime := cmd.Flags().Changed("before-time")
+		t, err := cmdline.ParseTime(beforeTime, time.Now())
+		switch {
+		case byTime == (before != 0):
+			return exit.Usagef(cmd, "want either --before or --before-time")
+		case byTime && err != nil:
+			return exit.Usagef(cmd, "--before-time is %q; %w", beforeTime, err)
+		case byTime && t.Unix() < 0:
+			return exit.Usagef(cmd, "--before-time is %q; want a time after 1970", beforeTime)
+		}
+		cmdline.SayZone(cmd, "before-time")
+		log, err := lookup.Partition(ctx, cmd, c, name)
+		if err != nil {
+			return err
+		}
+		lsn := wpd.LSN(before)
+		if byTime { // as an LSN, so that exactly what is confirmed goes
+			if lsn, err = lsnAt(ctx, log, t); err != nil {
+				return err
+			}
+		}
+		return trimLog(ctx, cmd, log, lsn, strings.EqualFold(beforeTime, "latest"))
+	})
+	cmd.Flags().Var(&before, "before", "the first LSN to keep")
+	cmd.Flags().StringVar(&beforeTime, "before-time", "", "the earliest append time to keep: "+cmdline.TimeForms)
+	cmdline.AddYesFlag(cmd)
+	return cmd
+}
+
+// trimLog drops the entries before lsn, after a confirmation. With all it drops every entry,
+// whatever this machine's clock says.
+func trimLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, lsn wpd.LSN, all bool) error {
+	info, err := currentInfo(ctx, log)
+	if err != nil {
+		return err
+	}
+	if all {
+		lsn = info.Tail
+	}
+	switch held := logconfig.LowestHold(info); {
+	case lsn > info.Tail:
+		advice := fmt.Sprintf("--before %d drops every entry; a lower LSN keeps some", info.Tail)
+		if held != nil && held.Hold.From < info.Tail {
+			advice = fmt.Sprintf("--before %d drops every entry that no hold keeps", held.Hold.From)
+		}
+		return exit.Advise(&wpd.BeyondTailError{LSN: lsn, Tail: info.Tail}, advice)
+	case lsn <= info.First:
+		return tellLog(ctx, cmd, log, fmt.Sprintf("nothing to trim: log %s starts at LSN %d", info.Name, info.First))
+	case held != nil && lsn > held.Hold.From:
+		return held
+	}
+	part := info
+	part.Tail = lsn
+	gone := fmt.Sprintf("%s of log %s, LSNs [%d, %d)", output.Entries(jsonlines.EntryCount(part)), info.Name, info.First, lsn)
+	if lsn < info.Cleaning.To {
+		gone = "up to " + gone
+	}
+	if err := cmdline.Confirm(ctx, cmd, "This drops "+gone+", for ever", "yes"); err != nil {
+		return err
+	}
+	if err := log.Trim(ctx, lsn); err != nil {
+		return err
+	}
+	return tellLog(ctx, cmd, log, "trimmed "+gone)
+}
+
+// currentInfo is Log.Info with a tail that covers every acknowledged entry. Info alone gives the
+// tail that one node knows, which lags while a log is taken over. So this waits for the take-over.
+func currentInfo(ctx context.Context, log *wpd.Log) (wpd.LogInfo, error) {
+	tail, err := log.Tail(ctx, wpd.Linearizable())
+	if err != nil {
+		return wpd.LogInfo{}, err
+	}
+	info, err := log.Info(ctx)
+	info.Tail = max(info.Tail, tail)
+	return info, err
+}
+
+// lsnAt returns the LSN of the first entry appended at t or later, or else the tail.
+func lsnAt(ctx context.Context, log *wpd.Log, t time.Time) (wpd.LSN, error) {
+	r, err := log.Reader(ctx, wpd.At(t), wpd.Linearizable())
+	if err != nil {
+		return 0, err
+	}
+	return r.Position(), r.Close()
+}
+
+func newLogDeleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "delete LOG",
+		Aliases: []string{"rm"},
+		Short:   "Delete a log and all its entries",
+		Long: `Permanently delete a log and all its entries. The command asks you to type the log's
+name again. Without a terminal it requires --yes. A log that has a hold can't be deleted.
+
+The entries stay in the bucket until they are collected, and in backups. --erase also
+destroys the key of an encrypted log, so that no copy can be read any more. It is refused
+while a fork needs the key.`,
+		Example: `  wpd log delete orders
+  wpd log delete orders --yes
+  wpd log delete patients --erase`,
+	}
+	erase := cmd.Flags().Bool("erase", false, "destroy the key of an encrypted log too")
+	logCommand(cmd, func(ctx context.Context, c *wpd.Client, name string) error {
+		log, err := lookup.Log(ctx, c, name)
+		if err != nil {
+			return err
+		}
+		info, err := currentInfo(ctx, log)
+		if err != nil {
+			return err
+		}
+		if held := logconfig.LowestHold(info); held != nil {
+			return held
+		}
+		what := fmt.Sprintf("This removes log %s with %s, for ever", name, output.Entries(jsonlines.EntryCount(info)))
+		remove, key := c.Delete, ""
+		switch {
+		case *erase && !info.Config.Encrypt:
+			return exit.Usagef(cmd, "log %s is not encrypted, so it has no key to destroy; leave --erase out to delete it", name)
+		case *erase:
+			remove, key = c.Erase, fmt.Sprintf(", and destroyed its key %s", info.Keys[0])
+			what += ", and makes it unreadable in all backups"
+		case info.Config.Encrypt:
+			key = fmt.Sprintf("; its key stays for backups and forks, until: wpd key erase %s", info.Keys[0])
+		}
+		if err := cmdline.Confirm(ctx, cmd, what, name); err != nil {
+			return err
+		}
+		if err := remove(ctx, name); *erase && errors.Is(err, wpd.ErrUncertain) {
+			return exit.Advise(err, fmt.Sprintf("run it again; if the log is gone, wpd key erase %s finishes the erasure", info.Keys[0]))
+		} else if err != nil {
+			return err
+		}
+		if output.WantsObjects(cmd) {
+			return output.Object(cmd, jsonlines.LogOf(info))
+		}
+		_, err = fmt.Fprintf(cmd.ErrOrStderr(), "removed log %s, id %d%s\n", name, info.ID, key)
+		if *erase && info.Fork.At != 0 && err == nil {
+			_, err = fmt.Fprintf(cmd.ErrOrStderr(), "the entries before LSN %d are those of log %d, which it was forked from, and are not erased\n", info.Fork.At, info.Fork.SourceID)
+		}
+		return err
+	})
+	cmdline.AddYesFlag(cmd)
+	return cmd
+}

@@ -1,0 +1,88 @@
+package logconfig
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+)
+
+// CompactionFields are the lines of wpd log show and wpd topic show about compaction by key.
+func CompactionFields(info wpd.LogInfo) [][2]string {
+	c, done := jsonlines.AsEntered(info.Config.Compaction), info.Cleaning
+	text := func(d time.Duration) string { return (*cmdline.Duration)(&d).String() }
+	fields := [][2]string{{"compacted", "no"}}
+	if c.Enabled {
+		due := fmt.Sprintf("when %.4g%% is uncleaned", 100*c.DirtyRatio)
+		if c.MaxLag > 0 {
+			due += ", or an uncleaned entry is " + text(c.MaxLag) + " old"
+		}
+		if c.MinLag > 0 {
+			due += "; not of entries younger than " + text(c.MinLag)
+		}
+		if held := LowestHold(info); held != nil {
+			due += fmt.Sprintf("; a hold stops it at LSN %d", held.Hold.From)
+		}
+		fields = [][2]string{
+			{"compacted", "yes, by key"}, {"tombstone age", text(c.TombstoneAge)}, {"cleaning", due},
+			{"uncleaned", output.Share(done.UncleanedShare()) + ", " + output.Size(int64(done.UncleanedBytes))},
+		}
+	}
+	if done.To != 0 {
+		fields = append(fields, [2]string{"last cleaning", fmt.Sprintf("%s, kept %s (%s) before LSN %d",
+			output.Moment(done.Time), output.Entries(done.Entries), output.Size(int64(done.Bytes)), done.To)})
+	}
+	return fields
+}
+
+// RetentionFields are the lines of wpd log show about retention limits and holds.
+func RetentionFields(info wpd.LogInfo) [][2]string {
+	age, size := "no limit", "no limit"
+	if d := cmdline.Duration(info.Config.RetentionAge); d > 0 {
+		age = d.String()
+	}
+	if n := info.Config.RetentionBytes; n > 0 {
+		size = output.Size(int64(min(n, math.MaxInt64)))
+	}
+	fields := [][2]string{{"retention age", age}, {"retention bytes", size}}
+	if !info.Expired.IsZero() {
+		fields = append(fields, [2]string{"last expiry", output.Moment(info.Expired)})
+	}
+	for _, h := range info.Holds {
+		fields = append(fields, HoldField(h.Name, fmt.Sprintf("from LSN %d", h.From)))
+	}
+	return fields
+}
+
+// HoldField is the line about a hold. where says what the hold keeps.
+func HoldField(name, where string) [2]string {
+	text := name + ", " + where
+	if name == wpd.RecoveryHold {
+		text += ": retention is paused until wpd gc resume --retention"
+	}
+	return [2]string{"hold", text}
+}
+
+// LowestHold returns the error of the hold that keeps the most of a log, or nil. Commands use
+// it to refuse before they ask for confirmation; the service checks again.
+func LowestHold(info wpd.LogInfo) *wpd.HeldError {
+	if len(info.Holds) == 0 {
+		return nil
+	}
+	return &wpd.HeldError{Log: info.Name, Hold: slices.MinFunc(info.Holds, func(a, b wpd.Hold) int { return cmp.Compare(a.From, b.From) })}
+}
+
+// EntryBytesMax is the limit of a log's entries, also if that is the default.
+func EntryBytesMax(info wpd.LogInfo) uint32 {
+	if info.Config.EntryBytesMax == 0 {
+		return fragment.EntryBytesDefault
+	}
+	return info.Config.EntryBytesMax
+}

@@ -1,0 +1,3 @@
+// Package notice words the notes and warnings that several commands give, such as that an open
+// transaction holds back a read.
+package notice

@@ -1,0 +1,31 @@
+package notice
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/output"
+)
+
+// OpenTransaction says so if an open transaction holds back the readers of a log.
+func OpenTransaction(stderr io.Writer, log string, stable, tail wpd.LSN) {
+	if stable < tail {
+		fmt.Fprintf(stderr, "note: reads end at LSN %d, before an open transaction; the log's tail is %d; see %s\n",
+			stable, tail, output.ShellWords("wpd", "transaction", "list", "--log", log))
+	}
+}
+
+// OpenTransactionAt is OpenTransaction at a node, for a command that has got to the LSN next; 0: anywhere. The
+// command's work is done, so a node that does not answer is no error.
+func OpenTransactionAt(ctx context.Context, stderr io.Writer, log *wpd.Log, next wpd.LSN) {
+	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	defer cancel()
+	if tail, err := log.Tail(ctx); err == nil && tail > next {
+		if stable, err := log.Stable(ctx); err == nil && (next == 0 || stable <= next) {
+			OpenTransaction(stderr, log.Name(), max(stable, next), tail)
+		}
+	}
+}

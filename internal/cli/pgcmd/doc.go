@@ -1,0 +1,2 @@
+// Package pgcmd implements wpd pg. Package postgres does the work.
+package pgcmd

@@ -1,0 +1,77 @@
+package readrun
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+)
+
+// A read that --to or --until ends inside the cleaned part of a log lacks the keys that have a newer
+// value after that end. That is an error if the cleaning came during the read or with --strict, and else a warning.
+
+// bounded reports whether --to or --until may have ended the read. A read that has reached its --limit
+// is not taken for a whole table.
+func (o *readOutput) bounded() bool {
+	s := o.options
+	return !o.limited() && (s.To != 0 || !s.Until.IsZero())
+}
+
+// limited reports whether the read has reached its --limit.
+func (o *readOutput) limited() bool {
+	s := o.options
+	return s.Limit != 0 && (o.count >= s.Limit || s.CountOnly && o.counts.Matched >= s.Limit)
+}
+
+// mayLackKeys reports whether a bounded read of the LSNs [from, next) may have passed a removed entry.
+// --until ends a read before the removed entries that come last.
+func (o *readOutput) mayLackKeys(from, next wpd.LSN) bool {
+	gaps := next > from+wpd.LSN(max(o.count, o.counts.Scanned))
+	return o.bounded() && (gaps || !o.options.Until.IsZero())
+}
+
+// checkBound checks a reader that has ended. It began at an LSN and a time.
+func (o *readOutput) checkBound(ctx context.Context, log *wpd.Log, r *wpd.Reader, from wpd.LSN, began time.Time) error {
+	if tail, _ := r.Tail(); r.Position() == tail || !o.mayLackKeys(from, r.Position()) {
+		return nil
+	}
+	info, err := log.Info(ctx)
+	if err != nil || info.Cleaning.To <= r.Position() {
+		return err
+	}
+	return o.endedInCleanedPart(info.Cleaning.Time.After(began))
+}
+
+// checkBounds is checkBound for all partitions.
+func (o *topicOutput) checkBounds(began time.Time) error {
+	inside, overtaken := false, false
+	for _, p := range o.reader.Progress() {
+		if p.Cleaning.To > p.Next {
+			inside = true
+			overtaken = overtaken || p.Cleaning.Time.After(began)
+		}
+	}
+	o.counts = o.reader.Counts()
+	if !inside || !o.bounded() {
+		return nil
+	}
+	return o.endedInCleanedPart(overtaken)
+}
+
+func (o *readOutput) endedInCleanedPart(overtaken bool) error {
+	const advice = "for every live key, read without --to and --until"
+	if overtaken {
+		err := errors.New("compaction by key has overtaken this read, so some keys may have their only value after its end")
+		return exit.Advise(exit.WithCode(exit.Conflict, err), advice+"; wpd gc pause stops cleaning")
+	}
+	if err := o.w.Flush(); err != nil {
+		return err
+	}
+	o.failIfStrict(errReplacedValues)
+	o.progress.Clear()
+	_, err := fmt.Fprintln(o.streams.Err, "warning: this read ends in the cleaned part, so it lacks the values that later ones have replaced;", advice)
+	return err
+}

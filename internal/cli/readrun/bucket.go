@@ -1,0 +1,116 @@
+package readrun
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/lookup"
+	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// FromBucket writes the entries that a bucket has of a log, without a node. It cannot follow
+// the log, start at its tail, or promise that the entries are recent.
+func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Options) error {
+	o := offline.ReadOptions{To: s.To}
+	switch s.From.Kind {
+	case cmdline.PlaceLSN:
+		o.From = wpd.LSN(s.From.N)
+	case cmdline.PlaceLast:
+		o.Last = s.From.N
+	}
+	out := newReadOutput(s)
+	info := lookup.InfoInBucket(l)
+	out.deletions = deletionCheck{
+		info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.From.Kind == cmdline.PlaceLSN,
+	}
+	var met wpd.CleaningInfo
+	o.Cleaning = &met
+	next, err := s.copyOffline(ctx, b, l, o, out)
+	end := next
+	if s.Until.IsZero() {
+		end = s.To
+	}
+	if err == nil && met.To > end && out.mayLackKeys(max(o.From, l.First), end) {
+		err = out.endedInCleanedPart(met.To > info.Cleaning.To)
+	}
+	if met.DroppedTombstone > info.Cleaning.DroppedTombstone { // a cleaning has overtaken the read
+		info.Cleaning.Time, info.Cleaning.DroppedTombstone = time.Now(), met.DroppedTombstone
+	}
+	if s.From.Kind == cmdline.PlaceTime && out.deletions.missedSince(s.From.Time, info) {
+		out.missedDeletions(info.Cleaning.DroppedTombstone)
+	} else {
+		out.checkDeletions(ctx, next)
+	}
+	if err == nil && s.Limit == 0 && s.Until.IsZero() && (s.To == 0 || s.To > l.Stable()) {
+		if max(next, l.Stable()) < l.End {
+			out.failIfStrict(errCutShort)
+		}
+		defer notice.OpenTransaction(s.Streams.Err, l.Name, max(next, l.Stable()), l.End)
+	}
+	if s.Filter != nil {
+		out.warnings = s.Filter.Warnings()
+	}
+	return out.end(l.Ref(), next, err)
+}
+
+// copyOffline writes what the bucket has of a log, and returns the LSN behind
+// what was written.
+func (s *Options) copyOffline(ctx context.Context, b *offline.Bucket, l *offline.Log, o offline.ReadOptions, out *readOutput) (next wpd.LSN, err error) {
+	next = max(o.From, l.First)
+	// Losses wait for the next entry. If that is from before the start, so were they.
+	var losses []error
+	tell := func() (err error) {
+		for _, loss := range losses {
+			err = errors.Join(err, out.lost(loss))
+		}
+		losses = nil
+		return err
+	}
+	for e, err := range b.Read(ctx, l, o) {
+		switch {
+		case errs.Has[*wpd.DataLossError](err):
+			losses = append(losses, err)
+			continue
+		case err != nil:
+			return next, errors.Join(err, tell())
+		case s.From.Kind == cmdline.PlaceTime && e.Time.Before(s.From.Time):
+			losses = nil
+			out.deletions.from = e.LSN + 1
+			continue
+		case e.LSN == l.First:
+			out.deletions.hasFirst = true
+		}
+		if err := tell(); err != nil {
+			return next, err
+		}
+		if !s.Until.IsZero() && !e.Time.Before(s.Until) { // times never decrease within a log
+			return next, nil
+		}
+		entries := []wpd.Entry{{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}}
+		if s.Filter != nil {
+			m := api.Match{Entry: fragment.Entry{Headers: e.Headers, Data: e.Data}, LSN: e.LSN, Time: fragment.Micros(e.Time.UnixMicro())}
+			matched, err := s.Filter.Match(m)
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return next, err
+			}
+			if out.counts = s.Filter.Counts(); !matched || s.CountOnly {
+				entries = nil
+			}
+		}
+		if err := out.write(entries); err != nil {
+			return next, err
+		}
+		if next = e.LSN + 1; s.Limit != 0 && max(out.count, out.counts.Matched) == s.Limit {
+			break
+		}
+	}
+	return next, tell()
+}

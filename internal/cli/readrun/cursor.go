@@ -1,0 +1,278 @@
+package readrun
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"os/exec"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/entryformat"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+const (
+	// groupBytes ends a group of entries, whatever --batch allows.
+	groupBytes = 4 << 20
+	// commitEvery is how often a read to stdout commits.
+	commitEvery = 250 * time.Millisecond
+	// lastCommitPatience bounds the commit of what was done before an interrupt or an error.
+	lastCommitPatience = 10 * time.Second
+)
+
+// Cursor says which cursor a read moves, and where its entries go.
+type Cursor struct {
+	Name     string
+	Exec     string // a shell command that gets the entries; empty: they go to stdout
+	Batch    uint64 // the most entries that are handed over at once; at least 1
+	SkipLost bool   // move past lost entries instead of stopping at them
+}
+
+// cursorRead is one wpd read --cursor.
+type cursorRead struct {
+	cursor  Cursor
+	options *Options
+	r       *wpd.CursorReader
+	out     *readOutput
+
+	start     wpd.LSN       // where the cursor stood at first
+	done      atomic.Uint64 // the entries before this LSN are handed over, or do not match
+	commits   sync.Mutex    // guards committed
+	committed wpd.LSN
+}
+
+// FromCursor hands over the entries of a log from a cursor on, and moves the cursor behind them.
+// The start in s counts only if the cursor does not exist yet.
+func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (err error) {
+	c := &cursorRead{cursor: cursor, options: s, out: newReadOutput(s)}
+	opts := s.readerOptions(c.out)
+	if cursor.SkipLost {
+		opts = append(opts, wpd.SkipLost())
+	}
+	if c.r, err = log.CursorReader(ctx, cursor.Name, s.From.Position(), opts...); err != nil {
+		return c.advise(err)
+	}
+	defer c.r.Close() //nolint:errcheck // it only frees
+	defer c.out.progress.Clear()
+	c.start, c.committed = c.r.Position(), c.r.Position()
+	c.out.deletions = deletionCheck{info: log.Info, from: c.start, began: time.Now(), resumes: true}
+	if err := c.run(ctx); err != nil {
+		c.out.summarize()
+		return c.advise(err)
+	}
+	defer c.out.noteTransaction(ctx, log, c.r.Position())
+	// A cleaning during the read counts as an earlier one, because the cursor's next read gets the newer values.
+	err = c.out.checkBound(ctx, log, c.r.Reader, c.start, time.Now())
+	return c.out.end(s.Name, c.r.Position(), err)
+}
+
+// run reads, and commits what was handed over, also after an error.
+func (c *cursorRead) run(ctx context.Context) error {
+	reading, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var background sync.WaitGroup
+	if c.cursor.Exec == "" && c.options.Follow {
+		defer watchReaderOf(c.options.Streams.Out, cancel)()
+	}
+	if c.cursor.Exec == "" || c.options.Where != "" {
+		background.Go(func() {
+			for retry.Sleep(reading, commitEvery) == nil {
+				if err := c.commit(reading); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	err := c.copy(reading)
+	cancel(nil)
+	background.Wait()
+	last, stop := context.WithTimeout(context.WithoutCancel(ctx), lastCommitPatience)
+	defer stop()
+	defer c.out.checkDeletions(last, wpd.LSN(c.done.Load()))
+	if failed := c.commit(last); failed != nil && (err == nil || ctx.Err() != nil) {
+		return failed
+	}
+	return err
+}
+
+// commit commits what was handed over. It outlasts a server that goes away only if it follows.
+func (c *cursorRead) commit(ctx context.Context) error {
+	c.commits.Lock()
+	defer c.commits.Unlock()
+	for next := wpd.LSN(c.done.Load()); next > c.committed; {
+		err := c.r.CommitTo(ctx, next)
+		transient := errors.Is(err, wpd.ErrUnavailable) || errors.Is(err, wpd.ErrUncertain)
+		if err == nil {
+			c.committed = next
+		} else if !transient || !c.options.Follow || retry.Sleep(ctx, time.Second) != nil {
+			return fmt.Errorf("commit cursor %s at LSN %d: %w", c.cursor.Name, next, err)
+		}
+	}
+	return nil
+}
+
+func (c *cursorRead) copy(ctx context.Context) error {
+	for ctx.Err() == nil {
+		entries, err := c.group(ctx)
+		if err == nil && len(entries) == 0 && !atTail(c.r.Reader) && len(c.out.unwarned()) > 0 {
+			continue // later entries may withdraw the warning; the cursor waits for that
+		}
+		if c.out.warn() {
+			fmt.Fprintf(c.options.Streams.Err, "the cursor also moves past entries that do not match; wpd cursor set %s %s %d undoes this read\n", c.options.Name, c.cursor.Name, c.start)
+		}
+		for part := range slices.Chunk(entries, int(min(c.cursor.Batch, math.MaxInt32))) {
+			if ctx.Err() != nil {
+				break
+			}
+			if err := c.handOver(ctx, part); err != nil {
+				return err
+			}
+		}
+		if ctx.Err() == nil && err == nil && c.options.Follow && atTail(c.r.Reader) {
+			c.out.checkDeletions(ctx, c.r.Position())
+		}
+		switch {
+		case ctx.Err() != nil:
+		case err == nil:
+			c.done.Store(uint64(c.r.Position()))
+		case errors.Is(err, io.EOF):
+			c.done.Store(uint64(c.r.Position()))
+			return nil
+		case errors.Is(err, wpd.ErrLogClosed):
+			c.done.Store(uint64(c.r.Position()))
+			return c.out.closed()
+		case c.cursor.SkipLost && errs.Has[*wpd.DataLossError](err):
+			if err := c.out.lost(err); err != nil {
+				return err
+			}
+			c.done.Store(uint64(c.r.Position()))
+		case c.options.Follow && errors.Is(err, wpd.ErrUnavailable):
+			if err := c.out.unavailable(ctx, err); err != nil {
+				return err
+			}
+		default:
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// group returns the entries that are there without waiting at the tail. The error comes after them.
+func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error) {
+	if c.options.Where != "" { // Next would wait for a match
+		entries, err = c.r.NextBatch(ctx)
+		c.out.counts, c.out.warnings = c.r.Counts(), c.r.Warnings()
+		return entries, err
+	}
+	rest := ctx
+	for size := 0; uint64(len(entries)) < c.cursor.Batch && size < groupBytes; {
+		e, err := c.r.Next(rest)
+		if errors.Is(err, context.DeadlineExceeded) && rest.Err() != nil && ctx.Err() == nil {
+			break
+		} else if err != nil {
+			return entries, err
+		}
+		if len(entries) == 0 && c.options.Follow { // only a marker or an open transaction may lie before the tail
+			var cancel context.CancelFunc
+			rest, cancel = context.WithTimeout(ctx, 250*time.Millisecond)
+			defer cancel()
+		}
+		entries, size = append(entries, e), size+len(e.Data)
+		if atTail(c.r.Reader) {
+			break
+		}
+	}
+	return entries, nil
+}
+
+func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err error) {
+	if c.cursor.Exec != "" {
+		err = c.runCommand(entries)
+	} else if err = c.out.write(entries); err == nil {
+		err = c.out.w.Flush()
+	}
+	if err != nil {
+		return err
+	}
+	c.done.Store(uint64(entries[len(entries)-1].LSN + 1))
+	if c.cursor.Exec != "" {
+		return c.commit(ctx)
+	}
+	return nil
+}
+
+// runCommand runs the command of --exec to its end, also after an interrupt: a success must be committed.
+func (c *cursorRead) runCommand(entries []wpd.Entry) error {
+	c.warnOfNewlines(entries)
+	var input bytes.Buffer
+	w := bufio.NewWriter(&input)
+	encoder := entryformat.NewWriter(w, c.options.Format, false)
+	encoder.Separator = c.options.Separator
+	for _, e := range entries {
+		if err := encoder.Write(e); err != nil {
+			return err
+		}
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	from, to := entries[0].LSN, entries[len(entries)-1].LSN+1
+	command := exec.Command("sh", "-c", c.cursor.Exec)
+	command.Stdin, command.Stdout, command.Stderr = &input, c.options.Streams.Out, c.options.Streams.Err
+	command.Env = append(os.Environ(), "CURSOR_LOG="+c.options.Name, "CURSOR_NAME="+c.cursor.Name, fmt.Sprintf("CURSOR_FROM=%d", from), fmt.Sprintf("CURSOR_TO=%d", to))
+	if err := command.Run(); err != nil {
+		return exit.Advise(fmt.Errorf("the command failed for the LSNs [%d, %d): %v", from, to, err),
+			fmt.Sprintf("the next read gets these entries again; wpd cursor set %s %s %d skips them", c.options.Name, c.cursor.Name, to))
+	}
+	c.out.count, c.out.away = c.out.count+uint64(len(entries)), false
+	return nil
+}
+
+// warnOfNewlines says before each run of the command that it will see more lines than entries.
+func (c *cursorRead) warnOfNewlines(entries []wpd.Entry) {
+	if c.options.Format != "lines" {
+		return
+	}
+	split := slices.DeleteFunc(slices.Clone(entries), func(e wpd.Entry) bool { return bytes.IndexByte(e.Data, '\n') < 0 })
+	if len(split) == 0 {
+		return
+	}
+	which := fmt.Sprintf("the entry at LSN %d", split[0].LSN)
+	if len(split) > 1 {
+		which += fmt.Sprintf(" and %d more", len(split)-1)
+	}
+	c.out.progress.Clear()
+	fmt.Fprintf(c.options.Streams.Err, "warning: the command gets %s as several lines; --format json or --format length keeps entries apart\n", which)
+}
+
+func (c *cursorRead) advise(err error) error {
+	beyond, _ := errors.AsType[*wpd.BeyondTailError](err)
+	switch code, _ := exit.Classify(err); {
+	case beyond != nil && beyond.Restored:
+		return exit.Advise(exit.WithCode(exit.DataLoss, err), "the same command goes on at the cursor as the backup has it")
+	case errs.Has[*wpd.TrimmedError](err):
+		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest skips the trimmed entries", c.options.Name, c.cursor.Name))
+	case errs.Has[*wpd.MissedDeletionsError](err):
+		return exit.Advise(err, fmt.Sprintf("wpd cursor set %s %s earliest starts anew; a read without --strict goes on", c.options.Name, c.cursor.Name))
+	case errs.Has[*wpd.DataLossError](err):
+		return exit.Advise(err, "the cursor stays before these entries; wpd verify says what to repair, and --skip-lost gives them up")
+	case errs.Has[*wpd.FencedError](err):
+		return exit.Advise(err, "a cursor has one reader at a time; give each consumer its own")
+	case code == exit.Unknown:
+		return exit.Advise(err, "the same command goes on at the cursor; the last entries may come again")
+	case code == exit.Unavailable && c.out.count > 0:
+		return exit.Advise(exit.WithCode(exit.Unknown, &partialReadError{c.out.noun(c.out.count), err}), "the same command goes on at the cursor")
+	}
+	return err
+}

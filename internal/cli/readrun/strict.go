@@ -1,0 +1,72 @@
+package readrun
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/notice"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/topics/topicio"
+)
+
+var (
+	errCutShort        = exit.WithCode(exit.Conflict, errors.New("an open transaction has ended the read early"))
+	errReplacedValues  = exit.WithCode(exit.Conflict, errors.New("this read may lack keys"))
+	errMissedDeletions = exit.WithCode(exit.Conflict, errors.New("this read may have missed deletions"))
+)
+
+// failIfStrict is for what the command finds out by itself. A strict wpd.Reader fails at once.
+func (o *readOutput) failIfStrict(err error) {
+	if o.options.Strict {
+		o.incomplete = err
+	}
+}
+
+// readerWarns is for wpd.OnWarning.
+func (o *readOutput) readerWarns(warning error) {
+	if missed, ok := errors.AsType[*wpd.MissedDeletionsError](warning); ok {
+		o.missedDeletions(missed.Tombstone)
+	}
+	o.held = errs.Has[*wpd.OpenTransactionError](warning)
+}
+
+// noteTransaction is notice.OpenTransactionAt for a read. The transaction that has ended it may be over by now.
+func (o *readOutput) noteTransaction(ctx context.Context, log *wpd.Log, next wpd.LSN) {
+	if !o.held { // a node of an earlier release does not tell the reader
+		notice.OpenTransactionAt(ctx, o.streams.Err, log, next)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, connect.WriterPatience)
+	defer cancel()
+	if tail, err := log.Tail(ctx); err == nil && tail > next {
+		notice.OpenTransaction(o.streams.Err, log.Name(), next, tail)
+	} else {
+		fmt.Fprintln(o.streams.Err, "note:", &wpd.OpenTransactionError{LSN: next})
+	}
+}
+
+func (o *readOutput) missedDeletions(tombstone wpd.LSN) {
+	o.progress.Clear()
+	fmt.Fprintf(o.streams.Err, "warning: %v: tombstones up to LSN %d have expired; to build a table, read from the earliest entry within the log's --tombstone-age\n",
+		errMissedDeletions, tombstone)
+	o.failIfStrict(errMissedDeletions)
+}
+
+// missedInPartition is for topicio.Query.MissedDeletions.
+func (o *topicOutput) missedInPartition(partition int, tombstone wpd.LSN) error {
+	err := fmt.Errorf("%w: %v", errMissedDeletions, topicio.InPartition(partition, expiredInPartition(tombstone)))
+	if o.options.Strict {
+		return err
+	}
+	o.progress.Clear()
+	fmt.Fprintln(o.streams.Err, "warning:", err)
+	return nil
+}
+
+func expiredInPartition(tombstone wpd.LSN) error {
+	return fmt.Errorf("tombstones up to offset %d have expired; to build a table, read from the earliest record within the topic's --tombstone-age", tombstone-1)
+}

@@ -1,0 +1,260 @@
+// Package tokencmd implements wpd token.
+package tokencmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/frontend/syntax"
+)
+
+// NewCommand returns wpd token.
+func NewCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "token",
+		Aliases: []string{"tokens"},
+		Short:   "Create, list and revoke tokens",
+		Long: `Create, list and revoke tokens. A server with TLS needs a token or a mapped client
+certificate for every call. These commands need the permission admin; the first token
+with it is the one in the server's --root-token-file.`,
+		Example: `  wpd token create shop --allow 'read,append:orders/*' --expires 30d > shop.token
+  wpd token list
+  wpd token revoke shop`,
+		Args: cmdline.KnownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newTokenCreateCommand(), newTokenListCommand(), newTokenRevokeCommand(), newTokenResumeCommand())
+	for _, sub := range cmd.Commands() {
+		connect.AddFlags(sub)
+	}
+	return cmd
+}
+
+type tokenJSON struct {
+	Name              string         `json:"name"`
+	Secret            string         `json:"secret,omitempty"` // only from create
+	Allow             []string       `json:"allow"`
+	ClientCertificate bool           `json:"client_certificate"`
+	State             wpd.TokenState `json:"state"`
+	Created           time.Time      `json:"created"`
+	Expires           time.Time      `json:"expires,omitzero"`
+	AppendBytesPerSec uint64         `json:"append_bytes_per_sec"` // 0: no limit
+	LogsMax           uint64         `json:"logs_max"`             // 0: no limit
+	Logs              uint64         `json:"logs"`
+}
+
+func makeTokenJSON(t wpd.Token, secret string) tokenJSON {
+	return tokenJSON{t.Name, secret, t.Allow, t.ClientCertificate, t.State, t.Created, t.Expires, t.AppendBytesPerSec, t.LogsMax, t.Logs}
+}
+
+func newTokenCreateCommand() *cobra.Command {
+	var config wpd.TokenConfig
+	var appendRate cmdline.ByteSize
+	cmd := &cobra.Command{
+		Use:   "create NAME --allow GRANT...",
+		Short: "Create a token and print its secret",
+		Long: `Create a token, and print its secret alone on stdout. The secret cannot be shown again.
+
+A grant is PERMISSIONS:LOG, or PERMISSIONS:PREFIX* for all logs whose names begin so.
+What no grant allows is denied. The permissions are:
+  create    create logs
+  append    append entries
+  read      read entries
+  trim      trim logs, and set and release holds
+  delete    delete logs
+  admin     all of the above, and change settings; without a log, everything
+  metrics   read metrics and status; takes no log
+
+group and transaction take the name of a Kafka consumer group or a transactional id in
+the place of a log.`,
+		Example: `  wpd token create shop --allow 'read,append:orders/*' --allow read:prices --expires 30d
+  wpd token create tenant --allow 'admin:tenant/*' --max-logs 100 --append-rate 10MiB
+  wpd token create prometheus --allow metrics
+  wpd token create billing --client-cert --allow 'read:orders/*'`,
+		Args: cobra.ExactArgs(1),
+	}
+	f := cmd.Flags()
+	f.StringArrayVar(&config.Allow, "allow", nil, "a `grant`, such as 'read,append:orders/*'; repeat the flag for more")
+	expires := f.String("expires", "", "how long the token is valid, such as 12h or 30d, or until when, such as 2030-01-31 (default: for ever)")
+	f.BoolVar(&config.ClientCertificate, "client-cert", false, "make no secret; give the permissions to client certificates named NAME")
+	f.Var(&appendRate, "append-rate", "bytes per second that each node takes from the token (0: no limit)")
+	f.Uint64Var(&config.LogsMax, "max-logs", 0, "how many logs created by the token may exist (0: no limit)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(config.Allow) == 0 {
+			return exit.Usagef(cmd, "no --allow: a token needs a grant, for example --allow 'read,append:orders/*'")
+		}
+		lifetime := func() (err error) {
+			if f.Changed("expires") {
+				config.Lifetime, err = parseExpires(*expires, time.Now())
+			}
+			return err
+		}
+		if err := lifetime(); err != nil {
+			return exit.UsageError(cmd, err)
+		}
+		cmdline.SayZone(cmd, "expires")
+		for i, grant := range config.Allow {
+			permissions, _, _ := strings.Cut(grant, ":") // the names of logs keep their case
+			config.Allow[i] = strings.ToLower(permissions) + grant[len(permissions):]
+			if _, err := auth.ParseGrant(config.Allow[i]); err != nil {
+				return exit.UsageError(cmd, err)
+			}
+		}
+		config.AppendBytesPerSec = uint64(appendRate)
+		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
+			if err := lifetime(); err != nil { // again, because connecting has taken time
+				return exit.UsageError(cmd, err)
+			}
+			t, secret, err := c.CreateToken(ctx, args[0], config)
+			if err == nil {
+				err = printNewToken(cmd, t, secret)
+			}
+			if errors.Is(err, wpd.ErrUncertain) || err != nil && t.Name != "" {
+				return exit.Advise(err, "the secret is lost: wpd token revoke "+args[0]+", then create it again")
+			}
+			return err
+		})
+	}
+	return cmd
+}
+
+// parseExpires returns the lifetime that --expires asks for. A date alone is the start of that day.
+func parseExpires(s string, now time.Time) (time.Duration, error) {
+	d, err := cmdline.ParseDuration(s)
+	if err != nil {
+		t, err := cmdline.ParseTime(s, now)
+		if errors.Is(err, syntax.ErrTimeSyntax) {
+			err = errors.New("want a duration such as 12h or 30d, or a time such as 2030-01-31 or 2030-01-31T15:04:05Z")
+		}
+		if err != nil {
+			return 0, fmt.Errorf("--expires is %q; %w", s, err)
+		}
+		if d = t.Sub(now); d == math.MaxInt64 {
+			return 0, fmt.Errorf("--expires %s is more than 292 years away; leave it out for a token that never expires", s)
+		}
+	} else if d == 0 {
+		return 0, errors.New("--expires is 0; leave it out for a token that never expires")
+	}
+	if d <= 0 {
+		return 0, fmt.Errorf("--expires %s lies in the past", s)
+	}
+	return d, nil
+}
+
+func printNewToken(cmd *cobra.Command, t wpd.Token, secret string) error {
+	return output.Result(cmd, makeTokenJSON(t, secret), func(w io.Writer, _ output.Ink) error {
+		if t.ClientCertificate {
+			_, err := fmt.Fprintf(cmd.ErrOrStderr(), "client certificates named %s may now %s\n", t.Name, strings.Join(t.Allow, " "))
+			return err
+		}
+		if _, err := fmt.Fprintln(w, secret); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(cmd.ErrOrStderr(), "created token %s; its secret cannot be shown again\n", t.Name)
+		return err
+	})
+}
+
+func newTokenListCommand() *cobra.Command {
+	var all bool
+	cmd := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List tokens",
+		Long:    `List the tokens with their state, expiry, quotas and grants. Secrets are not stored.`,
+		Example: `  wpd token list
+  wpd token list --all -o json`,
+		Args: cobra.NoArgs,
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "list revoked tokens too")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
+			tokens, err := c.Tokens(ctx)
+			if err != nil {
+				return err
+			}
+			objects, rows := []tokenJSON{}, [][]string{}
+			for _, t := range tokens {
+				if all || t.State != wpd.TokenRevoked {
+					objects, rows = append(objects, makeTokenJSON(t, "")), append(rows, tokenRow(t))
+				}
+			}
+			return output.Result(cmd, objects, func(w io.Writer, ink output.Ink) error {
+				return output.Table(w, ink, []output.Column{
+					{Title: "NAME", Left: true}, {Title: "KIND", Left: true}, {Title: "STATE", Left: true}, {Title: "EXPIRES", Left: true},
+					{Title: "LOGS"}, {Title: "APPEND RATE"}, {Title: "ALLOW", Left: true},
+				}, rows)
+			})
+		})
+	}
+	return cmd
+}
+
+func tokenRow(t wpd.Token) []string {
+	kind, expires, logs, rate := "secret", "never", output.Count(t.Logs), "-"
+	if t.ClientCertificate {
+		kind = "certificate"
+	}
+	if !t.Expires.IsZero() {
+		expires = t.Expires.Format(time.RFC3339)
+	}
+	if t.LogsMax != 0 {
+		logs += " of " + output.Count(t.LogsMax)
+	}
+	if t.AppendBytesPerSec != 0 {
+		rate = output.Size(int64(t.AppendBytesPerSec)) + "/s"
+	}
+	return []string{t.Name, kind, string(t.State), expires, logs, rate, strings.Join(t.Allow, " ")}
+}
+
+func newTokenRevokeCommand() *cobra.Command {
+	return changeTokenCommand(&cobra.Command{
+		Use:   "revoke NAME",
+		Short: "Revoke a token",
+		Long: `Revoke a token for ever. Within 5 s no node accepts it, and its open streams have
+ended. The name can be used for a new token.`,
+		Example: `  wpd token revoke shop`,
+	}, "revoked", (*wpd.Client).RevokeToken)
+}
+
+func newTokenResumeCommand() *cobra.Command {
+	return changeTokenCommand(&cobra.Command{
+		Use:   "resume NAME",
+		Short: "Make a token valid again after a restore",
+		Long: `Make a suspended token valid again. A restore or a recovery suspends all tokens, because
+its metadata may be older than a revocation. Resume only tokens that were not revoked.`,
+		Example: `  wpd token resume shop`,
+	}, "resumed", (*wpd.Client).ResumeToken)
+}
+
+func changeTokenCommand(cmd *cobra.Command, done string, change func(*wpd.Client, context.Context, string) error) *cobra.Command {
+	cmd.Args = cobra.ExactArgs(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return connect.WithClient(cmd, func(ctx context.Context, c *wpd.Client) error {
+			switch err := change(c, ctx, args[0]); {
+			case errors.Is(err, wpd.ErrNotFound), errors.Is(err, wpd.ErrUncertain):
+				return exit.Advise(err, "wpd token list --all shows the tokens and their states")
+			case err != nil:
+				return err
+			}
+			return output.Result(cmd, map[string]any{"name": args[0], done: true}, func(io.Writer, output.Ink) error {
+				_, err := fmt.Fprintf(cmd.ErrOrStderr(), "%s token %s\n", done, args[0])
+				return err
+			})
+		})
+	}
+	return cmd
+}

@@ -1,0 +1,182 @@
+// Package verifycmd implements wpd verify.
+package verifycmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wpd-io/wpd/internal/cli/connect"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// NewCommand returns wpd verify.
+func NewCommand() *cobra.Command {
+	var bucket string
+	var keep int
+	cmd := &cobra.Command{
+		Use:   "verify [--bucket URL | --addr HOST:PORT]",
+		Short: "Check every byte of a bucket",
+		Long: `Read a whole bucket and check that it is consistent:
+
+  - Every object decodes, down to its entries, and is stored under the right key.
+  - Every chain is complete up to its seal or end, and matches its summaries and indexes.
+  - Every LSN of every log appears once, in order, unless it is trimmed.
+  - The bucket holds everything that the metadata know of, and its checkpoints can be read.
+
+The command writes nothing and can run while nodes write, compact and collect. It does not
+read garbage. With --bucket it reads the bucket itself, takes the metadata from the newest
+checkpoint, and needs no node or data directory. Otherwise a server checks its own bucket
+against its current metadata. Encrypted entries need no key for their checksums. A server
+with a key store, and --bucket with the key flags, also decrypt and authenticate them.
+
+Each problem is one line: what is wrong, where, and which entries are lost. Notes
+report findings that are not damage. The exit code is 7 if anything is lost or
+damaged, and 3 if the key store lacks a key that a log needs.`,
+		Example: `  wpd verify --bucket file:///var/lib/wpd/objects
+  wpd verify --addr 127.0.0.1:7070
+  wpd verify --bucket s3://wpd -o json | jq '.problems[].object'`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return runVerify(cmd, bucket, keep) },
+	}
+	connect.AddServerFlags(cmd)
+	connect.AddKeyFlags(cmd)
+	cmd.Flags().StringVar(&bucket, "bucket", "", "URL of the bucket: file:///path, s3://, gs://, azblob://")
+	cmd.Flags().IntVar(&keep, "keep", 1000, "maximum number of problems, and of notes, to print; all are counted")
+	return cmd
+}
+
+func runVerify(cmd *cobra.Command, bucket string, keep int) error {
+	if keep <= 0 {
+		return exit.Usagef(cmd, "--keep is %d; want at least 1", keep)
+	}
+	start := time.Now()
+	verify, where, again := verifyServer, "the server's bucket", "wpd inspect KEY --addr HOST:PORT"
+	if bucket != "" {
+		where, again = bucket, "wpd inspect KEY --bucket URL"
+		verify = func(cmd *cobra.Command, keep int, say *output.Progress) (*offline.Report, error) {
+			return verifyBucket(cmd, bucket, keep, say)
+		}
+	}
+	say := output.NewProgress(cmd)
+	r, err := verify(cmd, keep, say)
+	say.Clear()
+	if err != nil {
+		return err
+	}
+	if r.Cluster == "" && r.Chains == 0 && r.OK() {
+		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("%s holds no wpd cluster: no cluster.json, and no chain", where)),
+			"check the URL, and the prefix in it: an empty bucket must not pass for a whole one")
+	}
+	took := time.Since(start)
+	object, err := r.JSON(took)
+	if err != nil {
+		return err
+	}
+	err = output.Result(cmd, json.RawMessage(object), func(w io.Writer, ink output.Ink) error { return printReport(w, ink, r, took) })
+	switch {
+	case err != nil:
+		return err
+	case r.Damaged():
+		return exit.Advise(exit.WithCode(exit.DataLoss, fmt.Errorf("%s in the bucket", output.Plural(int(r.ProblemsTotal), "problem"))),
+			again+" shows what is left of an object; restore it from a copy")
+	case r.KeysTotal > 0:
+		return exit.Advise(exit.WithCode(exit.NotFound, fmt.Errorf("the key store lacks %s that logs need", output.Plural(int(r.KeysTotal), "key"))),
+			"if this key store is a copy, bring it up to date with wpd key backup; wpd key status checks the cluster's own")
+	case !r.OK():
+		return exit.Advise(fmt.Errorf("%s of a newer format, which could not be checked", output.Plural(int(r.ProblemsTotal), "object")), "use a newer wpd")
+	}
+	return nil
+}
+
+// verifyBucket reads a bucket in this process.
+func verifyBucket(cmd *cobra.Command, url string, keep int, say *output.Progress) (_ *offline.Report, err error) {
+	ctx, store, done, err := connect.OfflineBucket(cmd, url)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, done()) }()
+	keys, closeKeys, err := connect.OfflineKeys(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, closeKeys()) }()
+	return offline.Verify(ctx, store, offline.VerifyOptions{Keep: keep, Options: offline.Options{Keys: keys, Progress: func(p offline.Progress) {
+		say.Say("verifying: %s of %s objects, %s", output.Count(p.Objects), output.Count(p.Of), output.Size(int64(p.Bytes)))
+	}}})
+}
+
+// verifyServer lets a server read its bucket, and takes its report.
+func verifyServer(cmd *cobra.Command, keep int, say *output.Progress) (*offline.Report, error) {
+	if err := connect.RefuseKeyFlags(cmd); err != nil {
+		return nil, err
+	}
+	ctx, a, done, err := connect.Admin(cmd)
+	if err != nil {
+		return nil, err
+	}
+	defer done() //nolint:errcheck // nothing is under way
+	raw, err := a.Verify(ctx, func(objects, bytes uint64) {
+		say.Say("the server verifies: %s objects, %s", output.Count(objects), output.Size(int64(bytes)))
+	})
+	if err != nil {
+		return nil, err
+	}
+	var r offline.Report
+	if err := json.Unmarshal(raw, &r); err != nil {
+		return nil, fmt.Errorf("report of the server: %w", err)
+	}
+	r.Problems = r.Problems[:min(len(r.Problems), keep)]
+	r.Notes = r.Notes[:min(len(r.Notes), keep)]
+	return &r, nil
+}
+
+func printReport(w io.Writer, ink output.Ink, r *offline.Report, took time.Duration) error {
+	for _, p := range r.Problems {
+		fmt.Fprintln(w, ink.Red(string(p.Kind))+p.String()[len(p.Kind):])
+	}
+	if left := int(r.ProblemsTotal) - len(r.Problems); left > 0 {
+		fmt.Fprintf(w, "… and %s\n", output.Plural(left, "more problem"))
+	}
+	for _, p := range r.Notes {
+		fmt.Fprintln(w, ink.Dim("note: "+p.String()))
+	}
+	if left := int(r.NotesTotal) - len(r.Notes); left > 0 {
+		fmt.Fprintln(w, ink.Dim("… and "+output.Plural(left, "more note")))
+	}
+	if len(r.Problems)+len(r.Notes) > 0 {
+		fmt.Fprintln(w)
+	}
+	verdict := ink.Green("whole")
+	switch {
+	case r.Damaged():
+		verdict = ink.Red("damaged: " + output.Plural(int(r.ProblemsTotal), "problem"))
+		if r.Lost > 0 {
+			verdict += ", " + output.Entries(r.Lost) + " lost"
+		}
+	case r.KeysTotal > 0:
+		verdict = ink.Red("unreadable in part: " + output.Plural(int(r.KeysTotal), "key") + " missing")
+	case !r.OK():
+		verdict = "not all of it could be checked"
+	}
+	rate := ""
+	if s := took.Seconds(); s > 0 {
+		rate = ", " + output.Size(int64(float64(r.Bytes)/s)) + "/s"
+	}
+	_, err := fmt.Fprintf(w, "%s  %s\n%s  %s, %s\n%s  %s, %d of them sealed\n%s  %s, %s in %s\n%s  %s%s\n",
+		ink.Dim("bucket "), verdict,
+		ink.Dim("objects"), output.Count(r.Objects), output.Size(int64(r.Bytes)),
+		ink.Dim("chains "), output.Count(r.Chains), r.Sealed,
+		ink.Dim("logs   "), output.Count(r.Logs), output.Entries(r.Entries), output.Batches(r.Batches),
+		ink.Dim("took   "), output.Duration(took), rate)
+	if err == nil && r.Checkpoint != "" {
+		_, err = fmt.Fprintf(w, "%s  %s\n", ink.Dim("newest "), r.Checkpoint)
+	}
+	return err
+}
