@@ -97,10 +97,7 @@ func NewCommand() *cobra.Command {
 			if c.multi.on {
 				return c.runMulti(cmd)
 			}
-			c.log, c.file = args[0], "-"
-			if len(args) > 1 {
-				c.file = args[1]
-			}
+			c.takeArgs(args)
 			return c.run(cmd)
 		},
 	}
@@ -123,6 +120,15 @@ func NewCommand() *cobra.Command {
 	cmdline.CompleteValues(cmd, "format", entryformat.ForAppend...)
 	cmdline.CompleteValues(cmd, "compress", "none", "s2", "zstd")
 	return cmd
+}
+
+// takeArgs takes the name of the log or topic, and the optional file.
+func (c *appendCommand) takeArgs(args []string) {
+	c.log = args[0]
+	c.file = "-"
+	if len(args) > 1 {
+		c.file = args[1]
+	}
 }
 
 func (c *appendCommand) check(cmd *cobra.Command) error {

@@ -27,7 +27,8 @@ func (k *entryKeyFlags) add(cmd *cobra.Command) {
 }
 
 func (k *entryKeyFlags) check(cmd *cobra.Command, format string) error {
-	switch k.Fixed = cmd.Flags().Changed("key"); {
+	k.Fixed = cmd.Flags().Changed("key")
+	switch {
 	case k.Fixed && k.Key == "":
 		return errors.New(`--key is empty; if the empty key is meant, give "key":"" with --format json`)
 	case k.Separator != "" && (k.Fixed || k.Tombstone):

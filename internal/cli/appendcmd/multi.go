@@ -55,7 +55,9 @@ func (m *multiFlags) args(cmd *cobra.Command, args []string) (err error) {
 		return exit.Usagef(cmd, `--multi takes no LOG, only a FILE: each line names its "log"`)
 	}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if slices.Contains(strings.Fields("if-tail producer resume exclusive term compress linger key key-separator tombstone"), f.Name) || f.Name == "format" && f.Value.String() != "json" {
+		forOneLog := slices.Contains(strings.Fields("if-tail producer resume exclusive term compress linger key key-separator tombstone"), f.Name)
+		otherFormat := f.Name == "format" && f.Value.String() != "json"
+		if forOneLog || otherFormat {
 			err = exit.Usagef(cmd, "--multi and --%s exclude each other", f.Name)
 		}
 	})
@@ -63,7 +65,8 @@ func (m *multiFlags) args(cmd *cobra.Command, args []string) (err error) {
 }
 
 func (c *appendCommand) runMulti(cmd *cobra.Command) error {
-	c.file, c.format = cmp.Or(cmd.Flags().Arg(0), "-"), "json"
+	c.file = cmp.Or(cmd.Flags().Arg(0), "-")
+	c.format = "json"
 	headers, err := parseHeaders(c.headers)
 	if err = cmp.Or(err, c.check(cmd)); err != nil {
 		return exit.UsageError(cmd, err)
@@ -76,7 +79,8 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 	parts, err := appendrun.ReadMulti(in, headers)
 	if err != nil {
 		return err
-	} else if len(parts) == 0 {
+	}
+	if len(parts) == 0 {
 		_, err := fmt.Fprintln(cmd.ErrOrStderr(), "the input is empty: nothing was appended")
 		return err
 	}
@@ -110,8 +114,10 @@ func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, log
 		return err
 	}
 	for i, ack := range acks {
-		name, count := a.Parts[i].Log.Name(), uint64(ack.To-ack.From)
-		if fmt.Fprintf(cmd.ErrOrStderr(), "committed %s to %s from LSN %d on, at %s\n", output.Entries(count), name, ack.From, ack.Time.Format(time.RFC3339)); output.WantsObjects(cmd) {
+		name := a.Parts[i].Log.Name()
+		count := uint64(ack.To - ack.From)
+		fmt.Fprintf(cmd.ErrOrStderr(), "committed %s to %s from LSN %d on, at %s\n", output.Entries(count), name, ack.From, ack.Time.Format(time.RFC3339))
+		if output.WantsObjects(cmd) {
 			err = errors.Join(err, output.Object(cmd, map[string]any{"log": name, "first_lsn": ack.From, "count": count}))
 		}
 	}

@@ -81,7 +81,8 @@ may be.`,
 			return complete.LogThenFile(cmd, args, prefix)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.log, c.file, c.formatGiven = args[0], append(args, "-")[1], cmd.Flags().Changed("format")
+			c.takeArgs(args)
+			c.formatGiven = cmd.Flags().Changed("format")
 			return c.run(cmd)
 		},
 	}

@@ -36,7 +36,8 @@ func (c *chunk) add(e wpd.Entry, number uint64, size int) {
 	start := len(c.buf)
 	c.buf = append(c.buf, e.Data...) // if it moves, earlier entries keep the old array
 	e.Data = c.buf[start:len(c.buf):len(c.buf)]
-	c.entries, c.numbers = append(c.entries, e), append(c.numbers, number)
+	c.entries = append(c.entries, e)
+	c.numbers = append(c.numbers, number)
 	c.size += size
 }
 
@@ -45,7 +46,10 @@ func (c *chunk) reset() {
 	clear(c.batches)
 	c.batches = c.batches[:0]
 	c.partitions = c.partitions[:0]
-	c.entries, c.numbers, c.size, c.buf = c.entries[:0], c.numbers[:0], 0, c.buf[:0]
+	c.entries = c.entries[:0]
+	c.numbers = c.numbers[:0]
+	c.size = 0
+	c.buf = c.buf[:0]
 }
 
 // feeder decodes an input in a goroutine of its own, a chunk ahead of whoever
@@ -139,10 +143,11 @@ func (f *feeder) add(e wpd.Entry, number uint64) {
 
 // splitMark separates the header that marks a tombstone, which must stay the last, from the others.
 func splitMark(e wpd.Entry) (others, mark []wpd.Header) {
-	if last := len(e.Headers) - 1; e.IsTombstone() {
-		return e.Headers[:last], e.Headers[last:]
+	if !e.IsTombstone() {
+		return e.Headers, nil
 	}
-	return e.Headers, nil
+	last := len(e.Headers) - 1
+	return e.Headers[:last], e.Headers[last:]
 }
 
 func (f *feeder) stopped() bool {

@@ -56,7 +56,9 @@ func (a *appending) openWriter(ctx context.Context, log *wpd.Log) (limit int, er
 	if limit, err = dataLimit(info.Config, a.Headers); err != nil {
 		return 0, err
 	}
-	if _, keyed := (wpd.Entry{Headers: a.Headers}).Key(); info.Config.Compaction.Enabled && !keyed && !a.Keys.Given() && a.Format != "json" {
+	_, keyInHeaders := (wpd.Entry{Headers: a.Headers}).Key()
+	mayHaveKeys := keyInHeaders || a.Keys.Given() || a.Format == "json"
+	if info.Config.Compaction.Enabled && !mayHaveKeys {
 		fmt.Fprintf(a.Streams.Err, "warning: log %s is compacted by key, and cleaning never removes entries without one; see --key and --key-separator\n", a.Name)
 	} else if a.Keys.Tombstone && !info.Config.Compaction.Enabled {
 		fmt.Fprintf(a.Streams.Err, "warning: log %s is not compacted by key, so the values before a tombstone stay readable\n", a.Name)
@@ -75,7 +77,8 @@ func (a *appending) openWriter(ctx context.Context, log *wpd.Log) (limit int, er
 		return 0, err
 	}
 	a.batchBytesMax = fragment.Limits{EntryBytesMax: int(info.Config.EntryBytesMax)}.BatchBytesMax()
-	if stored := a.writer.Stored(); a.Resume {
+	stored := a.writer.Stored()
+	if a.Resume {
 		a.last, err = findLastStored(ctx, log, a.Producer, stored)
 	} else if stored > 0 {
 		fmt.Fprintf(a.Streams.Err, "warning: producer %s has stored %s before; without --resume the whole input is appended, also if it is the same\n",

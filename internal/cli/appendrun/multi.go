@@ -22,14 +22,17 @@ type MultiPart struct {
 
 // ReadMulti reads the whole input of an atomic append to several logs. It adds the headers to each entry.
 func ReadMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) {
-	lines, size := lineDecoder{r: bufio.NewReader(in), most: 7 * txn.AtomicBytesMax}, 0
+	lines := lineDecoder{r: bufio.NewReader(in), most: 7 * txn.AtomicBytesMax}
+	size := 0
 	for {
 		line, _, err := lines.line()
-		if errors.Is(err, io.EOF) {
+		line = jsonlines.Trim(line)
+		switch {
+		case errors.Is(err, io.EOF):
 			return parts, nil
-		} else if err != nil && len(lines.buf) > txn.AtomicBytesMax {
+		case err != nil && len(lines.buf) > txn.AtomicBytesMax:
 			err = txn.Within("bytes of an atomic append", len(lines.buf), txn.AtomicBytesMax)
-		} else if line = jsonlines.Trim(line); err == nil && len(line) > 0 {
+		case err == nil && len(line) > 0:
 			parts, err = addMultiLine(parts, line, headers, &size)
 		}
 		if err != nil {
@@ -49,9 +52,11 @@ func addMultiLine(parts []MultiPart, line []byte, headers []wpd.Header, size *in
 	case to.IfTail != nil && (i >= 0 || *to.IfTail == 0):
 		return nil, malformed(`"if_tail" must be 1 or more, and on the first line for its log`)
 	case i < 0:
-		i, parts = len(parts), append(parts, MultiPart{wpd.Part{IfTail: *cmp.Or(to.IfTail, new(wpd.LSN))}, to.Log})
+		i = len(parts)
+		parts = append(parts, MultiPart{wpd.Part{IfTail: *cmp.Or(to.IfTail, new(wpd.LSN))}, to.Log})
 	}
 	e.Headers = slices.Concat(headers, e.Headers)
-	parts[i].Entries, *size = append(parts[i].Entries, e), *size+txn.EntryBytes(fragment.Entry{Headers: e.Headers, Data: e.Data})
+	parts[i].Entries = append(parts[i].Entries, e)
+	*size += txn.EntryBytes(fragment.Entry{Headers: e.Headers, Data: e.Data})
 	return parts, cmp.Or(txn.Within("bytes of an atomic append", *size, txn.AtomicBytesMax), txn.Within("logs of an atomic append", len(parts), txn.AtomicLogsMax))
 }

@@ -135,7 +135,8 @@ func (a *topicAppending) handOver(ctx, waiting context.Context, f *feeder) error
 			wrong := a.route(c)
 			if err := a.openWriters(ctx, c.partitions); err != nil {
 				return err
-			} else if err := cmp.Or(a.send(ctx, waiting, c), wrong); err != nil {
+			}
+			if err := cmp.Or(a.send(ctx, waiting, c), wrong); err != nil {
 				return err
 			}
 			f.done(c)
@@ -181,7 +182,9 @@ func (a *topicAppending) route(c *chunk) error {
 			}
 		default:
 			key, _ := e.Key()
-			if c.partitions[i] = a.partitioner.Choose(key, len(e.Data), len(a.topic.Partitions)); named >= 0 && named != c.partitions[i] {
+			chosen := a.partitioner.Choose(key, len(e.Data), len(a.topic.Partitions))
+			c.partitions[i] = chosen
+			if named >= 0 && named != chosen {
 				a.warnOnce(`some records go to another partition than their "partition" says; --keep-partitions would follow that field`)
 			}
 		}

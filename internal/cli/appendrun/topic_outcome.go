@@ -51,7 +51,8 @@ func (a *topicAppending) collect(ctx context.Context) {
 func (a *topicAppending) await(ctx context.Context, r sentRecord) (offset int64, stored bool) {
 	lsn, err := r.pending.Wait(ctx)
 	if err == nil || errors.Is(err, wpd.ErrStored) {
-		err, a.used[r.partition] = nil, true
+		err = nil
+		a.used[r.partition] = true
 	} else {
 		err = topicio.InPartition(r.partition, err)
 		a.stop(err)
@@ -79,7 +80,8 @@ func (a *topicAppending) endItem(stored bool) {
 
 // tell sums up on stderr. Partitions fail apart, so after an error the stored part of the input may have gaps.
 func (a *topicAppending) tell(err error) {
-	c, w := a.tally.snapshot(), a.Streams.Err
+	c := a.tally.snapshot()
+	w := a.Streams.Err
 	said := "appended " + output.Records(c.stored)
 	if c.stored > 0 {
 		said += fmt.Sprintf(" to %s, %s in %s", output.Plural(len(a.used), "partition"), output.Size(c.bytes), output.Duration(time.Since(a.start)))
@@ -90,7 +92,8 @@ func (a *topicAppending) tell(err error) {
 	if err == nil || c.stored+c.unknown == 0 {
 		return
 	}
-	noun, state := inputNoun(a.Format), "stored"
+	noun := inputNoun(a.Format)
+	state := "stored"
 	if errs.Has[*wpd.DataLossError](err) || errors.Is(err, wpd.ErrDeleted) {
 		state = "acknowledged, but no longer all there"
 	}
@@ -118,7 +121,8 @@ func (r *numberRanges) add(previous, n uint64) {
 func (r numberRanges) String() string {
 	texts := make([]string, len(r))
 	for i, x := range r {
-		if texts[i] = fmt.Sprint(x[0]); x[1] > x[0] {
+		texts[i] = fmt.Sprint(x[0])
+		if x[1] > x[0] {
 			texts[i] += fmt.Sprint("-", x[1])
 		}
 	}

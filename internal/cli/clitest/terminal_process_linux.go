@@ -40,7 +40,9 @@ func StartTerminal(w *World, stdout io.Writer, args ...string) *Terminal {
 	defer slave.Close() //nolint:errcheck // the child has it
 	x := &Terminal{t: t, master: master, over: make(chan struct{}), Cmd: exec.Command(os.Args[0], append(args, w.Flags...)...)}
 	x.Cmd.Env = append(os.Environ(), "TERM=xterm")
-	x.Cmd.Stdin, x.Cmd.Stdout, x.Cmd.Stderr = slave, stdout, slave
+	x.Cmd.Stdin = slave
+	x.Cmd.Stdout = stdout
+	x.Cmd.Stderr = slave
 	if stdout == nil {
 		x.Cmd.Stdout = slave
 	}

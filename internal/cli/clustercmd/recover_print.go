@@ -94,7 +94,8 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	if r.TokensSuspended > 0 {
 		fmt.Fprintf(w, "%s suspended, because these metadata may lack a revocation: with the root token, run wpd token list, then wpd token resume NAME\n", output.Plural(r.TokensSuspended, "token"))
 	}
-	if notice.NeededKeys(w, r.Keys); len(r.Keys) > 0 {
+	notice.NeededKeys(w, r.Keys)
+	if len(r.Keys) > 0 {
 		fmt.Fprintln(w, "a cluster on a copy of the bucket creates and erases no key. If it replaces the original for good, start it and run wpd key adopt")
 	}
 	_, err = fmt.Fprint(w, cantKnow(r))

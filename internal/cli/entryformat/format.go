@@ -71,7 +71,8 @@ func (x *Writer) Write(e wpd.Entry) error {
 			_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), e))
 		}
 		_, err := x.w.Write(e.Data)
-		if x.owed = x.settle && len(e.Headers) > 0 && LacksNewline(e.Headers); !x.owed {
+		x.owed = x.settle && len(e.Headers) > 0 && LacksNewline(e.Headers)
+		if !x.owed {
 			err = x.w.WriteByte('\n')
 		}
 		return err

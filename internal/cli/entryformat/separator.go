@@ -25,7 +25,8 @@ func (f *Separator) Set(text string) error {
 // AppendKey adds what a line has before an entry's data.
 func (f *Separator) AppendKey(dst []byte, e wpd.Entry) []byte {
 	key, _ := e.Key()
-	if dst = append(dst, key...); e.IsTombstone() {
+	dst = append(dst, key...)
+	if e.IsTombstone() {
 		return dst
 	}
 	return append(dst, *f...)

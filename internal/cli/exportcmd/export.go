@@ -149,7 +149,9 @@ func (c *exportCommand) parse(cmd *cobra.Command, parseColumns func(string) ([]e
 	if cfg.Filter != nil && cfg.Filter.UsesClock() {
 		return cfg, errors.New("--where uses now(), but every run must select the same entries; --from takes a time")
 	}
-	cfg.Where, cfg.SkipLost, cfg.AcceptRecovery = c.where, c.skipLost, c.acceptRecovery
+	cfg.Where = c.where
+	cfg.SkipLost = c.skipLost
+	cfg.AcceptRecovery = c.acceptRecovery
 	c.to, err = export.URL(c.to)
 	return cfg, err
 }

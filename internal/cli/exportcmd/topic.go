@@ -93,12 +93,14 @@ func (c *exportCommand) runTopic(cmd *cobra.Command, name string) (err error) {
 	return c.withDestination(ctx, cmd, cfg, say, func(cfg export.Config) error {
 		x := export.NewTopic(cfg, exportedTopic{topic, c.start})
 		err := c.drive(ctx, x, say)
-		r, lost := x.Report(), 0
+		r := x.Report()
+		lost := 0
 		if err != nil && !r.Started() {
 			return err
 		}
 		for _, p := range r.Partitions {
-			if lost += len(p.Lost); p.OpenTransaction && err == nil {
+			lost += len(p.Lost)
+			if p.OpenTransaction && err == nil {
 				fmt.Fprintf(cmd.ErrOrStderr(), "note: partition %d ends at offset %d, before an open transaction; see wpd transaction list\n", p.Partition, *p.End)
 			}
 		}

@@ -258,7 +258,8 @@ func (in *inspection) misplaced() error {
 		}
 	} else if e, id, err := fragment.ParsePackKey(in.key); err == nil {
 		isCompactedIndex := id.N == 0 && compacted
-		if h.Epoch != e || !isCompactedIndex && (h.Job() != id.Job || h.N != id.N) {
+		otherPack := h.Job() != id.Job || h.N != id.N
+		if h.Epoch != e || otherPack && !isCompactedIndex {
 			return wrong
 		}
 	} else if strings.HasPrefix(in.key, "index/") {

@@ -123,7 +123,9 @@ func showKeyStatus(cmd *cobra.Command, all, storeOnly bool) error {
 	show := func(ctx context.Context, store *keystore.Store, use keysInUse) (err error) {
 		logs := use.logs
 		s := keyStatus{KeyStore: blobstore.Redact(e.KeyStore), ID: store.ID(), Keys: []keyUse{}, WithLogs: !storeOnly}
-		s.ClusterKeys, s.NotOwner, s.Locked = store.ClusterKeys(), use.server.GetNotOwner(), use.server.GetLocked()
+		s.ClusterKeys = store.ClusterKeys()
+		s.NotOwner = use.server.GetNotOwner()
+		s.Locked = use.server.GetLocked()
 		if s.Masters, err = store.Masters(ctx); err != nil {
 			return err
 		}

@@ -131,7 +131,9 @@ and 9 for a missing privilege.`,
   wpd pg receive shop --dsn 'host=db1,db2 user=wpd target_session_attrs=primary' --metrics-listen 127.0.0.1:7075`,
 	}
 	var cfg postgres.ReceiveConfig
-	f, dsn, durability := cmd.Flags(), addDSNFlag(cmd), logconfig.DurabilityFlag{Durability: wpd.DurabilityJournal}
+	f := cmd.Flags()
+	dsn := addDSNFlag(cmd)
+	durability := logconfig.DurabilityFlag{Durability: wpd.DurabilityJournal}
 	f.StringVar(&cfg.Slot, "slot", "", "name of the replication slot (default: wpd_NAME)")
 	f.Var(&durability, "durability", "of the WAL logs that the receiver creates: journal or bucket")
 	cmdline.CompleteValues(cmd, "durability", "journal", "bucket")
@@ -143,7 +145,10 @@ and 9 for a missing privilege.`,
 			return err
 		}
 		registry := prometheus.NewRegistry()
-		cfg.Name, cfg.Log.Durability, cfg.Logger, cfg.Metrics = args[0], durability.Durability, pgLogger(cmd), postgres.NewMetrics(registry, args[0])
+		cfg.Name = args[0]
+		cfg.Log.Durability = durability.Durability
+		cfg.Logger = pgLogger(cmd)
+		cfg.Metrics = postgres.NewMetrics(registry, args[0])
 		if *listen != "" {
 			stop, err := servePGMetrics(*listen, registry, cfg.Logger)
 			if err != nil {

@@ -92,7 +92,10 @@ was only in journals: about the last second's.`,
 			return err
 		}
 		show, clear := pgProgress(cmd, "restoring")
-		cfg.Name, cfg.Progress, cfg.Logger, cfg.EndCommand = args[0], show, pgLogger(cmd), output.ShellWords(program, "pg", "end-recovery")
+		cfg.Name = args[0]
+		cfg.Progress = show
+		cfg.Logger = pgLogger(cmd)
+		cfg.EndCommand = output.ShellWords(program, "pg", "end-recovery")
 		if cfg.FetchCommand, err = pgFetchCommand(cmd, program, cfg, *failover); err != nil {
 			return err
 		}
@@ -101,7 +104,8 @@ was only in journals: about the last second's.`,
 				cfg.Failover = c
 			}
 			r, err := postgres.Restore(ctx, source, cfg)
-			if clear(); err != nil {
+			clear()
+			if err != nil {
 				return err
 			}
 			if c == nil {
@@ -164,7 +168,8 @@ func pgTarget(cmd *cobra.Command) (t postgres.Target, err error) {
 		t.Position, err = postgres.ParsePosition(value(name))
 		t.Position = max(t.Position, 1) // 0 would mean no target
 	case "target-name":
-		if t.Name = value(name); t.Name == "" || len(t.Name) > restorePointBytesMax {
+		t.Name = value(name)
+		if t.Name == "" || len(t.Name) > restorePointBytesMax {
 			err = fmt.Errorf("the name has %d bytes; want 1 to %d", len(t.Name), restorePointBytesMax)
 		}
 	case "target-xid":
@@ -216,9 +221,11 @@ func pgFetchCommand(cmd *cobra.Command, program string, cfg postgres.RestoreConf
 	if cfg.AcceptGap {
 		args = append(args, "--accept-gap")
 	}
-	if args = append(args, "--tablespaces", "own"); successor {
-		args[len(args)-1] = "reuse"
+	placement := "own"
+	if successor {
+		placement = "reuse"
 	}
+	args = append(args, "--tablespaces", placement)
 	escape := strings.NewReplacer("=", `\=`).Replace
 	for _, old := range slices.Sorted(maps.Keys(cfg.Tablespaces)) {
 		args = append(args, "--tablespace-map", escape(old)+"="+escape(cfg.Tablespaces[old]))

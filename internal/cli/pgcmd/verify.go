@@ -36,7 +36,8 @@ was accepted. It is 3 if there is no backup.`,
 					say.Say("verifying: %s", output.Size(done))
 				}
 			})
-			if say.Clear(); err != nil {
+			say.Clear()
+			if err != nil {
 				return err
 			}
 			if err := output.Result(cmd, v, func(w io.Writer, ink output.Ink) error { return printPGVerified(w, ink, v) }); err != nil {

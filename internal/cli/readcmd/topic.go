@@ -148,13 +148,23 @@ func (c topicReadCommand) query(cmd *cobra.Command, now time.Time) (s readrun.Op
 		}
 		c.from = "earliest"
 	}
-	if s, err = c.parse(cmd, now); errors.Is(err, syntax.ErrStartSyntax) || s.From.Kind == cmdline.PlaceLSN && notOffset != nil {
+	s, err = c.parse(cmd, now)
+	onlyValidAsLSN := s.From.Kind == cmdline.PlaceLSN && notOffset != nil
+	if errors.Is(err, syntax.ErrStartSyntax) || onlyValidAsLSN {
 		return s, q, fmt.Errorf("--from is %q; want %s", c.from, topicStarts)
-	} else if err != nil {
+	}
+	if err != nil {
 		return s, q, err
 	}
-	q.From, q.Since, q.To, q.Until, q.Limit = s.From.Position(), s.From.Time, s.To, s.Until, s.Limit
-	q.Where, q.CountOnly, q.Follow, q.Linearizable = filter.ForRecords(s.Where), s.CountOnly, s.Follow, s.Linearizable
+	q.From = s.From.Position()
+	q.Since = s.From.Time
+	q.To = s.To
+	q.Until = s.Until
+	q.Limit = s.Limit
+	q.Where = filter.ForRecords(s.Where)
+	q.CountOnly = s.CountOnly
+	q.Follow = s.Follow
+	q.Linearizable = s.Linearizable
 	if cmd.Flags().Changed("partition") && len(c.partitions) == 0 {
 		c.partitions = []string{""}
 	}

@@ -49,7 +49,8 @@ func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Optio
 	} else {
 		out.checkDeletions(ctx, next)
 	}
-	if err == nil && s.Limit == 0 && s.Until.IsZero() && (s.To == 0 || s.To > l.Stable()) {
+	wantsTheEnd := s.Limit == 0 && s.Until.IsZero() && (s.To == 0 || s.To > l.Stable())
+	if err == nil && wantsTheEnd {
 		if max(next, l.Stable()) < l.End {
 			out.failIfStrict(errCutShort)
 		}
@@ -101,14 +102,16 @@ func (s *Options) copyOffline(ctx context.Context, b *offline.Bucket, l *offline
 			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return next, err
 			}
-			if out.counts = s.Filter.Counts(); !matched || s.CountOnly {
+			out.counts = s.Filter.Counts()
+			if !matched || s.CountOnly {
 				entries = nil
 			}
 		}
 		if err := out.write(entries); err != nil {
 			return next, err
 		}
-		if next = e.LSN + 1; s.Limit != 0 && max(out.count, out.counts.Matched) == s.Limit {
+		next = e.LSN + 1
+		if s.Limit != 0 && max(out.count, out.counts.Matched) == s.Limit {
 			break
 		}
 	}

@@ -188,7 +188,8 @@ func (c *cursorRead) group(ctx context.Context) (entries []wpd.Entry, err error)
 			rest, cancel = context.WithTimeout(ctx, 250*time.Millisecond)
 			defer cancel()
 		}
-		entries, size = append(entries, e), size+len(e.Data)
+		entries = append(entries, e)
+		size += len(e.Data)
 		if atTail(c.r.Reader) {
 			break
 		}
@@ -229,13 +230,16 @@ func (c *cursorRead) runCommand(entries []wpd.Entry) error {
 	}
 	from, to := entries[0].LSN, entries[len(entries)-1].LSN+1
 	command := exec.Command("sh", "-c", c.cursor.Exec)
-	command.Stdin, command.Stdout, command.Stderr = &input, c.options.Streams.Out, c.options.Streams.Err
+	command.Stdin = &input
+	command.Stdout = c.options.Streams.Out
+	command.Stderr = c.options.Streams.Err
 	command.Env = append(os.Environ(), "CURSOR_LOG="+c.options.Name, "CURSOR_NAME="+c.cursor.Name, fmt.Sprintf("CURSOR_FROM=%d", from), fmt.Sprintf("CURSOR_TO=%d", to))
 	if err := command.Run(); err != nil {
 		return exit.Advise(fmt.Errorf("the command failed for the LSNs [%d, %d): %v", from, to, err),
 			fmt.Sprintf("the next read gets these entries again; wpd cursor set %s %s %d skips them", c.options.Name, c.cursor.Name, to))
 	}
-	c.out.count, c.out.away = c.out.count+uint64(len(entries)), false
+	c.out.count += uint64(len(entries))
+	c.out.away = false
 	return nil
 }
 

@@ -43,15 +43,16 @@ func (o *readOutput) checkDeletions(ctx context.Context, next wpd.LSN) {
 	if o.tracked.Described {
 		return
 	}
-	c, seen := o.deletions, max(o.count, o.counts.Scanned)
+	c := o.deletions
+	seen := max(o.count, o.counts.Scanned)
 	o.deletions = deletionCheck{info: c.info, from: next, began: time.Now(), seen: seen, resumes: true}
 	if next <= c.from+wpd.LSN(seen-c.seen) || o.losses > 0 { // a loss is reported already
 		return
 	}
 	info, err := c.info(ctx)
 	o.progress.Clear()
-	if w := o.streams.Err; err != nil {
-		fmt.Fprintf(w, "warning: it is not known whether this read has missed deletions: %v\n", err)
+	if err != nil {
+		fmt.Fprintf(o.streams.Err, "warning: it is not known whether this read has missed deletions: %v\n", err)
 	} else if c.missed(info) {
 		o.missedDeletions(info.Cleaning.DroppedTombstone)
 	}

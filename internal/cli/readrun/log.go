@@ -69,7 +69,8 @@ func (s *Options) copy(ctx context.Context, r *wpd.Reader, out *readOutput) erro
 				err = out.w.Flush()
 			}
 		}
-		if errors.Is(err, io.EOF) || err == nil && s.Follow && atTail(r) {
+		caughtUp := err == nil && s.Follow && atTail(r)
+		if caughtUp || errors.Is(err, io.EOF) {
 			out.checkDeletions(ctx, r.Position())
 		}
 		switch {

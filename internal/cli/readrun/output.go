@@ -73,7 +73,8 @@ func (o *readOutput) write(entries []wpd.Entry) error {
 func (o *readOutput) sayProgress() {
 	if now := time.Now(); now.Sub(o.said) > 100*time.Millisecond {
 		o.said = now
-		if c := o.counts; o.options.Filter != nil {
+		c := o.counts
+		if o.options.Filter != nil {
 			o.progress.Say("matched %s of %s, %s", output.Count(c.Matched), o.noun(c.Scanned), output.Size(int64(c.ScannedBytes)))
 		} else {
 			o.progress.Say("read %s, %s", o.noun(o.count), output.Size(o.bytes))

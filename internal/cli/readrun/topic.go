@@ -73,7 +73,9 @@ func (o *topicOutput) Records(b []byte, n int) error {
 	if _, err := o.w.Write(b); err != nil {
 		return err
 	}
-	if o.count, o.bytes = o.count+uint64(n), o.bytes+int64(len(b)); n == 0 {
+	o.count += uint64(n)
+	o.bytes += int64(len(b))
+	if n == 0 {
 		o.counts = o.reader.Counts()
 		o.sayProgress()
 	}

@@ -117,7 +117,8 @@ logs lack its marker. With -o json each id is one line.`,
 			}
 			for _, t := range page.GetTransactions() {
 				j := makeTransactionJSON(t)
-				if r.After = j.ID; !output.WantsObjects(cmd) {
+				r.After = j.ID
+				if !output.WantsObjects(cmd) {
 					rows = append(rows, []string{j.ID, j.State, j.openFor(), output.Seconds(j.Timeout).String(), fmt.Sprint(j.Producer), fmt.Sprint(j.Epoch)})
 				} else if err := output.Object(cmd, j); err != nil {
 					return err
