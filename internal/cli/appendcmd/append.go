@@ -212,8 +212,7 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 	return appendrun.ToLog(ctx, log, in, done, o)
 }
 
-// open opens the input. Before, it tells who sits at a terminal what is
-// waited for.
+// open opens the input. At a terminal, it first tells the user that it waits for input.
 func (c *appendCommand) open(cmd *cobra.Command) (io.ReadCloser, error) {
 	if c.keys.NeedsNoInput() {
 		return io.NopCloser(strings.NewReader("\n")), nil
@@ -254,7 +253,7 @@ func (c *appendCommand) openLog(ctx context.Context, cmd *cobra.Command, client 
 		return nil, exit.Advise(err, "--create makes the log")
 	}
 	log, err = client.Create(ctx, c.log, wpd.LogConfig{})
-	if errors.Is(err, wpd.ErrExists) { // made by somebody else meanwhile
+	if errors.Is(err, wpd.ErrExists) { // another client has made it meanwhile
 		return client.Log(ctx, c.log)
 	}
 	if err == nil {

@@ -162,7 +162,7 @@ func TestAppendIfTail(t *testing.T) {
 	})
 }
 
-// If somebody else appends between two batches of one command, the second is
+// If another client appends between two batches of one command, the second is
 // refused.
 func TestAppendIfTailChains(t *testing.T) {
 	w := clitest.ServerWorld(t)
@@ -292,7 +292,7 @@ func TestAppendInterrupted(t *testing.T) {
 	})
 }
 
-// Whoever reads the acknowledgements may leave: no word about it.
+// If the reader of the acknowledgements closes the pipe, the command ends without a message.
 func TestAppendToBrokenPipe(t *testing.T) {
 	w := clitest.EmbeddedWorld(t, t.TempDir())
 	r, out, err := os.Pipe()

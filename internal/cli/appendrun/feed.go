@@ -52,8 +52,8 @@ func (c *chunk) reset() {
 	c.buf = c.buf[:0]
 }
 
-// feeder decodes an input in a goroutine of its own, a chunk ahead of whoever
-// takes the chunks. What is decoded is handed over before more is waited for,
+// feeder decodes an input in a goroutine of its own, a chunk ahead of the
+// appending. What is decoded is handed over before more is waited for,
 // so that nothing is held back by an input that pauses.
 type feeder struct {
 	headers []wpd.Header // for every entry, behind its own
@@ -61,7 +61,7 @@ type feeder struct {
 	in      decoder
 	chunks  chan *chunk   // closed at the end; then err and number are set
 	free    chan *chunk   // given back, to be used again
-	stop    chan struct{} // closed: nobody takes chunks any more
+	stop    chan struct{} // closed when the appending takes no more chunks
 	over    chan struct{} // closed when the goroutine has returned
 	once    sync.Once
 
@@ -159,7 +159,7 @@ func (f *feeder) stopped() bool {
 	}
 }
 
-// handOver gives the current chunk to whoever takes it, and begins another.
+// handOver gives the current chunk to the appending, and begins another.
 func (f *feeder) handOver() {
 	if len(f.current.entries) == 0 {
 		return

@@ -305,7 +305,7 @@ func (a *appending) outcome(ctx, waiting context.Context, err error) error {
 	case err == nil && c.err == nil: // also if it was in the last moment
 		return nil
 	case errors.Is(ctx.Err(), context.Canceled):
-		return ctx.Err() // whatever became of the rest: somebody wanted it so
+		return ctx.Err() // the user has interrupted the command, whatever became of the rest
 	case waiting.Err() != nil && c.unknown > 0:
 		return fmt.Errorf("%w: %w", wpd.ErrUncertain, context.Cause(waiting))
 	case c.err != nil:

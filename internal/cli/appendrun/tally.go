@@ -11,7 +11,7 @@ import (
 // tally counts what became of the entries that were handed to a writer, and
 // holds what is in flight. Safe for concurrent use.
 type tally struct {
-	wake chan struct{} // of whoever settles: flight or ended have changed
+	wake chan struct{} // tells collect that flight or ended has changed
 
 	mu     sync.Mutex // guards what follows
 	flight []*flight  // in the order of the appends; only the last one grows
@@ -25,7 +25,7 @@ type counts struct {
 	skipped  uint64 // stored by an earlier command, so not handed over
 	inFlight uint64
 	stored   uint64
-	unknown  uint64 // of which nobody knows whether they are stored
+	unknown  uint64 // they may or may not be stored
 	refused  uint64
 	holes    bool // something is stored behind what is not
 

@@ -41,8 +41,8 @@ func (a *appending) watch(over <-chan struct{}) {
 	}
 }
 
-// progress is silent where it would be in the way: of who types the entries,
-// or of acknowledgements on the same screen.
+// progress is silent where it would be in the way: while the user types the entries,
+// or while acknowledgements go to the same screen.
 func (a *appending) progress() *output.Progress {
 	if a.Typed || a.Streams.WantsObjects() && output.IsTerminal(a.Streams.Out) {
 		return &output.Progress{}

@@ -193,7 +193,7 @@ func serverCases(scale float64) []benchCase {
 	}
 }
 
-// besieged wants nobody to notice much of an attack.
+// besieged is the goal that an attack hardly affects the other clients.
 func besieged(r caseResult, _ map[string]caseResult) (string, bool) {
 	s := r.siege
 	worst := func(of func(siegeAttack) float64) string {

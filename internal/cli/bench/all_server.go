@@ -22,7 +22,7 @@ import (
 const servingFormat = "serving %s\n"
 
 // newBenchServerCommand is the process that bench all --daemon measures: a node
-// as wpd dev runs it, without a word to anybody.
+// as wpd dev runs it, but without its messages.
 func newBenchServerCommand() *cobra.Command {
 	var cfg node.Config
 	cmd := &cobra.Command{

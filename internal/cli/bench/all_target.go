@@ -75,8 +75,8 @@ func nodeOn(ctx context.Context, bucket, data string, c benchCase) (flags []stri
 	return []string{"--bucket", bucket, "--data-dir", data}, func() error { return nil }, nil
 }
 
-// below is the URL of a part of a bucket. One that is none stays as it is: whoever
-// opens it says why, without what is secret in it.
+// below is the URL of a part of a bucket. An invalid URL stays as it is, because
+// opening it gives an error that hides its secrets.
 func below(bucket, prefix string) string {
 	u, err := url.Parse(bucket)
 	if err != nil {

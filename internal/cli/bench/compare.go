@@ -60,7 +60,7 @@ type baseline struct {
 	results []baselineResult
 }
 
-// baselineBytesMax is more than anybody's benches print.
+// baselineBytesMax is far more than a run of the benchmarks prints.
 const baselineBytesMax = 64 << 20
 
 // loadBaseline reads the output of earlier benches; nil if there is no file.

@@ -41,7 +41,7 @@ type followersResult struct {
 	Followers     int     `json:"followers"`
 	Connections   int     `json:"connections"`
 	Seconds       float64 `json:"seconds"`          // of the idle window
-	RSSBefore     int64   `json:"rss_before_bytes"` // of the server, with the log there and nobody connected but us
+	RSSBefore     int64   `json:"rss_before_bytes"` // of the server, with the log there, before the followers connect
 	RSSAfter      int64   `json:"rss_after_bytes"`  // at the end of the window
 	BytesEach     float64 `json:"bytes_per_follower"`
 	StoreRequests *uint64 `json:"store_requests,omitempty"` // of the server in the window

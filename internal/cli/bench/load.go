@@ -12,7 +12,7 @@ import (
 )
 
 // stream is what one producer appends to one log. Its generator owns seq and
-// prev, its collector acked; whoever waited for both may read all.
+// prev, and its collector owns acked. Once both have ended, any goroutine may read them.
 type stream struct {
 	writer        *wpd.Writer
 	log, producer uint32
@@ -260,7 +260,7 @@ func (p *producer) generate(ctx context.Context, q quota, interval time.Duration
 }
 
 // sleepUntil sleeps until a time of SinceStart. Once ctx has ended, it returns its
-// error, also if that time has passed: whoever is behind is told to stop, too.
+// error, also if that time has passed, so that a caller that lags stops too.
 func sleepUntil(ctx context.Context, at int64) error {
 	for {
 		if err := ctx.Err(); err != nil {

@@ -21,7 +21,7 @@ type trickle struct {
 	streams  []*stream
 	payloads *payloads
 	every    time.Duration
-	queues   []chan drop // of each log, to who waits for its entries
+	queues   []chan drop // for each log, to the goroutine that waits for its entries
 	stop     context.CancelFunc
 	wg       sync.WaitGroup
 

@@ -209,7 +209,7 @@ func (m *readersMeasurement) run(ctx context.Context, addr, name string) (_ *rea
 	}
 	took := time.Since(begin)
 	want.Store(int64(m.stream.seq))
-	_, err = m.stream.writer.Append(ctx, m.load.producers[0].payloads.next(m.stream, SinceStart())) // whoever has everything already sees that
+	_, err = m.stream.writer.Append(ctx, m.load.producers[0].payloads.next(m.stream, SinceStart())) // wakes the readers that have caught up, so that they see want
 	if err != nil {
 		crowd.stop()
 		return nil, errors.Join(err, crowd.g.Wait())

@@ -288,7 +288,7 @@ func (b *bench) warmRaw(ctx context.Context) error {
 }
 
 // verified takes in the outcome of reading everything back. Logs that are not
-// as they should be are left for who wants to find out why.
+// as they should be are kept, so that the user can find out why.
 func (b *bench) verified(r *benchResult, err error) {
 	r.verified(err)
 	b.leave = err != nil

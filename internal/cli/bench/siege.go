@@ -190,8 +190,8 @@ func (b *siegeBenchmark) attackAll(ctx context.Context, attacks []siege.Attack, 
 	return nil
 }
 
-// beCalm returns what is seen, and how much memory the server has, while nobody
-// attacks.
+// beCalm returns what is seen, and how much memory the server has, without
+// an attack.
 func (b *siegeBenchmark) beCalm(ctx context.Context, v *victims) (_ watch, rss int64, err error) {
 	if err := retry.Sleep(ctx, min(settleTime, b.duration)); err != nil {
 		return watch{}, 0, err

@@ -19,7 +19,7 @@ import (
 	"github.com/wpd-io/wpd/rpc/siege"
 )
 
-// All attacks take place, somebody is served all the time, and nothing is left.
+// All attacks take place, the victims are served all the time, and nothing is left.
 func TestBenchSiege(t *testing.T) {
 	testlevel.FullOnly(t, "samples in real time")
 	w := clitest.BenchServer(t, true)
@@ -106,7 +106,7 @@ func TestSiegeResult(t *testing.T) {
 	require.InEpsilon(t, 1, r.ReadChance, 0.01)
 }
 
-// Whoever is not served makes the result say so.
+// The result reports a victim that is not served.
 func TestVictimsFail(t *testing.T) {
 	w := clitest.BenchServer(t, true)
 	c, err := wpd.Dial(t.Context(), w.Flags[1])
@@ -122,7 +122,7 @@ func TestVictimsFail(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// TestVictimsBehind: a rate that nobody can keep does not keep anybody from ending.
+// The victims end in time even at a rate that they cannot keep.
 func TestVictimsBehind(t *testing.T) {
 	w := clitest.BenchServer(t, true)
 	c, err := wpd.Dial(t.Context(), w.Flags[1])
@@ -148,7 +148,7 @@ func TestVictimsBehind(t *testing.T) {
 	require.NoError(t, c.Close())
 }
 
-// TestSleepUntil: an end is told to whoever is late as well.
+// sleepUntil reports an ended context even if its time has passed.
 func TestSleepUntil(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	for _, at := range []time.Duration{-time.Hour, 0, time.Millisecond} {

@@ -12,7 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 )
 
-// victims are those who behave while somebody else attacks: one appends entries
+// victims are the well-behaved clients during an attack: one appends entries
 // of 1 KiB at a rate, one at a time, another one reads single entries at the same
 // rate. How long either took counts from when it was due.
 type victims struct {

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// StartLowPriority is Start, for a child that gets a processor where nobody
-// else wants it, as far as the system allows that. How a thread is scheduled is
+// StartLowPriority is Start, for a child that gets a processor only when no other
+// process wants it, as far as the system allows that. How a thread is scheduled is
 // inherited: the one that starts the child takes it on first, and ends with its
 // goroutine.
 func StartLowPriority(ctx context.Context, args ...string) (c *Process, err error) {

@@ -58,8 +58,8 @@ func (w *World) WriterOf(log string) string {
 	return ObjectOf[jsonlines.Log](w, "log", "show", log).Writer
 }
 
-// ReadBothWays runs a test against each way to read what a world has: through it, and,
-// where there is nobody to disturb, from its bucket alone.
+// ReadBothWays runs a test against each way to read what a world has: through a node,
+// and from its bucket alone.
 func (w *World) ReadBothWays(test func(run func(args ...string) (int, string, string), offline bool)) {
 	test(w.Run, false)
 	test(func(args ...string) (int, string, string) { return Run(append(args, "--bucket", w.Bucket)...) }, true)

@@ -29,7 +29,7 @@ appends in flight are answered first, or retried at the new node.`,
 		}
 		result := struct {
 			Log  string `json:"log"`
-			From string `json:"from"` // "": nobody wrote it
+			From string `json:"from"` // "": the log had no writer
 			To   string `json:"to"`
 		}{args[0], from, args[1]}
 		switch from {

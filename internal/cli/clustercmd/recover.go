@@ -186,7 +186,7 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if output.WantsObjects(cmd) {
 		return cmp.Or(tellRecovery(cmd, done, c, true), lost)
 	}
-	if !sameFindings(found, done) { // somebody wrote meanwhile
+	if !sameFindings(found, done) { // a node has written meanwhile
 		if err := tellRecovery(cmd, done, c, true); err != nil {
 			return err
 		}

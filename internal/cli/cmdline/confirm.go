@@ -19,9 +19,8 @@ func AddYesFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 }
 
-// Confirm asks before something is destroyed, and wants word typed. --yes is
-// an answer; where nobody can be asked it is the only one. A nil error means
-// to go ahead.
+// Confirm asks before something is destroyed, and wants word typed. --yes skips
+// the question, and is required without a terminal. A nil error means to go ahead.
 func Confirm(ctx context.Context, cmd *cobra.Command, what, word string) error {
 	if yes, _ := cmd.Flags().GetBool("yes"); yes {
 		return nil

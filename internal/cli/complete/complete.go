@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// completeWait is how long a shell waits for the names of logs; whoever
+	// completeWait is how long a shell waits for the names of logs. A user who
 	// presses Tab does not wait longer.
 	completeWait = time.Second
 	// completeMax is how many names are offered.

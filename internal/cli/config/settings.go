@@ -56,7 +56,7 @@ func (k *setting) shown() string {
 }
 
 const (
-	// UnsafeKey is a setting that nobody takes for harmless.
+	// UnsafeKey is the setting that accepts an unsafe bucket. Its name spells out the risk.
 	UnsafeKey = "unsafe_bucket_i_accept_data_loss"
 
 	httpAddrDefault = "127.0.0.1:7073"

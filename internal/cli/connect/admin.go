@@ -11,7 +11,7 @@ import (
 	"github.com/wpd-io/wpd/rpc/client"
 )
 
-// Admin is Client, to the side of a server that is for who runs it. A
+// Admin is Client for a server's administration API. A
 // node in this process is asked through a listener on the loopback.
 func Admin(cmd *cobra.Command) (ctx context.Context, a *client.Admin, done func() error, err error) {
 	t, err := TargetOf(cmd)

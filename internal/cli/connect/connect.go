@@ -31,7 +31,7 @@ const (
 	// AddrDefault is where wpd dev and wpd serve listen.
 	AddrDefault = "127.0.0.1:7070"
 	// dialWait is how long a server may take to answer at all, if --timeout
-	// allows so much: whoever waits longer waits for nobody.
+	// allows so much. A server that is silent for longer is taken to be down.
 	dialWait = 10 * time.Second
 )
 

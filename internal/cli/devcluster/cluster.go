@@ -160,7 +160,7 @@ func CountHealthy(nodes []*adminv1.Node) (well int, leads bool) {
 	return well, leads
 }
 
-// FreePorts finds n ports in a row that nobody listens at. They are below those
+// FreePorts finds n unused ports in a row. They are below those
 // that systems give to connections, so that a node finds its own again when it is
 // started anew.
 func FreePorts(n int) (first int, err error) {

@@ -68,7 +68,7 @@ func NewRacerCommand() *cobra.Command {
 			in := bufio.NewReader(cmd.InOrStdin())
 			url, err := in.ReadString('\n')
 			if errors.Is(err, io.EOF) {
-				return nil // whoever started us has left
+				return nil // the doctor that started this process has ended
 			}
 			if err != nil {
 				return err

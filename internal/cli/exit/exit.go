@@ -266,8 +266,8 @@ func (f Failure) printObject(cmd *cobra.Command) bool {
 }
 
 // Report tells of an error on stderr, in lines of what, why and what to try or
-// as a Failure, and returns the exit code. Stdout is left to results. A reader
-// of our output that left is no news to anybody.
+// as a Failure, and returns the exit code. Stdout is left to results. A closed
+// stdout is not reported, because its reader has left on purpose.
 func Report(cmd *cobra.Command, err error, interrupted bool) int {
 	w := cmd.ErrOrStderr()
 	ink := output.InkFor(cmd, w)

@@ -122,7 +122,7 @@ func (p *inspectPrinter) head(h *fragment.Head) {
 	p.field("kind", "%s", what(h.Kind, h.Epoch, h.N))
 	if h.Kind == fragment.KindIndex || h.Kind == fragment.KindRoot {
 		p.field("cluster", "%s", h.Cluster)
-		return // the rest is the same whoever writes it, and when
+		return // the other fields do not say which node wrote an index, or when
 	}
 	p.field("cluster", "%s, incarnation %d, raft index %d", h.Cluster, h.Incarnation, h.Applied)
 	switch h.Kind {

@@ -118,7 +118,7 @@ $`, w.OK("log", "producers", "a"))
 	})
 }
 
-// Nobody is there: exit code 5, and what to do about it.
+// Without a server, the exit code is 5, and the error says what to do.
 func TestNoServer(t *testing.T) {
 	t.Setenv(connect.AddrEnv, "127.0.0.1:1")
 	for _, args := range []string{

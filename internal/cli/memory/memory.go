@@ -24,7 +24,7 @@ const (
 	// NodeBallast is for a few hundred calls a second: they had a server collect every
 	// second, and each time calls waited for some ms (wpd bench siege).
 	NodeBallast = 16 << 20
-	// ClientBallast is for who reads as fast as a server sends: 500 MB/s had the client
+	// ClientBallast is for a client that reads as fast as a server sends: 500 MB/s had the client
 	// collect a hundred times a second, and it reads a third more without that.
 	ClientBallast = 32 << 20
 )

@@ -15,13 +15,13 @@ func AddFlags(root *cobra.Command) {
 	f.String("color", "auto", "when to use colours: auto (on a terminal, unless NO_COLOR is set), always or never")
 }
 
-// IsTerminal says whether somebody looks at w.
+// IsTerminal says whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// IsTerminalInput says whether somebody types what r gives.
+// IsTerminalInput says whether r is a terminal.
 func IsTerminalInput(r io.Reader) bool {
 	f, ok := r.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))

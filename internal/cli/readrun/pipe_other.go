@@ -7,5 +7,5 @@ import (
 	"io"
 )
 
-// watchReaderOf: here, that nobody reads our output shows at the next write.
+// watchReaderOf does nothing on these systems. A closed pipe shows at the next write.
 func watchReaderOf(io.Writer, context.CancelCauseFunc) (stop func()) { return func() {} }

@@ -13,11 +13,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gonePoll is how often it is looked whether somebody still reads our output.
+// gonePoll is how often watchReaderOf checks the pipe.
 const gonePoll = time.Second
 
-// watchReaderOf cancels with EPIPE once nobody reads any more what goes to w,
-// a pipe: wpd tail | head ends without waiting for an entry that it could not
+// watchReaderOf cancels with EPIPE when w is a pipe whose reader has closed it.
+// So wpd tail | head ends without waiting for an entry that it could not
 // write. stop ends the watch.
 func watchReaderOf(w io.Writer, cancel context.CancelCauseFunc) (stop func()) {
 	f, ok := w.(*os.File)
@@ -51,8 +51,8 @@ func watchReaderOf(w io.Writer, cancel context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-// isGone: asked for nothing, poll tells of errors, and that the other end of a
-// pipe is closed is one.
+// isGone reports whether the other end of a pipe is closed. poll reports that as an
+// error even if it is asked for no events.
 func isGone(raw syscall.RawConn) (gone bool) {
 	_ = raw.Control(func(fd uintptr) {
 		fds := []unix.PollFd{{Fd: int32(fd)}}

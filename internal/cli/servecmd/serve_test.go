@@ -162,7 +162,7 @@ func TestServe(t *testing.T) {
 	for _, want := range []string{"stopping", "sealed chain", "stopped"} {
 		require.Contains(t, s.Said(), want)
 	}
-	cancel() // nobody will take any more
+	cancel() // the server accepts no more appends
 	<-done
 
 	n, err := node.Open(t.Context(), node.Config{Bucket: connect.FileURL(filepath.Join(dir, "objects")), DataDir: filepath.Join(dir, "node")})
@@ -181,8 +181,8 @@ func TestServe(t *testing.T) {
 	require.NoError(t, n.Close())
 }
 
-// TestServeInUse: a port, a data directory: whose it is, is told, and what to
-// do. Whoever has it is not disturbed.
+// If a port or a data directory is in use, the error says by what, and what to do.
+// The server that uses it is not disturbed.
 func TestServeInUse(t *testing.T) {
 	dir := t.TempDir()
 	s := clitest.Serve(t, onDir(dir)...).WaitReady()
