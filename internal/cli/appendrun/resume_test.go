@@ -124,7 +124,7 @@ func TestAppendOutlastsServer(t *testing.T) {
 	first := follower.Line() + "\n" // it has found the server
 	d.Kill()
 	feed(10_000) // fits into what may be in flight
-	d.Start()
+	d.Launch()
 	feed(20_000)
 	require.NoError(t, p.In.Close())
 	code, rest := p.End()

@@ -34,12 +34,12 @@ func NewDevServer(t *testing.T) *DevServer {
 	dir := t.TempDir()
 	d := &DevServer{Dir: dir, Addr: addr, World: &World{T: t, Flags: []string{"--addr", addr}, Bucket: connect.FileURL(filepath.Join(dir, "objects"))}}
 	t.Cleanup(d.Kill)
-	d.Start()
+	d.Launch()
 	return d
 }
 
-// Start starts the server, and waits until it says that it is ready.
-func (d *DevServer) Start() {
+// Launch starts the server, and waits until it says that it is ready.
+func (d *DevServer) Launch() {
 	d.cmd = exec.Command(os.Args[0], "dev", "--dir", d.Dir, "--listen", d.Addr, "--http-listen", "none")
 	stderr, err := d.cmd.StderrPipe()
 	require.NoError(d.T, err)

@@ -270,7 +270,7 @@ func TestDevNeedsNoKeys(t *testing.T) {
 	d.OK("log", "create", "orders", "--encrypt")
 	d.AppendNumbers("orders", 1, 3)
 	d.Kill()
-	d.Start()
+	d.Launch()
 	d.RequireNumbers("orders", 3)
 	require.Contains(t, d.OK("key", "status"), "1 of 1 can be unwrapped")
 	require.Contains(t, d.OK("key", "backup", "--to", t.TempDir()), "1 of 1 key")

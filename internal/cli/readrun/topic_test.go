@@ -206,7 +206,7 @@ func TestTopicReadNoticesARestore(t *testing.T) {
 	after.OK("cluster", "recover", "--yes")
 	after.Put("0", "1\n2\n3\n4")
 	server.Dir = restored
-	server.Start()
+	server.Launch()
 	code, rest := tail.End()
 	require.Equal(t, exit.DataLoss, code, tail.Said())
 	require.Empty(t, rest)

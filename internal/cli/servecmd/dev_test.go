@@ -17,7 +17,7 @@ func TestDevDirIsNoURL(t *testing.T) {
 	d.Kill()
 	parent := t.TempDir()
 	d.Dir = filepath.Join(parent, "C#", "why? 100% a%20b")
-	d.Start()
+	d.Launch()
 	d.OK("append", "a", clitest.InputFile(t, "one\n"), "--create")
 	d.Kill()
 
@@ -44,6 +44,6 @@ func TestDevFindsMisplacedObjects(t *testing.T) {
 	require.Equal(t, filepath.Join(tour, "objects"), objectsDir(tour), "a new directory does not take another's objects")
 	require.NoError(t, os.Rename(filepath.Join(d.Dir, "node"), filepath.Join(tour, "node")))
 	d.Dir = tour
-	d.Start()
+	d.Launch()
 	require.Equal(t, "one\n", d.OK("read", "a"))
 }
