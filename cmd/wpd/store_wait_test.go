@@ -13,7 +13,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // waitWatcher is a stderr that notices the warning about a long wait.
@@ -30,7 +29,6 @@ func (w *waitWatcher) Write(p []byte) (int, error) {
 // TestLongWaitIsShown has the store throttle until the command has said so. The first command runs a node in
 // its process, and the second opens the bucket itself.
 func TestLongWaitIsShown(t *testing.T) {
-	testlevel.Slow(t)
 	store := clitest.NewS3(t)
 	for _, kv := range append(store.Env(), "AWS_RESPONSE_CHECKSUM_VALIDATION=when_required") {
 		key, value, _ := strings.Cut(kv, "=")

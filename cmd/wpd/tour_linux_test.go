@@ -14,7 +14,6 @@ import (
 
 // TestTourNode runs the single node of docs/tour.md as it is written.
 func TestTourNode(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	out := runTourScript(t, "## Run it",
 		"wpd dev", "log create", "wpd append", "wpd tail", "kill -9", "--resume", "wpd read", "wpd verify", "wpd bench")

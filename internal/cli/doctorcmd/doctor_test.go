@@ -17,7 +17,6 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
-	"github.com/wpd-io/wpd/internal/testlevel"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 	"github.com/wpd-io/wpd/testcluster/tamper/fakes3"
 )
@@ -71,7 +70,6 @@ func TestDoctor(t *testing.T) {
 // TestDoctorUnsafe: of a server that gets conditions wrong the doctor says so, and
 // what it saw, with an exit code of its own.
 func TestDoctorUnsafe(t *testing.T) {
-	testlevel.Slow(t)
 	for name, flaw := range flaws {
 		t.Run(name, func(t *testing.T) {
 			url, server := unsafeBucket(t, flaw)
@@ -153,7 +151,6 @@ func TestUnsafeBucketEmbedded(t *testing.T) {
 
 // TestClearVerdict: only a doctor that is told to, and finds no flaw, clears a verdict.
 func TestClearVerdict(t *testing.T) {
-	testlevel.Slow(t)
 	examine := func(url string, more ...string) (int, string) {
 		code, _, stderr := clitest.Run(append([]string{"doctor", "--bucket", url, "--quick", "--rounds", "2", "--processes", "1", "--speed=false"}, more...)...)
 		return code, stderr

@@ -10,12 +10,10 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
-	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 // TestEncryptionPage runs the commands of docs/encryption.md in order, with directories for its buckets.
 func TestEncryptionPage(t *testing.T) {
-	testlevel.Slow(t)
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/encryption.md")
 	require.NoError(t, err)
