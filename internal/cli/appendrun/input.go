@@ -78,7 +78,8 @@ func (d *lineDecoder) next() (wpd.Entry, uint64, error) {
 	line, ended, err := d.line()
 	e := wpd.Entry{Data: line}
 	if err == nil && !ended {
-		if d.unmarked = len(line)+headerBytes(entryformat.Unterminated) > d.limit; !d.unmarked {
+		d.unmarked = len(line)+headerBytes(entryformat.Unterminated) > d.limit
+		if !d.unmarked {
 			e.Headers = entryformat.Unterminated
 		}
 	}

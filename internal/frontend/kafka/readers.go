@@ -54,11 +54,13 @@ type partitionReader struct {
 
 func (r *partitionReader) open(ctx context.Context) {
 	stream, err := r.h.logs.Read(ctx, api.ReadRequest{Log: r.log, From: api.FromLSN, Value: uint64(r.next), To: r.end, KafkaBatches: true, Sparse: true, Uncommitted: !r.committed})
-	if r.err = err; err != nil {
+	r.err = err
+	if err != nil {
 		return
 	}
 	var ok bool
-	if r.stream, ok = stream.(plannedStream); !ok {
+	r.stream, ok = stream.(plannedStream)
+	if !ok {
 		_ = stream.Close() // it only frees
 		r.err = fmt.Errorf("a stream of type %T cannot serve Kafka clients", stream)
 	}
