@@ -7,8 +7,8 @@ released=$(tail -n 1 internal/compat/testdata/commits.txt)
 staticcheck_version=v0.8.2
 protoc_gen_go_grpc_version=v1.6.2
 
-# With -trimpath, clones in different folders share Go's build cache. The tag adds the slow
-# suites to every go command: see docs/testing.md.
+# With -trimpath, clones in different folders share Go's build cache. The tag adds the longer
+# variants of tests to every go command: see docs/testing.md.
 export GOFLAGS='-trimpath -tags=slow'
 
 # By default the race detector maps new shadow memory for each allocation over 64 KiB,

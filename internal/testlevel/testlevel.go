@@ -1,7 +1,7 @@
 // Package testlevel separates the quick tests of "go test ./..." from the full run.
 //
 // The quick tests must pass on a busy machine. A test that depends on real time, or
-// that takes long, calls [FullOnly] or scales itself with [Pick]. The script .ci/full
+// a variant that takes minutes, calls [FullOnly] or scales itself with [Pick]. The script .ci/full
 // sets WPD_TEST_FULL=1, which turns everything on.
 package testlevel
 
