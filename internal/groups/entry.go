@@ -184,7 +184,7 @@ func (b *encoder) consumer(c *Consumer) {
 	if c.Away {
 		away = 1
 	}
-	for _, n := range []int32{c.Epoch, c.Previous, c.Since, away} {
+	for _, n := range []int32{c.Epoch, c.OldestHeartbeatEpoch, c.OldestCommitEpoch, away} {
 		b.number(uint64(n))
 	}
 	put(b, c.Rack, c.Assignor, c.Pattern)
@@ -309,7 +309,7 @@ func (d *decoder) member(incremental bool) Member {
 	m.Protocols = list(d, func() Protocol { return Protocol{d.text(), d.bytes()} })
 	if incremental {
 		m.Consumer = &Consumer{
-			Epoch: int32(d.number()), Previous: int32(d.number()), Since: int32(d.number()), Away: d.number() != 0,
+			Epoch: int32(d.number()), OldestHeartbeatEpoch: int32(d.number()), OldestCommitEpoch: int32(d.number()), Away: d.number() != 0,
 			Rack: d.text(), Assignor: d.text(), Pattern: d.text(), Topics: list(d, d.text), Matched: list(d, d.text),
 			Target: list(d, d.log), Assigned: list(d, d.log), Revoking: list(d, d.log),
 		}

@@ -112,7 +112,7 @@ func (c *coordinator) activate(name, token string, from *Generation) *group {
 		m.synced = true
 		g.heard(m)
 		if g.incremental && len(m.Consumer.Revoking) > 0 {
-			g.expect(m)
+			g.startRebalanceTimeout(m)
 		}
 	}
 	return g
@@ -286,7 +286,7 @@ func (g *group) joinTimedOut() {
 func (g *group) nextGeneration() {
 	g.deadline.stop()
 	g.delay.stop()
-	g.generation, g.assigned = after(g.generation), false
+	g.generation, g.assigned = nextEpoch(g.generation), false
 	if len(g.members) == 0 {
 		g.state, g.protocol, g.leader = Empty, "", ""
 		g.store(func(error) {}) // it is not refused, because it needs no room

@@ -243,7 +243,7 @@ func (g *group) sender(b *beat) (*member, error) {
 // sends an earlier one, and must then claim only partitions that are still its own.
 func (g *group) acceptsEpoch(m *member, b *beat) bool {
 	c := m.Consumer
-	if !c.between(c.Previous, b.Generation) {
+	if !c.epochInRange(c.OldestHeartbeatEpoch, b.Generation) {
 		return false
 	}
 	foreign := func(log fragment.LogID) bool { return g.owners[log] != m }
@@ -282,7 +282,7 @@ func (m *member) successor() *Consumer {
 		return &Consumer{}
 	}
 	c := m.Consumer
-	return &Consumer{Epoch: c.Epoch, Previous: c.Previous, Since: c.Since, Target: c.Target, Assigned: c.Assigned, Revoking: c.Revoking}
+	return &Consumer{Epoch: c.Epoch, OldestHeartbeatEpoch: c.OldestHeartbeatEpoch, OldestCommitEpoch: c.OldestCommitEpoch, Target: c.Target, Assigned: c.Assigned, Revoking: c.Revoking}
 }
 
 func (g *group) leave(m *member, epoch int32) beatAnswer {

@@ -60,7 +60,7 @@ func (g *group) mayCommit(who Identity) error {
 		if _, err = g.current(who); err == nil && g.state == Completing {
 			err = ErrRebalancing
 		}
-	case !m.Consumer.between(m.Consumer.Since, who.Generation):
+	case !m.Consumer.epochInRange(m.Consumer.OldestCommitEpoch, who.Generation):
 		err = ErrStaleEpoch
 	}
 	return err

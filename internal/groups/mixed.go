@@ -60,7 +60,7 @@ func (g *group) upgrade() {
 		g.answerJoin(m, joinAnswer{err: ErrRebalancing})
 		g.answerSync(m, syncAnswer{err: ErrRebalancing})
 		as := m.Member
-		as.Consumer = &Consumer{Epoch: g.generation, Previous: g.generation, Since: g.generation, Topics: setOf(subscribed(m.Protocols[0].Metadata))}
+		as.Consumer = &Consumer{Epoch: g.generation, OldestHeartbeatEpoch: g.generation, OldestCommitEpoch: g.generation, Topics: setOf(subscribed(m.Protocols[0].Metadata))}
 		g.update(m, as)
 		claim(m, g.c.service.logsIn(assigned, m.Assignment))
 		g.assign(m, nil)
@@ -114,7 +114,7 @@ func (g *group) joinMixed(old *member, as Member, caller Caller) joinAnswer {
 	m.deadline.stop()
 	g.reconcile(m, epochJoin, g.c.service.logsIn(held, protocol.Metadata))
 	m.synced = false
-	g.expect(m)
+	g.startRebalanceTimeout(m)
 	joined := Joined{ID: m.ID, Generation: Generation{Number: m.Consumer.Epoch, ProtocolType: ConsumerType, Protocol: protocol.Name}}
 	return joinAnswer{Joined: joined, stored: g.saveFor(m, changed)}
 }
@@ -125,7 +125,7 @@ func (g *group) syncMixed(m *member) syncAnswer {
 	behind := m.Consumer.Epoch != g.generation && !revoking
 	saved := m.written == nil || m.written.ended && m.written.refusal == nil
 	if behind || !saved {
-		g.expect(m)
+		g.startRebalanceTimeout(m)
 		return syncAnswer{err: ErrRebalancing}
 	}
 	m.synced = true
@@ -142,7 +142,7 @@ func (g *group) heartbeatMixed(m *member) error {
 	c := m.Consumer
 	waits := c.Epoch == g.generation && slices.ContainsFunc(c.Target, func(log fragment.LogID) bool { return g.owners[log] != nil && g.owners[log] != m })
 	if !c.reached(g.generation) && !waits {
-		g.expect(m)
+		g.startRebalanceTimeout(m)
 		return ErrRebalancing
 	} else if g.downgrade() {
 		return ErrRebalancing

@@ -20,19 +20,28 @@ import (
 //   - A partition is in Assigned or Revoking of at most one member.
 //   - A member learns of an epoch or an assignment only after it is stored.
 
-// Consumer is the state of a member of an incremental group. It is replaced, never changed, and is
-// replaced whenever the rest of its Member changes. All its slices are sorted.
+// Consumer is the state of a member of an incremental group. All its slices are sorted.
+//
+// A Consumer is immutable, because the group shares it with the table and with responses: use group.change.
+// A change to any other field of the Member needs a new Consumer too, because the table compares
+// the pointers to find the members that it must store.
 type Consumer struct {
-	Epoch    int32 // the generation that it has reached
-	Previous int32 // what it sent when Epoch last rose; it still has that if the response was lost
-	Since    int32 // it has given up no partition since this epoch
-	Away     bool  // a static member has left, and its partitions wait for its next process
+	// Epoch is the generation that the member has reached.
+	Epoch int32
+	// OldestHeartbeatEpoch is the epoch that the member sent in the heartbeat that last raised Epoch.
+	// If the response was lost, the member sends it again, and must not be fenced for that.
+	OldestHeartbeatEpoch int32
+	// OldestCommitEpoch is the epoch since which the member has given up no partition. A commit with an
+	// older epoch is refused, because it may be for a partition that another member reads by now.
+	OldestCommitEpoch int32
+	// Away says that a static member has left. Its partitions are kept for its next process.
+	Away bool
 
 	Rack, Assignor, Pattern string
-	Topics                  []string // that it has named
-	Matched                 []string // by Pattern
+	Topics                  []string // the topics that the member subscribes to by name
+	Matched                 []string // the topics that match Pattern
 
-	Target   []fragment.LogID
+	Target   []fragment.LogID // the assignor wants it to have these
 	Assigned []fragment.LogID // it may read these
 	Revoking []fragment.LogID // it has been told to give these up, and has not confirmed that
 }
@@ -48,9 +57,13 @@ func (c *Consumer) reached(generation int32) bool {
 	return c.Epoch == generation && len(c.Revoking) == 0 && slices.Equal(c.Assigned, c.Target)
 }
 
-// between reports whether an epoch is the member's, or an earlier one from first on.
-func (c *Consumer) between(first, epoch int32) bool {
-	return !c.Away && (epoch == c.Epoch || first <= epoch && epoch < c.Epoch)
+// epochInRange reports whether epoch lies between oldest and c.Epoch, both included. A member that is away
+// has no valid epoch.
+func (c *Consumer) epochInRange(oldest, epoch int32) bool {
+	if c.Away {
+		return false
+	}
+	return epoch == c.Epoch || oldest <= epoch && epoch < c.Epoch // c.Epoch is below oldest once it has wrapped around
 }
 
 // setOf sorts in place, and drops repetitions.
@@ -75,14 +88,15 @@ func filter[T any](all []T, keep func(T) bool) (kept []T) {
 
 // change replaces a member's Consumer with a copy that f has changed.
 func (g *group) change(m *member, f func(*Consumer)) {
-	as := m.Member
-	as.Consumer = new(*m.Consumer)
-	f(as.Consumer)
-	g.update(m, as)
+	updated := m.Member
+	updated.Consumer = new(*m.Consumer)
+	f(updated.Consumer)
+	g.update(m, updated)
 	g.dirty = true
 }
 
-// logsVersion changes whenever a log is created or deleted. It is never zero, because a shard is a log.
+// logsVersion changes whenever a log is created or deleted. The zero value means "not computed yet". It differs
+// from every real version, because the group's own shard is a log, so count is at least 1.
 type logsVersion struct {
 	highest fragment.LogID
 	count   int
@@ -112,10 +126,7 @@ func (g *group) retarget(changed bool) {
 	if !changed && version == g.logs {
 		return
 	}
-	// A static member keeps its place in the order when its process restarts.
-	all := slices.SortedFunc(maps.Values(g.members), func(a, b *member) int {
-		return cmp.Or(cmp.Compare(min(len(b.Instance), 1), min(len(a.Instance), 1)), cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.ID, b.ID))
-	})
+	all := slices.SortedFunc(maps.Values(g.members), staticFirst)
 	g.logs = version
 	g.protocol = voteAssignor(all)
 	members := make([]assignor.Member, len(all))
@@ -135,7 +146,7 @@ func (g *group) retarget(changed bool) {
 		}
 	}
 	if changed {
-		g.generation = after(g.generation)
+		g.generation = nextEpoch(g.generation)
 		g.dirty = true
 	}
 	if len(all) == 0 {
@@ -144,6 +155,19 @@ func (g *group) retarget(changed bool) {
 	} else {
 		g.state = Stable
 	}
+}
+
+// staticFirst orders members for the assignor: static members by instance id, then the others by member id.
+// A static member gets a new member id when its process restarts, and this order keeps it in its place.
+func staticFirst(a, b *member) int {
+	aStatic, bStatic := a.Instance != "", b.Instance != ""
+	switch {
+	case aStatic && !bStatic:
+		return -1
+	case bStatic && !aStatic:
+		return 1
+	}
+	return cmp.Or(cmp.Compare(a.Instance, b.Instance), cmp.Compare(a.ID, b.ID))
 }
 
 // voteAssignor returns the assignor that most members name, or the default if none names one.
@@ -163,47 +187,87 @@ func voteAssignor(members []*member) string {
 	return chosen
 }
 
-// reconcile takes a member one step towards its target. It first gives up what it must, and then
-// gets what no other member holds. sent is the epoch in its request, and owned is what it says that
-// it holds; nil: it has not said.
-func (g *group) reconcile(m *member, sent int32, owned []fragment.LogID) {
+// reconcile takes a member one step towards its target. The member must first give up the partitions that
+// are not in its target, and confirm that. Then it gets those of its target that no other member holds.
+//
+// sentEpoch is the epoch in the member's request. owned is the partitions that the request says it still
+// reads, or nil if the request does not say.
+func (g *group) reconcile(m *member, sentEpoch int32, owned []fragment.LogID) {
 	old := m.Consumer
-	holds := func(log fragment.LogID) bool {
-		return (owned == nil || has(owned, log)) && !g.c.service.shards.Deleted(log)
-	}
-	if old.reached(g.generation) || slices.ContainsFunc(old.Revoking, holds) {
+	if old.reached(g.generation) {
 		return
+	}
+	if g.mayStillRead(owned, old.Revoking) {
+		return // wait for its confirmation
 	}
 	m.deadline.stop()
-	released := len(old.Revoking) > 0 // it has given up partitions
-	next := *old
-	next.Revoking = filter(old.Assigned, func(log fragment.LogID) bool { return !has(old.Target, log) })
-	if mustRevoke := slices.ContainsFunc(next.Revoking, holds); mustRevoke {
-		next.Assigned = filter(old.Assigned, func(log fragment.LogID) bool { return has(old.Target, log) })
-		if released {
-			next.Epoch = after(old.Epoch) // still below the generation, because the target has changed twice
-		}
-		g.expect(m)
+
+	surplus := filter(old.Assigned, func(log fragment.LogID) bool { return !has(old.Target, log) })
+	mustRevoke := g.mayStillRead(owned, surplus)
+	var next Consumer
+	if mustRevoke {
+		next = old.withRevocation(surplus)
+		g.startRebalanceTimeout(m)
 	} else {
-		released = released || len(next.Revoking) > 0
-		next.Revoking = nil
-		next.Epoch = g.generation
-		freeOrOwn := func(log fragment.LogID) bool { return g.owners[log] == nil || g.owners[log] == m }
-		next.Assigned = filter(old.Target, freeOrOwn)
+		next = g.atGeneration(m)
 	}
-	if released || old.Epoch == 0 {
-		next.Since = next.Epoch
+
+	confirmedRevocation := len(old.Revoking) > 0
+	droppedSurplus := len(surplus) > 0 && !mustRevoke // it had stopped reading them without being told
+	gaveUpPartitions := confirmedRevocation || droppedSurplus
+	isNew := old.Epoch == 0
+	if gaveUpPartitions || isNew {
+		next.OldestCommitEpoch = next.Epoch
 	}
-	if next.Epoch != old.Epoch {
-		next.Previous = cmp.Or(sent, next.Epoch)
-	} else if !released && slices.Equal(next.Assigned, old.Assigned) {
-		return
+	epochChanged := next.Epoch != old.Epoch
+	if epochChanged {
+		next.OldestHeartbeatEpoch = sentEpoch
+		if sentEpoch == epochJoin { // a member that joins has no earlier epoch to send again
+			next.OldestHeartbeatEpoch = next.Epoch
+		}
 	}
-	g.change(m, func(c *Consumer) { *c = next })
+	if epochChanged || gaveUpPartitions || !slices.Equal(next.Assigned, old.Assigned) {
+		g.change(m, func(c *Consumer) { *c = next })
+	}
 }
 
-// expect removes a member unless it does its part of a rebalance in time.
-func (g *group) expect(m *member) {
+// mayStillRead reports whether a member may still read any of logs, given the partitions that it says it owns.
+// If it has not said (owned is nil), it may read all of them. Deleted logs do not count.
+func (g *group) mayStillRead(owned, logs []fragment.LogID) bool {
+	return slices.ContainsFunc(logs, func(log fragment.LogID) bool {
+		return (owned == nil || has(owned, log)) && !g.c.service.shards.Deleted(log)
+	})
+}
+
+// withRevocation returns the state in which a member is told to give up surplus. The member must have
+// confirmed any earlier revocation.
+func (c *Consumer) withRevocation(surplus []fragment.LogID) Consumer {
+	next := *c
+	next.Assigned = filter(c.Assigned, func(log fragment.LogID) bool { return has(c.Target, log) })
+	next.Revoking = surplus
+	if len(c.Revoking) > 0 {
+		// The partitions of the earlier revocation are free now, so commits from before must be told apart by
+		// their epoch. The new epoch is still below the group's generation: each of the two revocations
+		// comes from a new target, and each new target has raised the generation.
+		next.Epoch = nextEpoch(c.Epoch)
+	}
+	return next
+}
+
+// atGeneration returns the state of a member that has nothing left to give up. It has the group's generation
+// as its epoch, and the partitions of its target that no other member holds.
+func (g *group) atGeneration(m *member) Consumer {
+	freeOrOwn := func(log fragment.LogID) bool { return g.owners[log] == nil || g.owners[log] == m }
+	next := *m.Consumer
+	next.Epoch = g.generation
+	next.Assigned = filter(next.Target, freeOrOwn)
+	next.Revoking = nil
+	return next
+}
+
+// startRebalanceTimeout starts the timer that evicts a member unless it does its part of a rebalance in time.
+// A timer that is already running keeps its deadline.
+func (g *group) startRebalanceTimeout(m *member) {
 	if m.deadline.running == nil {
 		m.deadline.set(g.c, m.Rebalance, func() {
 			g.evict(m, "it did not do its part of a rebalance within max.poll.interval.ms")
@@ -213,13 +277,13 @@ func (g *group) expect(m *member) {
 }
 
 // enroll adds a member, or updates m if that is not nil. It reports whether a new generation is needed.
-func (g *group) enroll(m *member, as Member) (_ *member, changed bool) {
+func (g *group) enroll(m *member, updated Member) (_ *member, changed bool) {
 	g.dirty = true
 	if m == nil {
-		return g.add(as), true
+		return g.add(updated), true
 	}
-	old, next := m.Consumer, as.Consumer
-	g.update(m, as)
+	old, next := m.Consumer, updated.Consumer
+	g.update(m, updated)
 	return m, old.Assignor != next.Assignor || !slices.Equal(old.subscriptions(), next.subscriptions())
 }
 
@@ -227,8 +291,10 @@ func (g *group) enroll(m *member, as Member) (_ *member, changed bool) {
 type write struct {
 	done    chan struct{}
 	ended   bool
-	refusal error     // an *api.LimitError
-	causes  []*member // are removed after a refusal, so that the others can go on
+	refusal error // an *api.LimitError
+	// suspects are the members that may have made the group too large. If the write is refused, they are
+	// evicted, so that the rest of the group can be stored.
+	suspects []*member
 }
 
 // save returns the write that will have all changes so far; nil if there are none. Changes share a
@@ -242,12 +308,15 @@ func (g *group) save() *write {
 		g.pending = &write{done: make(chan struct{})}
 	}
 	w := g.pending
-	if g.storing == 0 || g.state == Empty { // an empty group may turn classic at any time
+	// The write of an empty group must not wait. The next join may make the group classic, and a later flush
+	// would then store that group in the middle of its rebalance, and might never end w.
+	if g.storing == 0 || g.state == Empty {
 		g.flush()
 	}
 	return w
 }
 
+// flush starts the pending write, if there is one, with the group as it is now.
 func (g *group) flush() {
 	w := g.pending
 	if w == nil {
@@ -257,27 +326,33 @@ func (g *group) flush() {
 	g.store(func(refusal error) {
 		w.ended, w.refusal = true, refusal
 		close(w.done)
-		for _, m := range w.causes {
+		for _, m := range w.suspects {
 			if refusal != nil && g.members[m.ID] == m {
 				g.evict(m, refusal.Error())
 				g.rebalance()
 			}
 		}
-		w.causes = nil
+		w.suspects = nil
 	})
 }
 
-// saveFor is save for a call of a member. wait returns nil once the member's state is stored, which
-// is at once if that has not changed. grew says that the call has added to the group.
-func (g *group) saveFor(m *member, grew bool) (wait func(context.Context) error) {
-	if m.written != nil && m.written.refusal != nil { // if it is refused again, no other member was the cause
+// saveFor is save for a request of member m. wait returns nil once m's state is stored, which is at once
+// if that has not changed.
+//
+// suspect says that the request may have made the group larger, for example by a join or a new subscription.
+// If a limit refuses the write, a suspect is evicted and gets the *api.LimitError. Other members get
+// api.ErrUnavailable, and try again.
+func (g *group) saveFor(m *member, suspect bool) (wait func(context.Context) error) {
+	if m.written != nil && m.written.refusal != nil {
+		// m's last change was refused, and that write's suspects are gone. Write again. If that is
+		// refused too, evicting them was not enough, so m is a suspect this time.
 		g.dirty = true
-		grew = true
+		suspect = true
 	}
 	if w := g.save(); w != nil {
 		m.written = w
-		if grew {
-			w.causes = append(w.causes, m)
+		if suspect {
+			w.suspects = append(w.suspects, m)
 		}
 	}
 	w := m.written
@@ -288,7 +363,7 @@ func (g *group) saveFor(m *member, grew bool) (wait func(context.Context) error)
 		if _, err := await(ctx, g.c, w.done); err != nil {
 			return err
 		}
-		if w.refusal != nil && !grew {
+		if w.refusal != nil && !suspect {
 			return fmt.Errorf("%w: store the group: %v", api.ErrUnavailable, w.refusal)
 		}
 		return w.refusal

@@ -18,8 +18,9 @@ func (o Offset) LSN() fragment.LSN {
 	return fragment.LSN(o.Next) + 1
 }
 
-// after returns the number of the next generation. Clients take a negative one for none.
-func after(generation int32) int32 { return generation%math.MaxInt32 + 1 }
+// nextEpoch returns the generation or member epoch that follows. It wraps around to 1, because clients take
+// a negative number for none.
+func nextEpoch(epoch int32) int32 { return epoch%math.MaxInt32 + 1 }
 
 // SetBack implements shardlog.Table. It removes all members, because even one that has not
 // committed may have read beyond what was kept. That also restarts all retention, so

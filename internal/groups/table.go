@@ -378,5 +378,5 @@ func (t *table) Lost(uint64) {
 
 // emptied returns a next generation without members.
 func (g *Generation) emptied() *Generation {
-	return &Generation{Number: after(g.Number), ProtocolType: g.ProtocolType, Incremental: g.Incremental}
+	return &Generation{Number: nextEpoch(g.Number), ProtocolType: g.ProtocolType, Incremental: g.Incremental}
 }
