@@ -12,17 +12,17 @@ import (
 
 // askCleaning adds to a partition's last page how far the log is cleaned. It does not ask if the read
 // has met a record at every offset. Only the goroutine that has fetched the page may call it.
-func (r *Reader) askCleaning(ctx context.Context, p *partition, g *page) {
-	p.fetched += max(uint64(len(g.marks)), g.counts.Scanned)
-	if !g.last || g.err != nil {
+func (r *Reader) askCleaning(ctx context.Context, p *partition, pg *page) {
+	p.fetched += max(uint64(len(pg.marks)), pg.counts.Scanned)
+	if !pg.last || pg.err != nil {
 		return
 	}
 	// Until ends a stream before the offsets without a record that come last.
-	if r.q.Until.IsZero() && g.next == p.Start+wpd.LSN(p.fetched) {
+	if r.q.Until.IsZero() && pg.next == p.Start+wpd.LSN(p.fetched) {
 		return
 	}
 	info, err := Await(ctx, reopenPatience, r.out.Unavailable, func() (wpd.LogInfo, error) { return p.log.Info(ctx) })
-	g.cleaning, g.err = info.Cleaning, err
+	pg.cleaning, pg.err = info.Cleaning, err
 }
 
 // overtaken reports whether the cleaned part reaches past a partition's end, and the query lets that end move.

@@ -24,14 +24,14 @@ func combine(a, b wpd.FilterCounts, f func(a, b uint64) uint64) wpd.FilterCounts
 }
 
 // count takes the counts and warnings of a page.
-func (r *Reader) count(p *partition, g *page) {
+func (r *Reader) count(p *partition, pg *page) {
 	s := &r.stats
-	s.counts = combine(s.counts, g.counts, func(a, b uint64) uint64 { return a + b })
+	s.counts = combine(s.counts, pg.counts, func(a, b uint64) uint64 { return a + b })
 	if r.q.CountOnly {
-		r.left -= min(r.left, g.counts.Matched)
+		r.left -= min(r.left, pg.counts.Matched)
 	}
 	var missing []string
-	for _, w := range g.warnings {
+	for _, w := range pg.warnings {
 		var lsn uint64
 		what, where, _ := strings.Cut(w, " at LSN ")
 		if _, err := fmt.Sscan(where, &lsn); err != nil {
@@ -42,7 +42,7 @@ func (r *Reader) count(p *partition, g *page) {
 		}
 	}
 	switch {
-	case g.counts.Scanned == g.counts.NotJSON:
+	case pg.counts.Scanned == pg.counts.NotJSON:
 	case s.judged:
 		s.missing = slices.DeleteFunc(s.missing, func(w string) bool { return !slices.Contains(missing, w) })
 	default:

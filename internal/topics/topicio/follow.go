@@ -78,12 +78,12 @@ func (r *Reader) Follow(ctx context.Context, idle func() error) (closed error) {
 }
 
 // take writes a page that has arrived.
-func (f *following) take(p *partition, g *page) error {
-	f.count(p, g)
-	if err := f.write(p, g, len(g.marks)); err != nil || f.left == 0 {
+func (f *following) take(p *partition, pg *page) error {
+	f.count(p, pg)
+	if err := f.write(p, pg, len(pg.marks)); err != nil || f.left == 0 {
 		return err
 	}
-	return f.finish(p, g)
+	return f.finish(p, pg)
 }
 
 // grow adds the partitions that the topic has gained.
@@ -104,18 +104,18 @@ func (f *following) start(ctx context.Context, p *partition) {
 	if !f.q.Since.IsZero() && p.Next == p.Start { // the time may not have come yet
 		from = f.q.From
 	}
-	x := span{left: f.left}
+	want := span{left: f.left}
 	f.tasks.Go(func() {
-		for f.stream(ctx, p, from, &x) {
-			from = wpd.From(x.from)
+		for f.stream(ctx, p, from, &want) {
+			from = wpd.From(want.from)
 		}
 	})
 }
 
-// stream passes on the records of one stream. It reports whether another must follow, and updates x for that.
-func (f *following) stream(ctx context.Context, p *partition, from wpd.Position, x *span) (again bool) {
-	x.bytes = max(x.bytes, int(f.pageBytes.Load()))
-	limit := f.limit(*x)
+// stream passes on the records of one stream. It reports whether another must follow, and updates want for that.
+func (f *following) stream(ctx context.Context, p *partition, from wpd.Position, want *span) (again bool) {
+	want.bytes = max(want.bytes, int(f.pageBytes.Load()))
+	limit := f.limit(*want)
 	stream, err := f.open(ctx, p, from, wpd.Follow(), wpd.To(f.q.To), wpd.Until(f.q.Until), wpd.Limit(limit))
 	if err != nil {
 		return f.send(ctx, p, &page{err: err, last: true})
@@ -123,35 +123,35 @@ func (f *following) stream(ctx context.Context, p *partition, from wpd.Position,
 	defer stream.Close() //nolint:errcheck // it only frees
 	var records, bytes, pages int
 	for {
-		g := &page{}
+		pg := &page{}
 		before := stream.Counts()
-		err := f.next(ctx, p, stream, g, math.MaxInt)
-		g.complete(before, err)
-		f.askCleaning(ctx, p, g)
-		records += len(g.marks)
-		bytes += g.size()
+		err := f.next(ctx, p, stream, pg, math.MaxInt)
+		pg.complete(before, err)
+		f.askCleaning(ctx, p, pg)
+		records += len(pg.marks)
+		bytes += pg.size()
 		pages++
-		if !f.send(ctx, p, g) {
+		if !f.send(ctx, p, pg) {
 			return false
 		}
 		if uint64(records) >= limit {
 			break
 		}
 	}
-	x.from = stream.Position()
-	x.recordBytes = bytes / records
-	x.bytes = 0 // the next stream gets the partition's share
+	want.from = stream.Position()
+	want.recordBytes = bytes / records
+	want.bytes = 0 // the next stream gets the partition's share
 	if pages == 1 {
-		x.bytes = min(2*bytes, pageBytesMax) // a batch that is larger than the share would be fetched many times
+		want.bytes = min(2*bytes, pageBytesMax) // a batch that is larger than the share would be fetched many times
 	}
 	return true
 }
 
 // send passes a page to Follow, and reports whether the partition goes on.
-func (f *following) send(ctx context.Context, p *partition, g *page) bool {
+func (f *following) send(ctx context.Context, p *partition, pg *page) bool {
 	select {
-	case f.arrivals <- arrival{p, g}:
-		return !g.last
+	case f.arrivals <- arrival{p, pg}:
+		return !pg.last
 	case <-ctx.Done():
 		return false
 	}

@@ -40,11 +40,11 @@ type page struct {
 	marks   []mark
 	written int // of marks
 
-	next        wpd.LSN // where the next page starts
-	err         error   // comes after the records; unless the page is the last, it is a data loss
-	last        bool
-	inBatch     bool // records of one append time have filled the page
-	recordBytes int  // on average; 0: unknown
+	next         wpd.LSN // where the next page starts
+	err          error   // comes after the records; fatal if last is set, otherwise a data loss that the read skips
+	last         bool    // the partition has no further page: it has reached its end, or err is fatal
+	inLargeBatch bool    // records of one append time have filled the page, so their batch probably goes on
+	recordBytes  int     // on average; 0: unknown
 
 	cleaning  wpd.CleaningInfo // see askCleaning
 	deletions readopts.Deletions
@@ -59,30 +59,30 @@ type mark struct {
 	end  int   // in the page's data
 }
 
-// reuse returns an empty page with the memory of g, which may be nil.
-func (g *page) reuse() *page {
-	if g == nil {
+// reuse returns an empty page with the memory of pg, which may be nil.
+func (pg *page) reuse() *page {
+	if pg == nil {
 		return &page{}
 	}
-	g.data.Reset()
-	return &page{data: g.data, marks: g.marks[:0]}
+	pg.data.Reset()
+	return &page{data: pg.data, marks: pg.marks[:0]}
 }
 
-func (g *page) size() int { return g.data.Len() + markBytes*len(g.marks) }
+func (pg *page) size() int { return pg.data.Len() + markBytes*len(pg.marks) }
 
-func (g *page) add(out Output, partition int, e *wpd.Entry) error {
-	err := out.Encode(&g.data, partition, *e)
+func (pg *page) add(out Output, partition int, e *wpd.Entry) error {
+	err := out.Encode(&pg.data, partition, *e)
 	if err == nil {
-		g.marks = append(g.marks, mark{e.LSN, e.Time.UnixMicro(), g.data.Len()})
-		g.next = e.LSN + 1
+		pg.marks = append(pg.marks, mark{e.LSN, e.Time.UnixMicro(), pg.data.Len()})
+		pg.next = e.LSN + 1
 	}
 	return err
 }
 
 // fail ends a page with an error. The partition goes on only after a data loss.
-func (g *page) fail(err error) {
-	g.err = err
-	g.last = !errs.Has[*wpd.DataLossError](err)
+func (pg *page) fail(err error) {
+	pg.err = err
+	pg.last = !errs.Has[*wpd.DataLossError](err)
 }
 
 // share is the size of a page. Each partition has one that is being written, and one ahead.
@@ -99,11 +99,11 @@ type span struct {
 }
 
 // limit is the number of records that probably fit.
-func (r *Reader) limit(x span) uint64 {
+func (r *Reader) limit(want span) uint64 {
 	if r.q.CountOnly {
-		return x.left
+		return want.left
 	}
-	return min(uint64(x.bytes*15/16/cmp.Or(x.recordBytes, recordBytesGuess))+1, x.left)
+	return min(uint64(want.bytes*15/16/cmp.Or(want.recordBytes, recordBytesGuess))+1, want.left)
 }
 
 func (r *Reader) open(ctx context.Context, p *partition, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
@@ -120,93 +120,93 @@ func (r *Reader) open(ctx context.Context, p *partition, from wpd.Position, opts
 
 // next adds a stream's next records to a page, until that has so many bytes. A filter has counted all
 // the matches that it returned, so those are all added.
-func (r *Reader) next(ctx context.Context, p *partition, stream *wpd.Reader, g *page, bytes int) (err error) {
+func (r *Reader) next(ctx context.Context, p *partition, stream *wpd.Reader, pg *page, bytes int) (err error) {
 	var entries []wpd.Entry
 	if r.q.Follow {
 		entries, err = Await(ctx, 0, r.out.Unavailable, func() ([]wpd.Entry, error) { return stream.NextBatch(ctx) })
 	} else {
 		entries, err = stream.NextBatch(ctx)
 	}
-	g.deletions = p.tracked
+	pg.deletions = p.fetchedDeletions
 	for i := range entries {
-		if g.size() > bytes && r.q.Where == "" {
+		if pg.size() > bytes && r.q.Where == "" {
 			return nil
 		}
-		if err := g.add(r.out, p.Partition, &entries[i]); err != nil {
+		if err := pg.add(r.out, p.Partition, &entries[i]); err != nil {
 			return err
 		}
 	}
-	g.next = stream.Position()
-	g.counts = stream.Counts()
-	g.warnings = stream.Warnings()
+	pg.next = stream.Position()
+	pg.counts = stream.Counts()
+	pg.warnings = stream.Warnings()
 	return err
 }
 
-// fetch fills a page from a stream of its own.
-func (r *Reader) fetch(ctx context.Context, p *partition, x span, g *page) {
-	limit := r.limit(x)
-	stream, err := r.openSpan(ctx, p, x, limit)
+// fetchFromNewStream fills a page from a stream of its own.
+func (r *Reader) fetchFromNewStream(ctx context.Context, p *partition, want span, pg *page) {
+	limit := r.limit(want)
+	stream, err := r.openSpan(ctx, p, want, limit)
 	if err != nil {
-		g.err, g.last = err, true
+		pg.err, pg.last = err, true
 		return
 	}
 	defer stream.Close() //nolint:errcheck // it only frees
-	expected := int(min(limit, uint64(p.End-x.from)))
-	sizeKnown := x.recordBytes > 0 && x.until.IsZero()
-	if sizeKnown && cap(g.marks) < expected {
+	expected := int(min(limit, uint64(p.End-want.from)))
+	sizeKnown := want.recordBytes > 0 && want.until.IsZero()
+	if sizeKnown && cap(pg.marks) < expected {
 		expected += expected / 16
-		g.data = *bytes.NewBuffer(make([]byte, 0, expected*(x.recordBytes-markBytes+1)))
-		g.marks = make([]mark, 0, expected)
+		pg.data = *bytes.NewBuffer(make([]byte, 0, expected*(want.recordBytes-markBytes+1)))
+		pg.marks = make([]mark, 0, expected)
 	}
-	for err == nil && g.size() <= x.bytes {
-		err = r.next(ctx, p, stream, g, x.bytes)
+	for err == nil && pg.size() <= want.bytes {
+		err = r.next(ctx, p, stream, pg, want.bytes)
 	}
-	n := len(g.marks)
-	g.recordBytes = x.recordBytes
+	n := len(pg.marks)
+	pg.recordBytes = want.recordBytes
 	if n > 0 {
-		g.recordBytes = g.size() / n
+		pg.recordBytes = pg.size() / n
 	}
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
-		g.fail(err)
-	case g.next >= p.End:
-		g.last = true
+		pg.fail(err)
+	case pg.next >= p.End:
+		pg.last = true
 	case err == nil || uint64(n) == limit: // the page is full
-		g.inBatch = n > 1 && g.size() > x.bytes/2 && g.marks[0].time == g.marks[n-1].time
+		pg.inLargeBatch = n > 1 && pg.size() > want.bytes/2 && pg.marks[0].time == pg.marks[n-1].time
 	default: // a time has ended the stream: that of the query, or else that of the span
-		g.last = x.until.IsZero()
+		pg.last = want.until.IsZero()
 	}
 }
 
-// fetchOn fills a page from the stream that the partition keeps.
-func (r *Reader) fetchOn(ctx context.Context, p *partition, x span, g *page) {
+// fetchFromKeptStream fills a page from the stream that the partition keeps.
+func (r *Reader) fetchFromKeptStream(ctx context.Context, p *partition, want span, pg *page) {
 	var err error
 	if p.stream == nil {
-		if p.stream, err = r.openSpan(ctx, p, x, x.left); err != nil {
-			g.err, g.last = err, true
+		if p.stream, err = r.openSpan(ctx, p, want, want.left); err != nil {
+			pg.err, pg.last = err, true
 			return
 		}
 	}
 	before := p.stream.Counts()
-	for err == nil && g.size() < streamPageBytes {
-		err = r.next(ctx, p, p.stream, g, math.MaxInt)
-		if r.q.Where != "" && len(g.marks) > 0 {
+	for err == nil && pg.size() < streamPageBytes {
+		err = r.next(ctx, p, p.stream, pg, math.MaxInt)
+		if r.q.Where != "" && len(pg.marks) > 0 {
 			break // the next match may be far away
 		}
 	}
-	g.complete(before, err)
+	pg.complete(before, err)
 }
 
 // complete ends a page of a stream that gives several. before are the counts of the earlier ones.
-func (g *page) complete(before wpd.FilterCounts, err error) {
-	g.counts = combine(g.counts, before, func(a, b uint64) uint64 { return a - b })
-	g.last = errors.Is(err, io.EOF)
-	if err != nil && !g.last {
-		g.fail(err)
+func (pg *page) complete(before wpd.FilterCounts, err error) {
+	pg.counts = combine(pg.counts, before, func(a, b uint64) uint64 { return a - b })
+	pg.last = errors.Is(err, io.EOF)
+	if err != nil && !pg.last {
+		pg.fail(err)
 	}
 }
 
-func (r *Reader) openSpan(ctx context.Context, p *partition, x span, limit uint64) (*wpd.Reader, error) {
+func (r *Reader) openSpan(ctx context.Context, p *partition, want span, limit uint64) (*wpd.Reader, error) {
 	// AtLeast keeps a node that lags from ending the stream early.
-	return r.open(ctx, p, wpd.From(x.from), wpd.To(p.End), wpd.AtLeast(p.End-1), wpd.Limit(limit), wpd.Until(cmp.Or(x.until, r.q.Until)))
+	return r.open(ctx, p, wpd.From(want.from), wpd.To(p.End), wpd.AtLeast(p.End-1), wpd.Limit(limit), wpd.Until(cmp.Or(want.until, r.q.Until)))
 }

@@ -39,7 +39,8 @@ type Query struct {
 type Output interface {
 	// Encode adds a record to dst. Records wait for their turn in this form, which keeps no batch in memory.
 	Encode(dst *bytes.Buffer, partition int, e wpd.Entry) error
-	// Records takes the next n encoded records, and must not keep b. n is 0 if only a filter has advanced.
+	// Records takes the next n encoded records, and must not keep b. It is also called with n = 0 at the
+	// end of each page, so that the Output can report progress even while a filter matches nothing.
 	Records(b []byte, n int) error
 	// Lost reports records that the reader skips because they are damaged.
 	Lost(err error) error
@@ -49,10 +50,15 @@ type Output interface {
 
 // Progress says how far a partition was read.
 type Progress struct {
-	Partition   int
-	Start, Next wpd.LSN
-	// End is where Merge ends. Stable is below Tail if a transaction was open there.
-	End, Stable, Tail wpd.LSN
+	Partition int
+	Start     wpd.LSN // where the read began
+	Next      wpd.LSN // where the read goes on
+	// End is where Merge stops: at Tail if the read is linearizable, and otherwise at Stable if that is lower.
+	End wpd.LSN
+	// Stable is where the first open transaction began when End was set. Without one it is at least Tail.
+	Stable wpd.LSN
+	// Tail is the log's tail when End was set, or Query.To if that is lower.
+	Tail wpd.LSN
 	// Cleaning is as of the moment when the read got to its end; zero if no record can be missing.
 	Cleaning wpd.CleaningInfo
 	// Deletions is as of the last page that was written.
@@ -76,20 +82,27 @@ type Reader struct {
 type partition struct {
 	Progress
 	log         *wpd.Log
-	incarnation uint64             // of the cluster that its positions belong to
-	fetched     uint64             // records, also those that do not match
-	tracked     readopts.Deletions // by its readers, which are ahead of Progress
+	incarnation uint64 // of the cluster that its positions belong to
+	fetched     uint64 // records, also those that do not match
+	// fetchedDeletions is updated by the partition's streams as they fetch. Progress.Deletions follows it
+	// later, when the fetched page is written.
+	fetchedDeletions readopts.Deletions
 
 	stream *wpd.Reader // unless nil, it gives all further pages
 	page   *page       // being written
 	spare  *page       // written, and kept for its memory
 	ahead  chan *page  // gets the next page; nil: that is not asked for yet
-	time   int64       // no record that is left was appended earlier
+
+	// nextTime is the partition's key in the queue: the append time of its next record, in microseconds. While
+	// that record is not fetched yet, it is a lower bound: the time of the previous record, or 0.
+	nextTime int64
 }
 
 func (p *partition) reader(ctx context.Context, from wpd.Position, opts ...wpd.ReadOption) (*wpd.Reader, error) {
-	opts = append(opts, readopts.WithDeletions(&p.tracked), readopts.WithIncarnation(&p.incarnation))
-	opts = append(opts, wpd.OnWarning(func(error) {})) // Progress has both kinds
+	opts = append(opts, readopts.WithDeletions(&p.fetchedDeletions), readopts.WithIncarnation(&p.incarnation))
+	// Keep the client from logging its warnings. The caller learns the same from Progress: of an open
+	// transaction, of missed deletions, and of a cleaning that has overtaken the read.
+	opts = append(opts, wpd.OnWarning(func(error) {}))
 	return p.log.Reader(ctx, from, opts...)
 }
 
@@ -109,11 +122,14 @@ func NewReader(ctx context.Context, t *Topic, q Query, out Output) (*Reader, err
 	if !q.Since.IsZero() {
 		r.q.From = wpd.At(q.Since)
 	}
-	for _, n := range q.Partitions {
-		r.add(n)
-	}
-	for q.Partitions == nil && len(r.partitions) < len(t.Partitions) {
-		r.add(len(r.partitions))
+	if q.Partitions == nil {
+		for n := range t.Partitions {
+			r.add(n)
+		}
+	} else {
+		for _, n := range q.Partitions {
+			r.add(n)
+		}
 	}
 	return r, Each(ctx, len(r.partitions), func(ctx context.Context, i int) error {
 		return InPartition(r.partitions[i].Partition, r.locate(ctx, r.partitions[i]))
@@ -133,17 +149,20 @@ func (r *Reader) level() []wpd.ReadOption {
 	return nil
 }
 
+// locate finds the LSNs at which the read of a partition starts and ends.
 func (r *Reader) locate(ctx context.Context, p *partition) error {
 	from, ok := r.q.FromEach[p.Partition]
 	if !ok {
 		from = r.q.From
 	}
-	empty, err := p.reader(ctx, from, append(r.level(), wpd.To(1))...)
+	// Opening a stream resolves from, which may be a time or relative to the tail, to an LSN. This stream
+	// ends before the first LSN, so it fetches no records.
+	resolver, err := p.reader(ctx, from, append(r.level(), wpd.To(1))...)
 	if err != nil {
 		return err
 	}
-	defer empty.Close() //nolint:errcheck // it only frees
-	p.Start, p.Next = empty.Position(), empty.Position()
+	defer resolver.Close() //nolint:errcheck // it only frees
+	p.Start, p.Next = resolver.Position(), resolver.Position()
 	return r.findEnd(ctx, p)
 }
 
@@ -169,8 +188,12 @@ func (r *Reader) Progress() []Progress {
 	return all
 }
 
-// Merge writes the records that the topic had when the reader was made, and later ones in a partition
-// where a cleaning overtakes it. Their order is by append time, then partition, then offset.
+// Merge writes the records that the topic had when the reader was made. Their order is by append time, then
+// partition, then offset.
+//
+// Compaction by key may meanwhile remove a record because a newer one with its key lies past the read's end.
+// Merge then moves that partition's end and writes the newer records too, so that no live key is missing.
+//
 // Errors: *PartitionError, and those of the Output.
 func (r *Reader) Merge(ctx context.Context) error {
 	defer func() {
@@ -189,7 +212,7 @@ func (r *Reader) Merge(ctx context.Context) error {
 		}
 	}
 	for _, p := range m.queue {
-		m.ask(ctx, p)
+		m.startFetch(ctx, p)
 	}
 	for len(m.queue) > 0 && r.left > 0 {
 		if err := cmp.Or(ctx.Err(), m.step(ctx)); err != nil {
@@ -209,21 +232,22 @@ type merge struct {
 // step advances the partition that is first in the order.
 func (m *merge) step(ctx context.Context) error {
 	p := m.queue[0]
-	g := p.page
-	if g.written < len(g.marks) {
-		rest := g.marks[g.written:]
-		due := sort.Search(len(rest), func(i int) bool { return rest[i].time > p.time })
-		if err := m.write(p, g, due); err != nil {
+	pg := p.page
+	if pg.written < len(pg.marks) {
+		rest := pg.marks[pg.written:]
+		// Write only the records at the partition's place in the queue. Another partition may come before its later ones.
+		sameTime := sort.Search(len(rest), func(i int) bool { return rest[i].time > p.nextTime })
+		if err := m.write(p, pg, sameTime); err != nil {
 			return err
 		}
 		m.requeue(p)
 		return nil
 	}
-	if err := m.finish(p, g); err != nil {
+	if err := m.finish(p, pg); err != nil {
 		return err
 	}
 	switch {
-	case !g.last:
+	case !pg.last:
 		m.turnPage(ctx, p)
 		m.requeue(p)
 	case m.overtaken(p):
@@ -237,8 +261,8 @@ func (m *merge) step(ctx context.Context) error {
 
 // requeue moves the first partition to the place of its next record, if its page has one.
 func (m *merge) requeue(p *partition) {
-	if g := p.page; g.written < len(g.marks) {
-		p.time = g.marks[g.written].time
+	if pg := p.page; pg.written < len(pg.marks) {
+		p.nextTime = pg.marks[pg.written].time
 		heap.Fix(&m.queue, 0)
 	}
 }
@@ -246,48 +270,53 @@ func (m *merge) requeue(p *partition) {
 // turnPage waits for the next page of a partition, and asks for the one after it.
 func (m *merge) turnPage(ctx context.Context, p *partition) {
 	if p.ahead == nil {
-		m.ask(ctx, p)
+		m.startFetch(ctx, p)
 	}
-	if p.page.data.Cap() <= 2*m.share(len(m.queue)) {
+	// Reuse the written page's memory, unless a large batch has grown it far beyond the partition's share.
+	oversized := p.page.data.Cap() > 2*m.share(len(m.queue))
+	if !oversized {
 		p.spare = p.page
 	}
 	p.page = <-p.ahead
 	p.ahead = nil
 	m.count(p, p.page)
-	if g := p.page; !g.last && !g.inBatch && uint64(len(g.marks)) < m.left {
-		m.ask(ctx, p)
+	pg := p.page
+	needsMore := !pg.last && uint64(len(pg.marks)) < m.left
+	// The rest of a large batch needs a large page, so it is fetched only when it is the partition's turn.
+	if needsMore && !pg.inLargeBatch {
+		m.startFetch(ctx, p)
 	}
 }
 
-// ask starts to fetch the page after the current one.
-func (m *merge) ask(ctx context.Context, p *partition) {
-	x := span{from: p.page.next, bytes: m.share(len(m.queue)), recordBytes: p.page.recordBytes, left: m.left}
-	fetch := m.fetch
-	worthAStream := x.bytes >= streamBytes && m.left > smallLimit
+// startFetch fetches the page after the current one in the background. The page arrives on p.ahead.
+func (m *merge) startFetch(ctx context.Context, p *partition) {
+	want := span{from: p.page.next, bytes: m.share(len(m.queue)), recordBytes: p.page.recordBytes, left: m.left}
+	fetch := m.fetchFromNewStream
+	worthAStream := want.bytes >= streamBytes && m.left > smallLimit
 	if worthAStream || p.stream != nil {
-		fetch = m.fetchOn
-	} else if p.page.inBatch {
+		fetch = m.fetchFromKeptStream
+	} else if p.page.inLargeBatch {
 		// Small pages would fetch a large batch many times. It is this partition's turn, so all the
 		// records of that append time are written at once.
-		x.bytes = batchPageBytes
-		x.until = time.UnixMicro(p.time + 1)
+		want.bytes = batchPageBytes
+		want.until = time.UnixMicro(p.nextTime + 1)
 	}
-	g := p.spare.reuse()
+	pg := p.spare.reuse()
 	p.spare = nil
 	ahead := make(chan *page, 1)
 	p.ahead = ahead
 	m.tasks.Go(func() {
 		m.streams <- struct{}{}
-		fetch(ctx, p, x, g)
-		m.askCleaning(ctx, p, g)
+		fetch(ctx, p, want, pg)
+		m.askCleaning(ctx, p, pg)
 		<-m.streams
-		ahead <- g
+		ahead <- pg
 	})
 }
 
 // write writes the next n records of a page, as far as the limit allows.
-func (r *Reader) write(p *partition, g *page, n int) error {
-	if err := r.checkDeletions(p, g); err != nil {
+func (r *Reader) write(p *partition, pg *page, n int) error {
+	if err := r.checkDeletions(p, pg); err != nil {
 		return err
 	}
 	n = int(min(uint64(n), r.left))
@@ -295,46 +324,47 @@ func (r *Reader) write(p *partition, g *page, n int) error {
 		return nil
 	}
 	start := 0
-	if g.written > 0 {
-		start = g.marks[g.written-1].end
+	if pg.written > 0 {
+		start = pg.marks[pg.written-1].end
 	}
-	last := g.marks[g.written+n-1]
-	if err := r.out.Records(g.data.Bytes()[start:last.end], n); err != nil {
+	last := pg.marks[pg.written+n-1]
+	if err := r.out.Records(pg.data.Bytes()[start:last.end], n); err != nil {
 		return err
 	}
-	g.written += n
+	pg.written += n
 	r.left -= uint64(n)
 	p.Next = last.lsn + 1
 	return nil
 }
 
 // checkDeletions reports the tombstones that have expired ahead of a page.
-func (r *Reader) checkDeletions(p *partition, g *page) error {
-	if !g.deletions.Described {
+func (r *Reader) checkDeletions(p *partition, pg *page) error {
+	if !pg.deletions.Described {
 		return nil
 	}
-	risen := g.deletions.Missed > p.Deletions.Missed
-	p.Deletions = g.deletions
+	risen := pg.deletions.Missed > p.Deletions.Missed
+	p.Deletions = pg.deletions
 	if !risen || r.q.MissedDeletions == nil {
 		return nil
 	}
-	return r.q.MissedDeletions(p.Partition, g.deletions.Missed)
+	return r.q.MissedDeletions(p.Partition, pg.deletions.Missed)
 }
 
 // finish handles what comes after the records of a page.
-func (r *Reader) finish(p *partition, g *page) error {
-	if err := r.checkDeletions(p, g); err != nil {
+func (r *Reader) finish(p *partition, pg *page) error {
+	if err := r.checkDeletions(p, pg); err != nil {
 		return err
 	}
-	p.Cleaning = g.cleaning
-	p.Next = max(p.Next, g.next)
-	switch {
-	case g.err == nil:
+	p.Cleaning = pg.cleaning
+	p.Next = max(p.Next, pg.next)
+	if pg.err == nil {
 		return r.out.Records(nil, 0)
-	case g.last:
-		return InPartition(p.Partition, g.err)
 	}
-	return r.out.Lost(InPartition(p.Partition, g.err))
+	err := InPartition(p.Partition, pg.err)
+	if fatal := pg.last; fatal { // see page.fail
+		return err
+	}
+	return r.out.Lost(err)
 }
 
 // queue is a heap of the partitions that have records left.
@@ -345,7 +375,7 @@ func (q queue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
 func (q *queue) Push(p any)   { *q = append(*q, p.(*partition)) }
 
 func (q queue) Less(i, j int) bool {
-	return q[i].time < q[j].time || q[i].time == q[j].time && q[i].Partition < q[j].Partition
+	return q[i].nextTime < q[j].nextTime || q[i].nextTime == q[j].nextTime && q[i].Partition < q[j].Partition
 }
 
 func (q *queue) Pop() any {
