@@ -12,9 +12,10 @@ import (
 // Coordinator serves one shard for one Term, and keeps more in memory than the table has.
 type Coordinator[T TermTable] interface {
 	// Load copies what the coordinator needs of the table, and changes nothing. It runs in the round that
-	// stores the term, and again if that round is repeated. Once the term is durable, the last start is called.
+	// stores the term, and again if that round is repeated. Once the term is durable, the function that
+	// the last Load has returned is called.
 	Load(table T) (start func())
-	// Stop is called once, after the term has ended. Start has returned by then, or is never called.
+	// Stop is called once, after the term has ended. Load's start has returned by then, or is never called.
 	Stop()
 }
 
@@ -49,14 +50,14 @@ type serving[T TermTable, C Coordinator[T]] struct {
 	coordinator C
 }
 
-func (s serving[T, C]) lasts() bool { return s.term != nil && s.term.ctx.Err() == nil }
+func (s serving[T, C]) isRunning() bool { return s.term != nil && s.term.ctx.Err() == nil }
 
-// NewCoordinators starts none by itself.
+// NewCoordinators starts no coordinator yet: Get does that on demand.
 func NewCoordinators[T TermTable, C Coordinator[T]](set *Set[T], c CoordinatorConfig[T, C]) *Coordinators[T, C] {
 	return &Coordinators[T, C]{set: set, cfg: c}
 }
 
-// Get returns the coordinator of a shard if that is this node, and begins a term if none lasts. It gives the
+// Get returns the coordinator of a shard if that is this node, and begins a term if none is running. It gives the
 // shard's log a writer if need be. The caller must wait for Term.Loaded before it uses the coordinator.
 // Errors: NotCoordinator, also if log is 0; api.ErrUnavailable.
 func (cs *Coordinators[T, C]) Get(ctx context.Context, shard int, log fragment.LogID) (none C, _ error) {
@@ -71,11 +72,12 @@ func (cs *Coordinators[T, C]) Get(ctx context.Context, shard int, log fragment.L
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	latest := &cs.latest[shard]
-	// Attachments only rise while a node runs. A caller with a lower one has read it before the term began.
-	if latest.lasts() && latest.term.attachment < attachment {
+	// Attachments only rise while a node runs. So a higher one ends the running term. A lower one was read
+	// before that term began, and the caller gets the running coordinator.
+	if latest.isRunning() && latest.term.attachment < attachment {
 		latest.term.End(cs.cfg.NotCoordinator)
 	}
-	if !latest.lasts() {
+	if !latest.isRunning() {
 		*latest = cs.start(shard, log, attachment)
 	}
 	return latest.coordinator, nil
@@ -96,7 +98,7 @@ func (cs *Coordinators[T, C]) Running(shard int) (_ C, ok bool) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	latest := &cs.latest[shard]
-	if !latest.lasts() {
+	if !latest.isRunning() {
 		*latest = serving[T, C]{}
 	}
 	return latest.coordinator, latest.term != nil

@@ -13,12 +13,13 @@ import (
 
 // TermTable is a table that stores the number of its coordinator's term in each entry.
 //
-// Its Lost must set the number to 0. That fences a coordinator whose memory has what the table has lost.
+// Its Lost method must set the number to 0. The running coordinator is then fenced, and cannot go on
+// answering from changes that the table has lost.
 type TermTable interface {
 	Table
-	// Term returns the number; 0: none.
+	// Term returns the number of the stored term; 0: none.
 	Term() uint64
-	// SetTerm is a change of the round, even if the number stays the same.
+	// SetTerm must count as a change even if the number stays the same, so that the round writes an entry.
 	SetTerm(uint64)
 }
 
@@ -72,7 +73,7 @@ func newTerm[T TermTable](sh *Shard[T], a fragment.Attachment, numbering Numberi
 	return t
 }
 
-// Shard returns the shard that the term is of.
+// Shard returns the shard that the term's coordinator serves.
 func (t *Term[T]) Shard() *Shard[T] { return t.shard }
 
 // Context ends with the term. Its cause is the error that has ended the term.
@@ -107,7 +108,8 @@ func (t *Term[T]) Fence(table T) error {
 	return nil
 }
 
-// Confirm asks the leader, and returns nil if the term has lasted until the call. It stores nothing.
+// Confirm updates this node's metadata from the cluster's leader, and returns nil if the term still lasted
+// when Confirm was called. It stores nothing.
 // Errors: that of Err; api.ErrUnavailable.
 func (t *Term[T]) Confirm(ctx context.Context) error {
 	if err := t.shard.set.Confirm(ctx); err != nil {
@@ -133,8 +135,8 @@ func (t *Term[T]) run(c Coordinator[T], watchers Watchers) {
 	c.Stop()
 }
 
-// begin stores the term, and lets the coordinator load the table as of that entry. The entry also takes
-// the place of any write of an earlier term that is still on its way, so that can no longer be stored.
+// begin stores the term, and lets the coordinator load the table as of that entry. A write of an earlier term
+// may still be on its way. The entry takes the LSN that this write expects, so the write fails.
 func (t *Term[T]) begin(c Coordinator[T]) error {
 	// A node with old metadata must not take a former attachment for its own.
 	if err := t.shard.set.Confirm(t.ctx); err != nil {
@@ -156,8 +158,8 @@ func (t *Term[T]) begin(c Coordinator[T]) error {
 	return nil
 }
 
-// watch returns when the attachment ends, or the node's lease expires. Otherwise a node that is
-// cut off would answer for ever. It closes w.
+// watch returns when the attachment ends or the node's lease expires, and run then ends the term. Without the
+// check of the lease, a node that is cut off from the cluster would stay coordinator for ever. It closes w.
 func (t *Term[T]) watch(w topics.Watcher) error {
 	defer w.Close()
 	for {

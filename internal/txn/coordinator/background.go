@@ -38,7 +38,8 @@ func (s *Service) Start() {
 	})
 }
 
-// startCoordinators starts those of this node. At the leader, it also finds a node for each shard that has none.
+// startCoordinators starts a coordinator for each shard that this node writes.
+// At the leader, it also finds a node for each shard that has none.
 func (s *Service) startCoordinators(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, callPatience)
 	defer cancel()

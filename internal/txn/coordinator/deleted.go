@@ -8,8 +8,9 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 )
 
-// mayReplaceDeleted reports whether a log is newer than a deleted participant of the open transaction. A producer announces
-// partitions by name, so it does not announce those of a re-created topic again. A deleted log's name is not known.
+// mayReplaceDeleted reports whether a log may be the re-created partition of a deleted participant. Such a log
+// may join without an announcement: producers announce partitions by name, and so do not announce it again.
+// A deleted log's name is not known, so any newer log qualifies.
 func (s *Service) mayReplaceDeleted(t *transaction, log fragment.LogID) bool {
 	for joined := range t.open.joined {
 		if joined < log && s.shards.Deleted(joined) {
@@ -19,9 +20,11 @@ func (s *Service) mayReplaceDeleted(t *transaction, log fragment.LogID) bool {
 	return false
 }
 
-// recordDeletions gets the deletion of the participants that endAll has left out into the bucket, and fails them if it
-// cannot. A row forgets a delivered decision. So a recovery from an earlier checkpoint would revive such a log
-// without its marker, and abort its part of a commit.
+// recordDeletions writes a checkpoint if endAll has left out deleted participants. If that fails, it adds an
+// error for each of them to answers, so that the delivery is repeated.
+//
+// Without the checkpoint, a recovery could bring such a log back without its marker. The row may have forgotten
+// the decision by then, and the log's part of a committed transaction would be aborted.
 func (s *Service) recordDeletions(ctx context.Context, logs []fragment.LogID, answers map[fragment.LogID]endAnswer) {
 	if len(answers) == len(logs) {
 		return
@@ -37,7 +40,8 @@ func (s *Service) recordDeletions(ctx context.Context, logs []fragment.LogID, an
 	}
 }
 
-// checkpointDeletions writes a checkpoint unless no log was deleted since its last one. So one serves all producers of a topic.
+// checkpointDeletions writes a checkpoint if a log was deleted since the last one that it wrote. So the
+// deletion of a topic costs one checkpoint, however many producers the topic has.
 func (s *Service) checkpointDeletions(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callPatience)
 	defer cancel()

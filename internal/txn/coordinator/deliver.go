@@ -27,11 +27,11 @@ const (
 // delivery is a decision on its way to the participants.
 type delivery struct {
 	txn.End
-	logs  []fragment.LogID // that may lack it
-	began fragment.Micros  // of its transaction; 0: not known
+	logs  []fragment.LogID // the participants that may still lack the decision
+	began fragment.Micros  // when the decided transaction began; 0: not known
 	busy  bool             // the decision is being stored, or an attempt runs
 	err   error            // of the last attempt
-	done  chan struct{}
+	done  chan struct{}    // closed when all participants have the decision
 }
 
 // awaitDelivery waits until all participants have the id's last decision. Errors: those of await.
@@ -94,33 +94,34 @@ func (c *coordinator) finishAttempt(t *transaction, d *delivery, answers map[fra
 	}
 }
 
-// endAnswer is that of one participant.
+// endAnswer is one participant's answer to a delivery.
 type endAnswer struct {
 	began fragment.Micros // of the open transaction that a probe has found; 0: none
 	err   error
 }
 
-// endAll takes a decision to participants, with one call for each node. A deleted participant needs none.
+// endAll takes a decision to participants, with one call for each node. Deleted participants are
+// left out of the result.
 func (s *Service) endAll(ctx context.Context, logs []fragment.LogID, e txn.End) map[fragment.LogID]endAnswer {
 	ctx, cancel := context.WithTimeout(ctx, callPatience)
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	answers := make(map[fragment.LogID]endAnswer, len(logs))
-	var send func(some ...uint64)
-	send = func(some ...uint64) {
+	var send func(batch ...uint64)
+	send = func(batch ...uint64) {
 		wg.Go(func() {
-			q := &peerv1.TransactRequest{Producer: e.Probe, Call: &peerv1.TransactRequest_End{End: &peerv1.TxnEnd{Participants: some, Decision: decisionTo(e.Decision)}}}
-			all, err := s.callWriter(ctx, fragment.LogID(some[0]), q)
+			q := &peerv1.TransactRequest{Producer: e.Probe, Call: &peerv1.TransactRequest_End{End: &peerv1.TxnEnd{Participants: batch, Decision: decisionTo(e.Decision)}}}
+			resp, err := s.callWriter(ctx, fragment.LogID(batch[0]), q)
 			mu.Lock()
 			defer mu.Unlock()
-			for i, log := range some {
+			for i, log := range batch {
 				a := endAnswer{err: err}
 				if err == nil {
-					a = endAnswer{fragment.Micros(all.Ended[i].GetBeganMicros()), rpc.FromError(all.Ended[i].GetError())}
+					a = endAnswer{fragment.Micros(resp.Ended[i].GetBeganMicros()), rpc.FromError(resp.Ended[i].GetError())}
 				}
-				if a.err != nil && len(some) > 1 {
-					send(log) // alone, it follows its own log
+				if a.err != nil && len(batch) > 1 {
+					send(log) // the call was routed by its first log, and this one may have another writer
 				} else if !errors.Is(a.err, api.ErrNotFound) {
 					answers[fragment.LogID(log)] = a
 				}
@@ -136,8 +137,8 @@ func (s *Service) endAll(ctx context.Context, logs []fragment.LogID, e txn.End) 
 		}
 	}
 	for _, all := range byNode {
-		for some := range slices.Chunk(all, endsAtOnce) {
-			send(some...)
+		for batch := range slices.Chunk(all, endsAtOnce) {
+			send(batch...)
 		}
 	}
 	wg.Wait()
@@ -147,18 +148,18 @@ func (s *Service) endAll(ctx context.Context, logs []fragment.LogID, e txn.End) 
 // endHere applies a decision at participants of this node.
 func (s *Service) endHere(ctx context.Context, logs []uint64, e txn.End) ([]*peerv1.TxnEnded, error) {
 	all := make([]*peerv1.TxnEnded, len(logs))
-	failed := make([]error, len(logs))
+	failures := make([]error, len(logs))
 	var wg sync.WaitGroup
 	for i, log := range logs {
 		wg.Go(func() {
 			began, err := s.endOne(ctx, fragment.LogID(log), e)
 			all[i] = &peerv1.TxnEnded{BeganMicros: int64(began), Error: rpc.ToError(err)}
-			failed[i] = err
+			failures[i] = err
 		})
 	}
 	wg.Wait()
 	if len(logs) == 1 {
-		return all, failed[0]
+		return all, failures[0]
 	}
 	return all, nil
 }

@@ -87,7 +87,7 @@ func (c *coordinator) describeFully(t *transaction) *logv1.Transaction {
 
 func byID(a, b *logv1.Transaction) int { return cmp.Compare(a.Id, b.Id) }
 
-// list returns one more than a page, if there are so many.
+// list returns the first matching ids, up to one more than a page. The extra one shows that another page follows.
 func (c *coordinator) list(r *logv1.ListTransactionsRequest) (all []*logv1.Transaction) {
 	for _, t := range c.ids {
 		if t.matches(r) {

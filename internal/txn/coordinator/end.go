@@ -95,7 +95,7 @@ func (t *transaction) checkEnd(e endCall) error {
 }
 
 // decide takes an id to PrepareCommit or PrepareAbort. It stores the outcome of the open transaction with
-// the row next, and begins to deliver it. The caller has the gate.
+// the row next, and begins to deliver it. The caller must hold t.gate.
 func (c *coordinator) decide(ctx context.Context, t *transaction, next row, commit bool, why cause) error {
 	if err := c.awaitDelivery(ctx, t); err != nil { // a row has room for one decision
 		return err
@@ -112,7 +112,7 @@ func (c *coordinator) decide(ctx context.Context, t *transaction, next row, comm
 	next.advanceSerial()
 	next.participants = t.pruneParticipants(participantIdle)
 
-	// A pause waits for the delivery from now on. But it is busy, so no marker is sent before the decision is durable.
+	// Set the delivery now, so that a pause waits for it. Mark it busy, so that no marker is sent before the decision is durable.
 	d := &delivery{End: txn.End{Decision: next.last.public()}, logs: slices.Sorted(maps.Keys(t.open.joined)), began: t.open.began, done: make(chan struct{})}
 	d.busy = true
 	t.delivery = d
@@ -131,7 +131,8 @@ func (c *coordinator) decide(ctx context.Context, t *transaction, next row, comm
 	return nil
 }
 
-// forceAbort aborts the open transaction without its producer, and fences that by the next epoch. The caller has the gate.
+// forceAbort aborts the open transaction without its producer, and raises the epoch to fence the producer.
+// The caller must hold t.gate.
 func (c *coordinator) forceAbort(ctx context.Context, t *transaction, why cause) error {
 	return c.decide(ctx, t, c.withNextEpoch(t.row), false, why)
 }

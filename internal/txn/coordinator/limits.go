@@ -38,21 +38,26 @@ func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
 
 func since(t fragment.Micros) time.Duration { return time.Since(time.UnixMicro(int64(t))) }
 
-// count adds a row to the sums, or with sign -1 takes it out.
-func (c *coordinator) count(r *row, sign int) {
-	c.bytes += sign * r.size()
-	c.tokens[r.token] += sign * r.size()
-	if c.tokens[r.token] == 0 {
-		delete(c.tokens, r.token)
+// addUsage counts a row against the limits of the shard and of its token.
+func (c *coordinator) addUsage(r *row) { c.changeUsage(r.token, r.size()) }
+
+// removeUsage undoes addUsage.
+func (c *coordinator) removeUsage(r *row) { c.changeUsage(r.token, -r.size()) }
+
+func (c *coordinator) changeUsage(token string, bytes int) {
+	c.usedBytes += bytes
+	c.usedByToken[token] += bytes
+	if c.usedByToken[token] == 0 {
+		delete(c.usedByToken, token)
 	}
 }
 
 // quota returns what the ids of a token may use of a limit: half of the room that the others leave.
 func (c *coordinator) quota(token string, limit int) int {
-	return max(limit-c.bytes+c.tokens[token], 0) / 2
+	return max(limit-c.usedBytes+c.usedByToken[token], 0) / 2
 }
 
-// admit returns an *api.LimitError unless a row can grow.
+// admit returns an *api.LimitError if there is no room to replace the row old by next.
 func (c *coordinator) admit(old, next *row) error {
 	err := c.checkRoom(old, next)
 	if err == nil || c.service.cfg.Retention != 0 {
@@ -62,13 +67,13 @@ func (c *coordinator) admit(old, next *row) error {
 	return c.checkRoom(old, next)
 }
 
-// makeRoom forgets the oldest idle ids of a token, and of no token. Clients that make up ids depend on
-// that, unless the operator has chosen a retention for them.
+// makeRoom forgets the oldest idle ids that belong to a token or to no token. Without it, a client that keeps
+// making up new ids would fill the shard. It is not called if the operator has set a retention.
 func (c *coordinator) makeRoom(token string) {
-	if time.Since(c.evicted) < time.Second {
+	if time.Since(c.lastEviction) < time.Second {
 		return
 	}
-	c.evicted = time.Now()
+	c.lastEviction = time.Now()
 	idle := c.idleIDs(func(r *row) bool { return (r.token == token || r.token == "") && since(r.updated) >= RetentionMin })
 	slices.SortFunc(idle, func(a, b *transaction) int { return cmp.Compare(a.row.updated, b.row.updated) })
 	idle = idle[:min(len(idle), len(c.ids)/16+1)]
@@ -90,15 +95,15 @@ func (c *coordinator) checkRoom(old, next *row) error {
 	case more <= 0:
 		return nil
 	case next.token != "":
-		return txn.Within(fmt.Sprintf("bytes of the transactional ids of token %q %s", next.token, where), c.tokens[next.token]+more, c.quota(next.token, limit))
+		return txn.Within(fmt.Sprintf("bytes of the transactional ids of token %q %s", next.token, where), c.usedByToken[next.token]+more, c.quota(next.token, limit))
 	}
-	return txn.Within("bytes of transactional ids "+where, c.bytes+more, limit)
+	return txn.Within("bytes of transactional ids "+where, c.usedBytes+more, limit)
 }
 
 // usedRatio returns how close the shard, or one of its tokens, is to being refused a new id.
 func (c *coordinator) usedRatio() float64 {
-	ratio := float64(c.bytes) / idsBytesMax
-	for token, own := range c.tokens {
+	ratio := float64(c.usedBytes) / idsBytesMax
+	for token, own := range c.usedByToken {
 		if token != "" {
 			ratio = max(ratio, float64(own)/float64(max(c.quota(token, idsBytesMax), 1)))
 		}
@@ -116,11 +121,12 @@ func (c *coordinator) idleIDs(match func(*row) bool) (all []*transaction) {
 	return all
 }
 
-// removeIDs forgets idle ids. It does not wait: if that is not stored, they only come back.
+// removeIDs forgets idle ids. It does not wait for the write: if that fails, the next coordinator loads the
+// ids again, which does no harm.
 func (c *coordinator) removeIDs(all []*transaction) {
 	var gone []*row
 	for _, t := range all {
-		c.count(t.row, -1)
+		c.removeUsage(t.row)
 		delete(c.ids, t.row.id)
 		delete(c.active, t)
 		gone = append(gone, &row{id: t.row.id})

@@ -47,7 +47,7 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	var ids, unfinished, used, oldest, limit float64
 	s.eachCoordinator(func(c *coordinator) {
 		ids += float64(len(c.ids))
-		used = max(used, float64(c.bytes)/idsBytesMax)
+		used = max(used, float64(c.usedBytes)/idsBytesMax)
 		limit = max(limit, c.usedRatio())
 		for t := range c.active {
 			if began := t.describe().BeganMicros; began != 0 {

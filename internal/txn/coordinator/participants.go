@@ -9,15 +9,16 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Add announces participants. It waits for the markers of the last transaction, because a participant
-// cannot tell two transactions of one epoch apart. Meanwhile it stores that the transaction has begun, or
-// the next coordinator could not tell its End from a repetition of the last one.
+// Add announces participants: a producer names them before it writes to them.
+//
+// Add stores that the transaction has begun. Otherwise the next coordinator could take this transaction's End
+// for a retry of the previous End. Then it waits for the previous transaction's markers, because a
+// participant cannot tell two transactions of one epoch apart.
 func (s *Service) Add(ctx context.Context, who Caller, logs []fragment.LogID) error {
 	return s.asKafkaProducer(ctx, who.ID, func(c *coordinator, t *transaction) error {
 		if err := t.checkProducer(who.Producer); err != nil || len(logs) == 0 {
@@ -26,7 +27,7 @@ func (s *Service) Add(ctx context.Context, who Caller, logs []fragment.LogID) er
 		if who.Connected.After(t.open.connected) {
 			t.open.connected = who.Connected
 		}
-		if err := c.registerParticipants(ctx, t, logs, true); err != nil {
+		if err := c.registerParticipants(ctx, t, logs, withAnnouncement); err != nil {
 			return err
 		}
 		return c.awaitDelivery(ctx, t)
@@ -43,7 +44,7 @@ func (s *Service) Join(id string, p txn.Producer, implicit bool) txn.Join {
 		answer, err := s.callShard(ctx, ShardOf(id), &peerv1.TransactRequest{
 			Id: id, Producer: p.ID, Epoch: int32(p.Epoch), Call: &peerv1.TransactRequest_Join{Join: &peerv1.TxnJoin{Participant: uint64(log), Implicit: implicit}},
 		})
-		if logcall.RepeatablePost.Retries(err) { // the participant has neither moved nor stored anything
+		if isTransient(err) { // the participant has neither moved nor stored anything
 			err = &api.BusyError{What: fmt.Sprintf("the transaction's coordinator does not answer: %v", err)}
 		}
 		return txn.Grant{Serial: answer.GetSerial(), Last: decisionFrom(answer.GetDecision())}, err
@@ -53,7 +54,8 @@ func (s *Service) Join(id string, p txn.Producer, implicit bool) txn.Join {
 // joinHere is Join at the coordinator.
 func (s *Service) joinHere(ctx context.Context, id string, p txn.Producer, log fragment.LogID, implicit bool) (txn.Grant, error) {
 	grant, err := s.tryJoin(ctx, id, p, log, implicit)
-	if errors.Is(err, txn.ErrState) { // the refusal has brought the metadata up to date, which mayReplaceDeleted needs
+	if errors.Is(err, txn.ErrState) {
+		// mayReplaceDeleted may have seen old metadata. Confirming the term for the refusal has updated it.
 		return s.tryJoin(ctx, id, p, log, implicit)
 	}
 	return grant, err
@@ -72,7 +74,7 @@ func (s *Service) tryJoin(ctx context.Context, id string, p txn.Producer, log fr
 				return fmt.Errorf("%w: the partition or group was not added to an open transaction of %q", txn.ErrState, id)
 			}
 			grant = txn.Grant{Serial: t.row.serial, Last: t.row.last.public()}
-			return c.registerParticipants(ctx, t, []fragment.LogID{log}, false)
+			return c.registerParticipants(ctx, t, []fragment.LogID{log}, withoutAnnouncement)
 		})
 	})
 	return grant, err
@@ -89,6 +91,12 @@ func (s *Service) mayJoin(t *transaction, log fragment.LogID, implicit bool) boo
 	announcedEarlier := t.open.inherited && t.row.announced
 	return implicit || announcedEarlier || s.mayReplaceDeleted(t, log)
 }
+
+// The values of registerParticipants' announce. An announcement stores in the row that the transaction has begun.
+const (
+	withAnnouncement    = true
+	withoutAnnouncement = false
+)
 
 // registerParticipants adds participants to the open transaction. It first stores those that the row lacks, so
 // that the next coordinator probes them.
@@ -140,8 +148,9 @@ func (c *coordinator) addParticipant(t *transaction, log fragment.LogID, began f
 	c.active[t] = true
 }
 
-// pruneParticipants forgets the uses that are at least idle old. It returns the row's participants that have joined the
-// open transaction, or were used since. The last decision must be delivered.
+// pruneParticipants returns the participants that the row should keep: those of the open transaction, and those
+// that were used less than idle ago. It drops the older entries of lastUsed. The last decision must be delivered,
+// or the row could lose a participant that still lacks its marker.
 func (t *transaction) pruneParticipants(idle time.Duration) []fragment.LogID {
 	maps.DeleteFunc(t.lastUsed, func(_ fragment.LogID, at time.Time) bool { return time.Since(at) >= idle })
 	return slices.DeleteFunc(slices.Clone(t.row.participants), func(log fragment.LogID) bool {

@@ -19,22 +19,23 @@ const (
 	overlapMax = time.Second
 )
 
-// admitCommit waits for the pauses, and counts a commit. The caller of a pause that it passes sees that in the count.
+// admitCommit waits until the pauses have ended, and counts a commit. After overlapMax the commit goes ahead
+// despite newer pauses. Their callers notice that, because commitsBegun has changed.
 func (c *coordinator) admitCommit(ctx context.Context) error {
 	for until := time.Now().Add(overlapMax); len(c.pauses) > 0 && time.Now().Before(until); {
-		for _, over := range slices.Collect(maps.Values(c.pauses)) {
-			if err := c.await(ctx, over); err != nil {
+		for _, ended := range slices.Collect(maps.Values(c.pauses)) {
+			if err := c.await(ctx, ended); err != nil {
 				return err
 			}
 		}
 	}
-	c.commits++
+	c.commitsBegun++
 	return nil
 }
 
 func (c *coordinator) resume(id uint64) {
-	if over := c.pauses[id]; over != nil {
-		close(over)
+	if ended := c.pauses[id]; ended != nil {
+		close(ended)
 		delete(c.pauses, id)
 	}
 }

@@ -92,10 +92,11 @@ func (t *transaction) fencedError(p txn.Producer) error {
 // newProducer returns a random id whose low bits name the shard.
 func (c *coordinator) newProducer() txn.Producer {
 	random := rand.Int64N((math.MaxInt64 - idempotentIDs) / shardlog.Count)
-	return txn.Producer{ID: idempotentIDs + random*shardlog.Count + int64(c.index)}
+	return txn.Producer{ID: idempotentIDs + random*shardlog.Count + int64(c.shard)}
 }
 
-// withNextEpoch returns a copy of a row with the next epoch. As in Kafka, no client gets the highest.
+// withNextEpoch returns a copy of a row with the next epoch. As in Kafka, no client gets
+// the highest epoch: the row gets a new producer id instead.
 func (c *coordinator) withNextEpoch(r *row) row {
 	next := *r
 	next.previous = r.producer

@@ -9,18 +9,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
-	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// strayAge is how long a transaction is open at a participant before that asks the coordinator about it.
+// strayAge is how long a transaction is open at a participant before the participant asks the coordinator about it.
 const strayAge = 10 * time.Second
 
 // resolve returns the decision about a transaction that is open at a participant; zero while it may still be committed.
-// A transaction that no row knows has its markers already, or its row is lost.
+// If no row knows the transaction, the answer is an abort: either it has its markers already, or its row is lost.
 func (c *coordinator) resolve(ctx context.Context, producer int64, serial uint64, log fragment.LogID) (txn.Decision, error) {
 	for _, t := range c.idsOfProducer(producer) {
 		last := t.row.last
@@ -74,7 +73,7 @@ func (s *Service) Settle(ctx context.Context, log fragment.LogID) error {
 	ctx, cancel := s.outgoing(ctx, callPatience)
 	defer cancel()
 	_, err := s.callWriter(ctx, log, &peerv1.TransactRequest{Call: &peerv1.TransactRequest_Settle{Settle: uint64(log)}})
-	if logcall.RepeatablePost.Retries(err) {
+	if isTransient(err) {
 		return fmt.Errorf("%w: wait for the markers of log %d: %v", api.ErrUnavailable, log, err)
 	}
 	return err

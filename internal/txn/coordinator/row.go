@@ -24,12 +24,13 @@ var causeNames = map[cause]string{byClient: "client", byTimeout: "timeout", byOp
 
 // row is what is stored of a transactional id. It is not changed once a table has it.
 type row struct {
-	id, token string
-	producer  txn.Producer // zero: the id is removed, or not stored yet
-	previous  txn.Producer // may ask for producer, because no other client has replaced it
-	serial    uint64       // of the open or next transaction
-	timeout   time.Duration
-	updated   fragment.Micros
+	id       string       // the transactional id
+	token    string       // the access token whose quota the row counts against; empty: none
+	producer txn.Producer // zero: the id is removed, or not stored yet
+	previous txn.Producer // the same client before its epoch rose; an Init that names it is a retry
+	serial   uint64       // of the open or next transaction
+	timeout  time.Duration
+	updated  fragment.Micros
 	// restored says that later entries may be lost, so clients may have epochs that the row does not know.
 	restored     bool
 	atomic       bool // the id is for atomic appends
@@ -44,11 +45,11 @@ type row struct {
 
 // decision is the outcome of a row's last transaction.
 type decision struct {
-	of     txn.Producer
+	of     txn.Producer // whose transaction it was
 	serial uint64
 	commit bool
 	cause  cause
-	next   txn.Producer // the answer to a repeated End; zero: that is fenced
+	next   txn.Producer // the answer to a repeated End; zero: a repeated End is fenced
 }
 
 // exists is false before an id's first decision.
@@ -61,7 +62,7 @@ func (d decision) public() txn.Decision {
 // exists is false for an id that is removed, or not stored yet.
 func (r *row) exists() bool { return r.producer.ID != 0 }
 
-// listsAll reports whether the row has all of some participants.
+// listsAll reports whether all of logs are among the row's participants.
 func (r *row) listsAll(logs []fragment.LogID) bool {
 	for _, log := range logs {
 		if _, listed := slices.BinarySearch(r.participants, log); !listed {
@@ -71,7 +72,8 @@ func (r *row) listsAll(logs []fragment.LogID) bool {
 	return true
 }
 
-// advanceSerial makes a row that of the next transaction. The clock keeps a restored row from using a serial again.
+// advanceSerial gives the row the serial of the next transaction. A serial is at least the current time, so
+// a row that a recovery has set back does not repeat the serials of lost transactions.
 func (r *row) advanceSerial() {
 	r.serial = max(r.serial+1, uint64(now()))
 	r.updated = now()
@@ -83,9 +85,9 @@ func (r *row) size() int {
 	if !r.exists() {
 		return 0
 	}
-	each := 10
-	if r.atomic { // so that a commit needs no more room
-		each = 50
+	perParticipant := 10
+	if r.atomic { // reserve room for the acks, so that no limit refuses the commit
+		perParticipant = 50
 	}
-	return rowBytes + len(r.id) + len(r.token) + each*max(len(r.participants), len(r.acks))
+	return rowBytes + len(r.id) + len(r.token) + perParticipant*max(len(r.participants), len(r.acks))
 }

@@ -42,7 +42,8 @@ type Config struct {
 	Router  Router
 	Topics  topics.Service
 	Groups  txn.Participants
-	// Digest makes a digest of entries depend on the key of their log, if that is encrypted. A shard is not.
+	// Digest makes a digest of entries depend on the key of their log, if the log is encrypted.
+	// The digest is stored in a shard, which is not encrypted.
 	Digest func(ctx context.Context, log fragment.LogID, digest string) (string, error)
 	// Checkpoint writes this node's metadata to the bucket.
 	Checkpoint func(context.Context) error
@@ -126,7 +127,8 @@ func (s *Service) shardLog(ctx context.Context, shard int) (fragment.LogID, erro
 	return s.shards.Create(ctx, shard)
 }
 
-// coordinator returns that of a shard if it is this node, and starts it if need be.
+// coordinator returns a shard's coordinator once it is loaded, and starts it if need be. It returns
+// errNotCoordinator if another node writes the shard.
 func (s *Service) coordinator(ctx context.Context, shard int) (*coordinator, error) {
 	log, err := s.shardLog(ctx, shard)
 	if err != nil {

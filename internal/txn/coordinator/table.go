@@ -21,7 +21,7 @@ type table struct {
 	term uint64 // the attachment under which the coordinator writes the log
 	rows map[string]*row
 
-	// Of the round.
+	// What the current round has changed, and how to take that back if the round is not stored.
 	changes []*row
 	undo    []func()
 }

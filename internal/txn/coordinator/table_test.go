@@ -51,13 +51,13 @@ func TestGoldenEntry(t *testing.T) {
 }
 
 func TestOneTokenLeavesRoomForOthers(t *testing.T) {
-	c := &coordinator{tokens: map[string]int{}, service: &Service{cfg: Config{Retention: RetentionDefault}}}
+	c := &coordinator{usedByToken: map[string]int{}, service: &Service{cfg: Config{Retention: RetentionDefault}}}
 	for _, token := range []string{"a", "b", "c"} {
 		r := &row{id: "x", token: token, producer: txn.Producer{ID: 16}}
 		for c.admit(&row{}, r) == nil {
-			c.count(r, 1)
+			c.addUsage(r)
 		}
-		require.Greater(t, c.tokens[token], idsBytesMax/9)
+		require.Greater(t, c.usedByToken[token], idsBytesMax/9)
 		require.InDelta(t, 1, c.usedRatio(), 0.01, "although the shard has room")
 		require.ErrorContains(t, c.admit(&row{}, r), fmt.Sprintf("token %q", token))
 		grown := *r

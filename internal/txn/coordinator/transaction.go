@@ -25,13 +25,14 @@ type transaction struct {
 	working    bool // doDueWork runs
 }
 
-// openTransaction is the one with the row's serial.
+// openTransaction is what the coordinator knows of the transaction that has the row's serial.
 type openTransaction struct {
-	began  fragment.Micros // 0: it has not, as far as is known
+	began  fragment.Micros // 0: no transaction is known to be open
 	joined map[fragment.LogID]bool
-	// inherited says that it may have begun in an earlier term, with any of the row's participants.
+	// inherited says that the transaction may have begun in an earlier term, with any of the row's participants.
 	inherited bool
-	// connected is when the newest connection was opened that has announced a participant.
+	// connected is the latest Caller.Connected among the transaction's calls of Add. An End from an
+	// older connection may be a delayed one; see ErrOldConnection.
 	connected time.Time
 }
 
@@ -74,8 +75,8 @@ func (c *coordinator) dropUser(t *transaction) {
 	}
 }
 
-// exclusively runs f with the id's gate. Before that, it learns what earlier terms have left open, and fences
-// the producers from before a recovery.
+// exclusively runs f while it holds t.gate. First it brings the id up to date: it waits for the probe of an
+// inherited id (see Load), and replaces the producer of a restored row.
 func (c *coordinator) exclusively(ctx context.Context, t *transaction, f func() error) error {
 	return c.holdGate(ctx, t, &t.gate, func() error {
 		if t.open.inherited {
