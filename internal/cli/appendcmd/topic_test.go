@@ -48,11 +48,11 @@ func TestTopicRoundTripWithKafka(t *testing.T) {
 	}
 	client := w.Kafka(kgo.ConsumeTopics("t"))
 	require.NoError(t, client.ProduceSync(ctx, sent...).FirstErr())
-	printed := w.OK(clitest.TopicRead("-o json")...)
+	printed := w.OK(clitest.TopicReadArgs("-o json")...)
 	for _, want := range []string{`"key":"gone","value":null,"tombstone":true,"headers":[]}`, `"key":"","value":"","tombstone":false`, `"key":null,"value":null,"tombstone":false`} {
 		require.Contains(t, printed, want)
 	}
-	require.Equal(t, "4\n", w.OK(clitest.TopicRead("--count --where size(headers)==0")...))
+	require.Equal(t, "4\n", w.OK(clitest.TopicReadArgs("--count --where size(headers)==0")...))
 	file := clitest.InputFile(t, printed)
 	require.Contains(t, w.Fails(exit.Usage, "topic", "append", "t", file), "--format json")
 	w.OK("topic", "append", "t", file, "--format", "json")
@@ -101,7 +101,7 @@ func TestTopicAppendInput(t *testing.T) {
 	w.OK("topic", "set", "t", "--config", "message.timestamp.type=LogAppendTime")
 	said := w.Fails(exit.Unknown, args(`{"key":4,"value":{"n":1},"timestamp":5}`+"\n\n"+`{"key":"e","value":null}`+"\nx", "--format json")...)
 	require.Contains(t, said, "\nstored: line 1-3\nthe rest of the input is not stored")
-	require.Equal(t, "a=1\nb=\nc\n4={\"n\":1}\ne\n", w.OK(clitest.TopicRead("--key-separator = --where timestamp.getFullYear()>1970")...))
+	require.Equal(t, "a=1\nb=\nc\n4={\"n\":1}\ne\n", w.OK(clitest.TopicReadArgs("--key-separator = --where timestamp.getFullYear()>1970")...))
 }
 
 func TestTopicAppendListsWhatAFailureLeft(t *testing.T) {
@@ -115,7 +115,7 @@ func TestTopicAppendListsWhatAFailureLeft(t *testing.T) {
 	code, _ := p.End()
 	require.Equal(t, exit.Unknown, code, p.Said())
 	// The refusal of line 3 may come before line 4 is sent.
-	listed := map[string]string{"1\n2\n": "1-2", "1\n2\n4\n": "1-2,4"}[w.OK(clitest.TopicRead("")...)]
+	listed := map[string]string{"1\n2\n": "1-2", "1\n2\n4\n": "1-2,4"}[w.OK(clitest.TopicReadArgs("")...)]
 	require.Contains(t, p.Said(), "\nstored: line "+listed+"\nthe rest")
 	require.Contains(t, p.Said(), "partition 1: ")
 }
@@ -127,7 +127,7 @@ func TestBlankLinesAmongKeys(t *testing.T) {
 		w.OK(append(strings.Fields(command), "--tombstone", clitest.InputFile(t, "a\n\n"))...)
 		w.Fails(exit.Usage, append(strings.Fields(command), "--tombstone", clitest.InputFile(t, "\n"))...)
 	}
-	require.Equal(t, strings.Repeat("a=1\nb=2\na\n", 2), w.OK(clitest.TopicRead("--key-separator =")...))
+	require.Equal(t, strings.Repeat("a=1\nb=2\na\n", 2), w.OK(clitest.TopicReadArgs("--key-separator =")...))
 }
 
 func TestTopicAppendTimestamps(t *testing.T) {
@@ -139,6 +139,6 @@ func TestTopicAppendTimestamps(t *testing.T) {
 	} {
 		input := clitest.InputFile(t, fmt.Sprintf(`{"value":1,"timestamp":%q}`, text))
 		require.Regexp(t, want, w.Said("topic", "append", "t", "--format", "json", input))
-		require.Contains(t, w.OK(clitest.TopicRead("--from -1 -o json")...), fmt.Sprintf(`"timestamp":%d,`, at.UnixMilli()), text)
+		require.Contains(t, w.OK(clitest.TopicReadArgs("--from -1 -o json")...), fmt.Sprintf(`"timestamp":%d,`, at.UnixMilli()), text)
 	}
 }

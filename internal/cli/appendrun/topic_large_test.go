@@ -30,7 +30,7 @@ func TestTopicAppendTakesLargeRecords(t *testing.T) {
 	} {
 		require.NoError(t, producer.ProduceSync(t.Context(), r).FirstErr())
 	}
-	printed := w.OK(clitest.TopicRead("-o json")...)
+	printed := w.OK(clitest.TopicReadArgs("-o json")...)
 	times := regexp.MustCompile(`"time":"[^"]*"`)
 	for _, to := range []*clitest.World{w.World, clitest.EmbeddedWorld(t, t.TempDir())} {
 		to.OK("topic", "create", "copy")
@@ -41,7 +41,7 @@ func TestTopicAppendTakesLargeRecords(t *testing.T) {
 
 	w.OK("topic", "set", "t", "--config", "max.message.bytes=2000")
 	w.OK("topic", "append", "t", "--compress", "s2", clitest.InputFile(t, strings.Repeat("x", 3000)))
-	require.Equal(t, "1\n", w.OK(clitest.TopicRead("--count --where size==3000&&timestamp.getFullYear()>1970")...))
+	require.Equal(t, "1\n", w.OK(clitest.TopicReadArgs("--count --where size==3000&&timestamp.getFullYear()>1970")...))
 	random := fmt.Sprintf(`{"value_b64":%q}`, base64.StdEncoding.EncodeToString(noise[:3000]))
 	require.Contains(t, w.Fails(exit.Limit, "topic", "append", "t", "--format", "json", clitest.InputFile(t, random)), "as a compressed Kafka batch")
 }

@@ -17,27 +17,27 @@ import (
 func TestTombstonesFindTheirKeys(t *testing.T) {
 	w := clitest.NewTopicWorld(t, "3")
 	w.OK("topic", "set", "t", "--compact", "--compact-dirty-ratio", "0")
-	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLines(t, "%d=before growth", 0, 21))
+	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=before growth", 0, 21))
 	w.OK("topic", "set", "t", "--partitions", "7")
 	producer := w.Kafka(kgo.RecordPartitioner(kgo.StickyKeyPartitioner(func(key []byte, n int) int { return int(crc32.ChecksumIEEE(key) % uint32(n)) })))
 	for key := range 20 {
 		require.NoError(t, producer.ProduceSync(t.Context(), kgo.KeyStringRecord(fmt.Sprint(key), "as librdkafka")).FirstErr())
 	}
-	w.OK("topic", "append", "t", "--key-separator", "=", "--partitioner", "crc32", clitest.KeyLines(t, "%d=crc32", 0, 20))
+	w.OK("topic", "append", "t", "--key-separator", "=", "--partitioner", "crc32", clitest.KeyLinesFile(t, "%d=crc32", 0, 20))
 	w.OK("gc", "run", "--wait")
-	require.NotContains(t, w.OK(clitest.TopicRead("")...), "librdkafka")
+	require.NotContains(t, w.OK(clitest.TopicReadArgs("")...), "librdkafka")
 
-	first := clitest.KeyLines(t, "%d", 1, 10)
+	first := clitest.KeyLinesFile(t, "%d", 1, 10)
 	require.Contains(t, w.Said("topic", "append", "t", "--tombstone", first, "--search-keys=false"), "appended 9 records")
 	require.Contains(t, w.Said("topic", "append", "t", "--tombstone", first), "get a tombstone there too")
 	require.Contains(t, w.Said("topic", "append", "t", "--tombstone", first), "appended 9 records", "deleted values need no more")
 	w.OK("topic", "append", "t", "--key", "0", "--tombstone")
-	w.OK("topic", "append", "t", "--format", "json", clitest.KeyLines(t, `{"key":%d,"value":null}`, 10, 15))
-	w.OK("topic", "append", "t", "--format", "json", clitest.KeyLines(t, `{"key":%d,"tombstone":true}`+"\n"+`{"key":%[1]d,"value":"again"}`, 15, 20))
+	w.OK("topic", "append", "t", "--format", "json", clitest.KeyLinesFile(t, `{"key":%d,"value":null}`, 10, 15))
+	w.OK("topic", "append", "t", "--format", "json", clitest.KeyLinesFile(t, `{"key":%d,"tombstone":true}`+"\n"+`{"key":%[1]d,"value":"again"}`, 15, 20))
 	w.OK("gc", "run", "--wait")
-	require.Equal(t, "before growth\n"+strings.Repeat("again\n", 5), w.OK(clitest.TopicRead("--where !tombstone")...))
+	require.Equal(t, "before growth\n"+strings.Repeat("again\n", 5), w.OK(clitest.TopicReadArgs("--where !tombstone")...))
 	for key := 15; key < 20; key++ {
-		require.Regexp(t, "again\n$", w.OK(clitest.TopicRead(fmt.Sprintf("--where key=='%d'", key))...))
+		require.Regexp(t, "again\n$", w.OK(clitest.TopicReadArgs(fmt.Sprintf("--where key=='%d'", key))...))
 	}
 	w.Fails(exit.Usage, "topic", "append", "t", first, "--partitioner", "md5")
 	w.Fails(exit.Usage, "topic", "append", "t", first, "--partitioner", "crc32", "-p", "1")

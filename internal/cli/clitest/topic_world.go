@@ -17,13 +17,17 @@ type TopicWorld struct {
 	Node *node.Node
 }
 
-// NewTopicWorld starts the server, and lets the test run beside others.
+// NewTopicWorld starts the server and creates the topic t. It calls t.Parallel, so the test must not call that
+// itself, nor t.Setenv.
 func NewTopicWorld(t *testing.T, partitions string) TopicWorld {
 	t.Parallel()
 	n, err := node.Open(t.Context(), node.Config{Bucket: "file://" + t.TempDir(), DataDir: t.TempDir(), Listen: "127.0.0.1:0", Kafka: node.KafkaConfig{Listen: "127.0.0.1:0"}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	w := TopicWorld{&World{T: t, Flags: []string{"--addr", n.Addr().String()}}, n}
+	w := TopicWorld{
+		World: &World{T: t, Flags: []string{"--addr", n.Addr().String()}},
+		Node:  n,
+	}
 	w.OK("topic", "create", "t", "--partitions", partitions)
 	return w
 }
@@ -36,16 +40,17 @@ func (w TopicWorld) Kafka(opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// Put appends lines to a partition of t.
-func (w TopicWorld) Put(partition, lines string) {
+// AppendLines appends each line as a record to a partition of the topic t.
+func (w TopicWorld) AppendLines(partition, lines string) {
 	w.OK("topic", "append", "t", "-p", partition, InputFile(w.T, lines))
 }
 
-// TopicRead returns the arguments of a read of t.
-func TopicRead(flags string) []string { return strings.Fields("topic read t " + flags) }
+// TopicReadArgs returns the command line "topic read t" with flags, which are split at spaces.
+func TopicReadArgs(flags string) []string { return strings.Fields("topic read t " + flags) }
 
-// KeyLines returns a file with a line for each key in [from, to).
-func KeyLines(t *testing.T, format string, from, to int) string {
+// KeyLinesFile writes a temporary file and returns its path. The file has a line for each number in [from, to),
+// formatted with format: for example, "%d=old" gives "0=old", "1=old" and so on.
+func KeyLinesFile(t *testing.T, format string, from, to int) string {
 	var lines strings.Builder
 	for key := from; key < to; key++ {
 		fmt.Fprintf(&lines, format+"\n", key)

@@ -114,7 +114,7 @@ func TestCleaningOvertakesReads(t *testing.T) {
 	require.EqualValues(t, keys+2, exporter.Report().Tail)
 
 	const warning = "ends in the cleaned part"
-	require.Contains(t, w.Said(clitest.TopicRead("--from 62 --to 64")...), warning)
+	require.Contains(t, w.Said(clitest.TopicReadArgs("--from 62 --to 64")...), warning)
 	for _, from := range []*clitest.World{w, {T: t, Flags: []string{"--bucket", w.Bucket}}} {
 		require.Contains(t, from.Said("read", "t", "--from", "63", "--to", "65"), warning)
 		require.Empty(t, from.Said("read", "t", "--from", "63", "--to", "64"))
@@ -125,7 +125,7 @@ func TestCleaningOvertakesReads(t *testing.T) {
 func TestCleaningOvertakesAReadInSmallPages(t *testing.T) {
 	w := clitest.NewTopicWorld(t, "5")
 	w.OK("topic", "set", "t", "--compact", "--compact-dirty-ratio", "0")
-	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLines(t, "%d=old", 0, 300))
+	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=old", 0, 300))
 	topic, err := topicio.Open(t.Context(), w.Node.Client(), "t")
 	require.NoError(t, err)
 	readers := make(map[*sortableOutput]*topicio.Reader)
@@ -134,7 +134,7 @@ func TestCleaningOvertakesAReadInSmallPages(t *testing.T) {
 		readers[out], err = topicio.NewReader(t.Context(), topic, topicio.Query{Where: where, BufferBytes: 5000}, out)
 		require.NoError(t, err)
 	}
-	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLines(t, "%d=new", 200, 297))
+	w.OK("topic", "append", "t", "--key-separator", "=", clitest.KeyLinesFile(t, "%d=new", 200, 297))
 	require.Contains(t, w.OK("gc", "run", "--wait"), "removed 97 entries")
 	for out, r := range readers {
 		require.NoError(t, r.Merge(t.Context()))

@@ -25,23 +25,23 @@ import (
 
 func TestTopicReadSelects(t *testing.T) {
 	w := clitest.NewTopicWorld(t, "3")
-	require.Empty(t, w.OK(clitest.TopicRead("")...))
-	w.Put("1", "a\nb")
-	w.Put("0", "c")
+	require.Empty(t, w.OK(clitest.TopicReadArgs("")...))
+	w.AppendLines("1", "a\nb")
+	w.AppendLines("0", "c")
 	middle := time.Now().Format(time.RFC3339Nano)
-	w.Put("1", `{"n":1}`)
-	w.Put("0", "{}")
+	w.AppendLines("1", `{"n":1}`)
+	w.AppendLines("0", "{}")
 	for flags, want := range map[string]string{
 		"": `a b c {"n":1} {}`, "--from 0 --limit 3": "a b c", "--to 0": "", "--to 1 -p 0,1 -f": "a c", "-p 0,0,2 --linearizable": "c {}",
 		"-p 1 --from 1 --to 2": "b", "--from 1=3": "c {}", "--from -1": `{"n":1} {}`, "--from latest": "",
 		"--from " + middle: `{"n":1} {}`, "--until " + middle: "a b c", "-f --until " + middle: "a b c",
 		"--where offset==1": "b {}", "--count": "5", "--count --limit 4": "4", "--count --where size>1": "2",
 	} {
-		require.Equal(t, want, strings.Join(strings.Fields(w.OK(clitest.TopicRead(flags)...)), " "), flags)
+		require.Equal(t, want, strings.Join(strings.Fields(w.OK(clitest.TopicReadArgs(flags)...)), " "), flags)
 	}
-	require.Equal(t, "matched 1 of 5 records; skipped 1 without a needed field, 3 not JSON\n", w.Said(clitest.TopicRead("--where json.n==1")...))
-	require.Contains(t, w.Said(clitest.TopicRead("--where json.m==1")...), "has json.m")
-	require.Contains(t, w.Said(clitest.TopicRead("--where json.n=='1'")...), "at offset 2 of partition 1 it is a number")
+	require.Equal(t, "matched 1 of 5 records; skipped 1 without a needed field, 3 not JSON\n", w.Said(clitest.TopicReadArgs("--where json.n==1")...))
+	require.Contains(t, w.Said(clitest.TopicReadArgs("--where json.m==1")...), "has json.m")
+	require.Contains(t, w.Said(clitest.TopicReadArgs("--where json.n=='1'")...), "at offset 2 of partition 1 it is a number")
 	w.OK("log", "trim", "t~1", "--before", "2", "--yes")
 	for flags, want := range map[string]string{
 		"--where partition==1": "with --partition",
@@ -49,7 +49,7 @@ func TestTopicReadSelects(t *testing.T) {
 		"--from 2 --to 1": "--to 1 lies before --from 2", "--from 1": "partition 2: offset 1 lies beyond the end offset 0",
 		"--from 0": "partition 1: offset 0 is trimmed; the first offset left is 1",
 	} {
-		code, stdout, stderr := w.Run(clitest.TopicRead(flags)...)
+		code, stdout, stderr := w.Run(clitest.TopicReadArgs(flags)...)
 		require.NotZero(t, code, flags)
 		require.Empty(t, stdout)
 		require.Contains(t, stderr, want)
@@ -59,20 +59,20 @@ func TestTopicReadSelects(t *testing.T) {
 
 func TestTopicTail(t *testing.T) {
 	w := clitest.NewTopicWorld(t, "1")
-	w.Put("0", "a\nb")
+	w.AppendLines("0", "a\nb")
 	producer := w.Kafka(kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Hour))
 	require.NoError(t, producer.BeginTransaction())
 	require.NoError(t, producer.ProduceSync(t.Context(), kgo.StringRecord("aborted")).FirstErr())
-	w.Put("0", "c")
-	require.Equal(t, "a\nb\n", w.OK(clitest.TopicRead("")...))
-	require.Contains(t, w.Said(clitest.TopicRead("")...), "open transaction holds back the read of partition 0 at offset 2 of 4")
+	w.AppendLines("0", "c")
+	require.Equal(t, "a\nb\n", w.OK(clitest.TopicReadArgs("")...))
+	require.Contains(t, w.Said(clitest.TopicReadArgs("")...), "open transaction holds back the read of partition 0 at offset 2 of 4")
 
-	waiting := w.Start(clitest.TopicRead("--linearizable")...)
+	waiting := w.Start(clitest.TopicReadArgs("--linearizable")...)
 	require.Eventually(t, func() bool { return strings.Contains(waiting.Said(), "open transaction") }, time.Minute, 10*time.Millisecond)
 	tail := w.Start("topic", "tail", "t", "-n", "1")
 	require.Equal(t, "b", strings.TrimSpace(tail.Line()))
 	w.OK("topic", "set", "t", "--partitions", "2")
-	w.Put("1", "added")
+	w.AppendLines("1", "added")
 	require.Equal(t, "added", strings.TrimSpace(tail.Line()))
 	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
 	require.Equal(t, "c", strings.TrimSpace(tail.Line()))
@@ -81,12 +81,12 @@ func TestTopicTail(t *testing.T) {
 	tail.Signal(os.Interrupt)
 	tail.End()
 
-	w.Put("1", "later")
+	w.AppendLines("1", "later")
 	tail = w.Start("topic", "tail", "t", "--from", regexp.MustCompile(`0=\d,1=1`).FindString(tail.Said()))
 	require.Equal(t, "later", strings.TrimSpace(tail.Line()))
 	w.OK("topic", "delete", "t", "--yes")
 	w.OK("topic", "create", "t", "--partitions", "3")
-	w.Put("2", "of another topic")
+	w.AppendLines("2", "of another topic")
 	code, rest := tail.End()
 	require.Equal(t, exit.NotFound, code)
 	require.Empty(t, rest)
@@ -98,8 +98,8 @@ func TestTopicReadGoesOnAfterALoss(t *testing.T) {
 	home := t.TempDir()
 	w := clitest.TopicWorld{World: clitest.EmbeddedWorld(t, home)}
 	w.OK("topic", "create", "t", "--partitions", "2")
-	w.Put("1", "the missing one")
-	w.Put("1", "left")
+	w.AppendLines("1", "the missing one")
+	w.AppendLines("1", "left")
 	objects, err := filepath.Glob(filepath.Join(home, "objects", "chains", "*", "*"))
 	require.NoError(t, err)
 	for _, path := range objects {
@@ -107,7 +107,7 @@ func TestTopicReadGoesOnAfterALoss(t *testing.T) {
 			require.NoError(t, os.Remove(path))
 		}
 	}
-	code, stdout, stderr := w.Run(clitest.TopicRead("")...)
+	code, stdout, stderr := w.Run(clitest.TopicReadArgs("")...)
 	require.Equal(t, exit.DataLoss, code, stderr)
 	require.Equal(t, "left\n", stdout)
 	require.Contains(t, stderr, "partition 1: offsets 0 to 0 are lost")
@@ -188,9 +188,9 @@ func TestTopicReadNoticesARestore(t *testing.T) {
 	server, restored, ctx := clitest.NewDevServer(t), t.TempDir(), t.Context()
 	before, after := clitest.TopicWorld{World: server.World}, clitest.TopicWorld{World: clitest.EmbeddedWorld(t, restored)}
 	before.OK("topic", "create", "t", "--partitions", "2")
-	before.Put("0", "kept")
+	before.AppendLines("0", "kept")
 	before.OK("backup", "--to", after.Bucket)
-	before.Put("0", "gone\ngone")
+	before.AppendLines("0", "gone\ngone")
 	tail := before.Start("topic", "tail", "t", "-n", "1")
 	tail.Line()
 	// This reader has no stream open during the restore.
@@ -204,7 +204,7 @@ func TestTopicReadNoticesARestore(t *testing.T) {
 
 	server.Kill()
 	after.OK("cluster", "recover", "--yes")
-	after.Put("0", "1\n2\n3\n4")
+	after.AppendLines("0", "1\n2\n3\n4")
 	server.Dir = restored
 	server.Launch()
 	code, rest := tail.End()
