@@ -23,12 +23,30 @@ func Format(cmd *cobra.Command) string {
 func WantsObjects(cmd *cobra.Command) bool { return Format(cmd) != "table" }
 
 // Result prints v as -o wants it: as an object, or by table, for people.
+// It reports a failed write even if table ignores it.
 func Result(cmd *cobra.Command, v any, table func(w io.Writer, ink Ink) error) error {
 	if WantsObjects(cmd) {
 		return Object(cmd, v)
 	}
 	out := cmd.OutOrStdout()
-	return table(out, InkFor(cmd, out))
+	w := &errWriter{w: out}
+	if err := table(w, InkFor(cmd, out)); err != nil {
+		return err
+	}
+	return w.err
+}
+
+// errWriter keeps its first error, and writes nothing after it.
+type errWriter struct {
+	w   io.Writer
+	err error
+}
+
+func (e *errWriter) Write(p []byte) (n int, _ error) {
+	if e.err == nil {
+		n, e.err = e.w.Write(p)
+	}
+	return n, e.err
 }
 
 // Object prints v to stdout, in one write, as -o wants it: as one line of
