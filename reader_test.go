@@ -294,7 +294,7 @@ func TestClient(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("Logs: %q, want %q", got, want)
 		}
-		for range w.client.Logs(t.Context(), "") {
+		for range w.client.Logs(t.Context(), "") { //nolint:errcheck // only the early end is tested
 			break
 		}
 		rivals := 3

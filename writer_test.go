@@ -285,7 +285,7 @@ func TestProducers(t *testing.T) {
 		if got := list(); !slices.Equal(got, want) {
 			t.Errorf("Producers: %q, want %q", got, want)
 		}
-		for range w.log.Producers(t.Context()) {
+		for range w.log.Producers(t.Context()) { //nolint:errcheck // only the early end is tested
 			break // must not go on
 		}
 		_ = w.client.Delete(t.Context(), w.log.Name())

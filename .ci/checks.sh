@@ -5,6 +5,7 @@
 
 released=$(tail -n 1 internal/compat/testdata/commits.txt)
 staticcheck_version=v0.8.2
+errcheck_version=v1.30.0
 protoc_gen_go_grpc_version=v1.6.2
 
 # With -trimpath, clones in different folders share Go's build cache. The tag adds the longer
@@ -73,6 +74,22 @@ check_source() {
   tool "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
   staticcheck -tags slow ./...
   (cd .ci/apicheck && staticcheck ./...)
+
+  check_errors
+}
+
+# check_errors fails on an unchecked error. errcheck prints each line that has one, but knows no
+# exceptions by line. So those with a reason, and the deferred Close of a test, are dropped here.
+check_errors() {
+  step errcheck
+  tool "github.com/kisielk/errcheck@$errcheck_version"
+  local status=0
+  errcheck -tags slow -ignoregenerated -exclude .ci/errcheck-exclude.txt ./... >"$scratch/errcheck" || status=$?
+  [ "$status" -le 1 ] || exit "$status" # 1 means that it has found some
+  if grep -vE -e '//nolint:errcheck // .' -e '_test\.go:[0-9:]+\s+defer [[:alnum:].]+\.Close\(' "$scratch/errcheck"; then
+    echo "check these errors, or say why they do not matter: see .ci/errcheck-exclude.txt"
+    exit 1
+  fi
 }
 
 # protobuf_changed succeeds if a .proto file, a generated file or buf's configuration

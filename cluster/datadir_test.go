@@ -53,7 +53,7 @@ func TestDataDirRefused(t *testing.T) {
 func TestStrangerUntouched(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "thesis.tex"), nil, 0o600))
-	refuse[*DataDirError](t, Config{Dir: dir, Bucket: newBucket()})
+	_ = refuse[*DataDirError](t, Config{Dir: dir, Bucket: newBucket()})
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Len(t, entries, 1)
@@ -71,7 +71,7 @@ func TestNewerVersions(t *testing.T) {
 	for _, key := range [][]byte{keySelf, keyBoot} {
 		was := stableGet(t, dir, key)
 		stableSet(t, dir, key, bytes.Replace(was, []byte(`"version":1`), []byte(`"version":2`), 1))
-		refuse[*VersionError](t, Config{Dir: dir, Bucket: b})
+		_ = refuse[*VersionError](t, Config{Dir: dir, Bucket: b})
 		stableSet(t, dir, key, bytes.Replace(was, []byte(`"version":1`), []byte(`"version":1,"x":`), 1))
 		_, err := Open(t.Context(), Config{Dir: dir, Bucket: b})
 		require.ErrorContains(t, err, string(key))

@@ -39,8 +39,8 @@ func TestCopyOpenedFirst(t *testing.T) {
 	dir, b := t.TempDir(), newBucket()
 	require.NoError(t, open(t, dir, b).Close())
 	require.NoError(t, open(t, copyDir(t, dir), b).Close())
-	refuse[*CopiedError](t, Config{Dir: dir, Bucket: b})
-	refuse[*CopiedError](t, Config{Dir: dir, Bucket: b})
+	_ = refuse[*CopiedError](t, Config{Dir: dir, Bucket: b})
+	_ = refuse[*CopiedError](t, Config{Dir: dir, Bucket: b})
 }
 
 // A directory from an hour, and several starts, ago.
@@ -54,7 +54,7 @@ func TestRestoredDirectory(t *testing.T) {
 		require.NoError(t, m.Close())
 	}
 	for range 4 { // it never gets to numbers that are free
-		refuse[*CopiedError](t, Config{Dir: old, Bucket: b})
+		_ = refuse[*CopiedError](t, Config{Dir: old, Bucket: b})
 	}
 }
 

@@ -302,8 +302,8 @@ func TestRemove(t *testing.T) {
 		victim.close()
 		w.eventually(func() bool { return roles(w.leader(all...).m())["n4"] == RoleVoter })
 		require.NotContains(t, roles(w.leader(all...).m()), victim.name)
-		refusedStart[*RemovedError](t, victim)
-		refusedStart[*RemovedError](t, victim)
+		_ = refusedStart[*RemovedError](t, victim)
+		_ = refusedStart[*RemovedError](t, victim)
 
 		// Wiped, it is a new member of its old name.
 		victim.wipe()
@@ -374,7 +374,7 @@ func TestRemovedUnaware(t *testing.T) {
 			require.True(t, ok, n.m().Err())
 			n.close()
 		}
-		refusedStart[*RemovedError](t, n5)
+		_ = refusedStart[*RemovedError](t, n5)
 		require.Equal(t, leader.m().Identity(), w.leader(nodes...).m().Identity(), "nobody disturbed the leader")
 	})
 }
@@ -441,8 +441,8 @@ func TestRemoveDead(t *testing.T) {
 			}
 			require.Equal(t, 2, removed)
 		})
-		refusedStart[*RemovedError](t, n4)
-		refusedStart[*RemovedError](t, others[0])
+		_ = refusedStart[*RemovedError](t, n4)
+		_ = refusedStart[*RemovedError](t, others[0])
 		// The last but one stays, dead or not: alone, the leader could not tell
 		// that it is not the one who is partitioned.
 		others[1].close()

@@ -118,7 +118,7 @@ func TestOpenTwice(t *testing.T) {
 
 	// bbolt's own lock is the second line, where LOCK is gone.
 	require.NoError(t, os.Remove(filepath.Join(dir, lockName)))
-	refuse[*LockedError](t, Config{Dir: dir, Bucket: b})
+	_ = refuse[*LockedError](t, Config{Dir: dir, Bucket: b})
 	require.NoError(t, m.Close())
 	open(t, dir, b)
 }
@@ -126,8 +126,8 @@ func TestOpenTwice(t *testing.T) {
 func TestConfigRefused(t *testing.T) {
 	_, err := Open(t.Context(), Config{})
 	require.ErrorContains(t, err, "no bucket")
-	refuse[*fsm.InvalidError](t, Config{Bucket: newBucket(), Name: "a/b"})
-	refuse[*fsm.InvalidError](t, Config{Bucket: newBucket(), Name: ".."})
+	_ = refuse[*fsm.InvalidError](t, Config{Bucket: newBucket(), Name: "a/b"})
+	_ = refuse[*fsm.InvalidError](t, Config{Bucket: newBucket(), Name: ".."})
 
 	dir, b := t.TempDir(), newBucket()
 	m, err := Open(t.Context(), Config{Dir: dir, Bucket: b, Name: "n2"})

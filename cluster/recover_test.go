@@ -137,7 +137,7 @@ func TestOver(t *testing.T) {
 	require.ErrorContains(t, &OverError{}, "recovered, and")
 	require.ErrorContains(t, &OverError{}, "member, start it with an empty data directory")
 	require.NoError(t, m.Close())
-	refuse[*OverError](t, Config{Dir: dir, Bucket: b})
+	_ = refuse[*OverError](t, Config{Dir: dir, Bucket: b})
 	x := open(t, now, b)
 	require.NoError(t, x.CheckIncarnation(t.Context()))
 	require.Equal(t, r.Identity, x.Identity())

@@ -111,9 +111,9 @@ func TestJoinerNeverFounds(t *testing.T) {
 
 		networked := n2.config
 		n2.config = Config{Name: "n2", Bucket: w.bucket, wrap: networked.wrap}
-		refusedStart[*GroupError](t, n2)
+		_ = refusedStart[*GroupError](t, n2)
 		n2.config.Bucket = newBucket()
-		refusedStart[*GroupError](t, n2)
+		_ = refusedStart[*GroupError](t, n2)
 		n2.config = networked
 		n2.config.Bucket, n2.config.Bootstrap, n2.config.Join = newBucket(), true, nil
 		e := refusedStart[*OtherClusterError](t, n2)
@@ -171,7 +171,7 @@ func TestWrongCluster(t *testing.T) {
 		// A new node on one bucket that knows nodes of the other.
 		n3 := w.node("n3")
 		n3.config.Bucket = other.config.Bucket
-		refusedStart[*NoGroupError](t, n3)
+		_ = refusedStart[*NoGroupError](t, n3)
 
 		other.close()
 		bucket := other.config.Bucket
@@ -405,7 +405,7 @@ func TestGroupConfigRefused(t *testing.T) {
 	} {
 		c := good
 		change(&c)
-		refuse[*fsm.InvalidError](t, c)
+		_ = refuse[*fsm.InvalidError](t, c)
 	}
 	c := good
 	c.Peers = nil

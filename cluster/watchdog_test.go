@@ -68,7 +68,7 @@ func TestWatchdogFrozenDisk(t *testing.T) {
 		require.NoError(t, m.Err())
 		require.NoError(t, m.Confirm(t.Context()))
 		require.Contains(t, logNames(m), "goes-on")
-		<-outcome // committed or not, it ends
+		_ = <-outcome // committed or not, it ends
 		require.NoError(t, next.m().Confirm(t.Context()))
 		require.Equal(t, logNames(next.m()), logNames(m))
 	})

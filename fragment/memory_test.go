@@ -98,7 +98,7 @@ func TestHostileBatches(t *testing.T) {
 	zeros := make([]byte, 8<<20)
 	bomb := zstdFrames(t, nil, zeros)
 	most := uint64(Limits{}.BatchBytesMax())
-	OpenBatch(rawBatch(CodecZstd, 1, 50, bomb), Limits{}) // warm up
+	_, _ = OpenBatch(rawBatch(CodecZstd, 1, 50, bomb), Limits{}) // warm up
 	for name, c := range map[string]struct {
 		b    []byte
 		most uint64

@@ -351,7 +351,7 @@ func metErrors(s *scene) map[string]bool {
 	_, err = c.Create(ctx, "encrypted", wpd.LogConfig{Encrypt: true})
 	is("ErrKey", err, wpd.ErrKey)
 	_, err = c.Create(ctx, "a", wpd.LogConfig{EntryBytesMax: 9 << 20})
-	asType[*wpd.LimitError](s, err)
+	_ = asType[*wpd.LimitError](s, err)
 	_, err = log.Writer(ctx, wpd.ProducerID(strings.Repeat("a", 256)))
 	met["LimitError"] = asType[*wpd.LimitError](s, err).Limit == 255
 
@@ -378,16 +378,16 @@ func metErrors(s *scene) map[string]bool {
 	_, err = w.Append(ctx, nil)
 	met["FencedError"] = asType[*wpd.FencedError](s, err).Want == 1
 	_, err = log.Writer(ctx)
-	asType[*wpd.FencedError](s, err)
+	_ = asType[*wpd.FencedError](s, err)
 	require.NoError(s, w.Close())
 	_, err = w.Append(ctx, nil)
-	asType[*wpd.FencedError](s, err)
+	_ = asType[*wpd.FencedError](s, err)
 	require.NoError(s, log.Trim(ctx, 3))
 	_, err = log.Reader(ctx, wpd.From(2))
 	met["TrimmedError"] = asType[*wpd.TrimmedError](s, err).First == 3
 	_, err = log.Reader(ctx, wpd.From(73))
 	met["BeyondTailError"] = asType[*wpd.BeyondTailError](s, err).Tail == 72
-	asType[*wpd.BeyondTailError](s, log.Trim(ctx, 73))
+	_ = asType[*wpd.BeyondTailError](s, log.Trim(ctx, 73))
 	_, err = log.Hold(ctx, "audit", 4)
 	require.NoError(s, err)
 	met["HeldError"] = asType[*wpd.HeldError](s, log.Trim(ctx, 5)).Hold.Name == "audit"

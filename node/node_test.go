@@ -331,7 +331,7 @@ func TestExclusive(t *testing.T) {
 		first := s.producer(api.OpenRequest{Exclusive: true})
 		require.EqualValues(s, 1, first.Generation)
 		require.EqualValues(s, 2, first.Tail)
-		fails[*api.FencedError](s.send(text(plain, 2, "zombie")))
+		_ = fails[*api.FencedError](s.send(text(plain, 2, "zombie")))
 		s.send(text(plain, 1, "a")).at(1) // what is stored is answered all the same
 		s.send(text(first, 1, "b")).at(2)
 		_, err := s.service().OpenProducer(s.Context(), api.OpenRequest{Log: s.log, Name: "p"})
@@ -358,11 +358,11 @@ func TestExclusive(t *testing.T) {
 		second := <-opened
 		require.EqualValues(s, 2, second.Generation)
 		require.EqualValues(s, 4, second.Tail, "it sees all that was before")
-		fails[*api.FencedError](s.send(text(first, 3, "d")))
+		_ = fails[*api.FencedError](s.send(text(first, 3, "d")))
 		s.send(text(second, 1, "e"), 4).at(4)
 		s.reopen()
-		fails[*api.FencedError](s.send(text(first, 3, "d")))
-		fails[*api.FencedError](s.send(text(plain, 2, "zombie")))
+		_ = fails[*api.FencedError](s.send(text(first, 3, "d")))
+		_ = fails[*api.FencedError](s.send(text(plain, 2, "zombie")))
 		s.send(text(second, 2, "f")).at(5)
 		require.Equal(s, []string{"a", "b", "c", "e", "f"}, s.read())
 	})

@@ -166,7 +166,7 @@ func TestReusedProducer(t *testing.T) {
 		s.reopen()
 		s.send(text(a, 1, "a")).at(1)
 		s.send(text(b, 2, "a")).at(2)
-		fails[*api.FencedError](s.send(text(a, 3, "zombie")))
+		_ = fails[*api.FencedError](s.send(text(a, 3, "zombie")))
 		require.Equal(s, []string{"a", "a"}, s.read())
 	})
 }

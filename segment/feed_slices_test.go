@@ -36,7 +36,7 @@ func inSubscribed(t *testing.T, test func(x *subscribed)) {
 		ctx, done := registry.Open(t.Context(), "n2", testChain.Epoch)
 		defer done()
 		require.NoError(t, registry.Set("n2", testChain.Epoch, []uint64{1}))
-		go x.writer.Feed(ctx, func(frame []byte) error {
+		go x.writer.Feed(ctx, func(frame []byte) error { //nolint:errcheck // it ends with the test
 			select {
 			case x.frames <- frame:
 				return nil

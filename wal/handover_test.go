@@ -76,7 +76,7 @@ func TestRelease(t *testing.T) {
 		require.NoError(g, err)
 
 		require.NoError(g, b.Release(g.Context(), id))
-		failsAs[*api.FencedError](a.send(id, batch(o, 4, "fenced")))
+		_ = failsAs[*api.FencedError](a.send(id, batch(o, 4, "fenced")))
 		a.send(id, batch(exclusive, 1, "mine")).at(6)
 		require.Equal(g, "a", g.owner(id))
 		require.Equal(g, []string{"one", "anon", "two", "three", "more", "mine"}, g.contents(id))
@@ -112,7 +112,7 @@ func TestReleaseRaisedEpoch(t *testing.T) {
 		b.send(id, batch(o, 2, "elsewhere")).is(api.ErrMoved) // it has looked at the chain by now
 		raised := a.producer(id, "p")
 		require.NoError(g, a.Release(g.Context(), id))
-		failsAs[*api.FencedError](b.send(id, batch(o, 2, "zombie")))
+		_ = failsAs[*api.FencedError](b.send(id, batch(o, 2, "zombie")))
 		b.send(id, batch(raised, 2, "two")).at(2)
 	}, "a", "b")
 }
@@ -451,7 +451,7 @@ func TestExclusiveOutcomeLost(t *testing.T) {
 			r := <-opened
 			require.NoError(g, r.err)
 			require.EqualValues(g, 1, r.o.Generation)
-			failsAs[*api.FencedError](x)
+			_ = failsAs[*api.FencedError](x)
 			a.send(id, batch(r.o, 1, "mine")).at(1)
 			a.view.release() // of an older one: nothing happens
 			a.send(id, batch(r.o, 2, "mine too")).at(2)

@@ -31,7 +31,7 @@ func benchCreate(b *testing.B, bytes, workers int) {
 		if dir, err = os.MkdirTemp(d, "bench"); err != nil {
 			b.Fatal(err)
 		}
-		defer os.RemoveAll(dir)
+		defer os.RemoveAll(dir) //nolint:errcheck // temporary files
 	}
 	bucket, err := filebucket.Open(dir)
 	if err != nil {

@@ -79,8 +79,7 @@ func (b *Bucket) link(ctx context.Context, d *dir, name string, parts [][]byte) 
 	if err != nil {
 		return ID{}, fmt.Errorf("make a temporary file: %w", err)
 	}
-	// The error does not matter: Sync has already made the content durable.
-	defer t.Close()
+	defer t.Close() //nolint:errcheck // Sync has already made the content durable
 	if err := t.Write(parts); err != nil {
 		return ID{}, fmt.Errorf("write: %w", err)
 	}
@@ -110,7 +109,7 @@ func (b *Bucket) ReadRange(ctx context.Context, key string, offset, length int64
 	if err != nil {
 		return nil, 0, err
 	}
-	defer f.Close() // read only, so the error does not matter
+	defer f.Close() //nolint:errcheck // read only, so the error does not matter
 	if offset >= info.Size || length == 0 {
 		return []byte{}, info.Size, nil
 	}

@@ -75,7 +75,7 @@ func probe(b *Bucket) error {
 	if err != nil {
 		return fmt.Errorf("cannot be written: %w", err)
 	}
-	defer t.Close() // the file is empty, so the error does not matter
+	defer t.Close() //nolint:errcheck // the file is empty, so the error does not matter
 	name := probePrefix + unique()
 	if _, err := d.h.Link(t, name); err != nil {
 		return fmt.Errorf("hard links do not work: %w", err)
@@ -175,7 +175,7 @@ func (d *disk) ReadDir(path string, each func(name string, isDir bool) bool) err
 	if err != nil {
 		return err
 	}
-	defer f.Close() // read only, so the error does not matter
+	defer f.Close() //nolint:errcheck // read only, so the error does not matter
 	for {
 		entries, err := f.ReadDir(1024)
 		for _, e := range entries {

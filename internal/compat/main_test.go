@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 	if buildDir, err = os.MkdirTemp("", "wpd-compat"); err != nil {
 		panic(err)
 	}
-	defer os.RemoveAll(buildDir)
+	defer os.RemoveAll(buildDir) //nolint:errcheck // temporary files
 	m.Run()
 }
 

@@ -125,8 +125,8 @@ func TestReadCommitAndFence(t *testing.T) {
 	inWorld(t, 3, nil, func(w *world) {
 		_, err := w.log.Cursor(w.ctx, "billing")
 		require.ErrorIs(w, err, wpd.ErrNotFound)
-		for range w.log.Cursors(w.ctx) {
-			w.Fatal("there is no cursor")
+		for c, err := range w.log.Cursors(w.ctx) {
+			w.Fatal("there is no cursor:", c, err)
 		}
 		w.view(func(s *fsm.State) { require.Equal(w, 1, s.LogCount(), "a look creates no log") })
 
@@ -138,11 +138,11 @@ func TestReadCommitAndFence(t *testing.T) {
 			require.NoError(w, err)
 			require.EqualValues(w, 3+i, e.LSN)
 			if old != nil {
-				requireType[*wpd.FencedError](w, old.CommitTo(w.ctx, 9))
+				_ = requireType[*wpd.FencedError](w, old.CommitTo(w.ctx, 9))
 			}
 			require.NoError(w, r.Commit(w.ctx))
 			require.NoError(w, r.CommitTo(w.ctx, 2), "a late commit changes nothing")
-			requireType[*wpd.BeyondTailError](w, r.CommitTo(w.ctx, 12))
+			_ = requireType[*wpd.BeyondTailError](w, r.CommitTo(w.ctx, 12))
 			require.NoError(w, r.Close())
 			old = r
 		}
@@ -151,18 +151,18 @@ func TestReadCommitAndFence(t *testing.T) {
 
 		_, err = w.log.SetCursor(w.ctx, "billing", wpd.Last(8))
 		require.NoError(w, err)
-		requireType[*wpd.FencedError](w, old.Commit(w.ctx))
+		_ = requireType[*wpd.FencedError](w, old.Commit(w.ctx))
 		require.NoError(w, w.log.Trim(w.ctx, 5))
 		_, err = w.log.CursorReader(w.ctx, "billing", wpd.Earliest)
 		require.Equal(w, &wpd.TrimmedError{LSN: 3, First: 5}, requireType[*wpd.TrimmedError](w, err))
 		require.True(w, w.cursor("billing").Trimmed)
 		_, err = w.log.HoldCursor(w.ctx, "billing", true)
-		requireType[*wpd.TrimmedError](w, err)
+		_ = requireType[*wpd.TrimmedError](w, err)
 
 		require.NoError(w, w.log.DeleteCursor(w.ctx, "billing"))
 		require.ErrorIs(w, old.Commit(w.ctx), wpd.ErrNotFound)
 		w.open(w.log, "billing")
-		requireType[*wpd.FencedError](w, old.Commit(w.ctx))
+		_ = requireType[*wpd.FencedError](w, old.Commit(w.ctx))
 
 		for _, name := range []string{"", "a/b", ".a", "ü", "a\n", strings.Repeat("x", 129)} {
 			_, err := w.log.SetCursor(w.ctx, name, wpd.Tail)
@@ -217,7 +217,7 @@ func TestCommitAcrossTakeover(t *testing.T) {
 					}
 					w.AwaitReady()
 					w.moveShard(1) // its table may be old
-					requireType[*wpd.FencedError](w, r.CommitTo(w.ctx, 9))
+					_ = requireType[*wpd.FencedError](w, r.CommitTo(w.ctx, 9))
 					require.EqualValues(w, 7, w.cursor("billing").Next)
 				})
 			})
@@ -243,13 +243,13 @@ func TestHoldFollowsTheSlowestCursor(t *testing.T) {
 		require.NoError(w, errors.Join(slow.CommitTo(w.ctx, 3), fast.CommitTo(w.ctx, 8)))
 		require.EqualValues(w, 3, first())
 		require.Len(w, w.info().Holds, 1)
-		requireType[*wpd.HeldError](w, w.Client().Delete(w.ctx, "orders"))
+		_ = requireType[*wpd.HeldError](w, w.Client().Delete(w.ctx, "orders"))
 
 		require.NoError(w, w.log.DeleteCursor(w.ctx, "slow"))
 		require.EqualValues(w, 8, w.info().Holds[0].From)
 		_, err := w.log.SetCursor(w.ctx, "fast", wpd.From(4))
 		require.NoError(w, err)
-		requireType[*wpd.HeldError](w, w.log.Trim(w.ctx, 5))
+		_ = requireType[*wpd.HeldError](w, w.log.Trim(w.ctx, 5))
 		require.EqualValues(w, 4, first())
 
 		_, err = w.log.HoldCursor(w.ctx, "fast", false)

@@ -33,7 +33,7 @@ func TestRecoverFromTheBucketAlone(t *testing.T) {
 		w.Start(0)
 		require.EqualValues(w, 4, w.cursor("billing").Next)
 		w.gc()
-		requireType[*wpd.HeldError](w, w.log.Trim(w.ctx, 5))
+		_ = requireType[*wpd.HeldError](w, w.log.Trim(w.ctx, 5))
 	})
 }
 

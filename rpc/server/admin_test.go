@@ -173,7 +173,7 @@ func TestReadObject(t *testing.T) {
 			require.ErrorIs(t, remote(err), api.ErrInvalid, "%q", key)
 		}
 		_, _, err = read(string(make([]byte, 2000)))
-		requireAs[*api.LimitError](t, remote(err))
+		_ = requireAs[*api.LimitError](t, remote(err))
 
 		// Clients that do not read what they asked for hold what is allowed,
 		// and only for a while.
@@ -230,7 +230,7 @@ func TestVerify(t *testing.T) {
 		require.ErrorIs(t, remote(err), api.ErrUnavailable)
 		a.verify = func(context.Context, func(uint64, uint64)) ([]byte, error) { return make([]byte, 2<<20), nil }
 		_, _, err = run()
-		requireAs[*api.LimitError](t, remote(err))
+		_ = requireAs[*api.LimitError](t, remote(err))
 
 		// One at a time, and not beyond the node.
 		begun := make(chan struct{})
@@ -242,7 +242,7 @@ func TestVerify(t *testing.T) {
 		go func() {
 			<-begun
 			_, err := measure(t, client, &adminv1.MeasureRawRequest{ObjectBytes: 1, Concurrency: 1, Objects: 1})
-			requireAs[*api.BusyError](t, err)
+			_ = requireAs[*api.BusyError](t, err)
 			s.Drain()
 		}()
 		_, _, err = run()

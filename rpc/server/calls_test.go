@@ -64,7 +64,7 @@ func TestCalls(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, 3000, configured.Log.Config.EntryBytesMax)
 		_, err = w.client.ConfigureLog(ctx, &logv1.ConfigureLogRequest{LogId: id, ConfigVersion: byID.Log.ConfigVersion})
-		requireAs[*api.StaleError](t, remote(err))
+		_ = requireAs[*api.StaleError](t, remote(err))
 
 		for i := range 3 {
 			opened, err := w.client.OpenProducer(ctx, &logv1.OpenProducerRequest{LogId: id, Name: fmt.Sprint("p", i)})

@@ -154,7 +154,7 @@ func TestPeerRoom(t *testing.T) {
 		require.NoError(t, renew(t, in[len(in)-1]))
 	}
 	err := renew(t, s.follower())
-	requireAs[*peer.BrokenError](t, err)
+	_ = requireAs[*peer.BrokenError](t, err)
 	require.NotZero(t, s.metric("wpd_rpc_refused_connections_total"))
 	require.NotEmpty(t, s.log.lines("refused a connection", "limit_of_nodes=3"))
 	require.NoError(t, in[0].Close())

@@ -52,7 +52,7 @@ func (x target) choose(ctx context.Context, all map[string][]byte) (map[string][
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(scratch)
+	defer os.RemoveAll(scratch) //nolint:errcheck // temporary files
 	test := filepath.Join(scratch, "test")
 	if _, err := run(ctx, "", "go", "test", "-c", "-cover", "-coverpkg=./...", "-o", test, x.pkg); err != nil {
 		return nil, err

@@ -132,7 +132,7 @@ func ReadFile(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
+	defer f.Close() //nolint:errcheck // read only
 	content, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
 	if err == nil && len(content) > fileBytesMax {
 		return nil, fmt.Errorf("%s is larger than %d bytes, so it holds no credentials", path, fileBytesMax)

@@ -69,7 +69,7 @@ func startCommand(b *testing.B, args ...string) *daemon {
 	for lines := bufio.NewScanner(stderr); !strings.Contains(banner, "\nready") && lines.Scan(); {
 		banner += "\n" + lines.Text()
 	}
-	go io.Copy(os.Stderr, stderr)
+	go io.Copy(os.Stderr, stderr) //nolint:errcheck // only the log of the server
 	addrs := regexp.MustCompile(`(?s).*(?:  Kafka |kafka_listen=)(\S+).*ready grpc=(\S+) http=(\S+)`).FindStringSubmatch(banner)
 	require.NotNil(b, addrs, banner)
 	d := &daemon{b: b, pid: cmd.Process.Pid, stop: stop, kafka: addrs[1], http: addrs[3]}

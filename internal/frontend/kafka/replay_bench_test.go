@@ -82,7 +82,7 @@ func limitedNode(b *testing.B, variable string) restartable {
 		b.Cleanup(func() { _ = cmd.Process.Kill() }) // it has exited unless the benchmark failed
 		ready, err := bufio.NewReader(stderr).ReadString('\n')
 		require.NoError(b, err)
-		go io.Copy(os.Stderr, stderr)
+		go io.Copy(os.Stderr, stderr) //nolint:errcheck // only the log of the server
 		addrs := regexp.MustCompile(`"ready","grpc":"(.+?)","http":"(.+?)","kafka":"(.+?)"`).FindStringSubmatch(ready)
 		require.NotNil(b, addrs, ready)
 		d := &daemon{b: b, pid: cmd.Process.Pid, http: addrs[2], kafka: addrs[3]}

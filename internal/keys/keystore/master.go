@@ -76,7 +76,7 @@ func readMaster(path string) (Master, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the master key: %v", err)
 	}
-	defer f.Close()
+	defer f.Close() //nolint:errcheck // read only
 	content, err := io.ReadAll(io.LimitReader(f, bytesMax+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the master key: %v", err)

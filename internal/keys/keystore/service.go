@@ -141,7 +141,7 @@ func (m *service) Name() string { return m.name }
 
 // Close does not wait, because a keeper closes only after a call that was given up has ended.
 func (m *service) Close() error {
-	go m.key.Close()
+	go m.key.Close() //nolint:errcheck // it only frees a connection
 	return nil
 }
 
