@@ -68,7 +68,7 @@ func TestWatchdogFrozenDisk(t *testing.T) {
 		require.NoError(t, m.Err())
 		require.NoError(t, m.Confirm(t.Context()))
 		require.Contains(t, logNames(m), "goes-on")
-		_ = <-outcome // committed or not, it ends
+		<-outcome //nolint:errcheck // committed or not, it ends
 		require.NoError(t, next.m().Confirm(t.Context()))
 		require.Equal(t, logNames(next.m()), logNames(m))
 	})

@@ -91,7 +91,7 @@ func TestMeasureLeavesTime(t *testing.T) {
 		require.NoError(t, rule.Wait(t.Context(), 1))
 		stop(t, p)
 		rule.Release()
-		_ = <-closed // it says nothing of what is left
+		<-closed //nolint:errcheck // it says nothing of what is left
 		require.NoError(t, a.Close())
 		require.Len(t, mem.Keys("scratch/"), 10)
 		r, err := offline.Verify(t.Context(), blobstore.New(w.Raw, blobstore.Options{}), offline.VerifyOptions{})

@@ -204,7 +204,7 @@ func TestCloseGivesUp(t *testing.T) {
 			require.True(t, x.settled())
 			require.ErrorIs(t, x.err, ErrClosed)
 		}
-		_ = <-done
+		<-done //nolint:errcheck // only its end matters
 		require.NoError(t, w.Close(t.Context()))
 		requireRoom(t, w)
 		rule.Release() // they land late; nobody is told

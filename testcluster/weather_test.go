@@ -568,7 +568,7 @@ func (w *weather) remade() {
 		return err == nil || errors.Is(err, wpd.ErrNotFound)
 	})
 	ended()
-	_ = <-first // what it complains of is that the log is gone
+	<-first //nolint:errcheck // what it complains of is that the log is gone
 	require.GreaterOrEqual(w, old.Entries(Acknowledged), some)
 	var next *wpd.Log
 	w.Await("the next log of that name", func() (ok bool) {

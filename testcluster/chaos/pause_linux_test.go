@@ -143,7 +143,7 @@ func (sc *scenario) remade() {
 		return err == nil || errors.Is(err, wpd.ErrNotFound)
 	})
 	ended()
-	_ = <-first // what it complains of is that the log is gone
+	<-first //nolint:errcheck // what it complains of is that the log is gone
 	var next *wpd.Log
 	sc.await("the next log of that name", func() bool {
 		ctx, cancel := context.WithTimeout(sc.ctx, leaseTTL)

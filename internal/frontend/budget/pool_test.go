@@ -223,7 +223,7 @@ func TestContendedOutlastsTheWait(t *testing.T) {
 		require.NoError(t, <-waiting)
 		time.Sleep(time.Second - 1)
 		require.True(t, p.Contended(time.Second))
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.False(t, p.Contended(time.Second))
 	})
 }

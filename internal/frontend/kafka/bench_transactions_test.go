@@ -41,7 +41,7 @@ func transformLatency(d *daemon, durability string, each int) func(int) float64 
 	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(d.kafka), kgo.TransactionalID(in), kgo.ConsumerGroup(in), kgo.ConsumeTopics(in),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ManualFlushing(),
 		// Otherwise the sleeps of the client would be measured.
-		kgo.RequireStableFetchOffsets(), kgo.ConcurrentTransactionsBackoff(time.Millisecond))
+		kgo.ConcurrentTransactionsBackoff(time.Millisecond))
 	require.NoError(b, err)
 	b.Cleanup(s.Close)
 	transform := func() {
