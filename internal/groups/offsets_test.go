@@ -111,6 +111,34 @@ func TestOffsetsExpire(t *testing.T) {
 	})
 }
 
+// A quiet partition gets no commits, so its offset may be older than the retention when the members stop.
+func TestRetentionCountsFromTheLastMember(t *testing.T) {
+	inWorld(t, 1, func(c *node.Config) { c.Kafka.GroupRetention = 2 * time.Hour }, func(w *world) {
+		leaves, dies := w.member("leaves"), w.member("dies")
+		w.settle(leaves)
+		w.settle(dies)
+		require.NoError(w, errors.Join(leaves.commit(1), dies.commit(1)))
+		requireOffsets := func(want map[string]int64) {
+			w.Helper()
+			w.gc()
+			require.Equal(w, want, leaves.at(0).committed())
+			require.Equal(w, want, dies.at(0).committed())
+		}
+		w.pass(3 * time.Hour)
+		requireOffsets(map[string]int64{"t/0": 1})
+
+		leaves.at(0).leave()
+		w.Await("both groups are empty", func() bool {
+			time.Sleep(session / 4)
+			return len(w.listed("Empty")) == 2
+		})
+		w.pass(90 * time.Minute)
+		requireOffsets(map[string]int64{"t/0": 1})
+		w.pass(time.Hour)
+		requireOffsets(map[string]int64{})
+	})
+}
+
 // inShard returns n names of shard 0.
 func inShard(prefix string, n int) (names []string) {
 	for i := 0; len(names) < n; i++ {
