@@ -52,6 +52,33 @@ func TestRolledBackClusterIsRefused(t *testing.T) {
 	}
 }
 
+// A chain that is sealed exactly where its copy ends has lost nothing.
+func TestSealAtTheEndOfTheCopyIsNoRollback(t *testing.T) {
+	for _, inTail := range []bool{false, true} {
+		for _, killed := range []bool{false, true} {
+			t.Run(fmt.Sprintf("inTail=%t,killed=%t", inTail, killed), func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
+					w := newWorld(t)
+					w.append("a", 2)
+					if inTail {
+						w.appendTail("a", 2)
+					}
+					w.backUp()
+					if killed {
+						w.proc.Crash()
+						w.start()
+					} else {
+						w.restart()
+					}
+					w.append("a", 1)
+					w.backUp()
+					requireRestores(t, w.target, w.backUp().Logs) // this run finds the seal in the copy too
+				})
+			})
+		}
+	}
+}
+
 func TestLostCheckpointOfTheCopyIsReplaced(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
