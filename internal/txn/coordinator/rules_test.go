@@ -39,6 +39,26 @@ func TestFencedProducerWritesNothing(t *testing.T) {
 	})
 }
 
+// Each transaction has the whole timeout, and neither a new participant nor another batch extends it.
+func TestTimeoutCountsFromTheFirstParticipant(t *testing.T) {
+	inBothVersions(t, 1, func(w *world, p *producer) {
+		p.timeout = 10 * time.Second
+		w.ok(p.init())
+		for n := range int64(2) {
+			w.ok(p.write(n))
+			time.Sleep(7 * time.Second)
+			w.ok(p.end(true))
+		}
+
+		w.ok(p.send(0, "late"))
+		time.Sleep(7 * time.Second)
+		w.ok(p.write(2))
+		time.Sleep(5 * time.Second)
+		require.Equal(w, kerr.ProducerFenced, p.end(true))
+		w.agree(0, 1)
+	})
+}
+
 func TestOffsetsOfStaleMembersAreRefused(t *testing.T) {
 	for name, join := range map[string]func(*kafkatest.Conn) (string, int32){
 		"classic": func(c *kafkatest.Conn) (string, int32) {
