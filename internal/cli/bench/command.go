@@ -177,7 +177,7 @@ func (c *benchConfig) runAndPrint(cmd *cobra.Command) error {
 		if err := result.print(w, ink); err != nil {
 			return err
 		}
-		return printChart(w, ink, result.times, chartColumns(w))
+		return printChart(w, ink, result.times, chartColumns(cmd.OutOrStdout()))
 	})
 	if err != nil {
 		return err
