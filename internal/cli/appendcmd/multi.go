@@ -76,7 +76,7 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 		return err
 	}
 	defer in.Close() //nolint:errcheck // it was read only
-	parts, err := appendrun.ReadMulti(in, headers)
+	parts, err := appendrun.ReadMulti(cmd.Context(), in, headers)
 	if err != nil {
 		return err
 	}
@@ -120,6 +120,10 @@ func (c *appendCommand) commitMulti(ctx context.Context, cmd *cobra.Command, log
 		if output.WantsObjects(cmd) {
 			err = errors.Join(err, output.Object(cmd, map[string]any{"log": name, "first_lsn": ack.From, "count": count}))
 		}
+	}
+	if err != nil && !exit.IsBrokenPipe(err) { // the error's own exit code would say that nothing is stored
+		err = fmt.Errorf("all entries are stored, but their LSNs could not be printed: %w", err)
+		return exit.Advise(exit.WithCode(exit.Unknown, err), "do not append them again")
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package appendrun
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +22,24 @@ type MultiPart struct {
 }
 
 // ReadMulti reads the whole input of an atomic append to several logs. It adds the headers to each entry.
-func ReadMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) {
+// A read that waits for input cannot be stopped, so it goes on in the background if ctx ends first.
+func ReadMulti(ctx context.Context, in io.Reader, headers []wpd.Header) ([]MultiPart, error) {
+	var parts []MultiPart
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		parts, err = readMulti(in, headers)
+	}()
+	select {
+	case <-done:
+		return parts, err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func readMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) {
 	lines := lineDecoder{r: bufio.NewReader(in), most: 7 * txn.AtomicBytesMax}
 	size := 0
 	for {

@@ -37,6 +37,22 @@ func TestAppendGivesUp(t *testing.T) {
 	require.Equal(t, "one\ntwo\nthree\nfour\n", d.OK("read", "a"))
 }
 
+// The patience also bounds the wait for a partition that the command has not used yet.
+func TestTopicAppendGivesUpOnANewPartition(t *testing.T) {
+	testlevel.FullOnly(t, "waits for timeouts in real time")
+	t.Parallel()
+	d := clitest.NewDevServer(t)
+	d.OK("topic", "create", "t", "--partitions", "2")
+	p := d.World.Start("topic", "append", "t", "--format", "json", "--keep-partitions", "-o", "json", "--patience", "3s")
+	p.Send(`{"partition":0,"value":"one"}` + "\n")
+	p.Line()
+	d.Pause()
+	p.Send(`{"partition":1,"value":"two"}` + "\n")
+	code, _ := p.End()
+	require.Equal(t, exit.Unknown, code, p.Said())
+	require.Contains(t, p.Said(), "no answer within --patience")
+}
+
 // --timeout ends whatever goes on; what is known then decides the exit code.
 func TestTimeout(t *testing.T) {
 	testlevel.FullOnly(t, "waits for timeouts in real time")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -23,6 +24,8 @@ import (
 
 // chunksInFlight bounds the input whose outcome is open, and so the list of lines after a failure.
 const chunksInFlight = 128
+
+var errNoAnswer = fmt.Errorf("%w: no answer within --patience", wpd.ErrUnavailable)
 
 // topicAppending is an appending with an anonymous writer for each partition. Those fence no other producer.
 type topicAppending struct {
@@ -199,12 +202,23 @@ func (a *topicAppending) openWriters(ctx context.Context, partitions []int) erro
 	return topicio.Each(ctx, len(missing), func(ctx context.Context, i int) (err error) {
 		p := missing[i]
 		log := a.topic.Partitions[p]
-		a.writers[p], err = topicio.Await(ctx, a.Patience, a.outage.Unavailable, func() (*wpd.Writer, error) { return log.Writer(ctx, a.WriterOptions...) })
+		a.writers[p], err = topicio.Await(ctx, a.Patience, a.outage.Unavailable, func() (*wpd.Writer, error) { return a.openWriter(ctx, log) })
 		if errs.Has[*wpd.FencedError](err) {
 			err = exit.Advise(err, "wpd log release "+log.Name()+" --exclusive lets all writers in")
 		}
 		return topicio.InPartition(p, err)
 	})
+}
+
+// openWriter gives up after the patience, because the client would wait longer for a silent node.
+func (a *topicAppending) openWriter(ctx context.Context, log *wpd.Log) (*wpd.Writer, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(a.Patience, math.MaxInt64), errNoAnswer)
+	defer cancel()
+	w, err := log.Writer(ctx, a.WriterOptions...)
+	if err != nil && context.Cause(ctx) == errNoAnswer {
+		return nil, fmt.Errorf("%w: %v", errNoAnswer, err)
+	}
+	return w, err
 }
 
 // send appends the routed records of a chunk, without waiting for their outcomes.
