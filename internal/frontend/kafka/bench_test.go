@@ -265,7 +265,7 @@ func BenchmarkInFlight(b *testing.B) {
 	}
 	one := speed(300, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(1))
 	inTurns(b, "five-MB/s", speed(1500, kgo.DisableIdempotentWrite(), kgo.MaxProduceRequestsInflightPerBroker(5)), one)
-	inTurns(b, "idempotent-four-MB/s", speed(1500), one)
+	inTurns(b, "idempotent-MB/s", speed(1500), one)
 }
 
 // BenchmarkIdle has 100 consumers that each wait for 10, or for all, of 1,000 partitions.
