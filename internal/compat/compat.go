@@ -179,7 +179,7 @@ func (r Release) Binary(t testing.TB) string {
 	}
 
 	require.NoError(t, os.MkdirAll(dir, 0o755))
-	// The final rename is atomic, so tests in other processes may build at the same time.
+	// Other tests may build at the same time. The first link wins, so a binary that runs is never replaced.
 	work, err := os.MkdirTemp(dir, "build")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, os.RemoveAll(work)) }()
@@ -192,6 +192,8 @@ func (r Release) Binary(t testing.TB) string {
 	require.NoError(t, err, "%s", out)
 	out, err = exec.Command("go", "build", "-C", work, "-trimpath", "-buildvcs=false", "-o", "wpd", "./cmd/wpd").CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	require.NoError(t, os.Rename(filepath.Join(work, "wpd"), binary))
+	if err := os.Link(filepath.Join(work, "wpd"), binary); !os.IsExist(err) {
+		require.NoError(t, err)
+	}
 	return binary
 }
