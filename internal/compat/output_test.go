@@ -78,8 +78,8 @@ func (o *output) ofNode(s server) {
 	o.observe("verify", "--addr", s.grpc)
 	o.observe("cluster status")
 	o.observe("cluster nodes")
+	o.observe("cluster snapshot save", filepath.Join(dir, "snapshot")) // it reads the metadata, so it comes before the upgrade
 	o.observe("cluster upgrade")
-	o.observe("cluster snapshot save", filepath.Join(dir, "snapshot"))
 }
 
 // ofLevel3 runs the commands that came with feature levels 2 and 3.

@@ -58,6 +58,10 @@ func TestReleasedClient(t *testing.T) {
 	testlevel.FullOnly(t, "builds the released commits from git history")
 	eachRelease(t, func(t *testing.T, r compat.Release) {
 		s, data := checkOutput(t, r, r.Binary(t))
+		save := []string{"cluster", "snapshot", "save", filepath.Join(t.TempDir(), "snapshot")}
+		if data.Level < 4 {
+			run(t, r.Binary(t), []string{"WPD_ADDR=" + s.grpc}, save...)
+		}
 		if data.Level < 3 {
 			return
 		}
@@ -67,6 +71,10 @@ func TestReleasedClient(t *testing.T) {
 			require.Error(t, err, "%s", said)
 			require.Regexp(t, fmt.Sprintf(`version.* %d\b`, fsm.FeatureLevel), string(said))
 			require.NotContains(t, string(said), "data loss")
+		}
+		if data.Level >= 4 { // these releases save the snapshot, and then fail to check it
+			refuses(save...)
+			require.FileExists(t, save[3])
 		}
 		refuses("backup", "--to", "file://"+filepath.ToSlash(t.TempDir()))
 		s.stop()
