@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -237,13 +238,23 @@ func TestMessageLimitIsNotLowered(t *testing.T) {
 	})
 }
 
+// sizedZstd returns a batch whose zstd frame states its size. A node would otherwise add that to a large one.
+func sizedZstd(t *testing.T, value []byte) []byte {
+	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest))
+	require.NoError(t, err)
+	b := recordtest.Batch(0, recordtest.Record{Value: value})
+	b.Attributes = 4
+	b.Records = encoder.EncodeAll(b.Records, nil)
+	return recordtest.Seal(b)
+}
+
 // The largest batches rest on journals when their writer dies, and are read whole afterwards.
 func TestLargestBatches(t *testing.T) {
 	testlevel.FullOnly(t, "it stores and reads 80 MB several times")
 	noise := make([]byte, fragment.KafkaBytesMax-74)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise) // it never fails
 	zeros := make([]byte, fragment.KafkaRawBytesMax-13)
-	sent := [][]byte{recordtest.Encode(0, recordtest.Record{Value: noise}), at(1, recordtest.Encode(4, recordtest.Record{Value: zeros}))}
+	sent := [][]byte{recordtest.Encode(0, recordtest.Record{Value: noise}), at(1, sizedZstd(t, zeros))}
 	bubble.Test(t, func(t *testing.T) {
 		c := kafkatest.Start(t, 3, func(c *node.Config) { c.Log.UploadInterval = time.Minute })
 		c.CreateTopic("t", 1, "max.message.bytes", "16000000", "wpd.durability", "journal")
@@ -262,7 +273,9 @@ func TestLargestBatches(t *testing.T) {
 			})
 		})
 		for offset, want := range sent {
-			require.True(t, bytes.Equal(want, conn.Fetch("t", 0, int64(offset)).RecordBatches))
+			got := conn.Fetch("t", 0, int64(offset))
+			require.NoError(t, kerr.ErrorForCode(got.ErrorCode), "offset %d", offset)
+			require.True(t, bytes.Equal(want, got.RecordBatches), "offset %d: %d bytes, want %d", offset, len(got.RecordBatches), len(want))
 		}
 		log := openLog(t, c, "t")
 		for _, opts := range [][]wpd.ReadOption{nil, {wpd.Where("lsn > 0")}} {
