@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/chunks"
 	"github.com/wpd-io/wpd/internal/retry"
 )
 
@@ -228,22 +229,14 @@ func (c *catalog) storeBackup(ctx context.Context, s *server, log *wpd.Log, b *B
 		return err
 	}
 	defer func() { err = cmp.Or(err, w.Close()) }()
-	file, chunk := "", make([]byte, 0, chunkBytes)
-	flush := func() error {
-		if len(chunk) == 0 {
-			return nil
-		}
+	file := ""
+	split := chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.Pending {
 		pending := w.AppendAsync(ctx, wpd.Entry{Headers: []wpd.Header{{Key: fileHeader, Value: []byte(file)}}, Data: chunk})
-		b.Entries, b.Bytes, chunk = b.Entries+1, b.Bytes+int64(len(chunk)), chunk[:0]
+		b.Entries++
+		b.Bytes += int64(len(chunk))
 		cfg.Progress(b.Bytes, max(total, b.Bytes))
-		select {
-		case <-pending.Done(): // the writer has ended; other errors wait for Flush
-			_, err := pending.Wait(ctx)
-			return err
-		default:
-			return nil
-		}
-	}
+		return pending
+	})
 	var warnings []string
 	// Watching ctx once is cheaper than for each of the many small messages.
 	defer context.AfterFunc(ctx, func() { _ = s.conn.Conn().Close() })()
@@ -264,21 +257,18 @@ func (c *catalog) storeBackup(ctx context.Context, s *server, log *wpd.Log, b *B
 				warnings = append(warnings, m.Message)
 			}
 		case *pgproto3.CopyDone:
-			done, err = true, flush()
+			done, err = true, split.Cut()
 		case *pgproto3.CopyData:
 			switch kind, data := string(m.Data[:min(1, len(m.Data))]), m.Data[min(1, len(m.Data)):]; kind {
 			case "n":
 				name, _, _ := strings.Cut(string(data), "\x00")
-				err, file = flush(), name
+				err = split.Cut()
+				file = name
 			case "m":
-				err, file = flush(), manifestFile
+				err = split.Cut()
+				file = manifestFile
 			case "d":
-				for len(data) > 0 && err == nil {
-					n := min(len(data), chunkBytes-len(chunk))
-					if chunk, data = append(chunk, data[:n]...), data[n:]; len(chunk) == chunkBytes {
-						err = flush()
-					}
-				}
+				_, err = split.Write(data)
 			}
 		}
 	}
