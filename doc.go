@@ -6,7 +6,7 @@
 // which runs one inside the program. Both clients behave the same. A Client
 // opens a [Log], and a Log opens a [Writer] or a [Reader]:
 //
-//	log, err := client.Create(ctx, "orders", wpd.LogConfig{})
+//	log, err := client.CreateOrOpen(ctx, "orders", wpd.LogConfig{})
 //	w, err := log.Writer(ctx)
 //	lsn, err := w.Append(ctx, []byte("first"))   // durable on return
 //	for entry, err := range log.Read(ctx, wpd.Earliest) { … }

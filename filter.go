@@ -70,15 +70,18 @@ func (l *Log) checkFilter(ctx context.Context, o readopts.Options) error {
 }
 
 func (r *Reader) nextMatch(ctx context.Context) (Entry, error) {
+	r.noteCaughtUp()
 	for len(r.filter.page.Matches) == 0 {
 		if err := r.fetchPage(ctx); err != nil {
 			return Entry{}, err
 		}
+		r.noteCaughtUp()
 	}
 	return r.takeMatch(), nil
 }
 
 func (r *Reader) nextMatches(ctx context.Context) ([]Entry, error) {
+	r.noteCaughtUp()
 	if len(r.filter.page.Matches) == 0 {
 		if err := r.fetchPage(ctx); err != nil {
 			return nil, err

@@ -150,11 +150,16 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 		return nil, err
 	}
 	o := makeOptions(opts)
+	catchUp, err := newCatchUp(ctx, l, o)
+	if err != nil {
+		return nil, err
+	}
 	r, err := whileOpen(ctx, l.client, func(ctx context.Context) (*Reader, error) { return openReader(ctx, l, p, o) })
 	if err != nil {
 		return nil, err
 	}
 	r.warner = newWarner(l, p, o)
+	r.catchUp = catchUp
 	if o.Incarnation != nil {
 		r.shareIncarnation(o.Incarnation)
 	}

@@ -92,7 +92,8 @@ type appendOptions struct {
 // IfTail stores the entries only if the first of them gets this LSN, and
 // refuses them with a *TailError otherwise. 1 asks for an empty log; 0 is
 // ErrInvalid. After a read, pass Reader.Position: the LSN after the last entry may be taken by
-// a transaction's marker or aborted entries, which no reader gets.
+// a transaction's marker or aborted entries, which no reader gets. To pipeline conditional
+// batches, see Writer.AppendBatchAsync.
 func IfTail(lsn LSN) AppendOption {
 	return func(o *appendOptions) { o.conditional, o.ifTail = true, lsn }
 }

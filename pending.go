@@ -9,20 +9,31 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Pending is the future outcome of one AppendAsync. Safe for concurrent use.
+// Pending is the future outcome of one AppendAsync or AppendBatchAsync. Safe for concurrent use.
 type Pending struct {
 	batch *batch
-	index int // of the entry in its batch
+	index int // of the append's first entry in the batch
+	count int // of its entries
 }
 
 // Done is closed once the outcome is known, that is, once Wait won't block.
 // Entries that share a batch share the channel.
 func (p *Pending) Done() <-chan struct{} { return p.batch.done }
 
-// Wait returns the entry's LSN, once the entry is durable. Errors: those of
+// Wait returns the entry's LSN, or the first of a batch, once it is durable. Errors: those of
 // Writer.Append; one that Is ErrUncertain and ctx.Err() if ctx ends first,
 // after which Wait may be called again.
 func (p *Pending) Wait(ctx context.Context) (LSN, error) { return p.batch.wait(ctx, p.index) }
+
+// Ack is Wait, but returns the LSNs of all the append's entries, with their time and durability.
+func (p *Pending) Ack(ctx context.Context) (Ack, error) {
+	from, err := p.Wait(ctx)
+	if err != nil {
+		return Ack{}, err
+	}
+	ack := p.batch.ack
+	return Ack{From: from, To: from + LSN(p.count), Time: timeOf(ack.Time), Durability: ack.Durability}, nil
+}
 
 // failed returns the Pending of an append that was refused before it joined a batch.
 func failed(err error) *Pending {
@@ -38,7 +49,7 @@ type batch struct {
 	ifTail  LSN
 	count   int  // entries
 	cost    int  // bytes that it counts against the writer's budget
-	async   bool // it has entries of AppendAsync, whose errors Flush reports
+	async   bool // it has entries of asynchronous appends, whose errors Flush reports
 
 	trace *batchTrace // nil: the writer does not trace
 
@@ -60,6 +71,8 @@ type batch struct {
 	ack  api.Ack
 	err  error
 }
+
+func (b *batch) conditional() bool { return b.ifTail != 0 }
 
 func (b *batch) lastSeq() uint64 { return b.meta.FirstSeq + uint64(b.count) - 1 }
 

@@ -26,6 +26,8 @@ type Reader struct {
 	filter *filtering // in the place of stream, with Where or CountOnly
 	warner warner
 
+	catchUp catchUp
+
 	// A stream from a time beyond the log's last entry starts at the tail, and may
 	// bring entries from before that time. The reader skips them.
 	since fragment.Micros
@@ -114,9 +116,11 @@ func (r *Reader) Next(ctx context.Context) (Entry, error) {
 		return r.nextMatch(ctx)
 	}
 	for {
+		r.noteCaughtUp()
 		if e, ok := r.entry(); ok {
 			return e, nil
 		}
+		r.noteCaughtUp() // entry may have passed LSNs without entries
 		if err := r.advance(ctx); err != nil {
 			return Entry{}, err
 		}
@@ -159,6 +163,7 @@ func (r *Reader) Close() error {
 		return nil
 	}
 	r.done, r.end, r.chunk = ErrClosed, 0, api.Chunk{}
+	r.catchUp = catchUp{}
 	if r.filter != nil {
 		r.filter.page.Matches = nil
 		return r.filter.stream.Close()

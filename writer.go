@@ -60,7 +60,9 @@ type Writer struct {
 	pipeline pipeline
 	latency  time.Duration // from sending a batch to its acknowledgement, smoothed
 	err      error         // why the writer takes no more appends
-	failure  error         // the first error of an AppendAsync, for the next Flush
+	failure  error         // the first error of an asynchronous append, for the next Flush
+
+	conditionsErr error // refuses appends with IfTail; only set together with failure
 }
 
 func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
@@ -152,39 +154,7 @@ func (w *Writer) Append(ctx context.Context, data []byte, opts ...AppendOption) 
 // and 4 MiB, or one largest entry and 64 KiB if that is more); ErrInvalid if
 // there are none.
 func (w *Writer) AppendBatch(ctx context.Context, entries []Entry, opts ...AppendOption) (Ack, error) {
-	o := makeOptions(opts)
-	if o.conditional && o.ifTail == 0 {
-		return Ack{}, w.refuse(fmt.Errorf("%w: IfTail(0); the tail of an empty log is 1", ErrInvalid))
-	}
-	b, err := w.batcher.atomicBatch(entries)
-	if err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		return Ack{}, w.refuse(err)
-	}
-	b.ifTail = o.ifTail
-	call := w.traceCall(ctx)
-	if err := w.admit(ctx, b.cost); err != nil {
-		call.refused(err)
-		return Ack{}, w.refuse(err)
-	}
-	w.mu.Lock()
-	if err := w.err; err != nil {
-		w.mu.Unlock()
-		w.release(b.cost)
-		call.refused(err)
-		return Ack{}, err
-	}
-	call.joined(b, 0)
-	w.batcher.push(b)
-	w.mu.Unlock()
-	w.signal()
-	from, err := b.wait(ctx, 0)
-	if err != nil {
-		return Ack{}, err
-	}
-	return Ack{From: from, To: b.ack.To, Time: timeOf(b.ack.Time), Durability: b.ack.Durability}, nil
+	return w.queueBatch(ctx, entries, makeOptions(opts), false).Ack(ctx)
 }
 
 // AppendAsync appends one entry and returns before it is durable; the outcome is in the Pending.
@@ -199,7 +169,7 @@ func (w *Writer) AppendAsync(ctx context.Context, e Entry) *Pending {
 	if err != nil {
 		return failed(err)
 	}
-	return &Pending{batch: b, index: i}
+	return &Pending{batch: b, index: i, count: 1}
 }
 
 // collect puts an entry into the open batch.
@@ -296,8 +266,8 @@ func (w *Writer) release(bytes int) {
 }
 
 // Flush waits until every earlier append has its outcome. It returns the first error of an
-// AppendAsync since the last Flush, other than ErrStored. If ctx ends first, the error Is
-// ErrUncertain and ctx.Err(), and Flush may be called again.
+// AppendAsync or AppendBatchAsync since the last Flush, other than ErrStored. If ctx ends first,
+// the error Is ErrUncertain and ctx.Err(), and Flush may be called again.
 func (w *Writer) Flush(ctx context.Context) error {
 	w.mu.Lock()
 	w.batcher.closeBatch()
@@ -326,6 +296,7 @@ func (w *Writer) takeFailure() error {
 	defer w.mu.Unlock()
 	err := w.failure
 	w.failure = nil
+	w.conditionsErr = nil
 	return err
 }
 

@@ -8,8 +8,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// ErrStopped refuses an append because an earlier one of a Writer with StopOnError has failed.
-// Nothing was stored. The text has the earlier error.
+// ErrStopped refuses an append because an earlier one of a Writer with StopOnError has failed, or an
+// earlier conditional batch: see Writer.AppendBatchAsync. Nothing was stored. The text has the earlier error.
 var ErrStopped = errors.New("the writer has stopped at an earlier error")
 
 // StopOnError ends the writer at its first refused append, so that the log gets a prefix of the
@@ -43,27 +43,43 @@ func (w *Writer) refuseLocked(err error) {
 }
 
 // failLocked settles a batch in flight that is not sent again. With StopOnError, all later batches
-// fail too. The log takes none of them without the sequence numbers of the failed one.
+// fail too. After a conditional batch of AppendBatchAsync, the later conditional ones do.
 func (w *Writer) failLocked(failed *batch, err error) {
 	w.settleLocked(failed, api.Ack{}, err)
-	if !w.stopOnError {
-		return
+	switch {
+	case w.stopOnError:
+		stopped := stoppedBy(failed.err)
+		w.stopLocked(stopped)
+		w.batcher.closeBatch()
+		w.failLaterLocked(failed, stopped, func(*batch) bool { return true })
+	case failed.async && failed.conditional():
+		w.stopConditionsLocked(failed.err)
+		w.failLaterLocked(failed, w.conditionsErr, (*batch).conditional)
 	}
-	stopped := stoppedBy(failed.err)
-	w.stopLocked(stopped)
-	p := &w.pipeline
+}
+
+// failLaterLocked settles the batches behind a failed one that depend on it. The log takes none of
+// them without the sequence numbers of the failed one.
+func (w *Writer) failLaterLocked(failed *batch, stopped error, depends func(*batch) bool) {
+	p, c := &w.pipeline, &w.batcher
 	for _, b := range p.flight[slices.Index(p.flight, failed)+1:] {
+		if !depends(b) {
+			continue
+		}
 		// An attempt that is still in transit must not meet a new writer of this producer.
 		p.uncertain = p.uncertain || b.unknown
 		switch {
 		case b.settled:
-		case b.unknown && errors.Is(err, ErrUncertain):
-			w.settleLocked(b, api.Ack{}, err)
+		case b.unknown && errors.Is(failed.err, ErrUncertain):
+			w.settleLocked(b, api.Ack{}, failed.err)
 		default:
 			w.settleLocked(b, api.Ack{}, stopped)
 		}
 	}
-	for b := w.batcher.take(true); b != nil; b = w.batcher.take(true) {
-		w.settleLocked(b, api.Ack{}, stopped)
+	for _, b := range c.queue {
+		if depends(b) {
+			w.settleLocked(b, api.Ack{}, stopped)
+		}
 	}
+	c.queue = slices.DeleteFunc(c.queue, depends)
 }

@@ -2,7 +2,10 @@
 // for a wpd.Reader, and the Planner of a node's streams.
 package readopts
 
-import "github.com/wpd-io/wpd/wal/api"
+import (
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/wal/api"
+)
 
 // Options is what the wpd.ReadOptions of one read have set. It is defined here so that
 // this package can make options that users of package wpd cannot.
@@ -13,6 +16,8 @@ type Options struct {
 	SkipLost  bool
 	Strict    bool
 	OnWarning *func(error) // a pointer keeps the options comparable
+
+	OnCaughtUp *func(fragment.LSN)
 
 	Deletions   *Deletions // see WithDeletions; may be nil
 	Incarnation *uint64    // see WithIncarnation; may be nil

@@ -1,0 +1,94 @@
+package wpd_test
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/testcluster"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+func TestCreateOrOpenInACluster(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		c := testcluster.New(t, 3)
+		var ids [3]wpd.LogID
+		var wg sync.WaitGroup
+		for i := range ids {
+			client := c.Node(i).Client()
+			wg.Go(func() {
+				log, err := client.CreateOrOpen(ctx, "log", wpd.LogConfig{RetentionAge: time.Hour})
+				if assert.NoError(t, err) {
+					ids[i] = log.ID()
+				}
+			})
+		}
+		wg.Wait()
+		require.Equal(t, [3]wpd.LogID{ids[0], ids[0], ids[0]}, ids)
+
+		log, err := c.Client().CreateOrOpen(ctx, "log", wpd.LogConfig{RetentionAge: time.Minute})
+		require.NoError(t, err)
+		info, err := log.Info(ctx)
+		require.NoError(t, err)
+		require.Equal(t, time.Hour, info.Config.RetentionAge)
+		_, err = c.Client().CreateOrOpen(ctx, "log", wpd.LogConfig{Encrypt: true})
+		require.ErrorContains(t, err, "exists and is not encrypted")
+
+		leader := c.Node(c.Leader()).Client()
+		follower := c.Node((c.Leader() + 1) % 3).Client()
+		require.NoError(t, leader.Delete(ctx, "log"))
+		log, err = follower.CreateOrOpen(ctx, "log", wpd.LogConfig{})
+		require.NoError(t, err)
+		require.NotEqual(t, ids[0], log.ID())
+	})
+}
+
+// losingCreates is a service whose first creations fail, as if the log was created and deleted meanwhile.
+type losingCreates struct {
+	*model
+	left  int
+	stale fragment.LogID // what the next Lookup returns, as a node that lags would; 0: the truth
+}
+
+func (s *losingCreates) Lookup(ctx context.Context, name string) (fragment.LogID, error) {
+	if id := s.stale; id != 0 {
+		s.stale = 0
+		return id, nil
+	}
+	return s.model.Lookup(ctx, name)
+}
+
+func (s *losingCreates) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
+	if s.left > 0 {
+		s.left--
+		return api.LogInfo{}, api.ErrExists
+	}
+	return s.model.Create(ctx, name, c)
+}
+
+func TestCreateOrOpenAgainstDeletions(t *testing.T) {
+	s := &losingCreates{model: newModel(), left: 3}
+	client := wpd.NewClient(s, s.close)
+	defer client.Close()
+	log, err := client.CreateOrOpen(t.Context(), "log", wpd.LogConfig{})
+	require.NoError(t, err)
+	require.Equal(t, fragment.LogID(1), log.ID())
+
+	require.NoError(t, client.Delete(t.Context(), "log"))
+	s.stale = log.ID()
+	log, err = client.CreateOrOpen(t.Context(), "log", wpd.LogConfig{})
+	require.NoError(t, err)
+	require.Equal(t, fragment.LogID(2), log.ID())
+
+	s.left = 1000
+	_, err = client.CreateOrOpen(t.Context(), "topic", wpd.LogConfig{})
+	require.ErrorIs(t, err, wpd.ErrExists)
+}

@@ -1,0 +1,89 @@
+package wpd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// AppendBatchAsync is AppendBatch, but returns before the batch is durable, as AppendAsync does. Pending.Ack
+// has the outcome, and the next Flush or Close also returns the first error. Up to 64 batches are in flight
+// together, with or without IfTail.
+//
+// A caller that computes its LSNs ahead passes IfTail(n), IfTail(n+len(entries)), and so on. Each such batch
+// relies on those before it. So once one has failed, the writer refuses all later appends with IfTail, even if
+// their LSN happens to be the tail. They get ErrStopped, until Flush has reported the failure. Appends without
+// IfTail go on, unless the writer has StopOnError.
+func (w *Writer) AppendBatchAsync(ctx context.Context, entries []Entry, opts ...AppendOption) *Pending {
+	return w.queueBatch(ctx, entries, makeOptions(opts), true)
+}
+
+// queueBatch queues entries as one batch, behind all earlier appends.
+func (w *Writer) queueBatch(ctx context.Context, entries []Entry, o appendOptions, async bool) *Pending {
+	b, err := w.makeBatch(entries, o)
+	if err == nil && !async {
+		err = ctx.Err()
+	}
+	if err != nil {
+		return w.refuseBatch(err, o, async)
+	}
+	b.async = async
+	call := w.traceCall(ctx)
+	if err := w.admit(ctx, b.cost); err != nil {
+		call.refused(err)
+		return w.refuseBatch(err, o, async)
+	}
+	w.mu.Lock()
+	err = w.err
+	if err == nil && o.conditional {
+		err = w.conditionsErr
+	}
+	if err != nil {
+		w.mu.Unlock()
+		w.release(b.cost)
+		call.refused(err)
+		return w.refuseBatch(err, o, async)
+	}
+	call.joined(b, 0)
+	w.batcher.push(b)
+	w.mu.Unlock()
+	w.signal()
+	return &Pending{batch: b, count: len(entries)}
+}
+
+func (w *Writer) makeBatch(entries []Entry, o appendOptions) (*batch, error) {
+	if o.conditional && o.ifTail == 0 {
+		return nil, fmt.Errorf("%w: IfTail(0); the tail of an empty log is 1", ErrInvalid)
+	}
+	b, err := w.batcher.atomicBatch(entries)
+	if err != nil {
+		return nil, err
+	}
+	b.ifTail = o.ifTail
+	return b, nil
+}
+
+// refuseBatch returns the Pending of a batch that was not queued.
+func (w *Writer) refuseBatch(err error, o appendOptions, async bool) *Pending {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if errors.Is(w.err, ErrStopped) { // this batch's own fault must not hide the first refusal
+		err = w.err
+	}
+	if async && w.failure == nil {
+		w.failure = err
+	}
+	if async && o.conditional {
+		w.stopConditionsLocked(err)
+	}
+	w.refuseLocked(err)
+	return failed(err)
+}
+
+// stopConditionsLocked refuses further conditional appends until the next Flush. Another writer may have
+// appended just as many entries as the failed batch had, and the next batch's condition would then hold.
+func (w *Writer) stopConditionsLocked(cause error) {
+	if w.conditionsErr == nil {
+		w.conditionsErr = fmt.Errorf("%w; appends with IfTail are refused until Flush has reported that", stoppedBy(cause))
+	}
+}
