@@ -2,7 +2,6 @@ package blobstore
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,13 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
-	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/bloberror"
-	"github.com/aws/aws-sdk-go-v2/aws/retry"
-	"github.com/aws/smithy-go"
-	smithyhttp "github.com/aws/smithy-go/transport/http"
-	"google.golang.org/api/googleapi"
 )
 
 // errNoBucket is wrapped by the errors of a store that has no such bucket.
@@ -27,6 +19,9 @@ var errNoBucket = errors.New("the bucket does not exist")
 // errNoListing is returned for a 200 whose body is not a listing, for example a proxy's
 // page. The SDKs decode that as an empty listing.
 var errNoListing = errors.New("the response is not a listing; check the endpoint and any proxy")
+
+// errSamePage ends a listing that would go on for ever, since each page counts as progress.
+var errSamePage = errors.New("the store answers a listing with the page token that it was sent")
 
 // ThrottledError wraps an error by which a store asks for fewer requests, or says that it can't answer them in time. A
 // [Raw] returns it.
@@ -59,68 +54,27 @@ type answer struct {
 	header http.Header
 	// message is the store's text, where the code alone is not enough (GCS).
 	message string
+	// throttleCode says that the SDK knows the code as a request to slow down (S3).
+	throttleCode bool
 }
 
 // answerOf finds the answer in an error of any of the SDKs. There is none if the
 // request was not sent, or the reply was lost.
 func answerOf(err error) (a answer, ok bool) {
-	var s3http *smithyhttp.ResponseError
-	var azure *azcore.ResponseError
-	var google *googleapi.Error
-	switch {
-	case errors.As(err, &s3http) && s3http.Response != nil:
-		a = answer{status: s3http.Response.StatusCode, header: s3http.Response.Header}
-		if api, ok := errors.AsType[smithy.APIError](err); ok {
-			a.code = api.ErrorCode()
-		}
-	case errors.As(err, &azure):
-		a = answer{status: azure.StatusCode, code: azure.ErrorCode}
-		if azure.RawResponse != nil {
-			a.header = azure.RawResponse.Header
-		}
-	case errors.As(err, &google):
-		a = googleAnswer(google)
-	default:
-		return answer{}, false
-	}
-	// The AWS SDK wraps a request that got no response in a ResponseError with status 0.
-	return a, a.status != 0
+	a, ok = sdkAnswer(err)
+	return a, ok && a.status != 0
 }
 
 // unanswered reports whether the AWS SDK could not send a request, or got no response to it.
+// It reports that as a response with status 0.
 func unanswered(err error) bool {
-	e, ok := errors.AsType[*smithyhttp.ResponseError](err)
-	return ok && e.Response != nil && e.Response.StatusCode == 0
-}
-
-// googleAnswer takes the first reason that is given as the code. GCS calls a missing
-// bucket and a missing object both notFound, so those get S3's codes.
-func googleAnswer(e *googleapi.Error) answer {
-	a := answer{status: e.Code, header: e.Header, message: e.Body}
-	// The SDK does not parse the error of a download, which may be JSON or plain text.
-	var body struct{ Error *googleapi.Error }
-	isJSON := json.Unmarshal([]byte(e.Body), &body) == nil && body.Error != nil && body.Error.Code == e.Code
-	if isJSON {
-		e, a.message = body.Error, body.Error.Message
-	}
-	if len(e.Errors) > 0 {
-		a.code = e.Errors[0].Reason
-	}
-	switch {
-	case a.status != http.StatusNotFound:
-	case strings.HasPrefix(a.message, "No such object: "):
-		a.code = "NoSuchKey"
-	case strings.Contains(a.message, "bucket does not exist"):
-		a.code = "NoSuchBucket"
-	case a.code == "notFound", isJSON && a.code == "" && a.message == "":
-		a.code = "NoSuchKey" // Google's form of an error, and it gives no other cause
-	}
-	return a
+	a, ok := sdkAnswer(err)
+	return ok && a.status == 0
 }
 
 // missing reports whether the service itself says that an object does not exist. A plain 404 may come from a proxy.
 func (a answer) missing() bool {
-	return a.status == http.StatusNotFound && (a.code == "NoSuchKey" || a.code == string(bloberror.BlobNotFound))
+	return a.status == http.StatusNotFound && (a.code == "NoSuchKey" || a.code == "BlobNotFound")
 }
 
 // classifyObject is [classify] for a read or a delete. Only these can find an object missing: a 404 for a create or a
@@ -152,9 +106,9 @@ func classifyCreate(ctx context.Context, raw Raw, key string, err error) error {
 // would replace an object.
 func (a answer) refusesOverwrite() bool {
 	switch a.code {
-	case string(bloberror.UnauthorizedBlobOverwrite), // a SAS token with c, but without w
-		string(bloberror.AuthorizationPermissionMismatch), // the same on Azurite
-		string(bloberror.BlobImmutableDueToPolicy), "BlobImmutableDueToLegalHold",
+	case "UnauthorizedBlobOverwrite", // a SAS token with c, but without w
+		"AuthorizationPermissionMismatch", // the same on Azurite
+		"BlobImmutableDueToPolicy", "BlobImmutableDueToLegalHold",
 		"retentionPolicyNotMet", "objectUnderActiveHold": // GCS
 		return true
 	}
@@ -179,11 +133,11 @@ func classify(err error) error {
 		return &ThrottledError{After: retryAfter(a.header, time.Now()), Err: err}
 	case a.archived(): // S3 says so with 403
 		return fmt.Errorf("%w: %w", ErrArchived, err)
-	case a.code == "NoSuchBucket", a.code == string(bloberror.ContainerNotFound):
+	case a.code == "NoSuchBucket", a.code == "ContainerNotFound":
 		return fmt.Errorf("%w: %w", errNoBucket, err)
 	case a.status == http.StatusNotFound && !a.missing():
 		return fmt.Errorf("a 404 that does not say that an object is missing; check the endpoint and any proxy: %w", err)
-	case a.status == http.StatusPreconditionFailed, a.code == string(bloberror.BlobAlreadyExists):
+	case a.status == http.StatusPreconditionFailed, a.code == "BlobAlreadyExists":
 		// Not S3's 409 ConditionalRequestConflict: the other request may fail.
 		return fmt.Errorf("%w: %w", fs.ErrExist, err)
 	case a.status == http.StatusUnauthorized, a.status == http.StatusForbidden, a.code == "ExpiredToken":
@@ -196,7 +150,7 @@ func classify(err error) error {
 
 // archived reports whether the object is offline. GCS has no such class: it reads its Archive class at once.
 func (a answer) archived() bool {
-	return a.code == "InvalidObjectState" || a.code == string(bloberror.BlobArchived) || a.code == string(bloberror.BlobBeingRehydrated)
+	return a.code == "InvalidObjectState" || a.code == "BlobArchived" || a.code == "BlobBeingRehydrated"
 }
 
 // rightRegion is the bucket's region if S3 refuses a request as sent to, or signed
@@ -219,11 +173,10 @@ func (a answer) throttles() bool {
 		return true
 	}
 	switch a.code {
-	case string(bloberror.OperationTimedOut), string(bloberror.ServerBusy), "rateLimitExceeded", "userRateLimitExceeded":
+	case "OperationTimedOut", "ServerBusy", "rateLimitExceeded", "userRateLimitExceeded":
 		return true
 	}
-	_, s3 := retry.DefaultThrottleErrorCodes[a.code]
-	return s3
+	return a.throttleCode
 }
 
 // retryAfter parses the Retry-After header, which has seconds or a date. It returns 0 if the header is missing or in

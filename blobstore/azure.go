@@ -1,7 +1,10 @@
+//go:build !wpd_no_azure
+
 package blobstore
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
@@ -12,6 +15,12 @@ import (
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/blockblob"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 )
+
+func init() {
+	sdks["azblob"] = sdk{open: openAzure, answer: azureAnswer, isDirectory: azureListedDirectory}
+}
+
+var _ listsDeleted = (*azureStore)(nil)
 
 // azureStore is a container of Azure Blob Storage.
 type azureStore struct {
@@ -83,4 +92,33 @@ func (s *azureStore) Delete(ctx context.Context, key string) error {
 func (s *azureStore) Close() error {
 	s.close()
 	return nil
+}
+
+func (s *azureStore) keptDeleted(ctx context.Context, deleted string) (string, error) {
+	options := &container.ListBlobsFlatOptions{Prefix: &deleted, Include: container.ListBlobsInclude{Deleted: true, Versions: true}}
+	for pager := s.client.NewListBlobsFlatPager(options); pager.More(); {
+		switch page, err := pager.NextPage(ctx); {
+		case err != nil:
+			return "", classify(err)
+		case page.Segment == nil || len(page.Segment.BlobItems) == 0:
+		case page.Segment.BlobItems[0].VersionID != nil:
+			return "versioning is enabled", nil
+		default:
+			return "soft delete is enabled", nil
+		}
+	}
+	return "", nil
+}
+
+// azureAnswer implements sdk.answer.
+func azureAnswer(err error) (answer, bool) {
+	e, ok := errors.AsType[*azcore.ResponseError](err)
+	if !ok {
+		return answer{}, false
+	}
+	a := answer{status: e.StatusCode, code: e.ErrorCode}
+	if e.RawResponse != nil {
+		a.header = e.RawResponse.Header
+	}
+	return a, true
 }

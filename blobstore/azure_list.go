@@ -1,3 +1,5 @@
+//go:build !wpd_no_azure
+
 package blobstore
 
 import (
@@ -10,6 +12,7 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+	"gocloud.dev/blob"
 
 	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
@@ -86,6 +89,12 @@ func azureDirectory(item *container.BlobItem) bool {
 		}
 	}
 	return false
+}
+
+// azureListedDirectory implements sdk.isDirectory.
+func azureListedDirectory(obj *blob.ListObject) bool {
+	item := new(container.BlobItem)
+	return obj.As(item) && azureDirectory(item)
 }
 
 type startFromKey struct{}

@@ -1,9 +1,13 @@
+//go:build !wpd_no_azure
+
 package blobstore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/url"
 	"os"
 	"strconv"
@@ -17,7 +21,7 @@ import (
 )
 
 // openAzure takes the parameters and the environment of gocloud's azureblob.
-func openAzure(u *url.URL) (Raw, error) {
+func openAzure(_ context.Context, u *url.URL, _ *slog.Logger) (Raw, error) {
 	fromEnv := azureblob.NewDefaultServiceURLOptions()
 	service := *fromEnv
 	if err := azureParams(&service, u.Query()); err != nil {

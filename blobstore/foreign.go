@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 
@@ -154,7 +153,7 @@ func (f *foreign) List(ctx context.Context, prefix, after string) iter.Seq2[stri
 				yield("", classify(f.classify(err)))
 				return
 			}
-			if item := new(container.BlobItem); obj.As(item) && azureDirectory(item) {
+			if isDirectory(obj) {
 				continue
 			}
 			if obj.Key <= last {

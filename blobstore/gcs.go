@@ -1,19 +1,28 @@
+//go:build !wpd_no_gcs
+
 package blobstore
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"google.golang.org/api/googleapi"
 	gcs "google.golang.org/api/storage/v1"
 
 	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
+
+func init() { sdks["gs"] = sdk{open: openGCS, answer: gcsAnswer} }
+
+var _ tellsVersioning = (*gcsStore)(nil)
 
 // gcsStore is a bucket of Google Cloud Storage, over its JSON API.
 type gcsStore struct {
@@ -162,4 +171,51 @@ func (s *gcsStore) Delete(ctx context.Context, key string) error {
 func (s *gcsStore) Close() error {
 	s.close()
 	return nil
+}
+
+func (s *gcsStore) keepsDeleted(ctx context.Context) (string, error) {
+	b, err := s.service.Buckets.Get(s.bucket).Context(ctx).Do()
+	switch {
+	case err != nil:
+		return "", classify(err)
+	case b.Versioning != nil && b.Versioning.Enabled:
+		return "versioning is enabled", nil
+	case b.SoftDeletePolicy != nil && b.SoftDeletePolicy.RetentionDurationSeconds > 0:
+		return fmt.Sprintf("soft delete keeps objects for %.3g days", float64(b.SoftDeletePolicy.RetentionDurationSeconds)/(24*60*60)), nil
+	}
+	return "", nil
+}
+
+// gcsAnswer implements sdk.answer.
+func gcsAnswer(err error) (answer, bool) {
+	e, ok := errors.AsType[*googleapi.Error](err)
+	if !ok {
+		return answer{}, false
+	}
+	return googleAnswer(e), true
+}
+
+// googleAnswer takes the first reason that is given as the code. GCS calls a missing
+// bucket and a missing object both notFound, so those get S3's codes.
+func googleAnswer(e *googleapi.Error) answer {
+	a := answer{status: e.Code, header: e.Header, message: e.Body}
+	// The SDK does not parse the error of a download, which may be JSON or plain text.
+	var body struct{ Error *googleapi.Error }
+	isJSON := json.Unmarshal([]byte(e.Body), &body) == nil && body.Error != nil && body.Error.Code == e.Code
+	if isJSON {
+		e, a.message = body.Error, body.Error.Message
+	}
+	if len(e.Errors) > 0 {
+		a.code = e.Errors[0].Reason
+	}
+	switch {
+	case a.status != http.StatusNotFound:
+	case strings.HasPrefix(a.message, "No such object: "):
+		a.code = "NoSuchKey"
+	case strings.Contains(a.message, "bucket does not exist"):
+		a.code = "NoSuchBucket"
+	case a.code == "notFound", isJSON && a.code == "" && a.message == "":
+		a.code = "NoSuchKey" // Google's form of an error, and it gives no other cause
+	}
+	return a
 }

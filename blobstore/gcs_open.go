@@ -1,3 +1,5 @@
+//go:build !wpd_no_gcs
+
 package blobstore
 
 import (

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -35,6 +34,9 @@ var ErrURL = errors.New("bad bucket URL")
 // SDK, and there are none.) A bucket in a cloud must exist. Open talks to file
 // systems, and to clouds only as far as credentials need it: use [Bucket.Probe]
 // to find out whether a bucket works.
+//
+// The build tags wpd_no_s3, wpd_no_gcs and wpd_no_azure each leave out one cloud's SDK.
+// The error for a URL of that cloud is then an errors.ErrUnsupported too.
 func Open(ctx context.Context, rawURL string, opts Options) (*Bucket, error) {
 	u, prefix, shown, err := parseURL(rawURL)
 	if err != nil {
@@ -92,21 +94,9 @@ func openRaw(ctx context.Context, u *url.URL, opts Options) (Raw, error) {
 	case "mem":
 		return &cloud{bucket: memblob.OpenBucket(&memblob.Options{NoMD5: true})}, nil
 	case "s3", "gs", "azblob":
-		return openCloud(ctx, u, opts.Logger)
+		return sdks[u.Scheme].open(ctx, u, opts.Logger)
 	}
 	return openRegistered(ctx, u)
-}
-
-// openCloud opens a store with wpd's own client. gocloud's openers leave the SDKs' retries on. Those ignore wpd's
-// deadlines, and a create that they send twice looks like a conflict with another writer.
-func openCloud(ctx context.Context, u *url.URL, log *slog.Logger) (Raw, error) {
-	switch u.Scheme {
-	case "s3":
-		return openS3(ctx, u, log)
-	case "azblob":
-		return openAzure(u)
-	}
-	return openGCS(ctx, u, log)
 }
 
 // show is a URL without what may be secret: user info, and the values of

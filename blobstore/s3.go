@@ -1,3 +1,5 @@
+//go:build !wpd_no_s3
+
 package blobstore
 
 import (
@@ -11,14 +13,20 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/wpd-io/wpd/internal/gc/listsize"
 )
+
+func init() { sdks["s3"] = sdk{open: openS3, answer: s3Answer} }
+
+var _ tellsVersioning = (*s3Store)(nil)
 
 // s3Store is a bucket of S3 or of a compatible store.
 type s3Store struct {
@@ -123,9 +131,6 @@ func (s *s3Store) ReadRange(ctx context.Context, key string, offset, length int6
 	return readBody(ctx, out.Body, aws.ToString(out.ContentRange), bodyBytes, offset, length)
 }
 
-// errSamePage ends a listing that would go on for ever, since each page counts as progress.
-var errSamePage = errors.New("the store answers a listing with the page token that it was sent")
-
 func (s *s3Store) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		in := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: &prefix}
@@ -181,4 +186,31 @@ func (s *s3Store) Delete(ctx context.Context, key string) error {
 func (s *s3Store) Close() error {
 	s.close()
 	return nil
+}
+
+func (s *s3Store) keepsDeleted(ctx context.Context) (string, error) {
+	out, err := s.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &s.bucket})
+	switch {
+	case err != nil:
+		return "", classify(err)
+	case out.Status == "":
+		return "", nil
+	case out.Status == "Suspended":
+		return "versioning is suspended, and the versions from before are kept", nil
+	}
+	return "versioning is enabled", nil
+}
+
+// s3Answer implements sdk.answer.
+func s3Answer(err error) (answer, bool) {
+	e, ok := errors.AsType[*smithyhttp.ResponseError](err)
+	if !ok || e.Response == nil {
+		return answer{}, false
+	}
+	a := answer{status: e.Response.StatusCode, header: e.Response.Header}
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
+		a.code = api.ErrorCode()
+	}
+	_, a.throttleCode = retry.DefaultThrottleErrorCodes[a.code]
+	return a, true
 }

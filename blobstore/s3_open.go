@@ -1,3 +1,5 @@
+//go:build !wpd_no_s3
+
 package blobstore
 
 import (
@@ -19,9 +21,6 @@ import (
 
 	"github.com/wpd-io/wpd/internal/cloudcreds"
 )
-
-// agent is the user agent that appears in the stores' logs.
-const agent = "wpd"
 
 // s3Params are the parameters of gocloud's s3blob and aws.V2ConfigFromURLParams.
 const s3Params = "region endpoint hostname_immutable use_path_style s3ForcePathStyle disable_https accelerate dualstack fips " +
@@ -130,16 +129,6 @@ func s3Encryption(name string) (types.ServerSideEncryption, error) {
 		}
 	}
 	return "", fmt.Errorf("%w: ssetype=%q: want one of %v", ErrURL, name, types.ServerSideEncryption("").Values())
-}
-
-// checkParams refuses a parameter that is not in the space-separated list known.
-func checkParams(q url.Values, known string) error {
-	for name := range q {
-		if !strings.Contains(" "+known+" ", " "+name+" ") {
-			return fmt.Errorf("%w: unknown parameter %q: want one of %s, or prefix", ErrURL, name, known)
-		}
-	}
-	return nil
 }
 
 // take removes a parameter and returns its first value; "" if there is none.

@@ -17,6 +17,9 @@ const (
 	dialTimeout  = 5 * time.Second
 )
 
+// agent is the user agent that appears in the stores' logs.
+const agent = "wpd"
+
 // transport carries a bucket's requests to its store. It is the bucket's own, so
 // that Close can close its connections.
 //

@@ -63,10 +63,21 @@ func checkForm(u *url.URL) error {
 		if path := strings.Trim(u.Path, "/"); path != "" {
 			return fmt.Errorf("a path %q after the bucket's name: use ?prefix=%s/", u.Path, path)
 		}
+		return checkLinked(u.Scheme)
 	case "":
 		return errors.New("no scheme: want file:///path, s3://, gs://, azblob:// or mem://")
 	default:
 		return checkRegistered(u.Scheme)
+	}
+	return nil
+}
+
+// checkParams refuses a parameter that is not in the space-separated list known.
+func checkParams(q url.Values, known string) error {
+	for name := range q {
+		if !strings.Contains(" "+known+" ", " "+name+" ") {
+			return fmt.Errorf("%w: unknown parameter %q: want one of %s, or prefix", ErrURL, name, known)
+		}
 	}
 	return nil
 }

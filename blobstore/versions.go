@@ -4,10 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
-
-	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
-	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
 // KeepsDeleted says in which way the store keeps the content of deleted objects, for example
@@ -19,59 +15,25 @@ func (b *Bucket) KeepsDeleted(ctx context.Context) (how string, _ error) {
 		raw, prefix = p.Raw, p.prefix
 	}
 	switch s := raw.(type) {
-	case *s3Store:
+	case tellsVersioning:
 		return s.keepsDeleted(ctx)
-	case *gcsStore:
-		return s.keepsDeleted(ctx)
-	case *azureStore:
-		// Azure's data plane does not tell whether an account has versioning, so try it.
+	case listsDeleted:
 		key := "scratch/versions-" + rand.Text()
 		if err := errors.Join(b.Create(ctx, key, []byte{'\n'}), b.Delete(ctx, key)); err != nil {
 			return "", err
 		}
-		return s.keepsDeleted(ctx, prefix+key)
+		return s.keptDeleted(ctx, prefix+key)
 	}
 	return "", errors.ErrUnsupported
 }
 
-func (s *s3Store) keepsDeleted(ctx context.Context) (string, error) {
-	out, err := s.client.GetBucketVersioning(ctx, &s3.GetBucketVersioningInput{Bucket: &s.bucket})
-	switch {
-	case err != nil:
-		return "", classify(err)
-	case out.Status == "":
-		return "", nil
-	case out.Status == "Suspended":
-		return "versioning is suspended, and the versions from before are kept", nil
-	}
-	return "versioning is enabled", nil
+// tellsVersioning is a store that can be asked for its settings: S3 and GCS.
+type tellsVersioning interface {
+	keepsDeleted(ctx context.Context) (how string, _ error)
 }
 
-func (s *gcsStore) keepsDeleted(ctx context.Context) (string, error) {
-	b, err := s.service.Buckets.Get(s.bucket).Context(ctx).Do()
-	switch {
-	case err != nil:
-		return "", classify(err)
-	case b.Versioning != nil && b.Versioning.Enabled:
-		return "versioning is enabled", nil
-	case b.SoftDeletePolicy != nil && b.SoftDeletePolicy.RetentionDurationSeconds > 0:
-		return fmt.Sprintf("soft delete keeps objects for %.3g days", float64(b.SoftDeletePolicy.RetentionDurationSeconds)/(24*60*60)), nil
-	}
-	return "", nil
-}
-
-func (s *azureStore) keepsDeleted(ctx context.Context, deleted string) (string, error) {
-	options := &container.ListBlobsFlatOptions{Prefix: &deleted, Include: container.ListBlobsInclude{Deleted: true, Versions: true}}
-	for pager := s.client.NewListBlobsFlatPager(options); pager.More(); {
-		switch page, err := pager.NextPage(ctx); {
-		case err != nil:
-			return "", classify(err)
-		case page.Segment == nil || len(page.Segment.BlobItems) == 0:
-		case page.Segment.BlobItems[0].VersionID != nil:
-			return "versioning is enabled", nil
-		default:
-			return "soft delete is enabled", nil
-		}
-	}
-	return "", nil
+// listsDeleted is a store that only shows what is left of an object that was deleted. Azure's data plane does not
+// tell whether an account has versioning.
+type listsDeleted interface {
+	keptDeleted(ctx context.Context, deleted string) (how string, _ error)
 }

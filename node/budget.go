@@ -1,25 +1,18 @@
 package node
 
 import (
-	"cmp"
-
 	"github.com/wpd-io/wpd/internal/frontend/budget"
-	"github.com/wpd-io/wpd/internal/frontend/httpapi"
 	"github.com/wpd-io/wpd/rpc"
 )
 
 func (c *Config) wants() budget.Wants {
 	log, limits := c.Log.WithDefaults(), c.Limits.WithDefaults()
-	w := budget.Wants{
+	return budget.Wants{
 		Memory: c.MemoryLimit, Files: budget.OpenFilesMax(),
 		Buffer: log.BufferBytes, Cache: max(log.CacheBytes, 0), Prefetch: log.PrefetchNodeBytes,
 		GRPCClients: limits.Connections, GRPCPeers: limits.PeerConnections, GRPCTrials: rpc.TrialConnectionsMax,
-		KafkaConnections: c.Kafka.connections(),
+		KafkaConnections: c.Kafka.connections(), HTTPRequests: c.HTTPAPI.requests(),
 	}
-	if c.HTTPAPI.Enabled {
-		w.HTTPRequests = cmp.Or(c.HTTPAPI.Requests, httpapi.RequestsDefault)
-	}
-	return w
 }
 
 // useSpareMemory lets the defaults of the window, the buffer and the prefetch grow into what the plan leaves, and logs

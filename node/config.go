@@ -209,6 +209,9 @@ func (c *Config) validate() error {
 	if err := c.validateEncryption(); err != nil {
 		return err
 	}
+	if err := c.validateBuild(); err != nil {
+		return err
+	}
 	if err := c.validateHTTPAPI(); err != nil {
 		return err
 	}

@@ -1,3 +1,5 @@
+//go:build !wpd_no_http
+
 package node
 
 import (
@@ -20,6 +22,8 @@ import (
 	"github.com/wpd-io/wpd/internal/telemetry/profiles"
 	"github.com/wpd-io/wpd/wal/api"
 )
+
+const httpLinked = true
 
 // What the HTTP listener bears. Operators and their tools need little. The API
 // sets its own deadlines.

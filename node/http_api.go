@@ -1,6 +1,9 @@
+//go:build !wpd_no_http
+
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -15,16 +18,12 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// HTTPAPIConfig configures reading and writing logs at the HTTP listener, by the Durable
-// Streams protocol.
-type HTTPAPIConfig struct {
-	// Enabled serves the API below /v1/, and the web console at /ui/.
-	Enabled bool
-	// CORSOrigins are the origins whose pages may call it, separated by commas. "*" allows
-	// all, and needs tokens.
-	CORSOrigins string
-	// Requests bounds the requests in progress, open event streams included; default 10,000.
-	Requests int
+// requests is 0 if the API is off.
+func (h *HTTPAPIConfig) requests() int {
+	if !h.Enabled {
+		return 0
+	}
+	return cmp.Or(h.Requests, httpapi.RequestsDefault)
 }
 
 func (c *Config) tokensRequired() bool {

@@ -1,18 +1,12 @@
 package node
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
 	"strconv"
-	"sync"
 	"time"
 
-	"github.com/wpd-io/wpd/internal/auth/certs"
-	"github.com/wpd-io/wpd/internal/frontend/kafka"
 	"github.com/wpd-io/wpd/internal/groups"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/internal/txn/coordinator"
@@ -53,13 +47,7 @@ func (k *KafkaConfig) groupSettings() groups.Settings {
 	return groups.Settings{Retention: k.GroupRetention, Session: k.GroupSession, Heartbeat: k.GroupHeartbeat, TokenPercent: k.GroupTokenPercent}
 }
 
-// connections is 0 if the listener is off.
-func (k *KafkaConfig) connections() int {
-	if k.Listen == "" && k.Listener == nil {
-		return 0
-	}
-	return cmp.Or(k.Connections, kafka.ConnectionsDefault)
-}
+func (k *KafkaConfig) on() bool { return k.Listen != "" || k.Listener != nil }
 
 func (k *KafkaConfig) validate() error {
 	if err := k.groupSettings().Check(); err != nil {
@@ -74,7 +62,7 @@ func (k *KafkaConfig) validate() error {
 		return errors.New("the limit of Kafka connections is negative")
 	case k.Advertise == "":
 		return nil
-	case k.connections() == 0:
+	case !k.on():
 		return errors.New("a Kafka address is advertised, but there is no Kafka listener: give it an address")
 	}
 	host, text, _ := net.SplitHostPort(k.Advertise)
@@ -102,48 +90,4 @@ func (n *Node) takeKafkaAddress() (err error) {
 	n.closeListener(l)
 	k.Advertise, err = advertised(kafkaListener, k.Advertise, l.Addr())
 	return err
-}
-
-func (n *Node) serveKafka() error {
-	c, l := &n.cfg, n.cfg.Kafka.Listener
-	if l == nil {
-		return nil
-	}
-	coders := 0
-	if c.MemoryLimit == 0 {
-		coders = runtime.GOMAXPROCS(0)
-	}
-	s := kafka.New(kafka.Config{
-		Topics: n.router.Topics(), Logs: n.router, Index: n.router, Groups: n.groups, Transactions: n.txns, Auth: n.auth, Logger: c.Logger, Zone: c.Cluster.Zone,
-		MoveLog: n.MoveLog, AutoCreate: c.Kafka.AutoCreate, Partitions: c.Kafka.Partitions,
-		Connections: n.plan.KafkaConnections, BufferBytes: n.plan.KafkaBytes, SessionBytes: n.plan.KafkaSessionBytes, Coders: coders,
-	})
-	n.closers = append(n.closers, func(ctx context.Context) error {
-		n.closeKafka(ctx, s)
-		return nil
-	})
-	if err := n.register(s.Collectors()...); err != nil {
-		return err
-	}
-	if n.certs != nil {
-		l = certs.Listen(l, n.certs.ServerConfig, c.TLS.transitional())
-		host, _, _ := net.SplitHostPort(c.Kafka.Advertise)
-		if err := n.certs.Leaf().VerifyHostname(host); err != nil {
-			c.Logger.Warn("Kafka clients will refuse this node's certificate at its advertised address", "addr", c.Kafka.Advertise, "err", err)
-		}
-	}
-	n.router.Topics().Advertise(c.Kafka.Advertise)
-	n.serve(kafkaListener, func() error { return s.Serve(l) })
-	return nil
-}
-
-// closeKafka answers the batches that were taken, whatever the flush interval is. It follows the
-// hand-over of the logs, so that clients hear of the new leaders from this node.
-func (n *Node) closeKafka(ctx context.Context, s *kafka.Server) {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)
-	var flushing sync.WaitGroup
-	defer flushing.Wait()
-	defer cancel()
-	flushing.Go(func() { n.flushUntil(ctx, ctx.Done()) })
-	s.Close(ctx)
 }

@@ -1,3 +1,5 @@
+//go:build !wpd_no_filter
+
 package filter
 
 import (
@@ -12,8 +14,6 @@ import (
 	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/overloads"
 	"cel.dev/cel-go/common/types"
-
-	"github.com/wpd-io/wpd/wal/api"
 )
 
 // The limits of an expression, which docs/query.md states.
@@ -21,18 +21,6 @@ const (
 	expressionBytesMax = 4 << 10
 	nestingMax         = 32
 )
-
-// Error says what is wrong with an expression, and where. It is an api.ErrInvalid.
-type Error struct {
-	Line, Column int // from 1; a column is a character
-	Reason       string
-}
-
-func (e *Error) Error() string {
-	return fmt.Sprintf("%v: filter at line %d, column %d: %s", api.ErrInvalid, e.Line, e.Column, e.Reason)
-}
-
-func (e *Error) Unwrap() error { return api.ErrInvalid }
 
 func errorAt(at common.Location, format string, args ...any) *Error {
 	// A reason may quote the expression, and must stay one line of a log or a response.
@@ -65,17 +53,13 @@ var environment = sync.OnceValues(func() (*cel.Env, error) {
 	)
 })
 
-// Compile compiles an expression. The empty one matches every entry. A wrong one gives an *Error.
-func Compile(expression string) (*Filter, error) {
-	f := &Filter{}
-	if expression == "" {
-		return f, nil
-	}
+// compileCEL compiles an expression that is not empty.
+func compileCEL(expression string) (*Filter, error) {
 	env, err := environment()
 	if err != nil {
 		return nil, fmt.Errorf("set up CEL: %w", err)
 	}
-	f.source = expression
+	f := &Filter{source: expression}
 	expression, f.ofRecords = strings.CutSuffix(expression, recordDirective)
 	checked, err := check(env, expression)
 	if err != nil {

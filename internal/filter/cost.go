@@ -1,3 +1,5 @@
+//go:build !wpd_no_filter
+
 package filter
 
 import (
@@ -17,12 +19,7 @@ import (
 const (
 	// costMax bounds the cost of an expression for one entry.
 	costMax = 10_000_000
-	// StepWork is the Filter.Work after which a scan should report its position and check for
-	// cancellation. It is 16 MB of entries for a simple expression.
-	StepWork = 2_000_000
 
-	bytesPerUnit  = 8
-	entryCost     = 4
 	jsonValueCost = 10   // of each decoded value
 	elementCost   = 2    // of each element of an operand
 	timeZoneCost  = 1000 // CEL reads the zone's file in every call

@@ -1,3 +1,5 @@
+//go:build !wpd_no_filter
+
 package filter
 
 import (

@@ -1,3 +1,5 @@
+//go:build !wpd_no_s3
+
 package keystore
 
 import (
@@ -14,6 +16,8 @@ import (
 	"github.com/wpd-io/wpd/internal/cloudcreds"
 	"github.com/wpd-io/wpd/internal/errs"
 )
+
+func init() { Openers["awskms"] = openAWS }
 
 // awsKey is a key in AWS KMS. The driver of gocloud.dev sends no key id with a ciphertext. KMS then
 // uses the key that the ciphertext names, so a URL with any other name would seem to work.

@@ -14,6 +14,7 @@ import (
 	"gocloud.dev/gcerrors"
 	"gocloud.dev/secrets"
 
+	"github.com/wpd-io/wpd/internal/buildtags"
 	"github.com/wpd-io/wpd/internal/keys"
 )
 
@@ -27,7 +28,7 @@ type Service interface {
 }
 
 // Openers replace the drivers of gocloud.dev/secrets, by scheme. Only init functions may add to it.
-var Openers = map[string]func(context.Context, *url.URL) (Service, error){"awskms": openAWS}
+var Openers = map[string]func(context.Context, *url.URL) (Service, error){}
 
 // serviceSchemes are those whose URLs name a key, and do not hold it.
 var serviceSchemes = []string{"awskms", "azurekeyvault", "gcpkms", "hashivault"}
@@ -52,6 +53,8 @@ func parseServiceURL(raw string) (*url.URL, error) {
 	switch {
 	case err != nil && strings.HasPrefix(raw, "awskms://arn:"):
 		return nil, errors.New("master key URL: an ARN needs three slashes, as in awskms:///arn:aws:kms:…")
+	case err == nil && u.Scheme == "awskms" && Openers[u.Scheme] == nil: // gocloud's driver will not do: see awsKey
+		return nil, fmt.Errorf("master key URL: %w", buildtags.NoS3.Refuse("awskms://"))
 	case err == nil && slices.Contains(serviceSchemes, u.Scheme) && !known:
 		return nil, fmt.Errorf(`master key URL: the program must import _ "gocloud.dev/secrets/%s"`, u.Scheme)
 	case !known:

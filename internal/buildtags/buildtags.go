@@ -1,0 +1,26 @@
+// Package buildtags names the build tags that leave parts out of a program that embeds a node.
+// docs/go.md describes them for users.
+package buildtags
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Tag is a build tag.
+type Tag string
+
+// The tags, and what each leaves out.
+const (
+	NoS3     Tag = "wpd_no_s3"     // AWS's SDK: s3:// and awskms://
+	NoGCS    Tag = "wpd_no_gcs"    // gs://
+	NoAzure  Tag = "wpd_no_azure"  // azblob://
+	NoKafka  Tag = "wpd_no_kafka"  // the Kafka listener
+	NoHTTP   Tag = "wpd_no_http"   // the HTTP listener, with the HTTP API and the console
+	NoFilter Tag = "wpd_no_filter" // CEL, which evaluates the filters of reads
+)
+
+// Refuse returns the error for the use of a part that the tag has left out. It is an errors.ErrUnsupported.
+func (t Tag) Refuse(part string) error {
+	return fmt.Errorf("%w: %s is left out of the node's program: build it without the tag %s", errors.ErrUnsupported, part, t)
+}
