@@ -75,16 +75,16 @@ check_source() {
   staticcheck -tags slow ./...
   (cd .ci/apicheck && staticcheck ./...)
 
-  check_errors
+  step errcheck
+  check_errors -tags slow ./...
 }
 
-# check_errors fails on an unchecked error. errcheck prints each line that has one, but knows no
-# exceptions by line. So those with a reason, and the deferred Close of a test, are dropped here.
+# check_errors FLAG... PACKAGE... fails on an unchecked error. errcheck prints each line that has one, but
+# knows no exceptions by line. So those with a reason, and the deferred Close of a test, are dropped here.
 check_errors() {
-  step errcheck
   tool "github.com/kisielk/errcheck@$errcheck_version"
   local status=0
-  errcheck -tags slow -ignoregenerated -exclude .ci/errcheck-exclude.txt ./... >"$scratch/errcheck" || status=$?
+  errcheck -ignoregenerated -exclude .ci/errcheck-exclude.txt "$@" >"$scratch/errcheck" || status=$?
   [ "$status" -le 1 ] || exit "$status" # 1 means that it has found some
   if grep -vE -e '//nolint:errcheck // .' -e '_test\.go:[0-9:]+\s+defer [[:alnum:].]+\.Close\(' "$scratch/errcheck"; then
     echo "check these errors, or say why they do not matter: see .ci/errcheck-exclude.txt"
