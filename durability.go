@@ -7,7 +7,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// Durability says when a log's appends are acknowledged, and what an Ack rests on.
+// Durability says when a log's appends are acknowledged, and what an Ack rests on:
+// [DurabilityBucket] or [DurabilityJournal].
 type Durability = api.Durability
 
 const (

@@ -9,7 +9,8 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// FilterCounts says what became of the entries that a filter has scanned.
+// FilterCounts says what became of the entries that a filter has scanned. Each is in at most one of
+// Matched, MissingField, NotJSON and Failed. For the rest, the expression was false.
 type FilterCounts = api.FilterCounts
 
 // Where returns only the entries for which a CEL expression over lsn, time, size, headers, text,

@@ -6,7 +6,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// ForkInfo says where a log was forked; see LogInfo.Fork.
+// ForkInfo says where a log was forked; see LogInfo.Fork. It is zero for a log that is no fork.
 type ForkInfo = api.ForkInfo
 
 // ForkOptions say where and how to fork a log. The zero value forks at the tail.

@@ -19,7 +19,7 @@ type (
 	GCNode = api.GCNode
 	// GCReport says what a cycle did.
 	GCReport = api.GCReport
-	// GCPlan sums up what a cycle would delete.
+	// GCPlan sums up what a cycle would delete. The bucket would shrink by about Bytes - CopiedBytes.
 	GCPlan = api.GCPlan
 	// Garbage is an object that a cycle would delete.
 	Garbage = api.Garbage
@@ -29,7 +29,8 @@ type (
 	LogUsage = api.LogUsage
 	// Space is the storage that a log, or the whole cluster, uses in the bucket.
 	Space = api.Space
-	// RequestRates are requests to the bucket per hour.
+	// RequestRates are requests to the bucket per hour, averaged over the last hour or, if that is
+	// shorter, over the time since the node started.
 	RequestRates = api.RequestRates
 )
 

@@ -9,6 +9,7 @@ import (
 
 type (
 	// Compaction is the part of a LogConfig that makes a log keep only the last entry of each key.
+	// Durations count from the append time, in whole microseconds. Any but the zero value needs feature level 5.
 	Compaction = api.Compaction
 	// CleaningInfo is the part of a LogInfo that says how far compaction by key has got.
 	CleaningInfo = api.CleaningInfo

@@ -13,9 +13,10 @@ import (
 type (
 	// TokenConfig says what a new token may do.
 	TokenConfig = api.TokenConfig
-	// Token describes a token. It has neither the secret nor its hash.
+	// Token describes a token. It has neither the secret nor its hash. [TokenConfig] explains the
+	// fields that both have.
 	Token = api.Token
-	// TokenState says whether a token is valid.
+	// TokenState says whether a token is valid: [TokenActive], [TokenExpired], [TokenSuspended] or [TokenRevoked].
 	TokenState = api.TokenState
 )
 

@@ -30,7 +30,7 @@ type (
 	Extent = api.Extent
 	// ProducerInfo describes a named producer.
 	ProducerInfo = api.ProducerInfo
-	// Codec is how the entries of a batch are compressed.
+	// Codec is how the entries of a batch are compressed: [CodecNone], [CodecS2] or [CodecZstd].
 	Codec = fragment.Codec
 )
 

@@ -78,7 +78,7 @@ func (d Damage) String() string {
 
 // DamageError means that the backup was committed with all but the damaged objects.
 type DamageError struct {
-	Total uint64
+	Total uint64 // how many objects are damaged
 	First Damage
 }
 

@@ -21,7 +21,7 @@ type Compaction struct {
 	// entries keep their LSNs and times. Entries without a key stay. Retention limits apply as well.
 	Enabled bool
 	// TombstoneAge is how long a tombstone stays after the cleaning that first passed it. A reader that
-	// takes longer for the log may miss a deletion. 0 means TombstoneAgeDefault. Kafka: delete.retention.ms.
+	// takes longer for the log may miss a deletion. 0 means 24 hours. Kafka: delete.retention.ms.
 	TombstoneAge time.Duration
 	// MinLag is how long an entry stays uncleaned at least. Kafka: min.compaction.lag.ms.
 	MinLag time.Duration
@@ -29,7 +29,7 @@ type Compaction struct {
 	// at least MinLag; 0 means no limit. Kafka: max.compaction.lag.ms.
 	MaxLag time.Duration
 	// DirtyRatio makes cleaning due once that share of the log's bytes is uncleaned. It is at most 1,
-	// and 0 means DirtyRatioDefault. Kafka: min.cleanable.dirty.ratio.
+	// and 0 means 0.5. Kafka: min.cleanable.dirty.ratio.
 	DirtyRatio float64
 }
 

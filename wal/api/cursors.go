@@ -51,6 +51,6 @@ type Cursor struct {
 	// Lag and Trimmed are set only when a cursor is looked up or listed.
 	Lag     uint64 // entries from Next to the tail
 	Trimmed bool   // Next lies below the first LSN left, so a reader gets a *TrimmedError
-	// Created is set only by the OpenCursor that has created the cursor.
+	// Created is set only in the answer to the open that has created the cursor, not in lookups and lists.
 	Created bool
 }

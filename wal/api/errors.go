@@ -97,7 +97,8 @@ func (e *FencedError) Error() string {
 
 // TailError: the tail was not where IfTail wanted it. Nothing was stored.
 type TailError struct {
-	Want, Tail fragment.LSN
+	Want fragment.LSN // what IfTail was given
+	Tail fragment.LSN // the LSN that the entry would have got
 }
 
 func (e *TailError) Error() string {
@@ -106,7 +107,7 @@ func (e *TailError) Error() string {
 
 // TrimmedError: the LSN was trimmed; First is the first LSN left.
 type TrimmedError struct {
-	LSN, First fragment.LSN
+	LSN, First fragment.LSN // the LSN that was asked for, and the first that is left
 }
 
 func (e *TrimmedError) Error() string {
@@ -115,7 +116,7 @@ func (e *TrimmedError) Error() string {
 
 // BeyondTailError: the position lies past the durable tail.
 type BeyondTailError struct {
-	LSN, Tail fragment.LSN
+	LSN, Tail fragment.LSN // the LSN that was asked for, and the one after the last durable entry
 	// Restored says that the position is from before the cluster was restored from an older copy.
 	// Tail is then where that copy ended. The LSNs from there on belong to new entries.
 	Restored bool
@@ -145,8 +146,8 @@ func (e *SequenceError) Error() string {
 
 // LimitError: something is over a limit. Nothing was done.
 type LimitError struct {
-	What         string
-	Limit, Value uint64
+	What         string // what is limited, for people
+	Limit, Value uint64 // the most that is allowed, and what the call needed
 }
 
 func (e *LimitError) Error() string {
@@ -209,8 +210,8 @@ func (e *LagError) Unwrap() error { return ErrUnavailable }
 
 // StaleError: another caller changed the configuration in the meantime.
 type StaleError struct {
-	What       string
-	Have, Want uint64
+	What       string // what has changed, for people
+	Have, Want uint64 // the caller's version, and the current one
 }
 
 func (e *StaleError) Error() string {
@@ -229,7 +230,7 @@ func (e *HeldError) Error() string {
 
 // LevelError: the call needs a higher feature level than the cluster is at. Nothing was done.
 type LevelError struct {
-	Need, Have uint64
+	Need, Have uint64 // the level that the call needs, and the cluster's
 }
 
 func (e *LevelError) Error() string {
@@ -241,9 +242,9 @@ func (e *LevelError) Error() string {
 // readable: continue at To.
 type DataLossError struct {
 	Log      fragment.LogID
-	From, To fragment.LSN
-	Object   string // the object that is missing or damaged
-	Err      error
+	From, To fragment.LSN // the entries [From, To) are lost; continue at To
+	Object   string       // the object that is missing or damaged, if it is known
+	Err      error        // the cause
 }
 
 func (e *DataLossError) Error() string {

@@ -30,6 +30,7 @@ type Collector interface {
 
 // GCStatus is the state of garbage collection in a cluster.
 type GCStatus struct {
+	// Paused says that no cycle runs until collection is resumed.
 	Paused bool
 	// RetentionPaused counts the logs that have RecoveryHold.
 	RetentionPaused uint64
@@ -78,7 +79,7 @@ type GCReport struct {
 
 // Garbage is an object that a cycle would delete.
 type Garbage struct {
-	Key    string
+	Key    string // in the bucket
 	Reason string // for people
 	Bytes  uint64
 	// CopiedBytes estimates how much of it the cycle writes again first: the live entries of
@@ -88,6 +89,7 @@ type Garbage struct {
 
 // GCPlan sums up what a cycle would delete. The bucket would shrink by about Bytes - CopiedBytes.
 type GCPlan struct {
+	// Objects and Bytes would be deleted, after CopiedBytes of them were written again.
 	Objects, Bytes, CopiedBytes uint64
 	// Skipped says which parts of the bucket could not be judged, because they are damaged.
 	// It has the first hundred.

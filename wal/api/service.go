@@ -97,14 +97,14 @@ type LogInfo struct {
 	Name          string
 	ID            fragment.LogID
 	Config        LogConfig
-	ConfigVersion uint64 // for Configure
-	Generation    fragment.Generation
+	ConfigVersion uint64              // changes with each change of Config
+	Generation    fragment.Generation // rises with each exclusive Writer that is opened
 	Created       time.Time
 	First         fragment.LSN // the first LSN left; never above Tail
-	Tail          fragment.LSN // durable tail
+	Tail          fragment.LSN // the LSN after the last durable entry
 	Bytes         uint64       // stored bytes of the log's slices, trimmed ones included
 	TrimmedBytes  uint64       // of these, trimmed but not yet freed (whole slices)
-	Extents       []Extent
+	Extents       []Extent     // which chains of objects hold the entries
 	// Writer is the name of the node that writes the log, and Epoch is the epoch of its chain. They are empty and 0 while
 	// the log has no writer.
 	Writer string
@@ -119,7 +119,7 @@ type LogInfo struct {
 	NotUploaded uint64
 	// Fallback says that the log has DurabilityJournal, and is acknowledged from the bucket for now.
 	Fallback bool
-	Fork     ForkInfo
+	Fork     ForkInfo // zero unless the log is a fork
 	// Partitions is how many partitions the log's topic has; 0 unless it has several.
 	Partitions int
 	// CleanupPolicy is the Kafka setting cleanup.policy of the log's topic; empty if it is not set.
@@ -143,8 +143,8 @@ type LogInfo struct {
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.
 type Extent struct {
-	Chain      fragment.Epoch
-	Attachment fragment.Attachment
+	Chain      fragment.Epoch      // the chain's number
+	Attachment fragment.Attachment // numbers this stay of the log on the chain
 	From, To   fragment.LSN
 }
 
@@ -196,11 +196,11 @@ type Opened struct {
 // ProducerInfo describes a named producer.
 type ProducerInfo struct {
 	Name    string
-	ID      fragment.ProducerID
+	ID      fragment.ProducerID // the number that the log has given it
 	Epoch   fragment.ProducerEpoch
-	Last    uint64 // last stored sequence
-	LastLSN fragment.LSN
-	Time    time.Time // append time of its last batch; zero if none
+	Last    uint64       // the sequence of its last stored entry; sequences count entries, from 1
+	LastLSN fragment.LSN // of that entry
+	Time    time.Time    // append time of its last batch; zero if none
 }
 
 // AppendRequest is one batch for one log.

@@ -11,7 +11,7 @@ const incompleteNamed = 20
 // IncompleteError means that a backup or a snapshot was stored, but may lack the newest
 // acknowledged entries of some logs.
 type IncompleteError struct {
-	Logs []string
+	Logs []string // the names of the logs that may lack entries
 }
 
 func (e *IncompleteError) Error() string {

@@ -59,5 +59,5 @@ type Token struct {
 	Expires           time.Time // zero: never
 	AppendBytesPerSec uint64
 	LogsMax           uint64
-	Logs              uint64 // that count against LogsMax
+	Logs              uint64 // how many logs count against LogsMax
 }
