@@ -10,6 +10,21 @@ import (
 )
 
 // Cursor is a named, durable position of a consumer in a log.
+//
+// Its definition:
+//
+//	type Cursor struct {
+//		Name    string
+//		Next    LSN       // of the first entry that is not consumed yet
+//		Epoch   uint64    // of the reader that may commit; it never repeats for a name
+//		Hold    bool      // the entries from Next on are not trimmed
+//		Updated time.Time // when Next was last changed
+//		// Lag and Trimmed are set only when a cursor is looked up or listed.
+//		Lag     uint64 // entries from Next to the tail
+//		Trimmed bool   // Next lies below the first LSN left, so a reader gets a *TrimmedError
+//		// Created is set only in the answer to the open that has created the cursor, not in lookups and lists.
+//		Created bool
+//	}
 type Cursor = api.Cursor
 
 // CursorReader is a Reader that starts at a cursor and can move it. Close does not commit.

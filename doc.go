@@ -38,3 +38,5 @@
 //
 // The stored format is specified in docs/format.md.
 package wpd
+
+//go:generate go run ./internal/aliasdoc

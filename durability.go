@@ -9,6 +9,12 @@ import (
 
 // Durability says when a log's appends are acknowledged, and what an Ack rests on:
 // [DurabilityBucket] or [DurabilityJournal].
+//
+// Its definition:
+//
+//	type Durability uint8
+//
+//	func (d Durability) String() string
 type Durability = api.Durability
 
 const (

@@ -11,6 +11,17 @@ import (
 
 // FilterCounts says what became of the entries that a filter has scanned. Each is in at most one of
 // Matched, MissingField, NotJSON and Failed. For the rest, the expression was false.
+//
+// Its definition:
+//
+//	type FilterCounts struct {
+//		Scanned      uint64
+//		ScannedBytes uint64 // of their data
+//		Matched      uint64
+//		MissingField uint64 // the expression needed a header, JSON field or array element that is not there
+//		NotJSON      uint64 // the expression needed json, and the entry is not JSON
+//		Failed       uint64 // the expression failed otherwise, for example by comparing a string with a number
+//	}
 type FilterCounts = api.FilterCounts
 
 // Where returns only the entries for which a CEL expression over lsn, time, size, headers, text,

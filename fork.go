@@ -7,6 +7,19 @@ import (
 )
 
 // ForkInfo says where a log was forked; see LogInfo.Fork. It is zero for a log that is no fork.
+//
+// Its definition:
+//
+//	type ForkInfo struct {
+//		// Source is the name of the log that it was forked from, which may be deleted. It is
+//		// empty if the caller has no permission on that name.
+//		Source   string
+//		SourceID LogID
+//		At       LSN // the LSN of its first own entry
+//		// SharedBytes is about how many stored bytes hold the entries left before At. They are
+//		// not part of LogInfo.Bytes.
+//		SharedBytes uint64
+//	}
 type ForkInfo = api.ForkInfo
 
 // ForkOptions say where and how to fork a log. The zero value forks at the tail.

@@ -14,23 +14,140 @@ var ErrGCPaused = api.ErrGCPaused
 // The types of garbage collection and of [Client.Usage].
 type (
 	// GCStatus is the state of garbage collection in a cluster.
+	//
+	// Its definition:
+	//
+	//	type GCStatus struct {
+	//		// Paused says that no cycle runs until collection is resumed.
+	//		Paused bool
+	//		// RetentionPaused counts the logs that have RecoveryHold.
+	//		RetentionPaused uint64
+	//		// Pending says that the metadata have changed since the last collection point, so that
+	//		// the next cycles may have something to delete.
+	//		Pending bool
+	//		// Collected is when the last collection ended; zero if none has.
+	//		Collected time.Time
+	//		// DeletedObjects and DeletedBytes count what all collections have deleted.
+	//		DeletedObjects, DeletedBytes uint64
+	//		// Checkpoints are the keys of the metadata checkpoints in the bucket, the oldest first.
+	//		Checkpoints []string
+	//		Nodes       []GCNode // by name
+	//	}
 	GCStatus = api.GCStatus
 	// GCNode is one node's part of a GCStatus.
+	//
+	// Its definition:
+	//
+	//	type GCNode struct {
+	//		Name string
+	//		// Unreachable says why the node did not answer. If it is set, the rest is zero.
+	//		Unreachable string
+	//		Running     bool   // a cycle or a cleaning runs on the node
+	//		LastError   string // why its last cycle, cleaning or checkpoint failed; empty if none did
+	//		// BucketFull says that the node can write no entries, because the bucket's disk is full.
+	//		BucketFull bool
+	//		// Requests is the node's recent rate of requests to the bucket.
+	//		Requests RequestRates
+	//	}
 	GCNode = api.GCNode
 	// GCReport says what a cycle did.
+	//
+	// Its definition:
+	//
+	//	type GCReport struct {
+	//		TrimmedLogs   uint64 // by retention
+	//		Compactions   uint64 // jobs that were committed
+	//		ReadBytes     uint64 // by compaction
+	//		WrittenBytes  uint64 // by compaction
+	//		RetiredChains uint64 // chains that no log needs any more
+	//		// DeletedObjects and DeletedBytes count what left the bucket. The bucket shrank by about
+	//		// DeletedBytes - WrittenBytes.
+	//		DeletedObjects, DeletedBytes uint64
+	//		// CleanedLogs and RemovedEntries count the work of compaction by key. ReadBytes and WrittenBytes include it.
+	//		CleanedLogs, RemovedEntries uint64
+	//	}
 	GCReport = api.GCReport
 	// GCPlan sums up what a cycle would delete. The bucket would shrink by about Bytes - CopiedBytes.
+	//
+	// Its definition:
+	//
+	//	type GCPlan struct {
+	//		// Objects and Bytes would be deleted, after CopiedBytes of them were written again.
+	//		Objects, Bytes, CopiedBytes uint64
+	//		// Skipped says which parts of the bucket could not be judged, because they are damaged.
+	//		// It has the first hundred.
+	//		Skipped []string
+	//	}
 	GCPlan = api.GCPlan
 	// Garbage is an object that a cycle would delete.
+	//
+	// Its definition:
+	//
+	//	type Garbage struct {
+	//		Key    string // in the bucket
+	//		Reason string // for people
+	//		Bytes  uint64
+	//		// CopiedBytes estimates how much of it the cycle writes again first: the live entries of
+	//		// a fragment or a pack, and all of a current checkpoint.
+	//		CopiedBytes uint64
+	//	}
 	Garbage = api.Garbage
 	// Usage is a cluster's storage and requests in its bucket.
+	//
+	// Its definition:
+	//
+	//	type Usage struct {
+	//		Bucket string // its URL, without secrets
+	//		// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs and
+	//		// objects that wait to be deleted.
+	//		Space
+	//		// ReclaimableObjects is how many objects a whole cycle would delete, apart from the two
+	//		// checkpoints that it replaces.
+	//		ReclaimableObjects uint64
+	//		Requests           RequestRates // of all nodes that answered
+	//		Logs               []LogUsage   // by name
+	//		// Skipped says what the figures leave out: damaged parts of the bucket, and nodes that did not answer.
+	//		Skipped []string
+	//	}
 	Usage = api.Usage
 	// LogUsage is one log's part of a Usage.
+	//
+	// Its definition:
+	//
+	//	type LogUsage struct {
+	//		Name string
+	//		ID   LogID
+	//		Space
+	//		// CreatesPerHour estimates the log's share of Usage.Requests.Create. A fragment is
+	//		// divided equally among the logs in it. Other requests are not attributed to logs.
+	//		CreatesPerHour float64
+	//		// Compacted says that the log is compacted by key. UncleanedBytes is then the part of LiveBytes that is not cleaned yet.
+	//		Compacted      bool
+	//		UncleanedBytes uint64
+	//	}
 	LogUsage = api.LogUsage
 	// Space is the storage that a log, or the whole cluster, uses in the bucket.
+	//
+	// Its definition:
+	//
+	//	type Space struct {
+	//		// Bytes is the size of its objects, or of its share of them. For objects that a cycle would
+	//		// keep, it is computed from the indexes and leaves out their directories.
+	//		Bytes uint64
+	//		// LiveBytes is the size of the batches that are neither trimmed nor expired, as stored.
+	//		LiveBytes uint64
+	//		// ReclaimableBytes is by how much a whole cycle would lower Bytes.
+	//		ReclaimableBytes uint64
+	//		// Objects counts an object for every log that has entries in it, and once in the total.
+	//		Objects uint64
+	//	}
 	Space = api.Space
 	// RequestRates are requests to the bucket per hour, averaged over the last hour or, if that is
 	// shorter, over the time since the node started.
+	//
+	// Its definition:
+	//
+	//	type RequestRates struct{ Create, Read, List, Delete float64 }
 	RequestRates = api.RequestRates
 )
 

@@ -10,8 +10,45 @@ import (
 type (
 	// Compaction is the part of a LogConfig that makes a log keep only the last entry of each key.
 	// Durations count from the append time, in whole microseconds. Any but the zero value needs feature level 5.
+	//
+	// Its definition:
+	//
+	//	type Compaction struct {
+	//		// Enabled lets the cleaner remove each entry that is followed by one with the same key. The other
+	//		// entries keep their LSNs and times. Entries without a key stay. Retention limits apply as well.
+	//		Enabled bool
+	//		// TombstoneAge is how long a tombstone stays after the cleaning that first passed it. A reader that
+	//		// takes longer for the log may miss a deletion. 0 means 24 hours. Kafka: delete.retention.ms.
+	//		TombstoneAge time.Duration
+	//		// MinLag is how long an entry stays uncleaned at least. Kafka: min.compaction.lag.ms.
+	//		MinLag time.Duration
+	//		// MaxLag makes cleaning due once an uncleaned entry is that old, whatever DirtyRatio says. It is
+	//		// at least MinLag; 0 means no limit. Kafka: max.compaction.lag.ms.
+	//		MaxLag time.Duration
+	//		// DirtyRatio makes cleaning due once that share of the log's bytes is uncleaned. It is at most 1,
+	//		// and 0 means 0.5. Kafka: min.cleanable.dirty.ratio.
+	//		DirtyRatio float64
+	//	}
 	Compaction = api.Compaction
 	// CleaningInfo is the part of a LogInfo that says how far compaction by key has got.
+	//
+	// Its definition:
+	//
+	//	type CleaningInfo struct {
+	//		// To is the end of the cleaned part, which begins at LogInfo.First; 0 if there is none.
+	//		To LSN
+	//		// Entries and Bytes are what the last cleaning kept, and Time is when it ended.
+	//		Entries, Bytes uint64
+	//		Time           time.Time
+	//		// UncleanedBytes is about how many stored bytes hold the entries from To on.
+	//		UncleanedBytes uint64
+	//		// DroppedTombstone is the highest LSN of a tombstone that was removed for its age; 0 if none was.
+	//		// A reader that resumes at or below it may miss a deletion.
+	//		DroppedTombstone LSN
+	//	}
+	//
+	//	// UncleanedShare returns the uncleaned part of the log's bytes, from 0 to 1.
+	//	func (c CleaningInfo) UncleanedShare() float64
 	CleaningInfo = api.CleaningInfo
 )
 

@@ -12,11 +12,48 @@ import (
 // The types of the calls that manage tokens. These calls need the permission admin.
 type (
 	// TokenConfig says what a new token may do.
+	//
+	// Its definition:
+	//
+	//	type TokenConfig struct {
+	//		// Allow has 1 to 64 grants, such as "read,append:orders/*", "create:jobs", "admin" or
+	//		// "metrics". Everything else is denied.
+	//		Allow []string
+	//		// Lifetime is how long the token is valid. 0 means for ever.
+	//		Lifetime time.Duration
+	//		// ClientCertificate gives the permissions to client certificates whose common name is
+	//		// the token's name. Such a token has no secret.
+	//		ClientCertificate bool
+	//		// AppendBytesPerSec limits the stored bytes that each node takes from the token. Appends
+	//		// over it wait. 0 means no limit.
+	//		AppendBytesPerSec uint64
+	//		// LogsMax limits how many of the logs that tokens of this name have created may exist at a
+	//		// time. 0 means no limit.
+	//		LogsMax uint64
+	//	}
 	TokenConfig = api.TokenConfig
 	// Token describes a token. It has neither the secret nor its hash. [TokenConfig] explains the
 	// fields that both have.
+	//
+	// Its definition:
+	//
+	//	type Token struct {
+	//		Name              string
+	//		Allow             []string
+	//		ClientCertificate bool
+	//		State             TokenState
+	//		Created           time.Time
+	//		Expires           time.Time // zero: never
+	//		AppendBytesPerSec uint64
+	//		LogsMax           uint64
+	//		Logs              uint64 // how many logs count against LogsMax
+	//	}
 	Token = api.Token
 	// TokenState says whether a token is valid: [TokenActive], [TokenExpired], [TokenSuspended] or [TokenRevoked].
+	//
+	// Its definition:
+	//
+	//	type TokenState string
 	TokenState = api.TokenState
 )
 

@@ -10,27 +10,172 @@ import (
 // The types that the client shares with the service.
 type (
 	// LSN is an entry's position in its log: dense from 1, 0 means none.
+	//
+	// Its definition:
+	//
+	//	type LSN uint64
 	LSN = fragment.LSN
 	// LogID identifies a log for ever; a recreated name is another log.
+	//
+	// Its definition:
+	//
+	//	type LogID uint64
 	LogID = fragment.LogID
 	// Generation counts the exclusive writers of a log.
+	//
+	// Its definition:
+	//
+	//	type Generation uint64
+	//
+	//	// Term is the upper 32 bits: the highest term that an exclusive writer has given, or 0.
+	//	func (g Generation) Term() uint32
 	Generation = fragment.Generation
 	// ProducerEpoch rises each time a producer is opened.
+	//
+	// Its definition:
+	//
+	//	type ProducerEpoch uint64
 	ProducerEpoch = fragment.ProducerEpoch
 	// Header is one key and value of an entry. Keys may repeat; order is
 	// kept.
+	//
+	// Its definition:
+	//
+	//	type Header struct {
+	//		Key   string
+	//		Value []byte
+	//	}
 	Header = fragment.Header
 	// LogConfig is what can be set per log; the zero value is the default.
+	//
+	// Its definition:
+	//
+	//	type LogConfig struct {
+	//		// EntryBytesMax bounds headers and data of one entry, in bytes; 0 means
+	//		// 1 MiB, at most 8 MiB.
+	//		EntryBytesMax uint32
+	//		// Dedicated gives the log a chain of its own, so it shares no fragments and never waits for another log's. That costs
+	//		// additional requests.
+	//		Dedicated bool
+	//		// Zone is the preferred zone of the log's writer: at most 64 bytes of [A-Za-z0-9._-], or empty for any. It is a hint.
+	//		Zone string
+	//		// RetentionAge is how long entries are kept, counted from their append time, in
+	//		// whole microseconds. 0 means no limit. A limit needs feature level 2.
+	//		RetentionAge time.Duration
+	//		// RetentionBytes is how many bytes of the newest batches are kept, as they are
+	//		// stored: compressed, and with their headers. 0 means no limit. A limit needs feature
+	//		// level 2. With both limits, an entry is trimmed as soon as one of them allows it.
+	//		RetentionBytes uint64
+	//		// Durability says when an append is acknowledged. It can be changed under load. While too
+	//		// few journals work, a log with DurabilityJournal is acknowledged from the bucket.
+	//		Durability Durability
+	//		// ContentType is the media type under which /v1/stream serves the log, such as
+	//		// application/json. It cannot be removed: if it is empty, Configure keeps the present one and
+	//		// a fork gets its source's. A new log needs feature level 3 for it, and a change level 4.
+	//		ContentType string
+	//		// Encrypt stores the entries encrypted, with a key of the log's own. It is decided when the log
+	//		// is created, and needs feature level 4 and a key store. Configure keeps it. A log is encrypted
+	//		// without it too if it is a fork of an encrypted log, or if the nodes encrypt all new logs.
+	//		Encrypt bool
+	//		// Compaction keeps only the last entry of each key.
+	//		Compaction Compaction
+	//		// ProducerExpiry deletes a named producer once it has neither appended nor been opened for so long. A later
+	//		// Writer of that name starts at sequence 1, and so may store duplicates. 0 means never. Any other value must be
+	//		// at least a minute, and needs feature level 6.
+	//		ProducerExpiry time.Duration
+	//	}
 	LogConfig = api.LogConfig
 	// LogInfo describes a log.
+	//
+	// Its definition:
+	//
+	//	type LogInfo struct {
+	//		Name          string
+	//		ID            LogID
+	//		Config        LogConfig
+	//		ConfigVersion uint64     // changes with each change of Config
+	//		Generation    Generation // rises with each exclusive Writer that is opened
+	//		Created       time.Time
+	//		First         LSN      // the first LSN left; never above Tail
+	//		Tail          LSN      // the LSN after the last durable entry
+	//		Bytes         uint64   // stored bytes of the log's slices, trimmed ones included
+	//		TrimmedBytes  uint64   // of these, trimmed but not yet freed (whole slices)
+	//		Extents       []Extent // which chains of objects hold the entries
+	//		// Writer is the name of the node that writes the log, and Epoch is the epoch of its chain. They are empty and 0 while
+	//		// the log has no writer.
+	//		Writer string
+	//		Epoch  fragment.Epoch
+	//		Holds  []Hold // by name
+	//		// Expired is when retention last trimmed the log; zero if it never has.
+	//		Expired time.Time
+	//		// Exclusive says that only an exclusive writer can be opened.
+	//		Exclusive bool
+	//		// NotUploaded is how many entries before Tail are only in journals, so the bucket's tail is that much lower. Only the
+	//		// writer knows of them.
+	//		NotUploaded uint64
+	//		// Fallback says that the log has DurabilityJournal, and is acknowledged from the bucket for now.
+	//		Fallback bool
+	//		Fork     ForkInfo // zero unless the log is a fork
+	//		// Partitions is how many partitions the log's topic has; 0 unless it has several.
+	//		Partitions int
+	//		// CleanupPolicy is the Kafka setting cleanup.policy of the log's topic; empty if it is not set.
+	//		// Under "compact", Kafka's records need keys. Older values are removed only with Config.Compaction.
+	//		CleanupPolicy string
+	//		// LastAppend is the time of the newest entry; zero if the log has stored none of its own,
+	//		// or all are trimmed and collected.
+	//		LastAppend time.Time
+	//		// Closed says that the log was closed over HTTP, and takes no more entries.
+	//		Closed bool
+	//		// A log that was created over HTTP may be deleted at ExpiresAt, or after TTL without use.
+	//		// Zero means never.
+	//		ExpiresAt time.Time
+	//		TTL       time.Duration
+	//		// Keys are the ids of the keys needed to read the log: its own, then those of the entries that it shares as a fork. A
+	//		// log that is not encrypted has none.
+	//		Keys []fragment.KeyID
+	//		// Cleaning is zero unless the log is compacted by key, or has a cleaned part. Bytes includes Cleaning.Bytes.
+	//		Cleaning CleaningInfo
+	//	}
 	LogInfo = api.LogInfo
 	// Hold keeps a log's entries from an LSN on; see Log.Hold.
+	//
+	// Its definition:
+	//
+	//	type Hold struct {
+	//		Name string // follows the rules for a log's name
+	//		From LSN    // the first LSN that is kept
+	//	}
 	Hold = api.Hold
 	// Extent is the range of a log's LSNs that one chain of objects holds.
+	//
+	// Its definition:
+	//
+	//	type Extent struct {
+	//		Chain      fragment.Epoch      // the chain's number
+	//		Attachment fragment.Attachment // numbers this stay of the log on the chain
+	//		From, To   LSN
+	//	}
 	Extent = api.Extent
 	// ProducerInfo describes a named producer.
+	//
+	// Its definition:
+	//
+	//	type ProducerInfo struct {
+	//		Name    string
+	//		ID      fragment.ProducerID // the number that the log has given it
+	//		Epoch   ProducerEpoch
+	//		Last    uint64    // the sequence of its last stored entry; sequences count entries, from 1
+	//		LastLSN LSN       // of that entry
+	//		Time    time.Time // append time of its last batch; zero if none
+	//	}
 	ProducerInfo = api.ProducerInfo
 	// Codec is how the entries of a batch are compressed: [CodecNone], [CodecS2] or [CodecZstd].
+	//
+	// Its definition:
+	//
+	//	type Codec uint8
+	//
+	//	func (c Codec) String() string
 	Codec = fragment.Codec
 )
 

@@ -13,6 +13,19 @@ import (
 var ErrKey = filebucket.ErrKey
 
 // KeyError is returned for a key that no object can have. Nothing was done.
+//
+// Its definition:
+//
+//	type KeyError struct {
+//		Key    string
+//		Reason string
+//	}
+//
+//	// Error implements error.
+//	func (e *KeyError) Error() string
+//
+//	// Is reports whether target is [ErrKey].
+//	func (e *KeyError) Is(target error) bool
 type KeyError = filebucket.KeyError
 
 // ErrTooLarge is wrapped by the error of a create of more than [ObjectBytesMax]

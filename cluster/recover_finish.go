@@ -12,20 +12,151 @@ import (
 
 type (
 	// Found is what the bucket holds beyond the metadata: chains, their cuts and their seals.
+	//
+	// Its definition:
+	//
+	//	type Found struct {
+	//		Chains []*offline.FoundChain // the chains that the metadata lacks, does not record as sealed, or may be wrong about
+	//		// Cuts lists each chain's consecutive cuts. They start at fragment 1, or after the last
+	//		// cut that the metadata has.
+	//		Cuts map[fragment.Epoch][]fsm.Cut
+	//		// Seals has the seal of each chain that the metadata does not record as sealed. It is nil
+	//		// in a preview.
+	//		Seals map[fragment.Epoch]fsm.Seal
+	//		// JournalsLostSince is the time from which acknowledged entries may be lost for lack of
+	//		// journals, or 0 if none are.
+	//		JournalsLostSince fragment.Micros
+	//	}
 	Found = adopt.Found
 	// RecoveryReport is what a recovery found and did, or would do.
+	//
+	// Its definition:
+	//
+	//	type RecoveryReport struct {
+	//		Cluster     string `json:"cluster"`
+	//		Incarnation uint64 `json:"incarnation"` // the new one
+	//		Node        string `json:"node_id"`
+	//		Identity    string `json:"identity"` // of the only member
+	//		// Base says which metadata the recovery starts from: "checkpoint", "snapshot",
+	//		// "data directory" or "none". BaseReason says why.
+	//		Base       string `json:"base"`
+	//		BaseReason string `json:"base_reason"`
+	//		// RaftIndex is the base's applied index. BucketRaftIndex is the highest index that an
+	//		// object of the same incarnation records, or 0. If it is higher, the base was behind by
+	//		// that much.
+	//		RaftIndex       uint64 `json:"raft_index"`
+	//		BucketRaftIndex uint64 `json:"bucket_raft_index"`
+	//		// Chains and LogsTotal are the totals after the recovery. ChainsAdopted counts the chains
+	//		// that the base lacked, and ChainsSealed those that it did not record as sealed.
+	//		Chains        int `json:"chains"`
+	//		ChainsAdopted int `json:"chains_adopted"`
+	//		ChainsSealed  int `json:"chains_sealed"`
+	//		LogsTotal     int `json:"logs_total"`
+	//		Fenced        int `json:"logs_fenced"` // logs whose exclusive writers must open them again
+	//		// Logs are the logs found on chains that the base lacked or did not record as sealed.
+	//		Logs      []RecoveredLog `json:"logs"`
+	//		Dropped   []DroppedLog   `json:"logs_dropped"`
+	//		Removed   []string       `json:"nodes_removed"` // identities
+	//		Conflicts []string       `json:"conflicts"`
+	//		// Lost are the entries that the metadata know of and the bucket lacks, by log name
+	//		// and LSN. A recovery succeeds in spite of them, and their LSNs are not used again.
+	//		Lost []LostRange `json:"lost"`
+	//		// SetBack are the cursors, offsets of groups and holds that were beyond the end of their log, by log name.
+	//		SetBack []SetBack `json:"set_back"`
+	//		// JournalsLostSince is the time from which acknowledged entries may be lost for lack of journals.
+	//		// MayBeAhead are the positions that were committed since, by kind and name.
+	//		JournalsLostSince time.Time       `json:"journals_lost_since,omitzero"`
+	//		MayBeAhead        []AheadPosition `json:"may_be_ahead,omitempty"`
+	//		// Aborted are the transactions that were open, by id.
+	//		Aborted []AbortedTransaction `json:"transactions_aborted,omitempty"`
+	//		// FeatureLevel is the cluster's feature level after the recovery.
+	//		FeatureLevel uint64 `json:"feature_level"`
+	//		// CollectionPaused says that garbage collection is paused, either as before the recovery
+	//		// or because of conflicts.
+	//		CollectionPaused bool `json:"collection_paused"`
+	//		// Expired names the logs that have entries beyond their age limit, or have expired as streams.
+	//		// RetentionPaused counts the logs that have api.RecoveryHold, from this recovery or an earlier one.
+	//		Expired         []string `json:"logs_expired,omitempty"`
+	//		RetentionPaused uint64   `json:"retention_paused_logs,omitempty"`
+	//		// TokensSuspended counts the tokens that are not valid until an admin resumes them.
+	//		TokensSuspended int `json:"tokens_suspended"`
+	//		// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.
+	//		Keys map[string][]string `json:"keys,omitempty"`
+	//	}
 	RecoveryReport = adopt.Report
 	// RecoveredLog is a log that a recovery found in the bucket.
+	//
+	// Its definition:
+	//
+	//	type RecoveredLog struct {
+	//		Name      string    `json:"name"`
+	//		ID        wpd.LogID `json:"log_id"`
+	//		State     string    `json:"state"`
+	//		First     wpd.LSN   `json:"first_lsn"`
+	//		Tail      wpd.LSN   `json:"tail"`
+	//		Missing   bool      `json:"missing,omitempty"`   // objects after the tail are lost, and may have held more entries
+	//		Exclusive bool      `json:"exclusive,omitempty"` // its writers must open it again
+	//	}
 	RecoveredLog = adopt.RecoveredLog
 	// DroppedLog is a deleted log of which the bucket or the metadata still has traces.
+	//
+	// Its definition:
+	//
+	//	type DroppedLog struct {
+	//		Name   string    `json:"name"`
+	//		ID     wpd.LogID `json:"log_id"`
+	//		Reason string    `json:"reason"`
+	//	}
 	DroppedLog = adopt.DroppedLog
 	// LostRange is the LSNs [From, To) of a log. To is 0 if the number of entries is unknown.
+	//
+	// Its definition:
+	//
+	//	type LostRange struct {
+	//		Name string    `json:"name"`
+	//		ID   wpd.LogID `json:"log_id"`
+	//		From wpd.LSN   `json:"from"`
+	//		To   wpd.LSN   `json:"to"`
+	//		// Cleaned says that the range is the log's whole cleaned part, of which some entries may be left.
+	//		Cleaned bool `json:"cleaned,omitempty"`
+	//	}
 	LostRange = adopt.LostRange
 	// SetBack is a stored position that was beyond the end of its log after a recovery.
+	//
+	// Its definition:
+	//
+	//	type SetBack struct {
+	//		Kind  string    `json:"kind"` // for example "cursor" or "hold"
+	//		Name  string    `json:"name"`
+	//		Log   string    `json:"log"`
+	//		LogID wpd.LogID `json:"log_id"`
+	//		From  wpd.LSN   `json:"from"`
+	//		To    wpd.LSN   `json:"to"` // the log's end
+	//	}
 	SetBack = adopt.SetBack
 	// AheadPosition is a cursor or a group's offset whose consumer's results may be lost.
+	//
+	// Its definition:
+	//
+	//	type AheadPosition struct {
+	//		Kind  string    `json:"kind"` // "cursor" or "group"
+	//		Name  string    `json:"name"`
+	//		Log   string    `json:"log"`
+	//		LogID wpd.LogID `json:"log_id"`
+	//		Next  wpd.LSN   `json:"next_lsn"` // 0 if a transaction has yet to apply it
+	//	}
 	AheadPosition = adopt.AheadPosition
 	// AbortedTransaction is a transaction that was open in what a recovery kept.
+	//
+	// Its definition:
+	//
+	//	type AbortedTransaction struct {
+	//		ID       string   `json:"id"` // empty if the record of it is lost
+	//		Producer int64    `json:"producer_id"`
+	//		Epoch    int16    `json:"epoch"`
+	//		Logs     []string `json:"logs"`
+	//		Groups   []string `json:"groups"`
+	//	}
 	AbortedTransaction = adopt.AbortedTransaction
 )
 

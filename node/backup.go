@@ -20,17 +20,90 @@ import (
 // These describe a backup.
 type (
 	// BackupReport says up to where each log is in a backup, and what the run did.
+	//
+	// Its definition:
+	//
+	//	type BackupReport struct {
+	//		Cluster     string        `json:"cluster"`
+	//		Incarnation uint64        `json:"incarnation"`
+	//		RaftIndex   uint64        `json:"raft_index"` // of the metadata in the backup
+	//		Began       time.Time     `json:"began"`      // the backup holds all that was acknowledged before
+	//		Logs        []BackupRange `json:"logs"`       // every log, by name
+	//		// Incomplete names the logs that may lack acknowledged entries, which are only in journals.
+	//		Incomplete []string `json:"incomplete"`
+	//		// OneMoment says that the backup holds, with each write, all that was acknowledged before that one began.
+	//		OneMoment bool `json:"one_moment"`
+	//		// OneMomentFailure says why it may not.
+	//		OneMomentFailure string `json:"one_moment_failure,omitempty"`
+	//		// Keys has the ids of the keys that the backup needs and does not hold, each with its logs.
+	//		Keys map[string][]string `json:"keys,omitempty"`
+	//
+	//		CopiedObjects  uint64 `json:"copied_objects"`
+	//		CopiedBytes    uint64 `json:"copied_bytes"`
+	//		DeletedObjects uint64 `json:"deleted_objects"` // garbage of the copy
+	//		DeletedBytes   uint64 `json:"deleted_bytes"`
+	//		Snapshots      uint64 `json:"snapshots"` // more than 1: collection overtook the backup
+	//		// Rechecked says that the run has looked at the whole copy, and not only at what changed since the last.
+	//		Rechecked bool `json:"rechecked"`
+	//
+	//		Damaged      []BackupDamage `json:"damaged"` // at most 1,000
+	//		DamagedTotal uint64         `json:"damaged_total"`
+	//	}
 	BackupReport = backup.Report
 	// BackupRange is the entries of a log from LSN First up to, but not including, End.
+	//
+	// Its definition:
+	//
+	//	type BackupRange struct {
+	//		Log   string  `json:"log"`
+	//		First wpd.LSN `json:"first"`
+	//		End   wpd.LSN `json:"end"`
+	//		// Cleaned says that the range is the log's whole cleaned part, of which some entries may be intact.
+	//		Cleaned bool `json:"cleaned,omitempty"`
+	//	}
 	BackupRange = backup.Range
 	// BackupDamage is an object that is damaged or missing in the cluster's bucket.
+	//
+	// Its definition:
+	//
+	//	type BackupDamage struct {
+	//		Object string        `json:"object"`
+	//		Reason string        `json:"reason"`
+	//		Ranges []BackupRange `json:"ranges"` // the untrimmed entries that are known to be affected
+	//	}
+	//
+	//	func (d BackupDamage) String() string
 	BackupDamage = backup.Damage
 	// BackupProgress is how far a backup has got.
+	//
+	// Its definition:
+	//
+	//	type BackupProgress struct {
+	//		Objects, Bytes uint64 // stored by this run
+	//		Cuts, Of       uint64 // cuts looked at, of so many; they start over with a newer snapshot
+	//	}
 	BackupProgress = backup.Progress
 	// BackupDamageError means that a backup was committed with all but the damaged objects.
+	//
+	// Its definition:
+	//
+	//	type BackupDamageError struct {
+	//		Total uint64 // how many objects are damaged
+	//		First BackupDamage
+	//	}
+	//
+	//	func (e *BackupDamageError) Error() string
 	BackupDamageError = backup.DamageError
 	// BackupIncompleteError means that a backup was committed, but may lack acknowledged entries
 	// that are only in journals.
+	//
+	// Its definition:
+	//
+	//	type BackupIncompleteError struct {
+	//		Logs []string // the names of the logs that may lack entries
+	//	}
+	//
+	//	func (e *BackupIncompleteError) Error() string
 	BackupIncompleteError = backup.IncompleteError
 )
 
