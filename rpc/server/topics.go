@@ -171,7 +171,7 @@ func (s *topicService) ConfigureTopic(ctx context.Context, r *logv1.ConfigureTop
 			return err
 		}
 		if want := r.GetConfigVersion(); want != 0 && want != now.Version {
-			return &api.StaleError{What: "config version", Have: now.Version, Want: want}
+			return &api.StaleError{What: "config version", Have: want, Want: now.Version}
 		}
 		return changeTopicConfig(c, r.GetConfig(), r.GetSettings())
 	}, false)
