@@ -94,8 +94,14 @@ func (c Codec) compress(dst, raw []byte) []byte {
 }
 
 // decompress is the inverse; the result must have rawLen bytes, which the
-// caller has checked against a limit.
-func (c Codec) decompress(b []byte, rawLen int) ([]byte, error) {
+// caller has checked against a limit. It lies in buf if that is large enough.
+func (c Codec) decompress(buf, b []byte, rawLen int) ([]byte, error) {
+	room := func() []byte {
+		if cap(buf) < rawLen {
+			return make([]byte, rawLen)
+		}
+		return buf[:rawLen:rawLen]
+	}
 	var raw []byte
 	var err error
 	switch c {
@@ -105,14 +111,14 @@ func (c Codec) decompress(b []byte, rawLen int) ([]byte, error) {
 			return nil, corrupt(0, "batch entries, %s: they say %d bytes, the header says %d", c, n, rawLen)
 		}
 		if err = lenErr; err == nil {
-			raw, err = s2.Decode(make([]byte, rawLen), b)
+			raw, err = s2.Decode(room(), b)
 		}
 	case CodecZstd:
 		decoder := zstdDecoder
 		if rawLen > BatchBytesMax {
 			decoder = zstdLargeDecoder
 		}
-		raw, err = decoder().DecodeAll(b, make([]byte, 0, rawLen))
+		raw, err = decoder().DecodeAll(b, room()[:0])
 	}
 	if err != nil {
 		return nil, corrupt(0, "batch entries, %s: %v", c, err)

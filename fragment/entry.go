@@ -48,7 +48,10 @@ func (e *Entries) Time() Micros { return e.time }
 // Entries starts a walk over the entries, decompressing them if need be. The
 // error is a *CorruptError, or ErrEncrypted. With CodecKafka each record is an
 // entry, which may exceed EntryBytesMax and HeaderBytesMax.
-func (b Batch) Entries() (Entries, error) {
+func (b Batch) Entries() (Entries, error) { return b.EntriesInto(nil) }
+
+// EntriesInto is Entries, but decompresses CodecS2 and CodecZstd into buf if RawLen bytes fit its capacity.
+func (b Batch) EntriesInto(buf []byte) (Entries, error) {
 	if b.Encrypted() {
 		return Entries{}, ErrEncrypted
 	}
@@ -58,7 +61,7 @@ func (b Batch) Entries() (Entries, error) {
 	raw := b.b[b.headerLen():]
 	if c := b.Codec(); c != CodecNone {
 		var err error
-		if raw, err = c.decompress(raw, b.RawLen()); err != nil {
+		if raw, err = c.decompress(buf, raw, b.RawLen()); err != nil {
 			return Entries{}, err
 		}
 	}
@@ -84,6 +87,18 @@ func (e *Entries) NextInto(buf []Header) (Entry, bool) {
 		return Entry{Data: data}, ok
 	}
 	return Entry{Headers: decodeHeaders(buf, block, n), Data: data}, true
+}
+
+// Skip passes the next n entries, and allocates nothing for them. It stops at the end, or at damage: see Err.
+func (e *Entries) Skip(n int) {
+	var record kafkaRecord
+	for ok := true; ok && n > 0; n-- {
+		if e.kafka.count > 0 {
+			ok = e.takeRecord(&record)
+		} else {
+			_, _, _, ok = e.take()
+		}
+	}
 }
 
 // ended reports whether no entry comes any more.

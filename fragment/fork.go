@@ -76,8 +76,11 @@ func (f *Fork) Len() int {
 
 // CopyFor returns a copy of a stored batch of the log from that verifies as one of the log to.
 // The copy of a damaged batch is damaged too.
-func (b Batch) CopyFor(from, to LogID) Batch {
-	c := Batch{slices.Clone(b.b)}
+func (b Batch) CopyFor(from, to LogID) Batch { return b.CopyInto(nil, from, to) }
+
+// CopyInto is CopyFor, but puts the copy into buf if it fits its capacity.
+func (b Batch) CopyInto(buf []byte, from, to LogID) Batch {
+	c := Batch{slices.Clip(append(buf[:0], b.b...))}
 	le.PutUint32(c.b[offBatchStampSum:], le.Uint32(b.b[offBatchStampSum:])^b.stampSum(from)^b.stampSum(to))
 	return c
 }

@@ -215,7 +215,7 @@ func checkEntries(t testing.TB, batch Batch) {
 	raw := batch.b[batch.headerLen():]
 	if c := batch.Codec(); c != CodecNone {
 		var err error
-		raw, err = c.decompress(raw, batch.RawLen())
+		raw, err = c.decompress(nil, raw, batch.RawLen())
 		require.NoError(t, err)
 	}
 	again := BatchBuilder{Limits: Limits{EntryBytesMax: EntryBytesMax}}

@@ -133,19 +133,29 @@ func (b Batch) kafkaEntries() (Entries, error) {
 	return Entries{raw: raw, total: len(raw), left: count, kafka: walk, to: b.To(), time: b.Time()}, nil
 }
 
+// takeRecord consumes the next Kafka record. It says in r where the fields lie in what e.raw was before.
+func (e *Entries) takeRecord(r *kafkaRecord) bool {
+	if e.ended() {
+		return false
+	}
+	in := kafkaReader{b: e.raw}
+	number := e.kafka.count - e.left
+	if err := in.record(number, r); err != nil {
+		e.fail("Kafka record %d is malformed", number)
+		return false
+	}
+	e.raw = e.raw[in.at:]
+	e.left--
+	return true
+}
+
 // nextRecord is Next for Kafka records.
 func (e *Entries) nextRecord(buf []Header) (Entry, bool) {
-	if e.ended() {
-		return Entry{}, false
-	}
 	raw, k := e.raw, &e.kafka
-	in := kafkaReader{b: raw}
 	var r kafkaRecord
-	if err := in.record(k.count-e.left, &r); err != nil {
-		e.fail("Kafka record %d is malformed", k.count-e.left)
+	if !e.takeRecord(&r) {
 		return Entry{}, false
 	}
-	e.raw, e.left = raw[in.at:], e.left-1
 
 	var headers []Header
 	var nulls []byte
@@ -165,7 +175,7 @@ func (e *Entries) nextRecord(buf []Header) (Entry, bool) {
 	if r.value.null() {
 		nulls = append(nulls, ",value"...)
 	}
-	in.at = r.headersAt
+	in := kafkaReader{b: raw, at: r.headersAt}
 	for i := range r.headers {
 		key, value := string(in.field().in(raw)), in.field()
 		if strings.HasPrefix(key, kafkaPrefix) {
