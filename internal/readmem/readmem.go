@@ -13,6 +13,9 @@ type Options struct {
 	// BorrowChunks says that the caller is done with a chunk when it calls Next again. The stream
 	// may then reuse the chunk's memory. Close gives up no chunk.
 	BorrowChunks bool
+	// FreesChunks says that the caller changes no chunk's list of batches, and frees the chunk's Buffer when it is
+	// done with it. The stream then allocates almost nothing for a chunk.
+	FreesChunks bool
 }
 
 // Gate is called before a read fetches a slice of so many bytes that it needs at once. No budget
@@ -30,3 +33,6 @@ func (o *Options) AwaitFetch(ctx context.Context, bytes int) error {
 
 // Borrows reports whether BorrowChunks is set.
 func (o *Options) Borrows() bool { return o != nil && o.BorrowChunks }
+
+// Frees reports whether FreesChunks is set.
+func (o *Options) Frees() bool { return o != nil && o.FreesChunks }

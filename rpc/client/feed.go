@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/blobstore/uncleared"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -105,10 +106,26 @@ func (f *feed) run() {
 		select {
 		case f.items <- x:
 		case <-f.done:
+			f.discard(x)
+			return
 		}
 		if x.last {
 			return
 		}
+	}
+}
+
+// discard frees what has arrived for a reader that has left, from the item x on. gRPC reuses its buffers only
+// once they are read.
+func (f *feed) discard(x item) {
+	select {
+	case waiting := <-f.items:
+		waiting.chunk.Buffer.Free()
+	default:
+	}
+	x.chunk.Buffer.Free()
+	for ended := x.last; !ended; {
+		ended = f.in.RecvMsg(&f.frame) != nil
 	}
 }
 
@@ -127,6 +144,10 @@ func (f *feed) receive() item {
 	switch kind := f.frame.Message.GetKind().(type) {
 	case *logv1.ReadResponse_Chunk:
 		c, err := f.chunk(kind.Chunk)
+		if err != nil {
+			c.Batches = nil
+			c.Buffer.Free()
+		}
 		return item{c, err, err != nil}
 	case *logv1.ReadResponse_Loss:
 		loss, ok := errors.AsType[*api.DataLossError](rpc.FromError(kind.Loss))
@@ -160,13 +181,21 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 	case size == 0, size >= rpc.ChunkBytesMax && !f.r.Sparse, size > fragment.SparseBytesMax:
 		return c, protocolErrorf("a chunk of %d bytes", size)
 	}
-	b, err := f.bytes(int(m.GetBytes()))
+	var b []byte
+	if size := int(m.GetBytes()); f.r.Memory.Frees() {
+		c.Buffer = readmem.NewBufferWith(size, uncleared.Bytes)
+		b = c.Buffer.Bytes()
+	} else {
+		b = uncleared.Bytes(size)
+	}
+	if err := f.fill(b); err != nil {
+		return c, err
+	}
+	count, err := countBatches(b, c.From, c.To)
 	if err != nil {
 		return c, err
 	}
-	if c.Batches, err = split(b, c.From, c.To); err != nil {
-		return c, err
-	}
+	c.Batches = split(c.Buffer.Batches(count), b)
 	if f.r.Limit != 0 {
 		if c.Count() > f.r.Limit {
 			return c, protocolErrorf("LSNs [%d, %d), beyond what was asked for", c.From, c.To)
@@ -177,42 +206,49 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 	return c, nil
 }
 
-// bytes receives the next n bytes.
-func (f *feed) bytes(n int) ([]byte, error) {
-	b := uncleared.Bytes(n)
-	for at := 0; at < n; {
+// fill receives the next len(b) bytes.
+func (f *feed) fill(b []byte) error {
+	for len(b) > 0 {
 		if err := f.in.RecvMsg(&f.frame); err != nil {
 			if errors.Is(err, io.EOF) {
 				err = protocolErrorf("a read ends in the middle of a chunk")
 			}
-			return nil, err
+			return err
 		}
 		have := f.frame.DataBytes()
-		if f.frame.Message != nil || have == 0 || have > n-at {
-			return nil, protocolErrorf("%d bytes of a chunk where %d are left", have, n-at)
+		if f.frame.Message != nil || have == 0 || have > len(b) {
+			return protocolErrorf("%d bytes of a chunk where %d are left", have, len(b))
 		}
-		f.frame.Copy(b[at : at+have])
-		at += have
+		f.frame.Copy(b[:have])
+		b = b[have:]
 	}
-	return b, nil
+	return nil
 }
 
-// split returns the batches in b, which must cover LSNs of [from, to) in order. It does not check that they are intact
-// or complete. The reader does that, because it can report what is lost.
-func split(b []byte, from, to fragment.LSN) (all []fragment.Batch, err error) {
-	next := from
-	for len(b) > 0 {
+// countBatches counts the batches in b, which must cover LSNs of [from, to) in order. It does not check that they are
+// intact or complete. The reader does that, because it can report what is lost.
+func countBatches(b []byte, from, to fragment.LSN) (count int, err error) {
+	for next := from; len(b) > 0; count++ {
 		var x fragment.Batch
 		if x, b, err = fragment.SplitBatch(b); err != nil {
-			return nil, protocolErrorf("%v", err)
+			return 0, protocolErrorf("%v", err)
 		}
-		if x.From() == 0 || x.From() < next && len(all) > 0 || x.To() <= next || x.From() >= to || x.To() < x.From() {
-			return nil, protocolErrorf("a batch of LSNs [%d, %d) where those from %d to %d should come", x.From(), x.To(), next, to)
+		if x.From() == 0 || x.From() < next && count > 0 || x.To() <= next || x.From() >= to || x.To() < x.From() {
+			return 0, protocolErrorf("a batch of LSNs [%d, %d) where those from %d to %d should come", x.From(), x.To(), next, to)
 		}
 		next = x.To()
+	}
+	return count, nil
+}
+
+// split appends the batches in b to all.
+func split(all []fragment.Batch, b []byte) []fragment.Batch {
+	for len(b) > 0 {
+		var x fragment.Batch
+		x, b, _ = fragment.SplitBatch(b) // countBatches has checked the framing
 		all = append(all, x)
 	}
-	return all, nil
+	return all
 }
 
 // close ends the feed; it is freed soon.

@@ -40,10 +40,11 @@ type reading struct {
 	src     api.Stream // nil: to be opened again
 	rest    api.Chunk  // fetched from src, not sent yet
 	now     outgoingChunk
+	buffer  *readmem.Buffer // of the last chunk of src; may be nil
 }
 
 func newReading(s *Server, r api.ReadRequest, stream grpc.ServerStream) *reading {
-	r.Memory = &readmem.Options{BorrowChunks: true}
+	r.Memory = &readmem.Options{BorrowChunks: true, FreesChunks: true}
 	x := &reading{s: s, r: r, stream: stream, ctx: stream.Context(), left: r.Limit}
 	x.stall = time.AfterFunc(time.Hour, x.stalled)
 	x.stall.Stop()
@@ -62,6 +63,7 @@ func (x *reading) run() error {
 		cancel(nil)
 		x.stall.Stop()
 		x.mu.Lock()
+		x.buffer.Free()
 		x.closeSource()
 		x.now.end()
 		x.mu.Unlock()
@@ -151,7 +153,9 @@ func (x *reading) fetch() error {
 			return err
 		}
 	}
+	x.buffer.Free()
 	c, err := x.src.Next(x.next)
+	x.buffer = c.Buffer
 	x.rest, x.r.Level = c, txn.Resumed(x.r.Level, c.Tail)
 	if c.OpenTransaction {
 		reportOpenTransaction(x.stream)
@@ -264,4 +268,5 @@ func (x *reading) closeSource() {
 		_ = x.src.Close() // it only frees memory
 	}
 	x.src, x.rest = nil, api.Chunk{}
+	x.buffer = nil // not freed, because outgoingChunk.giveUp may still copy from it
 }

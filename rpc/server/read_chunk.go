@@ -27,7 +27,7 @@ type outgoingChunk struct {
 }
 
 func (c *outgoingChunk) begin(batches []fragment.Batch, from, to fragment.LSN, bytes int) {
-	*c = outgoingChunk{from: from, to: to, bytes: bytes, batches: batches, sparse: sparseIDOf(batches[0])}
+	*c = outgoingChunk{from: from, to: to, bytes: bytes, batches: batches, sparse: sparseIDOf(batches[0]), pieces: c.pieces}
 	c.count = api.Chunk{Batches: batches, From: from, To: to}.Count()
 }
 
@@ -50,7 +50,8 @@ func (c *outgoingChunk) end() {
 	if c.held > 0 {
 		c.budget.Release(int64(c.held))
 	}
-	*c = outgoingChunk{}
+	clear(c.pieces)
+	*c = outgoingChunk{pieces: c.pieces[:0]}
 }
 
 // lost reports whether unsent bytes were freed, and must be fetched again.

@@ -60,7 +60,7 @@ type ReadRequest struct {
 	// (fragment.Batch.Marker). Otherwise the stream skips aborted entries and markers. At an open transaction
 	// it ends, or waits if it follows or its Level promises later entries.
 	Uncommitted bool
-	// Memory is for the node's own front ends; other callers leave it nil. It is not sent over gRPC.
+	// Memory is for the node's own front ends and package wpd; other callers leave it nil. It is not sent over gRPC.
 	Memory *readmem.Options
 }
 
@@ -92,6 +92,8 @@ type Chunk struct {
 	Cleaned CleanedPart
 	// OpenTransaction comes only with io.EOF. It says that an open transaction has ended the stream early.
 	OpenTransaction bool
+	// Buffer is nil unless ReadRequest.Memory asks for it. If it is set, it holds Batches, and belongs to the caller.
+	Buffer *readmem.Buffer
 }
 
 // CleanedPart describes the cleaned part of a log at the moment when entries were read from it.

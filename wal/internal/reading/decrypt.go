@@ -2,15 +2,10 @@ package reading
 
 import (
 	"context"
-	"sync"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
 )
-
-// decryptBytesMax bounds a chunk of several encrypted batches. Unlike stored batches, decrypted
-// ones are not shared with other readers, and never cached.
-const decryptBytesMax = 256 << 10
 
 // origin identifies the log, the key and the chain under which the batches of a fetch were stored.
 type origin struct {
@@ -19,15 +14,14 @@ type origin struct {
 	chain fragment.Epoch // 0: they are not uploaded
 }
 
-// decrypt replaces batches of st.have, which take size bytes, by decrypted copies. It returns those
+// decrypt replaces batches of st.have by decrypted copies in buf. It returns those
 // before the first that fails authentication. If that is the first, it is reported as lost.
-func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, size int) ([]fragment.Batch, error) {
+func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, buf []byte) ([]fragment.Batch, error) {
 	from := st.have.from
 	key, err := st.s.cfg.Keys.Get(ctx, st.l.id, st.l.name, from.key)
 	if err != nil {
 		return nil, err
 	}
-	buf := st.buffer(size)
 	for i, b := range batches {
 		secret, err := key.SecretOf(b.KeyVersion())
 		if err != nil && i == 0 {
@@ -49,29 +43,4 @@ func (st *stream) decrypt(ctx context.Context, batches []fragment.Batch, size in
 		batches[i] = plain
 	}
 	return batches, nil
-}
-
-// buffers has the memory of chunks that readers gave back. Fresh memory must be cleared, and is not
-// in the processor's cache; that costs half as much as decrypting into it.
-var buffers sync.Pool
-
-// buffer returns memory for a decrypted chunk.
-func (st *stream) buffer(size int) []byte {
-	if size < decryptBytesMax/4 || !st.r.Memory.Borrows() {
-		return make([]byte, size)
-	}
-	b, _ := buffers.Get().(*[]byte)
-	if b == nil || len(*b) < size || len(*b) > 4*size {
-		b = new(make([]byte, size+size/8))
-	}
-	st.lent = b
-	return (*b)[:size]
-}
-
-// takeBack takes the memory of the last chunk, if that was only borrowed.
-func (st *stream) takeBack() {
-	if st.lent != nil {
-		buffers.Put(st.lent)
-		st.lent = nil
-	}
 }

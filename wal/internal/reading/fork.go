@@ -47,20 +47,15 @@ func (at place) stored(row fragment.Row) fragment.Row {
 	return row
 }
 
-// forFork returns what belongs to the reading fork of a slice of a shared extent. Clients
-// check that a batch is of the log that they read, so the batches are copied and stamped anew.
+// forFork returns what belongs to the reading fork of a slice of a shared extent. The batches keep the
+// stamps of the log that stored them: see stream.fill.
 func (at place) forFork(slice segment.Slice) (own segment.Slice) {
 	if at.fork == 0 {
 		return slice
 	}
-	for _, b := range slice.Batches {
-		if b.From() >= at.to {
-			break
-		}
-		if at.key.IsZero() { // otherwise decrypting makes the copy
-			b = b.CopyFor(at.attachment.Log, at.fork)
-		}
-		own.Batches = append(own.Batches, b)
+	own.Batches = slice.Batches
+	if beyond := slices.IndexFunc(own.Batches, func(b fragment.Batch) bool { return b.From() >= at.to }); beyond >= 0 {
+		own.Batches = own.Batches[:beyond]
 	}
 	for _, d := range slice.Damage {
 		if d.To = min(d.To, at.to); d.From < d.To {

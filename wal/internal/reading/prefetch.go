@@ -207,7 +207,8 @@ func (p *prefetcher) lookUp(ctx context.Context, lsn, end fragment.LSN, most int
 	if p.closed {
 		return api.ErrClosed
 	}
-	at, rows, err := p.s.rows(ctx, p.l, lsn, most-len(p.queue))
+	wanted := min(uint64(most-len(p.queue)), uint64(end-lsn)) // each slice has an entry
+	at, rows, err := p.s.rows(ctx, p.l, lsn, int(wanted))
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/eof"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readmem"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -42,7 +43,7 @@ type stream struct {
 	lookahead *txn.Lookahead // what scout has seen
 
 	decrypter fragment.Decrypter
-	lent      *[]byte // see buffer
+	lent      *readmem.Buffer // see takeBack
 
 	redirects    bool // see Service.Read
 	redirectedTo fragment.Epoch
@@ -236,11 +237,13 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 	to := st.next
 	ended := false
 	encrypted := !st.have.from.key.IsZero()
-	smallChunks := encrypted || st.ahead.driven
-	bytes := 0
+	forked := st.have.from.log != st.l.id
+	smallChunks := encrypted || st.ahead.driven || forked && st.r.Memory.Frees()
+	count, bytes := 0, 0
 	all := st.have.slice.Batches
+	all = all[sort.Search(len(all), func(i int) bool { return all[i].To() > st.next }):]
 	outcome := txn.Show
-	for _, b := range all[sort.Search(len(all), func(i int) bool { return all[i].To() > st.next }):] {
+	for _, b := range all {
 		if b.From() > to && b.From() > st.next || b.From() >= end {
 			break // damage comes first, or the end
 		}
@@ -248,7 +251,7 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 			ended = true
 			break
 		}
-		if smallChunks && bytes > 0 && bytes+b.Len() > decryptBytesMax {
+		if smallChunks && bytes > 0 && bytes+b.Len() > copyBytesMax {
 			break
 		}
 		if bytes == 0 {
@@ -262,15 +265,15 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 			break
 		}
 		bytes += b.Len()
-		chunk.Batches = append(chunk.Batches, b)
+		count++
 		to = b.To()
 	}
-	if len(chunk.Batches) == 0 && !ended {
+	if count == 0 && !ended {
 		st.have = nil
 		return api.Chunk{}, fmt.Errorf("%w: LSN %d of log %d is not where its index says", api.ErrUnavailable, st.next, st.l.id)
 	}
-	if encrypted && bytes > 0 {
-		if chunk.Batches, err = st.decrypt(ctx, chunk.Batches, bytes); err != nil {
+	if count > 0 {
+		if err := st.fill(ctx, &chunk, all[:count:count], bytes); err != nil {
 			return api.Chunk{}, err
 		}
 		last := chunk.Batches[len(chunk.Batches)-1].To()
