@@ -1,7 +1,6 @@
 package wpd
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 
@@ -11,7 +10,7 @@ import (
 
 // A connection gives a reader its own bytes, and ends all calls when it is closed. For a service in
 // the same process, the client does both. Such a service returns the very bytes that it has yet to
-// upload, and those of its cache, from which it also compacts and cleans.
+// upload, and those of its cache, from which it also compacts and cleans. See also reader_memory.go.
 
 // embeddedNode is the service that package node makes its client of.
 type embeddedNode interface {
@@ -19,26 +18,12 @@ type embeddedNode interface {
 	Incarnation() uint64
 }
 
-// ownBatch returns a batch whose entries share no memory with the service. The entries of a
-// compressed batch never do.
-func (c *Client) ownBatch(log LogID, b fragment.Batch) fragment.Batch {
-	uncompressed := b.Codec() == fragment.CodecNone || b.Codec() == fragment.CodecKafka && b.KafkaCodec() == 0
-	if c.dialled || !uncompressed {
-		return b
-	}
-	return b.CopyFor(log, log)
-}
-
-// ownEntry is ownBatch for a filter's match.
+// ownEntry returns a filter's match that shares no memory with the service.
 func (c *Client) ownEntry(e fragment.Entry) fragment.Entry {
 	if c.dialled {
 		return e
 	}
-	own := fragment.Entry{Data: bytes.Clone(e.Data)}
-	for _, h := range e.Headers {
-		own.Headers = append(own.Headers, Header{Key: h.Key, Value: bytes.Clone(h.Value)})
-	}
-	return own
+	return cloneEntry(e)
 }
 
 // whileOpen makes a call that may wait for entries, and ends it with ErrClosed when the client is closed.

@@ -42,7 +42,8 @@ type Reader struct {
 	noLimit bool   // there is no limit
 	done    error  // returned by every further call
 
-	chunk api.Chunk // holds only the batches that were not opened yet
+	chunk  api.Chunk // holds only the batches that were not opened yet
+	memory readMemory
 
 	// The open batch. While pos < end, entries has all that exist of the LSNs [pos, end).
 	entries fragment.Entries
@@ -86,6 +87,7 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 		return openFiltered(ctx, l, api.FilterRequest{ReadRequest: r, Where: o.Where, CountOnly: o.CountOnly})
 	}
 	r.KafkaBatches, r.Sparse = true, true
+	r.Memory = l.client.memoryOptions()
 	stream, err := l.client.service.Read(ctx, r)
 	if err != nil {
 		return nil, err
@@ -162,6 +164,7 @@ func (r *Reader) Close() error {
 	if errors.Is(r.done, ErrClosed) {
 		return nil
 	}
+	r.freeChunk()
 	r.done, r.end, r.chunk = ErrClosed, 0, api.Chunk{}
 	r.catchUp = catchUp{}
 	if r.filter != nil {
@@ -191,6 +194,7 @@ func (r *Reader) entry() (Entry, bool) {
 			if micros != r.micros {
 				r.micros, r.time = micros, timeOf(micros)
 			}
+			e = r.memory.own(e)
 			return Entry{LSN: lsn, Time: r.time, Headers: e.Headers, Data: e.Data}, true
 		}
 	}
@@ -246,6 +250,7 @@ func (r *Reader) dropLimit(ctx context.Context) error {
 	r.stream = stream
 	r.remote = asRemote(stream)
 	r.unlimited = nil
+	r.freeChunk()
 	r.chunk = api.Chunk{}
 	return old.Close()
 }
@@ -254,6 +259,7 @@ var errMissing = errors.New("the answer left it out")
 
 // fetch asks for the next chunk.
 func (r *Reader) fetch(ctx context.Context) error {
+	r.freeChunk()
 	c, err := whileOpen(ctx, r.client, r.stream.Next)
 	r.noteIncarnation()
 	switch {
@@ -282,7 +288,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 func (r *Reader) open(b fragment.Batch, end LSN) error {
 	err := b.Verify(r.log)
 	if err == nil {
-		r.entries, err = r.client.ownBatch(r.log, b).Entries()
+		r.entries, err = r.openEntries(b)
 	}
 	if err != nil {
 		return r.lost(end, err)

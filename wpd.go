@@ -192,9 +192,13 @@ func ParseCodec(name string) (Codec, error) { return fragment.ParseCodec(name) }
 // Entry is one entry of a log.
 //
 // To append one, set Headers and Data; LSN and Time are ignored. The caller may reuse its memory
-// once the call has returned. In an entry that was read, Data and the values of Headers share
-// memory with other entries. They may be kept. A change to them reaches neither the log nor
-// another reader.
+// once the call has returned.
+//
+// In an entry that was read, Data and the values of Headers may be kept. A change to them reaches
+// neither the log nor another reader. The entry of Log.Get, and the first entries of any read (1,000,
+// or fewer if they reach 1 MiB), have memory of their own. Later ones share that of their batch, so
+// one that is kept pins the whole batch, usually up to 1 MiB. To keep a few entries of a long read,
+// copy them with bytes.Clone.
 type Entry struct {
 	LSN     LSN
 	Time    time.Time // when it was appended, by the service's clock, in microseconds; never decreases within a log

@@ -1,0 +1,102 @@
+package wpd
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/readmem"
+)
+
+// A Reader never returns the bytes of a chunk that others use: an embedded node shares those with its
+// uploads and its cache, and a chunk's buffer serves other reads once it is freed. A short read copies
+// each entry, so that a kept entry pins only itself. A long read gives each batch memory of its own,
+// which is faster.
+
+const (
+	// shortReadBytes is how much a read returns before it counts as long.
+	shortReadBytes = 1 << 20
+	// shortEntryBytesMin is the least that an entry counts towards shortReadBytes.
+	shortEntryBytesMin = shortReadBytes/fragment.BatchEntriesMax + 1
+)
+
+// freesChunks is what all Readers tell their streams. It is never changed.
+var freesChunks = readmem.Options{FreesChunks: true}
+
+// memoryOptions returns nil for a service of the program's own, which may keep the chunks that pass it.
+func (c *Client) memoryOptions() *readmem.Options {
+	if c.dialled || c.node != nil {
+		return &freesChunks
+	}
+	return nil
+}
+
+// readMemory is a Reader's state for the ownership of its entries.
+type readMemory struct {
+	copies  bool            // the entries of the open batch are copied one by one
+	copied  int             // towards shortReadBytes
+	scratch *readmem.Buffer // holds the open batch, if that is compressed and copies is set
+}
+
+// openEntries starts the walk over a batch of r.chunk, at r.pos.
+func (r *Reader) openEntries(b fragment.Batch) (entries fragment.Entries, err error) {
+	m := &r.memory
+	m.scratch.Free()
+	m.copies = m.copied < shortReadBytes && b.Count() > 1
+	if !m.copies {
+		m.copied = min(m.copied+max(b.RawLen(), shortEntryBytesMin), shortReadBytes)
+	}
+	compressed := b.Codec() == CodecS2 || b.Codec() == CodecZstd
+	switch {
+	case !m.copies:
+		entries, err = r.ownBatch(b).Entries()
+	case compressed:
+		m.scratch = readmem.NewBuffer(b.RawLen())
+		entries, err = b.EntriesInto(m.scratch.Bytes())
+	default:
+		entries, err = b.Entries()
+	}
+	if err == nil && !b.Sparse() {
+		entries.Skip(int(r.pos - b.From()))
+	}
+	return entries, err
+}
+
+// ownBatch returns a batch of r.chunk whose entries share memory only with each other.
+func (r *Reader) ownBatch(b fragment.Batch) fragment.Batch {
+	uncompressed := b.Codec() == fragment.CodecNone || b.Codec() == fragment.CodecKafka && b.KafkaCodec() == 0
+	if !uncompressed {
+		return b // Entries decompresses into new memory
+	}
+	size := len(r.chunk.Buffer.Bytes())
+	if size > 0 && b.Len() >= size/8*7 {
+		r.chunk.Buffer = nil // it is never freed
+		return b
+	}
+	return b.CopyFor(r.log, r.log)
+}
+
+// own returns an entry of the open batch that the caller may keep and change.
+func (m *readMemory) own(e fragment.Entry) fragment.Entry {
+	if !m.copies {
+		return e
+	}
+	m.copied += max(len(e.Data), shortEntryBytesMin)
+	return cloneEntry(e)
+}
+
+func cloneEntry(e fragment.Entry) fragment.Entry {
+	own := fragment.Entry{Headers: slices.Clone(e.Headers), Data: bytes.Clone(e.Data)}
+	for i, h := range own.Headers {
+		own.Headers[i].Value = bytes.Clone(h.Value)
+	}
+	return own
+}
+
+// freeChunk gives up the memory of r.chunk and of its last batch. No batch may be open.
+func (r *Reader) freeChunk() {
+	r.entries = fragment.Entries{}
+	r.chunk.Batches = nil
+	r.chunk.Buffer.Free()
+	r.memory.scratch.Free()
+}
