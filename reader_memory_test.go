@@ -1,0 +1,105 @@
+package wpd_test
+
+import (
+	"bytes"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+)
+
+// These tests measure the whole process, so no test of this package may be parallel.
+
+// leastAllocated returns the fewest bytes that one of some calls has allocated. That leaves out the node's
+// background work, and the calls that have found a pool empty.
+func leastAllocated(call func()) uint64 {
+	var sizes []uint64
+	for range 30 {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		call()
+		runtime.ReadMemStats(&after)
+		sizes = append(sizes, after.TotalAlloc-before.TotalAlloc)
+	}
+	return slices.Min(sizes)
+}
+
+// poolsDrop reports whether the race detector makes each sync.Pool drop some of what it is given.
+func poolsDrop() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
+func TestShortReadsTakeLittleMemory(t *testing.T) {
+	const entries = 2000
+	n := openReadNode(t, 0)
+	for _, kind := range logKinds {
+		n.eachClient(t, n.fill(t, kind, entries, 1000, 1), func(client string, log *wpd.Log) {
+			allocated := leastAllocated(func() { readOne(t, log, 900, wpd.Limit(1)) })
+			usesManyBuffers := client == "dialled" // gRPC takes one for each frame
+			if !usesManyBuffers || !poolsDrop() {
+				require.Less(t, allocated, uint64(64<<10), "%s, %s", kind, client)
+			}
+
+			var kept []wpd.Entry
+			for lsn := wpd.LSN(1); lsn < entries; lsn += 333 {
+				kept = append(kept, readOne(t, log, lsn))
+			}
+			for _, lsn := range []wpd.LSN{1, 1000, 1001, entries} {
+				e, err := log.Get(t.Context(), lsn)
+				require.NoError(t, err)
+				kept = append(kept, e)
+			}
+			for _, e := range kept { // their buffers have served other reads by now
+				want := entryAt(e.LSN)
+				require.Equal(t, want.Data, e.Data, "%s, %s", kind, client)
+				require.Equal(t, want.Headers, e.Headers, "%s, %s", kind, client)
+			}
+			require.Less(t, pinnedBy(kept), int64(900<<10), "%s, %s: a batch is pinned", kind, client)
+		})
+	}
+}
+
+func TestEntriesOfAReplayPinOnlyTheirBatch(t *testing.T) {
+	const entries = 5000
+	n := openReadNode(t, 0)
+	for _, kind := range []string{"plain", "encrypted"} {
+		n.eachClient(t, n.fill(t, kind, entries, 5, 200), func(client string, log *wpd.Log) {
+			var kept []wpd.Entry
+			for e, err := range log.Read(t.Context(), wpd.Earliest) {
+				require.NoError(t, err)
+				if e.LSN%250 == 0 {
+					kept = append(kept, e)
+				}
+			}
+			// The 20 batches have 100 KiB, and their chunks 4 MiB.
+			require.Less(t, pinnedBy(kept), int64(1<<20), "%s, %s", kind, client)
+		})
+	}
+}
+
+func TestEntriesOfAReplayAreTheCallers(t *testing.T) {
+	const entries = 4000
+	n := openReadNode(t, 0)
+	for _, kind := range logKinds {
+		n.eachClient(t, n.fill(t, kind, entries, 500, 1), func(client string, log *wpd.Log) {
+			var kept []wpd.Entry
+			for e, err := range log.Read(t.Context(), wpd.Earliest) {
+				require.NoError(t, err)
+				kept = append(kept, e)
+			}
+			require.Len(t, kept, entries)
+			readOne(t, log, 1, wpd.Limit(1)) // this overwrites a buffer that the replay has freed
+			for _, e := range kept {
+				want := entryAt(e.LSN)
+				same := bytes.Equal(want.Data, e.Data) && bytes.Equal(want.Headers[0].Value, e.Headers[0].Value)
+				require.True(t, same, "%s, %s: LSN %d", kind, client, e.LSN)
+				clear(e.Data) // the next client must not see this
+			}
+		})
+	}
+}
