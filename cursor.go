@@ -36,6 +36,7 @@ type CursorReader struct {
 	epoch uint64
 
 	skipLost bool
+	holds    bool // the cursor held back retention when the reader was opened
 }
 
 // SkipLost lets a CursorReader commit past entries that it has reported as lost. The cursor then
@@ -66,7 +67,7 @@ func (l *Log) CursorReader(ctx context.Context, name string, start Position, opt
 	if c.Created {
 		r.warner.deletions.Start(start.from)
 	}
-	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch, skipLost: o.SkipLost}, nil
+	return &CursorReader{Reader: r, log: l, name: name, epoch: c.Epoch, skipLost: o.SkipLost, holds: c.Hold}, nil
 }
 
 // Commit moves the cursor behind all entries that the reader has returned or filtered out.
@@ -81,7 +82,8 @@ func (r *CursorReader) Commit(ctx context.Context) error { return r.CommitTo(ctx
 //
 // Without SkipLost, the cursor stops at the first loss that the reader has reported, because a
 // repair may bring those entries back. A commit beyond it moves the cursor up to the loss, and
-// returns that *DataLossError.
+// returns that *DataLossError. A cursor with a hold stays before the chunks of a large value that
+// is not consumed yet, unless it has consumed an entry between them.
 func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
 	if loss := r.firstLoss.Load(); loss != nil && !r.skipLost && next > loss.From {
 		if err := r.CommitTo(ctx, loss.From); err != nil {
@@ -92,6 +94,9 @@ func (r *CursorReader) CommitTo(ctx context.Context, next LSN) error {
 	cursors, err := serviceAs[api.Cursors](r.log.client)
 	if err != nil {
 		return err
+	}
+	if r.holds {
+		next = r.values.beforeChunks(next)
 	}
 	if remote := r.log.client.remoteCursors; remote != nil {
 		_, err = remote.CommitCursorFrom(ctx, r.log.id, r.name, r.epoch, next, r.incarnation.Load())

@@ -143,5 +143,6 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 	if len(page.Matches) == 0 {
 		r.pos = r.filter.stream.Position()
 	}
+	r.endPageAtValue()
 	return err
 }

@@ -154,7 +154,7 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 	if err != nil {
 		return nil, err
 	}
-	r, err := whileOpen(ctx, l.client, func(ctx context.Context) (*Reader, error) { return openReader(ctx, l, p, o) })
+	r, err := whileOpen(ctx, l.client, func(ctx context.Context) (*Reader, error) { return openCountingValues(ctx, l, p, o) })
 	if err != nil {
 		return nil, err
 	}

@@ -40,6 +40,8 @@ type writerOptions struct {
 	codec     Codec
 
 	stopOnError bool
+
+	generation Generation // of the exclusive writer whose chunks this writer appends; 0: none
 }
 
 // Exclusive makes the writer the only one of its log. All earlier writers are fenced and get a
@@ -87,6 +89,7 @@ type AppendOption func(*appendOptions)
 type appendOptions struct {
 	conditional bool
 	ifTail      LSN
+	endsValue   bool // the entry is the final one of a large value
 }
 
 // IfTail stores the entries only if the first of them gets this LSN, and

@@ -27,6 +27,7 @@ type Reader struct {
 	warner warner
 
 	catchUp catchUp
+	values  valueState
 
 	// A stream from a time beyond the log's last entry starts at the tail, and may
 	// bring entries from before that time. The reader skips them.
@@ -111,8 +112,8 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 // *DataLossError, after which the next call continues after the lost entries; *TrimmedError (the
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
 // ends before the reader's position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
-// ErrClosed; ErrUnavailable and ctx.Err(), after which the call may be repeated. With Strict,
-// also *OpenTransactionError, *MissedDeletionsError and *ReplacedValuesError.
+// *LargeValueError (see LargeValues); ErrClosed; ErrUnavailable and ctx.Err(), after which the call
+// may be repeated. With Strict, also *OpenTransactionError, *MissedDeletionsError and *ReplacedValuesError.
 func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	if r.filter != nil {
 		return r.nextMatch(ctx)
@@ -186,6 +187,9 @@ func (r *Reader) entry() (Entry, bool) {
 		case !ok || lsn >= r.end:
 			r.pos = r.end
 		case lsn >= r.pos && micros >= r.since:
+			if len(e.Headers) > 0 && r.withholds(lsn, e.Headers) {
+				continue
+			}
 			r.pos = lsn + 1
 			r.left--
 			if r.left == 0 && !r.noLimit {
@@ -217,6 +221,8 @@ func (r *Reader) advance(ctx context.Context) error {
 		return r.done
 	}
 	switch {
+	case r.pos >= r.chunk.To && r.limitCountsChunks():
+		return r.dropLimit(ctx)
 	case r.pos >= r.chunk.To:
 		return r.fetch(ctx)
 	case len(r.chunk.Batches) == 0:

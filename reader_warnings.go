@@ -64,6 +64,7 @@ const (
 	missedDeletions warningKind = iota
 	openTransaction
 	replacedValues
+	chunksCounted
 	warningKinds
 )
 

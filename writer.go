@@ -76,7 +76,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	reuse := l.client.producers != nil && o.name == ""
 	// A term is sent without Exclusive. An older node ignores the term, and must not fence other
 	// writers.
-	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive && o.term == 0, Term: o.term, Reuse: reuse})
+	opened, err := service.OpenProducer(ctx, api.OpenRequest{Log: l.id, Name: o.name, Exclusive: o.exclusive && o.term == 0, Term: o.term, Reuse: reuse, Generation: o.generation})
 	if err != nil {
 		return nil, err
 	}
@@ -103,6 +103,10 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 			id: opened.ID, name: o.name, epoch: opened.Epoch, generation: opened.Generation,
 			codec: o.codec, seq: opened.Last + 1,
 		},
+	}
+	if o.generation != 0 {
+		w.exclusive = true
+		w.pipeline.generation = o.generation
 	}
 	if o.name != "" { // the entries of a reused anonymous producer are those of earlier writers
 		w.stored = opened.Last
@@ -236,7 +240,7 @@ func (w *Writer) checkEntry(headers []Header, data []byte, size int) error {
 	if most := w.limits.EntryBytesMax; size > most {
 		return &LimitError{What: "entry bytes", Limit: uint64(most), Value: uint64(size)}
 	}
-	return nil
+	return checkNotCopied(Entry{Headers: headers})
 }
 
 // admit takes bytes from the writer's budget and from the client's, and waits for them if it must.

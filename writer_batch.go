@@ -55,6 +55,9 @@ func (w *Writer) makeBatch(entries []Entry, o appendOptions) (*batch, error) {
 	if o.conditional && o.ifTail == 0 {
 		return nil, fmt.Errorf("%w: IfTail(0); the tail of an empty log is 1", ErrInvalid)
 	}
+	if err := checkNotCopied(entries...); err != nil && !o.endsValue {
+		return nil, err
+	}
 	b, err := w.batcher.atomicBatch(entries)
 	if err != nil {
 		return nil, err

@@ -333,6 +333,9 @@ func (x *Exporter) read(ctx context.Context, r Range, first wpd.LSN, write func(
 				x.passCleaned(Range{r.From, e.LSN})
 				matched, err = x.match(e)
 			}
+			if matched {
+				err = x.checkLargeValue(e)
+			}
 			if err == nil && !matched {
 				r.From, x.progress.Left = e.LSN+1, x.progress.Left-min(x.progress.Left, 1)
 				if x.untold += int64(len(e.Data)); x.untold >= progressBytes {

@@ -17,7 +17,7 @@ import (
 type Source interface {
 	// Bounds returns the LSNs that the log has now.
 	Bounds(ctx context.Context) (Range, error)
-	// Read yields the entries of a range. An error ends it, unless it is a *wpd.DataLossError.
+	// Read yields the entries of a range, with the chunks of large values. An error ends it, unless it is a *wpd.DataLossError.
 	Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error]
 	// Cleaned says how far compaction by key has got.
 	Cleaned(ctx context.Context) (wpd.CleaningInfo, error)
@@ -52,7 +52,7 @@ func (s *logSource) Bounds(ctx context.Context) (Range, error) {
 
 func (s *logSource) Read(ctx context.Context, r Range) iter.Seq2[wpd.Entry, error] {
 	// Only the exporter knows which values its files hold: see checkingDeletions.
-	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1), wpd.OnWarning(func(error) {}))
+	return s.log.Read(ctx, wpd.From(r.From), wpd.To(r.To), wpd.AtLeast(r.To-1), wpd.OnWarning(func(error) {}), readopts.AsStored)
 }
 
 func (s *logSource) Cleaned(ctx context.Context) (wpd.CleaningInfo, error) {

@@ -3,6 +3,7 @@
 package filter
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"cel.dev/cel-go/interpreter"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/largevalue"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -26,6 +28,7 @@ type evaluator struct {
 	linter    *linter           // nil without a program
 	ofRecords bool              // see ForRecords
 	own       []fragment.Header // memory for the headers of a record
+	unjudged  fragment.LSN      // of the first large value whose data the expression has needed; 0: none
 }
 
 // evaluate runs the program on an entry. It counts the work, and the reason if there is no result.
@@ -45,6 +48,9 @@ func (f *Filter) evaluate(e api.Match) (matched bool, _ error) {
 			"simplify it, or begin it with a cheap condition such as lsn != %[2]d && (...)", api.ErrInvalid, e.LSN, len(e.Data))
 	case err == nil && result.Type() == types.BoolType:
 		matched = result == types.True
+	case errors.Is(err, errLargeValue):
+		f.counts.Failed++
+		f.unjudged = cmp.Or(f.unjudged, e.LSN)
 	case errors.Is(err, errNotJSON):
 		f.counts.NotJSON++
 	case isMissing(err), err != nil && f.vars.nullKey:
@@ -74,7 +80,10 @@ func isMissing(err error) bool {
 	return strings.HasPrefix(text, "no such key") || strings.HasPrefix(text, "index out of bounds")
 }
 
-var errNotJSON = errors.New("the entry is not JSON")
+var (
+	errNotJSON    = errors.New("the entry is not JSON")
+	errLargeValue = errors.New("the entry is a large value")
+)
 
 // variables gives an expression the parts of an entry, each only when it asks.
 type variables struct {
@@ -104,8 +113,14 @@ func (v *variables) ResolveName(name string) (any, bool) {
 	case "time":
 		return types.Timestamp{Time: time.UnixMicro(int64(v.entry.Time)).UTC()}, true
 	case "size":
+		if value, large := v.largeValue(); large {
+			return types.Int(value.Bytes), true
+		}
 		return types.Int(len(v.entry.Data)), true
 	case "text":
+		if _, large := v.largeValue(); large {
+			return types.WrapErr(errLargeValue), true
+		}
 		return types.String(view(v.entry.Data)), true
 	case "key":
 		if key, ok := v.entry.Key(); ok {
@@ -125,12 +140,23 @@ func (v *variables) ResolveName(name string) (any, bool) {
 		}
 		return v.headers, true
 	case "json":
+		if _, large := v.largeValue(); large {
+			return types.WrapErr(errLargeValue), true
+		}
 		if v.json == nil {
 			v.json = v.decoder.decode(v.entry.Data, v.fields)
 		}
 		return v.json, true
 	}
 	return nil, false
+}
+
+// largeValue looks at no header of an entry with data, because a final entry has none.
+func (v *variables) largeValue() (largevalue.Value, bool) {
+	if len(v.entry.Data) > 0 {
+		return largevalue.Value{}, false
+	}
+	return largevalue.Of(v.entry.Headers)
 }
 
 func (v *variables) setHeaders(headers []fragment.Header) {

@@ -7,6 +7,7 @@ package filter
 import (
 	"fmt"
 
+	"github.com/wpd-io/wpd/internal/largevalue"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -39,6 +40,8 @@ type Filter struct {
 	usesClock bool
 	counts    api.FilterCounts
 	work      uint64
+
+	onlyCounts bool // see api.FilterRequest.CountOnly
 }
 
 // Compile compiles an expression. The empty one matches every entry. A wrong one gives an *Error.
@@ -57,8 +60,12 @@ func (f *Filter) UsesClock() bool { return f.usesClock }
 
 // Match reports whether an entry matches, and counts it. The only error is that the expression
 // costs too much for this entry, which is then not counted. It is an api.ErrInvalid.
+// The chunks of large values neither match nor count, unless the filter only lists stored entries.
 func (f *Filter) Match(e api.Match) (bool, error) {
 	f.work += entryCost + uint64(len(e.Data))/bytesPerUnit
+	if (f.source != "" || f.onlyCounts) && largevalue.IsChunk(e.Headers) {
+		return false, nil
+	}
 	matched := true
 	if f.source != "" {
 		var err error

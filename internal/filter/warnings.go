@@ -293,6 +293,10 @@ func (f *Filter) Warnings() []string {
 	if f.linter == nil {
 		return nil
 	}
-	all := f.linter.headers.warnings(f.linter.json.warnings(nil))
+	var all []string
+	if f.unjudged != 0 {
+		all = append(all, fmt.Sprintf("text and json cannot look into a large value, so the one at LSN %d and perhaps later ones do not match", f.unjudged))
+	}
+	all = f.linter.headers.warnings(f.linter.json.warnings(all))
 	return all[:min(len(all), warningsMax)]
 }

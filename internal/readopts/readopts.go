@@ -19,12 +19,18 @@ type Options struct {
 
 	OnCaughtUp *func(fragment.LSN)
 
+	LargeValues bool
+	AsStored    bool // see AsStored
+
 	Deletions   *Deletions // see WithDeletions; may be nil
 	Incarnation *uint64    // see WithIncarnation; may be nil
 }
 
 // Filters reports whether the read needs a filter.
 func (o Options) Filters() bool { return o.Where != "" || o.CountOnly }
+
+// AsStored is a wpd.ReadOption that returns the chunks and the final entries of large values as ordinary entries.
+func AsStored(o *Options) { o.AsStored = true }
 
 // WithDeletions is a wpd.ReadOption that makes the reader use d, so that a read can open one reader after another.
 // The end of one reader is then not that of the read, so the caller checks whether it ends in the cleaned part.

@@ -43,6 +43,11 @@ type appendCommand struct {
 	patience  time.Duration
 }
 
+// valueFormat is for logs only: the consumers of a topic could not read a large value.
+const valueFormat = "value"
+
+var logFormats = append(slices.Clip(entryformat.ForAppend), valueFormat)
+
 const appendLong = `Append entries to a log from FILE or stdin, by default one entry per line. The command
 sends entries as it reads them, many at a time. The log keeps the order of the input,
 and an entry counts as appended once it is durable. If the server goes away, the
@@ -57,6 +62,9 @@ Formats:
           used, lsn and time are ignored. If data is not a string, the JSON value is
           stored as it is written. headers may also be an object: {"key":"value"}
   whole   the whole input is one entry
+  value   the whole input is one value of up to 2 GiB, stored whole or not at all. If it
+          is larger than an entry, it is stored in chunks. wpd read and Go programs get it
+          as one entry, while Kafka, HTTP and gRPC clients see the chunks
 
 ` + appendKeysLong + `The command prints a summary on stderr at the end. With -o json it prints each
 acknowledged batch on stdout immediately, as {"first_lsn":…,"count":…}. first_lsn is 0
@@ -86,6 +94,7 @@ func NewCommand() *cobra.Command {
 		Example: `  echo hello | wpd append greetings --create
   wpd append orders orders.ndjson --producer import --resume
   wpd append photos --format whole -H name=cat.jpg < cat.jpg
+  wpd append videos talk.mp4 --format value
   echo apple=3 | wpd append prices --key-separator =
   wpd append prices --key apple --tombstone
   wpd append state --if-tail 17 -o json < change
@@ -102,7 +111,7 @@ func NewCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&c.format, "format", "lines", "input format: "+output.OneOf(entryformat.ForAppend))
+	f.StringVar(&c.format, "format", "lines", "input format: "+output.OneOf(logFormats))
 	f.StringArrayVarP(&c.headers, "header", "H", nil, "add the header KEY=VALUE to every entry; may be repeated")
 	f.BoolVar(&c.create, "create", false, "create the log if it does not exist")
 	f.Uint64Var(&c.ifTail, "if-tail", 0, "append only if the first entry gets this LSN and the others follow it directly; 1 requires an empty log")
@@ -117,7 +126,7 @@ func NewCommand() *cobra.Command {
 	c.keys.add(cmd)
 	c.multi.add(cmd)
 	connect.AddFlags(cmd)
-	cmdline.CompleteValues(cmd, "format", entryformat.ForAppend...)
+	cmdline.CompleteValues(cmd, "format", logFormats...)
 	cmdline.CompleteValues(cmd, "compress", "none", "s2", "zstd")
 	return cmd
 }
@@ -131,11 +140,13 @@ func (c *appendCommand) takeArgs(args []string) {
 	}
 }
 
-func (c *appendCommand) check(cmd *cobra.Command) error {
+func (c *appendCommand) check(cmd *cobra.Command, formats []string) error {
 	f := cmd.Flags()
 	switch {
-	case !slices.Contains(entryformat.ForAppend, c.format):
-		return exit.Usagef(cmd, "--format is %q; want %s", c.format, output.OneOf(entryformat.ForAppend))
+	case !slices.Contains(formats, c.format):
+		return exit.Usagef(cmd, "--format is %q; want %s", c.format, output.OneOf(formats))
+	case c.format == valueFormat && c.resume:
+		return exit.Usagef(cmd, "--resume does not work with --format value: a value is stored whole or not at all; wpd log show tells how many a producer has stored")
 	case f.Changed("if-tail") && c.ifTail == 0:
 		return exit.Usagef(cmd, "--if-tail is 0; the tail of an empty log is 1")
 	case f.Changed("producer") && c.producer == "":
@@ -181,7 +192,7 @@ func (c *appendCommand) options(cmd *cobra.Command, headers []wpd.Header) (appen
 }
 
 func (c *appendCommand) run(cmd *cobra.Command) error {
-	if err := c.check(cmd); err != nil {
+	if err := c.check(cmd, logFormats); err != nil {
 		return err
 	}
 	headers, err := parseHeaders(c.headers)
@@ -208,6 +219,9 @@ func (c *appendCommand) run(cmd *cobra.Command) error {
 	if err != nil {
 		_ = done() // its error would say the same once more
 		return err
+	}
+	if c.format == valueFormat {
+		return appendrun.ValueToLog(ctx, log, in, done, o)
 	}
 	return appendrun.ToLog(ctx, log, in, done, o)
 }

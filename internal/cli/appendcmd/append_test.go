@@ -222,7 +222,7 @@ func TestAppendRefuses(t *testing.T) {
 		w.Fails(exit.NotFound, "append", "a", filepath.Join(t.TempDir(), "none"), "--create")
 		require.Contains(t, w.Fails(exit.Usage, "append", "a", t.TempDir()), "is a directory")
 		for args, why := range map[string]string{
-			"--format xml":                      "want lines, length, json or whole",
+			"--format xml":                      "want lines, length, json, whole or value",
 			"--if-tail 0":                       "the tail of an empty log is 1",
 			"--if-tail -1":                      "want a whole number, 0 or more",
 			"--resume":                          "--resume needs --producer",

@@ -68,7 +68,7 @@ func (c *appendCommand) runMulti(cmd *cobra.Command) error {
 	c.file = cmp.Or(cmd.Flags().Arg(0), "-")
 	c.format = "json"
 	headers, err := parseHeaders(c.headers)
-	if err = cmp.Or(err, c.check(cmd)); err != nil {
+	if err = cmp.Or(err, c.check(cmd, logFormats)); err != nil {
 		return exit.UsageError(cmd, err)
 	}
 	in, err := c.open(cmd)

@@ -126,7 +126,7 @@ func (c *topicAppendCommand) run(cmd *cobra.Command) error {
 		return exit.UsageError(cmd, err)
 	}
 	o, err := c.options(cmd, headers)
-	if err = cmp.Or(err, c.check(cmd), lookup.CheckTopicName(cmd, c.log)); err != nil {
+	if err = cmp.Or(err, c.check(cmd, entryformat.ForAppend), lookup.CheckTopicName(cmd, c.log)); err != nil {
 		return err
 	}
 	in, err := c.open(cmd)

@@ -63,16 +63,7 @@ func (a *appending) openWriter(ctx context.Context, log *wpd.Log) (limit int, er
 	} else if a.Keys.Tombstone && !info.Config.Compaction.Enabled {
 		fmt.Fprintf(a.Streams.Err, "warning: log %s is not compacted by key, so the values before a tombstone stay readable\n", a.Name)
 	}
-	a.writer, err = log.Writer(ctx, a.WriterOptions...)
-	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "generation" {
-		take := "--exclusive"
-		if term := wpd.Generation(fenced.Want).Term(); term != 0 {
-			take = fmt.Sprint("--term ", term)
-		}
-		err = exit.Advise(err, "add "+take+" to take over, or let all writers in: wpd log release "+a.Name+" --exclusive")
-	} else if ok && fenced.What == "term" {
-		err = exit.Advise(err, fmt.Sprintf("only if this writer is meant to take over: --term %d, or higher", fenced.Want))
-	}
+	a.writer, err = a.writerOf(ctx, log)
 	if err != nil {
 		return 0, err
 	}
@@ -85,4 +76,19 @@ func (a *appending) openWriter(ctx context.Context, log *wpd.Log) (limit int, er
 			a.Producer, output.Entries(stored))
 	}
 	return limit, err
+}
+
+// writerOf opens a writer, and says how to take over if the log is exclusive.
+func (a *appending) writerOf(ctx context.Context, log *wpd.Log) (*wpd.Writer, error) {
+	w, err := log.Writer(ctx, a.WriterOptions...)
+	if fenced, ok := errors.AsType[*wpd.FencedError](err); ok && fenced.What == "generation" {
+		take := "--exclusive"
+		if term := wpd.Generation(fenced.Want).Term(); term != 0 {
+			take = fmt.Sprint("--term ", term)
+		}
+		err = exit.Advise(err, "add "+take+" to take over, or let all writers in: wpd log release "+a.Name+" --exclusive")
+	} else if ok && fenced.What == "term" {
+		err = exit.Advise(err, fmt.Sprintf("only if this writer is meant to take over: --term %d, or higher", fenced.Want))
+	}
+	return w, err
 }

@@ -64,19 +64,30 @@ func (x *Writer) Write(e wpd.Entry) error {
 		binary.BigEndian.PutUint32(n[:], uint32(len(e.Data)))
 		_, _ = x.w.Write(n[:]) // the next one returns its error again
 	case "lines":
-		if x.owed {
-			_ = x.w.WriteByte('\n')
+		x.beginLine(e)
+		if _, err := x.w.Write(e.Data); err != nil {
+			return err
 		}
-		if x.Separator != "" {
-			_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), e))
-		}
-		_, err := x.w.Write(e.Data)
-		x.owed = x.settle && len(e.Headers) > 0 && LacksNewline(e.Headers)
-		if !x.owed {
-			err = x.w.WriteByte('\n')
-		}
-		return err
+		return x.endLine(e)
 	}
 	_, err := x.w.Write(e.Data)
 	return err
+}
+
+// beginLine writes what precedes an entry's data. The next write returns its errors again.
+func (x *Writer) beginLine(e wpd.Entry) {
+	if x.owed {
+		_ = x.w.WriteByte('\n')
+	}
+	if x.Separator != "" {
+		_, _ = x.w.Write(x.Separator.AppendKey(x.w.AvailableBuffer(), e))
+	}
+}
+
+func (x *Writer) endLine(e wpd.Entry) error {
+	x.owed = x.settle && len(e.Headers) > 0 && LacksNewline(e.Headers)
+	if x.owed {
+		return nil
+	}
+	return x.w.WriteByte('\n')
 }

@@ -46,6 +46,9 @@ const readFormatsLong = `Formats:
 
 -o json means --format json. -o yaml prints the same keys, one document per entry.
 
+A large value (see wpd append --format value) is streamed as one entry, in JSON as data_b64.
+--from LSN --limit 1 --format raw writes just that value. If a value breaks off, the read fails.
+
 Lost entries are reported on stderr. A read without a cursor continues after them. The
 exit code is 7. A timeout or an outage gives exit code 5 before the first entry, and 6 after it.`
 

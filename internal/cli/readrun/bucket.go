@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/largevalue"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/offline"
 )
@@ -26,7 +27,12 @@ func FromBucket(ctx context.Context, b *offline.Bucket, l *offline.Log, s *Optio
 	case cmdline.PlaceLast:
 		o.Last = s.From.N
 	}
+	if err := leaveChunksOutOfLast(ctx, b, l, &o); err != nil {
+		return err
+	}
 	out := newReadOutput(s)
+	out.takeValuesFromBucket(ctx, b, l)
+	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
 	info := lookup.InfoInBucket(l)
 	out.deletions = deletionCheck{
 		info: func(context.Context) (wpd.LogInfo, error) { return info, nil }, from: max(o.From, l.First), began: time.Now(), resumes: s.From.Kind == cmdline.PlaceLSN,
@@ -94,6 +100,10 @@ func (s *Options) copyOffline(ctx context.Context, b *offline.Bucket, l *offline
 		}
 		if !s.Until.IsZero() && !e.Time.Before(s.Until) { // times never decrease within a log
 			return next, nil
+		}
+		if largevalue.IsChunk(e.Headers) {
+			next = e.LSN + 1
+			continue
 		}
 		entries := []wpd.Entry{{LSN: e.LSN, Time: e.Time, Headers: e.Headers, Data: e.Data}}
 		if s.Filter != nil {

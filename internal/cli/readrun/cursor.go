@@ -56,6 +56,9 @@ type cursorRead struct {
 // The start in s counts only if the cursor does not exist yet.
 func FromCursor(ctx context.Context, log *wpd.Log, cursor Cursor, s *Options) (err error) {
 	c := &cursorRead{cursor: cursor, options: s, out: newReadOutput(s)}
+	if cursor.Exec == "" { // a command could not tell a value that breaks off from a whole one
+		c.out.takeValuesFrom(ctx, log)
+	}
 	opts := s.readerOptions(c.out)
 	if cursor.SkipLost {
 		opts = append(opts, wpd.SkipLost())
@@ -203,6 +206,10 @@ func (c *cursorRead) handOver(ctx context.Context, entries []wpd.Entry) (err err
 	} else if err = c.out.write(entries); err == nil {
 		err = c.out.w.Flush()
 	}
+	failed := slices.IndexFunc(entries, func(e wpd.Entry) bool { return e.LSN == c.out.values.failed })
+	if failed > 0 && c.out.w.Flush() == nil { // the entries before a large value that failed are handed over
+		c.done.Store(uint64(entries[failed-1].LSN + 1))
+	}
 	if err != nil {
 		return err
 	}
@@ -262,7 +269,16 @@ func (c *cursorRead) warnOfNewlines(entries []wpd.Entry) {
 
 func (c *cursorRead) advise(err error) error {
 	beyond, _ := errors.AsType[*wpd.BeyondTailError](err)
+	large, _ := errors.AsType[*wpd.LargeValueError](err)
+	setTo := func(at wpd.LSN) string {
+		return fmt.Sprintf("wpd cursor set %s %s %d", c.options.Name, c.cursor.Name, at)
+	}
 	switch code, _ := exit.Classify(err); {
+	case large != nil:
+		return exit.Advise(err, fmt.Sprintf("--exec takes no large values: read it with wpd read %s --from %d --limit 1 --format raw, then pass it with %s",
+			c.options.Name, large.LSN, setTo(large.LSN+1)))
+	case c.out.values.failed != 0:
+		return c.out.adviseOnValue(err, setTo)
 	case beyond != nil && beyond.Restored:
 		return exit.Advise(exit.WithCode(exit.DataLoss, err), "the same command goes on at the cursor as the backup has it")
 	case errs.Has[*wpd.TrimmedError](err):

@@ -23,6 +23,14 @@ func FromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *Opti
 		}
 		err = errors.Join(err, closeErr)
 	}()
+	if s.Follow {
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		defer cancel(nil)
+		defer watchReaderOf(s.Streams.Out, cancel)()
+	}
+	out.takeValuesFrom(ctx, log)
+	out.values.skipsTrimmed = s.startsAtWhatIsLeft()
 	began := time.Now()
 	r, err := log.Reader(ctx, s.From.Position(), s.readerOptions(out)...)
 	if err != nil {
@@ -30,12 +38,6 @@ func FromLog(ctx context.Context, log *wpd.Log, disconnect func() error, s *Opti
 	}
 	defer r.Close() //nolint:errcheck // nothing was written
 	defer out.progress.Clear()
-	if s.Follow {
-		var cancel context.CancelCauseFunc
-		ctx, cancel = context.WithCancelCause(ctx)
-		defer cancel(nil)
-		defer watchReaderOf(s.Streams.Out, cancel)()
-	}
 	out.deletions = deletionCheck{info: log.Info, from: r.Position(), began: time.Now(), resumes: s.From.Kind == cmdline.PlaceLSN}
 	from := r.Position()
 	err = s.copy(ctx, r, out)
@@ -75,6 +77,8 @@ func (s *Options) copy(ctx context.Context, r *wpd.Reader, out *readOutput) erro
 		}
 		switch {
 		case err == nil:
+		case out.values.failed != 0 && ctx.Err() == nil:
+			return err
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.Is(err, wpd.ErrLogClosed):

@@ -48,6 +48,9 @@ func (s *Options) wholeOutput() bool { return !s.Follow && !output.IsTerminal(s.
 func (s *Options) readerOptions(out *readOutput) []wpd.ReadOption {
 	opts := []wpd.ReadOption{wpd.To(s.To), wpd.Until(s.Until), wpd.Limit(s.Limit), wpd.Where(s.Where), wpd.MaxLag(s.MaxLag), wpd.OnWarning(out.readerWarns)}
 	opts = append(opts, readopts.WithDeletions(&out.tracked))
+	if out.values.copy != nil {
+		opts = append(opts, wpd.LargeValues())
+	}
 	if s.Strict {
 		opts = append(opts, wpd.Strict())
 	}

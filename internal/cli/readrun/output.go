@@ -33,6 +33,8 @@ type readOutput struct {
 	held       bool               // the reader has ended at an open transaction
 	incomplete error              // why a read with --strict fails at its end
 
+	values largeValues
+
 	counts wpd.FilterCounts
 	count  uint64
 	bytes  int64
@@ -59,12 +61,18 @@ func newReadOutput(s *Options) *readOutput {
 
 func (o *readOutput) write(entries []wpd.Entry) error {
 	for _, e := range entries {
+		if _, large := e.LargeValue(); large {
+			if err := o.writeLarge(e); err != nil {
+				return err
+			}
+			continue
+		}
 		if err := o.entries.Write(e); err != nil {
 			return err
 		}
 		o.bytes += int64(len(e.Data))
+		o.count++
 	}
-	o.count += uint64(len(entries))
 	o.away = false
 	o.sayProgress()
 	return nil
@@ -154,6 +162,10 @@ func (o *readOutput) conclude(what string, err error, stopped func(error) error)
 // stopped tells how far a read got that err ended, and adds advice that can work.
 func (o *readOutput) stopped(next wpd.LSN, err error) error {
 	said := o.done()
+	if o.values.failed != 0 {
+		fmt.Fprintln(o.streams.Err, said)
+		return o.adviseOnValue(err, o.resume)
+	}
 	beyond, _ := errors.AsType[*wpd.BeyondTailError](err)
 	switch trimmed, ok := errors.AsType[*wpd.TrimmedError](err); {
 	case beyond != nil && beyond.Restored:

@@ -1,0 +1,239 @@
+package wpd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/chunks"
+	"github.com/wpd-io/wpd/internal/largevalue"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// ValueBytesMax is the size of the largest value that Writer.AppendValue takes: 2 GiB.
+const ValueBytesMax int64 = largevalue.BytesMax
+
+// AppendValue appends all that r gives as one value, whole or not at all, and returns its LSN once it
+// is durable. Log.OpenValue reads it back. The value is streamed, within the memory of InFlight.
+//
+// A value that fits into an entry becomes an ordinary entry. Any other is a large value: it is
+// stored as chunks, which take LSNs but which no Reader returns, and a final entry, which has the
+// headers and gives the value its LSN. Readers need the option LargeValues to get past it. Other
+// appends, also of this writer, go on meanwhile, and come before the value if they end earlier.
+// For Stored, a value counts as one entry. With IfTail, the value is stored only if the tail was
+// there at the start and nothing else is appended until its end.
+//
+// Errors: those of Append, with the same meaning, and those of r; *LimitError above ValueBytesMax,
+// at once if r is a file or has a method Len; *TrimmedError if the first chunk was trimmed during the
+// call; ErrInvalid if the headers have a key, or if a large value is for a compacted log, a partition
+// of a topic with several, or a log with a ContentType. The chunks of a failed call stay in the log
+// until they are trimmed. The end of ctx does not interrupt a call of r.Read.
+func (w *Writer) AppendValue(ctx context.Context, r io.Reader, headers []Header, opts ...AppendOption) (LSN, error) {
+	final, o, err := w.storeValue(ctx, r, headers, makeOptions(opts))
+	if err != nil {
+		return 0, w.refuse(err)
+	}
+	ack, err := w.AppendBatch(ctx, []Entry{final}, func(to *appendOptions) { *to = o })
+	return ack.From, err
+}
+
+// storeValue stores the chunks of a value, if it needs any. It returns the entry that completes the
+// value, and the options for appending that.
+func (w *Writer) storeValue(ctx context.Context, r io.Reader, headers []Header, o appendOptions) (Entry, appendOptions, error) {
+	if err := w.checkValue(headers, o); err != nil {
+		return Entry{}, o, err
+	}
+	r, err := largevalue.Limit(r, ValueBytesMax)
+	if err != nil {
+		return Entry{}, o, err
+	}
+	dataMax := w.limits.EntryBytesMax - entryBytes(headers, nil)
+	head, err := io.ReadAll(io.LimitReader(r, int64(dataMax)+1))
+	if err != nil {
+		return Entry{}, o, notStored(err)
+	}
+	if len(head) <= dataMax {
+		return Entry{Headers: headers, Data: head}, o, nil
+	}
+	value, err := w.storeLarge(ctx, io.MultiReader(bytes.NewReader(head), r), headers, o)
+	if err != nil {
+		return Entry{}, o, notStored(err)
+	}
+	o.endsValue = true
+	if o.conditional {
+		o.ifTail += LSN(value.Chunks)
+	}
+	return Entry{Headers: append(slices.Clip(headers), value.Header())}, o, nil
+}
+
+// notStored explains an error from before the final entry. The value is then certainly absent,
+// whatever became of its chunks, so the result is neither ErrUncertain nor ErrStored.
+func notStored(err error) error {
+	if errors.Is(err, ErrUncertain) || errors.Is(err, ErrStored) {
+		return fmt.Errorf("the value is not stored: %w: a part of it got this answer: %v", ErrUnavailable, err)
+	}
+	return fmt.Errorf("the value is not stored: %w", err)
+}
+
+// checkValue refuses what is wrong whatever the value's size.
+func (w *Writer) checkValue(headers []Header, o appendOptions) error {
+	e := Entry{Headers: headers}
+	_, hasKey := e.Key()
+	switch {
+	case o.conditional && o.ifTail == 0:
+		return fmt.Errorf("%w: IfTail(0); the tail of an empty log is 1", ErrInvalid)
+	case hasKey:
+		return fmt.Errorf("%w: a value cannot have a key, because compaction by key would leave its chunks behind; use another header", ErrInvalid)
+	case largevalue.IsChunk(headers):
+		return fmt.Errorf("%w: the headers are those of a chunk of a large value", ErrInvalid)
+	}
+	if err := w.stopError(); err != nil {
+		return err
+	}
+	return w.checkEntry(headers, nil, entryBytes(headers, nil))
+}
+
+// checkNotCopied refuses the final entry of a large value, which is nothing without its chunks.
+func checkNotCopied(entries ...Entry) error {
+	for _, e := range entries {
+		if size, large := e.LargeValue(); large {
+			return fmt.Errorf("%w: the entry stands for a large value of %d bytes, and lacks its data; "+
+				"copy the value with wpd read --format raw and wpd append --format value (Go: Log.OpenValue and Writer.AppendValue)", ErrInvalid, size)
+		}
+	}
+	return nil
+}
+
+func (w *Writer) stopError() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err
+}
+
+// storeLarge stores all of r as chunks, and checks that a final entry would make them a readable value.
+func (w *Writer) storeLarge(ctx context.Context, r io.Reader, headers []Header, o appendOptions) (largevalue.Value, error) {
+	chunkHeader, finalHeader := largevalue.LongestHeaders()
+	finalBytes := entryBytes(append(slices.Clip(headers), finalHeader), nil)
+	if limit := min(w.limits.EntryBytesMax, fragment.HeaderBytesMax); finalBytes > limit {
+		return largevalue.Value{}, &LimitError{What: "header bytes of a large value's final entry", Limit: uint64(limit), Value: uint64(finalBytes)}
+	}
+	before, err := w.infoForValue(ctx)
+	if err != nil {
+		return largevalue.Value{}, err
+	}
+	if o.conditional && before.Tail > o.ifTail {
+		return largevalue.Value{}, &TailError{Want: o.ifTail, Tail: before.Tail}
+	}
+	// The final entry's header is the longer one, so a chunk has room for data.
+	chunkBytes := min(chunks.BytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
+	value, err := w.storeChunks(ctx, r, chunkBytes)
+	if err != nil {
+		return value, err
+	}
+	if o.conditional && value.First != o.ifTail {
+		return value, &TailError{Want: o.ifTail, Tail: value.First}
+	}
+	after, err := w.infoForValue(ctx)
+	if err == nil && after.First > value.First {
+		err = &TrimmedError{LSN: value.First, First: after.First}
+	}
+	return value, err
+}
+
+// infoForValue describes the writer's log, and refuses one that takes no large values. Like an
+// append, it waits for a service that is unavailable.
+func (w *Writer) infoForValue(ctx context.Context) (LogInfo, error) {
+	for attempt := 0; ; attempt++ {
+		info, err := w.handle.Info(ctx)
+		if err == nil {
+			return info, checkTakesLargeValues(info)
+		}
+		if !errors.Is(err, ErrUnavailable) {
+			return info, err
+		}
+		if err := w.stopError(); err != nil {
+			return info, err
+		}
+		if ended := retry.Sleep(ctx, backoff.Jittered(attempt)); ended != nil {
+			return info, fmt.Errorf("%w: %w", err, ended)
+		}
+	}
+}
+
+func checkTakesLargeValues(info LogInfo) error {
+	var why string
+	switch {
+	case info.Config.Compaction.Enabled, strings.Contains(info.CleanupPolicy, "compact"):
+		why = "is compacted by key, which would never remove the chunks"
+	case info.Partitions > 1:
+		why = "is a partition of a topic, whose consumers would take the chunks for records"
+	case info.Config.ContentType != "":
+		why = "has a content type, and the readers of its HTTP stream would take the chunks for messages"
+	default:
+		return nil
+	}
+	return fmt.Errorf("%w: the value is larger than an entry, and log %s %s; store it in another log", ErrInvalid, info.Name, why)
+}
+
+// storeChunks returns once all chunks are durable.
+func (w *Writer) storeChunks(ctx context.Context, r io.Reader, chunkBytes int) (largevalue.Value, error) {
+	value := largevalue.Value{ID: largevalue.NewID()}
+	chunkWriter, done, err := w.chunkWriter(ctx)
+	if err != nil {
+		return value, err
+	}
+	defer done()
+	next := largevalue.Chunk{ID: value.ID}
+	split := chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.Pending {
+		if err := w.stopError(); err != nil {
+			return failed(err)
+		}
+		// Not AppendAsync: the caller gets the error of a chunk, so the next Flush must not.
+		b, i, err := chunkWriter.collect(ctx, []Header{next.Header()}, chunk, false)
+		if err != nil {
+			return failed(err)
+		}
+		next.Index++
+		return &Pending{batch: b, index: i, count: 1}
+	})
+	if _, err := split.ReadFrom(r); err != nil {
+		return value, err
+	}
+	value.Sum, err = split.Finish()
+	value.First = split.First()
+	if err == nil && value.First == 0 {
+		err = ErrStored // the final entry must name that LSN
+	}
+	return value, err
+}
+
+// chunkWriter returns the writer for the chunks of a value. A named producer counts its entries for
+// Stored, so its chunks go through an anonymous producer of the same generation.
+func (w *Writer) chunkWriter(ctx context.Context) (_ *Writer, done func(), _ error) {
+	w.mu.Lock()
+	p := w.pipeline
+	w.mu.Unlock()
+	if p.name == "" {
+		return w, func() {}, nil
+	}
+	o := writerOptions{linger: w.linger, inFlight: w.batcher.inFlight, codec: p.codec}
+	if w.exclusive {
+		o.generation = p.generation
+	}
+	side, err := openWriter(ctx, w.handle, o)
+	for attempt := 0; errors.Is(err, ErrUnavailable) && retry.Sleep(ctx, backoff.Jittered(attempt)) == nil; attempt++ {
+		side, err = openWriter(ctx, w.handle, o)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	return side, func() {
+		side.cancel()    // a chunk that is still in flight belongs to a value that has failed
+		_ = side.Close() // it has no appends of AppendAsync to report on
+	}, nil
+}
