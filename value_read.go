@@ -3,7 +3,6 @@ package wpd
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -36,15 +35,14 @@ type ValueReader struct {
 // OpenValue opens the value at an LSN; Close it when done. That is a large value, or else the data
 // of an ordinary entry. ctx bounds all reads of the ValueReader too.
 //
-// Errors: *TrimmedError, also if only the beginning of a large value is trimmed; ErrNotFound if no
-// entry has that LSN, for example because a chunk has it; *DataLossError; those of Reader.
+// Errors: *TrimmedError, also if only the beginning of a large value is trimmed; *BeyondTailError;
+// ErrNoEntry; *DataLossError; ErrInvalid (LSN 0); ErrUnavailable; ErrDeleted.
 func (l *Log) OpenValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
-	e, err := l.storedEntry(ctx, lsn)
-	if errors.Is(err, io.EOF) || errs.Has[*BeyondTailError](err) { // this node may be behind the one that gave the LSN
-		e, err = l.storedEntry(ctx, lsn, Linearizable())
-	}
-	if errors.Is(err, io.EOF) || largevalue.IsChunk(e.Headers) {
-		return nil, fmt.Errorf("%w: log %s has no entry at LSN %d", ErrNotFound, l.name, lsn)
+	o := readopts.Options{LargeValues: true}
+	e, err := l.getEntry(ctx, lsn, o)
+	if errs.Has[*OpenTransactionError](err) {
+		o.Request.Level.AtLeast = lsn // waits for the transaction
+		e, err = l.getEntry(ctx, lsn, o)
 	}
 	if err != nil {
 		return nil, err
@@ -71,16 +69,6 @@ func (l *Log) OpenValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 // storedReader opens a reader that returns chunks too. It builds no table, so it needs no warnings.
 func (l *Log) storedReader(ctx context.Context, p Position, opts ...ReadOption) (*Reader, error) {
 	return l.Reader(ctx, p, append(opts, readopts.AsStored, OnWarning(func(error) {}))...)
-}
-
-// storedEntry returns io.EOF if no entry has the LSN.
-func (l *Log) storedEntry(ctx context.Context, lsn LSN, opts ...ReadOption) (Entry, error) {
-	r, err := l.storedReader(ctx, From(lsn), append(opts, To(lsn+1))...)
-	if err != nil {
-		return Entry{}, err
-	}
-	defer r.Close()
-	return r.Next(ctx)
 }
 
 // Size is the value's size in bytes.

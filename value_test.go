@@ -161,8 +161,10 @@ func TestReadersOfLargeValues(t *testing.T) {
 		l.wantValue(inner, randomBytes(300))
 		for _, chunk := range []wpd.LSN{2, 12} {
 			_, err := l.OpenValue(ctx, chunk)
-			require.ErrorIs(t, err, wpd.ErrNotFound)
+			require.ErrorIs(t, err, wpd.ErrNoEntry)
 		}
+		_, err := l.Get(ctx, outer)
+		require.Equal(t, &wpd.LargeValueError{LSN: outer, Size: 800}, err)
 
 		all := []string{"a", "b", "c", "300", "800", "d"}
 		for _, where := range []wpd.ReadOption{wpd.Where(""), wpd.Where("true")} {
