@@ -101,6 +101,11 @@ func (m *Member) claim(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("look at raft's store: %w", err)
 	}
+	if fresh {
+		if err := m.refuseStatelessBucket(ctx); err != nil {
+			return err
+		}
+	}
 	switch {
 	case fresh && m.config.networked():
 		m.founders, err = m.form(ctx)

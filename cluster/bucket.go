@@ -18,6 +18,8 @@ type clusterObject struct {
 	Version  int       `json:"version"`
 	Cluster  string    `json:"cluster"`
 	Founders []founder `json:"founders,omitempty"`
+	// Stateless says that the first incarnation keeps its metadata in the bucket.
+	Stateless bool `json:"stateless,omitempty"`
 
 	id fragment.ClusterID
 }
@@ -93,8 +95,8 @@ func readClusterObject(ctx context.Context, o Objects) (c clusterObject, err err
 	if err != nil || !found {
 		return clusterObject{}, err
 	}
-	if c.Version > recordVersion {
-		return clusterObject{}, &VersionError{What: "object " + fragment.ClusterKey, Have: c.Version, Known: recordVersion}
+	if c.Version > clusterVersionStateless {
+		return clusterObject{}, &VersionError{What: "object " + fragment.ClusterKey, Have: c.Version, Known: clusterVersionStateless}
 	}
 	c.id, err = fragment.ParseClusterID(c.Cluster)
 	if err != nil || c.id.IsZero() {

@@ -34,8 +34,15 @@ type Objects interface {
 // Config configures a member: its identity, its storage, and how it finds other nodes.
 type Config struct {
 	// Dir is the data directory, which is created if it is missing. Empty: everything is kept
-	// in memory.
+	// in memory, unless Stateless is set.
 	Dir string
+	// Stateless keeps the metadata in the bucket, in place of Dir and Raft. Open takes the bucket
+	// over from the member that had it, which then fails with ErrSuperseded. It needs an empty
+	// Dir and Listen.
+	Stateless bool
+	// ReadOnly follows the metadata of a stateless member, and writes nothing. Propose returns
+	// ErrReadOnly. It needs an empty Dir and Listen.
+	ReadOnly bool
 	// Name is this node's name: 1 to 200 bytes of [A-Za-z0-9._-]. A data directory keeps the
 	// name that it was created with, and Open refuses a different one. Empty: the stored name,
 	// or "n1" for a new directory.
@@ -196,6 +203,9 @@ func (c Config) validate() (Config, error) {
 		c.MinFree = diskspace.MinFreeDefault
 	}
 	c.MinFree = max(c.MinFree, 0)
+	if err := c.validateStateless(); err != nil {
+		return c, err
+	}
 	if c.FreeSpace == nil && c.Dir != "" {
 		c.FreeSpace = diskspace.Free
 	}

@@ -36,6 +36,9 @@ func confirmError(err error) error {
 
 // confirmOnce runs one round of Member.confirms.
 func (m *Member) confirmOnce(ctx context.Context) (index uint64, err error) {
+	if m.follower != nil {
+		return 0, m.follower.Confirm(ctx)
+	}
 	err = m.atLeader(ctx, func() error {
 		_, err := m.leaderChecks.do(ctx)
 		return err
@@ -71,6 +74,12 @@ func (m *Member) confirmHere(ctx context.Context) (term uint64, err error) {
 
 // confirm runs one round of Member.leaderChecks.
 func (m *Member) confirm(ctx context.Context) (term uint64, err error) {
+	switch {
+	case m.owner != nil:
+		return m.boot.Number, m.failIfSuperseded(m.owner.Confirm(ctx))
+	case m.follower != nil:
+		return 0, ErrReadOnly
+	}
 	for {
 		// A leader does not know the commit index until it has committed an entry of its own
 		// term, here a barrier (Raft thesis, 6.4).

@@ -29,6 +29,11 @@
 // so the bucket cannot be opened again. That is for mem:// buckets and tests,
 // including those in synctest bubbles.
 //
+// With Config.Stateless there is neither a data directory nor Raft: package
+// internal/metalog keeps the commands in the bucket. Open fences the member that had
+// the bucket, and continues as the next boot of the same node. With Config.ReadOnly a
+// member only follows those commands.
+//
 // # Using the metadata
 //
 // Propose returns when its command is committed, fsynced and applied. Its errors

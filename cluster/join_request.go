@@ -78,7 +78,12 @@ func (m *Member) electSelf() error {
 }
 
 // servers returns raft's latest configuration.
-func (m *Member) servers() []raft.Server { return m.raft.GetConfiguration().Configuration().Servers }
+func (m *Member) servers() []raft.Server {
+	if m.raft == nil {
+		return []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(m.statelessNode())}}
+	}
+	return m.raft.GetConfiguration().Configuration().Servers
+}
 
 func (m *Member) isMember() bool {
 	return slices.ContainsFunc(m.servers(), func(s raft.Server) bool { return string(s.ID) == m.me.Identity })

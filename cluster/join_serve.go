@@ -23,6 +23,9 @@ import (
 // *RefusedError for a malformed request; or a *QuorumError if removing the old identity would
 // leave too few voters. The request may be repeated after any error.
 func (m *Member) ServeJoin(ctx context.Context, r JoinRequest) (Joined, error) {
+	if m.config.inBucket() {
+		return Joined{}, &RefusedError{Reason: "this node is stateless, and cannot have company: wpd cluster convert makes it the first node of a cluster"}
+	}
 	if !m.config.networked() {
 		return Joined{}, &RefusedError{Reason: "this node runs without a cluster and has no address for raft"}
 	}

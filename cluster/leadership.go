@@ -30,6 +30,15 @@ func (l *leadership) fire() {
 // Raft drops observations if the channel is full. No change is missed, because the queued ones
 // still cause a signal afterwards.
 func (m *Member) watchLeadership() {
+	if m.raft == nil { // its leadership ends only with the member
+		m.notifyLeadership()
+		select {
+		case <-m.failed:
+		case <-m.closing:
+		}
+		m.notifyLeadership()
+		return
+	}
 	seen := make(chan raft.Observation, 16)
 	observer := raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -71,6 +80,9 @@ func (m *Member) leader() (identity string, changed <-chan struct{}) {
 	if !m.started() {
 		return "", changed
 	}
+	if m.raft == nil {
+		return m.statelessNode(), changed
+	}
 	_, id := m.raft.LeaderWithID()
 	return string(id), changed
 }
@@ -87,4 +99,9 @@ func (m *Member) started() bool {
 
 // leads reports whether Raft considers this member the leader. It may be deposed already; only
 // a confirmation proves that it is not.
-func (m *Member) leads() bool { return m.started() && m.raft.State() == raft.Leader }
+func (m *Member) leads() bool {
+	if m.config.inBucket() {
+		return m.started() && m.owner != nil
+	}
+	return m.started() && m.raft.State() == raft.Leader
+}

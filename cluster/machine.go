@@ -172,6 +172,15 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	return nil
 }
 
+// replace sets metadata that were read from the bucket.
+func (m *machine) replace(state *fsm.State) {
+	m.mu.Lock()
+	m.state = state
+	index := state.AppliedIndex()
+	m.mu.Unlock()
+	m.applied.raise(index)
+}
+
 // snapshot implements raft.FSMSnapshot.
 type snapshot struct {
 	frozen  *fsm.Frozen

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,8 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstream"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/metalog"
 )
 
 // Member is this node's part of the cluster. Open creates one.
@@ -36,9 +39,11 @@ type Member struct {
 	streams    *raftstream.Layer
 	verifier   *peerVerifier
 	transport  raftTransport
-	raft       *raft.Raft
-	ready      chan struct{} // closed once raft is set
-	covered    watermark     // the index of the newest snapshot
+	raft       *raft.Raft        // nil if one of the next two is set
+	owner      *metalog.Owner    // of a stateless member
+	follower   *metalog.Follower // of a read-only member
+	ready      chan struct{}     // closed once raft is set
+	covered    watermark         // the index of the newest snapshot
 
 	logBusy, workBusy stall // time the current Raft log write and the current apply
 	space             space
@@ -100,22 +105,15 @@ func Open(ctx context.Context, c Config) (_ *Member, err error) {
 			err = errors.Join(fmt.Errorf("open cluster member: %w", err), m.Close())
 		}
 	}()
-	if err := m.openDisk(); err != nil {
-		return nil, err
+	switch {
+	case c.ReadOnly:
+		err = m.openReadOnly(ctx)
+	case c.Stateless:
+		err = m.openStateless(ctx)
+	default:
+		err = m.openRaft(ctx)
 	}
-	if err := m.openNetwork(); err != nil {
-		return nil, err
-	}
-	if err := m.claim(ctx); err != nil {
-		return nil, err
-	}
-	if err := m.startRaft(); err != nil {
-		return nil, err
-	}
-	if err := m.awaitMembership(ctx); err != nil {
-		return nil, err
-	}
-	if err := m.register(ctx); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if err := m.metrics.register(c.Registerer, m.machine); err != nil {
@@ -125,6 +123,30 @@ func Open(ctx context.Context, c Config) (_ *Member, err error) {
 	m.openSpace()
 	m.logger.Info("cluster member is ready", "identity", m.me.Identity, "boot", m.boot.Number, "cluster", m.me.Cluster)
 	return m, nil
+}
+
+// openRaft takes the steps that the package comment lists.
+func (m *Member) openRaft(ctx context.Context) error {
+	if err := m.openDisk(); err != nil {
+		return err
+	}
+	if err := m.openNetwork(); err != nil {
+		return err
+	}
+	if err := m.claim(ctx); err != nil {
+		return err
+	}
+	if err := m.startRaft(); err != nil {
+		return err
+	}
+	if err := m.awaitMembership(ctx); err != nil {
+		return err
+	}
+	err := m.register(ctx)
+	if errs.Has[*OverError](err) { // a conversion explains that better than a recovery
+		return cmp.Or(m.refuseStatelessBucket(ctx), err)
+	}
+	return err
 }
 
 // newMember returns a member with nothing opened yet. c must be validated.
@@ -205,6 +227,10 @@ func (m *Member) fail(err error) {
 		m.cause = err
 		m.metrics.failed.Set(1)
 		close(m.failed)
+		if errors.Is(err, ErrSuperseded) { // the end of every overlapping deploy
+			m.logger.Warn("this instance is superseded, and must stop", "err", err)
+			return
+		}
 		m.logger.Error("cluster member has failed, the node must stop", "err", err)
 	})
 }

@@ -49,7 +49,7 @@ func (m *Member) Leads() bool { return m.leads() }
 // Members returns the members in this node's Raft configuration, in the order in which they
 // were added.
 func (m *Member) Members() []MemberInfo {
-	leader, last := m.Leader(), m.raft.LastIndex()
+	leader, last := m.Leader(), m.lastIndex()
 	var out []MemberInfo
 	for _, s := range m.servers() {
 		identity := string(s.ID)
@@ -63,6 +63,14 @@ func (m *Member) Members() []MemberInfo {
 		out = append(out, i)
 	}
 	return out
+}
+
+// lastIndex returns the index of the last entry in this member's log.
+func (m *Member) lastIndex() uint64 {
+	if m.raft == nil {
+		return m.Applied()
+	}
+	return m.raft.LastIndex()
 }
 
 func roleOf(s raft.Server) Role {
@@ -79,7 +87,7 @@ func roleOf(s raft.Server) Role {
 // leads.
 func (m *Member) contact(id raft.ServerID) (followerStatus, bool) {
 	if string(id) == m.me.Identity {
-		return followerStatus{at: time.Now(), last: m.raft.LastIndex()}, true
+		return followerStatus{at: time.Now(), last: m.lastIndex()}, true
 	}
 	if !m.leads() {
 		return followerStatus{}, false
@@ -127,8 +135,12 @@ func (m *Member) FreezeApplied() (*fsm.Frozen, error) {
 }
 
 // LastUrgent returns an applied raft index after which no command has protected data, as a hold
-// or a fork does. The bucket should soon have a checkpoint that reaches it.
+// or a fork does. The bucket should soon have a checkpoint that reaches it. The bucket has all
+// commands of a stateless member, so there it only bounds the records that a start must read.
 func (m *Member) LastUrgent() uint64 {
+	if m.owner != nil {
+		return m.owner.CheckpointDue()
+	}
 	m.machine.mu.RLock()
 	defer m.machine.mu.RUnlock()
 	return m.machine.urgent

@@ -39,6 +39,9 @@ func (m *Member) propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, err
 	if err := m.usable(ctx); err != nil {
 		return fsm.Result{}, err
 	}
+	if m.config.ReadOnly {
+		return fsm.Result{}, ErrReadOnly
+	}
 	command, err := fsm.Encode(c)
 	if err != nil {
 		return fsm.Result{}, err
@@ -80,13 +83,12 @@ func (m *Member) commit(ctx context.Context, command []byte) (uint64, fsm.Result
 	// the channel.
 	outcomes := make(chan outcome, 1)
 	err := m.run(ctx, func() error {
-		future := m.raft.Apply(wrapEnvelope(command), enqueueTimeout)
-		if err := future.Error(); err != nil {
-			return m.raftError(err)
+		index, r, err := m.submit(command)
+		if err != nil {
+			return err
 		}
 		m.noteCommit()
-		r := future.Response().(response)
-		outcomes <- outcome{future.Index(), r.result}
+		outcomes <- outcome{index, r.result}
 		return r.proposalErr()
 	})
 	var o outcome
@@ -95,6 +97,18 @@ func (m *Member) commit(ctx context.Context, command []byte) (uint64, fsm.Result
 	default:
 	}
 	return o.index, o.result, err
+}
+
+// submit puts a command into the log, and waits until it is applied.
+func (m *Member) submit(command []byte) (index uint64, _ response, _ error) {
+	if m.owner != nil {
+		return m.submitToBucket(command)
+	}
+	future := m.raft.Apply(wrapEnvelope(command), enqueueTimeout)
+	if err := future.Error(); err != nil {
+		return 0, response{}, m.raftError(err)
+	}
+	return future.Index(), future.Response().(response), nil
 }
 
 // proposalErr returns the error to report to the command's proposer.

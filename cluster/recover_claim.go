@@ -19,6 +19,8 @@ type incarnationObject struct {
 	Incarnation uint64 `json:"incarnation"`
 	Identity    string `json:"identity"` // the node that claimed the incarnation
 	Nonce       string `json:"nonce"`    // the nonce of that node's boot
+	// Stateless says that this incarnation keeps its metadata in the bucket.
+	Stateless bool `json:"stateless,omitempty"`
 }
 
 // highestIncarnation returns the highest claimed incarnation greater than above, or 0.

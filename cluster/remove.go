@@ -106,6 +106,9 @@ func (m *Member) mayRemove(ctx context.Context, identity string) error {
 
 // removeServer takes a server out of raft's configuration.
 func (m *Member) removeServer(identity string) error {
+	if m.raft == nil {
+		return nil
+	}
 	if err := m.raft.RemoveServer(raft.ServerID(identity), 0, enqueueTimeout).Error(); err != nil {
 		return fmt.Errorf("remove %s from the raft group: %w", identity, m.raftError(err))
 	}
