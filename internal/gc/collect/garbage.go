@@ -2,7 +2,7 @@
 //
 // What is dead in one state is dead in every later one, so a collector may be slow, may be
 // repeated, and may run beside others. It finds objects by listing the ranges that have changed
-// and, slowly, the whole bucket, where a paused writer may have created some again. Openings, gaps and seals are never
+// and, slowly, the whole bucket, where a paused writer may have created some again. Openings, gaps, seals and fences are never
 // deleted: they are what stops such a writer. Chains that the state does not know are not touched.
 package collect
 
@@ -20,6 +20,7 @@ import (
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -33,9 +34,10 @@ const (
 	Retired       Reason = "retired chain"  // no log has an extent on its chain
 	Unreferenced  Reason = "unreferenced"   // an index or a pack that was replaced, or never committed
 	OldCheckpoint Reason = "old checkpoint" // it is older than the state
+	OldRecord     Reason = "old metadata"   // a stateless node's record of commands that the state has
 )
 
-// Object is a dead object. Under chains/, it may still turn out to be a gap: see [Inspect].
+// Object is a dead object. It may still turn out to be a gap or a fence: see [Inspect].
 type Object struct {
 	Key    string
 	Reason Reason
@@ -55,7 +57,7 @@ const unreadIndexesMax = 8
 // changes nothing. After an *IndexError it goes on; any other error ends it.
 func Garbage(ctx context.Context, store segment.Store, s *fsm.State) iter.Seq2[Object, error] {
 	f := new(Collector).finder(store, s)
-	return f.garbage(ctx, f.searchFrom(&search{}, math.MaxInt), f.checkpoints())
+	return f.garbage(ctx, f.searchFrom(&search{}, math.MaxInt), f.checkpoints(), f.recordsAfter(checkpoint.ID{}))
 }
 
 // finder judges keys in the order of a listing. Each of its judges returns "" for an object
@@ -95,6 +97,23 @@ func (f *finder) checkpoints() plan {
 			if !yield(listing{f.store.List(ctx, prefix, ""), f.checkpoint}) {
 				return
 			}
+		}
+	}
+}
+
+// recordsAfter is the plan for a stateless node's records, from those after a checkpoint up to the state.
+func (f *finder) recordsAfter(swept checkpoint.ID) plan {
+	next := checkpoint.Of(f.state)
+	next.Index++
+	judge := func(_ context.Context, key string) (Reason, error) {
+		if _, ok := metalog.ParseKey(key); ok {
+			return OldRecord, nil
+		}
+		return "", nil
+	}
+	return func(ctx context.Context, yield func(listing) bool) {
+		if f.state.Require(metalog.Level) == nil {
+			yield(listing{f.between(ctx, metalog.Prefix, metalog.Key(swept), metalog.Key(next)), judge})
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -67,11 +68,11 @@ func (c *Collector) Sweep(ctx context.Context, store Store, s *fsm.State, eager 
 func (c *Collector) SweepChanges(ctx context.Context, store Store, s *fsm.State, admit func(context.Context) error) (Result, error) {
 	f, wholeBucket := c.finder(store, s), !c.precedes(s)
 	var at search
-	chains := f.changes()
+	chains, records := f.changes(), f.recordsAfter(c.point)
 	if wholeBucket {
-		chains = f.searchFrom(&at, math.MaxInt)
+		chains, records = f.searchFrom(&at, math.MaxInt), f.recordsAfter(checkpoint.ID{})
 	}
-	r, err := f.deleteAll(ctx, store, admit, chains, f.checkpoints())
+	r, err := f.deleteAll(ctx, store, admit, chains, f.checkpoints(), records)
 	if err != nil {
 		return r, err
 	}
@@ -203,7 +204,7 @@ func (f *failures) err() error {
 
 // Inspect returns the size of a dead object, and whether it is there and may be deleted. Under
 // chains/, only an object whose header says that it is this very fragment may be: one that
-// cannot be read might be a gap or a seal.
+// cannot be read might be a gap or a seal. Likewise, a metadata record must say that it is no fence.
 func Inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterID, key string) (size int64, deletable bool, err error) {
 	b, size, err := store.ReadRange(ctx, key, 0, fragment.HeadLen)
 	switch {
@@ -211,6 +212,9 @@ func Inspect(ctx context.Context, store segment.Store, cluster fragment.ClusterI
 		return 0, false, nil
 	case err != nil:
 		return 0, false, fmt.Errorf("read %s: %w", key, err)
+	case strings.HasPrefix(key, metalog.Prefix):
+		h, err := metalog.DecodeHead(key, b)
+		return size, err == nil && !h.Fence && h.Cluster == cluster, nil
 	case !strings.HasPrefix(key, fragment.ChainsPrefix()):
 		return size, true, nil
 	}

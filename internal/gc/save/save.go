@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -50,14 +51,15 @@ type Meta interface {
 	Leads() bool
 }
 
-// Saver writes the checkpoints of one node. Run and Final must not overlap.
+// Saver writes the checkpoints of one node. Safe for concurrent use.
 type Saver struct {
 	Store  collect.Store
 	Meta   Meta
 	Full   func() error // see reserve.Store
 	Logger *slog.Logger
 
-	copyTime time.Duration // of the last copy of the metadata
+	copyTime atomic.Int64  // of the last copy of the metadata, as a time.Duration
+	saved    atomic.Uint64 // an urgent index that a checkpoint has reached
 
 	mu      sync.Mutex
 	lastErr error
@@ -80,13 +82,12 @@ func (s *Saver) setErr(err error) {
 // new leader saves what the old one did not.
 func (s *Saver) Run(ctx context.Context) {
 	ordinary := rate.NewLimiter(rate.Every(ordinaryEvery), ordinaryBurst)
-	var saved uint64
 	delayed := false
 	for pause := lookEvery; retry.Sleep(ctx, pause) == nil; {
 		pause = lookEvery
 		urgent := s.Meta.LastUrgent()
 		cluster, _ := s.current()
-		if urgent <= saved || !s.Meta.Leads() || cluster.Feature < fsm.LevelCollection {
+		if urgent <= s.saved.Load() || !s.Meta.Leads() || cluster.Feature < fsm.LevelCollection {
 			s.setErr(nil)
 			continue
 		}
@@ -99,18 +100,29 @@ func (s *Saver) Run(ctx context.Context) {
 			continue
 		}
 		delayed = false
-		err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: urgent}, interim)
+		err := s.SaveUrgent(ctx)
 		switch {
 		case err == nil:
-			saved = urgent
 			s.setErr(nil)
-			pause = max(lookEvery, copyShare*s.copyTime)
+			pause = max(lookEvery, copyShare*time.Duration(s.copyTime.Load()))
 		case ctx.Err() == nil:
 			s.Logger.Warn("the latest holds, forks and settings are not in the bucket yet", "err", err)
 			s.setErr(fmt.Errorf("checkpoint: the latest holds, forks and settings are not in the bucket: %w", err))
 			pause = retryAfter
 		}
 	}
+}
+
+// SaveUrgent makes sure that a checkpoint has the last urgent change.
+func (s *Saver) SaveUrgent(ctx context.Context) error {
+	urgent := s.Meta.LastUrgent()
+	cluster, _ := s.current()
+	interim := cluster.Feature >= checkpoint.LevelInterim
+	if err := s.save(ctx, checkpoint.ID{Incarnation: cluster.Incarnation, Index: urgent}, interim); err != nil {
+		return err
+	}
+	s.saved.Store(urgent)
+	return nil
 }
 
 // Final writes a checkpoint, unless the bucket has all changes. It needs no majority, because
@@ -190,7 +202,7 @@ func (s *Saver) write(ctx context.Context, store checkpoint.Store) error {
 	if err != nil {
 		return err
 	}
-	s.copyTime = time.Since(began)
+	s.copyTime.Store(int64(time.Since(began)))
 	_, err = checkpoint.Write(ctx, store, state)
 	return err
 }
