@@ -27,6 +27,10 @@ func (n *Node) openMember(ctx context.Context) (err error) {
 	}
 	member.FoundingLevel = x.FoundingLevel
 	member.PackExtents = true
+	if c.Stateless {
+		member.Stateless = true
+		member.Bucket = afterCheck{n.store, n.storeChecked}
+	}
 	if x.on() {
 		if err := n.openCompany(&member); err != nil {
 			return err

@@ -21,7 +21,7 @@ import (
 )
 
 // Config says what a node works on. Only Bucket is required (and DataDir,
-// unless the bucket is mem://).
+// unless the node is Stateless or the bucket is mem://).
 type Config struct {
 	// Bucket is the URL of the object store: file:///abs/path, s3://…,
 	// gs://…, azblob://…, or mem:// for trying things. Any other scheme
@@ -33,10 +33,14 @@ type Config struct {
 	GoCloudBucket *blobstore.GoCloudBucket
 	// DataDir holds the node's own state, and by default its journals. It is made
 	// if it is not there, belongs to one node, and must not be copied. Empty
-	// only with mem://: then all is lost at Close.
+	// with Stateless, or with mem://: then all is lost at Close.
 	DataDir string
-	// Name is the node's name; default that of the data directory, and "n1"
-	// for a new one.
+	// Stateless keeps the node's own state in the bucket too, so that it can start on any machine.
+	// The last instance to start takes the bucket over. The one before it acknowledges nothing more,
+	// and ends with ErrSuperseded: see [Node.Done]. It excludes DataDir, journals and Cluster.
+	Stateless bool
+	// Name is the node's name; default that of the data directory or of the last
+	// stateless instance, and "n1" for a new one.
 	Name string
 
 	// UnsafeBucket lets the node work on a bucket that breaks a promise that wpd
@@ -48,7 +52,7 @@ type Config struct {
 	// not probed.
 	Store *blobstore.Bucket
 
-	// Log tunes writing and reading. Its Store, ScrubStore, Meta, Identity, Peers, Admit, Budget,
+	// Log tunes writing and reading. Its Store, ScrubStore, Meta, Identity, Peers, Stateless, Admit, Budget,
 	// DiskCache, Keys, EncryptByDefault, SpareBytes, Logger and Registerer are filled in by Open.
 	Log wal.Config
 	// GC tunes retention, compaction and garbage collection.
@@ -161,6 +165,9 @@ type Config struct {
 	// TracerProvider gets the OpenTelemetry spans of appends, also those of Client's Writers.
 	// nil: there are none. Its span processors must not block, so export through a batching one.
 	TracerProvider trace.TracerProvider
+
+	// probeStore has Store probed too, in tests that measure a start.
+	probeStore bool
 }
 
 // Setting is an effective setting, and where it came from: default, file,
@@ -186,8 +193,8 @@ func (c *Config) validate() error {
 		return errors.New("two buckets: GoCloudBucket is used in place of Bucket and Store, so leave those empty")
 	case c.Bucket == "" && c.Store == nil && c.GoCloudBucket == nil:
 		return errors.New("no bucket: give its URL, for example file:///var/lib/wpd/objects")
-	case c.DataDir == "" && c.Store == nil && !strings.HasPrefix(c.Bucket, "mem:"):
-		return errors.New("no data directory: a node keeps its own state there; only mem:// needs none")
+	case c.DataDir == "" && !c.Stateless && c.Store == nil && !strings.HasPrefix(c.Bucket, "mem:"):
+		return errors.New("no data directory: a node keeps its own state there; only a stateless node and mem:// need none")
 	case c.CloseTimeout < 0 || c.RequestTimeout < 0:
 		return errors.New("a timeout is negative")
 	case c.MemoryLimit < 0:
@@ -199,6 +206,9 @@ func (c *Config) validate() error {
 	}
 	if _, ok := c.Registerer.(prometheus.Gatherer); !ok && c.HTTPListen != "" {
 		return fmt.Errorf("metrics can't be served: the registerer is a %T, and no prometheus.Gatherer", c.Registerer)
+	}
+	if err := c.validateStateless(); err != nil {
+		return err
 	}
 	if err := c.validateJournals(); err != nil {
 		return err

@@ -41,3 +41,6 @@ func StoreRequests(n *Node) uint64 {
 
 // Router returns what the node's front ends call.
 func Router(n *Node) *router.Router { return n.router }
+
+// ProbeStore has Config.Store probed, as any other bucket is.
+func ProbeStore(c *Config) { c.probeStore = true }

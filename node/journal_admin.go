@@ -12,6 +12,9 @@ import (
 
 // journalStatus is the part of Status about journals.
 func (n *Node) journalStatus(logs *wal.Service) *adminv1.Journals {
+	if n.journals == nil {
+		return &adminv1.Journals{}
+	}
 	st, disk := logs.JournalStatus(), n.journals.Stats()
 	m := &adminv1.Journals{
 		Logs: uint64(st.Logs), FallbackLogs: uint64(st.Fallback), FallbackReason: st.Reason, Failing: st.Failing,

@@ -64,7 +64,11 @@ var errLeaderless = errors.New("no majority of the nodes is there any more")
 // that stops do not have. That is no error if all entries are in the bucket: the next start seals.
 func (n *Node) closeLogs(ctx context.Context) error {
 	if n.alone() || superseded(n.member) != nil {
-		return n.logs.Close(ctx)
+		err := n.logs.Close(ctx)
+		if errors.Is(n.member.Err(), ErrSuperseded) {
+			return nil // the successor seals, and the waiting appends have their own errors
+		}
+		return err
 	}
 	err := n.closeLogsWhileLed(ctx)
 	if err == nil {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,13 +71,16 @@ type Node struct {
 	server    *server.Server // nil without a listener and without the console
 	early     error          // why it could not be served before the node was open
 	served    chan struct{}  // closed once Open has succeeded
+	done      chan struct{}  // see Done
 	job       exclusiveJob
 	check     storeCheck
 	outages   outage.Tracker
 	drained   atomic.Bool // it takes no logs: see setDraining
 
-	journals     *journal.Store
-	journalsOpen chan struct{} // closed once journals is set
+	storeChecked func() error // waits for the check of the bucket at the start
+
+	journals     *journal.Store // nil on a stateless node
+	journalsOpen chan struct{}  // closed once journals is set
 
 	measurements measurements
 	collector    collector
@@ -111,6 +115,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n := &Node{cfg: c, started: time.Now(), measurements: measurements{swept: make(chan struct{})}}
 	n.journalsOpen, n.served = make(chan struct{}), make(chan struct{})
+	n.done = make(chan struct{})
 	n.fitLimits()
 	n.useSpareMemory()
 	n.collector.init(n)
@@ -157,6 +162,7 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	} else if err := n.serveGRPC(); err != nil {
 		return nil, err
 	}
+	n.wg.Go(n.signalDone)
 	close(n.served)
 	return n, nil
 }
@@ -169,11 +175,11 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 		return err
 	}
 	n.closers = append(n.closers, func(context.Context) error { return closeStore() })
-	if err := refuseCopy(ctx, store); err != nil {
-		return err
-	}
-	if c.Store == nil {
-		if err := c.probe(ctx, store); err != nil {
+	n.storeChecked = c.startStoreCheck(ctx, store)
+	defer func() { err = cmp.Or(n.storeChecked(), err) }()
+	// A stateless node reads its metadata meanwhile. The key store's first step may write.
+	if !c.Stateless || c.Encryption.on() {
+		if err := n.storeChecked(); err != nil {
 			return err
 		}
 	}
@@ -190,7 +196,11 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 		return err
 	}
 	logs.Keys, logs.EncryptByDefault = n.keys, logs.EncryptByDefault || c.Encryption.NewLogs
-	if logs.Journals, err = n.openJournals(); err != nil {
+	n.saver = &save.Saver{Store: n.store.Background(), Meta: n.member, Full: n.reserve.Full, Logger: c.Logger}
+	if c.Stateless {
+		logs.Stateless = true
+		n.saveWhileOpening()
+	} else if logs.Journals, err = n.openJournals(); err != nil {
 		return err
 	}
 	if n.peers != nil {
@@ -206,9 +216,13 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	if n.logs, err = wal.Open(ctx, logs); err != nil {
 		return err
 	}
+	if c.Stateless {
+		n.watchStateless()
+	} else {
+		n.wg.Go(func() { n.watch(n.draining) })
+		n.wg.Go(func() { watchForRecovery(n.draining, n.store.Background(), n.member, &n.outages, c.Logger) })
+	}
 	n.closers = append(n.closers, n.withSaver(n.closeLogs))
-	n.wg.Go(n.watch)
-	n.wg.Go(func() { watchForRecovery(n.draining, n.store.Background(), n.member, &n.outages, c.Logger) })
 	n.wg.Go(n.sweepFirst)
 	n.closers = append(n.closers, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, n.cfg.CloseTimeout/4)
@@ -220,9 +234,9 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 	return nil
 }
 
-// watch stops writing when the metadata has failed. After a recovery elsewhere it ends reads too,
+// watch stops writing when the metadata has failed. After a recovery or a takeover it ends reads too,
 // because they would lack newer entries.
-func (n *Node) watch() {
+func (n *Node) watch(ctx context.Context) {
 	select {
 	case <-n.member.Failed():
 		if err := superseded(n.member); err != nil {
@@ -231,7 +245,7 @@ func (n *Node) watch() {
 			return
 		}
 		n.logs.Fail(n.member.Err())
-	case <-n.draining.Done():
+	case <-ctx.Done():
 	}
 }
 
@@ -257,7 +271,20 @@ func (n *Node) Logs() *wal.Service { return n.logs }
 // all calls fail with that cause, reads too.
 func (n *Node) Failed() <-chan struct{} { return n.logs.Failed() }
 
-// Err says why Failed is closed.
+// Done is closed when the node has failed, or when Close is called. A stateless node fails within
+// about a second after a newer instance has started. All its calls then return ErrSuperseded, and
+// the program should close it and exit. Opening it again would take the bucket back.
+func (n *Node) Done() <-chan struct{} { return n.done }
+
+func (n *Node) signalDone() {
+	select {
+	case <-n.Failed():
+	case <-n.stopping.Done():
+	}
+	close(n.done)
+}
+
+// Err says why Failed is closed. It is nil for a node that has not failed.
 func (n *Node) Err() error { return n.logs.Err() }
 
 // Close drains the node: it takes no new work from its listeners, answers what

@@ -28,6 +28,36 @@ type checkedBucket struct{ *blobstore.Bucket }
 
 func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Run(ctx, b.Bucket) }
 
+// startStoreCheck begins to find out whether a node may use a bucket. The function that it returns waits for the result.
+func (c *Config) startStoreCheck(ctx context.Context, b *blobstore.Bucket) func() error {
+	var err error
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		err = refuseCopy(ctx, b)
+		if err == nil && (c.Store == nil || c.probeStore) {
+			err = c.probe(ctx, b)
+		}
+	}()
+	return func() error {
+		<-ended
+		return err
+	}
+}
+
+// afterCheck is a bucket that is written only once it has passed a check.
+type afterCheck struct {
+	*blobstore.Bucket
+	checked func() error
+}
+
+func (b afterCheck) Create(ctx context.Context, key string, parts ...[]byte) error {
+	if err := b.checked(); err != nil {
+		return err
+	}
+	return b.Bucket.Create(ctx, key, parts...)
+}
+
 // probe checks a bucket before anything rests on it.
 func (c *Config) probe(ctx context.Context, b *blobstore.Bucket) error {
 	err := storecheck.Run(ctx, b)

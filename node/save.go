@@ -4,15 +4,13 @@ import (
 	"context"
 	"errors"
 
-	"github.com/wpd-io/wpd/internal/gc/save"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // withSaver starts to keep the bucket's metadata current. The closer that it returns writes the
 // last checkpoint after closeLogs, so that it has the seals.
 func (n *Node) withSaver(closeLogs func(context.Context) error) func(context.Context) error {
-	saver := &save.Saver{Store: n.store.Background(), Meta: n.member, Full: n.reserve.Full, Logger: n.cfg.Logger}
-	n.saver = saver
+	saver := n.saver
 	ran := make(chan struct{})
 	n.wg.Go(func() {
 		select {
@@ -39,6 +37,22 @@ func (n *Node) withSaver(closeLogs func(context.Context) error) func(context.Con
 		}
 		return errors.Join(closeErr, saveErr)
 	}
+}
+
+// saveWhileOpening writes a stateless node's first checkpoint while it seals. So even a node that
+// crashes again and again leaves few records to the next start.
+func (n *Node) saveWhileOpening() {
+	ended := make(chan struct{})
+	n.wg.Go(func() {
+		defer close(ended)
+		if err := n.saver.SaveUrgent(n.draining); err != nil {
+			n.cfg.Logger.Debug("the first checkpoint is not written yet", "err", err) // the saver tries again, and reports
+		}
+	})
+	n.closers = append(n.closers, func(context.Context) error {
+		<-ended
+		return nil
+	})
 }
 
 // opened reports whether Open has succeeded.

@@ -64,9 +64,12 @@ func checkForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.M
 	return m.CheckIncarnation(ctx)
 }
 
-// superseded returns the error of all calls once a recovery has superseded the member, and
+// superseded returns the error of all calls once a recovery or a newer instance has superseded the member, and
 // nil before. It matches ErrClosed, so that the node's own Writers and Readers do not retry.
 func superseded(m *cluster.Member) error {
+	if errors.Is(m.Err(), ErrSuperseded) {
+		return fmt.Errorf("%w: %w", api.ErrClosed, ErrSuperseded)
+	}
 	over, ok := errors.AsType[*cluster.OverError](m.Err())
 	if !ok {
 		return nil

@@ -22,7 +22,7 @@ import (
 
 // Create implements api.Service.
 func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api.LogInfo, error) {
-	config, err := configOf(c)
+	config, err := s.configOf(c)
 	if err != nil {
 		return api.LogInfo{}, err
 	}
@@ -50,7 +50,7 @@ func (s *Service) Create(ctx context.Context, name string, c api.LogConfig) (api
 // producerExpiryMin is above the time that a take-over or the restart of a program usually takes.
 const producerExpiryMin = time.Minute
 
-func configOf(c api.LogConfig) (fsm.LogConfig, error) {
+func (s *Service) configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	switch {
 	case c.EntryBytesMax == 0:
 		c.EntryBytesMax = fragment.EntryBytesDefault
@@ -65,6 +65,9 @@ func configOf(c api.LogConfig) (fsm.LogConfig, error) {
 	}
 	if c.Durability > api.DurabilityJournal {
 		return fsm.LogConfig{}, fmt.Errorf("%w: %s, want bucket or journal", api.ErrInvalid, c.Durability)
+	}
+	if c.Durability == api.DurabilityJournal && s.cfg.Stateless {
+		return fsm.LogConfig{}, fmt.Errorf("%w: durability journal needs a disk that outlives the process, and this node is stateless: choose durability bucket", api.ErrInvalid)
 	}
 	compaction, err := compactionOf(c.Compaction)
 	if err != nil {
@@ -196,7 +199,7 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	if c, err = s.topics.Completed(ctx, id, c); err != nil {
 		return api.LogInfo{}, err
 	}
-	config, err := configOf(c)
+	config, err := s.configOf(c)
 	if err != nil {
 		return api.LogInfo{}, err
 	}

@@ -37,7 +37,7 @@ func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edi
 	at := fragment.LSN(point.GetAt())
 	config := source.Config
 	if r.Config != nil {
-		if config, err = configOf(*r.Config); err != nil {
+		if config, err = s.configOf(*r.Config); err != nil {
 			return api.LogInfo{}, err
 		}
 	}

@@ -25,6 +25,9 @@ type Config struct {
 	// Journals gives access to the journals of this node and its peers. If it is nil, every log is acknowledged from the
 	// bucket.
 	Journals *journal.Cluster
+	// Stateless says that this node alone changes the metadata, and has no disk. It refuses logs with
+	// api.DurabilityJournal.
+	Stateless bool
 
 	// ScrubStore is a view of Store whose requests yield to those of clients; nil: the scrub uses Store.
 	ScrubStore segment.Store

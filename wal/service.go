@@ -65,7 +65,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		cfg: cfg, tasks: tasks.New(), cache: segment.NewCache(cfg.CacheBytes), segments: segment.NewMetrics(cfg.Registerer),
 		metrics: newMetrics(), fellBack: make(chan struct{}, 1), logs: make(map[fragment.LogID]*log),
 	}
-	s.meta = &metadata.Client{Source: cfg.Meta, Self: cfg.Identity, Store: cfg.Store, Tasks: s.tasks, Logger: cfg.Logger}
+	s.meta = &metadata.Client{Source: cfg.Meta, Self: cfg.Identity, Store: cfg.Store, Tasks: s.tasks, Logger: cfg.Logger, SoleProposer: cfg.Stateless}
 	s.chains = chains.New(s.meta, chains.Config{
 		Options: segment.Options{
 			FragmentBytes: cfg.FragmentBytes, FlushInterval: cfg.FlushInterval, CutBytes: cfg.CutBytes, CutAge: cfg.CutAge, CutFragments: cfg.CutFragments,

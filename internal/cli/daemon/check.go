@@ -15,7 +15,10 @@ func validate(cmd *cobra.Command, s *config.Settings) error {
 		return err
 	}
 	c := s.Config()
-	c.Bucket, c.DataDir = cmp.Or(c.Bucket, "mem://"), cmp.Or(c.DataDir, "unset") // CheckRequired reports these
+	c.Bucket = cmp.Or(c.Bucket, "mem://") // CheckRequired reports this, and a missing data directory
+	if !c.Stateless {
+		c.DataDir = cmp.Or(c.DataDir, "unset")
+	}
 	err := OpenAdvice(c.Validate())
 	if code, _ := exit.Classify(err); err != nil && code == exit.Unexpected {
 		return exit.WithCode(exit.Usage, err)

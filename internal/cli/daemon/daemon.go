@@ -117,6 +117,10 @@ func (s *Service) Run(ctx context.Context) error {
 		log.Info("stopped", "took", time.Since(start).Round(time.Millisecond))
 		return nil
 	case <-n.Failed():
+		if errors.Is(n.Err(), node.ErrSuperseded) {
+			log.Info("stopping: a newer instance has taken over the bucket")
+			return errors.Join(node.ErrSuperseded, closeWithin(n, c.CloseTimeout))
+		}
 		return errors.Join(fmt.Errorf("the node has failed: %w", n.Err()), closeWithin(n, c.CloseTimeout))
 	}
 }

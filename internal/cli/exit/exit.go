@@ -38,7 +38,8 @@ const (
 	Unknown     = 6 // it may have been done, or was in part
 	DataLoss    = 7 // or a store on which it can't be avoided
 	Limit       = 8
-	NotAllowed  = 9 // no valid token or certificate, or no permission
+	NotAllowed  = 9  // no valid token or certificate, or no permission
+	Superseded  = 10 // a newer stateless instance has taken over the bucket
 	Interrupted = 130
 	Pipe        = 141 // as a shell sees a process that died of SIGPIPE
 )
@@ -108,6 +109,7 @@ func heldByCursors(err error) bool {
 // counts. An unknown outcome and lost data go first: they must not hide behind
 // what they wrap.
 var kinds = []kind{
+	{anyOf(node.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
@@ -155,6 +157,7 @@ var kinds = []kind{
 	{errs.Has[*wpd.LevelError], Conflict, "wpd cluster upgrade"},
 	{errs.Has[*fsm.LevelError], Conflict, "wpd cluster upgrade"},
 	{errs.Has[*cluster.LockedError], Conflict, tryLocked},
+	{errs.Has[*cluster.ModeError], Conflict, "docs/stateless.md says how to convert a deployment"},
 	{isNewDataDir, Conflict, "the cluster's data directory; if all of them are lost: wpd cluster recover --bucket URL --data-dir DIR"},
 	{errs.Has[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
 	{errs.Has[*cluster.CopiedError], Conflict, "use the data directory that was used last"},

@@ -64,6 +64,7 @@ Exit codes:
   7    data loss, or a store that would lose data
   8    over a limit
   9    not allowed
+  10   a newer stateless instance has taken over the bucket
   130  interrupted`,
 		Example: `  wpd dev                                  run a development server
   echo hello | wpd append greetings --create

@@ -29,6 +29,8 @@ type Client struct {
 	Store  segment.Store // has the checkpoints
 	Tasks  *tasks.Group
 	Logger *slog.Logger
+	// SoleProposer says that no other node changes the metadata while this one serves.
+	SoleProposer bool
 
 	confirmed atomic.Pointer[time.Time] // when a successful ConfirmArrival began
 }
@@ -94,6 +96,9 @@ const infoPatience = time.Second
 // CatchUp makes View show everything committed before the call, if a leader answers soon. A client that has changed a
 // log through one node then sees the change through every other. Without a leader, View shows what this node knows.
 func (s *Client) CatchUp(ctx context.Context) {
+	if s.SoleProposer { // it has applied every commit, and a confirmation would cost a read of the bucket
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, infoPatience)
 	defer cancel()
 	if err := s.Confirm(ctx); err != nil {

@@ -1,0 +1,79 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/outage"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// ErrSuperseded means that a newer instance has taken over the bucket of a stateless node. See [Node.Done].
+var ErrSuperseded = cluster.ErrSuperseded
+
+// A stateless node looks for a successor with one read. An idle one pays about $1 a month for that.
+// One that writes looks more often, because its successor cannot seal a chain that keeps growing.
+const (
+	successorCheckEvery     = time.Second
+	successorCheckEveryBusy = 250 * time.Millisecond
+)
+
+func (c *Config) validateStateless() error {
+	x := &c.Cluster
+	inCluster := x.on() || x.GossipListen != "" || len(x.Join) > 0 || x.Expect != 0 || x.Bootstrap
+	switch {
+	case !c.Stateless:
+		return nil
+	case c.DataDir != "":
+		return errors.New("a stateless node has no data directory, because its state is in the bucket: leave that setting out, or use wpd cluster convert to bring the state there")
+	case c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1:
+		return errors.New("a stateless node has no journals, because they need a disk that outlives the process: leave the settings of journals out")
+	case inCluster:
+		return errors.New("a stateless node cannot join or found a cluster, because Raft needs a data directory: leave out join, expect, bootstrap and the addresses of Raft and gossip, or use wpd cluster convert")
+	}
+	return nil
+}
+
+// watchStateless stops the node once it has a successor. That must last until its logs are closed,
+// since a deploy often stops the old instance just as the new one starts.
+func (n *Node) watchStateless() {
+	ctx, stop := context.WithCancel(context.Background())
+	n.wg.Go(func() { n.watch(ctx) })
+	n.wg.Go(func() {
+		watchForSuccessor(ctx, n.member, n.logs.Creates, n.store.CreateFailure, &n.outages, n.cfg.Logger)
+	})
+	n.closers = append(n.closers, func(context.Context) error {
+		stop()
+		return nil
+	})
+}
+
+// watchForSuccessor makes a stateless member fail when its log is fenced, by another instance or
+// by a recovery. It is that member's watchForRecovery. creates counts the node's fragments.
+func watchForSuccessor(ctx context.Context, m *cluster.Member, creates func() uint64, createFailure func() error, outages *outage.Tracker, logger *slog.Logger) {
+	checked := time.Now()
+	created := creates()
+	failing := false
+	for retry.Sleep(ctx, successorCheckEveryBusy) == nil && m.Err() == nil {
+		idle := creates() == created
+		if idle && time.Since(checked) < successorCheckEvery {
+			continue
+		}
+		checked = time.Now()
+		created = creates()
+		bounded, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
+		err := m.Confirm(bounded)
+		cancel()
+		if ctx.Err() != nil || m.Err() != nil {
+			return
+		}
+		outages.Observe(checked, err, createFailure())
+		if err != nil && !failing {
+			logger.Warn("this node cannot check whether a newer instance has taken over its bucket", "err", err)
+		}
+		failing = err != nil
+	}
+}
