@@ -125,7 +125,7 @@ type (
 	//
 	//	func (e *LimitError) Error() string
 	LimitError = api.LimitError
-	// StaleError: another client changed the configuration in the meantime.
+	// StaleError: another client changed the configuration in the meantime, or has saved a newer snapshot.
 	//
 	// Its definition:
 	//

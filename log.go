@@ -80,7 +80,8 @@ func (l *Log) tail(ctx context.Context, stable bool, opts []ReadOption) (LSN, er
 
 // Trim drops all entries before an LSN; it is durable on return. Trimming
 // less than is trimmed already does nothing. Errors: *BeyondTailError,
-// *HeldError, ErrDeleted.
+// *HeldError (also if the newest snapshot needs the entries), ErrDeleted.
+// A primary uses Writer.Trim instead, which a successor fences.
 func (l *Log) Trim(ctx context.Context, before LSN) error {
 	if err := l.client.check(); err != nil {
 		return err
@@ -154,7 +155,11 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 	if err != nil {
 		return nil, err
 	}
-	r, err := whileOpen(ctx, l.client, func(ctx context.Context) (*Reader, error) { return openCountingValues(ctx, l, p, o) })
+	open := openCountingValues
+	if o.Restore != nil {
+		open = openRestoring
+	}
+	r, err := whileOpen(ctx, l.client, func(ctx context.Context) (*Reader, error) { return open(ctx, l, p, o) })
 	if err != nil {
 		return nil, err
 	}

@@ -26,8 +26,9 @@ type Reader struct {
 	filter *filtering // in the place of stream, with Where or CountOnly
 	warner warner
 
-	catchUp catchUp
-	values  valueState
+	catchUp  catchUp
+	values   valueState
+	restorer *restorer // nil without Restore
 
 	// A stream from a time beyond the log's last entry starts at the tail, and may
 	// bring entries from before that time. The reader skips them.
@@ -283,6 +284,8 @@ func (r *Reader) fetch(ctx context.Context) error {
 		}
 	case errors.Is(err, io.EOF):
 		return r.finish(ctx, c.OpenTransaction)
+	case r.restorer != nil && errs.Has[*TrimmedError](err):
+		return r.restore(ctx, err)
 	case errs.Has[*DataLossError](err):
 		r.pos = max(r.pos, r.stream.Position())
 		r.noteLoss(err)

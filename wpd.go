@@ -135,6 +135,8 @@ type (
 	//		Keys []fragment.KeyID
 	//		// Cleaning is zero unless the log is compacted by key, or has a cleaned part. Bytes includes Cleaning.Bytes.
 	//		Cleaning CleaningInfo
+	//		// Snapshots are the log's snapshots, the newest last. Bytes does not include them.
+	//		Snapshots []SnapshotInfo
 	//	}
 	LogInfo = api.LogInfo
 	// Hold keeps a log's entries from an LSN on; see Log.Hold.

@@ -58,6 +58,7 @@ func (s *State) adoptLog(c *fsmpb.AdoptLog) (Result, error) {
 		Extents:       extentsOf(c.GetExtents()),
 		Fork:          forkOf(c.GetFork(), c.GetAncestors(), c.GetShared()).Trimmed(fragment.LSN(c.GetFirst())),
 		Base:          baseOf(c.GetBase()),
+		Snapshots:     logSnapshotsOf(c.GetSnapshots()),
 	}
 	adopted.attach()
 	if old, ok := s.taken(adopted); ok {
@@ -95,7 +96,7 @@ func (s *State) taken(l *Log) (*Log, bool) {
 func (l *Log) equal(o *Log) bool {
 	return l.ID == o.ID && l.Name == o.Name && l.Config == o.Config && l.ConfigVersion == o.ConfigVersion &&
 		l.Generation == o.Generation && l.First == o.First && l.Created == o.Created && slices.Equal(l.AllExtents(), o.AllExtents()) &&
-		l.Fork.Equal(o.Fork) && sameBase(l.Base, o.Base)
+		l.Fork.Equal(o.Fork) && sameBase(l.Base, o.Base) && slices.Equal(l.Snapshots, o.Snapshots)
 }
 
 func (s *State) adoptExtents(c *fsmpb.AdoptExtents) (Result, error) {

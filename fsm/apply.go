@@ -32,6 +32,7 @@ func (s *State) Apply(index uint64, c *fsmpb.Command) (Result, error) {
 	if err := checkKnown(c); err != nil {
 		return Result{}, &UnknownCommandError{Index: index, Reason: err.Error()}
 	}
+	logs := s.logs.Len()
 	r, err := s.dispatch(index, c)
 	if b, ok := errors.AsType[*BreachError](err); ok {
 		b.Index = index
@@ -41,7 +42,8 @@ func (s *State) Apply(index uint64, c *fsmpb.Command) (Result, error) {
 	if err != nil {
 		return Result{Err: err}, nil
 	}
-	if s.cluster.Feature >= LevelCollection && needsCheckpoint(c) {
+	droppedLog := s.logs.Len() < logs // a new generation deletes the unfinished snapshots of the old one
+	if s.cluster.Feature >= LevelCollection && (needsCheckpoint(c) || droppedLog) {
 		s.collection.Changed = index
 	}
 	return r, nil
@@ -111,6 +113,14 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.adoptExtents(k.AdoptExtents)
 	case *fsmpb.Command_SetBase:
 		return s.setBase(k.SetBase)
+	case *fsmpb.Command_BeginSnapshot:
+		return s.beginSnapshot(k.BeginSnapshot)
+	case *fsmpb.Command_CommitSnapshot:
+		return s.commitSnapshot(k.CommitSnapshot)
+	case *fsmpb.Command_AbortSnapshot:
+		return s.abortSnapshot(k.AbortSnapshot)
+	case *fsmpb.Command_DeleteSnapshot:
+		return s.deleteSnapshot(k.DeleteSnapshot)
 	case *fsmpb.Command_SetHold:
 		return s.setHold(k.SetHold)
 	case *fsmpb.Command_ReleaseHold:

@@ -73,7 +73,7 @@ func (s *State) setBase(c *fsmpb.SetBase) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	switch h, held := old.LowestHold(); {
+	switch h, held := old.TrimLimit(); {
 	case old.Base.ID() == b.Log:
 		return Result{Log: old}, nil
 	case old.ConfigVersion != c.GetVersion():

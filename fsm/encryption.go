@@ -31,13 +31,18 @@ func (l *Log) Keys() (all []fragment.KeyID) {
 			all = append(all, x.Key)
 		}
 	}
+	for _, x := range l.Snapshots {
+		if !x.Key.IsZero() && !slices.Contains(all, x.Key) {
+			all = append(all, x.Key)
+		}
+	}
 	return all
 }
 
 // KeyUsers returns the names of the logs that need each key, by KeyID.String; nil if no log is encrypted.
 func (s *State) KeyUsers() (users map[string][]string) {
 	for l := range s.Logs("") {
-		if IsBase(l.Name) { // the log that it belongs to has its key too
+		if _, isData := SnapshotOwner(l.Name); isData || IsBase(l.Name) { // the log that it belongs to has its key too
 			continue
 		}
 		for _, id := range l.Keys() {

@@ -46,6 +46,7 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 	l.First = source.First
 	l.Fork = f
 	l.Base = source.Base
+	l.Snapshots = source.snapshotsBetween(0, f.At)
 	l.recoveredEnds = source.recoveredEndsUpTo(f.At)
 	s.putLog(&l)
 	return Result{Log: &l}, nil
@@ -56,6 +57,9 @@ func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID) (*fragment.Fork, er
 	at := fragment.LSN(c.GetAt())
 	if end := l.endMax(); at < l.First || at > end {
 		return nil, &RangeError{What: "fork point", Of: l.of(), Value: uint64(at), From: uint64(l.First), To: uint64(end) + 1}
+	}
+	if err := l.checkForkSnapshot(at); err != nil {
+		return nil, err
 	}
 	// A newer base may hold entries of a transaction whose marker lies beyond the fork point.
 	if c.Base != nil && l.Base != nil && c.GetBase() != uint64(l.Base.Log) {
@@ -98,7 +102,7 @@ func (l *Log) OwnFirst() fragment.LSN { return max(l.First, l.Fork.Start()) }
 
 // forkLink leads from a log to one of its forks. With a name, log is an ancestor of that name.
 // Without one, the fork shares extents of log. With the name BasePrefix, log is the base of
-// "fork", which may be any log.
+// "fork", which may be any log. With the name SnapshotPrefix, log is the data log of one of its snapshots.
 type forkLink struct {
 	name      string
 	log, fork fragment.LogID
@@ -112,6 +116,9 @@ func (a forkLink) less(b forkLink) bool {
 func (l *Log) eachLink(do func(forkLink) (forkLink, bool)) {
 	if l.Base != nil {
 		do(forkLink{name: BasePrefix, log: l.Base.Log, fork: l.ID})
+	}
+	for _, x := range l.Snapshots {
+		do(forkLink{name: SnapshotPrefix, log: x.Data, fork: l.ID})
 	}
 	if l.Fork == nil {
 		return

@@ -96,6 +96,13 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.LogConfig.producer_expiry_micros": LevelDeleteProducers,
 
+	"wpd.fsm.v1.Command.begin_snapshot":  LevelSnapshots,
+	"wpd.fsm.v1.Command.commit_snapshot": LevelSnapshots,
+	"wpd.fsm.v1.Command.abort_snapshot":  LevelSnapshots,
+	"wpd.fsm.v1.Command.delete_snapshot": LevelSnapshots,
+	"wpd.fsm.v1.AdoptLog.snapshots":      LevelSnapshots,
+	"wpd.fsm.v1.Trim.generation":         LevelSnapshots,
+
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
 

@@ -54,6 +54,8 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.cutRun(k.CutRun)
 	case *fsmpb.Record_Hold:
 		err = l.hold(k.Hold)
+	case *fsmpb.Record_LogSnapshot:
+		err = l.logSnapshot(k.LogSnapshot)
 	case *fsmpb.Record_Ancestor:
 		err = l.ancestor(k.Ancestor)
 	case *fsmpb.Record_SharedExtent:

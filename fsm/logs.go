@@ -63,6 +63,7 @@ func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
 	s.dropLog(l)
 	if !c.GetPartition() { // a recovery may put the log back
 		s.dropBases(l)
+		s.dropSnapshots(l)
 	}
 	return Result{Log: l}, nil
 }
@@ -113,6 +114,7 @@ func (s *State) openExclusive(c *fsmpb.OpenExclusive, released bool) (Result, er
 	}
 	next.Released = released
 	s.putLog(&next)
+	s.dropFencedSnapshots(old)
 	return Result{Log: &next, Generation: next.Generation}, nil
 }
 
@@ -123,6 +125,9 @@ func (s *State) trim(c *fsmpb.Trim) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if err := old.checkGeneration(c.GetGeneration()); err != nil {
+		return Result{}, err
+	}
 	before := fragment.LSN(c.GetBefore())
 	if before <= old.Start() {
 		return Result{Log: old}, nil
@@ -130,13 +135,10 @@ func (s *State) trim(c *fsmpb.Trim) (Result, error) {
 	if tail := min(fragment.LSN(c.GetTail()), old.endMax()); before > tail {
 		return Result{}, &RangeError{What: "trim point", Of: old.of(), Value: uint64(before), From: 0, To: uint64(tail) + 1}
 	}
-	if h, held := old.LowestHold(); held && before > h.From {
+	if h, held := old.TrimLimit(); held && before > h.From {
 		return Result{}, &HeldError{Log: old.Name, Hold: h}
 	}
-	next := old.trimmed(before)
-	s.putLog(next)
-	s.dropUnusedBase(old.Base.ID())
-	return Result{Log: next}, nil
+	return Result{Log: s.putTrimmed(old, old.trimmed(before))}, nil
 }
 
 // endMax returns the highest tail that the log can have by the metadata.

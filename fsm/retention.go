@@ -127,14 +127,13 @@ func (s *State) expire(c *fsmpb.Expire) (Result, error) {
 			continue
 		}
 		before := min(fragment.LSN(x.GetBefore()), old.endMax())
-		if h, held := old.LowestHold(); held {
+		if h, held := old.TrimLimit(); held {
 			before = min(before, h.From)
 		}
 		if before > old.Start() {
 			next := old.trimmed(before)
 			next.Expired = fragment.Micros(c.GetTimeMicros())
-			s.putLog(next)
-			s.dropUnusedBase(old.Base.ID())
+			s.putTrimmed(old, next)
 		}
 	}
 	return Result{}, nil

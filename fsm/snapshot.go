@@ -112,6 +112,11 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 				return
 			}
 		}
+		for _, x := range l.Snapshots {
+			if !put(&fsmpb.Record{Record: &fsmpb.Record_LogSnapshot{LogSnapshot: x.proto()}}) {
+				return
+			}
+		}
 		if !putForkLists(l.Fork, put) {
 			return
 		}

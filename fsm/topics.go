@@ -220,6 +220,7 @@ func (s *State) deleteTopic(c *fsmpb.DeleteLog) (Result, error) {
 	for _, l := range logs {
 		s.dropLog(l)
 		s.dropBases(l)
+		s.dropSnapshots(l)
 	}
 	return Result{Deleted: &logs}, nil
 }

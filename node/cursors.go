@@ -50,7 +50,7 @@ func (n *Node) atCoordinator(ctx context.Context, log fragment.LogID, repeatable
 func (n *Node) expire(ctx context.Context, all bool) ([]fsm.Expiry, error) {
 	maintainErr := errors.Join(n.cursors.Maintain(ctx, all), n.groups.Maintain(ctx, all), n.txns.Maintain(ctx, all))
 	trims, err := n.retention.Run(ctx, all)
-	return trims, errors.Join(maintainErr, err)
+	return trims, errors.Join(maintainErr, err, n.expireSnapshots(ctx, all))
 }
 
 // isInternal reports whether this node knows a log as an internal one.

@@ -83,6 +83,9 @@ func LogTo(l api.LogInfo) *logv1.Log {
 	for _, k := range l.Keys {
 		m.KeyIds = append(m.KeyIds, k[:])
 	}
+	for _, x := range l.Snapshots {
+		m.Snapshots = append(m.Snapshots, SnapshotTo(x))
+	}
 	for _, h := range l.Holds {
 		m.Holds = append(m.Holds, HoldTo(h))
 	}
@@ -114,6 +117,9 @@ func LogFrom(m *logv1.Log) api.LogInfo {
 		var k fragment.KeyID
 		copy(k[:], b)
 		l.Keys = append(l.Keys, k)
+	}
+	for _, x := range m.GetSnapshots() {
+		l.Snapshots = append(l.Snapshots, SnapshotFrom(x))
 	}
 	for _, h := range m.GetHolds() {
 		l.Holds = append(l.Holds, HoldFrom(h))

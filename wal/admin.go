@@ -18,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/catalog"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
+	"github.com/wpd-io/wpd/wal/internal/snapshots"
 )
 
 // Create implements api.Service.
@@ -88,7 +89,7 @@ func infoOf(m *fsm.Log) api.LogInfo {
 			Encrypt: !m.Config.Key.IsZero(), ProducerExpiry: time.Duration(m.Config.ProducerExpiry) * time.Microsecond,
 		},
 		Generation: m.Generation, Exclusive: m.Generation != 0 && !m.Released, Created: time.UnixMicro(int64(m.Created)), First: m.Start(),
-		Keys: m.Keys(),
+		Keys: m.Keys(), Snapshots: snapshots.Describe(m),
 	}
 	if m.Config.Journal {
 		info.Config.Durability = api.DurabilityJournal

@@ -76,6 +76,10 @@ type Command struct {
 	//	*Command_RegisterBroker
 	//	*Command_SetBase
 	//	*Command_ForkTopic
+	//	*Command_BeginSnapshot
+	//	*Command_CommitSnapshot
+	//	*Command_AbortSnapshot
+	//	*Command_DeleteSnapshot
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -505,6 +509,42 @@ func (x *Command) GetForkTopic() *ForkTopic {
 	return nil
 }
 
+func (x *Command) GetBeginSnapshot() *BeginSnapshot {
+	if x != nil {
+		if x, ok := x.Command.(*Command_BeginSnapshot); ok {
+			return x.BeginSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCommitSnapshot() *CommitSnapshot {
+	if x != nil {
+		if x, ok := x.Command.(*Command_CommitSnapshot); ok {
+			return x.CommitSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAbortSnapshot() *DeleteSnapshot {
+	if x != nil {
+		if x, ok := x.Command.(*Command_AbortSnapshot); ok {
+			return x.AbortSnapshot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteSnapshot() *DeleteSnapshot {
+	if x != nil {
+		if x, ok := x.Command.(*Command_DeleteSnapshot); ok {
+			return x.DeleteSnapshot
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -689,6 +729,23 @@ type Command_ForkTopic struct {
 	ForkTopic *ForkTopic `protobuf:"bytes,120,opt,name=fork_topic,json=forkTopic,proto3,oneof"`
 }
 
+type Command_BeginSnapshot struct {
+	// Feature level 6: snapshots of logs.
+	BeginSnapshot *BeginSnapshot `protobuf:"bytes,140,opt,name=begin_snapshot,json=beginSnapshot,proto3,oneof"`
+}
+
+type Command_CommitSnapshot struct {
+	CommitSnapshot *CommitSnapshot `protobuf:"bytes,141,opt,name=commit_snapshot,json=commitSnapshot,proto3,oneof"`
+}
+
+type Command_AbortSnapshot struct {
+	AbortSnapshot *DeleteSnapshot `protobuf:"bytes,142,opt,name=abort_snapshot,json=abortSnapshot,proto3,oneof"` // only if it is unfinished
+}
+
+type Command_DeleteSnapshot struct {
+	DeleteSnapshot *DeleteSnapshot `protobuf:"bytes,143,opt,name=delete_snapshot,json=deleteSnapshot,proto3,oneof"` // only if it is committed
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -774,6 +831,14 @@ func (*Command_RegisterBroker) isCommand_Command() {}
 func (*Command_SetBase) isCommand_Command() {}
 
 func (*Command_ForkTopic) isCommand_Command() {}
+
+func (*Command_BeginSnapshot) isCommand_Command() {}
+
+func (*Command_CommitSnapshot) isCommand_Command() {}
+
+func (*Command_AbortSnapshot) isCommand_Command() {}
+
+func (*Command_DeleteSnapshot) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -1915,6 +1980,297 @@ func (x *SetBase) GetBase() *Base {
 	return nil
 }
 
+// See fsm.LogSnapshot.
+type LogSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          uint64                 `protobuf:"varint,1,opt,name=data,proto3" json:"data,omitempty"`               // the log that holds its bytes
+	KeyId         []byte                 `protobuf:"bytes,2,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"` // of that log
+	Next          uint64                 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`               // the first LSN that it does not include
+	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Chunks        uint64                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`
+	Checksum      uint32                 `protobuf:"varint,6,opt,name=checksum,proto3" json:"checksum,omitempty"` // CRC32C of its bytes
+	TimeMicros    int64                  `protobuf:"varint,7,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LogSnapshot) Reset() {
+	*x = LogSnapshot{}
+	mi := &file_fsm_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LogSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LogSnapshot) ProtoMessage() {}
+
+func (x *LogSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LogSnapshot.ProtoReflect.Descriptor instead.
+func (*LogSnapshot) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *LogSnapshot) GetData() uint64 {
+	if x != nil {
+		return x.Data
+	}
+	return 0
+}
+
+func (x *LogSnapshot) GetKeyId() []byte {
+	if x != nil {
+		return x.KeyId
+	}
+	return nil
+}
+
+func (x *LogSnapshot) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *LogSnapshot) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *LogSnapshot) GetChunks() uint64 {
+	if x != nil {
+		return x.Chunks
+	}
+	return 0
+}
+
+func (x *LogSnapshot) GetChecksum() uint32 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
+func (x *LogSnapshot) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+// BeginSnapshot creates the data log of a snapshot.
+type BeginSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // the log must be at it; 0: at any
+	Next          uint64                 `protobuf:"varint,3,opt,name=next,proto3" json:"next,omitempty"`             // LSN
+	TimeMicros    int64                  `protobuf:"varint,4,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginSnapshot) Reset() {
+	*x = BeginSnapshot{}
+	mi := &file_fsm_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginSnapshot) ProtoMessage() {}
+
+func (x *BeginSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginSnapshot.ProtoReflect.Descriptor instead.
+func (*BeginSnapshot) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *BeginSnapshot) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *BeginSnapshot) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *BeginSnapshot) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *BeginSnapshot) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+// CommitSnapshot makes a snapshot the newest of its log.
+type CommitSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Generation    uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"` // the log must be at it; 0: at any
+	Snapshot      *LogSnapshot           `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Keep          uint32                 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"` // how many snapshots stay, with this one
+	Trim          bool                   `protobuf:"varint,5,opt,name=trim,proto3" json:"trim,omitempty"` // up to the oldest of those, as far as holds allow
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitSnapshot) Reset() {
+	*x = CommitSnapshot{}
+	mi := &file_fsm_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitSnapshot) ProtoMessage() {}
+
+func (x *CommitSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitSnapshot.ProtoReflect.Descriptor instead.
+func (*CommitSnapshot) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *CommitSnapshot) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *CommitSnapshot) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *CommitSnapshot) GetSnapshot() *LogSnapshot {
+	if x != nil {
+		return x.Snapshot
+	}
+	return nil
+}
+
+func (x *CommitSnapshot) GetKeep() uint32 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
+func (x *CommitSnapshot) GetTrim() bool {
+	if x != nil {
+		return x.Trim
+	}
+	return false
+}
+
+type DeleteSnapshot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
+	Data          uint64                 `protobuf:"varint,2,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteSnapshot) Reset() {
+	*x = DeleteSnapshot{}
+	mi := &file_fsm_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteSnapshot) ProtoMessage() {}
+
+func (x *DeleteSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteSnapshot.ProtoReflect.Descriptor instead.
+func (*DeleteSnapshot) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DeleteSnapshot) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *DeleteSnapshot) GetData() uint64 {
+	if x != nil {
+		return x.Data
+	}
+	return 0
+}
+
 // Topic is what each partition knows of its topic.
 type Topic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1927,7 +2283,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2295,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[16]
+	mi := &file_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2308,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{16}
+	return file_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Topic) GetId() uint64 {
@@ -1992,7 +2348,7 @@ type ConfigureTopic struct {
 
 func (x *ConfigureTopic) Reset() {
 	*x = ConfigureTopic{}
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2360,7 @@ func (x *ConfigureTopic) String() string {
 func (*ConfigureTopic) ProtoMessage() {}
 
 func (x *ConfigureTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[17]
+	mi := &file_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2373,7 @@ func (x *ConfigureTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureTopic.ProtoReflect.Descriptor instead.
 func (*ConfigureTopic) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{17}
+	return file_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ConfigureTopic) GetLog() uint64 {
@@ -2067,7 +2423,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2435,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[18]
+	mi := &file_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2448,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{18}
+	return file_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RegisterBroker) GetIdentity() string {
@@ -2129,7 +2485,7 @@ type CreateLog struct {
 
 func (x *CreateLog) Reset() {
 	*x = CreateLog{}
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2497,7 @@ func (x *CreateLog) String() string {
 func (*CreateLog) ProtoMessage() {}
 
 func (x *CreateLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[19]
+	mi := &file_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2510,7 @@ func (x *CreateLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLog.ProtoReflect.Descriptor instead.
 func (*CreateLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{19}
+	return file_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateLog) GetName() string {
@@ -2207,7 +2563,7 @@ type ForkLog struct {
 
 func (x *ForkLog) Reset() {
 	*x = ForkLog{}
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2575,7 @@ func (x *ForkLog) String() string {
 func (*ForkLog) ProtoMessage() {}
 
 func (x *ForkLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[20]
+	mi := &file_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2588,7 @@ func (x *ForkLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForkLog.ProtoReflect.Descriptor instead.
 func (*ForkLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{20}
+	return file_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ForkLog) GetCreate() *CreateLog {
@@ -2282,7 +2638,7 @@ type ForkTopic struct {
 
 func (x *ForkTopic) Reset() {
 	*x = ForkTopic{}
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2650,7 @@ func (x *ForkTopic) String() string {
 func (*ForkTopic) ProtoMessage() {}
 
 func (x *ForkTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[21]
+	mi := &file_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2663,7 @@ func (x *ForkTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForkTopic.ProtoReflect.Descriptor instead.
 func (*ForkTopic) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{21}
+	return file_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ForkTopic) GetCreate() *CreateLog {
@@ -2341,7 +2697,7 @@ type DeleteLog struct {
 
 func (x *DeleteLog) Reset() {
 	*x = DeleteLog{}
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2353,7 +2709,7 @@ func (x *DeleteLog) String() string {
 func (*DeleteLog) ProtoMessage() {}
 
 func (x *DeleteLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[22]
+	mi := &file_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2366,7 +2722,7 @@ func (x *DeleteLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLog.ProtoReflect.Descriptor instead.
 func (*DeleteLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{22}
+	return file_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteLog) GetLog() uint64 {
@@ -2397,7 +2753,7 @@ type ConfigureLog struct {
 
 func (x *ConfigureLog) Reset() {
 	*x = ConfigureLog{}
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2765,7 @@ func (x *ConfigureLog) String() string {
 func (*ConfigureLog) ProtoMessage() {}
 
 func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[23]
+	mi := &file_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2778,7 @@ func (x *ConfigureLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureLog.ProtoReflect.Descriptor instead.
 func (*ConfigureLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{23}
+	return file_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ConfigureLog) GetLog() uint64 {
@@ -2469,7 +2825,7 @@ type Attach struct {
 
 func (x *Attach) Reset() {
 	*x = Attach{}
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2837,7 @@ func (x *Attach) String() string {
 func (*Attach) ProtoMessage() {}
 
 func (x *Attach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[24]
+	mi := &file_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2850,7 @@ func (x *Attach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attach.ProtoReflect.Descriptor instead.
 func (*Attach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{24}
+	return file_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Attach) GetLog() uint64 {
@@ -2544,7 +2900,7 @@ type Detach struct {
 
 func (x *Detach) Reset() {
 	*x = Detach{}
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2556,7 +2912,7 @@ func (x *Detach) String() string {
 func (*Detach) ProtoMessage() {}
 
 func (x *Detach) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[25]
+	mi := &file_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2569,7 +2925,7 @@ func (x *Detach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Detach.ProtoReflect.Descriptor instead.
 func (*Detach) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{25}
+	return file_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Detach) GetLog() uint64 {
@@ -2606,7 +2962,7 @@ type OpenExclusive struct {
 
 func (x *OpenExclusive) Reset() {
 	*x = OpenExclusive{}
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2974,7 @@ func (x *OpenExclusive) String() string {
 func (*OpenExclusive) ProtoMessage() {}
 
 func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[26]
+	mi := &file_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2987,7 @@ func (x *OpenExclusive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenExclusive.ProtoReflect.Descriptor instead.
 func (*OpenExclusive) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{26}
+	return file_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *OpenExclusive) GetLog() uint64 {
@@ -2666,15 +3022,16 @@ func (x *OpenExclusive) GetTerm() uint32 {
 type Trim struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
-	Before        uint64                 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"` // LSN
-	Tail          uint64                 `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`     // the durable tail that it was decided on
+	Before        uint64                 `protobuf:"varint,2,opt,name=before,proto3" json:"before,omitempty"`         // LSN
+	Tail          uint64                 `protobuf:"varint,3,opt,name=tail,proto3" json:"tail,omitempty"`             // the durable tail that it was decided on
+	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"` // feature level 6; the log must be at it; 0: at any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2686,7 +3043,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[27]
+	mi := &file_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2699,7 +3056,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{27}
+	return file_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Trim) GetLog() uint64 {
@@ -2723,6 +3080,13 @@ func (x *Trim) GetTail() uint64 {
 	return 0
 }
 
+func (x *Trim) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 // NextIncarnation begins another life of the metadata, after a restore or a
 // recovery, decided on the incarnation "from".
 type NextIncarnation struct {
@@ -2740,7 +3104,7 @@ type NextIncarnation struct {
 
 func (x *NextIncarnation) Reset() {
 	*x = NextIncarnation{}
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +3116,7 @@ func (x *NextIncarnation) String() string {
 func (*NextIncarnation) ProtoMessage() {}
 
 func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[28]
+	mi := &file_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +3129,7 @@ func (x *NextIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NextIncarnation.ProtoReflect.Descriptor instead.
 func (*NextIncarnation) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{28}
+	return file_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NextIncarnation) GetFrom() uint64 {
@@ -2828,7 +3192,7 @@ type AdoptChain struct {
 
 func (x *AdoptChain) Reset() {
 	*x = AdoptChain{}
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2840,7 +3204,7 @@ func (x *AdoptChain) String() string {
 func (*AdoptChain) ProtoMessage() {}
 
 func (x *AdoptChain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[29]
+	mi := &file_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2853,7 +3217,7 @@ func (x *AdoptChain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptChain.ProtoReflect.Descriptor instead.
 func (*AdoptChain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{29}
+	return file_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AdoptChain) GetEpoch() uint64 {
@@ -2933,14 +3297,15 @@ type AdoptLog struct {
 	Fork          *Fork           `protobuf:"bytes,65,opt,name=fork,proto3" json:"fork,omitempty"`
 	Ancestors     []*Ancestor     `protobuf:"bytes,66,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	Shared        []*SharedExtent `protobuf:"bytes,67,rep,name=shared,proto3" json:"shared,omitempty"`
-	Base          *Base           `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"` // feature level 5
+	Base          *Base           `protobuf:"bytes,110,opt,name=base,proto3" json:"base,omitempty"`           // feature level 5
+	Snapshots     []*LogSnapshot  `protobuf:"bytes,140,rep,name=snapshots,proto3" json:"snapshots,omitempty"` // feature level 6
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdoptLog) Reset() {
 	*x = AdoptLog{}
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2952,7 +3317,7 @@ func (x *AdoptLog) String() string {
 func (*AdoptLog) ProtoMessage() {}
 
 func (x *AdoptLog) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[30]
+	mi := &file_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2965,7 +3330,7 @@ func (x *AdoptLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptLog.ProtoReflect.Descriptor instead.
 func (*AdoptLog) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{30}
+	return file_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AdoptLog) GetLog() uint64 {
@@ -3045,6 +3410,13 @@ func (x *AdoptLog) GetBase() *Base {
 	return nil
 }
 
+func (x *AdoptLog) GetSnapshots() []*LogSnapshot {
+	if x != nil {
+		return x.Snapshots
+	}
+	return nil
+}
+
 // AdoptExtents puts where the bucket says that a log went on into metadata
 // that know it only up to the attachment "previous".
 type AdoptExtents struct {
@@ -3062,7 +3434,7 @@ type AdoptExtents struct {
 
 func (x *AdoptExtents) Reset() {
 	*x = AdoptExtents{}
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3074,7 +3446,7 @@ func (x *AdoptExtents) String() string {
 func (*AdoptExtents) ProtoMessage() {}
 
 func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[31]
+	mi := &file_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3087,7 +3459,7 @@ func (x *AdoptExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptExtents.ProtoReflect.Descriptor instead.
 func (*AdoptExtents) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{31}
+	return file_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AdoptExtents) GetLog() uint64 {
@@ -3144,7 +3516,7 @@ type SetHold struct {
 
 func (x *SetHold) Reset() {
 	*x = SetHold{}
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3156,7 +3528,7 @@ func (x *SetHold) String() string {
 func (*SetHold) ProtoMessage() {}
 
 func (x *SetHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[32]
+	mi := &file_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3169,7 +3541,7 @@ func (x *SetHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHold.ProtoReflect.Descriptor instead.
 func (*SetHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{32}
+	return file_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SetHold) GetLog() uint64 {
@@ -3204,7 +3576,7 @@ type ReleaseHold struct {
 
 func (x *ReleaseHold) Reset() {
 	*x = ReleaseHold{}
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3588,7 @@ func (x *ReleaseHold) String() string {
 func (*ReleaseHold) ProtoMessage() {}
 
 func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[33]
+	mi := &file_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3601,7 @@ func (x *ReleaseHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHold.ProtoReflect.Descriptor instead.
 func (*ReleaseHold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{33}
+	return file_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReleaseHold) GetLog() uint64 {
@@ -3257,7 +3629,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3269,7 +3641,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[34]
+	mi := &file_fsm_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3282,7 +3654,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{34}
+	return file_fsm_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Expire) GetLogs() []*Expiry {
@@ -3311,7 +3683,7 @@ type Expiry struct {
 
 func (x *Expiry) Reset() {
 	*x = Expiry{}
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3323,7 +3695,7 @@ func (x *Expiry) String() string {
 func (*Expiry) ProtoMessage() {}
 
 func (x *Expiry) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[35]
+	mi := &file_fsm_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3336,7 +3708,7 @@ func (x *Expiry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiry.ProtoReflect.Descriptor instead.
 func (*Expiry) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{35}
+	return file_fsm_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Expiry) GetLog() uint64 {
@@ -3371,7 +3743,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3755,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[36]
+	mi := &file_fsm_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3768,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{36}
+	return file_fsm_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Job) GetIncarnation() uint64 {
@@ -3426,7 +3798,7 @@ type BeginCompaction struct {
 
 func (x *BeginCompaction) Reset() {
 	*x = BeginCompaction{}
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3438,7 +3810,7 @@ func (x *BeginCompaction) String() string {
 func (*BeginCompaction) ProtoMessage() {}
 
 func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[37]
+	mi := &file_fsm_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3451,7 +3823,7 @@ func (x *BeginCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCompaction.ProtoReflect.Descriptor instead.
 func (*BeginCompaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{37}
+	return file_fsm_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *BeginCompaction) GetEpoch() uint64 {
@@ -3494,7 +3866,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3878,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[38]
+	mi := &file_fsm_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3891,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{38}
+	return file_fsm_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Compact) GetEpoch() uint64 {
@@ -3553,7 +3925,7 @@ type RetireChains struct {
 
 func (x *RetireChains) Reset() {
 	*x = RetireChains{}
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3565,7 +3937,7 @@ func (x *RetireChains) String() string {
 func (*RetireChains) ProtoMessage() {}
 
 func (x *RetireChains) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[39]
+	mi := &file_fsm_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3578,7 +3950,7 @@ func (x *RetireChains) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetireChains.ProtoReflect.Descriptor instead.
 func (*RetireChains) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{39}
+	return file_fsm_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RetireChains) GetEpochs() []uint64 {
@@ -3597,7 +3969,7 @@ type RequestCuts struct {
 
 func (x *RequestCuts) Reset() {
 	*x = RequestCuts{}
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3609,7 +3981,7 @@ func (x *RequestCuts) String() string {
 func (*RequestCuts) ProtoMessage() {}
 
 func (x *RequestCuts) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[40]
+	mi := &file_fsm_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3622,7 +3994,7 @@ func (x *RequestCuts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestCuts.ProtoReflect.Descriptor instead.
 func (*RequestCuts) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{40}
+	return file_fsm_proto_rawDescGZIP(), []int{44}
 }
 
 // CutsDone is a writer's answer to RequestCuts.
@@ -3636,7 +4008,7 @@ type CutsDone struct {
 
 func (x *CutsDone) Reset() {
 	*x = CutsDone{}
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +4020,7 @@ func (x *CutsDone) String() string {
 func (*CutsDone) ProtoMessage() {}
 
 func (x *CutsDone) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[41]
+	mi := &file_fsm_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +4033,7 @@ func (x *CutsDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutsDone.ProtoReflect.Descriptor instead.
 func (*CutsDone) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{41}
+	return file_fsm_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CutsDone) GetEpoch() uint64 {
@@ -3688,7 +4060,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +4072,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[42]
+	mi := &file_fsm_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +4085,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{42}
+	return file_fsm_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -3732,7 +4104,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3744,7 +4116,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[43]
+	mi := &file_fsm_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3757,7 +4129,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{43}
+	return file_fsm_proto_rawDescGZIP(), []int{47}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -3773,7 +4145,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3785,7 +4157,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[44]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3798,7 +4170,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{44}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -3839,7 +4211,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3851,7 +4223,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[45]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3864,7 +4236,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{45}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -3884,7 +4256,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3896,7 +4268,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3909,7 +4281,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -3929,7 +4301,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4313,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4326,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -3980,7 +4352,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3992,7 +4364,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4005,7 +4377,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{48}
+	return file_fsm_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Token) GetName() string {
@@ -4066,8 +4438,8 @@ func (x *Token) GetState() uint32 {
 
 // Record is one piece of a snapshot. Records come in this order: head, then
 // nodes by identity, then chains by epoch, each followed by its cuts, then
-// logs by id, each followed by its extents, its holds, its ancestors and its
-// shared extents, then tokens by name, then end.
+// logs by id, each followed by its extents, its holds, its snapshots, its ancestors
+// and its shared extents, then tokens by name, then end.
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Record:
@@ -4085,6 +4457,7 @@ type Record struct {
 	//	*Record_SharedExtent
 	//	*Record_ExtentRun
 	//	*Record_CutRun
+	//	*Record_LogSnapshot
 	Record        isRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4092,7 +4465,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4104,7 +4477,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4117,7 +4490,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{49}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -4244,6 +4617,15 @@ func (x *Record) GetCutRun() *Run {
 	return nil
 }
 
+func (x *Record) GetLogSnapshot() *LogSnapshot {
+	if x != nil {
+		if x, ok := x.Record.(*Record_LogSnapshot); ok {
+			return x.LogSnapshot
+		}
+	}
+	return nil
+}
+
 type isRecord_Record interface {
 	isRecord_Record()
 }
@@ -4300,6 +4682,10 @@ type Record_CutRun struct {
 	CutRun *Run `protobuf:"bytes,15,opt,name=cut_run,json=cutRun,proto3,oneof"` // feature level 6; in the place of cuts
 }
 
+type Record_LogSnapshot struct {
+	LogSnapshot *LogSnapshot `protobuf:"bytes,140,opt,name=log_snapshot,json=logSnapshot,proto3,oneof"` // feature level 6
+}
+
 func (*Record_Head) isRecord_Record() {}
 
 func (*Record_Node) isRecord_Record() {}
@@ -4326,6 +4712,8 @@ func (*Record_ExtentRun) isRecord_Record() {}
 
 func (*Record_CutRun) isRecord_Record() {}
 
+func (*Record_LogSnapshot) isRecord_Record() {}
+
 // Run is 1 to 64 consecutive extents or cuts. docs/format.md specifies the bytes.
 type Run struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4336,7 +4724,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4736,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4749,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Run) GetItems() []byte {
@@ -4387,7 +4775,7 @@ type Head struct {
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4399,7 +4787,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4412,7 +4800,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -4486,7 +4874,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4498,7 +4886,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4511,7 +4899,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{52}
+	return file_fsm_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -4585,7 +4973,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4597,7 +4985,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4610,7 +4998,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{53}
+	return file_fsm_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Node) GetIdentity() string {
@@ -4736,7 +5124,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +5136,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +5149,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{54}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -4895,7 +5283,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4907,7 +5295,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4920,7 +5308,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{55}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -4962,7 +5350,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4974,7 +5362,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4987,7 +5375,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{56}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -5033,7 +5421,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5433,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5446,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Log) GetId() uint64 {
@@ -5171,7 +5559,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5183,7 +5571,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5196,7 +5584,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -5230,7 +5618,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5630,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5643,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -5283,7 +5671,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5295,7 +5683,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5308,7 +5696,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -5340,7 +5728,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5352,7 +5740,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5365,7 +5753,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -5420,7 +5808,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5432,7 +5820,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5445,7 +5833,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Hold) GetName() string {
@@ -5475,7 +5863,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5487,7 +5875,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5500,7 +5888,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -5548,7 +5936,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5560,7 +5948,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5573,7 +5961,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -5588,7 +5976,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\x8e\x14\n" +
+	"wpd.fsm.v1\"\xa9\x16\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -5642,7 +6030,11 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0fregister_broker\x18] \x01(\v2\x1a.wpd.fsm.v1.RegisterBrokerH\x00R\x0eregisterBroker\x120\n" +
 	"\bset_base\x18n \x01(\v2\x13.wpd.fsm.v1.SetBaseH\x00R\asetBase\x126\n" +
 	"\n" +
-	"fork_topic\x18x \x01(\v2\x15.wpd.fsm.v1.ForkTopicH\x00R\tforkTopicB\t\n" +
+	"fork_topic\x18x \x01(\v2\x15.wpd.fsm.v1.ForkTopicH\x00R\tforkTopic\x12C\n" +
+	"\x0ebegin_snapshot\x18\x8c\x01 \x01(\v2\x19.wpd.fsm.v1.BeginSnapshotH\x00R\rbeginSnapshot\x12F\n" +
+	"\x0fcommit_snapshot\x18\x8d\x01 \x01(\v2\x1a.wpd.fsm.v1.CommitSnapshotH\x00R\x0ecommitSnapshot\x12D\n" +
+	"\x0eabort_snapshot\x18\x8e\x01 \x01(\v2\x1a.wpd.fsm.v1.DeleteSnapshotH\x00R\rabortSnapshot\x12F\n" +
+	"\x0fdelete_snapshot\x18\x8f\x01 \x01(\v2\x1a.wpd.fsm.v1.DeleteSnapshotH\x00R\x0edeleteSnapshotB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -5742,7 +6134,35 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bprevious\x18\x03 \x01(\x04R\bprevious\x12$\n" +
-	"\x04base\x18\x04 \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\"S\n" +
+	"\x04base\x18\x04 \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\"\xb7\x01\n" +
+	"\vLogSnapshot\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\x04R\x04data\x12\x15\n" +
+	"\x06key_id\x18\x02 \x01(\fR\x05keyId\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x16\n" +
+	"\x06chunks\x18\x05 \x01(\x04R\x06chunks\x12\x1a\n" +
+	"\bchecksum\x18\x06 \x01(\rR\bchecksum\x12\x1f\n" +
+	"\vtime_micros\x18\a \x01(\x03R\n" +
+	"timeMicros\"v\n" +
+	"\rBeginSnapshot\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12\x12\n" +
+	"\x04next\x18\x03 \x01(\x04R\x04next\x12\x1f\n" +
+	"\vtime_micros\x18\x04 \x01(\x03R\n" +
+	"timeMicros\"\x9f\x01\n" +
+	"\x0eCommitSnapshot\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x123\n" +
+	"\bsnapshot\x18\x03 \x01(\v2\x17.wpd.fsm.v1.LogSnapshotR\bsnapshot\x12\x12\n" +
+	"\x04keep\x18\x04 \x01(\rR\x04keep\x12\x12\n" +
+	"\x04trim\x18\x05 \x01(\bR\x04trim\"6\n" +
+	"\x0eDeleteSnapshot\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
+	"\x04data\x18\x02 \x01(\x04R\x04data\"S\n" +
 	"\x05Topic\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -5807,11 +6227,14 @@ const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\x04R\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\rR\x04term\"D\n" +
+	"\x04term\x18\x04 \x01(\rR\x04term\"d\n" +
 	"\x04Trim\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\x12\x12\n" +
-	"\x04tail\x18\x03 \x01(\x04R\x04tail\"\xcc\x01\n" +
+	"\x04tail\x18\x03 \x01(\x04R\x04tail\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\"\xcc\x01\n" +
 	"\x0fNextIncarnation\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12#\n" +
 	"\rhighest_epoch\x18\x02 \x01(\x04R\fhighestEpoch\x12\x1f\n" +
@@ -5830,7 +6253,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04kind\x18\x06 \x01(\rR\x04kind\x12\x10\n" +
 	"\x03log\x18\a \x01(\x04R\x03log\x12\x16\n" +
 	"\x06sealer\x18\b \x01(\tR\x06sealer\x12#\n" +
-	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"\x9c\x03\n" +
+	"\x04cuts\x18\t \x03(\v2\x0f.wpd.fsm.v1.CutR\x04cuts\"\xd4\x03\n" +
 	"\bAdoptLog\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -5844,7 +6267,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x04fork\x18A \x01(\v2\x10.wpd.fsm.v1.ForkR\x04fork\x122\n" +
 	"\tancestors\x18B \x03(\v2\x14.wpd.fsm.v1.AncestorR\tancestors\x120\n" +
 	"\x06shared\x18C \x03(\v2\x18.wpd.fsm.v1.SharedExtentR\x06shared\x12$\n" +
-	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\"\xb6\x01\n" +
+	"\x04base\x18n \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\x126\n" +
+	"\tsnapshots\x18\x8c\x01 \x03(\v2\x17.wpd.fsm.v1.LogSnapshotR\tsnapshots\"\xb6\x01\n" +
 	"\fAdoptExtents\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\x04R\bprevious\x12\x14\n" +
@@ -5910,7 +6334,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0eexpires_micros\x18\x05 \x01(\x03R\rexpiresMicros\x12/\n" +
 	"\x14append_bytes_per_sec\x18\x06 \x01(\x04R\x11appendBytesPerSec\x12\x19\n" +
 	"\blogs_max\x18\a \x01(\x04R\alogsMax\x12\x14\n" +
-	"\x05state\x18\b \x01(\rR\x05state\"\xd0\x04\n" +
+	"\x05state\x18\b \x01(\rR\x05state\"\x8f\x05\n" +
 	"\x06Record\x12&\n" +
 	"\x04head\x18\x01 \x01(\v2\x10.wpd.fsm.v1.HeadH\x00R\x04head\x12&\n" +
 	"\x04node\x18\x02 \x01(\v2\x10.wpd.fsm.v1.NodeH\x00R\x04node\x12)\n" +
@@ -5925,7 +6349,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\rshared_extent\x18\r \x01(\v2\x18.wpd.fsm.v1.SharedExtentH\x00R\fsharedExtent\x120\n" +
 	"\n" +
 	"extent_run\x18\x0e \x01(\v2\x0f.wpd.fsm.v1.RunH\x00R\textentRun\x12*\n" +
-	"\acut_run\x18\x0f \x01(\v2\x0f.wpd.fsm.v1.RunH\x00R\x06cutRunB\b\n" +
+	"\acut_run\x18\x0f \x01(\v2\x0f.wpd.fsm.v1.RunH\x00R\x06cutRun\x12=\n" +
+	"\flog_snapshot\x18\x8c\x01 \x01(\v2\x17.wpd.fsm.v1.LogSnapshotH\x00R\vlogSnapshotB\b\n" +
 	"\x06record\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
 	"\x05items\x18\x01 \x01(\fR\x05items\"\xa3\x02\n" +
@@ -6064,7 +6489,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -6082,55 +6507,59 @@ var file_fsm_proto_goTypes = []any{
 	(*KeyCompaction)(nil),     // 13: wpd.fsm.v1.KeyCompaction
 	(*Base)(nil),              // 14: wpd.fsm.v1.Base
 	(*SetBase)(nil),           // 15: wpd.fsm.v1.SetBase
-	(*Topic)(nil),             // 16: wpd.fsm.v1.Topic
-	(*ConfigureTopic)(nil),    // 17: wpd.fsm.v1.ConfigureTopic
-	(*RegisterBroker)(nil),    // 18: wpd.fsm.v1.RegisterBroker
-	(*CreateLog)(nil),         // 19: wpd.fsm.v1.CreateLog
-	(*ForkLog)(nil),           // 20: wpd.fsm.v1.ForkLog
-	(*ForkTopic)(nil),         // 21: wpd.fsm.v1.ForkTopic
-	(*DeleteLog)(nil),         // 22: wpd.fsm.v1.DeleteLog
-	(*ConfigureLog)(nil),      // 23: wpd.fsm.v1.ConfigureLog
-	(*Attach)(nil),            // 24: wpd.fsm.v1.Attach
-	(*Detach)(nil),            // 25: wpd.fsm.v1.Detach
-	(*OpenExclusive)(nil),     // 26: wpd.fsm.v1.OpenExclusive
-	(*Trim)(nil),              // 27: wpd.fsm.v1.Trim
-	(*NextIncarnation)(nil),   // 28: wpd.fsm.v1.NextIncarnation
-	(*AdoptChain)(nil),        // 29: wpd.fsm.v1.AdoptChain
-	(*AdoptLog)(nil),          // 30: wpd.fsm.v1.AdoptLog
-	(*AdoptExtents)(nil),      // 31: wpd.fsm.v1.AdoptExtents
-	(*SetHold)(nil),           // 32: wpd.fsm.v1.SetHold
-	(*ReleaseHold)(nil),       // 33: wpd.fsm.v1.ReleaseHold
-	(*Expire)(nil),            // 34: wpd.fsm.v1.Expire
-	(*Expiry)(nil),            // 35: wpd.fsm.v1.Expiry
-	(*Job)(nil),               // 36: wpd.fsm.v1.Job
-	(*BeginCompaction)(nil),   // 37: wpd.fsm.v1.BeginCompaction
-	(*Compact)(nil),           // 38: wpd.fsm.v1.Compact
-	(*RetireChains)(nil),      // 39: wpd.fsm.v1.RetireChains
-	(*RequestCuts)(nil),       // 40: wpd.fsm.v1.RequestCuts
-	(*CutsDone)(nil),          // 41: wpd.fsm.v1.CutsDone
-	(*PauseCollection)(nil),   // 42: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),   // 43: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),         // 44: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),       // 45: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),       // 46: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),       // 47: wpd.fsm.v1.ResumeToken
-	(*Token)(nil),             // 48: wpd.fsm.v1.Token
-	(*Record)(nil),            // 49: wpd.fsm.v1.Record
-	(*Run)(nil),               // 50: wpd.fsm.v1.Run
-	(*Head)(nil),              // 51: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 52: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 53: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 54: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 55: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 56: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 57: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),      // 58: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),              // 59: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),          // 60: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),      // 61: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),              // 62: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 63: wpd.fsm.v1.Extent
-	(*End)(nil),               // 64: wpd.fsm.v1.End
+	(*LogSnapshot)(nil),       // 16: wpd.fsm.v1.LogSnapshot
+	(*BeginSnapshot)(nil),     // 17: wpd.fsm.v1.BeginSnapshot
+	(*CommitSnapshot)(nil),    // 18: wpd.fsm.v1.CommitSnapshot
+	(*DeleteSnapshot)(nil),    // 19: wpd.fsm.v1.DeleteSnapshot
+	(*Topic)(nil),             // 20: wpd.fsm.v1.Topic
+	(*ConfigureTopic)(nil),    // 21: wpd.fsm.v1.ConfigureTopic
+	(*RegisterBroker)(nil),    // 22: wpd.fsm.v1.RegisterBroker
+	(*CreateLog)(nil),         // 23: wpd.fsm.v1.CreateLog
+	(*ForkLog)(nil),           // 24: wpd.fsm.v1.ForkLog
+	(*ForkTopic)(nil),         // 25: wpd.fsm.v1.ForkTopic
+	(*DeleteLog)(nil),         // 26: wpd.fsm.v1.DeleteLog
+	(*ConfigureLog)(nil),      // 27: wpd.fsm.v1.ConfigureLog
+	(*Attach)(nil),            // 28: wpd.fsm.v1.Attach
+	(*Detach)(nil),            // 29: wpd.fsm.v1.Detach
+	(*OpenExclusive)(nil),     // 30: wpd.fsm.v1.OpenExclusive
+	(*Trim)(nil),              // 31: wpd.fsm.v1.Trim
+	(*NextIncarnation)(nil),   // 32: wpd.fsm.v1.NextIncarnation
+	(*AdoptChain)(nil),        // 33: wpd.fsm.v1.AdoptChain
+	(*AdoptLog)(nil),          // 34: wpd.fsm.v1.AdoptLog
+	(*AdoptExtents)(nil),      // 35: wpd.fsm.v1.AdoptExtents
+	(*SetHold)(nil),           // 36: wpd.fsm.v1.SetHold
+	(*ReleaseHold)(nil),       // 37: wpd.fsm.v1.ReleaseHold
+	(*Expire)(nil),            // 38: wpd.fsm.v1.Expire
+	(*Expiry)(nil),            // 39: wpd.fsm.v1.Expiry
+	(*Job)(nil),               // 40: wpd.fsm.v1.Job
+	(*BeginCompaction)(nil),   // 41: wpd.fsm.v1.BeginCompaction
+	(*Compact)(nil),           // 42: wpd.fsm.v1.Compact
+	(*RetireChains)(nil),      // 43: wpd.fsm.v1.RetireChains
+	(*RequestCuts)(nil),       // 44: wpd.fsm.v1.RequestCuts
+	(*CutsDone)(nil),          // 45: wpd.fsm.v1.CutsDone
+	(*PauseCollection)(nil),   // 46: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),   // 47: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),         // 48: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),       // 49: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),       // 50: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),       // 51: wpd.fsm.v1.ResumeToken
+	(*Token)(nil),             // 52: wpd.fsm.v1.Token
+	(*Record)(nil),            // 53: wpd.fsm.v1.Record
+	(*Run)(nil),               // 54: wpd.fsm.v1.Run
+	(*Head)(nil),              // 55: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 56: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 57: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 58: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 59: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 60: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 61: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),      // 62: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),              // 63: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),          // 64: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),      // 65: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),              // 66: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 67: wpd.fsm.v1.Extent
+	(*End)(nil),               // 68: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -6139,94 +6568,101 @@ var file_fsm_proto_depIdxs = []int32{
 	7,  // 3: wpd.fsm.v1.Command.begin_seal:type_name -> wpd.fsm.v1.BeginSeal
 	8,  // 4: wpd.fsm.v1.Command.add_cut:type_name -> wpd.fsm.v1.AddCut
 	10, // 5: wpd.fsm.v1.Command.seal:type_name -> wpd.fsm.v1.Seal
-	19, // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
-	22, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
-	23, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
-	24, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
-	25, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
-	26, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	27, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
+	23, // 6: wpd.fsm.v1.Command.create_log:type_name -> wpd.fsm.v1.CreateLog
+	26, // 7: wpd.fsm.v1.Command.delete_log:type_name -> wpd.fsm.v1.DeleteLog
+	27, // 8: wpd.fsm.v1.Command.configure_log:type_name -> wpd.fsm.v1.ConfigureLog
+	28, // 9: wpd.fsm.v1.Command.attach:type_name -> wpd.fsm.v1.Attach
+	29, // 10: wpd.fsm.v1.Command.detach:type_name -> wpd.fsm.v1.Detach
+	30, // 11: wpd.fsm.v1.Command.open_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	31, // 12: wpd.fsm.v1.Command.trim:type_name -> wpd.fsm.v1.Trim
 	2,  // 13: wpd.fsm.v1.Command.set_feature:type_name -> wpd.fsm.v1.SetFeature
 	4,  // 14: wpd.fsm.v1.Command.remove_node:type_name -> wpd.fsm.v1.RemoveNode
 	9,  // 15: wpd.fsm.v1.Command.merge_cuts:type_name -> wpd.fsm.v1.MergeCuts
-	28, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
-	29, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
-	30, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
-	31, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
-	32, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
-	33, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
-	34, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
-	37, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
-	38, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
-	39, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
-	40, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
-	41, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	42, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	43, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	44, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	32, // 16: wpd.fsm.v1.Command.next_incarnation:type_name -> wpd.fsm.v1.NextIncarnation
+	33, // 17: wpd.fsm.v1.Command.adopt_chain:type_name -> wpd.fsm.v1.AdoptChain
+	34, // 18: wpd.fsm.v1.Command.adopt_log:type_name -> wpd.fsm.v1.AdoptLog
+	35, // 19: wpd.fsm.v1.Command.adopt_extents:type_name -> wpd.fsm.v1.AdoptExtents
+	36, // 20: wpd.fsm.v1.Command.set_hold:type_name -> wpd.fsm.v1.SetHold
+	37, // 21: wpd.fsm.v1.Command.release_hold:type_name -> wpd.fsm.v1.ReleaseHold
+	38, // 22: wpd.fsm.v1.Command.expire:type_name -> wpd.fsm.v1.Expire
+	41, // 23: wpd.fsm.v1.Command.begin_compaction:type_name -> wpd.fsm.v1.BeginCompaction
+	42, // 24: wpd.fsm.v1.Command.compact:type_name -> wpd.fsm.v1.Compact
+	43, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
+	44, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
+	45, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
+	46, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	47, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	48, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,  // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	45, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	46, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	47, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
-	26, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
-	20, // 36: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
-	19, // 37: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
-	17, // 38: wpd.fsm.v1.Command.configure_topic:type_name -> wpd.fsm.v1.ConfigureTopic
-	22, // 39: wpd.fsm.v1.Command.delete_topic:type_name -> wpd.fsm.v1.DeleteLog
-	18, // 40: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
+	49, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	50, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	51, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	30, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
+	24, // 36: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
+	23, // 37: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
+	21, // 38: wpd.fsm.v1.Command.configure_topic:type_name -> wpd.fsm.v1.ConfigureTopic
+	26, // 39: wpd.fsm.v1.Command.delete_topic:type_name -> wpd.fsm.v1.DeleteLog
+	22, // 40: wpd.fsm.v1.Command.register_broker:type_name -> wpd.fsm.v1.RegisterBroker
 	15, // 41: wpd.fsm.v1.Command.set_base:type_name -> wpd.fsm.v1.SetBase
-	21, // 42: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
-	11, // 43: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 44: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11, // 45: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	16, // 46: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13, // 47: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14, // 48: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	12, // 49: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	12, // 50: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	19, // 51: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	19, // 52: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	20, // 53: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	12, // 54: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	56, // 55: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12, // 56: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	63, // 57: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	59, // 58: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	60, // 59: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	61, // 60: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	14, // 61: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	63, // 62: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	35, // 63: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	36, // 64: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11, // 65: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	48, // 66: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	51, // 67: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	53, // 68: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	54, // 69: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	56, // 70: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	57, // 71: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	63, // 72: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	64, // 73: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	62, // 74: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	48, // 75: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	60, // 76: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	61, // 77: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	50, // 78: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	50, // 79: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	52, // 80: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	11, // 81: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	55, // 82: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	36, // 83: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11, // 84: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12, // 85: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	59, // 86: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14, // 87: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	58, // 88: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	89, // [89:89] is the sub-list for method output_type
-	89, // [89:89] is the sub-list for method input_type
-	89, // [89:89] is the sub-list for extension type_name
-	89, // [89:89] is the sub-list for extension extendee
-	0,  // [0:89] is the sub-list for field type_name
+	25, // 42: wpd.fsm.v1.Command.fork_topic:type_name -> wpd.fsm.v1.ForkTopic
+	17, // 43: wpd.fsm.v1.Command.begin_snapshot:type_name -> wpd.fsm.v1.BeginSnapshot
+	18, // 44: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
+	19, // 45: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	19, // 46: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
+	11, // 47: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 48: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11, // 49: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	20, // 50: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13, // 51: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14, // 52: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	16, // 53: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12, // 54: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	12, // 55: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	23, // 56: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	23, // 57: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	24, // 58: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	12, // 59: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	60, // 60: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12, // 61: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	67, // 62: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	63, // 63: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	64, // 64: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	65, // 65: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	14, // 66: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	16, // 67: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	67, // 68: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	39, // 69: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	40, // 70: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11, // 71: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	52, // 72: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	55, // 73: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	57, // 74: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	58, // 75: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	60, // 76: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	61, // 77: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	67, // 78: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	68, // 79: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	66, // 80: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	52, // 81: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	64, // 82: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	65, // 83: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	54, // 84: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	54, // 85: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	16, // 86: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	56, // 87: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	11, // 88: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	59, // 89: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	40, // 90: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 91: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 92: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	63, // 93: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14, // 94: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	62, // 95: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	96, // [96:96] is the sub-list for method output_type
+	96, // [96:96] is the sub-list for method input_type
+	96, // [96:96] is the sub-list for extension type_name
+	96, // [96:96] is the sub-list for extension extendee
+	0,  // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -6278,9 +6714,13 @@ func file_fsm_proto_init() {
 		(*Command_RegisterBroker)(nil),
 		(*Command_SetBase)(nil),
 		(*Command_ForkTopic)(nil),
+		(*Command_BeginSnapshot)(nil),
+		(*Command_CommitSnapshot)(nil),
+		(*Command_AbortSnapshot)(nil),
+		(*Command_DeleteSnapshot)(nil),
 	}
-	file_fsm_proto_msgTypes[20].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[49].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[24].OneofWrappers = []any{}
+	file_fsm_proto_msgTypes[53].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -6294,6 +6734,7 @@ func file_fsm_proto_init() {
 		(*Record_SharedExtent)(nil),
 		(*Record_ExtentRun)(nil),
 		(*Record_CutRun)(nil),
+		(*Record_LogSnapshot)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -6301,7 +6742,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   65,
+			NumMessages:   69,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

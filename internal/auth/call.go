@@ -161,7 +161,7 @@ func (c *Call) AllowID(ctx context.Context, need Permission, id fragment.LogID) 
 		// The handler must not see the id: another caller may create that log meanwhile.
 		return err
 	}
-	return c.allow(need, target{name, id})
+	return c.allow(need, target{c.governingName(need, id, name), id})
 }
 
 func (a *Authorizer) logName(ctx context.Context, id fragment.LogID) (string, error) {

@@ -45,8 +45,15 @@ var rules = map[string]rule{
 	"wpd.log.v1.CursorService/ListCursors":  onLog(Read, "log", "log_id"),
 
 	"wpd.log.v1.RetentionService/TrimLogByTime": onLog(Trim, "log_id"),
+	"wpd.log.v1.RetentionService/TrimLogFenced": onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/SetHold":       onLog(Trim, "log_id"),
 	"wpd.log.v1.RetentionService/ReleaseHold":   onLog(Trim, "log_id"),
+
+	"wpd.log.v1.SnapshotService/BeginSnapshot":  onLog(Trim, "log_id"), // a new snapshot replaces older ones; its data needs Append
+	"wpd.log.v1.SnapshotService/CommitSnapshot": onLog(Trim, "log_id"),
+	"wpd.log.v1.SnapshotService/AbortSnapshot":  onLog(Trim, "log_id"),
+	"wpd.log.v1.SnapshotService/DeleteSnapshot": onLog(Trim, "log_id"),
+	"wpd.log.v1.SnapshotService/ListSnapshots":  onLog(Any, "log_id"),
 
 	"wpd.log.v1.ForkService/ForkLog":        onLog(Create, "name"), // the handler checks Read on the source
 	"wpd.log.v1.TopicForkService/ForkTopic": onLog(Create, "name"), // likewise, and the groups

@@ -90,7 +90,7 @@ func (p *pass) fill(r *Report) {
 	r.Cluster, r.Incarnation, r.RaftIndex = p.state.Cluster().ID.String(), p.state.Cluster().Incarnation, p.state.AppliedIndex()
 	r.Logs = make([]Range, 0, p.state.LogCount())
 	for l := range p.state.Logs("") {
-		if fsm.IsBase(l.Name) {
+		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
 			continue
 		}
 		x, _ := l.Last()

@@ -73,6 +73,8 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 	switch c := c.GetCommand().(type) {
 	case *fsmpb.Command_ConfigureLog, *fsmpb.Command_ConfigureTopic, *fsmpb.Command_ForkLog, *fsmpb.Command_ForkTopic:
 		return true
+	case *fsmpb.Command_CommitSnapshot:
+		return true
 	case *fsmpb.Command_PauseCollection:
 		return c.PauseCollection.GetPaused()
 	case *fsmpb.Command_SetHold:

@@ -200,7 +200,7 @@ func (v *visit) advance(ctx context.Context, m *meter, to fragment.LSN, cutoff f
 // due returns the LSN that the log is to be cleaned up to now, or 0.
 func (v *visit) due(ctx context.Context, tail fragment.LSN) (end fragment.LSN, err error) {
 	end = tail
-	if h, held := v.log.LowestHold(); held {
+	if h, held := v.log.TrimLimit(); held {
 		end = min(end, h.From)
 	}
 	if end < v.first {

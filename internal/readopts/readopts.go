@@ -18,6 +18,7 @@ type Options struct {
 	OnWarning *func(error) // a pointer keeps the options comparable
 
 	OnCaughtUp *func(fragment.LSN)
+	Restore    *func(snapshot any) error // takes a *wpd.Snapshot
 
 	LargeValues bool
 	AsStored    bool // see AsStored

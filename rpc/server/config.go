@@ -95,6 +95,9 @@ type Config struct {
 	// Internal reports whether a log is internal, so that only nodes may use it. It is
 	// asked for every batch, and must not wait for anything. nil: none is.
 	Internal func(fragment.LogID) bool
+	// SnapshotData reports whether an internal log is the data log of a snapshot, which clients may append
+	// to and read. It must not wait for anything. nil: none is.
+	SnapshotData func(fragment.LogID) bool
 	// Register registers the services that only other nodes call, on connections that begin with rpc.PeerPreamble. They
 	// have separate limits, and are still served while the server drains. Close ends their streams with api.ErrClosed.
 	// nil: there are none.

@@ -171,7 +171,7 @@ func (r *receiver) admit(b *incoming) (err error) {
 	if err := caller.AllowID(r.a.ctx, auth.Append, b.id.log); err != nil {
 		return err
 	}
-	if err := r.a.s.visible(r.a.ctx, b.id.log); err != nil {
+	if err := r.a.s.visibleForEntries(r.a.ctx, b.id.log); err != nil {
 		return err
 	}
 	if err := r.a.accept(0); err != nil {

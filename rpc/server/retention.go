@@ -49,7 +49,8 @@ func (l *logService) keepRetention(ctx context.Context, r *logv1.ConfigureLogReq
 // retentionService is wpd.log.v1.RetentionService.
 type retentionService struct {
 	logv1.UnimplementedRetentionServiceServer
-	logs api.Retention
+	logs   api.Retention
+	fenced api.FencedTrimmer // may be nil
 }
 
 func (s *retentionService) TrimLogByTime(ctx context.Context, r *logv1.TrimLogByTimeRequest) (*logv1.TrimLogByTimeResponse, error) {

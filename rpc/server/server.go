@@ -121,7 +121,11 @@ func New(c Config) (*Server, error) {
 	r := registrar{Server: s.grpc, s: s}
 	logv1.RegisterLogServiceServer(r, &logService{s: s})
 	if s.logs.Retention != nil {
-		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs})
+		fenced, _ := c.Logs.(api.FencedTrimmer)
+		logv1.RegisterRetentionServiceServer(r, &retentionService{logs: s.logs, fenced: fenced})
+	}
+	if snapshots, ok := c.Logs.(api.Snapshots); ok {
+		logv1.RegisterSnapshotServiceServer(r, &snapshotService{logs: snapshots})
 	}
 	if s.logs.Forks != nil {
 		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs, sources: s.logs})

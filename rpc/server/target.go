@@ -42,6 +42,9 @@ func (c *call) visibleIn(ctx context.Context, request any) error {
 	}
 	switch r := request.(type) {
 	case interface{ GetLogId() uint64 }:
+		if isForEntries(request) {
+			return c.s.visibleForEntries(ctx, fragment.LogID(r.GetLogId()))
+		}
 		return c.s.visible(ctx, fragment.LogID(r.GetLogId()))
 	case *logv1.GetLogRequest:
 		return c.s.visible(ctx, fragment.LogID(r.GetId()))

@@ -208,13 +208,16 @@ func (e *LagError) Error() string {
 
 func (e *LagError) Unwrap() error { return ErrUnavailable }
 
-// StaleError: another caller changed the configuration in the meantime.
+// StaleError: another caller changed the configuration in the meantime, or has saved a newer snapshot.
 type StaleError struct {
 	What       string // what has changed, for people
 	Have, Want uint64 // the caller's version, and the current one
 }
 
 func (e *StaleError) Error() string {
+	if e.What == "newest snapshot" {
+		return fmt.Sprintf("a snapshot of the entries before LSN %d is older than the log's newest, which has those before LSN %d", e.Have, e.Want)
+	}
 	return fmt.Sprintf("%s is at %d, not %d: changed in between", e.What, e.Want, e.Have)
 }
 
@@ -225,6 +228,9 @@ type HeldError struct {
 }
 
 func (e *HeldError) Error() string {
+	if e.Hold.Name == SnapshotHold {
+		return fmt.Sprintf("the newest snapshot of log %q needs the entries from LSN %d on: save a newer one, or delete it (wpd log snapshot delete %[1]s)", e.Log, e.Hold.From)
+	}
 	return fmt.Sprintf("hold %q keeps log %q from LSN %d on: release it first (wpd log release %[2]s %[1]s)", e.Hold.Name, e.Log, e.Hold.From)
 }
 

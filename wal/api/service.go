@@ -139,6 +139,8 @@ type LogInfo struct {
 	Keys []fragment.KeyID
 	// Cleaning is zero unless the log is compacted by key, or has a cleaned part. Bytes includes Cleaning.Bytes.
 	Cleaning CleaningInfo
+	// Snapshots are the log's snapshots, the newest last. Bytes does not include them.
+	Snapshots []SnapshotInfo
 }
 
 // Extent is the range [From, To) of a log's LSNs that one chain holds.

@@ -178,7 +178,7 @@ func (b *Bucket) has() string {
 	var names []string
 	for _, l := range b.Logs() {
 		name := l.Name
-		if fsm.IsBase(name) {
+		if _, isData := fsm.SnapshotOwner(name); isData || fsm.IsBase(name) {
 			continue
 		}
 		if name == "" {

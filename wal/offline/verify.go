@@ -93,7 +93,7 @@ func (v *verifier) run(ctx context.Context) error {
 	}
 	for _, l := range v.Bucket.logs {
 		v.logs[l.ID] = newLogCheck(l)
-		if fsm.IsBase(l.Name) {
+		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
 			v.r.Logs--
 		}
 		v.bounds(l)

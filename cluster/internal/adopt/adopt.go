@@ -88,6 +88,7 @@ type adoption struct {
 	stays        map[fragment.LogID][]offline.FoundStay // each log's stays, sorted by attachment
 	byAttachment map[fragment.Attachment]offline.FoundStay
 	opened       map[fragment.Epoch]fragment.Micros // when the first object of each found chain was written
+	snapshotted  map[fragment.LogID]bool            // the logs whose trims may rely on a snapshot
 	report       *Report
 }
 
@@ -105,7 +106,8 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 	}
 	a.indexStays()
 	for _, step := range []func() error{
-		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.logs, a.topics, a.bases, a.pause, a.Check,
+		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics,
+		func() error { return a.snapshots(ctx) }, a.bases, a.pause, a.Check,
 		func() error { return a.losses(ctx) }, func() error { return a.setBack(ctx) },
 		func() error { return a.pauseRetention(ctx) },
 	} {
@@ -215,6 +217,9 @@ func (a *adoption) begin() error {
 			return s.Attached != nil && strings.HasPrefix(s.Attached.Name, fsm.TransactionLogsPrefix)
 		}) {
 			level = max(level, fsm.LevelTransactions)
+		}
+		if slices.ContainsFunc(c.Stays, func(s offline.FoundStay) bool { return s.Attached != nil && isSnapshotData(s.Attached.Name) }) {
+			level = max(level, fsm.LevelSnapshots)
 		}
 		if c.Kafka {
 			level = max(level, fsm.LevelTopics)

@@ -51,6 +51,9 @@ func fencedGeneration(g fragment.Generation) fragment.Generation {
 func (a *adoption) log(id fragment.LogID, stays []offline.FoundStay) error {
 	known, ok := a.Log(id)
 	found := describeLog(id, stays)
+	if a.snapshotted[id] {
+		found.First = snapshottedFirst(known, stays)
+	}
 	if ok {
 		// If the bucket shows a trim beyond a hold, the hold was moved or released after the
 		// base was saved. The metadata does not say which, so the hold stays and keeps its

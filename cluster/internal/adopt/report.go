@@ -148,6 +148,9 @@ func (r *Report) finish(s *fsm.State) {
 	for range s.Logs(fsm.BasePrefix) {
 		r.LogsTotal--
 	}
+	for range s.Logs(fsm.SnapshotPrefix) {
+		r.LogsTotal--
+	}
 	r.nameCleanedLosses(s)
 	slices.SortFunc(r.Logs, func(a, b RecoveredLog) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	slices.Sort(r.Removed)

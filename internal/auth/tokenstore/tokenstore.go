@@ -65,6 +65,25 @@ func (s *Store) LogName(id fragment.LogID) (name string, deleted bool) {
 	return name, deleted
 }
 
+// SnapshotLogs tells package auth which logs the data log of a snapshot belongs to.
+func (s *Store) SnapshotLogs(data fragment.LogID) (names []string, committed bool) {
+	s.member.View(func(st *fsm.State) {
+		for l := range st.SnapshotUsers(data) {
+			names = append(names, l.Name)
+		}
+		committed = len(names) > 0
+		l, ok := st.Log(data)
+		if committed || !ok {
+			return
+		}
+		id, _ := fsm.SnapshotOwner(l.Name)
+		if owner, ok := st.Log(id); ok {
+			names = append(names, owner.Name)
+		}
+	})
+	return names, committed
+}
+
 // Confirm implements auth.Metadata.
 func (s *Store) Confirm(ctx context.Context) error { return s.member.Confirm(ctx) }
 

@@ -88,7 +88,7 @@ func (p policy) sparse(o *object, live uint64) bool {
 // expiresSoon reports whether retention will probably trim all of a row soon. A size limit
 // says nothing about time, so it counts only while it has trimmed the log lately.
 func expiresSoon(l *fsm.Log, row fragment.Row, now fragment.Micros) bool {
-	if h, held := l.LowestHold(); held && h.From < row.End() {
+	if h, held := l.TrimLimit(); held && h.From < row.End() {
 		return false
 	}
 	c := l.Config

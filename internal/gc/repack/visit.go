@@ -142,7 +142,7 @@ func digest(uses []fsm.Use, entries fsm.Range) (sum usesSum) {
 			u.Log.ID, min(u.To, entries.To),
 			u.Log.Config.RetentionAge, u.Log.Config.RetentionBytes > 0 && u.Log.Expired > now-soon, entries.To,
 		}
-		if h, held := u.Log.LowestHold(); held && (x.age > 0 || x.shrinks) {
+		if h, held := u.Log.TrimLimit(); held && (x.age > 0 || x.shrinks) {
 			x.heldFrom = min(h.From, entries.To)
 		}
 		if from < x.to {

@@ -49,7 +49,7 @@ func (t *trimmer) point(ctx context.Context) (fragment.LSN, error) {
 	first, limit := t.log.Start(), t.log.Config.RetentionBytes
 	// A remembered time in the future is from a pass during which the clock was wrong.
 	aged := t.cutoff > 0 && (first < t.oldest || t.oldestTime < t.cutoff || logtime.Ahead(t.oldestTime, t.now))
-	hold, held := t.log.LowestHold()
+	hold, held := t.log.TrimLimit()
 	if !aged && limit == 0 || held && hold.From == first {
 		return first, nil
 	}

@@ -16,7 +16,7 @@ import (
 // account is what one log takes.
 type account struct {
 	api.Space
-	cleaned uint64 // the part of LiveBytes that is in a base
+	cleaned uint64 // the part of LiveBytes that is in a base or a snapshot
 	last    uint64 // the number of the last object that was counted for it
 	// fragments and packed measure its appends within the window: its shares of fragments,
 	// and its entries in packs, whose fragments are no longer known.
@@ -49,6 +49,9 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 			if user := src.State.BaseUser(s.Log); user != nil {
 				s.Log, cleaned = user.ID, s.Live
 			}
+			if log, ok := snapshotLog(src.State, s.Log); ok {
+				s.Log, cleaned = log, s.Live
+			}
 			a := accounts[s.Log]
 			if a == nil {
 				a = &account{}
@@ -77,7 +80,7 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 	u.Requests = requests
 	u.Requests.Create = max(requests.Create, seen)
 	for l := range src.State.Logs(prefix) {
-		if fsm.IsBase(l.Name) {
+		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
 			continue
 		}
 		x := api.LogUsage{Name: l.Name, ID: l.ID, Compacted: l.Config.Compaction.Enabled}
@@ -93,6 +96,18 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 		u.Logs = append(u.Logs, x)
 	}
 	return u, nil
+}
+
+// snapshotLog returns the log that the data log of a snapshot is counted for: the oldest that has the snapshot,
+// or the one that it is being saved for.
+func snapshotLog(s *fsm.State, data fragment.LogID) (fragment.LogID, bool) {
+	if user := s.SnapshotUser(data); user != nil {
+		return user.ID, true
+	}
+	if l, ok := s.Log(data); ok {
+		return fsm.SnapshotOwner(l.Name)
+	}
+	return 0, false
 }
 
 // add counts an object, or a share of one. live is at most bytes.

@@ -118,6 +118,103 @@ func (x *TrimLogByTimeResponse) GetFirstLsn() uint64 {
 	return 0
 }
 
+type TrimLogFencedRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	// As OpenProducer returned it.
+	Generation    uint64 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
+	BeforeLsn     uint64 `protobuf:"varint,3,opt,name=before_lsn,json=beforeLsn,proto3" json:"before_lsn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrimLogFencedRequest) Reset() {
+	*x = TrimLogFencedRequest{}
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrimLogFencedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrimLogFencedRequest) ProtoMessage() {}
+
+func (x *TrimLogFencedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrimLogFencedRequest.ProtoReflect.Descriptor instead.
+func (*TrimLogFencedRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TrimLogFencedRequest) GetLogId() uint64 {
+	if x != nil {
+		return x.LogId
+	}
+	return 0
+}
+
+func (x *TrimLogFencedRequest) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *TrimLogFencedRequest) GetBeforeLsn() uint64 {
+	if x != nil {
+		return x.BeforeLsn
+	}
+	return 0
+}
+
+type TrimLogFencedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrimLogFencedResponse) Reset() {
+	*x = TrimLogFencedResponse{}
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrimLogFencedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrimLogFencedResponse) ProtoMessage() {}
+
+func (x *TrimLogFencedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrimLogFencedResponse.ProtoReflect.Descriptor instead.
+func (*TrimLogFencedResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{3}
+}
+
 type SetHoldRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
@@ -129,7 +226,7 @@ type SetHoldRequest struct {
 
 func (x *SetHoldRequest) Reset() {
 	*x = SetHoldRequest{}
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -141,7 +238,7 @@ func (x *SetHoldRequest) String() string {
 func (*SetHoldRequest) ProtoMessage() {}
 
 func (x *SetHoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -154,7 +251,7 @@ func (x *SetHoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHoldRequest.ProtoReflect.Descriptor instead.
 func (*SetHoldRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{2}
+	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SetHoldRequest) GetLogId() uint64 {
@@ -180,7 +277,7 @@ type SetHoldResponse struct {
 
 func (x *SetHoldResponse) Reset() {
 	*x = SetHoldResponse{}
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -192,7 +289,7 @@ func (x *SetHoldResponse) String() string {
 func (*SetHoldResponse) ProtoMessage() {}
 
 func (x *SetHoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -205,7 +302,7 @@ func (x *SetHoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetHoldResponse.ProtoReflect.Descriptor instead.
 func (*SetHoldResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{3}
+	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetHoldResponse) GetHold() *Hold {
@@ -225,7 +322,7 @@ type ReleaseHoldRequest struct {
 
 func (x *ReleaseHoldRequest) Reset() {
 	*x = ReleaseHoldRequest{}
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -237,7 +334,7 @@ func (x *ReleaseHoldRequest) String() string {
 func (*ReleaseHoldRequest) ProtoMessage() {}
 
 func (x *ReleaseHoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -250,7 +347,7 @@ func (x *ReleaseHoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHoldRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseHoldRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{4}
+	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReleaseHoldRequest) GetLogId() uint64 {
@@ -275,7 +372,7 @@ type ReleaseHoldResponse struct {
 
 func (x *ReleaseHoldResponse) Reset() {
 	*x = ReleaseHoldResponse{}
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -287,7 +384,7 @@ func (x *ReleaseHoldResponse) String() string {
 func (*ReleaseHoldResponse) ProtoMessage() {}
 
 func (x *ReleaseHoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_retention_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_retention_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -300,7 +397,7 @@ func (x *ReleaseHoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseHoldResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseHoldResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_retention_proto_rawDescGZIP(), []int{7}
 }
 
 var File_wpd_log_v1_retention_proto protoreflect.FileDescriptor
@@ -313,7 +410,15 @@ const file_wpd_log_v1_retention_proto_rawDesc = "" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12#\n" +
 	"\rbefore_micros\x18\x02 \x01(\x03R\fbeforeMicros\"4\n" +
 	"\x15TrimLogByTimeResponse\x12\x1b\n" +
-	"\tfirst_lsn\x18\x01 \x01(\x04R\bfirstLsn\"M\n" +
+	"\tfirst_lsn\x18\x01 \x01(\x04R\bfirstLsn\"l\n" +
+	"\x14TrimLogFencedRequest\x12\x15\n" +
+	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x02 \x01(\x04R\n" +
+	"generation\x12\x1d\n" +
+	"\n" +
+	"before_lsn\x18\x03 \x01(\x04R\tbeforeLsn\"\x17\n" +
+	"\x15TrimLogFencedResponse\"M\n" +
 	"\x0eSetHoldRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12$\n" +
 	"\x04hold\x18\x02 \x01(\v2\x10.wpd.log.v1.HoldR\x04hold\"7\n" +
@@ -322,9 +427,10 @@ const file_wpd_log_v1_retention_proto_rawDesc = "" +
 	"\x12ReleaseHoldRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x15\n" +
-	"\x13ReleaseHoldResponse2\xfc\x01\n" +
+	"\x13ReleaseHoldResponse2\xd2\x02\n" +
 	"\x10RetentionService\x12T\n" +
-	"\rTrimLogByTime\x12 .wpd.log.v1.TrimLogByTimeRequest\x1a!.wpd.log.v1.TrimLogByTimeResponse\x12B\n" +
+	"\rTrimLogByTime\x12 .wpd.log.v1.TrimLogByTimeRequest\x1a!.wpd.log.v1.TrimLogByTimeResponse\x12T\n" +
+	"\rTrimLogFenced\x12 .wpd.log.v1.TrimLogFencedRequest\x1a!.wpd.log.v1.TrimLogFencedResponse\x12B\n" +
 	"\aSetHold\x12\x1a.wpd.log.v1.SetHoldRequest\x1a\x1b.wpd.log.v1.SetHoldResponse\x12N\n" +
 	"\vReleaseHold\x12\x1e.wpd.log.v1.ReleaseHoldRequest\x1a\x1f.wpd.log.v1.ReleaseHoldResponseB-Z+github.com/wpd-io/wpd/rpc/wpdpb/logv1;logv1b\x06proto3"
 
@@ -340,27 +446,31 @@ func file_wpd_log_v1_retention_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_retention_proto_rawDescData
 }
 
-var file_wpd_log_v1_retention_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_wpd_log_v1_retention_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_wpd_log_v1_retention_proto_goTypes = []any{
 	(*TrimLogByTimeRequest)(nil),  // 0: wpd.log.v1.TrimLogByTimeRequest
 	(*TrimLogByTimeResponse)(nil), // 1: wpd.log.v1.TrimLogByTimeResponse
-	(*SetHoldRequest)(nil),        // 2: wpd.log.v1.SetHoldRequest
-	(*SetHoldResponse)(nil),       // 3: wpd.log.v1.SetHoldResponse
-	(*ReleaseHoldRequest)(nil),    // 4: wpd.log.v1.ReleaseHoldRequest
-	(*ReleaseHoldResponse)(nil),   // 5: wpd.log.v1.ReleaseHoldResponse
-	(*Hold)(nil),                  // 6: wpd.log.v1.Hold
+	(*TrimLogFencedRequest)(nil),  // 2: wpd.log.v1.TrimLogFencedRequest
+	(*TrimLogFencedResponse)(nil), // 3: wpd.log.v1.TrimLogFencedResponse
+	(*SetHoldRequest)(nil),        // 4: wpd.log.v1.SetHoldRequest
+	(*SetHoldResponse)(nil),       // 5: wpd.log.v1.SetHoldResponse
+	(*ReleaseHoldRequest)(nil),    // 6: wpd.log.v1.ReleaseHoldRequest
+	(*ReleaseHoldResponse)(nil),   // 7: wpd.log.v1.ReleaseHoldResponse
+	(*Hold)(nil),                  // 8: wpd.log.v1.Hold
 }
 var file_wpd_log_v1_retention_proto_depIdxs = []int32{
-	6, // 0: wpd.log.v1.SetHoldRequest.hold:type_name -> wpd.log.v1.Hold
-	6, // 1: wpd.log.v1.SetHoldResponse.hold:type_name -> wpd.log.v1.Hold
+	8, // 0: wpd.log.v1.SetHoldRequest.hold:type_name -> wpd.log.v1.Hold
+	8, // 1: wpd.log.v1.SetHoldResponse.hold:type_name -> wpd.log.v1.Hold
 	0, // 2: wpd.log.v1.RetentionService.TrimLogByTime:input_type -> wpd.log.v1.TrimLogByTimeRequest
-	2, // 3: wpd.log.v1.RetentionService.SetHold:input_type -> wpd.log.v1.SetHoldRequest
-	4, // 4: wpd.log.v1.RetentionService.ReleaseHold:input_type -> wpd.log.v1.ReleaseHoldRequest
-	1, // 5: wpd.log.v1.RetentionService.TrimLogByTime:output_type -> wpd.log.v1.TrimLogByTimeResponse
-	3, // 6: wpd.log.v1.RetentionService.SetHold:output_type -> wpd.log.v1.SetHoldResponse
-	5, // 7: wpd.log.v1.RetentionService.ReleaseHold:output_type -> wpd.log.v1.ReleaseHoldResponse
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
+	2, // 3: wpd.log.v1.RetentionService.TrimLogFenced:input_type -> wpd.log.v1.TrimLogFencedRequest
+	4, // 4: wpd.log.v1.RetentionService.SetHold:input_type -> wpd.log.v1.SetHoldRequest
+	6, // 5: wpd.log.v1.RetentionService.ReleaseHold:input_type -> wpd.log.v1.ReleaseHoldRequest
+	1, // 6: wpd.log.v1.RetentionService.TrimLogByTime:output_type -> wpd.log.v1.TrimLogByTimeResponse
+	3, // 7: wpd.log.v1.RetentionService.TrimLogFenced:output_type -> wpd.log.v1.TrimLogFencedResponse
+	5, // 8: wpd.log.v1.RetentionService.SetHold:output_type -> wpd.log.v1.SetHoldResponse
+	7, // 9: wpd.log.v1.RetentionService.ReleaseHold:output_type -> wpd.log.v1.ReleaseHoldResponse
+	6, // [6:10] is the sub-list for method output_type
+	2, // [2:6] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name
@@ -378,7 +488,7 @@ func file_wpd_log_v1_retention_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_retention_proto_rawDesc), len(file_wpd_log_v1_retention_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

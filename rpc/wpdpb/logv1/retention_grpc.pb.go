@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	RetentionService_TrimLogByTime_FullMethodName = "/wpd.log.v1.RetentionService/TrimLogByTime"
+	RetentionService_TrimLogFenced_FullMethodName = "/wpd.log.v1.RetentionService/TrimLogFenced"
 	RetentionService_SetHold_FullMethodName       = "/wpd.log.v1.RetentionService/SetHold"
 	RetentionService_ReleaseHold_FullMethodName   = "/wpd.log.v1.RetentionService/ReleaseHold"
 )
@@ -33,6 +34,9 @@ const (
 type RetentionServiceClient interface {
 	// TrimLogByTime drops the entries that were appended before a time; durable on return.
 	TrimLogByTime(ctx context.Context, in *TrimLogByTimeRequest, opts ...grpc.CallOption) (*TrimLogByTimeResponse, error)
+	// TrimLogFenced is TrimLog for an exclusive writer. It fails with ERROR_REASON_FENCED, and trims nothing,
+	// unless the log is still at the writer's generation. It needs feature level 6.
+	TrimLogFenced(ctx context.Context, in *TrimLogFencedRequest, opts ...grpc.CallOption) (*TrimLogFencedResponse, error)
 	// SetHold creates a hold, or moves the one of that name.
 	SetHold(ctx context.Context, in *SetHoldRequest, opts ...grpc.CallOption) (*SetHoldResponse, error)
 	// ReleaseHold removes a hold.
@@ -51,6 +55,16 @@ func (c *retentionServiceClient) TrimLogByTime(ctx context.Context, in *TrimLogB
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TrimLogByTimeResponse)
 	err := c.cc.Invoke(ctx, RetentionService_TrimLogByTime_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *retentionServiceClient) TrimLogFenced(ctx context.Context, in *TrimLogFencedRequest, opts ...grpc.CallOption) (*TrimLogFencedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TrimLogFencedResponse)
+	err := c.cc.Invoke(ctx, RetentionService_TrimLogFenced_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -86,6 +100,9 @@ func (c *retentionServiceClient) ReleaseHold(ctx context.Context, in *ReleaseHol
 type RetentionServiceServer interface {
 	// TrimLogByTime drops the entries that were appended before a time; durable on return.
 	TrimLogByTime(context.Context, *TrimLogByTimeRequest) (*TrimLogByTimeResponse, error)
+	// TrimLogFenced is TrimLog for an exclusive writer. It fails with ERROR_REASON_FENCED, and trims nothing,
+	// unless the log is still at the writer's generation. It needs feature level 6.
+	TrimLogFenced(context.Context, *TrimLogFencedRequest) (*TrimLogFencedResponse, error)
 	// SetHold creates a hold, or moves the one of that name.
 	SetHold(context.Context, *SetHoldRequest) (*SetHoldResponse, error)
 	// ReleaseHold removes a hold.
@@ -102,6 +119,9 @@ type UnimplementedRetentionServiceServer struct{}
 
 func (UnimplementedRetentionServiceServer) TrimLogByTime(context.Context, *TrimLogByTimeRequest) (*TrimLogByTimeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TrimLogByTime not implemented")
+}
+func (UnimplementedRetentionServiceServer) TrimLogFenced(context.Context, *TrimLogFencedRequest) (*TrimLogFencedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TrimLogFenced not implemented")
 }
 func (UnimplementedRetentionServiceServer) SetHold(context.Context, *SetHoldRequest) (*SetHoldResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetHold not implemented")
@@ -144,6 +164,24 @@ func _RetentionService_TrimLogByTime_Handler(srv interface{}, ctx context.Contex
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RetentionServiceServer).TrimLogByTime(ctx, req.(*TrimLogByTimeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _RetentionService_TrimLogFenced_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TrimLogFencedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RetentionServiceServer).TrimLogFenced(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: RetentionService_TrimLogFenced_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RetentionServiceServer).TrimLogFenced(ctx, req.(*TrimLogFencedRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -194,6 +232,10 @@ var RetentionService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TrimLogByTime",
 			Handler:    _RetentionService_TrimLogByTime_Handler,
+		},
+		{
+			MethodName: "TrimLogFenced",
+			Handler:    _RetentionService_TrimLogFenced_Handler,
 		},
 		{
 			MethodName: "SetHold",

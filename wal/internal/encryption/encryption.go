@@ -156,7 +156,11 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 		return fmt.Errorf("%w: log %q is not encrypted, so it has no key to destroy; it was not deleted", api.ErrInvalid, m.Name)
 	}
 	if fork := k.user(id, func(l *fsm.Log) bool { return l.Config.Key != id }); fork != nil {
-		return fmt.Errorf("%w: a fork (log %d) needs the key of log %q: delete the fork first, or trim it to its fork point", api.ErrInvalid, fork.ID, m.Name)
+		remedy := "trim it to its fork point"
+		if len(fork.Snapshots) > 0 {
+			remedy = "give it a snapshot of its own and " + remedy
+		}
+		return fmt.Errorf("%w: a fork (log %d) needs the key of log %q: delete the fork first, or %s", api.ErrInvalid, fork.ID, m.Name, remedy)
 	}
 	// A log whose key is gone already can be erased, for example after a recovery brought it back.
 	checking, cancel := context.WithTimeout(ctx, storeTimeout)

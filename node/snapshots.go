@@ -1,0 +1,30 @@
+package node
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+// isSnapshotData reports whether this node knows a log as the data log of a snapshot.
+func (n *Node) isSnapshotData(log fragment.LogID) (is bool) {
+	n.member.View(func(s *fsm.State) {
+		if l, ok := s.Log(log); ok {
+			_, is = fsm.SnapshotOwner(l.Name)
+		}
+	})
+	return is
+}
+
+// expireSnapshots deletes abandoned snapshots. In the background only the leader does, which avoids double work.
+func (n *Node) expireSnapshots(ctx context.Context, all bool) error {
+	if !all && !n.member.Leads() {
+		return nil
+	}
+	logs, err := n.router.AwaitLocal(ctx)
+	if err != nil {
+		return err
+	}
+	return logs.ExpireSnapshots(ctx)
+}

@@ -1,0 +1,191 @@
+package wpd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/chunks"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// snapshotInFlight is a little less than a Writer's default. The rest of a node's buffer is left to the log's own appends.
+	snapshotInFlight = 80 << 20
+	// abortWait bounds the deletion of a snapshot that has failed. If it passes, the snapshot expires.
+	abortWait = 5 * time.Second
+)
+
+// A Boundary says which entries a snapshot includes. Make one with Through or Before.
+type Boundary struct{ next LSN }
+
+// Through is for a state that includes the entry at last, and all before it. Pass the LSN of the last entry
+// that was applied, or 0 if none was.
+func Through(last LSN) Boundary { return Boundary{next: last + 1} }
+
+// Before is for a state that includes the entries before next, but not the one at next. Pass Reader.Position or Ack.To.
+func Before(next LSN) Boundary { return Boundary{next: next} }
+
+// SnapshotOptions say how to save a snapshot. The zero value replaces the log's earlier snapshots, and trims nothing.
+type SnapshotOptions struct {
+	// Keep is how many snapshots the log keeps, with this one: at most 8. 0 means 1. With more, a slow
+	// restore is not overtaken by the next snapshot.
+	Keep int
+	// Trim drops the entries that the oldest of those snapshots includes, in the same step that commits
+	// the new one. Like retention, it stops at the log's lowest hold.
+	Trim bool
+	// Codec compresses the stored bytes.
+	Codec Codec
+}
+
+// SaveSnapshot stores all of data as the log's newest snapshot, unless this exclusive writer is fenced
+// before that is complete. The data must be the state that the entries up to the boundary result in.
+// It may have any size, and is streamed. Appends can go on meanwhile. It needs feature level 6.
+//
+// After ErrUncertain, Log.Snapshots tells whether the snapshot is there. After any other error, no reader ever
+// sees it and nothing was trimmed: *FencedError; *BeyondTailError; *TrimmedError (the log lacks the entries after
+// the boundary); *StaleError (the log has a newer snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable;
+// an error of data or of ctx; the error that has ended the writer. A snapshot at the same boundary is replaced.
+func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
+	generation, err := w.exclusiveGeneration("SaveSnapshot")
+	if err != nil {
+		return SnapshotInfo{}, err
+	}
+	return w.handle.saveSnapshot(ctx, generation, at, data, o)
+}
+
+// SaveSnapshot is Writer.SaveSnapshot for a program that is not the log's primary, such as a replica.
+// It fences no writer, and no writer fences it.
+func (l *Log) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
+	return l.saveSnapshot(ctx, 0, at, data, o)
+}
+
+func (l *Log) saveSnapshot(ctx context.Context, g fragment.Generation, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
+	service, err := serviceAs[api.Snapshots](l.client)
+	switch {
+	case err != nil:
+		return SnapshotInfo{}, err
+	case at.next == 0:
+		return SnapshotInfo{}, fmt.Errorf("%w: the snapshot has no boundary; LSNs start at 1, so an empty state is Through(0) or Before(1)", ErrInvalid)
+	case o.Keep < 0:
+		return SnapshotInfo{}, fmt.Errorf("%w: Keep is %d; want 1 to %d, or 0 for 1", ErrInvalid, o.Keep, api.SnapshotsMax)
+	case o.Keep > api.SnapshotsMax:
+		return SnapshotInfo{}, &LimitError{What: "snapshots to keep", Limit: api.SnapshotsMax, Value: uint64(o.Keep)}
+	}
+	s := snapshotSave{log: l, service: service, request: api.SnapshotRequest{
+		Log: l.id, Generation: g, Snapshot: SnapshotInfo{Next: at.next}, Keep: uint32(o.Keep), Trim: o.Trim,
+	}}
+	info, err := s.run(ctx, data, o.Codec)
+	if err != nil {
+		return SnapshotInfo{}, fmt.Errorf("save a snapshot of log %q: %w", l.name, err)
+	}
+	return info, nil
+}
+
+// snapshotSave is one call of SaveSnapshot.
+type snapshotSave struct {
+	log     *Log
+	service api.Snapshots
+	request api.SnapshotRequest
+}
+
+func (s *snapshotSave) run(ctx context.Context, data io.Reader, codec Codec) (info SnapshotInfo, err error) {
+	s.request.Snapshot.ID, err = s.service.BeginSnapshot(ctx, s.request)
+	if err != nil {
+		return SnapshotInfo{}, err
+	}
+	err = s.store(ctx, data, codec)
+	if err == nil {
+		info, err = s.commit(ctx)
+	}
+	if err != nil {
+		aborting, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortWait)
+		defer cancel()
+		_ = s.service.AbortSnapshot(aborting, s.log.id, s.request.Snapshot.ID) // if this fails, the snapshot expires
+	}
+	return info, err
+}
+
+// store appends data to the data log, and completes the request with its length and checksum.
+func (s *snapshotSave) store(ctx context.Context, data io.Reader, codec Codec) error {
+	w, err := s.log.dataLog(s.request.Snapshot.ID).Writer(ctx, InFlight(snapshotInFlight), Compress(codec), StopOnError())
+	if err != nil {
+		return s.explain(ctx, err)
+	}
+	defer func() {
+		w.cancel()    // after a failure, the chunks in flight do not matter
+		_ = w.Close() // the splitter has seen the outcome of each chunk
+	}()
+	splitter := chunks.NewSplitter(ctx, chunks.BytesDefault, func(chunk []byte) chunks.Pending {
+		return w.AppendAsync(ctx, Entry{Data: chunk})
+	})
+	_, readErr := splitter.ReadFrom(data)
+	if _, appendErr := splitter.Write(nil); readErr != nil && appendErr == nil {
+		return fmt.Errorf("read its data: %w", readErr)
+	}
+	sum, err := splitter.Finish()
+	if err == nil && sum.Chunks == 0 {
+		_, err = w.Append(ctx, nil) // a recovery must find every data log in the bucket
+	}
+	if err != nil {
+		return s.explain(ctx, err)
+	}
+	s.request.Snapshot.Size = sum.Bytes
+	s.request.Snapshot.Chunks = sum.Chunks
+	s.request.Snapshot.Checksum = sum.CRC
+	return nil
+}
+
+// explain converts an error of the data log into one about the snapshot, which is certainly not committed.
+func (s *snapshotSave) explain(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case s.log.client.check() != nil:
+		return ErrClosed
+	case errors.Is(err, ErrUncertain):
+		return fmt.Errorf("%w: %v", ErrUnavailable, err)
+	case !errors.Is(err, ErrNotFound):
+		return err
+	}
+	// The metadata have deleted the data log. They do that when they fence its writer or delete its log.
+	if g := s.request.Generation; g != 0 {
+		err = s.log.trimFenced(ctx, g, 0) // this trims nothing
+	} else {
+		_, err = s.log.Snapshots(ctx)
+	}
+	switch {
+	case errors.Is(err, ErrUncertain):
+		return fmt.Errorf("%w: %v", ErrUnavailable, err)
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("%w: the unfinished snapshot was deleted: it got no data for an hour, or four later ones are being saved", ErrInvalid)
+}
+
+// commit repeats the commit until it has an answer, so that an election does not waste a long upload.
+func (s *snapshotSave) commit(ctx context.Context) (SnapshotInfo, error) {
+	uncertain := false
+	for n := 0; ; n++ {
+		info, err := s.service.CommitSnapshot(ctx, s.request)
+		if err == nil {
+			return info, nil
+		}
+		uncertain = uncertain || errors.Is(err, ErrUncertain)
+		repeatable := errors.Is(err, ErrUncertain) || errors.Is(err, ErrUnavailable) || errors.Is(err, api.ErrMoved)
+		if repeatable && s.log.client.check() == nil && retry.Sleep(ctx, backoff.Jittered(n)) == nil {
+			continue
+		}
+		if repeatable && ctx.Err() != nil {
+			err = fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+		if uncertain && !errors.Is(err, ErrUncertain) { // the snapshot may have been committed, and replaced since
+			err = fmt.Errorf("%w: an earlier attempt may have committed it: %w", ErrUncertain, err)
+		}
+		return SnapshotInfo{}, err
+	}
+}

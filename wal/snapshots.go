@@ -1,0 +1,61 @@
+package wal
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/snapshots"
+)
+
+var _ api.FencedTrimmer = (*Service)(nil)
+
+// TrimFenced implements api.FencedTrimmer.
+func (s *Service) TrimFenced(ctx context.Context, id fragment.LogID, g fragment.Generation, before fragment.LSN) error {
+	if g == 0 {
+		return fmt.Errorf("%w: a fenced trim needs the generation of an exclusive writer", api.ErrInvalid)
+	}
+	if err := s.awaitUploaded(ctx, id, before); err != nil {
+		return err
+	}
+	trim := fsm.NewTrim(id, before, before)
+	trim.GetTrim().Generation = uint64(g)
+	if _, err := s.meta.ProposeAtLevel(ctx, trim); err != nil {
+		return snapshots.Refusal(err)
+	}
+	if l, err := s.logHere(id); err == nil {
+		l.read.Wake()
+	}
+	return nil
+}
+
+// Snapshots returns the calls on the snapshots of logs. It is for the router.
+func (s *Service) Snapshots() api.Snapshots { return s.snapshots() }
+
+// ExpireSnapshots deletes the unfinished snapshots that were abandoned.
+func (s *Service) ExpireSnapshots(ctx context.Context) error { return s.snapshots().Expire(ctx) }
+
+func (s *Service) snapshots() snapshots.Service {
+	return snapshots.Service{Meta: s.meta, AwaitUploaded: s.awaitUploaded, Info: s.Info}
+}
+
+// awaitUploaded returns once a log's entries before an LSN are in the bucket. Errors: *api.BeyondTailError.
+func (s *Service) awaitUploaded(ctx context.Context, id fragment.LogID, before fragment.LSN) error {
+	l, err := s.log(ctx, id)
+	if err != nil {
+		return err
+	}
+	if err := s.reads.Reach(ctx, l.read, before); err != nil {
+		return err
+	}
+	tail, err := l.read.Tail()
+	if err != nil {
+		return err
+	}
+	if before > tail {
+		return &api.BeyondTailError{LSN: before, Tail: tail}
+	}
+	return s.reads.AwaitUploaded(ctx, l.read, before)
+}
