@@ -37,6 +37,7 @@ type Client struct {
 	mu      sync.Mutex
 	closed  bool
 	writers map[*Writer]struct{} // those that are not closed yet
+	watched watchedWriters
 
 	atomicIDs atomicIDs
 

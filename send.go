@@ -54,7 +54,11 @@ func (w *Writer) run(ctx context.Context) {
 		}
 	}
 	w.mu.Lock()
-	w.endLocked(ErrClosed, false)
+	cause := ErrClosed
+	if errors.Is(w.err, ErrClosed) {
+		cause = w.err // it may say why the node has ended
+	}
+	w.endLocked(cause, false)
 	w.mu.Unlock()
 }
 

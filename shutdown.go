@@ -34,6 +34,7 @@ func (c *Client) close(closeWriter func(*Writer) error) error {
 	}
 	wg.Wait()
 	c.endReads()
+	c.watched.wg.Wait()
 	return errors.Join(append(errs, c.closeService())...)
 }
 

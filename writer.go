@@ -29,6 +29,7 @@ const closeProducerWait = time.Second
 // The writer ends when a newer writer takes over (*FencedError), the log is deleted (ErrDeleted),
 // its named producer is deleted or has expired (ErrUnknownProducer), the service is closed (ErrClosed),
 // or its last acknowledged entries are lost (*DataLossError). All further appends then return that error.
+// Done and Err tell of the end without an append.
 type Writer struct {
 	client    *Client
 	service   api.Service
@@ -49,6 +50,7 @@ type Writer struct {
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when run has returned
 
+	watchOnce sync.Once
 	closeOnce sync.Once
 	closeErr  error
 

@@ -194,6 +194,7 @@ func (l *log) enter(c *chains.Chain, r fsm.Result, withDeleted bool) {
 	l.chain, l.attachment, l.last = c, r.Attachment, n
 	l.read.SetChain(c)
 	l.producers.Attached()
+	l.lastFence = 0
 	if l.entering = c.Journaled(); l.entering {
 		c.Writer.Upload(n)
 	}

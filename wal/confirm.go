@@ -58,6 +58,11 @@ func (s *Service) current(ctx context.Context, l *log) error {
 	if err := s.meta.Confirm(ctx); err != nil {
 		return err
 	}
+	return s.catchUp(ctx, l)
+}
+
+// catchUp is current for a caller that has confirmed the metadata.
+func (s *Service) catchUp(ctx context.Context, l *log) error {
 	for n := 0; ; n++ {
 		if n > attachTries && !s.tasks.Pause(n-attachTries) {
 			return api.ErrClosed

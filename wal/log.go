@@ -64,6 +64,7 @@ type log struct {
 	accepted    struct{ entries, bytes uint64 }
 
 	producerExpiry fragment.Micros // from the configuration; 0: never
+	lastFence      uint64          // the last fragment of chain that raises a producer's epoch or deletes a producer
 }
 
 func newLog(s *Service, m *fsm.Log) *log {

@@ -191,7 +191,7 @@ func (l *log) raise(c *chains.Chain, r api.OpenRequest, namedMax int) (o api.Ope
 		return o, 0, true, err
 	}
 	l.producers.Put(&next)
-	l.last = n
+	l.last, l.lastFence = n, n
 	o.ID, o.Epoch, o.Last = next.ID, next.Epoch, next.Last
 	if k := len(next.Batches); k > 0 {
 		b := next.Batches[k-1]

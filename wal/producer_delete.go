@@ -103,7 +103,7 @@ func (l *log) deleteProducers(c *chains.Chain, pick func() []fragment.ProducerID
 	for _, id := range ids {
 		l.producers.Delete(id)
 	}
-	l.last = n
+	l.last, l.lastFence = n, n
 	return len(ids), n, false, nil
 }
 

@@ -30,6 +30,8 @@ var rules = map[string]rule{
 	"wpd.log.v1.LogService/Append":           inHandler,
 	"wpd.log.v1.LogService/Read":             onLog(Read, "log_id"),
 
+	"wpd.log.v1.FenceService/CheckFences": inHandler,
+
 	"wpd.log.v1.EntryService/AppendEntries": onLog(Append, "log", "log_id"),
 	"wpd.log.v1.EntryService/ReadEntries":   onLog(Read, "log", "log_id"),
 

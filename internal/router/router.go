@@ -33,6 +33,7 @@ type Meta interface {
 	Confirm(ctx context.Context) error
 	Place(ctx context.Context, log fragment.LogID) (identity string, err error)
 	Identity() string
+	Ages(identity string) (time.Duration, bool)
 }
 
 // Config configures a Router.

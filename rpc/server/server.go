@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/wpd-io/wpd/internal/fencing"
 	"github.com/wpd-io/wpd/internal/telemetry/loglimit"
 	"github.com/wpd-io/wpd/internal/telemetry/tracing"
 	"github.com/wpd-io/wpd/rpc"
@@ -129,6 +130,9 @@ func New(c Config) (*Server, error) {
 	}
 	if s.logs.Forks != nil {
 		logv1.RegisterForkServiceServer(r, &forkService{logs: s.logs, sources: s.logs})
+	}
+	if checker, ok := c.Logs.(fencing.Checker); ok {
+		logv1.RegisterFenceServiceServer(r, &fenceService{s: s, checker: checker})
 	}
 	appending := semaphore.NewWeighted(l.ReceiveBytes)
 	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: appending})

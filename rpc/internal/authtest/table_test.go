@@ -75,6 +75,8 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 			&logv1.AppendAtomicRequest{Id: "wpd-atomic-x", Parts: []*logv1.AtomicPart{{Log: log.Name()}}},
 			&logv1.AppendAtomicRequest{Id: "wpd-atomic-x", Parts: []*logv1.AtomicPart{{LogId: uint64(log.ID())}}},
 		}
+	case "CheckFences":
+		return []proto.Message{&logv1.CheckFencesRequest{Claims: []*logv1.FenceClaim{{LogId: uint64(log.ID())}}}}
 	case "ListTransactions":
 		return []proto.Message{&logv1.ListTransactionsRequest{}}
 	case "GetTransaction":
@@ -118,6 +120,9 @@ func begin(ctx context.Context, t *testing.T, cc *grpc.ClientConn, m method, req
 		}
 		if r, ok := response.(*logv1.AppendResponse); ok {
 			return rpc.FromError(r.GetResults()[0].GetError())
+		}
+		if r, ok := response.(*logv1.CheckFencesResponse); ok && len(r.GetFailures()) > 0 {
+			return rpc.FromError(r.GetFailures()[0].GetError())
 		}
 		return nil
 	}

@@ -1,0 +1,155 @@
+package wpd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/fencing"
+	"github.com/wpd-io/wpd/internal/retry"
+)
+
+// confirmWait is how long Confirm asks. It outlasts an election and a take-over.
+const confirmWait = 15 * time.Second
+
+// Done returns a channel that is closed when the writer has ended, and takes no more appends. Err then says why.
+// Earlier appends still get their own outcomes, and Close is still needed.
+//
+// From the first call on, the client asks the service about the writer five times a second. So an idle writer
+// learns that it was fenced, that its log or its named producer was deleted, that its token has ended, or that its
+// embedded node has failed. A node of an earlier release cannot be asked: the client logs a warning, and the writer
+// learns these things only from its next append.
+//
+// Done is a notice, not a lease. It comes after the successor has begun, and not at all while no node can be
+// reached. Before a primary answers a read from its own state, it must call Confirm.
+func (w *Writer) Done() <-chan struct{} {
+	w.watchOnce.Do(func() { w.client.watch(w) })
+	return w.stopped
+}
+
+// Err returns nil until the writer has ended, and then the error that further appends get: see Writer. After Close
+// that is ErrClosed, unless the writer had ended before. Err does not ask the service; Done and Confirm do.
+func (w *Writer) Err() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.err
+}
+
+// Confirm returns nil if the writer was still unfenced at some moment during the call. For an exclusive writer,
+// no successor had been opened by then. A primary that calls it after a read request has arrived may therefore
+// answer from its own state. It costs about as much as a Linearizable tail, and stores nothing.
+//
+// If the writer has ended, or ends by this call, Confirm returns Err. Other errors leave the writer open:
+// ErrUnavailable (no leader has confirmed it within 15 seconds, or before ctx ended), and ErrInvalid (the node
+// runs an earlier release).
+func (w *Writer) Confirm(ctx context.Context) error {
+	if err := w.Err(); err != nil {
+		return err
+	}
+	checker, err := serviceAs[fencing.Checker](w.client)
+	if err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(ctx, confirmWait)
+	defer cancel()
+	for n := 0; ; n++ {
+		err := w.confirmOnce(limited, checker)
+		if ended := w.Err(); ended != nil {
+			return ended
+		}
+		if err == nil || kindOf(err) == refused {
+			return err
+		}
+		if retry.Sleep(limited, backoff.Jittered(n)) == nil {
+			continue
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("confirm the writer: %w: %w", ErrUnavailable, ctx.Err())
+		}
+		return fmt.Errorf("confirm the writer: %w for %v: %v", ErrUnavailable, confirmWait, err)
+	}
+}
+
+var errReopening = errors.New("the writer is opening its producer again")
+
+func (w *Writer) confirmOnce(ctx context.Context, checker fencing.Checker) error {
+	claim, whole := w.claim()
+	if !whole {
+		return errReopening
+	}
+	failures, _ := checkWriters(ctx, checker, []*Writer{w}, []fencing.Claim{claim}, true) // the call's error is in failures too
+	return failures[0]
+}
+
+// claim returns what the service must check. While the writer raises its own producer's epoch, it does not
+// know that epoch. The claim then lacks the producer, and whole is false.
+func (w *Writer) claim() (c fencing.Claim, whole bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.claimLocked()
+}
+
+func (w *Writer) claimLocked() (c fencing.Claim, whole bool) {
+	p := &w.pipeline
+	c = fencing.Claim{Log: w.log, Generation: p.generation}
+	if p.name == "" {
+		return c, true
+	}
+	if p.raisingTo != 0 {
+		return c, false
+	}
+	c.Producer, c.Epoch = p.id, p.epoch
+	return c, true
+}
+
+// checkWriters checks a claim of each writer, and ends the writers whose failure is final. If the call
+// fails, its error is the failure of each.
+func checkWriters(ctx context.Context, checker fencing.Checker, writers []*Writer, claims []fencing.Claim, confirm bool) (failures []error, err error) {
+	result, err := checker.CheckFences(ctx, claims, confirm)
+	for i, w := range writers {
+		failure := err
+		if err == nil {
+			failure = result.Errors[i]
+		}
+		if k := kindOf(failure); k == fatal || k == unknownProducer || errors.Is(failure, ErrClosed) {
+			w.endChecked(ctx, claims[i], failure, result.Incarnation)
+		}
+		failures = append(failures, failure)
+	}
+	return failures, err
+}
+
+// endChecked ends the writer because a claim has failed for good. The batches in flight may have been stored before
+// that, so they go on to their own answers.
+func (w *Writer) endChecked(ctx context.Context, claim fencing.Claim, cause error, incarnation uint64) {
+	w.mu.Lock()
+	ack := w.pipeline.lastAck
+	producerGone := errors.Is(cause, ErrUnknownProducer)
+	if producerGone {
+		cause = w.pipeline.producerGone(cause)
+	}
+	w.mu.Unlock()
+
+	// As in endRefusedLocked, the caller must learn of entries that a restore has lost.
+	restored := errs.Has[*FencedError](cause) && ack.Incarnation != 0 && ack.Incarnation != incarnation
+	if ack.To != 0 && (producerGone || restored) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fenceCheckWait)
+		defer cancel()
+		if loss := w.checkStored(ctx, ack); errs.Has[*DataLossError](loss) {
+			cause = fmt.Errorf("the writer has ended, because entries that it appended are lost: %w (%w)", loss, cause)
+		}
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if now, _ := w.claimLocked(); now != claim || w.err != nil {
+		return // the fence may be the writer's own new epoch
+	}
+	w.stopLocked(cause)
+	w.signal()
+	if errors.Is(cause, ErrClosed) {
+		w.cancel() // a failed node would leave the batches without an answer for ever
+	}
+}
