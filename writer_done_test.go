@@ -203,7 +203,10 @@ func TestEmbeddedWriterEndsWithItsNode(t *testing.T) {
 			defer n.Close() //nolint:errcheck // it has failed
 			_, w := watched(t, n.Client(), "log", wpd.Exclusive())
 			n.Logs().Fail(cause)
+			pending := w.AppendAsync(t.Context(), wpd.Entry{})
 			require.ErrorIs(t, endOf(t, w), broken)
+			_, err = pending.Wait(t.Context())
+			require.ErrorContains(t, err, broken.Error())
 			require.ErrorIs(t, w.Err(), wpd.ErrClosed)
 		})
 	}

@@ -41,9 +41,10 @@ type Checker interface {
 	CheckFences(ctx context.Context, claims []Claim, confirm bool) (Result, error)
 }
 
-// CheckGeneration compares the claim with a log's generation, by the rule for batches.
+// CheckGeneration compares the claim with a log's generation. A lower one counts too: a log that was restored
+// from before the claim's generation admits other writers.
 func (c Claim) CheckGeneration(present fragment.Generation) error {
-	if present == 0 || present == c.Generation {
+	if present == c.Generation {
 		return nil
 	}
 	return &api.FencedError{What: "generation", Have: uint64(c.Generation), Want: uint64(present)}
