@@ -39,7 +39,8 @@ type Client struct {
 	writers map[*Writer]struct{} // those that are not closed yet
 	watched watchedWriters
 
-	atomicIDs atomicIDs
+	atomicIDs   atomicIDs
+	atomicOrder sync.Mutex // gives atomic appends the same order at all writers, or two could wait for each other
 
 	closeOnce    sync.Once
 	closeErr     error

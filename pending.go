@@ -51,6 +51,9 @@ type batch struct {
 	cost    int  // bytes that it counts against the writer's budget
 	async   bool // it has entries of asynchronous appends, whose errors Flush reports
 
+	// turn is set in a batch without entries that keeps the place of an atomic append: see atomic_writer.go.
+	turn chan struct{}
+
 	trace *batchTrace // nil: the writer does not trace
 
 	// These are set when the batch gets its sequence numbers. Within one producer epoch, no number

@@ -77,7 +77,7 @@ func (w *Writer) nextStep() (*batch, step) {
 		return nil, stepReopen
 	}
 	b := p.unsent()
-	if b == nil && !p.full() {
+	if b == nil && !p.full() && !w.yieldToAtomicLocked() {
 		if b = c.take(len(p.flight) == 0); b != nil {
 			p.number(b)
 			p.next = len(p.flight)

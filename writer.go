@@ -310,7 +310,7 @@ func (w *Writer) takeFailure() error {
 // Stored returns how many entries the named producer had stored, through all its earlier writers,
 // when this writer was opened. It is 0 for a new or anonymous producer. A program that appends one
 // entry for each item of a source resumes by skipping the first Stored() items. It needs
-// StopOnError, because a refused entry is not counted.
+// StopOnError, because a refused entry is not counted. Nor are the entries of AppendAtomic.
 func (w *Writer) Stored() uint64 { return w.stored }
 
 // Close refuses further appends, waits until the earlier ones have their outcome, and frees the

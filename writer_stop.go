@@ -9,7 +9,8 @@ import (
 )
 
 // ErrStopped refuses an append because an earlier one of a Writer with StopOnError has failed, or an
-// earlier conditional batch: see Writer.AppendBatchAsync. Nothing was stored. The text has the earlier error.
+// earlier conditional batch: see Writer.AppendBatchAsync. Any Writer also stops if the outcome of its atomic
+// append stays unknown. Nothing was stored. The text has the earlier error.
 var ErrStopped = errors.New("the writer has stopped at an earlier error")
 
 // StopOnError ends the writer at its first refused append, so that the log gets a prefix of the

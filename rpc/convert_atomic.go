@@ -12,7 +12,7 @@ import (
 func AtomicTo(r api.AtomicRequest) *logv1.AppendAtomicRequest {
 	m := &logv1.AppendAtomicRequest{Id: r.ID, Sequence: r.Sequence}
 	for _, p := range r.Parts {
-		part := &logv1.AtomicPart{LogId: uint64(p.Log), IfTail: uint64(p.IfTail)}
+		part := &logv1.AtomicPart{LogId: uint64(p.Log), IfTail: uint64(p.IfTail), Generation: uint64(p.Generation)}
 		for _, e := range p.Entries {
 			entry := &logv1.Entry{Data: e.Data}
 			for _, h := range e.Headers {
@@ -29,7 +29,7 @@ func AtomicTo(r api.AtomicRequest) *logv1.AppendAtomicRequest {
 func AtomicFrom(m *logv1.AppendAtomicRequest) api.AtomicRequest {
 	r := api.AtomicRequest{ID: m.GetId(), Sequence: m.GetSequence()}
 	for _, p := range m.GetParts() {
-		part := api.AtomicPart{Log: fragment.LogID(p.GetLogId()), IfTail: fragment.LSN(p.GetIfTail())}
+		part := api.AtomicPart{Log: fragment.LogID(p.GetLogId()), IfTail: fragment.LSN(p.GetIfTail()), Generation: fragment.Generation(p.GetGeneration())}
 		for _, e := range p.GetEntries() {
 			entry := fragment.Entry{Data: e.GetData()}
 			for _, h := range e.GetHeaders() {

@@ -124,8 +124,8 @@ func (m *membership) checkLog(w *write) verdict {
 	case l.stream.closed():
 		w.err = errLogClosed
 		return verdictAnswer
-	case l.exclusive():
-		w.err = &api.FencedError{What: "generation", Want: uint64(l.generation)}
+	case m.isFenced(l):
+		w.err = &api.FencedError{What: "generation", Have: uint64(m.generation), Want: uint64(l.generation)}
 		return verdictRefuse
 	}
 	for _, b := range w.batches {

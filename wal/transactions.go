@@ -31,11 +31,24 @@ func (s *Service) Transactions() txn.Logs { return participant{s} }
 type membership struct {
 	txn.Producer
 	join txn.Join // nil: there is none
+	// generation is that of the exclusive writer that makes the write; 0: none does.
+	generation fragment.Generation
 
 	// Set if the write may open the transaction.
 	ticket     *txn.Ticket
 	grant      txn.Grant
 	attachment fragment.Attachment // an End under another one has not seen the ticket
+}
+
+// isFenced reports whether the log's generation keeps the write out. l.mu is held.
+//
+// The commit needs no such check. A part that was admitted lies before the tail at which the next exclusive writer
+// opens, so that writer's linearizable read waits for its outcome.
+func (m *membership) isFenced(l *log) bool {
+	if m.generation == 0 {
+		return l.exclusive()
+	}
+	return m.generation != l.generation
 }
 
 // admit is the last check of a write. It puts the batches into the producer's open transaction, or
@@ -156,7 +169,7 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 	for _, e := range part.Entries {
 		post.Messages, post.Headers = append(post.Messages, e.Data), append(post.Headers, e.Headers)
 	}
-	w, m := &write{log: l}, &membership{Producer: producer, join: join}
+	w, m := &write{log: l}, &membership{Producer: producer, join: join, generation: part.Generation}
 	limits, err := p.s.Limits(l.id)
 	if err == nil {
 		w.batches, err = post.Batches(limits, 0)
@@ -171,7 +184,7 @@ func (p participant) Stage(ctx context.Context, producer txn.Producer, join txn.
 		case open && o.Epoch == producer.Epoch:
 			w.ack = api.Ack{From: o.First, To: o.First + fragment.LSN(w.entries), Time: o.Time}
 			return verdictAnswer
-		case part.IfTail != 0 && part.IfTail != l.assigned:
+		case part.IfTail != 0 && part.IfTail != l.assigned && !m.isFenced(l): // a fenced writer must learn that it is
 			w.err = &api.TailError{Want: part.IfTail, Tail: l.assigned}
 			return verdictAnswer
 		}

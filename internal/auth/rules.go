@@ -65,11 +65,12 @@ var rules = map[string]rule{
 	"wpd.log.v1.GroupService/ResetGroup":  inHandler,
 	"wpd.log.v1.GroupService/DeleteGroup": inHandler,
 
-	"wpd.log.v1.TransactionService/AppendAtomic":     inHandler,
-	"wpd.log.v1.TransactionService/ListTransactions": inHandler,
-	"wpd.log.v1.TransactionService/GetTransaction":   inHandler,
-	"wpd.log.v1.TransactionService/AbortTransaction": inHandler,
-	"wpd.log.v1.TransactionService/PauseCommits":     onCluster(Admin),
+	"wpd.log.v1.TransactionService/AppendAtomic":       inHandler,
+	"wpd.log.v1.TransactionService/AppendAtomicStream": inHandler,
+	"wpd.log.v1.TransactionService/ListTransactions":   inHandler,
+	"wpd.log.v1.TransactionService/GetTransaction":     inHandler,
+	"wpd.log.v1.TransactionService/AbortTransaction":   inHandler,
+	"wpd.log.v1.TransactionService/PauseCommits":       onCluster(Admin),
 
 	"wpd.log.v1.TopicService/CreateTopic":    onLog(Create, "name"),
 	"wpd.log.v1.TopicService/GetTopic":       onLog(Any, "name"),

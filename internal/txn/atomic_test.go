@@ -31,10 +31,15 @@ func TestLimitsOfAnAtomicAppend(t *testing.T) {
 		_, err := CheckAtomic(r)
 		require.NoError(t, err, "at the limit")
 	}
+	manyEntries, largeHeader := request(1, 0), request(1, 0)
+	manyEntries.Parts[0].Entries = make([]fragment.Entry, AtomicItemsMax+1)
+	largeHeader.Parts[0].Entries[0].Headers = []fragment.Header{{Value: make([]byte, fragment.HeaderBytesMax)}}
 	for want, r := range map[api.LimitError]api.AtomicRequest{
-		{What: "logs of an atomic append", Limit: 256, Value: 257}:              request(257, 0),
-		{What: "bytes of an atomic append", Limit: 1_000_000, Value: 1_000_001}: request(1, 1_000_001-12),
-		{What: "bytes of an atomic append", Limit: 1_000_000, Value: 1_200_024}: request(2, 600_000),
+		{What: "logs of an atomic append", Limit: 256, Value: 257}:                        request(257, 0),
+		{What: "bytes of an atomic append", Limit: 10 << 20, Value: 10<<20 + 1}:           request(1, 10<<20+1-12),
+		{What: "bytes of an atomic append", Limit: 10 << 20, Value: 12_000_024}:           request(2, 6_000_000),
+		{What: "entries and headers of an atomic append", Limit: 100_000, Value: 100_001}: manyEntries,
+		{What: "entry header bytes", Limit: 16 << 10, Value: 16<<10 + 4}:                  largeHeader,
 	} {
 		_, err := CheckAtomic(r)
 		require.Equal(t, &want, err)
@@ -66,10 +71,10 @@ func TestTransactionalIDs(t *testing.T) {
 }
 
 func TestOnlyARefusalThatLastsEndsADoubt(t *testing.T) {
-	for _, same := range []error{nil, &api.TailError{Want: 3, Tail: 4}, &api.SequenceError{Have: 1, Last: 2}, api.ErrUncertain} {
+	for _, same := range []error{nil, &api.TailError{Want: 3, Tail: 4}, &api.SequenceError{Have: 1, Last: 2}, &api.FencedError{What: "generation", Have: 1, Want: 2}, api.ErrUncertain} {
 		require.Equal(t, same, AfterDoubt(same))
 	}
-	for _, passing := range []error{&api.TailError{Want: 4, Tail: 3}, api.ErrUnavailable, &api.BusyError{}} {
+	for _, passing := range []error{&api.TailError{Want: 4, Tail: 3}, api.ErrUnavailable, &api.BusyError{}, &api.FencedError{What: "generation", Want: 2}} {
 		err := AfterDoubt(passing)
 		require.ErrorIs(t, err, api.ErrUncertain)
 		require.False(t, errors.Is(err, passing), "a caller would take %v for a refusal", passing)

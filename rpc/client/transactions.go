@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/internal/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -22,12 +24,20 @@ func transactionsOf(c *conn) logv1.TransactionServiceClient {
 
 // AppendAtomic implements api.Transactions. Like a broken read, it goes on at any node for up to two minutes.
 func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.Ack, error) {
+	size, err := txn.CheckAtomic(r)
+	if err != nil {
+		return nil, err
+	}
+	send := logv1.TransactionServiceClient.AppendAtomic
+	if !txn.Plain(r, size) {
+		send = streamAtomic
+	}
 	var a *logv1.AppendAtomicResponse
 	q, doubt := rpc.AtomicTo(r), false
-	err := s.pool.resume(ctx, &pauses{}, time.Now().Add(resumeWait), func(ctx context.Context, n *node) error {
+	err = s.pool.resume(ctx, &pauses{}, time.Now().Add(resumeWait), func(ctx context.Context, n *node) error {
 		var sent error
 		err := n.call(ctx, nonIdempotent, func(ctx context.Context, c *conn, opts ...grpc.CallOption) error {
-			a, sent = transactionsOf(c).AppendAtomic(ctx, q, opts...)
+			a, sent = send(transactionsOf(c), ctx, q, opts...)
 			return sent
 		})
 		if err = rpc.WithText(err, sent); errors.Is(err, api.ErrUncertain) {
@@ -39,6 +49,24 @@ func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.
 		err = txn.AfterDoubt(err)
 	}
 	return rpc.AtomicAcksFrom(a), err
+}
+
+// streamAtomic makes an atomic append with AppendAtomicStream.
+func streamAtomic(c logv1.TransactionServiceClient, ctx context.Context, q *logv1.AppendAtomicRequest, opts ...grpc.CallOption) (*logv1.AppendAtomicResponse, error) {
+	stream, err := c.AppendAtomicStream(ctx, opts...)
+	if err != nil {
+		return nil, err
+	}
+	for _, piece := range upload.Split(q) {
+		err := stream.Send(piece)
+		if errors.Is(err, io.EOF) {
+			break // CloseAndRecv says why
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	a, err := stream.CloseAndRecv()
+	return a.GetAppended(), err
 }
 
 // ListTransactions returns one page of transactional ids.

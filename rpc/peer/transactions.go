@@ -5,7 +5,9 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/wpd-io/wpd/internal/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 )
@@ -25,7 +27,11 @@ func (c *Client) Transact(ctx context.Context, addr string, q *peerv1.TransactRe
 		return nil, &BrokenError{Addr: addr, Err: err}
 	}
 	defer c.release(x, false)
-	a, err := peerv1.NewTransactionServiceClient(x).Transact(out, q, grpc.MaxCallRecvMsgSize(2*rpc.MessageBytesMax))
+	send := peerv1.TransactionServiceClient.Transact
+	if proto.Size(q) > rpc.MessageBytesMax {
+		send = transactInPieces
+	}
+	a, err := send(peerv1.NewTransactionServiceClient(x), out, q, grpc.MaxCallRecvMsgSize(2*rpc.MessageBytesMax))
 	if err != nil {
 		return nil, cmp.Or(rpc.WithText(fromStatus(err), err), c.broken(ctx, addr, true, err))
 	}
@@ -35,7 +41,10 @@ func (c *Client) Transact(ctx context.Context, addr string, q *peerv1.TransactRe
 // RegisterTransactions returns a function that registers wpd.peer.v1.TransactionService. It is for package node.
 func RegisterTransactions(cluster string, serve TransactFunc) func(grpc.ServiceRegistrar) {
 	return func(r grpc.ServiceRegistrar) {
-		peerv1.RegisterTransactionServiceServer(r, &transactionService{peers: service{cluster: cluster}, serve: serve})
+		peerv1.RegisterTransactionServiceServer(r, &transactionService{
+			peers: service{cluster: cluster}, serve: serve,
+			appends: upload.NewReceiver(CallTimeout), stages: upload.NewReceiver(CallTimeout),
+		})
 	}
 }
 
@@ -43,6 +52,8 @@ type transactionService struct {
 	peerv1.UnimplementedTransactionServiceServer
 	peers service // checks the caller
 	serve TransactFunc
+	// An append waits for its stages, so they must not share their memory.
+	appends, stages *upload.Receiver
 }
 
 func (s *transactionService) Transact(ctx context.Context, q *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {

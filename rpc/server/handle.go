@@ -47,6 +47,9 @@ func (s *Server) streaming(handle grpc.StreamHandler) grpc.StreamHandler {
 		if c.m.foreign {
 			defer context.AfterFunc(c.s.closing, func() { c.cancel(api.ErrClosed) })()
 		}
+		if c.m.upload {
+			return handle(impl, &uploadStream{callStream: callStream{stream, c, auth.With(ctx, c.auth)}})
+		}
 		if c.m.name != appendMethod {
 			defer c.auth.Watch(c.cancel)()
 		}

@@ -12,6 +12,7 @@ type method struct {
 	name       string // in full, as the rules of package auth have it
 	label      string // for metrics and logs: service and method, without the package
 	oneRequest bool   // exactly one message comes
+	upload     bool   // its messages are one request: see uploadStream
 	always     bool   // also while the node drains
 	foreign    bool   // it does not handle Drain itself, so Close cancels its streams
 	peers      bool   // only other nodes call it
@@ -62,6 +63,7 @@ func (r registrar) method(service, name string) *method {
 		always:  r.peers || slices.Contains(always, full),
 		foreign: r.peers || strings.HasPrefix(service, "grpc."),
 		peers:   r.peers,
+		upload:  slices.Contains(uploads, full),
 	}
 	r.s.methods["/"+full] = m
 	return m

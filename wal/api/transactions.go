@@ -30,4 +30,6 @@ type AtomicPart struct {
 	Log     fragment.LogID
 	Entries []fragment.Entry
 	IfTail  fragment.LSN // the LSN that the first entry must get; 0: any
+	// Generation is that of the log's exclusive writer, from Opened. With 0, an exclusive log refuses the part.
+	Generation fragment.Generation
 }

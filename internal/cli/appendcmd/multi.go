@@ -25,7 +25,7 @@ const appendMultiLong = `
 
 With --multi there is no LOG. Each line is an entry in JSON that also names its "log",
 and the whole input is one transaction: readers get all of it or nothing. It holds up to
-256 logs and 1 MB. The first line for a log may have "if_tail". With --id the command is
+256 logs and 10 MiB. The first line for a log may have "if_tail". With --id the command is
 safe to run again: the same --id and --sequence are stored once.`
 
 // multiFlags are the flags of an append to several logs.

@@ -26,3 +26,12 @@ func TestMultiThatCannotPrintSaysThatItHasCommitted(t *testing.T) {
 	require.Contains(t, said.String(), "all entries are stored")
 	require.Equal(t, "once\n", w.OK("read", "a"))
 }
+
+func TestMultiLargerThanAMessage(t *testing.T) {
+	w := clitest.ServerWorld(t)
+	data := strings.Repeat("x", 600_000)
+	line := `{"log":"a","data":"` + data + `"}` + "\n"
+	w.OK("append", "--multi", "--create", clitest.InputFile(t, line+line))
+	require.Contains(t, w.Fails(exit.Limit, "append", "--multi", clitest.InputFile(t, strings.Repeat(line, 18))), "line 18")
+	require.True(t, w.OK("read", "a") == data+"\n"+data+"\n")
+}

@@ -41,7 +41,7 @@ func ReadMulti(ctx context.Context, in io.Reader, headers []wpd.Header) ([]Multi
 
 func readMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) {
 	lines := lineDecoder{r: bufio.NewReader(in), most: 7 * txn.AtomicBytesMax}
-	size := 0
+	var size txn.Size
 	for {
 		line, _, err := lines.line()
 		line = jsonlines.Trim(line)
@@ -59,7 +59,7 @@ func readMulti(in io.Reader, headers []wpd.Header) (parts []MultiPart, _ error) 
 	}
 }
 
-func addMultiLine(parts []MultiPart, line []byte, headers []wpd.Header, size *int) ([]MultiPart, error) {
+func addMultiLine(parts []MultiPart, line []byte, headers []wpd.Header, size *txn.Size) ([]MultiPart, error) {
 	e, to, err := jsonlines.ParseAddressed(line)
 	i := slices.IndexFunc(parts, func(p MultiPart) bool { return p.Name == to.Log })
 	switch {
@@ -75,6 +75,6 @@ func addMultiLine(parts []MultiPart, line []byte, headers []wpd.Header, size *in
 	}
 	e.Headers = slices.Concat(headers, e.Headers)
 	parts[i].Entries = append(parts[i].Entries, e)
-	*size += txn.EntryBytes(fragment.Entry{Headers: e.Headers, Data: e.Data})
-	return parts, cmp.Or(txn.Within("bytes of an atomic append", *size, txn.AtomicBytesMax), txn.Within("logs of an atomic append", len(parts), txn.AtomicLogsMax))
+	size.Add(fragment.Entry{Headers: e.Headers, Data: e.Data})
+	return parts, cmp.Or(size.Check(), txn.Within("logs of an atomic append", len(parts), txn.AtomicLogsMax))
 }

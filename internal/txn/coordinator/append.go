@@ -24,12 +24,18 @@ const atomicTimeout = callPatience
 
 // AppendAtomic implements api.Transactions. The id's coordinator is the producer.
 func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.Ack, error) {
-	if _, err := txn.CheckAtomic(r); err != nil {
+	size, err := txn.CheckAtomic(r)
+	if err != nil {
 		return nil, err
 	}
 	token := auth.From(ctx).Creator() // a new id counts against the quota of this access token
 	ctx, cancel := s.outgoing(ctx, 2*atomicTimeout)
 	defer cancel()
+	if !txn.Plain(r, size) {
+		if err := s.requireAtomicStreams(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if _, err := s.Locate(ctx, r.ID); err != nil {
 		return nil, err
 	}
@@ -52,9 +58,23 @@ func (s *Service) AppendAtomic(ctx context.Context, r api.AtomicRequest) ([]api.
 	return acks, nil
 }
 
+// requireAtomicStreams returns an *api.LevelError while another node might ignore a generation, or not take a stream.
+func (s *Service) requireAtomicStreams(ctx context.Context) error {
+	if s.shards.Require(fsm.LevelAtomicStreams) == nil {
+		return nil
+	}
+	if err := s.shards.Confirm(ctx); err != nil { // this node may not know of an upgrade yet
+		return err
+	}
+	if err := s.shards.Require(fsm.LevelAtomicStreams); err != nil {
+		return fmt.Errorf("an atomic append with an exclusive writer, or of more than 1,000,000 bytes: %w", err)
+	}
+	return nil
+}
+
 // digest hashes the logs and entries of a request. The row keeps the digest of the last commit, which tells
-// a retry from a different request with the same sequence. The parts' conditions are left out, because a retry
-// may have newer ones. names has the name of each part's log, for error messages.
+// a retry from a different request with the same sequence. The parts' conditions and generations are left out,
+// because a retry may have newer ones. names has the name of each part's log, for error messages.
 func (s *Service) digest(ctx context.Context, r api.AtomicRequest) (_ uint64, names []string, _ error) {
 	all := sha256.New()
 	for _, p := range r.Parts {
@@ -214,7 +234,7 @@ func (c *coordinator) finishAppend(ctx context.Context, t *transaction, p txn.Pr
 }
 
 // stageParts writes all parts concurrently, and waits for all of them with mu released. If several fail, it
-// returns the error of the one that comes first in r.Parts.
+// returns that of a fenced writer, or else of the one that comes first in r.Parts.
 func (c *coordinator) stageParts(ctx context.Context, p txn.Producer, r api.AtomicRequest, names []string) ([]api.Ack, error) {
 	c.mu.Unlock()
 	defer c.mu.Lock()
@@ -229,7 +249,7 @@ func (c *coordinator) stageParts(ctx context.Context, p txn.Producer, r api.Atom
 				Id: r.ID, Producer: p.ID, Epoch: int32(p.Epoch), Call: &peerv1.TransactRequest_Stage{Stage: part},
 			})
 			if err != nil {
-				failures[i] = fmt.Errorf("log %s: %w", names[i], err)
+				failures[i] = partError(names[i], err)
 				return
 			}
 			if staged := rpc.AtomicAcksFrom(answer.GetAppended()); len(staged) > 0 {
@@ -238,5 +258,16 @@ func (c *coordinator) stageParts(ctx context.Context, p txn.Producer, r api.Atom
 		})
 	}
 	wg.Wait()
+	if i := slices.IndexFunc(failures, txn.WriterFenced); i >= 0 {
+		return acks, failures[i]
+	}
 	return acks, cmp.Or(failures...)
+}
+
+// partError says which log has refused its part.
+func partError(name string, err error) error {
+	if fenced, ok := errors.AsType[*api.FencedError](err); ok && fenced.Have == 0 {
+		return fmt.Errorf("log %s takes a part only from its exclusive writer (Go: Part.Writer): %w", name, err)
+	}
+	return fmt.Errorf("log %s: %w", name, err)
 }

@@ -191,7 +191,7 @@ func TestAtomicAppendRules(t *testing.T) {
 			"has no entries":        func(a *wpd.Atomic) { a.Parts[1].Entries = nil },
 			"a Kafka producer":      func(a *wpd.Atomic) { a.ID = "kafka" },
 			"needs an ID":           func(a *wpd.Atomic) { a.ID = "" },
-			"limit of 1000000":      func(a *wpd.Atomic) { a.Parts[0].Entries[0].Data = make([]byte, txn.AtomicBytesMax) },
+			"limit of 10485760":     func(a *wpd.Atomic) { a.Parts[0].Entries[0].Data = make([]byte, txn.AtomicBytesMax) },
 			"the limit of 1024": func(a *wpd.Atomic) {
 				a.Sequence, a.Parts[1] = 6, wpd.Part{Log: small, Entries: []wpd.Entry{{Data: make([]byte, 2000)}}}
 			},

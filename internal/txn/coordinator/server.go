@@ -3,6 +3,9 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -13,13 +16,14 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/internal/txn/upload"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/rpc/wpdpb/peerv1"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
-// appendingBytesMax bounds the atomic appends that wait at one node. Each is in memory about four times.
+// appendingBytesMax bounds the calls of AppendAtomic that wait at one node. Each is in memory about four times.
 const appendingBytesMax = 8 << 20
 
 // Server is wpd.log.v1.TransactionService. It checks the permissions.
@@ -27,11 +31,12 @@ type Server struct {
 	logv1.UnimplementedTransactionServiceServer
 	s         *Service
 	appending *semaphore.Weighted
+	uploads   *upload.Receiver
 }
 
 // Server returns the calls of gRPC clients.
 func (s *Service) Server() *Server {
-	return &Server{s: s, appending: semaphore.NewWeighted(appendingBytesMax)}
+	return &Server{s: s, appending: semaphore.NewWeighted(appendingBytesMax), uploads: upload.NewReceiver(time.Second)}
 }
 
 // AppendAtomic implements logv1.TransactionServiceServer.
@@ -39,6 +44,9 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	r, err := v.authorizeAppend(ctx, q)
 	if err != nil {
 		return nil, err
+	}
+	if txn.NamesWriter(r) {
+		return nil, fmt.Errorf("%w: a part with a generation needs AppendAtomicStream, because an older node would ignore it in AppendAtomic", api.ErrInvalid)
 	}
 	size, err := txn.CheckAtomic(r)
 	if err != nil {
@@ -53,6 +61,49 @@ func (v *Server) AppendAtomic(ctx context.Context, q *logv1.AppendAtomicRequest)
 	defer v.appending.Release(int64(size))
 	acks, err := v.s.AppendAtomic(ctx, r)
 	return rpc.AtomicAcksTo(acks), err
+}
+
+// AppendAtomicStream implements logv1.TransactionServiceServer.
+func (v *Server) AppendAtomicStream(stream logv1.TransactionService_AppendAtomicStreamServer) error {
+	ctx := stream.Context()
+	caller := auth.From(ctx)
+	first, err := stream.Recv()
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	head := first.GetHead()
+	if head.GetRequest() == nil {
+		return fmt.Errorf("%w: the stream must begin with a head that has the request", api.ErrInvalid)
+	}
+	// The permissions and the quota come before the request takes memory that all callers share.
+	authorized, err := v.authorizeAppend(ctx, head.GetRequest())
+	if err != nil {
+		return err
+	}
+	size, err := upload.Announced(first)
+	if err != nil {
+		return err
+	}
+	if err := caller.Charge(ctx, size.Bytes()); err != nil {
+		return err
+	}
+	q, release, err := v.uploads.Receive(ctx, first, stream.Recv)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if err := caller.Valid(); err != nil {
+		return err
+	}
+	r := rpc.AtomicFrom(q)
+	for i, p := range authorized.Parts {
+		r.Parts[i].Log = p.Log
+	}
+	acks, err := v.s.AppendAtomic(ctx, r)
+	if err != nil {
+		return err
+	}
+	return stream.SendAndClose(&logv1.AppendAtomicStreamResponse{Appended: rpc.AtomicAcksTo(acks)})
 }
 
 // authorizeAppend checks the permissions on the id and the logs, and returns the request with the ids of the logs that it names.

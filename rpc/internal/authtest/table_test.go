@@ -77,6 +77,13 @@ func requests(t *testing.T, m method, log *wpd.Log) []proto.Message {
 		}
 	case "CheckFences":
 		return []proto.Message{&logv1.CheckFencesRequest{Claims: []*logv1.FenceClaim{{LogId: uint64(log.ID())}}}}
+	case "AppendAtomicStream":
+		var heads []proto.Message
+		for _, part := range []*logv1.AtomicPart{{Log: log.Name(), Generation: 1}, {LogId: uint64(log.ID()), Generation: 1}} {
+			request := &logv1.AppendAtomicRequest{Id: "wpd-atomic-x", Parts: []*logv1.AtomicPart{part}}
+			heads = append(heads, &logv1.AppendAtomicStreamRequest{Head: &logv1.AtomicHead{Request: request}})
+		}
+		return heads
 	case "ListTransactions":
 		return []proto.Message{&logv1.ListTransactionsRequest{}}
 	case "GetTransaction":

@@ -21,7 +21,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AppendAtomicRequest has at most 256 parts and 1,000,000 bytes. Each entry and header counts 12 more.
+// AppendAtomicRequest has at most 256 parts, 100,000 entries and headers, and 10 MiB. Each entry and
+// header counts 12 bytes more than its content. Use AppendAtomicStream above 1,000,000 bytes.
 type AppendAtomicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster remembers the last sequence that an id has committed. An id needs the permission
@@ -92,7 +93,10 @@ type AtomicPart struct {
 	LogId   uint64                 `protobuf:"varint,2,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	Entries []*Entry               `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`
 	// Refuse the request unless the first entry gets this LSN; 0: no condition.
-	IfTail        uint64 `protobuf:"varint,4,opt,name=if_tail,json=ifTail,proto3" json:"if_tail,omitempty"`
+	IfTail uint64 `protobuf:"varint,4,opt,name=if_tail,json=ifTail,proto3" json:"if_tail,omitempty"`
+	// Of the log's exclusive writer, from LogService.OpenProducer; 0: none. Only AppendAtomicStream
+	// takes it, because an older node would ignore it in AppendAtomic.
+	Generation    uint64 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +159,194 @@ func (x *AtomicPart) GetIfTail() uint64 {
 	return 0
 }
 
+func (x *AtomicPart) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+// AppendAtomicStreamRequest has either the head, which comes first, or a piece of the entries.
+// A message has at most 1 MiB, and should have about 256 KiB.
+type AppendAtomicStreamRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Head  *AtomicHead            `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`
+	// The index of the part that the piece belongs to, from 0.
+	Part uint32 `protobuf:"varint,2,opt,name=part,proto3" json:"part,omitempty"`
+	// Continues the data of the part's last entry so far.
+	MoreData []byte `protobuf:"bytes,3,opt,name=more_data,json=moreData,proto3" json:"more_data,omitempty"`
+	// The part's next entries.
+	Entries       []*Entry `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendAtomicStreamRequest) Reset() {
+	*x = AppendAtomicStreamRequest{}
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendAtomicStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendAtomicStreamRequest) ProtoMessage() {}
+
+func (x *AppendAtomicStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendAtomicStreamRequest.ProtoReflect.Descriptor instead.
+func (*AppendAtomicStreamRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AppendAtomicStreamRequest) GetHead() *AtomicHead {
+	if x != nil {
+		return x.Head
+	}
+	return nil
+}
+
+func (x *AppendAtomicStreamRequest) GetPart() uint32 {
+	if x != nil {
+		return x.Part
+	}
+	return 0
+}
+
+func (x *AppendAtomicStreamRequest) GetMoreData() []byte {
+	if x != nil {
+		return x.MoreData
+	}
+	return nil
+}
+
+func (x *AppendAtomicStreamRequest) GetEntries() []*Entry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// AtomicHead announces a request. The node refuses a stream that has more or less than this.
+type AtomicHead struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its parts have no entries.
+	Request *AppendAtomicRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	// The number of entries plus the number of headers.
+	Items uint32 `protobuf:"varint,2,opt,name=items,proto3" json:"items,omitempty"`
+	// The length of all entries' data, and of all headers' keys and values.
+	ContentBytes  uint32 `protobuf:"varint,3,opt,name=content_bytes,json=contentBytes,proto3" json:"content_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AtomicHead) Reset() {
+	*x = AtomicHead{}
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AtomicHead) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AtomicHead) ProtoMessage() {}
+
+func (x *AtomicHead) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AtomicHead.ProtoReflect.Descriptor instead.
+func (*AtomicHead) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AtomicHead) GetRequest() *AppendAtomicRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *AtomicHead) GetItems() uint32 {
+	if x != nil {
+		return x.Items
+	}
+	return 0
+}
+
+func (x *AtomicHead) GetContentBytes() uint32 {
+	if x != nil {
+		return x.ContentBytes
+	}
+	return 0
+}
+
+type AppendAtomicStreamResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Appended      *AppendAtomicResponse  `protobuf:"bytes,1,opt,name=appended,proto3" json:"appended,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendAtomicStreamResponse) Reset() {
+	*x = AppendAtomicStreamResponse{}
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendAtomicStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendAtomicStreamResponse) ProtoMessage() {}
+
+func (x *AppendAtomicStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendAtomicStreamResponse.ProtoReflect.Descriptor instead.
+func (*AppendAtomicStreamResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *AppendAtomicStreamResponse) GetAppended() *AppendAtomicResponse {
+	if x != nil {
+		return x.Appended
+	}
+	return nil
+}
+
 type AppendAtomicResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each part.
@@ -165,7 +357,7 @@ type AppendAtomicResponse struct {
 
 func (x *AppendAtomicResponse) Reset() {
 	*x = AppendAtomicResponse{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -177,7 +369,7 @@ func (x *AppendAtomicResponse) String() string {
 func (*AppendAtomicResponse) ProtoMessage() {}
 
 func (x *AppendAtomicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[2]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -190,7 +382,7 @@ func (x *AppendAtomicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendAtomicResponse.ProtoReflect.Descriptor instead.
 func (*AppendAtomicResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{2}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AppendAtomicResponse) GetParts() []*AppendEntriesResponse {
@@ -228,7 +420,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -240,7 +432,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[3]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -253,7 +445,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{3}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Transaction) GetId() string {
@@ -354,7 +546,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -366,7 +558,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[4]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -379,7 +571,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{4}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListTransactionsRequest) GetPrefix() string {
@@ -420,7 +612,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -432,7 +624,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[5]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -445,7 +637,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{5}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListTransactionsResponse) GetTransactions() []*Transaction {
@@ -471,7 +663,7 @@ type GetTransactionRequest struct {
 
 func (x *GetTransactionRequest) Reset() {
 	*x = GetTransactionRequest{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -483,7 +675,7 @@ func (x *GetTransactionRequest) String() string {
 func (*GetTransactionRequest) ProtoMessage() {}
 
 func (x *GetTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[6]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -496,7 +688,7 @@ func (x *GetTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTransactionRequest.ProtoReflect.Descriptor instead.
 func (*GetTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{6}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetTransactionRequest) GetId() string {
@@ -515,7 +707,7 @@ type GetTransactionResponse struct {
 
 func (x *GetTransactionResponse) Reset() {
 	*x = GetTransactionResponse{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -527,7 +719,7 @@ func (x *GetTransactionResponse) String() string {
 func (*GetTransactionResponse) ProtoMessage() {}
 
 func (x *GetTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[7]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -540,7 +732,7 @@ func (x *GetTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTransactionResponse.ProtoReflect.Descriptor instead.
 func (*GetTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{7}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetTransactionResponse) GetTransaction() *Transaction {
@@ -559,7 +751,7 @@ type AbortTransactionRequest struct {
 
 func (x *AbortTransactionRequest) Reset() {
 	*x = AbortTransactionRequest{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -571,7 +763,7 @@ func (x *AbortTransactionRequest) String() string {
 func (*AbortTransactionRequest) ProtoMessage() {}
 
 func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[8]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -584,7 +776,7 @@ func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionRequest.ProtoReflect.Descriptor instead.
 func (*AbortTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{8}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AbortTransactionRequest) GetId() string {
@@ -602,7 +794,7 @@ type AbortTransactionResponse struct {
 
 func (x *AbortTransactionResponse) Reset() {
 	*x = AbortTransactionResponse{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +806,7 @@ func (x *AbortTransactionResponse) String() string {
 func (*AbortTransactionResponse) ProtoMessage() {}
 
 func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[9]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +819,7 @@ func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionResponse.ProtoReflect.Descriptor instead.
 func (*AbortTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{9}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{12}
 }
 
 type PauseCommitsRequest struct {
@@ -642,7 +834,7 @@ type PauseCommitsRequest struct {
 
 func (x *PauseCommitsRequest) Reset() {
 	*x = PauseCommitsRequest{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -654,7 +846,7 @@ func (x *PauseCommitsRequest) String() string {
 func (*PauseCommitsRequest) ProtoMessage() {}
 
 func (x *PauseCommitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[10]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -667,7 +859,7 @@ func (x *PauseCommitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCommitsRequest.ProtoReflect.Descriptor instead.
 func (*PauseCommitsRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{10}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PauseCommitsRequest) GetPause() uint64 {
@@ -694,7 +886,7 @@ type PauseCommitsResponse struct {
 
 func (x *PauseCommitsResponse) Reset() {
 	*x = PauseCommitsResponse{}
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +898,7 @@ func (x *PauseCommitsResponse) String() string {
 func (*PauseCommitsResponse) ProtoMessage() {}
 
 func (x *PauseCommitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_log_v1_transaction_proto_msgTypes[11]
+	mi := &file_wpd_log_v1_transaction_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +911,7 @@ func (x *PauseCommitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCommitsResponse.ProtoReflect.Descriptor instead.
 func (*PauseCommitsResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{11}
+	return file_wpd_log_v1_transaction_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PauseCommitsResponse) GetProgress() []uint64 {
@@ -738,13 +930,28 @@ const file_wpd_log_v1_transaction_proto_rawDesc = "" +
 	"\x13AppendAtomicRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12,\n" +
-	"\x05parts\x18\x03 \x03(\v2\x16.wpd.log.v1.AtomicPartR\x05parts\"{\n" +
+	"\x05parts\x18\x03 \x03(\v2\x16.wpd.log.v1.AtomicPartR\x05parts\"\x9b\x01\n" +
 	"\n" +
 	"AtomicPart\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x15\n" +
 	"\x06log_id\x18\x02 \x01(\x04R\x05logId\x12+\n" +
 	"\aentries\x18\x03 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\x12\x17\n" +
-	"\aif_tail\x18\x04 \x01(\x04R\x06ifTail\"O\n" +
+	"\aif_tail\x18\x04 \x01(\x04R\x06ifTail\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\x04R\n" +
+	"generation\"\xa5\x01\n" +
+	"\x19AppendAtomicStreamRequest\x12*\n" +
+	"\x04head\x18\x01 \x01(\v2\x16.wpd.log.v1.AtomicHeadR\x04head\x12\x12\n" +
+	"\x04part\x18\x02 \x01(\rR\x04part\x12\x1b\n" +
+	"\tmore_data\x18\x03 \x01(\fR\bmoreData\x12+\n" +
+	"\aentries\x18\x04 \x03(\v2\x11.wpd.log.v1.EntryR\aentries\"\x82\x01\n" +
+	"\n" +
+	"AtomicHead\x129\n" +
+	"\arequest\x18\x01 \x01(\v2\x1f.wpd.log.v1.AppendAtomicRequestR\arequest\x12\x14\n" +
+	"\x05items\x18\x02 \x01(\rR\x05items\x12#\n" +
+	"\rcontent_bytes\x18\x03 \x01(\rR\fcontentBytes\"Z\n" +
+	"\x1aAppendAtomicStreamResponse\x12<\n" +
+	"\bappended\x18\x01 \x01(\v2 .wpd.log.v1.AppendAtomicResponseR\bappended\"O\n" +
 	"\x14AppendAtomicResponse\x127\n" +
 	"\x05parts\x18\x01 \x03(\v2!.wpd.log.v1.AppendEntriesResponseR\x05parts\"\xec\x02\n" +
 	"\vTransaction\x12\x0e\n" +
@@ -782,9 +989,10 @@ const file_wpd_log_v1_transaction_proto_rawDesc = "" +
 	"\x05pause\x18\x01 \x01(\x04R\x05pause\x12\x16\n" +
 	"\x06resume\x18\x02 \x01(\bR\x06resume\"2\n" +
 	"\x14PauseCommitsResponse\x12\x1a\n" +
-	"\bprogress\x18\x01 \x03(\x04R\bprogress2\xd1\x03\n" +
+	"\bprogress\x18\x01 \x03(\x04R\bprogress2\xb8\x04\n" +
 	"\x12TransactionService\x12Q\n" +
-	"\fAppendAtomic\x12\x1f.wpd.log.v1.AppendAtomicRequest\x1a .wpd.log.v1.AppendAtomicResponse\x12]\n" +
+	"\fAppendAtomic\x12\x1f.wpd.log.v1.AppendAtomicRequest\x1a .wpd.log.v1.AppendAtomicResponse\x12e\n" +
+	"\x12AppendAtomicStream\x12%.wpd.log.v1.AppendAtomicStreamRequest\x1a&.wpd.log.v1.AppendAtomicStreamResponse(\x01\x12]\n" +
 	"\x10ListTransactions\x12#.wpd.log.v1.ListTransactionsRequest\x1a$.wpd.log.v1.ListTransactionsResponse\x12W\n" +
 	"\x0eGetTransaction\x12!.wpd.log.v1.GetTransactionRequest\x1a\".wpd.log.v1.GetTransactionResponse\x12]\n" +
 	"\x10AbortTransaction\x12#.wpd.log.v1.AbortTransactionRequest\x1a$.wpd.log.v1.AbortTransactionResponse\x12Q\n" +
@@ -802,44 +1010,53 @@ func file_wpd_log_v1_transaction_proto_rawDescGZIP() []byte {
 	return file_wpd_log_v1_transaction_proto_rawDescData
 }
 
-var file_wpd_log_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_wpd_log_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_wpd_log_v1_transaction_proto_goTypes = []any{
-	(*AppendAtomicRequest)(nil),      // 0: wpd.log.v1.AppendAtomicRequest
-	(*AtomicPart)(nil),               // 1: wpd.log.v1.AtomicPart
-	(*AppendAtomicResponse)(nil),     // 2: wpd.log.v1.AppendAtomicResponse
-	(*Transaction)(nil),              // 3: wpd.log.v1.Transaction
-	(*ListTransactionsRequest)(nil),  // 4: wpd.log.v1.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil), // 5: wpd.log.v1.ListTransactionsResponse
-	(*GetTransactionRequest)(nil),    // 6: wpd.log.v1.GetTransactionRequest
-	(*GetTransactionResponse)(nil),   // 7: wpd.log.v1.GetTransactionResponse
-	(*AbortTransactionRequest)(nil),  // 8: wpd.log.v1.AbortTransactionRequest
-	(*AbortTransactionResponse)(nil), // 9: wpd.log.v1.AbortTransactionResponse
-	(*PauseCommitsRequest)(nil),      // 10: wpd.log.v1.PauseCommitsRequest
-	(*PauseCommitsResponse)(nil),     // 11: wpd.log.v1.PauseCommitsResponse
-	(*Entry)(nil),                    // 12: wpd.log.v1.Entry
-	(*AppendEntriesResponse)(nil),    // 13: wpd.log.v1.AppendEntriesResponse
+	(*AppendAtomicRequest)(nil),        // 0: wpd.log.v1.AppendAtomicRequest
+	(*AtomicPart)(nil),                 // 1: wpd.log.v1.AtomicPart
+	(*AppendAtomicStreamRequest)(nil),  // 2: wpd.log.v1.AppendAtomicStreamRequest
+	(*AtomicHead)(nil),                 // 3: wpd.log.v1.AtomicHead
+	(*AppendAtomicStreamResponse)(nil), // 4: wpd.log.v1.AppendAtomicStreamResponse
+	(*AppendAtomicResponse)(nil),       // 5: wpd.log.v1.AppendAtomicResponse
+	(*Transaction)(nil),                // 6: wpd.log.v1.Transaction
+	(*ListTransactionsRequest)(nil),    // 7: wpd.log.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil),   // 8: wpd.log.v1.ListTransactionsResponse
+	(*GetTransactionRequest)(nil),      // 9: wpd.log.v1.GetTransactionRequest
+	(*GetTransactionResponse)(nil),     // 10: wpd.log.v1.GetTransactionResponse
+	(*AbortTransactionRequest)(nil),    // 11: wpd.log.v1.AbortTransactionRequest
+	(*AbortTransactionResponse)(nil),   // 12: wpd.log.v1.AbortTransactionResponse
+	(*PauseCommitsRequest)(nil),        // 13: wpd.log.v1.PauseCommitsRequest
+	(*PauseCommitsResponse)(nil),       // 14: wpd.log.v1.PauseCommitsResponse
+	(*Entry)(nil),                      // 15: wpd.log.v1.Entry
+	(*AppendEntriesResponse)(nil),      // 16: wpd.log.v1.AppendEntriesResponse
 }
 var file_wpd_log_v1_transaction_proto_depIdxs = []int32{
 	1,  // 0: wpd.log.v1.AppendAtomicRequest.parts:type_name -> wpd.log.v1.AtomicPart
-	12, // 1: wpd.log.v1.AtomicPart.entries:type_name -> wpd.log.v1.Entry
-	13, // 2: wpd.log.v1.AppendAtomicResponse.parts:type_name -> wpd.log.v1.AppendEntriesResponse
-	3,  // 3: wpd.log.v1.ListTransactionsResponse.transactions:type_name -> wpd.log.v1.Transaction
-	3,  // 4: wpd.log.v1.GetTransactionResponse.transaction:type_name -> wpd.log.v1.Transaction
-	0,  // 5: wpd.log.v1.TransactionService.AppendAtomic:input_type -> wpd.log.v1.AppendAtomicRequest
-	4,  // 6: wpd.log.v1.TransactionService.ListTransactions:input_type -> wpd.log.v1.ListTransactionsRequest
-	6,  // 7: wpd.log.v1.TransactionService.GetTransaction:input_type -> wpd.log.v1.GetTransactionRequest
-	8,  // 8: wpd.log.v1.TransactionService.AbortTransaction:input_type -> wpd.log.v1.AbortTransactionRequest
-	10, // 9: wpd.log.v1.TransactionService.PauseCommits:input_type -> wpd.log.v1.PauseCommitsRequest
-	2,  // 10: wpd.log.v1.TransactionService.AppendAtomic:output_type -> wpd.log.v1.AppendAtomicResponse
-	5,  // 11: wpd.log.v1.TransactionService.ListTransactions:output_type -> wpd.log.v1.ListTransactionsResponse
-	7,  // 12: wpd.log.v1.TransactionService.GetTransaction:output_type -> wpd.log.v1.GetTransactionResponse
-	9,  // 13: wpd.log.v1.TransactionService.AbortTransaction:output_type -> wpd.log.v1.AbortTransactionResponse
-	11, // 14: wpd.log.v1.TransactionService.PauseCommits:output_type -> wpd.log.v1.PauseCommitsResponse
-	10, // [10:15] is the sub-list for method output_type
-	5,  // [5:10] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	15, // 1: wpd.log.v1.AtomicPart.entries:type_name -> wpd.log.v1.Entry
+	3,  // 2: wpd.log.v1.AppendAtomicStreamRequest.head:type_name -> wpd.log.v1.AtomicHead
+	15, // 3: wpd.log.v1.AppendAtomicStreamRequest.entries:type_name -> wpd.log.v1.Entry
+	0,  // 4: wpd.log.v1.AtomicHead.request:type_name -> wpd.log.v1.AppendAtomicRequest
+	5,  // 5: wpd.log.v1.AppendAtomicStreamResponse.appended:type_name -> wpd.log.v1.AppendAtomicResponse
+	16, // 6: wpd.log.v1.AppendAtomicResponse.parts:type_name -> wpd.log.v1.AppendEntriesResponse
+	6,  // 7: wpd.log.v1.ListTransactionsResponse.transactions:type_name -> wpd.log.v1.Transaction
+	6,  // 8: wpd.log.v1.GetTransactionResponse.transaction:type_name -> wpd.log.v1.Transaction
+	0,  // 9: wpd.log.v1.TransactionService.AppendAtomic:input_type -> wpd.log.v1.AppendAtomicRequest
+	2,  // 10: wpd.log.v1.TransactionService.AppendAtomicStream:input_type -> wpd.log.v1.AppendAtomicStreamRequest
+	7,  // 11: wpd.log.v1.TransactionService.ListTransactions:input_type -> wpd.log.v1.ListTransactionsRequest
+	9,  // 12: wpd.log.v1.TransactionService.GetTransaction:input_type -> wpd.log.v1.GetTransactionRequest
+	11, // 13: wpd.log.v1.TransactionService.AbortTransaction:input_type -> wpd.log.v1.AbortTransactionRequest
+	13, // 14: wpd.log.v1.TransactionService.PauseCommits:input_type -> wpd.log.v1.PauseCommitsRequest
+	5,  // 15: wpd.log.v1.TransactionService.AppendAtomic:output_type -> wpd.log.v1.AppendAtomicResponse
+	4,  // 16: wpd.log.v1.TransactionService.AppendAtomicStream:output_type -> wpd.log.v1.AppendAtomicStreamResponse
+	8,  // 17: wpd.log.v1.TransactionService.ListTransactions:output_type -> wpd.log.v1.ListTransactionsResponse
+	10, // 18: wpd.log.v1.TransactionService.GetTransaction:output_type -> wpd.log.v1.GetTransactionResponse
+	12, // 19: wpd.log.v1.TransactionService.AbortTransaction:output_type -> wpd.log.v1.AbortTransactionResponse
+	14, // 20: wpd.log.v1.TransactionService.PauseCommits:output_type -> wpd.log.v1.PauseCommitsResponse
+	15, // [15:21] is the sub-list for method output_type
+	9,  // [9:15] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_wpd_log_v1_transaction_proto_init() }
@@ -848,14 +1065,14 @@ func file_wpd_log_v1_transaction_proto_init() {
 		return
 	}
 	file_wpd_log_v1_entry_proto_init()
-	file_wpd_log_v1_transaction_proto_msgTypes[3].OneofWrappers = []any{}
+	file_wpd_log_v1_transaction_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_log_v1_transaction_proto_rawDesc), len(file_wpd_log_v1_transaction_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,11 +19,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	TransactionService_AppendAtomic_FullMethodName     = "/wpd.log.v1.TransactionService/AppendAtomic"
-	TransactionService_ListTransactions_FullMethodName = "/wpd.log.v1.TransactionService/ListTransactions"
-	TransactionService_GetTransaction_FullMethodName   = "/wpd.log.v1.TransactionService/GetTransaction"
-	TransactionService_AbortTransaction_FullMethodName = "/wpd.log.v1.TransactionService/AbortTransaction"
-	TransactionService_PauseCommits_FullMethodName     = "/wpd.log.v1.TransactionService/PauseCommits"
+	TransactionService_AppendAtomic_FullMethodName       = "/wpd.log.v1.TransactionService/AppendAtomic"
+	TransactionService_AppendAtomicStream_FullMethodName = "/wpd.log.v1.TransactionService/AppendAtomicStream"
+	TransactionService_ListTransactions_FullMethodName   = "/wpd.log.v1.TransactionService/ListTransactions"
+	TransactionService_GetTransaction_FullMethodName     = "/wpd.log.v1.TransactionService/GetTransaction"
+	TransactionService_AbortTransaction_FullMethodName   = "/wpd.log.v1.TransactionService/AbortTransaction"
+	TransactionService_PauseCommits_FullMethodName       = "/wpd.log.v1.TransactionService/PauseCommits"
 )
 
 // TransactionServiceClient is the client API for TransactionService service.
@@ -36,6 +37,10 @@ type TransactionServiceClient interface {
 	// AppendAtomic stores all entries or none. After ERROR_REASON_UNCERTAIN, or an error without a
 	// reason, send the same request again: it is stored once.
 	AppendAtomic(ctx context.Context, in *AppendAtomicRequest, opts ...grpc.CallOption) (*AppendAtomicResponse, error)
+	// AppendAtomicStream is AppendAtomic for a request that is larger than a message, or names an
+	// exclusive writer. Both need feature level 6. The client sends the head, then the entries, and
+	// then closes its side of the stream.
+	AppendAtomicStream(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[AppendAtomicStreamRequest, AppendAtomicStreamResponse], error)
 	// ListTransactions returns a page of transactional ids, in order.
 	ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error)
 	GetTransaction(ctx context.Context, in *GetTransactionRequest, opts ...grpc.CallOption) (*GetTransactionResponse, error)
@@ -64,6 +69,19 @@ func (c *transactionServiceClient) AppendAtomic(ctx context.Context, in *AppendA
 	}
 	return out, nil
 }
+
+func (c *transactionServiceClient) AppendAtomicStream(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[AppendAtomicStreamRequest, AppendAtomicStreamResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &TransactionService_ServiceDesc.Streams[0], TransactionService_AppendAtomicStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[AppendAtomicStreamRequest, AppendAtomicStreamResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TransactionService_AppendAtomicStreamClient = grpc.ClientStreamingClient[AppendAtomicStreamRequest, AppendAtomicStreamResponse]
 
 func (c *transactionServiceClient) ListTransactions(ctx context.Context, in *ListTransactionsRequest, opts ...grpc.CallOption) (*ListTransactionsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -115,6 +133,10 @@ type TransactionServiceServer interface {
 	// AppendAtomic stores all entries or none. After ERROR_REASON_UNCERTAIN, or an error without a
 	// reason, send the same request again: it is stored once.
 	AppendAtomic(context.Context, *AppendAtomicRequest) (*AppendAtomicResponse, error)
+	// AppendAtomicStream is AppendAtomic for a request that is larger than a message, or names an
+	// exclusive writer. Both need feature level 6. The client sends the head, then the entries, and
+	// then closes its side of the stream.
+	AppendAtomicStream(grpc.ClientStreamingServer[AppendAtomicStreamRequest, AppendAtomicStreamResponse]) error
 	// ListTransactions returns a page of transactional ids, in order.
 	ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error)
 	GetTransaction(context.Context, *GetTransactionRequest) (*GetTransactionResponse, error)
@@ -136,6 +158,9 @@ type UnimplementedTransactionServiceServer struct{}
 
 func (UnimplementedTransactionServiceServer) AppendAtomic(context.Context, *AppendAtomicRequest) (*AppendAtomicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AppendAtomic not implemented")
+}
+func (UnimplementedTransactionServiceServer) AppendAtomicStream(grpc.ClientStreamingServer[AppendAtomicStreamRequest, AppendAtomicStreamResponse]) error {
+	return status.Error(codes.Unimplemented, "method AppendAtomicStream not implemented")
 }
 func (UnimplementedTransactionServiceServer) ListTransactions(context.Context, *ListTransactionsRequest) (*ListTransactionsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListTransactions not implemented")
@@ -187,6 +212,13 @@ func _TransactionService_AppendAtomic_Handler(srv interface{}, ctx context.Conte
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _TransactionService_AppendAtomicStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(TransactionServiceServer).AppendAtomicStream(&grpc.GenericServerStream[AppendAtomicStreamRequest, AppendAtomicStreamResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TransactionService_AppendAtomicStreamServer = grpc.ClientStreamingServer[AppendAtomicStreamRequest, AppendAtomicStreamResponse]
 
 func _TransactionService_ListTransactions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListTransactionsRequest)
@@ -288,6 +320,12 @@ var TransactionService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _TransactionService_PauseCommits_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "AppendAtomicStream",
+			Handler:       _TransactionService_AppendAtomicStream_Handler,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "wpd/log/v1/transaction.proto",
 }

@@ -22,6 +22,103 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type TransactStreamRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the first message. Its append or stage is empty, and the pieces fill it in.
+	Request       *TransactRequest                 `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	Piece         *logv1.AppendAtomicStreamRequest `protobuf:"bytes,2,opt,name=piece,proto3" json:"piece,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactStreamRequest) Reset() {
+	*x = TransactStreamRequest{}
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactStreamRequest) ProtoMessage() {}
+
+func (x *TransactStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactStreamRequest.ProtoReflect.Descriptor instead.
+func (*TransactStreamRequest) Descriptor() ([]byte, []int) {
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *TransactStreamRequest) GetRequest() *TransactRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *TransactStreamRequest) GetPiece() *logv1.AppendAtomicStreamRequest {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
+type TransactStreamResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Response      *TransactResponse      `protobuf:"bytes,1,opt,name=response,proto3" json:"response,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactStreamResponse) Reset() {
+	*x = TransactStreamResponse{}
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactStreamResponse) ProtoMessage() {}
+
+func (x *TransactStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactStreamResponse.ProtoReflect.Descriptor instead.
+func (*TransactStreamResponse) Descriptor() ([]byte, []int) {
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TransactStreamResponse) GetResponse() *TransactResponse {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
 type TransactRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The coordinator's shard, for the calls that go to one.
@@ -51,7 +148,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[0]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -63,7 +160,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[0]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -76,7 +173,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{0}
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TransactRequest) GetShard() uint32 {
@@ -307,7 +404,7 @@ type TxnJoin struct {
 
 func (x *TxnJoin) Reset() {
 	*x = TxnJoin{}
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[1]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -319,7 +416,7 @@ func (x *TxnJoin) String() string {
 func (*TxnJoin) ProtoMessage() {}
 
 func (x *TxnJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[1]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -332,7 +429,7 @@ func (x *TxnJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnJoin.ProtoReflect.Descriptor instead.
 func (*TxnJoin) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{1}
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TxnJoin) GetParticipant() uint64 {
@@ -360,7 +457,7 @@ type TxnResolve struct {
 
 func (x *TxnResolve) Reset() {
 	*x = TxnResolve{}
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[2]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +469,7 @@ func (x *TxnResolve) String() string {
 func (*TxnResolve) ProtoMessage() {}
 
 func (x *TxnResolve) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[2]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +482,7 @@ func (x *TxnResolve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResolve.ProtoReflect.Descriptor instead.
 func (*TxnResolve) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{2}
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TxnResolve) GetParticipant() uint64 {
@@ -413,7 +510,7 @@ type TxnDecision struct {
 
 func (x *TxnDecision) Reset() {
 	*x = TxnDecision{}
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[3]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +522,7 @@ func (x *TxnDecision) String() string {
 func (*TxnDecision) ProtoMessage() {}
 
 func (x *TxnDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[3]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +535,7 @@ func (x *TxnDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnDecision.ProtoReflect.Descriptor instead.
 func (*TxnDecision) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{3}
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TxnDecision) GetProducer() int64 {
@@ -473,7 +570,7 @@ type TxnEnd struct {
 
 func (x *TxnEnd) Reset() {
 	*x = TxnEnd{}
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[4]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +582,7 @@ func (x *TxnEnd) String() string {
 func (*TxnEnd) ProtoMessage() {}
 
 func (x *TxnEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[4]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +595,7 @@ func (x *TxnEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnEnd.ProtoReflect.Descriptor instead.
 func (*TxnEnd) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{4}
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TxnEnd) GetParticipants() []uint64 {
@@ -526,7 +623,7 @@ type TxnEnded struct {
 
 func (x *TxnEnded) Reset() {
 	*x = TxnEnded{}
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[5]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +635,7 @@ func (x *TxnEnded) String() string {
 func (*TxnEnded) ProtoMessage() {}
 
 func (x *TxnEnded) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[5]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +648,7 @@ func (x *TxnEnded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnEnded.ProtoReflect.Descriptor instead.
 func (*TxnEnded) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{5}
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TxnEnded) GetBeganMicros() int64 {
@@ -583,7 +680,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[6]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +692,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[6]
+	mi := &file_wpd_peer_v1_transaction_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +705,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{6}
+	return file_wpd_peer_v1_transaction_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TransactResponse) GetSerial() uint64 {
@@ -657,7 +754,12 @@ var File_wpd_peer_v1_transaction_proto protoreflect.FileDescriptor
 
 const file_wpd_peer_v1_transaction_proto_rawDesc = "" +
 	"\n" +
-	"\x1dwpd/peer/v1/transaction.proto\x12\vwpd.peer.v1\x1a\x16wpd/log/v1/error.proto\x1a\x1cwpd/log/v1/transaction.proto\"\xe3\x04\n" +
+	"\x1dwpd/peer/v1/transaction.proto\x12\vwpd.peer.v1\x1a\x16wpd/log/v1/error.proto\x1a\x1cwpd/log/v1/transaction.proto\"\x8c\x01\n" +
+	"\x15TransactStreamRequest\x126\n" +
+	"\arequest\x18\x01 \x01(\v2\x1c.wpd.peer.v1.TransactRequestR\arequest\x12;\n" +
+	"\x05piece\x18\x02 \x01(\v2%.wpd.log.v1.AppendAtomicStreamRequestR\x05piece\"S\n" +
+	"\x16TransactStreamResponse\x129\n" +
+	"\bresponse\x18\x01 \x01(\v2\x1d.wpd.peer.v1.TransactResponseR\bresponse\"\xe3\x04\n" +
 	"\x0fTransactRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\rR\x05shard\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
@@ -701,9 +803,10 @@ const file_wpd_peer_v1_transaction_proto_rawDesc = "" +
 	"\x05ended\x18\x03 \x03(\v2\x15.wpd.peer.v1.TxnEndedR\x05ended\x12<\n" +
 	"\bappended\x18\x04 \x01(\v2 .wpd.log.v1.AppendAtomicResponseR\bappended\x12;\n" +
 	"\ftransactions\x18\x05 \x03(\v2\x17.wpd.log.v1.TransactionR\ftransactions\x12\x1a\n" +
-	"\bprogress\x18\x06 \x03(\x04R\bprogress2]\n" +
+	"\bprogress\x18\x06 \x03(\x04R\bprogress2\xba\x01\n" +
 	"\x12TransactionService\x12G\n" +
-	"\bTransact\x12\x1c.wpd.peer.v1.TransactRequest\x1a\x1d.wpd.peer.v1.TransactResponseB/Z-github.com/wpd-io/wpd/rpc/wpdpb/peerv1;peerv1b\x06proto3"
+	"\bTransact\x12\x1c.wpd.peer.v1.TransactRequest\x1a\x1d.wpd.peer.v1.TransactResponse\x12[\n" +
+	"\x0eTransactStream\x12\".wpd.peer.v1.TransactStreamRequest\x1a#.wpd.peer.v1.TransactStreamResponse(\x01B/Z-github.com/wpd-io/wpd/rpc/wpdpb/peerv1;peerv1b\x06proto3"
 
 var (
 	file_wpd_peer_v1_transaction_proto_rawDescOnce sync.Once
@@ -717,44 +820,52 @@ func file_wpd_peer_v1_transaction_proto_rawDescGZIP() []byte {
 	return file_wpd_peer_v1_transaction_proto_rawDescData
 }
 
-var file_wpd_peer_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_wpd_peer_v1_transaction_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_wpd_peer_v1_transaction_proto_goTypes = []any{
-	(*TransactRequest)(nil),               // 0: wpd.peer.v1.TransactRequest
-	(*TxnJoin)(nil),                       // 1: wpd.peer.v1.TxnJoin
-	(*TxnResolve)(nil),                    // 2: wpd.peer.v1.TxnResolve
-	(*TxnDecision)(nil),                   // 3: wpd.peer.v1.TxnDecision
-	(*TxnEnd)(nil),                        // 4: wpd.peer.v1.TxnEnd
-	(*TxnEnded)(nil),                      // 5: wpd.peer.v1.TxnEnded
-	(*TransactResponse)(nil),              // 6: wpd.peer.v1.TransactResponse
-	(*logv1.AppendAtomicRequest)(nil),     // 7: wpd.log.v1.AppendAtomicRequest
-	(*logv1.ListTransactionsRequest)(nil), // 8: wpd.log.v1.ListTransactionsRequest
-	(*logv1.PauseCommitsRequest)(nil),     // 9: wpd.log.v1.PauseCommitsRequest
-	(*logv1.AtomicPart)(nil),              // 10: wpd.log.v1.AtomicPart
-	(*logv1.Error)(nil),                   // 11: wpd.log.v1.Error
-	(*logv1.AppendAtomicResponse)(nil),    // 12: wpd.log.v1.AppendAtomicResponse
-	(*logv1.Transaction)(nil),             // 13: wpd.log.v1.Transaction
+	(*TransactStreamRequest)(nil),           // 0: wpd.peer.v1.TransactStreamRequest
+	(*TransactStreamResponse)(nil),          // 1: wpd.peer.v1.TransactStreamResponse
+	(*TransactRequest)(nil),                 // 2: wpd.peer.v1.TransactRequest
+	(*TxnJoin)(nil),                         // 3: wpd.peer.v1.TxnJoin
+	(*TxnResolve)(nil),                      // 4: wpd.peer.v1.TxnResolve
+	(*TxnDecision)(nil),                     // 5: wpd.peer.v1.TxnDecision
+	(*TxnEnd)(nil),                          // 6: wpd.peer.v1.TxnEnd
+	(*TxnEnded)(nil),                        // 7: wpd.peer.v1.TxnEnded
+	(*TransactResponse)(nil),                // 8: wpd.peer.v1.TransactResponse
+	(*logv1.AppendAtomicStreamRequest)(nil), // 9: wpd.log.v1.AppendAtomicStreamRequest
+	(*logv1.AppendAtomicRequest)(nil),       // 10: wpd.log.v1.AppendAtomicRequest
+	(*logv1.ListTransactionsRequest)(nil),   // 11: wpd.log.v1.ListTransactionsRequest
+	(*logv1.PauseCommitsRequest)(nil),       // 12: wpd.log.v1.PauseCommitsRequest
+	(*logv1.AtomicPart)(nil),                // 13: wpd.log.v1.AtomicPart
+	(*logv1.Error)(nil),                     // 14: wpd.log.v1.Error
+	(*logv1.AppendAtomicResponse)(nil),      // 15: wpd.log.v1.AppendAtomicResponse
+	(*logv1.Transaction)(nil),               // 16: wpd.log.v1.Transaction
 }
 var file_wpd_peer_v1_transaction_proto_depIdxs = []int32{
-	1,  // 0: wpd.peer.v1.TransactRequest.join:type_name -> wpd.peer.v1.TxnJoin
-	2,  // 1: wpd.peer.v1.TransactRequest.resolve:type_name -> wpd.peer.v1.TxnResolve
-	7,  // 2: wpd.peer.v1.TransactRequest.append:type_name -> wpd.log.v1.AppendAtomicRequest
-	8,  // 3: wpd.peer.v1.TransactRequest.list:type_name -> wpd.log.v1.ListTransactionsRequest
-	9,  // 4: wpd.peer.v1.TransactRequest.pause:type_name -> wpd.log.v1.PauseCommitsRequest
-	4,  // 5: wpd.peer.v1.TransactRequest.end:type_name -> wpd.peer.v1.TxnEnd
-	10, // 6: wpd.peer.v1.TransactRequest.stage:type_name -> wpd.log.v1.AtomicPart
-	3,  // 7: wpd.peer.v1.TxnEnd.decision:type_name -> wpd.peer.v1.TxnDecision
-	11, // 8: wpd.peer.v1.TxnEnded.error:type_name -> wpd.log.v1.Error
-	3,  // 9: wpd.peer.v1.TransactResponse.decision:type_name -> wpd.peer.v1.TxnDecision
-	5,  // 10: wpd.peer.v1.TransactResponse.ended:type_name -> wpd.peer.v1.TxnEnded
-	12, // 11: wpd.peer.v1.TransactResponse.appended:type_name -> wpd.log.v1.AppendAtomicResponse
-	13, // 12: wpd.peer.v1.TransactResponse.transactions:type_name -> wpd.log.v1.Transaction
-	0,  // 13: wpd.peer.v1.TransactionService.Transact:input_type -> wpd.peer.v1.TransactRequest
-	6,  // 14: wpd.peer.v1.TransactionService.Transact:output_type -> wpd.peer.v1.TransactResponse
-	14, // [14:15] is the sub-list for method output_type
-	13, // [13:14] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	2,  // 0: wpd.peer.v1.TransactStreamRequest.request:type_name -> wpd.peer.v1.TransactRequest
+	9,  // 1: wpd.peer.v1.TransactStreamRequest.piece:type_name -> wpd.log.v1.AppendAtomicStreamRequest
+	8,  // 2: wpd.peer.v1.TransactStreamResponse.response:type_name -> wpd.peer.v1.TransactResponse
+	3,  // 3: wpd.peer.v1.TransactRequest.join:type_name -> wpd.peer.v1.TxnJoin
+	4,  // 4: wpd.peer.v1.TransactRequest.resolve:type_name -> wpd.peer.v1.TxnResolve
+	10, // 5: wpd.peer.v1.TransactRequest.append:type_name -> wpd.log.v1.AppendAtomicRequest
+	11, // 6: wpd.peer.v1.TransactRequest.list:type_name -> wpd.log.v1.ListTransactionsRequest
+	12, // 7: wpd.peer.v1.TransactRequest.pause:type_name -> wpd.log.v1.PauseCommitsRequest
+	6,  // 8: wpd.peer.v1.TransactRequest.end:type_name -> wpd.peer.v1.TxnEnd
+	13, // 9: wpd.peer.v1.TransactRequest.stage:type_name -> wpd.log.v1.AtomicPart
+	5,  // 10: wpd.peer.v1.TxnEnd.decision:type_name -> wpd.peer.v1.TxnDecision
+	14, // 11: wpd.peer.v1.TxnEnded.error:type_name -> wpd.log.v1.Error
+	5,  // 12: wpd.peer.v1.TransactResponse.decision:type_name -> wpd.peer.v1.TxnDecision
+	7,  // 13: wpd.peer.v1.TransactResponse.ended:type_name -> wpd.peer.v1.TxnEnded
+	15, // 14: wpd.peer.v1.TransactResponse.appended:type_name -> wpd.log.v1.AppendAtomicResponse
+	16, // 15: wpd.peer.v1.TransactResponse.transactions:type_name -> wpd.log.v1.Transaction
+	2,  // 16: wpd.peer.v1.TransactionService.Transact:input_type -> wpd.peer.v1.TransactRequest
+	0,  // 17: wpd.peer.v1.TransactionService.TransactStream:input_type -> wpd.peer.v1.TransactStreamRequest
+	8,  // 18: wpd.peer.v1.TransactionService.Transact:output_type -> wpd.peer.v1.TransactResponse
+	1,  // 19: wpd.peer.v1.TransactionService.TransactStream:output_type -> wpd.peer.v1.TransactStreamResponse
+	18, // [18:20] is the sub-list for method output_type
+	16, // [16:18] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_wpd_peer_v1_transaction_proto_init() }
@@ -762,7 +873,7 @@ func file_wpd_peer_v1_transaction_proto_init() {
 	if File_wpd_peer_v1_transaction_proto != nil {
 		return
 	}
-	file_wpd_peer_v1_transaction_proto_msgTypes[0].OneofWrappers = []any{
+	file_wpd_peer_v1_transaction_proto_msgTypes[2].OneofWrappers = []any{
 		(*TransactRequest_Join)(nil),
 		(*TransactRequest_Resolve)(nil),
 		(*TransactRequest_Append)(nil),
@@ -781,7 +892,7 @@ func file_wpd_peer_v1_transaction_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_peer_v1_transaction_proto_rawDesc), len(file_wpd_peer_v1_transaction_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,7 +19,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	TransactionService_Transact_FullMethodName = "/wpd.peer.v1.TransactionService/Transact"
+	TransactionService_Transact_FullMethodName       = "/wpd.peer.v1.TransactionService/Transact"
+	TransactionService_TransactStream_FullMethodName = "/wpd.peer.v1.TransactionService/TransactStream"
 )
 
 // TransactionServiceClient is the client API for TransactionService service.
@@ -30,6 +31,8 @@ const (
 // same metadata as those of PeerService, and all but an abort can be repeated.
 type TransactionServiceClient interface {
 	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
+	// TransactStream is Transact for an append or a stage that is larger than a message.
+	TransactStream(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[TransactStreamRequest, TransactStreamResponse], error)
 }
 
 type transactionServiceClient struct {
@@ -50,6 +53,19 @@ func (c *transactionServiceClient) Transact(ctx context.Context, in *TransactReq
 	return out, nil
 }
 
+func (c *transactionServiceClient) TransactStream(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[TransactStreamRequest, TransactStreamResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &TransactionService_ServiceDesc.Streams[0], TransactionService_TransactStream_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TransactStreamRequest, TransactStreamResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TransactionService_TransactStreamClient = grpc.ClientStreamingClient[TransactStreamRequest, TransactStreamResponse]
+
 // TransactionServiceServer is the server API for TransactionService service.
 // All implementations must embed UnimplementedTransactionServiceServer
 // for forward compatibility.
@@ -58,6 +74,8 @@ func (c *transactionServiceClient) Transact(ctx context.Context, in *TransactReq
 // same metadata as those of PeerService, and all but an abort can be repeated.
 type TransactionServiceServer interface {
 	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
+	// TransactStream is Transact for an append or a stage that is larger than a message.
+	TransactStream(grpc.ClientStreamingServer[TransactStreamRequest, TransactStreamResponse]) error
 	mustEmbedUnimplementedTransactionServiceServer()
 }
 
@@ -70,6 +88,9 @@ type UnimplementedTransactionServiceServer struct{}
 
 func (UnimplementedTransactionServiceServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Transact not implemented")
+}
+func (UnimplementedTransactionServiceServer) TransactStream(grpc.ClientStreamingServer[TransactStreamRequest, TransactStreamResponse]) error {
+	return status.Error(codes.Unimplemented, "method TransactStream not implemented")
 }
 func (UnimplementedTransactionServiceServer) mustEmbedUnimplementedTransactionServiceServer() {}
 func (UnimplementedTransactionServiceServer) testEmbeddedByValue()                            {}
@@ -110,6 +131,13 @@ func _TransactionService_Transact_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TransactionService_TransactStream_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(TransactionServiceServer).TransactStream(&grpc.GenericServerStream[TransactStreamRequest, TransactStreamResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TransactionService_TransactStreamServer = grpc.ClientStreamingServer[TransactStreamRequest, TransactStreamResponse]
+
 // TransactionService_ServiceDesc is the grpc.ServiceDesc for TransactionService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -122,6 +150,12 @@ var TransactionService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _TransactionService_Transact_Handler,
 		},
 	},
-	Streams:  []grpc.StreamDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "TransactStream",
+			Handler:       _TransactionService_TransactStream_Handler,
+			ClientStreams: true,
+		},
+	},
 	Metadata: "wpd/peer/v1/transaction.proto",
 }

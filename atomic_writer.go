@@ -1,0 +1,244 @@
+package wpd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/txn"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// An atomic append does not travel through a Writer's pipeline. To keep its place among the Writer's appends, it
+// queues a batch without entries. It is sent when that batch is at the front and nothing is in flight, and the
+// Writer sends nothing more until the append has its outcome.
+
+// turn is the place of an atomic append at one Writer.
+type turn struct {
+	writer *Writer
+	batch  *batch // settled when the append has its outcome, or with the error for which the writer refuses it
+}
+
+type turns []turn
+
+// turnsOf returns a turn for each part with a Writer. None is queued yet.
+func turnsOf(parts []Part) (all turns) {
+	for _, p := range parts {
+		if p.Writer != nil {
+			all = append(all, turn{p.Writer, &batch{ifTail: p.IfTail, turn: make(chan struct{}, 1), done: make(chan struct{})}})
+		}
+	}
+	return all
+}
+
+// refuse tells the writers of an append that was not queued.
+func (all turns) refuse(err error) {
+	for _, t := range all {
+		_ = t.writer.refuse(err) // the caller has the error
+	}
+}
+
+// holdsAWriter reports whether later appends of some writer still wait for the outcome.
+func (all turns) holdsAWriter() bool { return slices.ContainsFunc(all, turn.isQueued) }
+
+func (t turn) isQueued() bool {
+	t.writer.mu.Lock()
+	defer t.writer.mu.Unlock()
+	return !t.batch.settled
+}
+
+func (t turn) queue() {
+	w := t.writer
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	err := w.err
+	if err == nil && t.batch.conditional() {
+		err = w.conditionsErr
+	}
+	if err != nil {
+		w.settleLocked(t.batch, api.Ack{}, err)
+		return
+	}
+	w.batcher.push(t.batch)
+	w.signal()
+}
+
+// await returns nil when the writer's earlier appends have their outcome, or else why the append cannot follow them.
+func (t turn) await(ctx context.Context) error {
+	select {
+	case <-t.batch.turn:
+		return nil
+	case <-t.batch.done:
+		return t.batch.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// yieldToAtomicLocked reports whether an atomic append is next, and lets it begin once nothing is in flight.
+func (w *Writer) yieldToAtomicLocked() bool {
+	queue := w.batcher.queue
+	if len(queue) == 0 || queue[0].turn == nil {
+		return false
+	}
+	if w.pipeline.idle() {
+		select {
+		case queue[0].turn <- struct{}{}:
+		default:
+		}
+	}
+	return true
+}
+
+// end lets the writer go on after the append's outcome, or stops it.
+func (t turn) end(outcome error) {
+	w, c := t.writer, &t.writer.batcher
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if t.batch.settled {
+		return
+	}
+	refused := outcome != nil && !errors.Is(outcome, ErrStored)
+	mayArriveLater := errors.Is(outcome, ErrUncertain) // it would then follow the writer's later entries
+	from := slices.Index(c.queue, t.batch)
+	to := from + 1
+	if mayArriveLater || refused && w.stopOnError {
+		stopped := stoppedBy(outcome)
+		w.stopLocked(stopped)
+		c.closeBatch()
+		for _, later := range c.queue[to:] {
+			w.settleLocked(later, api.Ack{}, stopped)
+		}
+		to = len(c.queue)
+	}
+	c.queue = slices.Delete(c.queue, from, to)
+	w.settleLocked(t.batch, api.Ack{}, nil)
+	w.signal()
+}
+
+// writersAtomic is an atomic append whose parts name Writers.
+type writersAtomic struct {
+	client    *Client
+	service   api.Transactions
+	request   api.AtomicRequest
+	turns     turns
+	mayRepeat bool   // an earlier call may have committed the request
+	finished  func() // is called once, when the request is no longer sent
+}
+
+// run makes the append. If ctx ends after it was sent, it goes on for as long as one of its writers waits for it.
+func (a *writersAtomic) run(ctx context.Context) ([]api.Ack, error) {
+	if err := a.awaitTurns(ctx); err != nil {
+		a.end(err)
+		return nil, err
+	}
+	copyEntries(a.request)
+	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var acks []api.Ack
+	var err error
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		defer cancel()
+		acks, err = a.send(sending)
+		if txn.WriterFenced(err) {
+			a.endFencedWriters(sending, err)
+		}
+		a.end(err)
+	}()
+	select {
+	case <-done:
+		return acks, err
+	case <-ctx.Done():
+	}
+	go func() {
+		for _, t := range a.turns {
+			<-t.batch.done
+		}
+		cancel()
+	}()
+	return nil, fmt.Errorf("atomic append: %w: %w", ErrUncertain, ctx.Err())
+}
+
+func (a *writersAtomic) awaitTurns(ctx context.Context) error {
+	a.client.atomicOrder.Lock()
+	for _, t := range a.turns {
+		t.queue()
+	}
+	a.client.atomicOrder.Unlock()
+	for _, t := range a.turns {
+		err := t.await(ctx)
+		// The log refuses a fenced writer's part anyway, and only the coordinator knows the LSNs of a repetition.
+		askAnyway := a.mayRepeat && txn.WriterFenced(err)
+		if err != nil && !askAnyway {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func (a *writersAtomic) end(outcome error) {
+	a.finished()
+	for _, t := range a.turns {
+		t.end(outcome)
+	}
+}
+
+// send repeats the request until it has a final answer, or no writer waits for one.
+func (a *writersAtomic) send(ctx context.Context) ([]api.Ack, error) {
+	doubt := false
+	for n := 0; ; n++ {
+		acks, err := a.service.AppendAtomic(ctx, a.request)
+		doubt = doubt || errors.Is(err, ErrUncertain)
+		transient := errors.Is(err, ErrUncertain) || errors.Is(err, ErrUnavailable)
+		if transient && a.turns.holdsAWriter() && retry.Sleep(ctx, backoff.Jittered(n)) == nil {
+			continue
+		}
+		if doubt {
+			err = txn.AfterDoubt(err)
+		}
+		return acks, err
+	}
+}
+
+// endFencedWriters ends the writers that a refusal is about. The error does not name its log, and several may be
+// fenced. So with more than one writer, each asks its log for a producer of its generation, which stores nothing.
+func (a *writersAtomic) endFencedWriters(ctx context.Context, refusal error) {
+	asking, cancel := context.WithTimeout(ctx, fenceCheckWait)
+	defer cancel()
+	for _, t := range a.turns {
+		w, err := t.writer, refusal
+		w.mu.Lock()
+		own := api.OpenRequest{Log: w.log, Generation: w.pipeline.generation}
+		w.mu.Unlock()
+		if len(a.turns) > 1 {
+			_, err = w.service.OpenProducer(asking, own)
+		}
+		if !txn.WriterFenced(err) { // if its log did not answer, a fenced writer ends at its next append
+			continue
+		}
+		w.mu.Lock()
+		if !t.batch.settled {
+			w.endRefusedLocked(ctx, err)
+		}
+		w.mu.Unlock()
+		w.signal()
+	}
+}
+
+// copyEntries gives a request its own bytes, because the caller may reuse its entries while the append goes on.
+func copyEntries(r api.AtomicRequest) {
+	for _, p := range r.Parts {
+		for i := range p.Entries {
+			e := &p.Entries[i]
+			e.Data = bytes.Clone(e.Data)
+			e.Headers = slices.Clone(e.Headers)
+			for j, h := range e.Headers {
+				e.Headers[j].Value = bytes.Clone(h.Value)
+			}
+		}
+	}
+}
