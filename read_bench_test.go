@@ -118,7 +118,10 @@ func liveBytes() int64 {
 
 // pinnedBy returns how much memory is freed when the entries are dropped, which it does.
 func pinnedBy(entries []wpd.Entry) int64 {
-	with := liveBytes()
+	before, with := liveBytes(), liveBytes()
+	for before-with > 16<<10 { // the node is still freeing what closed reads have held
+		before, with = with, liveBytes()
+	}
 	clear(entries)
 	defer runtime.KeepAlive(entries)
 	return with - liveBytes()

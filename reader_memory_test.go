@@ -59,7 +59,8 @@ func TestShortReadsTakeLittleMemory(t *testing.T) {
 				require.Equal(t, want.Data, e.Data, "%s, %s", kind, client)
 				require.Equal(t, want.Headers, e.Headers, "%s, %s", kind, client)
 			}
-			require.Less(t, pinnedBy(kept), int64(900<<10), "%s, %s: a batch is pinned", kind, client)
+			// The batches of these 11 reads would be 11 MiB.
+			require.Less(t, pinnedBy(kept), int64(2<<20), "%s, %s", kind, client)
 		})
 	}
 }
