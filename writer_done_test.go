@@ -290,3 +290,22 @@ func TestDoneWithAnOlderNode(t *testing.T) {
 		require.Equal(t, err, endOf(t, old))
 	})
 }
+
+func TestWriterEndsWithItsStatelessNode(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		store := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+		defer store.Close()
+		old, err := node.Open(t.Context(), node.Config{Store: store, Stateless: true})
+		require.NoError(t, err)
+		defer old.Close() //nolint:errcheck // it is superseded
+		_, idle := watched(t, old.Client(), "idle", wpd.Exclusive())
+		_, serving := watched(t, old.Client(), "serving", wpd.Exclusive())
+		require.NoError(t, serving.Confirm(t.Context()))
+
+		successor, err := node.Open(t.Context(), node.Config{Store: store, Stateless: true})
+		require.NoError(t, err)
+		defer successor.Close()
+		require.ErrorIs(t, serving.Confirm(t.Context()), wpd.ErrClosed)
+		require.ErrorIs(t, endOf(t, idle), wpd.ErrClosed)
+	})
+}
