@@ -50,10 +50,15 @@ type SnapshotOptions struct {
 // sees it and nothing was trimmed: *FencedError; *BeyondTailError; *TrimmedError (the log lacks the entries after
 // the boundary); *StaleError (the log has a newer snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable;
 // an error of data or of ctx; the error that has ended the writer. A snapshot at the same boundary is replaced.
+//
+// If the trim could cut through a large value of this writer, it is a second step, and keeps that value as Writer.Trim does.
 func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
 	generation, err := w.exclusiveGeneration("SaveSnapshot")
 	if err != nil {
 		return SnapshotInfo{}, err
+	}
+	if o.Trim && w.values.mayBeCut(at, o) {
+		return w.saveSnapshotThenTrim(ctx, generation, at, data, o)
 	}
 	return w.handle.saveSnapshot(ctx, generation, at, data, o)
 }

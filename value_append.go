@@ -34,41 +34,60 @@ const ValueBytesMax int64 = largevalue.BytesMax
 // of a topic with several, or a log with a ContentType. The chunks of a failed call stay in the log
 // until they are trimmed. The end of ctx does not interrupt a call of r.Read.
 func (w *Writer) AppendValue(ctx context.Context, r io.Reader, headers []Header, opts ...AppendOption) (LSN, error) {
-	final, o, err := w.storeValue(ctx, r, headers, makeOptions(opts))
-	if err != nil {
-		return 0, w.refuse(err)
-	}
-	ack, err := w.AppendBatch(ctx, []Entry{final}, func(to *appendOptions) { *to = o })
-	return ack.From, err
-}
-
-// storeValue stores the chunks of a value, if it needs any. It returns the entry that completes the
-// value, and the options for appending that.
-func (w *Writer) storeValue(ctx context.Context, r io.Reader, headers []Header, o appendOptions) (Entry, appendOptions, error) {
+	o := makeOptions(opts)
 	if err := w.checkValue(headers, o); err != nil {
-		return Entry{}, o, err
+		return 0, w.refuse(err)
 	}
 	r, err := largevalue.Limit(r, ValueBytesMax)
 	if err != nil {
-		return Entry{}, o, err
+		return 0, w.refuse(err)
 	}
 	dataMax := w.limits.EntryBytesMax - entryBytes(headers, nil)
 	head, err := io.ReadAll(io.LimitReader(r, int64(dataMax)+1))
 	if err != nil {
-		return Entry{}, o, notStored(err)
+		return 0, w.refuse(notStored(err))
 	}
-	if len(head) <= dataMax {
-		return Entry{Headers: headers, Data: head}, o, nil
+	if len(head) > dataMax {
+		return w.appendLarge(ctx, io.MultiReader(bytes.NewReader(head), r), headers, o)
 	}
-	value, err := w.storeLarge(ctx, io.MultiReader(bytes.NewReader(head), r), headers, o)
+	ack, err := w.AppendBatch(ctx, []Entry{{Headers: headers, Data: head}}, opts...)
+	return ack.From, err
+}
+
+// appendLarge is AppendValue for a value that needs chunks.
+func (w *Writer) appendLarge(ctx context.Context, r io.Reader, headers []Header, o appendOptions) (LSN, error) {
+	info, err := w.admitLarge(ctx, headers, o)
 	if err != nil {
-		return Entry{}, o, notStored(err)
+		return 0, w.refuse(notStored(err))
+	}
+	var span *valueSpan
+	if w.exclusive { // no other writer trims
+		span = w.values.begin(info)
+	}
+	value, err := w.storeChunks(ctx, r)
+	if err == nil {
+		err = w.checkChunks(ctx, value, o)
+	}
+	if err != nil {
+		w.values.end(span, 0, 0)
+		return 0, w.refuse(notStored(err))
 	}
 	o.endsValue = true
 	if o.conditional {
 		o.ifTail += LSN(value.Chunks)
 	}
-	return Entry{Headers: append(slices.Clip(headers), value.Header())}, o, nil
+	final := w.queueBatch(ctx, []Entry{{Headers: append(slices.Clip(headers), value.Header())}}, o, false)
+	endSpan := func() {
+		lsn, _ := final.Wait(context.WithoutCancel(ctx)) // after an error, lsn is 0
+		w.values.end(span, value.First, lsn)
+	}
+	lsn, err := final.Wait(ctx)
+	if errors.Is(err, ErrUncertain) { // the writer still sends the entry
+		go endSpan()
+	} else {
+		endSpan()
+	}
+	return lsn, err
 }
 
 // notStored explains an error from before the final entry. The value is then certainly absent,
@@ -115,34 +134,30 @@ func (w *Writer) stopError() error {
 	return w.err
 }
 
-// storeLarge stores all of r as chunks, and checks that a final entry would make them a readable value.
-func (w *Writer) storeLarge(ctx context.Context, r io.Reader, headers []Header, o appendOptions) (largevalue.Value, error) {
-	chunkHeader, finalHeader := largevalue.LongestHeaders()
+// admitLarge refuses a large value before any chunk is stored, if it can.
+func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptions) (LogInfo, error) {
+	_, finalHeader := largevalue.LongestHeaders()
 	finalBytes := entryBytes(append(slices.Clip(headers), finalHeader), nil)
 	if limit := min(w.limits.EntryBytesMax, fragment.HeaderBytesMax); finalBytes > limit {
-		return largevalue.Value{}, &LimitError{What: "header bytes of a large value's final entry", Limit: uint64(limit), Value: uint64(finalBytes)}
+		return LogInfo{}, &LimitError{What: "header bytes of a large value's final entry", Limit: uint64(limit), Value: uint64(finalBytes)}
 	}
-	before, err := w.infoForValue(ctx)
-	if err != nil {
-		return largevalue.Value{}, err
+	info, err := w.infoForValue(ctx)
+	if err == nil && o.conditional && info.Tail > o.ifTail {
+		err = &TailError{Want: o.ifTail, Tail: info.Tail}
 	}
-	if o.conditional && before.Tail > o.ifTail {
-		return largevalue.Value{}, &TailError{Want: o.ifTail, Tail: before.Tail}
-	}
-	// The final entry's header is the longer one, so a chunk has room for data.
-	chunkBytes := min(chunks.BytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
-	value, err := w.storeChunks(ctx, r, chunkBytes)
-	if err != nil {
-		return value, err
-	}
+	return info, err
+}
+
+// checkChunks checks that a final entry would make the stored chunks a readable value.
+func (w *Writer) checkChunks(ctx context.Context, value largevalue.Value, o appendOptions) error {
 	if o.conditional && value.First != o.ifTail {
-		return value, &TailError{Want: o.ifTail, Tail: value.First}
+		return &TailError{Want: o.ifTail, Tail: value.First}
 	}
-	after, err := w.infoForValue(ctx)
-	if err == nil && after.First > value.First {
-		err = &TrimmedError{LSN: value.First, First: after.First}
+	info, err := w.infoForValue(ctx)
+	if err == nil && info.First > value.First {
+		err = &TrimmedError{LSN: value.First, First: info.First}
 	}
-	return value, err
+	return err
 }
 
 // infoForValue describes the writer's log, and refuses one that takes no large values. Like an
@@ -181,7 +196,10 @@ func checkTakesLargeValues(info LogInfo) error {
 }
 
 // storeChunks returns once all chunks are durable.
-func (w *Writer) storeChunks(ctx context.Context, r io.Reader, chunkBytes int) (largevalue.Value, error) {
+func (w *Writer) storeChunks(ctx context.Context, r io.Reader) (largevalue.Value, error) {
+	// A chunk has room for data, because the final entry fits, and its header is the longer one.
+	chunkHeader, _ := largevalue.LongestHeaders()
+	chunkBytes := min(chunks.BytesDefault, w.limits.EntryBytesMax-entryBytes([]Header{chunkHeader}, nil))
 	value := largevalue.Value{ID: largevalue.NewID()}
 	chunkWriter, done, err := w.chunkWriter(ctx)
 	if err != nil {

@@ -333,6 +333,38 @@ func TestValueInATrimmedForkedOrCompactedLog(t *testing.T) {
 	})
 }
 
+func TestPrimaryDoesNotTrimThroughItsValues(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		l := newValueLog(t, testcluster.New(t, 1).Client(), "log", smallEntries, wpd.Exclusive())
+		wantFirst := func(want wpd.LSN) {
+			t.Helper()
+			info, err := l.Info(ctx)
+			require.NoError(t, err)
+			require.Equal(t, want, info.First)
+		}
+		save := func(last wpd.LSN, keep int) {
+			_, err := l.w.SaveSnapshot(ctx, wpd.Through(last), strings.NewReader("state"), wpd.SnapshotOptions{Trim: true, Keep: keep})
+			require.NoError(t, err)
+		}
+		l.append("a")
+		lsn := l.appendValue(l.halves(func() { // the chunks are at 2, 3, 5 and 6
+			l.append("b")
+			save(4, 1)
+			wantFirst(2)
+		}))
+		require.NoError(t, l.w.Trim(ctx, 5))
+		save(lsn, 2) // the oldest boundary is still inside the value
+		wantFirst(2)
+		l.wantValue(lsn, randomBytes(800))
+
+		l.abandon()
+		l.append("c")
+		save(l.tail()-1, 1)
+		wantFirst(l.tail())
+	})
+}
+
 // hugeInput has a size beyond the limit, and must not be read.
 type hugeInput struct{ io.ReaderAt }
 

@@ -54,6 +54,8 @@ type Writer struct {
 	closeOnce sync.Once
 	closeErr  error
 
+	values valueSpans
+
 	budget  byteBudget    // this writer's; the client has another for all writers
 	stopped chan struct{} // closed when err is set
 

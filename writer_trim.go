@@ -12,12 +12,14 @@ import (
 // Log.Writer has returned, no trim of this writer takes effect, however long it was delayed. It needs feature
 // level 6. Errors: *FencedError, *BeyondTailError, *HeldError, *LevelError, ErrInvalid (the writer is not
 // exclusive, or the node is of an earlier release), ErrUnavailable, ErrUncertain, and the error that has ended the writer.
+//
+// If the trim would cut through a large value of this writer, it ends before the first chunk of that value.
 func (w *Writer) Trim(ctx context.Context, before LSN) error {
 	generation, err := w.exclusiveGeneration("Trim")
 	if err != nil {
 		return err
 	}
-	return w.handle.trimFenced(ctx, generation, before)
+	return w.handle.trimFenced(ctx, generation, w.values.trimPoint(before))
 }
 
 func (l *Log) trimFenced(ctx context.Context, g fragment.Generation, before LSN) error {

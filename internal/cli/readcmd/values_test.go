@@ -23,6 +23,9 @@ func TestLargeValues(t *testing.T) {
 	w.OK("append", "a", clitest.InputFile(t, "last\n"))
 	w.Fails(exit.Conflict, "append", "a", file, "--format", "value", "--if-tail", "2")
 	w.Fails(exit.Usage, "append", "a", file, "--format", "value", "--key", "k")
+	w.OK("topic", "create", "t", "--partitions", "2")
+	w.OK("log", "set", "t~0", "--entry-bytes-max", "263")
+	require.Contains(t, w.Fails(exit.Usage, "append", "t~0", file, "--format", "value"), "is a partition of a topic")
 
 	w.ReadBothWays(func(run func(...string) (int, string, string), _ bool) {
 		read := func(flags string) string {
