@@ -105,6 +105,9 @@ func (c *Client) atomicParts(a Atomic) (parts []api.AtomicPart, _ error) {
 		case !w.exclusive:
 			return nil, fmt.Errorf("%w: the Writer of part %d of the atomic append is not exclusive; open it with Exclusive, or give only the Log", ErrInvalid, i+1)
 		}
+		if err := checkNotCopied(p.Entries...); err != nil {
+			return nil, fmt.Errorf("part %d of the atomic append: %w", i+1, err)
+		}
 		part := api.AtomicPart{Log: log.id, IfTail: p.IfTail}
 		if w != nil {
 			w.mu.Lock()

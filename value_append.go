@@ -111,7 +111,7 @@ func (w *Writer) checkValue(headers []Header, o appendOptions) error {
 	case largevalue.IsChunk(headers):
 		return fmt.Errorf("%w: the headers are those of a chunk of a large value", ErrInvalid)
 	}
-	if err := w.stopError(); err != nil {
+	if err := w.Err(); err != nil {
 		return err
 	}
 	return w.checkEntry(headers, nil, entryBytes(headers, nil))
@@ -126,12 +126,6 @@ func checkNotCopied(entries ...Entry) error {
 		}
 	}
 	return nil
-}
-
-func (w *Writer) stopError() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.err
 }
 
 // admitLarge refuses a large value before any chunk is stored, if it can.
@@ -171,7 +165,7 @@ func (w *Writer) infoForValue(ctx context.Context) (LogInfo, error) {
 		if !errors.Is(err, ErrUnavailable) {
 			return info, err
 		}
-		if err := w.stopError(); err != nil {
+		if err := w.Err(); err != nil {
 			return info, err
 		}
 		if ended := retry.Sleep(ctx, backoff.Jittered(attempt)); ended != nil {
@@ -208,7 +202,7 @@ func (w *Writer) storeChunks(ctx context.Context, r io.Reader) (largevalue.Value
 	defer done()
 	next := largevalue.Chunk{ID: value.ID}
 	split := chunks.NewSplitter(ctx, chunkBytes, func(chunk []byte) chunks.Pending {
-		if err := w.stopError(); err != nil {
+		if err := w.Err(); err != nil {
 			return failed(err)
 		}
 		// Not AppendAsync: the caller gets the error of a chunk, so the next Flush must not.

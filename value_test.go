@@ -207,6 +207,8 @@ func TestReadersOfLargeValues(t *testing.T) {
 		require.ErrorIs(t, err, wpd.ErrInvalid, "a copy of the entry would lack the data")
 		_, err = other.w.AppendBatch(ctx, []wpd.Entry{e})
 		require.ErrorIs(t, err, wpd.ErrInvalid)
+		_, err = c.Client().AppendAtomic(ctx, wpd.Atomic{Parts: []wpd.Part{{Log: l.Log, Entries: []wpd.Entry{e}}}})
+		require.ErrorIs(t, err, wpd.ErrInvalid)
 		for err = nil; err == nil; {
 			_, err = r.Next(ctx)
 		}
