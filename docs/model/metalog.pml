@@ -117,7 +117,8 @@ inline beginAgain() {
 #define NEXT (at[me] + 1)
 proctype instance(byte me; bool recovers) {
 	byte base;
-	bool wrong; /* it has applied a stray object */
+	byte fenced; /* its last fence in the history */
+	bool wrong;  /* it has applied a stray object */
 
 	if
 	:: me == 0 -> goto own
@@ -130,7 +131,8 @@ proctype instance(byte me; bool recovers) {
 	recovers || !claimed;
 #endif
 
-	/* Fence. It does not rely on its listing, so the replay may end anywhere.
+	/* Fence. Its listing may be old, but it shows the instance's earlier fences.
+	 * Otherwise the instance could take one of them for its new one.
 	 * What a read can find it can also find later, so the replay is one step. */
 begin:	atomic {
 		chooseBase();
@@ -142,9 +144,9 @@ begin:	atomic {
 		:: at[me] == K -> beginAgain()
 #ifdef BUG_CHECK_BEFORE_CREATE
 		:: STALE(base) -> beginAgain()
-		:: at[me] < K && !STALE(base) ->
+		:: fenced <= at[me] && at[me] < K && !STALE(base) ->
 #else
-		:: at[me] < K ->
+		:: fenced <= at[me] && at[me] < K ->
 #endif
 			send(NEXT, FENCE(me)); break
 		od };
@@ -154,11 +156,12 @@ begin:	atomic {
 		:: MAY_HOLD(NEXT, FENCE(me))
 		fi;
 		at[me]++;
+		fenced = (STRAY_FENCE -> fenced : at[me]);
 		REACHED(1 && STRAY_FENCE);
 		REACHED(2 && !STRAY_FENCE && wrong);
 		if
 		:: FAILS_CHECK -> REACHED(3 && !STRAY_FENCE && !wrong); beginAgain()
-		:: else -> assert(!STRAY_FENCE && !wrong); base = 0
+		:: else -> assert(!STRAY_FENCE && !wrong); base = 0; fenced = 0
 		fi };
 
 	if
