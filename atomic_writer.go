@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/fencing"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/txn"
 	"github.com/wpd-io/wpd/wal/api"
@@ -125,7 +127,7 @@ type writersAtomic struct {
 	service   api.Transactions
 	request   api.AtomicRequest
 	turns     turns
-	mayRepeat bool   // an earlier call may have committed the request
+	mayRepeat bool   // an earlier call or attempt may have committed the request
 	finished  func() // is called once, when the request is no longer sent
 }
 
@@ -144,9 +146,6 @@ func (a *writersAtomic) run(ctx context.Context) ([]api.Ack, error) {
 		defer close(done)
 		defer cancel()
 		acks, err = a.send(sending)
-		if txn.WriterFenced(err) {
-			a.endFencedWriters(sending, err)
-		}
 		a.end(err)
 	}()
 	select {
@@ -171,9 +170,7 @@ func (a *writersAtomic) awaitTurns(ctx context.Context) error {
 	a.client.atomicOrder.Unlock()
 	for _, t := range a.turns {
 		err := t.await(ctx)
-		// The log refuses a fenced writer's part anyway, and only the coordinator knows the LSNs of a repetition.
-		askAnyway := a.mayRepeat && txn.WriterFenced(err)
-		if err != nil && !askAnyway {
+		if err != nil && !a.asksDespite(err) {
 			return err
 		}
 	}
@@ -191,10 +188,10 @@ func (a *writersAtomic) end(outcome error) {
 func (a *writersAtomic) send(ctx context.Context) ([]api.Ack, error) {
 	doubt := false
 	for n := 0; ; n++ {
-		acks, err := a.service.AppendAtomic(ctx, a.request)
+		acks, err := a.attempt(ctx)
 		doubt = doubt || errors.Is(err, ErrUncertain)
-		transient := errors.Is(err, ErrUncertain) || errors.Is(err, ErrUnavailable)
-		if transient && a.turns.holdsAWriter() && retry.Sleep(ctx, backoff.Jittered(n)) == nil {
+		a.mayRepeat = a.mayRepeat || doubt
+		if isTransient(err) && a.turns.holdsAWriter() && retry.Sleep(ctx, backoff.Jittered(n)) == nil {
 			continue
 		}
 		if doubt {
@@ -204,29 +201,49 @@ func (a *writersAtomic) send(ctx context.Context) ([]api.Ack, error) {
 	}
 }
 
-// endFencedWriters ends the writers that a refusal is about. The error does not name its log, and several may be
-// fenced. So with more than one writer, each asks its log for a producer of its generation, which stores nothing.
-func (a *writersAtomic) endFencedWriters(ctx context.Context, refusal error) {
-	asking, cancel := context.WithTimeout(ctx, fenceCheckWait)
-	defer cancel()
-	for _, t := range a.turns {
-		w, err := t.writer, refusal
-		w.mu.Lock()
-		own := api.OpenRequest{Log: w.log, Generation: w.pipeline.generation}
-		w.mu.Unlock()
-		if len(a.turns) > 1 {
-			_, err = w.service.OpenProducer(asking, own)
-		}
-		if !txn.WriterFenced(err) { // if its log did not answer, a fenced writer ends at its next append
-			continue
-		}
-		w.mu.Lock()
-		if !t.batch.settled {
-			w.endRefusedLocked(ctx, err)
-		}
-		w.mu.Unlock()
-		w.signal()
+// attempt sends the request once, unless a writer is fenced. The logs check only generations, which a successor can
+// get again after a restore. So the writers are checked first.
+func (a *writersAtomic) attempt(ctx context.Context) ([]api.Ack, error) {
+	failures, err := a.checkWriters(ctx, false)
+	if isTransient(err) {
+		return nil, fmt.Errorf("%w: check the writers of an atomic append: %v", ErrUnavailable, err)
 	}
+	for _, failure := range failures {
+		if errs.Has[*FencedError](failure) && !a.asksDespite(failure) {
+			return nil, failure
+		}
+	}
+	acks, err := a.service.AppendAtomic(ctx, a.request)
+	if txn.WriterFenced(err) {
+		// The error does not name its log, and several writers may be fenced.
+		ctx, cancel := context.WithTimeout(ctx, fenceCheckWait)
+		defer cancel()
+		_, _ = a.checkWriters(ctx, true) // without an answer, a fenced writer ends at its next append
+	}
+	return acks, err
+}
+
+func isTransient(err error) bool {
+	return errors.Is(err, ErrUncertain) || errors.Is(err, ErrUnavailable)
+}
+
+// asksDespite reports whether the request is sent although a writer has ended with err. The log refuses the part
+// of an old generation anyway, and only the coordinator knows the LSNs of a repetition.
+func (a *writersAtomic) asksDespite(err error) bool { return a.mayRepeat && txn.WriterFenced(err) }
+
+// checkWriters ends the writers that are fenced.
+func (a *writersAtomic) checkWriters(ctx context.Context, confirm bool) (failures []error, _ error) {
+	checker, err := serviceAs[fencing.Checker](a.client)
+	if err != nil {
+		return nil, err
+	}
+	writers := make([]*Writer, len(a.turns))
+	claims := make([]fencing.Claim, len(a.turns))
+	for i, t := range a.turns {
+		writers[i] = t.writer
+		claims[i], _ = t.writer.claim() // without the producer, it still covers the log
+	}
+	return checkWriters(ctx, checker, writers, claims, confirm)
 }
 
 // copyEntries gives a request its own bytes, because the caller may reuse its entries while the append goes on.

@@ -70,11 +70,7 @@ func TestFencedWriterCommitsNoPart(t *testing.T) {
 		late.Parts[0].IfTail = 1
 		late.Parts[1].IfTail = 1
 		require.ErrorAs(w, w.refusal(late), new(*wpd.FencedError), "it outranks a wrong tail")
-		select {
-		case <-b.AppendAsync(ctx, wpd.Entry{}).Done():
-		default:
-			w.Fatal("the fenced writer still sends")
-		}
+		require.ErrorAs(w, b.Err(), new(*wpd.FencedError))
 		require.ErrorAs(w, w.refusal(byWriters(2, "no", a, b)), new(*wpd.FencedError))
 		require.Equal(w, acks, must(c.AppendAtomic(ctx, byWriters(1, "1", a, b))), "the fenced writer repeats")
 		require.Equal(w, acks, must(c.AppendAtomic(ctx, byWriters(1, "1", a, successor))), "its successor repeats")
@@ -136,6 +132,7 @@ func TestSuccessorReplaysAllThatItsPredecessorCommits(t *testing.T) {
 				replay := w.committed("t~0")
 				if err := <-done; c.want == "1" {
 					require.ErrorAs(w, err, new(*wpd.FencedError))
+					require.ErrorAs(w, a.Err(), new(*wpd.FencedError))
 				} else {
 					w.ok(err)
 				}
