@@ -122,6 +122,9 @@ func (o *Owner) commit(ctx context.Context, proposals []*proposal) {
 	}
 	o.next = r.next()
 	outcomes := o.machine.Apply(r)
+	if err := outcomes[len(outcomes)-1].Err; err != nil { // the machine has stopped, so nothing may be confirmed
+		_ = o.end(err) // the proposals get it as their outcome
+	}
 	if o.records.Add(1)%CheckpointEvery == 0 {
 		o.due.Store(o.next.Index - 1)
 	}
@@ -173,7 +176,7 @@ func (o *Owner) Confirm(ctx context.Context) error {
 	if err != nil {
 		return err // a proxy may have answered in place of the store
 	}
-	if head.Nonce != o.nonce {
+	if head.Fence || head.Nonce != o.nonce {
 		return o.end(fmt.Errorf("%w (%s)", ErrSuperseded, Key(next)))
 	}
 	return nil // this owner has created that record during the call

@@ -56,7 +56,7 @@ func (r *replay) fence(ctx context.Context, nonce fragment.Nonce, claim func(*fs
 			return err
 		}
 		if lost {
-			if err := requestStop(ctx, r.store, r.state); err != nil {
+			if err := r.requestStop(ctx); err != nil {
 				return err
 			}
 		}
@@ -88,7 +88,11 @@ func (r *replay) newFence(nonce fragment.Nonce, claim func(*fsm.State) (Claim, e
 		}
 		record.Commands = append(record.Commands, b)
 	}
-	return record, nil
+	// A fence stays for ever, so a wrong one would stop every later start.
+	if n := len(record.Commands); n == 0 || n > 1 && record.ID.Index > 1 {
+		return nil, fmt.Errorf("a fence with %d commands, want one", n)
+	}
+	return record, record.follows(record.ID, r.state.Cluster().ID)
 }
 
 // An owner that commits without a pause wins every race for the next key, because a new instance
@@ -113,13 +117,17 @@ func IsStopKey(key string) bool {
 	return err == nil && stopKey(incarnation, boot) == key
 }
 
-func requestStop(ctx context.Context, store Store, s *fsm.State) error {
-	n := NodeOf(s)
+func (r *replay) requestStop(ctx context.Context) error {
+	// After a stray fence the metadata name a boot that has not begun, and would be stopped for nothing.
+	if err := checkpoint.CheckFresh(ctx, r.store, r.base); err != nil {
+		return err
+	}
+	n := NodeOf(r.state)
 	if n == nil {
 		return nil
 	}
-	key := stopKey(s.Cluster().Incarnation, n.Boot)
-	if err := store.Create(ctx, key, []byte(stopRequest)); err != nil && !errors.Is(err, fs.ErrExist) {
+	key := stopKey(r.state.Cluster().Incarnation, n.Boot)
+	if err := r.store.Create(ctx, key, []byte(stopRequest)); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
 	return nil
