@@ -30,7 +30,7 @@ const (
 // concurrency, and leaves the first content in place. A created object can be read and listed at once, listings are
 // sorted, and a deleted object is gone.
 //
-// It uses a few small objects, which it removes, and takes the time of about seven requests. Failed requests are retried
+// It uses a few small objects, which it removes, and takes the time of about six requests. Failed requests are retried
 // as reads are, and objects that can't be removed are logged. It returns a [*ProbeError] that names the broken
 // promise, or another error if the store is unusable or ctx ended.
 //
@@ -86,16 +86,23 @@ func (p *probe) one(ctx context.Context, key string) error {
 	if err := p.createBounded(ctx, key, first); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+	var unlisted error
+	var listing sync.WaitGroup
+	listing.Go(func() { unlisted = p.listed(ctx, key) })
+	err := p.stays(ctx, key, first, second)
+	listing.Wait()
+	return cmp.Or(err, unlisted)
+}
+
+// stays checks that an object has its first content, also after a second create.
+func (p *probe) stays(ctx context.Context, key string, first, second []byte) error {
 	if err := p.content(ctx, key, first, "an object can be read as soon as it was created"); err != nil {
 		return err
 	}
 	if err := p.second(ctx, key, second); err != nil {
 		return err
 	}
-	if err := p.content(ctx, key, first, "a conditional create that fails leaves the object as it was"); err != nil {
-		return err
-	}
-	return p.listed(ctx, key)
+	return p.content(ctx, key, first, "a conditional create that fails leaves the object as it was")
 }
 
 // createBounded is a create that is given up as a read is.
