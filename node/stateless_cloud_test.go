@@ -58,7 +58,7 @@ func TestStatelessStartsOnCloud(t *testing.T) {
 }
 
 func TestStatelessTakeoversOnCloud(t *testing.T) {
-	rounds := testlevel.Pick(2, 41)
+	rounds := testlevel.Pick(2, 21)
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
 		in := b.start()

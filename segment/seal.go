@@ -30,6 +30,9 @@ type SealRequest struct {
 	Tail *Tail
 	// SplitIndex is what Options.SplitIndexes returns.
 	SplitIndex bool
+	// List has the sealer search for the end with a listing first. On a cloud's store that saves
+	// two rounds of reads. A directory must be read whole for it.
+	List bool
 }
 
 // Stay identifies one attachment of a log to a chain.
@@ -126,7 +129,11 @@ func (s *sealer) skipDurable(ctx context.Context) error {
 	if s.Tail != nil { // placeBeforeGap creates objects ahead of a hole, whatever the window
 		probed.Window = max(probed.Window, uint64(len(endAfterLoss))+1)
 	}
-	sure, err := gallop(ctx, s.store, probed, from)
+	search := gallop
+	if s.List {
+		search = listEnd
+	}
+	sure, err := search(ctx, s.store, probed, from)
 	if err != nil {
 		return err
 	}

@@ -243,6 +243,13 @@ func TestSealWorlds(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, x.Index, y.Index, "sealed again")
 
+			listing := b.on(before.Clone())
+			byListing := world.request(listing)
+			byListing.List = true
+			y, err = Seal(t.Context(), listing.store, byListing)
+			require.NoError(t, err)
+			require.Equal(t, x.Index, y.Index, "sealed by a listing")
+
 			two := b.on(before.Clone())
 			var both [2]Sealed
 			var wg sync.WaitGroup

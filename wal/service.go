@@ -72,7 +72,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 			PartialMax: given.partialMax(), Budget: cfg.Budget, Durable: s.durable, Applied: cfg.Meta.Applied, Cache: s.cache, Logger: cfg.Logger, Metrics: s.segments,
 		},
 		Journals: cfg.Journals, Window: cfg.Window, UploadInterval: cfg.UploadInterval, BufferBytes: cfg.BufferBytes, ChainsMax: cfg.ChainsMax,
-		JournalBufferBytes: given.journalBufferBytes(), OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Sealed: s.sealed,
+		JournalBufferBytes: given.journalBufferBytes(), OnJournalBuffer: cfg.OnJournalBuffer, Alone: cfg.Peers == nil, Stateless: cfg.Stateless, Sealed: s.sealed,
 	})
 	s.keys = &encryption.Keys{Store: cfg.Keys, Meta: s.meta, Default: cfg.EncryptByDefault}
 	s.keys.Owned, _ = cfg.Keys.(keys.Owned)

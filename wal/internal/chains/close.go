@@ -1,6 +1,7 @@
 package chains
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/internal/journal"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/metadata"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
 )
@@ -45,6 +47,7 @@ func (s *Set) Stop() (end func(context.Context) error) {
 // answers the waiting appends.
 func (s *Set) Abandon(err error) {
 	s.Fail(err)
+	s.abandon.Do(func() { close(s.abandoned) })
 	s.mu.RLock()
 	all := slices.Collect(maps.Values(s.chains))
 	s.mu.RUnlock()
@@ -52,6 +55,9 @@ func (s *Set) Abandon(err error) {
 		c.Writer.Stop()
 	}
 }
+
+// abandonedError ends a wait for a seal that this node will never see.
+func (s *Set) abandonedError() error { return cmp.Or(s.tasks.Err(), api.ErrClosed) }
 
 // unsealedError says that all entries of a chain are in the bucket, but that it has no seal.
 type unsealedError struct{ error }
@@ -142,6 +148,7 @@ func (s *Set) closeEnded(ctx context.Context, c *Chain) error {
 	if retired {
 		select {
 		case <-c.settled:
+		case <-s.abandoned:
 		case <-ctx.Done():
 		}
 	}

@@ -111,6 +111,8 @@ func (s *Set) AwaitEnd(ctx context.Context, c *Chain) error {
 	select {
 	case <-c.settled:
 		return nil
+	case <-s.abandoned:
+		return s.abandonedError()
 	case <-s.tasks.Context().Done():
 		return api.ErrClosed
 	case <-ctx.Done():

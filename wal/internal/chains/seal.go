@@ -29,6 +29,7 @@ func (s *Set) sealRequest(ctx context.Context, e fragment.Epoch) (*segment.SealR
 	request := &segment.SealRequest{
 		Sealer: s.identity(0),
 		Logger: s.cfg.Logger,
+		List:   s.cfg.Stateless,
 		Check: func(key string, h fragment.Head) error {
 			if h.Incarnation == 0 {
 				return nil

@@ -10,6 +10,7 @@ package chains
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -37,6 +38,9 @@ type Config struct {
 	ChainsMax       int
 	OnJournalBuffer func(bytes int64)
 	Alone           bool // there are no other nodes
+	// Stateless shortens Open, which then is the pause of every deploy: it begins the new chain while
+	// it seals the old ones, and finds their ends by a listing.
+	Stateless bool
 	// JournalBufferBytes is BufferBytes for the journal chains.
 	JournalBufferBytes int64
 	// Sealed is called once a chain's seal is committed and its appends are answered.
@@ -54,6 +58,8 @@ type Set struct {
 	journals  journals
 	pauser    Pauser
 	failure   chan struct{} // closed when failed is set
+	abandoned chan struct{} // closed by Abandon
+	abandon   sync.Once
 
 	mu      sync.RWMutex
 	slots   map[Slot]*chainSlot
@@ -66,7 +72,7 @@ type Set struct {
 // New returns a Set without chains. Open must follow.
 func New(meta *metadata.Client, cfg Config) *Set {
 	s := &Set{
-		cfg: cfg, meta: meta, tasks: meta.Tasks, failure: make(chan struct{}),
+		cfg: cfg, meta: meta, tasks: meta.Tasks, failure: make(chan struct{}), abandoned: make(chan struct{}),
 		slots: make(map[Slot]*chainSlot), chains: make(map[fragment.Epoch]*Chain),
 		sealing: make(map[fragment.Epoch]bool), awaited: make(map[fragment.Epoch]chan struct{}),
 	}
@@ -107,19 +113,35 @@ const BufferBytesMin = 3 * fragment.FragmentBytes
 
 // Open seals what earlier boots of this node left open, and opens a chain.
 func (s *Set) Open(ctx context.Context) error {
+	earlier := s.unsealed()
+	b := &chainSlot{ready: make(chan struct{})}
+	s.slots[Slot{}] = b
+	if !s.cfg.Stateless {
+		if err := s.sealOwnOf(ctx, earlier); err != nil {
+			return err
+		}
+		return s.open(ctx, b)
+	}
+	g, opening := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.sealOwnOf(opening, earlier) })
+	g.Go(func() error { return s.open(opening, b) })
+	err := g.Wait()
+	if err != nil && b.chain != nil { // the next boot seals it
+		err = errors.Join(err, b.chain.Writer.Close(ctx))
+	}
+	return err
+}
+
+// sealOwnOf seals those of the chains that earlier boots of this node wrote.
+func (s *Set) sealOwnOf(ctx context.Context, chains []*fsm.Chain) error {
 	g, sealing := errgroup.WithContext(ctx)
 	g.SetLimit(sealsAtOnce)
-	for _, c := range s.unsealed() {
+	for _, c := range chains {
 		if c.Node == s.meta.Self.Node {
 			g.Go(func() error { return s.sealEarlier(sealing, c) })
 		}
 	}
-	if err := g.Wait(); err != nil {
-		return err
-	}
-	b := &chainSlot{ready: make(chan struct{})}
-	s.slots[Slot{}] = b
-	return s.open(ctx, b)
+	return g.Wait()
 }
 
 // unsealed lists the chains that are open or being sealed.

@@ -92,6 +92,8 @@ func (s *Set) AwaitSeal(ctx context.Context, e fragment.Epoch) error {
 	select {
 	case <-done:
 		return nil
+	case <-s.abandoned:
+		return s.abandonedError()
 	case <-s.tasks.Context().Done():
 		return api.ErrClosed
 	case <-ctx.Done():
