@@ -24,8 +24,8 @@ func TestLargeValues(t *testing.T) {
 	w.Fails(exit.Conflict, "append", "a", file, "--format", "value", "--if-tail", "2")
 	w.Fails(exit.Usage, "append", "a", file, "--format", "value", "--key", "k")
 	w.OK("topic", "create", "t", "--partitions", "2")
-	w.OK("log", "set", "t~0", "--entry-bytes-max", "263")
-	require.Contains(t, w.Fails(exit.Usage, "append", "t~0", file, "--format", "value"), "is a partition of a topic")
+	overDefault := clitest.InputFile(t, strings.Repeat("x", 1<<20+1))
+	require.Contains(t, w.Fails(exit.Usage, "append", "t~0", overDefault, "--format", "value"), "is a partition of a topic")
 
 	w.ReadBothWays(func(run func(...string) (int, string, string), _ bool) {
 		read := func(flags string) string {
