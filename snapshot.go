@@ -21,6 +21,9 @@ import (
 //	type SnapshotInfo struct {
 //		// Next is the LSN to read on from. The snapshot includes all entries before it, and no other.
 //		Next LSN
+//		// KeepFrom is the first LSN that the log keeps for the snapshot. It is Next, unless a large value
+//		// may begin before Next and end after it.
+//		KeepFrom LSN
 //		// Size is the number of bytes, and Checksum is their CRC-32C.
 //		Size     int64
 //		Checksum uint32

@@ -7,7 +7,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/chunks"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/wal/api"
@@ -45,32 +44,38 @@ type SnapshotOptions struct {
 // SaveSnapshot stores all of data as the log's newest snapshot, unless this exclusive writer is fenced
 // before that is complete. The data must be the state that the entries up to the boundary result in.
 // It may have any size, and is streamed. Appends can go on meanwhile. It needs feature level 6.
+// The log keeps the large values after the boundary whole, even if their first chunks lie before it.
 //
 // After ErrUncertain, Log.Snapshots tells whether the snapshot is there. After any other error, no reader ever
 // sees it and nothing was trimmed: *FencedError; *BeyondTailError; *TrimmedError (the log lacks the entries after
 // the boundary); *StaleError (the log has a newer snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable;
 // an error of data or of ctx; the error that has ended the writer. A snapshot at the same boundary is replaced.
-//
-// If the trim could cut through a large value of this writer, it is a second step, and keeps that value as Writer.Trim does.
 func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
 	generation, err := w.exclusiveGeneration("SaveSnapshot")
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
-	if o.Trim && w.values.mayBeCut(at, o) {
-		return w.saveSnapshotThenTrim(ctx, generation, at, data, o)
-	}
-	return w.handle.saveSnapshot(ctx, generation, at, data, o)
+	s := snapshotSave{log: w.handle, primary: w, request: api.SnapshotRequest{Generation: generation}}
+	return s.save(ctx, at, data, o)
 }
 
 // SaveSnapshot is Writer.SaveSnapshot for a program that is not the log's primary, such as a replica.
-// It fences no writer, and no writer fences it.
+// It fences no writer, and no writer fences it. It reads the entries after the boundary, to find large values.
 func (l *Log) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
-	return l.saveSnapshot(ctx, 0, at, data, o)
+	s := snapshotSave{log: l}
+	return s.save(ctx, at, data, o)
 }
 
-func (l *Log) saveSnapshot(ctx context.Context, g fragment.Generation, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
-	service, err := serviceAs[api.Snapshots](l.client)
+// snapshotSave is one call of SaveSnapshot.
+type snapshotSave struct {
+	log     *Log
+	primary *Writer // nil for Log.SaveSnapshot
+	service api.Snapshots
+	request api.SnapshotRequest
+}
+
+func (s *snapshotSave) save(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (_ SnapshotInfo, err error) {
+	s.service, err = serviceAs[api.Snapshots](s.log.client)
 	switch {
 	case err != nil:
 		return SnapshotInfo{}, err
@@ -81,21 +86,15 @@ func (l *Log) saveSnapshot(ctx context.Context, g fragment.Generation, at Bounda
 	case o.Keep > api.SnapshotsMax:
 		return SnapshotInfo{}, &LimitError{What: "snapshots to keep", Limit: api.SnapshotsMax, Value: uint64(o.Keep)}
 	}
-	s := snapshotSave{log: l, service: service, request: api.SnapshotRequest{
-		Log: l.id, Generation: g, Snapshot: SnapshotInfo{Next: at.next}, Keep: uint32(o.Keep), Trim: o.Trim,
-	}}
+	s.request.Log = s.log.id
+	s.request.Snapshot.Next = at.next
+	s.request.Keep = uint32(o.Keep)
+	s.request.Trim = o.Trim
 	info, err := s.run(ctx, data, o.Codec)
 	if err != nil {
-		return SnapshotInfo{}, fmt.Errorf("save a snapshot of log %q: %w", l.name, err)
+		return SnapshotInfo{}, fmt.Errorf("save a snapshot of log %q: %w", s.log.name, err)
 	}
 	return info, nil
-}
-
-// snapshotSave is one call of SaveSnapshot.
-type snapshotSave struct {
-	log     *Log
-	service api.Snapshots
-	request api.SnapshotRequest
 }
 
 func (s *snapshotSave) run(ctx context.Context, data io.Reader, codec Codec) (info SnapshotInfo, err error) {
@@ -103,16 +102,33 @@ func (s *snapshotSave) run(ctx context.Context, data io.Reader, codec Codec) (in
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
-	err = s.store(ctx, data, codec)
-	if err == nil {
-		info, err = s.commit(ctx)
-	}
+	info, err = s.complete(ctx, data, codec)
 	if err != nil {
 		aborting, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortWait)
 		defer cancel()
 		_ = s.service.AbortSnapshot(aborting, s.log.id, s.request.Snapshot.ID) // if this fails, the snapshot expires
 	}
 	return info, err
+}
+
+// complete stores and commits a snapshot that was begun. A primary looks for large values across the
+// boundary first, while few entries follow that. Any other program looks last, to see all that it can.
+func (s *snapshotSave) complete(ctx context.Context, data io.Reader, codec Codec) (_ SnapshotInfo, err error) {
+	x := &s.request.Snapshot
+	if s.primary != nil {
+		if x.KeepFrom, err = s.primary.keepFrom(ctx, x.Next); err != nil {
+			return SnapshotInfo{}, err
+		}
+	}
+	if err := s.store(ctx, data, codec); err != nil {
+		return SnapshotInfo{}, err
+	}
+	if s.primary == nil {
+		if x.KeepFrom, err = s.log.keepFrom(ctx, x.Next); err != nil {
+			return SnapshotInfo{}, err
+		}
+	}
+	return s.commit(ctx)
 }
 
 // store appends data to the data log, and completes the request with its length and checksum.

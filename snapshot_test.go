@@ -158,7 +158,7 @@ func TestSnapshotAndRestore(t *testing.T) {
 		require.ErrorIs(t, err, wpd.ErrNotFound)
 		require.Empty(t, restored(t, d.log))
 		empty := d.save(wpd.SnapshotOptions{Trim: true})
-		require.Equal(t, wpd.SnapshotInfo{Next: 1, ID: empty.ID, Time: empty.Time}, empty)
+		require.Equal(t, wpd.SnapshotInfo{Next: 1, KeepFrom: 1, ID: empty.ID, Time: empty.Time}, empty)
 		require.Equal(t, "[]", restored(t, d.log))
 
 		d.write("ab")
@@ -285,6 +285,52 @@ func TestOvertakenRestoreStartsAgain(t *testing.T) {
 	})
 }
 
+func TestSnapshotKeepsALargeValueAcrossItsBoundary(t *testing.T) {
+	for _, test := range []struct {
+		by             string
+		valueEndsFirst bool
+	}{{"primary", true}, {"primary", false}, {"successor", true}, {"replica", true}, {"replica", false}} {
+		onNode(t, node.Config{}, func(t *testing.T, _ *node.Node, d *database) {
+			var applied wpd.LSN
+			save := func() {
+				if test.by == "successor" {
+					d.promote()
+				}
+				saver := d.primary.SaveSnapshot
+				if test.by == "replica" {
+					saver = d.log.SaveSnapshot
+				}
+				_, err := saver(d.ctx, wpd.Through(applied), strings.NewReader("state"), wpd.SnapshotOptions{Trim: true})
+				require.NoError(t, err)
+			}
+			d.write("ab")
+			interleave := pause(func() {
+				var err error
+				applied, err = d.primary.Append(d.ctx, []byte("c"))
+				require.NoError(t, err)
+			})
+			value := io.MultiReader(midway(func() {}), midway(func() {}), midway(func() {}), interleave, midway(func() {
+				if !test.valueEndsFirst {
+					save()
+				}
+			}))
+			lsn, err := d.primary.AppendValue(d.ctx, value, nil)
+			require.NoError(t, err, "%+v", test)
+			if test.valueEndsFirst {
+				save()
+			}
+			require.ErrorAs(t, d.log.Trim(d.ctx, 4), new(*wpd.HeldError), "%+v", test)
+			whole, err := d.log.OpenValue(d.ctx, lsn)
+			require.NoError(t, err, "%+v", test)
+			require.NoError(t, whole.Close())
+
+			applied = lsn
+			save()
+			require.Equal(t, lsn+1, d.info().First, "%+v", test)
+		})
+	}
+}
+
 func TestSnapshotIsVerified(t *testing.T) {
 	onNode(t, node.Config{}, func(t *testing.T, n *node.Node, d *database) {
 		client := wpd.NewClient(wrongChecksum{n.Logs(), n.Logs().Snapshots()})
@@ -356,6 +402,35 @@ func TestBackupHasTheSnapshot(t *testing.T) {
 		log, err := recovered.Client().Log(d.ctx, "db")
 		require.NoError(t, err)
 		require.Equal(t, "[ab]c", restored(t, log))
+	})
+}
+
+func TestSnapshotOutlivesAStatelessInstance(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		mem := blobtest.NewMem()
+		start := func() *node.Node {
+			n, err := node.Open(t.Context(), node.Config{Store: blobstore.New(mem, blobstore.Options{}), Stateless: true})
+			require.NoError(t, err)
+			return n
+		}
+		old := start()
+		d := newDatabase(t, old.Client(), wpd.LogConfig{})
+		d.write("ab")
+		d.save(wpd.SnapshotOptions{Trim: true})
+		d.write("c")
+		var successor *node.Node
+		_, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(3), midway(func() { successor = start() }), wpd.SnapshotOptions{Trim: true})
+		require.Error(t, err)
+		require.Error(t, d.primary.Trim(d.ctx, 3))
+		_ = old.Close() // it reports that it was superseded
+		defer successor.Close()
+
+		d.client = successor.Client()
+		d.log, err = d.client.Log(d.ctx, "db")
+		require.NoError(t, err)
+		require.Equal(t, "[ab]c", restored(t, d.log))
+		d.promote()
+		require.Less(t, d.liveBytes(), 1000)
 	})
 }
 

@@ -2,10 +2,6 @@ package wpd
 
 import (
 	"cmp"
-	"context"
-	"errors"
-	"fmt"
-	"io"
 	"math"
 	"slices"
 	"sync"
@@ -60,43 +56,4 @@ func (s *valueSpans) trimPoint(before LSN) LSN {
 		}
 	}
 	return before
-}
-
-// mayBeCut reports whether the trim of a snapshot could cut through a value. With several kept
-// snapshots, that trim is at an earlier boundary.
-func (s *valueSpans) mayBeCut(at Boundary, o SnapshotOptions) bool {
-	if o.Keep <= 1 {
-		return s.trimPoint(at.next) != at.next
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.spans, func(span *valueSpan) bool { return span.first < at.next && span.final != 0 })
-}
-
-// saveSnapshotThenTrim is SaveSnapshot with Trim in two steps, because the service trims exactly at a boundary.
-func (w *Writer) saveSnapshotThenTrim(ctx context.Context, g Generation, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
-	o.Trim = false
-	info, err := w.handle.saveSnapshot(ctx, g, at, data, o)
-	if err != nil {
-		return info, err
-	}
-	if err := w.trimToOldestSnapshot(ctx, info.Next); err != nil {
-		return info, fmt.Errorf("%w: the snapshot of log %q is saved, but the trim has failed: %w", ErrUncertain, w.handle.name, err)
-	}
-	return info, nil
-}
-
-func (w *Writer) trimToOldestSnapshot(ctx context.Context, before LSN) error {
-	kept, err := w.handle.Snapshots(ctx)
-	if err != nil {
-		return err
-	}
-	for _, snapshot := range kept {
-		before = min(before, snapshot.Next)
-	}
-	err = w.Trim(ctx, before)
-	if held, ok := errors.AsType[*HeldError](err); ok {
-		return w.Trim(ctx, held.Hold.From)
-	}
-	return err
 }

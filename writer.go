@@ -54,7 +54,8 @@ type Writer struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	values valueSpans
+	values   valueSpans
+	openedAt LSN // the log's tail when the writer was opened
 
 	budget  byteBudget    // this writer's; the client has another for all writers
 	stopped chan struct{} // closed when err is set
@@ -99,7 +100,7 @@ func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {
 	w := &Writer{
 		client: l.client, service: service, log: l.id,
 		closable: reuse && opened.Closable, exclusive: o.exclusive, linger: o.linger, limits: limits,
-		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError,
+		tracer: l.client.tracer.Load(), handle: l, stopOnError: o.stopOnError, openedAt: opened.Tail,
 		wake: make(chan struct{}, 1), timer: time.NewTimer(time.Hour), cancel: cancel, ended: make(chan struct{}),
 		budget:  byteBudget{limit: o.inFlight},
 		stopped: make(chan struct{}),

@@ -38,6 +38,7 @@ type LogSnapshot struct {
 	Data     fragment.LogID
 	Key      fragment.KeyID // of the data log
 	Next     fragment.LSN   // the first LSN that the snapshot does not include
+	KeepFrom fragment.LSN   // the first LSN that reading on from the snapshot needs; at most Next
 	Bytes    uint64
 	Chunks   uint64
 	Checksum uint32 // CRC32C of the bytes
@@ -80,8 +81,8 @@ func (s *State) SnapshotUser(data fragment.LogID) *Log {
 // one, because a program needs all entries after it.
 func (l *Log) TrimLimit() (Hold, bool) {
 	h, held := l.LowestHold()
-	if next := l.newestSnapshot().Next; next != 0 && (!held || next < h.From) {
-		return Hold{Name: snapshotHold, From: next}, true
+	if from := l.newestSnapshot().KeepFrom; from != 0 && (!held || from < h.From) {
+		return Hold{Name: snapshotHold, From: from}, true
 	}
 	return h, held
 }
@@ -94,10 +95,10 @@ func (l *Log) newestSnapshot() LogSnapshot {
 	return l.Snapshots[len(l.Snapshots)-1]
 }
 
-// snapshotsBetween returns the snapshots whose Next is in [from, to].
+// snapshotsBetween returns the snapshots that need no entry before from, and include none from to on.
 func (l *Log) snapshotsBetween(from, to fragment.LSN) (some []LogSnapshot) {
 	for _, x := range l.Snapshots {
-		if from <= x.Next && x.Next <= to {
+		if from <= x.KeepFrom && x.Next <= to {
 			some = append(some, x)
 		}
 	}
@@ -114,7 +115,7 @@ func NewBeginSnapshot(id fragment.LogID, g fragment.Generation, next fragment.LS
 }
 
 // NewCommitSnapshot makes x the log's newest snapshot, and leaves the log at most keep of them. With trim,
-// it trims the log up to the oldest of those, as far as holds allow. The proposer vouches that the data log
+// it trims the entries that none of those needs, as far as holds allow. The proposer vouches that the data log
 // and the entries before x.Next are in the bucket. Result.Log is the log. Repeating it is no change.
 // Refused as NewBeginSnapshot is, and with *InvalidError.
 func NewCommitSnapshot(id fragment.LogID, g fragment.Generation, x LogSnapshot, keep uint32, trim bool) *fsmpb.Command {
@@ -201,11 +202,15 @@ func (s *State) commitSnapshot(c *fsmpb.CommitSnapshot) (Result, error) {
 		return Result{}, &InvalidError{Field: "snapshot", Reason: fmt.Sprintf("log %q has no unfinished snapshot %d: it was aborted, or has expired", old.Name, x.Data)}
 	}
 	x.Key = data.Config.Key
+	x.KeepFrom = min(max(x.KeepFrom, old.Start()), x.Next)
 	all := append(old.snapshotsBetween(0, x.Next-1), x) // it replaces one at the same LSN
 	next := *old
 	next.Snapshots = slices.Clone(all[max(len(all)-keep, 0):])
 	if c.GetTrim() {
-		before := next.Snapshots[0].Next
+		before := x.KeepFrom
+		for _, kept := range next.Snapshots {
+			before = min(before, kept.KeepFrom)
+		}
 		if h, held := old.LowestHold(); held {
 			before = min(before, h.From)
 		}
@@ -318,7 +323,9 @@ func (l *Log) checkSnapshots() error {
 	}
 	lowest := l.Start()
 	for _, x := range l.Snapshots {
-		if x.Data == 0 || x.Next < lowest || x.Next > lsnMax {
+		inOrder := lowest <= x.Next && x.Next <= lsnMax
+		readable := l.Start() <= x.KeepFrom && x.KeepFrom <= x.Next
+		if x.Data == 0 || !inOrder || !readable {
 			return errors.New("its snapshots are out of order, or below its trim point")
 		}
 		lowest = x.Next + 1
@@ -328,14 +335,14 @@ func (l *Log) checkSnapshots() error {
 
 func (x LogSnapshot) proto() *fsmpb.LogSnapshot {
 	return &fsmpb.LogSnapshot{
-		Data: uint64(x.Data), KeyId: keyProto(x.Key), Next: uint64(x.Next),
+		Data: uint64(x.Data), KeyId: keyProto(x.Key), Next: uint64(x.Next), KeepFrom: uint64(x.KeepFrom),
 		Bytes: x.Bytes, Chunks: x.Chunks, Checksum: x.Checksum, TimeMicros: int64(x.Time),
 	}
 }
 
 func logSnapshotOf(p *fsmpb.LogSnapshot) LogSnapshot {
 	return LogSnapshot{
-		Data: fragment.LogID(p.GetData()), Key: keyOf(p.GetKeyId()), Next: fragment.LSN(p.GetNext()),
+		Data: fragment.LogID(p.GetData()), Key: keyOf(p.GetKeyId()), Next: fragment.LSN(p.GetNext()), KeepFrom: fragment.LSN(p.GetKeepFrom()),
 		Bytes: p.GetBytes(), Chunks: p.GetChunks(), Checksum: p.GetChecksum(), Time: fragment.Micros(p.GetTimeMicros()),
 	}
 }

@@ -51,7 +51,7 @@ func (s snapshotted) do(c *fsmpb.Command) *fsm.Log {
 func (s snapshotted) begin(g fragment.Generation, next fragment.LSN, keep uint32, trim bool) *fsmpb.Command {
 	s.t.Helper()
 	data := s.do(fsm.NewBeginSnapshot(1, g, next, 2))
-	return fsm.NewCommitSnapshot(1, g, fsm.LogSnapshot{Data: data.ID, Next: next, Bytes: 3, Chunks: 2, Checksum: 5, Time: 6}, keep, trim)
+	return fsm.NewCommitSnapshot(1, g, fsm.LogSnapshot{Data: data.ID, Next: next, KeepFrom: next, Bytes: 3, Chunks: 2, Checksum: 5, Time: 6}, keep, trim)
 }
 
 func (s snapshotted) dataLogs() int { return len(slices.Collect(s.Logs(fsm.SnapshotPrefix))) }

@@ -169,7 +169,7 @@ type Log struct {
 	Fork *fragment.Fork
 	// Base is nil unless the log has a cleaned part. That lies between Start and First.
 	Base *fragment.Base
-	// Snapshots are ordered by Next, and none is below Start.
+	// Snapshots are ordered by Next, and none needs an entry below Start.
 	Snapshots []LogSnapshot
 
 	recoveredEnds []recoveredEnd // oldest first; see State.EndAfter

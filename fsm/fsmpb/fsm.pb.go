@@ -1990,6 +1990,7 @@ type LogSnapshot struct {
 	Chunks        uint64                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`
 	Checksum      uint32                 `protobuf:"varint,6,opt,name=checksum,proto3" json:"checksum,omitempty"` // CRC32C of its bytes
 	TimeMicros    int64                  `protobuf:"varint,7,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	KeepFrom      uint64                 `protobuf:"varint,8,opt,name=keep_from,json=keepFrom,proto3" json:"keep_from,omitempty"` // the first LSN that reading on from it needs; at most next
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2069,6 +2070,13 @@ func (x *LogSnapshot) GetChecksum() uint32 {
 func (x *LogSnapshot) GetTimeMicros() int64 {
 	if x != nil {
 		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *LogSnapshot) GetKeepFrom() uint64 {
+	if x != nil {
+		return x.KeepFrom
 	}
 	return 0
 }
@@ -6134,7 +6142,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bprevious\x18\x03 \x01(\x04R\bprevious\x12$\n" +
-	"\x04base\x18\x04 \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\"\xb7\x01\n" +
+	"\x04base\x18\x04 \x01(\v2\x10.wpd.fsm.v1.BaseR\x04base\"\xd4\x01\n" +
 	"\vLogSnapshot\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\x04R\x04data\x12\x15\n" +
 	"\x06key_id\x18\x02 \x01(\fR\x05keyId\x12\x12\n" +
@@ -6143,7 +6151,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x06chunks\x18\x05 \x01(\x04R\x06chunks\x12\x1a\n" +
 	"\bchecksum\x18\x06 \x01(\rR\bchecksum\x12\x1f\n" +
 	"\vtime_micros\x18\a \x01(\x03R\n" +
-	"timeMicros\"v\n" +
+	"timeMicros\x12\x1b\n" +
+	"\tkeep_from\x18\b \x01(\x04R\bkeepFrom\"v\n" +
 	"\rBeginSnapshot\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1e\n" +
 	"\n" +

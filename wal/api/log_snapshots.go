@@ -42,6 +42,9 @@ const SnapshotHold = "$snapshot"
 type SnapshotInfo struct {
 	// Next is the LSN to read on from. The snapshot includes all entries before it, and no other.
 	Next fragment.LSN
+	// KeepFrom is the first LSN that the log keeps for the snapshot. It is Next, unless a large value
+	// may begin before Next and end after it.
+	KeepFrom fragment.LSN
 	// Size is the number of bytes, and Checksum is their CRC-32C.
 	Size     int64
 	Checksum uint32
@@ -58,7 +61,7 @@ type SnapshotRequest struct {
 	Log fragment.LogID
 	// Generation is that of the exclusive writer that saves the snapshot. With 0, nothing fences it.
 	Generation fragment.Generation
-	// Snapshot has only Next for BeginSnapshot, and all but Time for CommitSnapshot.
+	// Snapshot has only Next for BeginSnapshot, and all but Time for CommitSnapshot. A KeepFrom of 0 means Next.
 	Snapshot SnapshotInfo
 	// Keep is how many snapshots the log keeps, with this one. 0 means 1.
 	Keep uint32

@@ -13,7 +13,7 @@ import (
 func (w *world) snapshot(id fragment.LogID, e fragment.Epoch, next fragment.LSN, trim bool) fsm.LogSnapshot {
 	data := w.must(fsm.NewBeginSnapshot(id, 0, next, now())).Log.ID
 	w.attach(data, e, 2)
-	x := fsm.LogSnapshot{Data: data, Next: next, Bytes: 6, Chunks: 2}
+	x := fsm.LogSnapshot{Data: data, Next: next, KeepFrom: next, Bytes: 6, Chunks: 2}
 	w.must(fsm.NewCommitSnapshot(id, 0, x, 1, trim))
 	return x
 }
@@ -74,7 +74,7 @@ func TestSnapshotsInAnIncompleteBucket(t *testing.T) {
 		w.snapshot(ahead, e, 4, false) // as if the copy lacked entry 3
 		data := w.must(fsm.NewBeginSnapshot(short, 0, 3, now())).Log
 		w.attach(data.ID, e, 1)
-		w.must(fsm.NewCommitSnapshot(short, 0, fsm.LogSnapshot{Data: data.ID, Next: 3, Bytes: 6, Chunks: 2}, 1, true))
+		w.must(fsm.NewCommitSnapshot(short, 0, fsm.LogSnapshot{Data: data.ID, Next: 3, KeepFrom: 3, Bytes: 6, Chunks: 2}, 1, true))
 		w.save()
 
 		r := w.recover()

@@ -26,14 +26,13 @@ func TestTokensOfALogCoverItsSnapshots(t *testing.T) {
 		save := func(l *wpd.Log) (wpd.SnapshotInfo, error) {
 			return l.SaveSnapshot(w.ctx, wpd.Through(0), strings.NewReader("state"), wpd.SnapshotOptions{})
 		}
-		for _, permission := range []string{"append", "trim"} {
-			_, err := save(as(permission, "orders", permission+":orders"))
+		for _, permissions := range []string{"append,read", "trim,read"} {
+			_, err := save(as(permissions[:4], "orders", permissions+":orders"))
 			require.ErrorIs(t, err, api.ErrNotAllowed)
 		}
-		primary := as("primary", "orders", "append,trim:orders")
-		info, err := save(primary)
+		info, err := save(as("primary", "orders", "append,read,trim:orders"))
 		require.NoError(t, err)
-		_, err = primary.OpenSnapshot(w.ctx)
+		_, err = as("producer", "orders", "append,trim:orders").OpenSnapshot(w.ctx)
 		require.ErrorIs(t, err, api.ErrNotAllowed)
 
 		_, err = source.Fork(w.ctx, "copy", wpd.ForkOptions{})

@@ -5,6 +5,7 @@
 package snapshots
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,7 +52,7 @@ func (s Service) CommitSnapshot(ctx context.Context, r api.SnapshotRequest) (api
 		return api.SnapshotInfo{}, err
 	}
 	x := fsm.LogSnapshot{
-		Data: r.Snapshot.ID, Next: r.Snapshot.Next, Time: now(),
+		Data: r.Snapshot.ID, Next: r.Snapshot.Next, KeepFrom: cmp.Or(r.Snapshot.KeepFrom, r.Snapshot.Next), Time: now(),
 		Bytes: uint64(r.Snapshot.Size), Chunks: r.Snapshot.Chunks, Checksum: r.Snapshot.Checksum,
 	}
 	done, err := s.Meta.ProposeAtLevel(ctx, fsm.NewCommitSnapshot(r.Log, r.Generation, x, max(r.Keep, 1), r.Trim))
@@ -176,7 +177,10 @@ func Describe(m *fsm.Log) (all []api.SnapshotInfo) {
 }
 
 func infoOf(x fsm.LogSnapshot) api.SnapshotInfo {
-	return api.SnapshotInfo{Next: x.Next, Size: int64(x.Bytes), Checksum: x.Checksum, Time: time.UnixMicro(int64(x.Time)).UTC(), ID: x.Data, Chunks: x.Chunks}
+	return api.SnapshotInfo{
+		ID: x.Data, Next: x.Next, KeepFrom: x.KeepFrom, Time: time.UnixMicro(int64(x.Time)).UTC(),
+		Size: int64(x.Bytes), Chunks: x.Chunks, Checksum: x.Checksum,
+	}
 }
 
 // Refusal is metadata.Refusal for the commands that begin or commit a snapshot, and for trims.
