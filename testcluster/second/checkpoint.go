@@ -103,6 +103,7 @@ const (
 	recordShared    = 13
 	recordExtentRun = 14
 	recordCutRun    = 15
+	recordSnapshot  = 140
 )
 
 type record struct {
@@ -139,7 +140,7 @@ func newCheckpoint(head message, records []record) *checkpoint {
 	var log *logRecord
 	for _, r := range records {
 		switch r.kind {
-		case recordNode, recordHold, recordAncestor, recordToken:
+		case recordNode, recordHold, recordAncestor, recordToken, recordSnapshot:
 		case recordChain:
 			chain = &chainRecord{durable: r.number(8), sealAt: r.number(10), retired: r.number(13) == 1}
 			must((r.number(7) == 3) == (chain.sealAt > 0), "state and seal of chain %d", r.number(1))
