@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/wal/api"
 )
 
 func newLogTrimCommand() *cobra.Command {
@@ -25,8 +27,8 @@ func newLogTrimCommand() *cobra.Command {
 		Use:   "trim LOG {--before LSN | --before-time TIME}",
 		Short: "Drop the entries before an LSN or a time",
 		Long: `Permanently drop the entries of a log before an LSN, or those appended before a time.
-A trim past a hold fails with exit code 4. The command asks for confirmation. Without
-a terminal it requires --yes.`,
+A trim past a hold or the newest snapshot fails with exit code 4. The command asks for
+confirmation. Without a terminal it requires --yes.`,
 		Example: `  wpd log trim orders --before 1000
   wpd log trim orders --before-time 2026-01-31T15:04:05Z
   wpd log trim orders --before-time -30d --yes`,
@@ -71,7 +73,7 @@ func trimLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, lsn wpd.LSN,
 	if all {
 		lsn = info.Tail
 	}
-	switch held := logconfig.LowestHold(info); {
+	switch held := trimLimit(info); {
 	case lsn > info.Tail:
 		advice := fmt.Sprintf("--before %d drops every entry; a lower LSN keeps some", info.Tail)
 		if held != nil && held.Hold.From < info.Tail {
@@ -96,6 +98,14 @@ func trimLog(ctx context.Context, cmd *cobra.Command, log *wpd.Log, lsn wpd.LSN,
 		return err
 	}
 	return tellLog(ctx, cmd, log, "trimmed "+gone)
+}
+
+// trimLimit is logconfig.LowestHold, but counts the newest snapshot as a hold.
+func trimLimit(info wpd.LogInfo) *wpd.HeldError {
+	if n := len(info.Snapshots); n > 0 {
+		info.Holds = append(slices.Clip(info.Holds), wpd.Hold{Name: api.SnapshotHold, From: info.Snapshots[n-1].KeepFrom})
+	}
+	return logconfig.LowestHold(info)
 }
 
 // currentInfo is Log.Info with a tail that covers every acknowledged entry. Info alone gives the
@@ -147,7 +157,11 @@ while a fork needs the key.`,
 		if held := logconfig.LowestHold(info); held != nil {
 			return held
 		}
-		what := fmt.Sprintf("This removes log %s with %s, for ever", name, output.Entries(jsonlines.EntryCount(info)))
+		content := output.Entries(jsonlines.EntryCount(info))
+		if n := len(info.Snapshots); n > 0 {
+			content += " and " + output.Plural(n, "snapshot")
+		}
+		what := fmt.Sprintf("This removes log %s with %s, for ever", name, content)
 		remove, key := c.Delete, ""
 		switch {
 		case *erase && !info.Config.Encrypt:

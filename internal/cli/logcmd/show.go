@@ -97,8 +97,8 @@ func newLogShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show LOG",
 		Short: "Show one log",
-		Long: `Show a log's LSNs, stored size, configuration, holds and extents. An extent is a range
-of LSNs that one chain of objects holds.`,
+		Long: `Show a log's LSNs, stored size, configuration, holds, newest snapshot and extents. An
+extent is a range of LSNs that one chain of objects holds.`,
 		Example: `  wpd log show orders
   wpd log show orders -o json | jq .tail_lsn`,
 	}
@@ -165,7 +165,7 @@ func printLog(w io.Writer, ink output.Ink, info wpd.LogInfo) error {
 		{"created", output.Moment(info.Created)},
 		{"last append", output.Moment(info.LastAppend)},
 	}
-	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info))); err != nil || len(info.Extents) == 0 {
+	if err := output.Fields(w, ink, slices.Concat(fields, streamFields(info), forkFields(info.Fork), logconfig.PartitionFields(info), encryptionFields(info), durabilityFields(info), logconfig.CompactionFields(info), producerFields(info), logconfig.RetentionFields(info), snapshotFields(info))); err != nil || len(info.Extents) == 0 {
 		return err
 	}
 	var rows [][]string

@@ -34,6 +34,11 @@ func InfoInBucket(l *offline.Log) wpd.LogInfo {
 		for _, h := range m.Holds {
 			info.Holds = append(info.Holds, wpd.Hold(h))
 		}
+		for _, x := range m.Snapshots {
+			info.Snapshots = append(info.Snapshots, wpd.SnapshotInfo{
+				ID: x.Data, Next: x.Next, KeepFrom: x.KeepFrom, Time: momentOf(x.Time), Size: int64(x.Bytes), Chunks: x.Chunks, Checksum: x.Checksum,
+			})
+		}
 	}
 	info.Config.EntryBytesMax, info.Config.Encrypt = l.EntryBytesMax, !l.Key.IsZero()
 	base.Describe(l.Compaction, l.Base, &info)

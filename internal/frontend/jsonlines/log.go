@@ -56,6 +56,23 @@ type Log struct {
 
 	Compaction *Compaction `json:"compaction,omitempty"`
 	Cleaning   *Cleaning   `json:"cleaning,omitempty"`
+
+	Snapshots []Snapshot `json:"snapshots,omitempty"` // the newest last
+}
+
+// Snapshot is a snapshot of a Log.
+type Snapshot struct {
+	ID          wpd.LogID `json:"id"`
+	NextLSN     wpd.LSN   `json:"next_lsn"`      // it includes the entries before this one
+	KeepFromLSN wpd.LSN   `json:"keep_from_lsn"` // the log keeps the entries from here on for it
+	Bytes       int64     `json:"bytes"`
+	CRC32C      uint32    `json:"crc32c"`
+	Time        time.Time `json:"time"`
+}
+
+// SnapshotOf returns what to encode for a snapshot.
+func SnapshotOf(x wpd.SnapshotInfo) Snapshot {
+	return Snapshot{ID: x.ID, NextLSN: x.Next, KeepFromLSN: x.KeepFrom, Bytes: x.Size, CRC32C: x.Checksum, Time: x.Time.UTC()}
 }
 
 // Compaction has a log's settings of compaction by key, with the defaults filled in.
@@ -154,6 +171,9 @@ func LogOf(info wpd.LogInfo) Log {
 	}
 	for _, k := range info.Keys {
 		j.Keys = append(j.Keys, k.String())
+	}
+	for _, x := range info.Snapshots {
+		j.Snapshots = append(j.Snapshots, SnapshotOf(x))
 	}
 	for _, h := range info.Holds {
 		j.Holds = append(j.Holds, Hold{h.Name, h.From})

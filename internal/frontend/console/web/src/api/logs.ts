@@ -55,6 +55,8 @@ export interface Log {
   fork?: { source: string; sourceId: string; atLsn: string };
   /** How far compaction by key has got. Entries and bytes are those that it has kept before toLsn. */
   cleaning?: { toLsn: string; entries: string; bytes: string; timeMicros: string; uncleanedBytes: string };
+  /** The newest last. Each includes the entries before nextLsn. */
+  snapshots?: { nextLsn: string; bytes: string; timeMicros: string }[];
 }
 
 export interface Cursor {

@@ -16,6 +16,7 @@ export function SettingsTab(view: LogView) {
   const { log, can } = view;
   const cli = useCli();
   const form = formOf(log.config);
+  const snapshot = log.snapshots?.at(-1);
   const edit = can("admin") && log.partitions === 0 && (
     <DialogButton class="small" label="Edit" name="Edit settings">
       {(close) => <SettingsDialog {...view} onClose={close} />}
@@ -50,6 +51,8 @@ export function SettingsTab(view: LogView) {
               Expires: expiryText(log),
               LSNs: `first ${log.firstLsn}, tail ${log.tailLsn}`,
               Stored: size(log.bytes) + (log.trimmedBytes === "0" ? "" : `, ${size(log.trimmedBytes)} of them trimmed`),
+              "Newest snapshot":
+                snapshot && `before LSN ${snapshot.nextLsn}, ${size(snapshot.bytes)}, saved ${moment(snapshot.timeMicros)}`,
               "Last retention trim": moment(log.expiredMicros),
               "Exclusive writer": log.generation !== "0" && !log.released && `yes, generation ${log.generation}`,
               "Forked from": log.fork && <Source fork={log.fork} />,

@@ -1,0 +1,52 @@
+package logcmd
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd/internal/cli/clitest"
+	"github.com/wpd-io/wpd/internal/cli/exit"
+	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+)
+
+func TestLogSnapshot(t *testing.T) {
+	w := clitest.ServerWorld(t)
+	state := clitest.InputFile(t, "state")
+	w.OK("append", "a", clitest.InputFile(t, "1\n2\n3\n"), "--create", "--exclusive")
+	w.Fails(exit.NotFound, "log", "snapshot", "get", "a")
+	w.Fails(exit.NotFound, "log", "snapshot", "delete", "a")
+	w.Fails(exit.Usage, "log", "snapshot", "save", "a", state)
+	w.Fails(exit.Usage, "log", "snapshot", "save", "a", state, "--through", "1", "--before", "2")
+	w.Fails(exit.NotFound, "log", "snapshot", "save", "a", state, "--through", "4")
+
+	first := w.OK("log", "snapshot", "save", "a", state, "--through", "1", "-o", "json")
+	require.Contains(t, first, `"next_lsn":2`)
+	require.Contains(t, w.Fails(exit.Usage, "log", "snapshot", "save", "a", state, "--before", "3"), "replaces 1 snapshot")
+	second := w.OK("log", "snapshot", "save", "a", state, "--before", "3", "--keep", "2", "--trim", "--yes", "-o", "json")
+	w.Fails(exit.Conflict, "log", "snapshot", "save", "a", state, "--through", "1")
+	require.Equal(t, first+second, w.OK("log", "snapshot", "list", "a", "-o", "json"))
+	info := clitest.ObjectOf[jsonlines.Log](w, "log", "show", "a")
+	require.Len(t, info.Snapshots, 2)
+	require.EqualValues(t, 2, info.FirstLSN)
+	require.EqualValues(t, 1, info.Generation, "the primary is not fenced")
+	require.Regexp(t, `(?m)^snapshot +of the entries before LSN 3, 5 B, .*, and 1 older$`, w.OK("log", "show", "a"))
+	require.Contains(t, w.Fails(exit.Conflict, "log", "trim", "a", "--before", "4"), "newest snapshot")
+	require.NotContains(t, w.OK("log", "list"), "snapshot")
+
+	code, stdout, stderr := w.Run("log", "snapshot", "get", "a")
+	require.Equal(t, []any{exit.Done, "state"}, []any{code, stdout})
+	require.Contains(t, stderr, "--from 3")
+	path := filepath.Join(t.TempDir(), "copy")
+	require.Equal(t, second, w.OK("log", "snapshot", "get", "a", path, "-o", "json"))
+	copied, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, "state", string(copied))
+	w.Fails(exit.Conflict, "log", "snapshot", "get", "a", path)
+
+	require.Equal(t, second, w.OK("log", "snapshot", "delete", "a", "--yes", "-o", "json"))
+	w.Fails(exit.NotFound, "log", "snapshot", "delete", "a", "99", "--yes")
+	require.Contains(t, w.Fails(exit.Usage, "log", "snapshot", "delete", "a", "2"), "cannot be restored")
+}
