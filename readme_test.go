@@ -40,7 +40,7 @@ func TestReadmeDial(t *testing.T) {
 	require.EqualValues(t, 2, tail, "the entry is at this node")
 }
 
-// TestGoGuide compiles the code of docs/go.md. Each of its blocks has whole declarations.
+// TestGoGuide compiles the code of docs/go.md and docs/snapshots.md. Each block has whole declarations.
 func TestGoGuide(t *testing.T) {
 	goOnSource(t, "build", `package guide
 
@@ -57,7 +57,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-`+strings.Join(goBlocks(t, "docs/go.md"), "\n"))
+`+strings.Join(append(goBlocks(t, "docs/go.md"), goBlocks(t, "docs/snapshots.md")...), "\n"))
 }
 
 // goBlocks returns the Go code blocks of a Markdown file.
