@@ -44,6 +44,9 @@ var (
 	// ErrArchived: the store has moved an object to an archive storage class, and an operator
 	// must restore it; the text names it. No entry is lost by this. Is ErrInvalid too.
 	ErrArchived = api.ErrArchived
+	// ErrReadOnly: the call would change something, or needs the writer, and the instance is
+	// read-only. Nothing was done. Is ErrInvalid too.
+	ErrReadOnly = api.ErrReadOnly
 	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was
 	// done. It ends a Writer.
 	ErrNotAllowed = api.ErrNotAllowed

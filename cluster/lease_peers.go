@@ -49,6 +49,9 @@ func skewOf(sent, received instant, remote time.Time) time.Duration {
 // everything that was committed that long ago, regardless of any lease. ok is false if the
 // leader did not report the node, as for a dead node after a change of leader.
 func (m *Member) Ages(identity string) (age time.Duration, ok bool) {
+	if m.follower != nil {
+		return time.Since(m.Following().Confirmed), identity == m.me.Identity
+	}
 	h := m.leaseHolder
 	if h.alone != nil {
 		return 0, identity == m.me.Identity && h.alone()

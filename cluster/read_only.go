@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/internal/retry"
 )
@@ -20,8 +20,9 @@ const (
 
 	// pollEvery is the pause between two looks for the next record.
 	pollEvery = time.Second
-	// confirmEvery is how often such a look includes the staleness check, which costs twelve reads.
-	confirmEvery = 30 * time.Second
+	// confirmEvery is how often such a look includes the staleness check, which costs as much as twelve reads.
+	// Without that, a record that is collected between two looks would hide all later ones.
+	confirmEvery = 15 * time.Second
 )
 
 // openReadOnly loads the metadata of a stateless node, and begins to follow them.
@@ -30,9 +31,13 @@ func (m *Member) openReadOnly(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if mode.cluster.IsZero() || !mode.stateless {
-		return mode.admits(fsm.New(), m.config.BucketURL)
+	if mode.cluster.IsZero() {
+		return m.errNoWriterYet(fragment.ClusterKey)
 	}
+	if !mode.stateless {
+		return &ModeError{BucketURL: m.config.BucketURL}
+	}
+	loaded := time.Now()
 	state, err := metalog.Load(ctx, m.config.Bucket)
 	if err != nil {
 		return err
@@ -41,27 +46,47 @@ func (m *Member) openReadOnly(ctx context.Context) error {
 		return err
 	}
 	if metalog.NodeOf(state) == nil {
-		return &BucketError{Key: metalog.Prefix, Reason: "has no metadata yet: start the stateless node first"}
+		return m.errNoWriterYet(metalog.Prefix)
 	}
 	name := cmp.Or(m.config.Name, readOnlyName)
 	m.me = self{Name: name, Identity: newIdentity(name), Cluster: mode.cluster.String(), cluster: mode.cluster}
 	m.boot = boot{}.next()
-	m.follower = metalog.NewFollower(m.config.Bucket, recordMachine{m}, state, m.CheckIncarnation)
+	m.follower = metalog.NewFollower(m.config.Bucket, recordMachine{m}, state, loaded, m.CheckIncarnation)
 	recordMachine{m}.Replace(state)
 	close(m.ready)
 	m.spawn(m.followRecords)
 	return nil
 }
 
+func (m *Member) errNoWriterYet(key string) error {
+	return &BucketError{Key: key, Reason: "is not there, so a read-only instance has nothing to follow: check the URL, or start the stateless node first"}
+}
+
+// Following says how current the metadata of a read-only member are. It is the zero value for any other.
+func (m *Member) Following() Following {
+	if m.follower == nil {
+		return Following{}
+	}
+	return Following(m.follower.Progress())
+}
+
+// Following is the result of Member.Following.
+type Following struct {
+	// Looked is when the last successful look for new records began.
+	Looked time.Time
+	// Confirmed is a time by which nothing was committed that View lacks.
+	Confirmed time.Time
+	// Err is the error of the last look.
+	Err error
+}
+
 // followRecords keeps a read-only member's metadata current, until it closes or fails.
 func (m *Member) followRecords() {
-	confirmed := time.Now()
 	failing := false
 	for retry.Sleep(m.life, pollEvery) == nil && m.Err() == nil {
 		look := m.follower.Poll
-		if time.Since(confirmed) >= confirmEvery {
+		if time.Since(m.Following().Confirmed) >= confirmEvery {
 			look = m.follower.Confirm
-			confirmed = time.Now()
 		}
 		err := look(m.life)
 		if err != nil && !failing && m.usableNow() == nil {

@@ -71,8 +71,11 @@ func featureMax(s *fsm.State) uint64 {
 	return level
 }
 
-// Nodes lists the members. Only the leader knows of their leases and loads.
+// Nodes lists the members. Only the leader knows of their leases and loads. A read-only instance lists only itself.
 func (n *Node) Nodes(ctx context.Context) ([]*adminv1.Node, error) {
+	if n.cfg.ReadOnly {
+		return []*adminv1.Node{n.readOnlyNode()}, nil
+	}
 	if !n.member.Leads() {
 		return viaLeader(ctx, n, func(a *client.Admin) ([]*adminv1.Node, error) { return a.Nodes(ctx) })
 	}
@@ -160,6 +163,9 @@ func (n *Node) find(name string) (*fsm.Node, error) {
 
 // RemoveNode takes a node out of the cluster for ever. The leader does it.
 func (n *Node) RemoveNode(ctx context.Context, name string) (string, error) {
+	if err := n.writable(); err != nil {
+		return "", err
+	}
 	x, err := n.find(name)
 	if err != nil {
 		return "", err
@@ -172,6 +178,9 @@ func (n *Node) RemoveNode(ctx context.Context, name string) (string, error) {
 
 // TransferLeader makes a node, or any other, the leader. The leader does it.
 func (n *Node) TransferLeader(ctx context.Context, name string) (string, error) {
+	if err := n.writable(); err != nil {
+		return "", err
+	}
 	identity := ""
 	if name != "" {
 		x, err := n.find(name)
@@ -215,6 +224,9 @@ func (n *Node) SaveSnapshot(ctx context.Context, w io.Writer) error {
 
 // cutForSnapshot asks the writers to upload and cut, and waits up to snapshotCutsWait for them.
 func (n *Node) cutForSnapshot(ctx context.Context) error {
+	if err := n.writable(); err != nil {
+		return err
+	}
 	if err := n.member.Confirm(ctx); err != nil {
 		return refusal("save the metadata", err)
 	}
@@ -248,6 +260,9 @@ const snapshotCutsWait = 3 * time.Second
 // UpgradeCluster raises the feature level as far as all nodes know it. If it cannot, because
 // some nodes run an older version than this one, the error Is api.ErrForbidden and names them.
 func (n *Node) UpgradeCluster(ctx context.Context) (from, level uint64, err error) {
+	if err := n.writable(); err != nil {
+		return 0, 0, err
+	}
 	if err := n.member.Confirm(ctx); err != nil {
 		return 0, 0, notNow("find out what all nodes know", err)
 	}

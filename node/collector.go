@@ -113,11 +113,17 @@ func (c *collector) do(ctx context.Context, f func(context.Context) error) error
 
 // SetGCPaused implements api.Collector.
 func (c *collector) SetGCPaused(ctx context.Context, paused bool) error {
+	if err := c.n.writable(); err != nil {
+		return err
+	}
 	return c.do(ctx, func(ctx context.Context) error { return c.n.gc.SetPaused(ctx, paused) })
 }
 
 // RunGC implements api.Collector.
 func (c *collector) RunGC(ctx context.Context) (report api.GCReport, err error) {
+	if err := c.n.writable(); err != nil {
+		return api.GCReport{}, err
+	}
 	err = c.do(ctx, func(ctx context.Context) error {
 		r, err := c.n.gc.Collect(ctx)
 		report = api.GCReport{
@@ -132,6 +138,9 @@ func (c *collector) RunGC(ctx context.Context) (report api.GCReport, err error) 
 
 // StartGC implements api.Collector.
 func (c *collector) StartGC(ctx context.Context) error {
+	if err := c.n.writable(); err != nil {
+		return err
+	}
 	return c.do(ctx, func(ctx context.Context) error {
 		if err := c.n.gc.CanCollect(ctx); err != nil {
 			return err

@@ -21,7 +21,7 @@ import (
 )
 
 // Config says what a node works on. Only Bucket is required (and DataDir,
-// unless the node is Stateless or the bucket is mem://).
+// unless the node is Stateless or ReadOnly, or the bucket is mem://).
 type Config struct {
 	// Bucket is the URL of the object store: file:///abs/path, s3://…,
 	// gs://…, azblob://…, or mem:// for trying things. Any other scheme
@@ -33,12 +33,17 @@ type Config struct {
 	GoCloudBucket *blobstore.GoCloudBucket
 	// DataDir holds the node's own state, and by default its journals. It is made
 	// if it is not there, belongs to one node, and must not be copied. Empty
-	// with Stateless, or with mem://: then all is lost at Close.
+	// with Stateless or ReadOnly, or with mem://: then all is lost at Close.
 	DataDir string
 	// Stateless keeps the node's own state in the bucket too, so that it can start on any machine.
 	// The last instance to start takes the bucket over. The one before it acknowledges nothing more,
 	// and ends with ErrSuperseded: see [Node.Done]. It excludes DataDir, journals and Cluster.
 	Stateless bool
+	// ReadOnly reads and follows the logs of a Stateless node through its bucket alone. It changes
+	// nothing in the bucket or the key store, and every call that would returns [wpd.ErrReadOnly].
+	// A recovery or conversion of the bucket ends it: see [Node.Done]. It excludes Stateless, DataDir,
+	// journals, Cluster, Kafka and AllowBench.
+	ReadOnly bool
 	// Name is the node's name; default that of the data directory or of the last
 	// stateless instance, and "n1" for a new one.
 	Name string
@@ -52,7 +57,7 @@ type Config struct {
 	// not probed.
 	Store *blobstore.Bucket
 
-	// Log tunes writing and reading. Its Store, ScrubStore, Meta, Identity, Peers, Stateless, Admit, Budget,
+	// Log tunes writing and reading. Its Store, ScrubStore, Meta, Identity, Peers, Stateless, ReadOnly, Admit, Budget,
 	// DiskCache, Keys, EncryptByDefault, SpareBytes, Logger and Registerer are filled in by Open.
 	Log wal.Config
 	// GC tunes retention, compaction and garbage collection.
@@ -193,8 +198,8 @@ func (c *Config) validate() error {
 		return errors.New("two buckets: GoCloudBucket is used in place of Bucket and Store, so leave those empty")
 	case c.Bucket == "" && c.Store == nil && c.GoCloudBucket == nil:
 		return errors.New("no bucket: give its URL, for example file:///var/lib/wpd/objects")
-	case c.DataDir == "" && !c.Stateless && c.Store == nil && !strings.HasPrefix(c.Bucket, "mem:"):
-		return errors.New("no data directory: a node keeps its own state there; only a stateless node and mem:// need none")
+	case c.DataDir == "" && !c.Stateless && !c.ReadOnly && c.Store == nil && !strings.HasPrefix(c.Bucket, "mem:"):
+		return errors.New("no data directory: a node keeps its own state there; only a stateless node, a read-only instance and mem:// need none")
 	case c.CloseTimeout < 0 || c.RequestTimeout < 0:
 		return errors.New("a timeout is negative")
 	case c.MemoryLimit < 0:
@@ -206,6 +211,9 @@ func (c *Config) validate() error {
 	}
 	if _, ok := c.Registerer.(prometheus.Gatherer); !ok && c.HTTPListen != "" {
 		return fmt.Errorf("metrics can't be served: the registerer is a %T, and no prometheus.Gatherer", c.Registerer)
+	}
+	if err := c.validateReadOnly(); err != nil {
+		return err
 	}
 	if err := c.validateStateless(); err != nil {
 		return err
@@ -239,7 +247,7 @@ func (c *Config) validate() error {
 
 func (c *Config) openStore(ctx context.Context) (b *blobstore.Bucket, closeStore func() error, err error) {
 	b, closeStore = c.Store, func() error { return nil }
-	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, Logger: c.storeLogger(), Registerer: c.Registerer}
+	opts := blobstore.Options{RequestTimeout: c.RequestTimeout, HedgePercent: c.HedgePercent, ReadOnly: c.ReadOnly, Logger: c.storeLogger(), Registerer: c.Registerer}
 	if c.GoCloudBucket != nil {
 		b = blobstore.FromGoCloud(c.GoCloudBucket, opts)
 	} else if b == nil {

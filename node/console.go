@@ -91,6 +91,9 @@ func (c consoleNode) Survey(ctx context.Context) console.Survey {
 			}
 		}
 	})
+	if n.cfg.ReadOnly { // it cannot ask the writer
+		s.Members = []console.Member{{Node: n.readOnlyNode()}}
+	}
 	slices.SortFunc(s.Members, func(a, b console.Member) int { return cmp.Compare(a.Node.GetNodeId(), b.Node.GetNodeId()) })
 	var listed []*adminv1.Node
 	var collectors []api.GCNode

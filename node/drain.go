@@ -25,6 +25,9 @@ const (
 
 // DrainNode takes all logs off a node. The node itself does it.
 func (n *Node) DrainNode(ctx context.Context, name string, progress func(left uint64) error) error {
+	if err := n.writable(); err != nil {
+		return err
+	}
 	node, err := n.find(name)
 	if err != nil {
 		return err
@@ -139,6 +142,9 @@ func (n *Node) setDraining(draining bool) {
 
 // FillNode ends a drain. The node itself does it.
 func (n *Node) FillNode(ctx context.Context, name string) error {
+	if err := n.writable(); err != nil {
+		return err
+	}
 	node, err := n.find(name)
 	if err != nil {
 		return err

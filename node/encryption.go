@@ -119,11 +119,12 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 	n.closers = append(n.closers, func(context.Context) error { return master.Close() })
 	place := e.Store
 	if place == nil {
-		if place, err = blobstore.Open(ctx, e.KeyStore, blobstore.Options{RequestTimeout: n.cfg.RequestTimeout, Logger: n.cfg.storeLogger()}); err != nil {
+		if place, err = blobstore.Open(ctx, e.KeyStore, blobstore.Options{RequestTimeout: n.cfg.RequestTimeout, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.storeLogger()}); err != nil {
 			return nil, &KeyError{fmt.Errorf("key store: %w", err)}
 		}
 		n.closers = append(n.closers, func(context.Context) error { return place.Close() })
 	}
+	place = n.cfg.guardStore(place)
 	origin, err := backup.Origin(ctx, n.store)
 	if err != nil {
 		return nil, &BucketError{URL: n.store.URL(), Err: err}
@@ -141,7 +142,11 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 				return err
 			}
 		}
-		claim, err := start.Finish(ctx, keyMetadata{n.member}.Used(), func() (me keystore.Owner, recordable bool) {
+		finish := start.Finish
+		if n.cfg.ReadOnly {
+			finish = start.FinishReadOnly
+		}
+		claim, err := finish(ctx, keyMetadata{n.member}.Used(), func() (me keystore.Owner, recordable bool) {
 			n.member.View(func(s *fsm.State) {
 				c := s.Cluster()
 				me = keystore.Owner{Cluster: c.ID.String(), Incarnation: c.Incarnation, Origin: origin, Bucket: n.store.URL()}
@@ -209,6 +214,8 @@ func (n *Node) runKeys(locked bool, unlock func(context.Context) error) {
 
 // keyMetadata is the keystore.Metadata of a member.
 type keyMetadata struct{ *cluster.Member }
+
+func (m keyMetadata) Confirmed() time.Time { return m.Following().Confirmed }
 
 func (m keyMetadata) Used() map[keys.ID]bool {
 	used := make(map[keys.ID]bool)

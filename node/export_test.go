@@ -44,3 +44,9 @@ func Router(n *Node) *router.Router { return n.router }
 
 // ProbeStore has Config.Store probed, as any other bucket is.
 func ProbeStore(c *Config) { c.probeStore = true }
+
+// KeysHeld returns how many keys of logs a node has in memory.
+func KeysHeld(n *Node) int {
+	held, _ := n.keyStore.cache.Counts()
+	return held
+}

@@ -58,6 +58,9 @@ func (n *Node) openGC() error {
 		Compaction: repack.Config{Delay: c.CompactionDelay, BytesPerSec: max(c.CompactionBytesPerSec, 0), Scratch: n.scratchSpace},
 	})
 	n.closers = append(n.closers, n.collector.close)
+	if n.cfg.ReadOnly { // it only reports on the writer's collection
+		return nil
+	}
 	if err := n.register(append(n.gc.Collectors(), cleaner.Collectors()...)...); err != nil || c.Interval < 0 {
 		return err
 	}

@@ -126,6 +126,9 @@ func (k *keyAdmin) KeyStore(ctx context.Context) (_ *adminv1.GetKeyStoreResponse
 
 // changeable returns the claim to an open key store, if the feature level allows its newer formats.
 func (k *keyAdmin) changeable(ctx context.Context) (*keystore.Claim, error) {
+	if err := k.node.writable(); err != nil {
+		return nil, err
+	}
 	var level uint64
 	current := func() bool {
 		k.node.member.View(func(s *fsm.State) { level = s.Cluster().Feature })

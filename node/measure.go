@@ -51,6 +51,9 @@ type measuring struct {
 // the node closes: space that is used again is faster than the fresh space that a
 // log takes. Errors: api.ErrForbidden, *api.BusyError, api.ErrClosed.
 func (n *Node) MeasureRaw(ctx context.Context) (server.Measuring, error) {
+	if err := n.writable(); err != nil {
+		return nil, err
+	}
 	if !n.cfg.AllowBench {
 		return nil, fmt.Errorf("%w: this node does not allow measuring its bucket: start wpd serve with --allow-bench, or use wpd dev", api.ErrForbidden)
 	}

@@ -73,6 +73,9 @@ func (n *Node) take(ctx context.Context, identity string, log fragment.LogID) er
 // MoveLog hands a log over to a node. It runs at the leader, because the leader chooses the
 // writer of a log that has none.
 func (n *Node) MoveLog(ctx context.Context, name, node string) (string, error) {
+	if err := n.writable(); err != nil {
+		return "", err
+	}
 	to, err := n.find(node)
 	if err != nil {
 		return "", err

@@ -152,8 +152,10 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	}
 	n.sampleRequests()
 	n.router.Start(n.logs, n.history)
-	n.wg.Go(n.router.Streams().Sweep)
-	n.txns.Start()
+	if !c.ReadOnly {
+		n.wg.Go(n.router.Streams().Sweep)
+		n.txns.Start()
+	}
 	n.client = wpd.NewClient(clientService{n.router, &n.collector, tokenstore.New(n.member), n.cursors, n.txns})
 	n.client.SetTracerProvider(c.TracerProvider)
 	n.closers = append(n.closers, n.closeClient)
@@ -169,6 +171,9 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 
 // openLogs opens the bucket, the metadata and the logs.
 func (n *Node) openLogs(ctx context.Context) (err error) {
+	if n.cfg.ReadOnly {
+		return n.openReadOnlyLogs(ctx)
+	}
 	c := &n.cfg
 	store, closeStore, err := c.openStore(ctx)
 	if err != nil {

@@ -21,7 +21,7 @@ const confirmPatience = 2 * time.Second
 // Ready says why the node can't append or read now: one error for each reason,
 // joined; nil if it can. It may ask the store, at most once in a few seconds.
 // While the cluster writes logs to journals, an outage of the bucket is no reason:
-// Status reports that.
+// Status reports that. A read-only instance is ready while it can follow the bucket.
 func (n *Node) Ready(ctx context.Context) error {
 	if n.isDraining() {
 		return fmt.Errorf("draining: the node is about to stop: %w", api.ErrClosed)
@@ -29,6 +29,9 @@ func (n *Node) Ready(ctx context.Context) error {
 	logs := n.router.Local()
 	if logs == nil {
 		return fmt.Errorf("%w: %s", api.ErrUnavailable, router.Starting)
+	}
+	if n.cfg.ReadOnly {
+		return n.readyToRead()
 	}
 	// An outage of the bucket usually hits all nodes. If all were unready, a load balancer would cut the clients
 	// off from the journal logs, which every node can still serve or forward.

@@ -95,6 +95,9 @@ const whatCompacted = "compacted"
 // whatArchived marks api.ErrArchived among the errors with the reason INVALID.
 const whatArchived = "archived"
 
+// whatReadOnly marks api.ErrReadOnly among the errors with the reason INVALID.
+const whatReadOnly = "read-only"
+
 // whatKey marks api.ErrKey among the errors with the reason INVALID.
 const whatKey = "key"
 
@@ -117,6 +120,9 @@ func setReason(err error, e *logv1.Error) {
 	}
 	if e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrArchived) {
 		e.What = whatArchived
+	}
+	if e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrReadOnly) {
+		e.What = whatReadOnly
 	}
 	// A closed log has no reason of its own: an older Writer would resend its batch for ever.
 	e.Conflict = e.Reason == logv1.ErrorReason_ERROR_REASON_INVALID && errors.Is(err, api.ErrLogClosed)
@@ -256,6 +262,9 @@ func FromError(e *logv1.Error) error {
 		if e.What == whatCompacted {
 			return &remote{e.Message, api.ErrCompacted}
 		}
+		if e.What == whatReadOnly {
+			return &remote{e.Message, api.ErrReadOnly}
+		}
 		if e.What == whatArchived {
 			return &remote{e.Message, api.ErrArchived}
 		}
@@ -311,7 +320,7 @@ func Status(err error) error {
 	}
 	code := rowOf(e.Reason).code
 	needsOperator := code == codes.InvalidArgument && (e.What == whatKey || e.What == whatArchived)
-	if e.Conflict || needsOperator {
+	if e.Conflict || needsOperator || e.What == whatReadOnly {
 		code = codes.FailedPrecondition
 	}
 	s, derr := status.New(code, e.Message).WithDetails(e)

@@ -46,6 +46,7 @@ var walked = map[string]struct {
 	"ErrKey":             {api.ErrKey, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrKey},
 	"ErrErased":          {api.ErrErased, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrErased},
 	"ErrArchived":        {api.ErrArchived, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrArchived},
+	"ErrReadOnly":        {api.ErrReadOnly, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrReadOnly},
 	"ErrCompacted":       {api.ErrCompacted, logv1.ErrorReason_ERROR_REASON_INVALID, codes.InvalidArgument, api.ErrCompacted},
 	"ErrLogClosed":       {api.ErrLogClosed, logv1.ErrorReason_ERROR_REASON_INVALID, codes.FailedPrecondition, api.ErrLogClosed},
 	"ErrForbidden":       {api.ErrForbidden, logv1.ErrorReason_ERROR_REASON_FORBIDDEN, codes.PermissionDenied, api.ErrForbidden},

@@ -247,6 +247,9 @@ func (s *Service) Trim(ctx context.Context, id fragment.LogID, before fragment.L
 // trim drops the entries before the LSN that point chooses, given the newest durable tail.
 // named is the LSN that the caller has given, if any. It returns the first LSN left.
 func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LSN, point func(l *log, tail fragment.LSN) (fragment.LSN, error)) (fragment.LSN, error) {
+	if err := s.meta.Writable(); err != nil {
+		return 0, err
+	}
 	l, err := s.log(ctx, id)
 	if err != nil {
 		return 0, err

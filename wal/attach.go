@@ -43,6 +43,9 @@ func (s *Service) attached(ctx context.Context, l *log, handovers uint64) (*chai
 
 // attachGated is attached for a caller that holds the gate.
 func (s *Service) attachGated(ctx context.Context, l *log) (*chains.Chain, error) {
+	if err := s.meta.Writable(); err != nil {
+		return nil, err
+	}
 	for n := 0; ; n++ {
 		if c := l.currentChain(); c != nil && c.Alive() {
 			return c, nil

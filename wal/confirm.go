@@ -74,6 +74,8 @@ func (s *Service) catchUp(ctx context.Context, l *log) error {
 		switch {
 		case err != nil:
 			return err
+		case s.cfg.ReadOnly && st.Chain != nil: // it reads a chain that is being sealed like an open one
+			return &api.ElsewhereError{Node: st.Chain.Node}
 		case s.chains.Elsewhere(st) != nil && l.currentChain() != nil:
 			err = s.awaitLeave(ctx, l)
 		case s.chains.Elsewhere(st) != nil:

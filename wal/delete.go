@@ -15,6 +15,9 @@ import (
 // Delete implements api.Service. It runs on the log's writer, so that no later append is acknowledged. Any node can delete
 // a log that has no writer.
 func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
+	if err := s.meta.Writable(); err != nil {
+		return err
+	}
 	l, err := s.log(ctx, id)
 	if err != nil {
 		return err

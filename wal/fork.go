@@ -26,6 +26,9 @@ func (s *Service) Fork(ctx context.Context, r api.ForkRequest) (api.LogInfo, err
 
 // fork implements Fork. edit makes the final changes to the new log's configuration.
 func (s *Service) fork(ctx context.Context, r api.ForkRequest, encrypt bool, edit func(*fsm.LogConfig)) (api.LogInfo, error) {
+	if err := s.meta.Writable(); err != nil {
+		return api.LogInfo{}, err
+	}
 	if err := fsm.CheckName(r.Name); err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
 	}

@@ -28,6 +28,9 @@ type Config struct {
 	// Stateless says that this node alone changes the metadata, and has no disk. It refuses logs with
 	// api.DurabilityJournal.
 	Stateless bool
+	// ReadOnly opens no chain, and polls those of the writer in the bucket. Every call that would write returns
+	// api.ErrReadOnly.
+	ReadOnly bool
 
 	// ScrubStore is a view of Store whose requests yield to those of clients; nil: the scrub uses Store.
 	ScrubStore segment.Store
@@ -136,6 +139,9 @@ func (c *Config) validate() error {
 		return errors.New("wal: no store, or no metadata")
 	}
 	*c = c.WithDefaults()
+	if c.ReadOnly {
+		c.ScrubBytesPerSec = -1 // the writer scrubs
+	}
 	switch {
 	case c.Window > windowMax:
 		return fmt.Errorf("wal: window %d, want 1 to 64", c.Window)

@@ -15,12 +15,15 @@ import (
 // slow.
 const stallPatience = 10 * time.Second
 
-// Ready returns the reason why an append would not be acknowledged now, or nil. It uses only local state.
+// Ready returns the reason why an append would not be acknowledged now, or nil. It uses only local state. A read-only
+// service is ready unless it is closed or has failed.
 func (s *Service) Ready() error {
 	c, failed := s.chains.Shared(), s.Err()
 	switch {
 	case s.tasks.Closed():
 		return api.ErrClosed
+	case s.cfg.ReadOnly:
+		return failed
 	case failed != nil:
 		return fmt.Errorf("%w: this node writes nothing any more: %w", api.ErrUnavailable, failed)
 	case c == nil:

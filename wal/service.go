@@ -66,6 +66,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		metrics: newMetrics(), fellBack: make(chan struct{}, 1), logs: make(map[fragment.LogID]*log),
 	}
 	s.meta = &metadata.Client{Source: cfg.Meta, Self: cfg.Identity, Store: cfg.Store, Tasks: s.tasks, Logger: cfg.Logger, SoleProposer: cfg.Stateless}
+	s.meta.ReadOnly = cfg.ReadOnly
 	s.chains = chains.New(s.meta, chains.Config{
 		Options: segment.Options{
 			FragmentBytes: cfg.FragmentBytes, FlushInterval: cfg.FlushInterval, CutBytes: cfg.CutBytes, CutAge: cfg.CutAge, CutFragments: cfg.CutFragments,
@@ -83,7 +84,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 	s.scrub = newScrubber(s)
 	s.topics = newLocalTopics(s)
 	err := s.metrics.register(cfg.Registerer, s)
-	if err == nil {
+	if err == nil && !cfg.ReadOnly {
 		err = s.chains.Open(ctx)
 	}
 	if err != nil {

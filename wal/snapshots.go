@@ -43,6 +43,9 @@ func (s *Service) snapshots() snapshots.Service {
 
 // awaitUploaded returns once a log's entries before an LSN are in the bucket. Errors: *api.BeyondTailError.
 func (s *Service) awaitUploaded(ctx context.Context, id fragment.LogID, before fragment.LSN) error {
+	if err := s.meta.Writable(); err != nil {
+		return err
+	}
 	l, err := s.log(ctx, id)
 	if err != nil {
 		return err

@@ -62,6 +62,9 @@ func (w streamWriter) Digest(ctx context.Context, log fragment.LogID, digest str
 
 // Do implements streams.Writer. Further errors: *api.ElsewhereError.
 func (w streamWriter) Do(ctx context.Context, r streams.Request) (res streams.Result, err error) {
+	if w.s.cfg.ReadOnly {
+		return w.s.doReadOnly(ctx, r)
+	}
 	pending := ctx
 	if r.Post != nil {
 		var cancel context.CancelFunc

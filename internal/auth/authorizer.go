@@ -22,6 +22,10 @@ const (
 	filesEvery     = time.Second
 )
 
+// followerTrustFor is trustFor on a read-only instance. It finds a revocation within about a second, but confirms that
+// there is none less often, because that costs a listing.
+const followerTrustFor = 30 * time.Second
+
 // Mode says which calls need credentials.
 type Mode int
 
@@ -52,6 +56,12 @@ type Metadata interface {
 	LogName(id fragment.LogID) (name string, deleted bool)
 	// Confirm returns nil once the metadata has all that was committed before the call.
 	Confirm(ctx context.Context) error
+}
+
+// follower is Metadata that may keep themselves confirmed, as those of a read-only instance do.
+type follower interface {
+	// Confirmed returns a time by which nothing was committed that the metadata lack; zero if they do not follow.
+	Confirmed() time.Time
 }
 
 // Authorizer authorizes the calls of one node. Safe for concurrent use.
@@ -145,6 +155,10 @@ func (a *Authorizer) keepConfirmed() {
 	if n == 0 {
 		return
 	}
+	if f, ok := a.metadata().(follower); ok && !f.Confirmed().IsZero() {
+		a.trustUntil(f.Confirmed().Add(followerTrustFor))
+		return
+	}
 	if err := a.confirm(a.ctx); err != nil {
 		a.cfg.Logger.Debug("confirm the tokens", "err", err)
 	}
@@ -158,15 +172,19 @@ func (a *Authorizer) confirm(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
-	until := int64(time.Since(a.started) + trustFor)
+	until := time.Now().Add(trustFor)
 	if err := meta.Confirm(ctx); err != nil {
 		return err
 	}
+	a.trustUntil(until)
+	return nil
+}
+
+func (a *Authorizer) trustUntil(t time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.syncLocked() // first: the trust is in the tokens as they are now
-	a.trustedUntil.Store(max(until, a.trustedUntil.Load()))
-	return nil
+	a.trustedUntil.Store(max(int64(t.Sub(a.started)), a.trustedUntil.Load()))
 }
 
 // sweep ends the open calls whose credentials are no longer valid.

@@ -101,6 +101,9 @@ func atLSN(lsn fragment.LSN) api.CursorStart {
 
 // OpenCursor implements api.Cursors.
 func (s *Service) OpenCursor(ctx context.Context, log fragment.LogID, name string, start api.CursorStart) (api.Cursor, error) {
+	if err := s.shards.Writable(); err != nil {
+		return api.Cursor{}, err
+	}
 	if !rpc.Forwarded(ctx) { // start may be trimmed, which must not matter to a cursor that exists
 		c, err := s.open(ctx, key{log, name}, 0)
 		if !errors.Is(err, api.ErrNotFound) || start == api.CursorStays {
@@ -146,6 +149,9 @@ func (s *Service) open(ctx context.Context, k key, start fragment.LSN) (api.Curs
 
 // CommitCursor implements api.Cursors.
 func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name string, epoch uint64, next fragment.LSN) (api.Cursor, error) {
+	if err := s.shards.Writable(); err != nil {
+		return api.Cursor{}, err
+	}
 	if epoch == 0 || next == 0 {
 		return api.Cursor{}, fmt.Errorf("%w: a commit needs the epoch that opening the cursor gave, and an LSN from 1", api.ErrInvalid)
 	}
@@ -183,6 +189,9 @@ func (s *Service) CommitCursor(ctx context.Context, log fragment.LogID, name str
 
 // SetCursor implements api.Cursors.
 func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string, to api.CursorStart, hold *bool) (api.Cursor, error) {
+	if err := s.shards.Writable(); err != nil {
+		return api.Cursor{}, err
+	}
 	next, err := s.resolve(ctx, log, to)
 	if err != nil {
 		return api.Cursor{}, err
@@ -210,6 +219,9 @@ func (s *Service) SetCursor(ctx context.Context, log fragment.LogID, name string
 
 // DeleteCursor implements api.Cursors.
 func (s *Service) DeleteCursor(ctx context.Context, log fragment.LogID, name string) error {
+	if err := s.shards.Writable(); err != nil {
+		return err
+	}
 	_, err := change{key: key{log, name}}.guarded(ctx, func(ctx context.Context, unlessHolding bool) (api.Cursor, error) {
 		return s.onCursor(ctx, name, operation[api.Cursor]{
 			log: log,

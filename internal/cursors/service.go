@@ -34,6 +34,7 @@ type Config struct {
 	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error
 	// HideNames keeps the names of logs out of the metrics.
 	HideNames bool
+	ReadOnly  bool         // refuses all changes
 	Logger    *slog.Logger // nil: silent
 }
 
@@ -47,7 +48,7 @@ type Service struct {
 func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Logger: c.Logger,
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, ReadOnly: c.ReadOnly, Logger: c.Logger,
 	})}
 }
 

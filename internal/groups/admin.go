@@ -50,6 +50,9 @@ func (s *Service) Admin() *Admin { return &Admin{s: s} }
 func atCoordinator[Q, A any](ctx context.Context, s *Service, log fragment.LogID, repeatable bool, q Q,
 	remote func(Remote, context.Context, Q) (A, error), local func(context.Context, Q) (A, error),
 ) (a A, err error) {
+	if s.cfg.ReadOnly {
+		return local(ctx, q)
+	}
 	err = s.shards.Retry(ctx, repeatable, func() error {
 		if _, err := s.shards.Place(ctx, log); err != nil {
 			return err
@@ -212,6 +215,9 @@ func (a *Admin) get(ctx context.Context, name string, withHistory bool) (*logv1.
 
 // DeleteGroup implements logv1.GroupServiceServer.
 func (a *Admin) DeleteGroup(ctx context.Context, r *logv1.DeleteGroupRequest) (*logv1.DeleteGroupResponse, error) {
+	if err := a.s.shards.Writable(); err != nil {
+		return nil, err
+	}
 	if !rpc.Forwarded(ctx) {
 		auth.From(ctx).Audit("group", r.GetName())
 	}

@@ -53,6 +53,9 @@ func (s *Service) Describe(ctx context.Context, name string) (d Description, err
 
 // describe is Describe with the offsets.
 func (s *Service) describe(ctx context.Context, name string) (d Description, _ error) {
+	if s.cfg.ReadOnly {
+		return s.describeStored(ctx, name)
+	}
 	c, err := s.coordinatorOf(ctx, name)
 	if err != nil {
 		return d, err
@@ -103,6 +106,9 @@ func (c *coordinator) overlay(d *Description) bool {
 }
 
 func (s *Service) listShard(ctx context.Context, shard int, offsets bool) (all []Description, _ error) {
+	if s.cfg.ReadOnly {
+		return s.listStored(ctx, shard, offsets)
+	}
 	c, err := s.coordinator(ctx, shard)
 	if err != nil {
 		return nil, err

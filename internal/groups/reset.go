@@ -23,6 +23,9 @@ const seeksAtOnce = 16
 
 // ResetGroup implements logv1.GroupServiceServer.
 func (a *Admin) ResetGroup(ctx context.Context, r *logv1.ResetGroupRequest) (*logv1.ResetGroupResponse, error) {
+	if err := a.s.shards.Writable(); err != nil {
+		return nil, err
+	}
 	caller := auth.From(ctx)
 	if !rpc.Forwarded(ctx) && !r.GetDryRun() {
 		caller.Audit("group", r.GetName())

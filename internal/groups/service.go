@@ -37,6 +37,7 @@ type Config struct {
 	Journal bool
 	// HideNames keeps the names of groups and topics out of the metrics.
 	HideNames bool
+	ReadOnly  bool         // coordinates nothing, and refuses all changes
 	Logger    *slog.Logger // nil: silent
 }
 
@@ -54,7 +55,7 @@ func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Service{cfg: c}
 	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
 	})
 	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
 		Numbering: shardlog.RandomTerms, NotCoordinator: errNotCoordinator, Watchers: c.Topics, New: s.newCoordinator,

@@ -4,11 +4,20 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"sync"
+	"time"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 )
+
+// readsInTurn is how many records a follower reads one after another. If there are more, it lists
+// them and reads them at the same time, so that it overtakes a busy owner.
+const readsInTurn = 4
+
+// errFarBehind means that the records which a follower needs are too many, or not all there.
+var errFarBehind = errors.New("a checkpoint is the shorter way")
 
 // Follower applies the records of the log's owners, and writes nothing. Safe for concurrent use.
 type Follower struct {
@@ -19,57 +28,121 @@ type Follower struct {
 
 	turn chan struct{} // held while it reads
 	next checkpoint.ID // guarded by turn
+
+	mu       sync.Mutex
+	progress Progress
 }
 
-// NewFollower continues s, which comes from Load. The machine must hold s.
+// Progress says how current the metadata of a Follower are.
+type Progress struct {
+	// Looked is when the last successful Poll or Confirm began.
+	Looked time.Time
+	// Confirmed is a time by which nothing was committed that the machine lacks.
+	Confirmed time.Time
+	// Err is the error of the last look that its caller did not give up.
+	Err error
+}
+
+// NewFollower continues s, which comes from a call of Load that began at the time loaded. The machine must hold s.
 //
 // A recovery ends the log with a fence. So fenced is called before the follower passes a fence or
 // skips records, and its error keeps the follower from doing so.
-func NewFollower(store Store, m Machine, s *fsm.State, fenced func(context.Context) error) *Follower {
-	return &Follower{store: store, machine: m, cluster: s.Cluster().ID, fenced: fenced, next: after(s), turn: make(chan struct{}, 1)}
+func NewFollower(store Store, m Machine, s *fsm.State, loaded time.Time, fenced func(context.Context) error) *Follower {
+	return &Follower{
+		store: store, machine: m, cluster: s.Cluster().ID, fenced: fenced, next: after(s), turn: make(chan struct{}, 1),
+		progress: Progress{Looked: loaded, Confirmed: loaded},
+	}
+}
+
+// Progress makes no request.
+func (f *Follower) Progress() Progress {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.progress
 }
 
 // Poll applies the next records, for the price of one read if there is none. If they have been
 // collected, it finds nothing and does not notice; so call Confirm from time to time.
-func (f *Follower) Poll(ctx context.Context) error { return f.catchUp(ctx, false) }
+func (f *Follower) Poll(ctx context.Context) error { return f.look(ctx, false) }
 
 // Confirm returns once the machine has all that was committed before the call. It costs a
 // listing more than Poll.
-func (f *Follower) Confirm(ctx context.Context) error { return f.catchUp(ctx, true) }
+func (f *Follower) Confirm(ctx context.Context) error { return f.look(ctx, true) }
 
-func (f *Follower) catchUp(ctx context.Context, sure bool) error {
+func (f *Follower) look(ctx context.Context, confirm bool) error {
 	select {
 	case f.turn <- struct{}{}:
 		defer func() { <-f.turn }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	reachedEnd, err := f.readOn(ctx)
-	if reachedEnd && sure {
+	began := time.Now()
+	err := f.catchUp(ctx, confirm)
+	if err != nil && ctx.Err() != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.progress.Err = err
+	if err != nil {
+		return err
+	}
+	f.progress.Looked = began
+	if confirm {
+		f.progress.Confirmed = began
+	}
+	return nil
+}
+
+func (f *Follower) catchUp(ctx context.Context, confirm bool) error {
+	err := f.readOn(ctx)
+	if err == nil && confirm {
 		err = f.checkFresh(ctx)
 	}
-	if errors.Is(err, checkpoint.ErrStale) || err == nil && !reachedEnd {
+	if errors.Is(err, checkpoint.ErrStale) || errors.Is(err, errFarBehind) {
 		return f.reload(ctx)
 	}
 	return err
 }
 
-// readOn applies records one by one, and reports whether it came to a free key. It gives up on an
-// owner that is far ahead or faster, because a reload reads many records at a time.
-func (f *Follower) readOn(ctx context.Context) (reachedEnd bool, _ error) {
-	for range CheckpointEvery {
+// readOn applies the records that existed at the call, up to the first that was collected.
+func (f *Follower) readOn(ctx context.Context) error {
+	for range readsInTurn {
 		r, err := Read(ctx, f.store, f.next)
 		if errors.Is(err, fs.ErrNotExist) {
-			return true, nil
+			return nil
 		}
 		if err != nil {
-			return false, err
+			return err
 		}
 		if err := f.apply(ctx, r); err != nil {
-			return false, err
+			return err
 		}
 	}
-	return false, nil
+	return f.readListed(ctx)
+}
+
+func (f *Follower) readListed(ctx context.Context) error {
+	ids, err := listFrom(ctx, f.store, f.next)
+	if err != nil {
+		return err
+	}
+	if len(ids) > readsAtOnce {
+		return errFarBehind
+	}
+	records, failures := readAtOnce(ctx, f.store, ids)
+	for i, id := range ids {
+		if id != f.next || errors.Is(failures[i], fs.ErrNotExist) {
+			return errFarBehind
+		}
+		if failures[i] != nil {
+			return failures[i]
+		}
+		if err := f.apply(ctx, records[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (f *Follower) apply(ctx context.Context, r *Record) error {

@@ -145,16 +145,9 @@ func (r *replay) checked(ctx context.Context, outcome error) error {
 
 // readListed applies the records that a listing shows after the state.
 func (r *replay) readListed(ctx context.Context) error {
-	from := after(r.state)
-	prefix := fmt.Sprintf("%s%016x-", Prefix, from.Incarnation)
-	var listed []checkpoint.ID
-	for key, err := range r.store.List(ctx, prefix, Key(checkpoint.ID{Incarnation: from.Incarnation, Index: from.Index - 1})) {
-		if err != nil {
-			return fmt.Errorf("list the metadata records: %w", err)
-		}
-		if id, ok := ParseKey(key); ok {
-			listed = append(listed, id)
-		}
+	listed, err := listFrom(ctx, r.store, after(r.state))
+	if err != nil {
+		return err
 	}
 	for some := range slices.Chunk(listed, readsAtOnce) {
 		if err := r.readAll(ctx, some); err != nil {
@@ -164,18 +157,39 @@ func (r *replay) readListed(ctx context.Context) error {
 	return nil
 }
 
-// readAll fetches listed records at the same time, and applies them in order.
-func (r *replay) readAll(ctx context.Context, ids []checkpoint.ID) error {
+// listFrom lists the records of an incarnation from an index on.
+func listFrom(ctx context.Context, store Store, from checkpoint.ID) ([]checkpoint.ID, error) {
+	prefix := fmt.Sprintf("%s%016x-", Prefix, from.Incarnation)
+	var listed []checkpoint.ID
+	for key, err := range store.List(ctx, prefix, Key(checkpoint.ID{Incarnation: from.Incarnation, Index: from.Index - 1})) {
+		if err != nil {
+			return nil, fmt.Errorf("list the metadata records: %w", err)
+		}
+		if id, ok := ParseKey(key); ok {
+			listed = append(listed, id)
+		}
+	}
+	return listed, nil
+}
+
+// readAtOnce fetches records at the same time, and returns each one or its error.
+func readAtOnce(ctx context.Context, store Store, ids []checkpoint.ID) ([]*Record, []error) {
 	records := make([]*Record, len(ids))
 	failures := make([]error, len(ids))
 	var g errgroup.Group
 	for i, id := range ids {
 		g.Go(func() error {
-			records[i], failures[i] = Read(ctx, r.store, id)
+			records[i], failures[i] = Read(ctx, store, id)
 			return nil
 		})
 	}
 	_ = g.Wait() // the failures count in the order of the records
+	return records, failures
+}
+
+// readAll fetches listed records at the same time, and applies them in order.
+func (r *replay) readAll(ctx context.Context, ids []checkpoint.ID) error {
+	records, failures := readAtOnce(ctx, r.store, ids)
 	for i, id := range ids {
 		// A listing is not atomic, and misses a record that is created behind its position.
 		for after(r.state).Index < id.Index {

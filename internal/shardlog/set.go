@@ -39,6 +39,7 @@ type Config[T Table] struct {
 	Logs     logcall.Logs
 	NewTable func() T
 	Journal  bool // new shards get journal durability
+	ReadOnly bool // see Writable
 	Logger   *slog.Logger
 }
 
@@ -62,6 +63,14 @@ func New[T Table](ctx context.Context, c Config[T]) *Set[T] {
 
 // Context returns a context that ends with the set.
 func (s *Set[T]) Context() context.Context { return s.ctx }
+
+// Writable returns api.ErrReadOnly on a read-only instance, which can only read the tables.
+func (s *Set[T]) Writable() error {
+	if s.cfg.ReadOnly {
+		return api.ErrReadOnly
+	}
+	return nil
+}
 
 // Close ends all rounds.
 func (s *Set[T]) Close() {

@@ -54,6 +54,9 @@ var (
 	// No entry is lost, and the call works again once an operator has restored the object. It also matches ErrInvalid,
 	// which ends a call in every version of the client.
 	ErrArchived error = &sentinel{"archived", ErrInvalid}
+	// ErrReadOnly: the call would change something, or needs the writer, and the instance is read-only. Nothing was done.
+	// It also matches ErrInvalid, which ends a call in every version of the client.
+	ErrReadOnly error = &sentinel{"this instance is read-only: send the call to the node that writes its bucket", ErrInvalid}
 	// ErrForbidden: the node refuses the call for every caller, always or because of its configuration.
 	ErrForbidden = errors.New("forbidden")
 	// ErrNotAllowed: the caller's permissions do not cover the call. Nothing was

@@ -87,6 +87,9 @@ func (s *Store) SnapshotLogs(data fragment.LogID) (names []string, committed boo
 // Confirm implements auth.Metadata.
 func (s *Store) Confirm(ctx context.Context) error { return s.member.Confirm(ctx) }
 
+// Confirmed tells package auth when a read-only member's metadata were last confirmed. It is zero for any other member.
+func (s *Store) Confirmed() time.Time { return s.member.Following().Confirmed }
+
 // CreateToken implements api.Tokens.
 func (s *Store) CreateToken(ctx context.Context, name string, secretHash []byte, c api.TokenConfig) (api.Token, error) {
 	if err := checkName(name); err != nil {
@@ -216,6 +219,8 @@ func (s *Store) propose(ctx context.Context, name string, c *fsmpb.Command) erro
 	switch {
 	case err == nil:
 		return nil
+	case errors.Is(err, cluster.ErrReadOnly):
+		return api.ErrReadOnly
 	case errors.Is(err, cluster.ErrUncertain):
 		return fmt.Errorf("%w: token %q: %w", api.ErrUncertain, name, err)
 	case errors.Is(err, fsm.ErrNotFound):

@@ -139,7 +139,7 @@ func (s *Settings) CheckRequired(cmd *cobra.Command) error {
 	switch {
 	case s.Node.Bucket == "":
 		return exit.Usagef(cmd, "no bucket: --bucket URL, WPD_BUCKET, or bucket in the file of settings; for example file:///var/lib/wpd/objects")
-	case s.Node.DataDir == "" && !s.Node.Stateless && !strings.HasPrefix(s.Node.Bucket, "mem:"):
+	case s.Node.DataDir == "" && !s.Node.Stateless && !s.Node.ReadOnly && !strings.HasPrefix(s.Node.Bucket, "mem:"):
 		return exit.Usagef(cmd, "no data directory: --data-dir DIR, WPD_DATA_DIR, or data_dir in the file of settings; for example /var/lib/wpd/node. With --stateless a node needs none")
 	}
 	return nil

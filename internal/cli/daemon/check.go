@@ -16,7 +16,7 @@ func validate(cmd *cobra.Command, s *config.Settings) error {
 	}
 	c := s.Config()
 	c.Bucket = cmp.Or(c.Bucket, "mem://") // CheckRequired reports this, and a missing data directory
-	if !c.Stateless {
+	if !c.Stateless && !c.ReadOnly {
 		c.DataDir = cmp.Or(c.DataDir, "unset")
 	}
 	err := OpenAdvice(c.Validate())

@@ -139,6 +139,7 @@ var kinds = []kind{
 	{errs.Has[*wpd.LimitError], Limit, ""},
 	{anyOf(blobstore.ErrTooLarge), Limit, ""},
 	{anyOf(blobstore.ErrURL), Usage, "file:///absolute/path, s3://NAME, gs://NAME, azblob://NAME or mem://"},
+	{anyOf(wpd.ErrReadOnly), Conflict, "--addr with the address of the stateless node"},
 	{anyOf(wpd.ErrLogClosed), Conflict, "append to another log; wpd log fork makes one with the same entries"},
 	{anyOf(wpd.ErrKey), Unavailable, "wpd key status checks the key store and the master key"},
 	{anyOf(wpd.ErrInvalid, blobstore.ErrKey), Usage, ""},

@@ -34,10 +34,11 @@ type nodeAdmin interface {
 type nodeStatus struct {
 	Node        string          `json:"node"`
 	Identity    string          `json:"identity"`
-	State       string          `json:"state"` // serving, refusing, draining or failed
+	State       string          `json:"state"` // serving, read-only, refusing, draining or failed
 	Failure     string          `json:"failure,omitempty"`
 	Refusal     string          `json:"refusal,omitempty"` // why it takes no appends for now
 	Outage      *outageStatus   `json:"outage,omitempty"`
+	ReadOnly    *readOnlyStatus `json:"read_only,omitempty"`
 	Cluster     string          `json:"cluster"`
 	Version     string          `json:"version"`
 	Commit      string          `json:"commit,omitempty"`
@@ -159,6 +160,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub(), s.GetNowMicros()), Rates: r,
 		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
 		CutFailure: s.GetCutFailure(), CreateFailure: s.GetCreateFailure(), Outage: outageOf(s.GetOutage(), s.GetNowMicros()),
+		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()),
 	}
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
@@ -181,7 +183,7 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 		fmt.Fprintf(&b, "%s  %s\n", ink.Dim(fmt.Sprintf("%-9s", name)), fmt.Sprintf(format, args...))
 	}
 	state := ink.Green(s.State)
-	if s.State != "serving" {
+	if s.State != "serving" && s.State != "read-only" {
 		state = ink.Red(s.State)
 	}
 	line("node", "%s  %s  %s", ink.Bold(s.Node), state, ink.Dim(s.Identity))
@@ -212,7 +214,11 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	if s.Chain > 0 {
 		chain = fmt.Sprintf("epoch %d", s.Chain)
 	}
-	line("chain", "%s", chain)
+	if s.ReadOnly != nil {
+		line("current", "%s", s.ReadOnly.text())
+	} else {
+		line("chain", "%s", chain)
+	}
 	for l := range strings.Lines(s.CutFailure) {
 		line("cut", "%s", ink.Red("failing: "+strings.TrimSpace(l)))
 	}

@@ -123,6 +123,8 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 		if x.Err == nil {
 			if n.State = nodestats.State(x.Status); n.State == "serving" && x.Node.GetDraining() {
 				n.State = "draining"
+			} else if n.State == "read-only" {
+				n.State = "serving" // its role says the rest
 			}
 			n.Uptime, n.RSS = (x.Status.GetNowMicros()-this.started)/1e6, this.stats.GetRssBytes()
 			if before, ok := m.samples[x.Node.GetIdentity()]; ok && before.started == this.started {

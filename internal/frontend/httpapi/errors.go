@@ -43,7 +43,7 @@ func StatusOf(err error) int {
 		return http.StatusGatewayTimeout
 	case errors.Is(err, api.ErrUnauthenticated):
 		return http.StatusUnauthorized
-	case errors.Is(err, api.ErrNotAllowed), errors.Is(err, api.ErrForbidden):
+	case errors.Is(err, api.ErrNotAllowed), errors.Is(err, api.ErrForbidden), errors.Is(err, api.ErrReadOnly):
 		return http.StatusForbidden
 	case errs.Has[*api.DataLossError](err):
 		return http.StatusGone

@@ -26,6 +26,9 @@ const (
 	checkTimeout   = 5 * time.Second
 	unconfirmedMax = 40 * time.Second
 
+	// followedAgeMax is the age up to which a check relies on the last confirmation of a follower. It is below unconfirmedMax.
+	followedAgeMax = 20 * time.Second
+
 	// auditEvery is how often a node asks the key store for erasures that its metadata do not show.
 	auditEvery = 30 * time.Second
 
@@ -42,6 +45,12 @@ type Metadata interface {
 	Applied() uint64
 	// Used returns the keys that some log needs.
 	Used() map[keys.ID]bool
+}
+
+// follower is Metadata that may keep themselves confirmed, as those of a read-only instance do. Confirm is costly there.
+type follower interface {
+	// Confirmed returns a time by which nothing was committed that the metadata lack; zero if they do not follow.
+	Confirmed() time.Time
 }
 
 // Cache is the keys.Store of a node. It holds the keys of all logs, so that neither a takeover
@@ -269,8 +278,7 @@ func (c *Cache) audit(ctx context.Context, m Metadata) {
 
 // check confirms the cached keys, and drops the others.
 func (c *Cache) check(ctx context.Context, m Metadata) {
-	began := time.Now()
-	needed, err := c.confirm(ctx, m)
+	began, needed, err := c.confirm(ctx, m)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	expired := 0
@@ -291,12 +299,19 @@ func (c *Cache) check(ctx context.Context, m Metadata) {
 	}
 }
 
-func (c *Cache) confirm(ctx context.Context, m Metadata) (needed func(keys.ID) bool, _ error) {
+// confirm finds out which keys were not erased by the time asOf.
+func (c *Cache) confirm(ctx context.Context, m Metadata) (asOf time.Time, needed func(keys.ID) bool, _ error) {
+	asOf = time.Now()
+	f, follows := m.(follower)
+	follows = follows && time.Since(f.Confirmed()) < followedAgeMax
+	if follows {
+		asOf = f.Confirmed()
+	}
 	bounded, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	if m.Confirm(bounded) == nil {
+	if follows || m.Confirm(bounded) == nil {
 		used := m.Used()
-		return func(id keys.ID) bool { return used[id] }, nil
+		return asOf, func(id keys.ID) bool { return used[id] }, nil
 	}
 	bounded, cancel = context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -304,7 +319,7 @@ func (c *Cache) confirm(ctx context.Context, m Metadata) (needed func(keys.ID) b
 	if err == nil {
 		err = c.unlocked().checkPresent(bounded)
 	}
-	return func(id keys.ID) bool { return !erased[id] }, err
+	return asOf, func(id keys.ID) bool { return !erased[id] }, err
 }
 
 func (c *Cache) keepLoaded(ctx context.Context, m Metadata) {

@@ -75,6 +75,28 @@ func (s *Start) Finish(ctx context.Context, used map[keys.ID]bool, me func() (Ow
 	return c, ofBucket(err)
 }
 
+// FinishReadOnly is Finish for a read-only instance, and writes nothing. Errors: ErrEmpty, *OutdatedError, among others.
+func (s *Start) FinishReadOnly(ctx context.Context, used map[keys.ID]bool, me func() (Owner, bool)) (*Claim, error) {
+	if s.store == nil {
+		return nil, s.place.empty()
+	}
+	bound, err := s.checkBound(ctx)
+	if err == nil && !bound && len(used) > 0 {
+		err = s.checkKnowsAny(ctx, used)
+	}
+	if err != nil {
+		return nil, err
+	}
+	c := &Claim{bucket: s.bucket, store: s.store, me: func() (Owner, bool) {
+		owner, _ := me()
+		return owner, false
+	}}
+	if err := c.checkCurrent(ctx); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
 // ofBucket keeps a failure of the bucket from being blamed on the key store.
 func ofBucket(err error) error {
 	if !errors.Is(err, keys.ErrUnreachable) {

@@ -74,7 +74,7 @@ func rose(from, to *adminv1.Stats, counter func(*adminv1.Stats) uint64) float64 
 
 func round(v float64) float64 { return math.Round(v*1000) / 1000 }
 
-// State is "serving", "refusing", "draining" or "failed".
+// State is "serving", "read-only", "refusing", "draining" or "failed".
 func State(s *adminv1.GetStatusResponse) string {
 	switch {
 	case s.GetFailure() != "":
@@ -83,6 +83,8 @@ func State(s *adminv1.GetStatusResponse) string {
 		return "draining"
 	case s.GetRefusal() != "":
 		return "refusing"
+	case s.GetReadOnly() != nil:
+		return "read-only"
 	}
 	return "serving"
 }

@@ -51,6 +51,9 @@ func (s *Service) callShard(ctx context.Context, shard int, req *peerv1.Transact
 
 // callExistingShard makes a call about an id, without creating its shard.
 func (s *Service) callExistingShard(ctx context.Context, shard int, req *peerv1.TransactRequest) (*peerv1.TransactResponse, error) {
+	if err := s.shards.Writable(); err != nil {
+		return nil, err
+	}
 	ctx, cancel := s.outgoing(ctx, callPatience)
 	defer cancel()
 	if err := s.shards.Confirm(ctx); err != nil {
@@ -68,6 +71,9 @@ func (s *Service) callExistingShard(ctx context.Context, shard int, req *peerv1.
 
 // callAllShards makes a call that stores nothing at each shard that exists. The answer of a missing shard is nil.
 func (s *Service) callAllShards(ctx context.Context, timeout time.Duration, request func() *peerv1.TransactRequest) ([]*peerv1.TransactResponse, error) {
+	if err := s.shards.Writable(); err != nil {
+		return nil, err
+	}
 	ctx, cancel := s.outgoing(ctx, timeout)
 	defer cancel()
 	if err := s.shards.Confirm(ctx); err != nil {

@@ -67,7 +67,7 @@ func (s *Service) Resolve(ctx context.Context, log fragment.LogID, open []fragme
 
 // Settle is a txn.Settle.
 func (s *Service) Settle(ctx context.Context, log fragment.LogID) error {
-	if !s.inUse() {
+	if !s.inUse() || s.cfg.ReadOnly { // a read-only instance can only wait for the writer's markers
 		return nil
 	}
 	ctx, cancel := s.outgoing(ctx, callPatience)

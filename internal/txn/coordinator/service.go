@@ -49,6 +49,7 @@ type Config struct {
 	Checkpoint func(context.Context) error
 	Journal    bool          // the durability of the shards
 	Retention  time.Duration // of an unused id; 0: RetentionDefault, or less in a full shard
+	ReadOnly   bool          // refuses all calls, because they need a coordinator
 	Logger     *slog.Logger
 }
 
@@ -67,7 +68,7 @@ type Service struct {
 func New(ctx context.Context, c Config) *Service {
 	s := &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1)}
 	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Router, NewTable: newTable, Journal: c.Journal, Logger: c.Logger,
+		Noun: noun, Meta: c.Meta, Logs: c.Router, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
 	})
 	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
 		Numbering:      shardlog.AttachmentTerms, // most joins are answered from memory
@@ -115,6 +116,9 @@ func (s *Service) Locate(ctx context.Context, id string) (fragment.LogID, error)
 
 // shardLog creates the log of a shard if need be.
 func (s *Service) shardLog(ctx context.Context, shard int) (fragment.LogID, error) {
+	if err := s.shards.Writable(); err != nil {
+		return 0, err
+	}
 	if log := s.shards.Log(shard); log != 0 {
 		return log, nil
 	}

@@ -87,6 +87,9 @@ func (k *Keys) checkOwner(ctx context.Context) error {
 // Assign gives a new key to the log or topic that a command creates, if the caller or the node's
 // default asks for encryption. With checkOnly, the key's id is made up.
 func (k *Keys) Assign(ctx context.Context, c *fsmpb.Command, encrypt, checkOnly bool) (fragment.KeyID, error) {
+	if err := k.Meta.Writable(); err != nil {
+		return fragment.KeyID{}, err
+	}
 	if !encrypt && !k.Default {
 		return fragment.KeyID{}, nil
 	}
@@ -144,6 +147,9 @@ func keyedDigest(key *keys.Key, digest string) (string, error) {
 
 // Erase destroys the key of a log once remove has deleted the log, or its whole topic.
 func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() error) error {
+	if err := k.Meta.Writable(); err != nil {
+		return err
+	}
 	if err := k.Meta.Confirm(ctx); err != nil {
 		return err
 	}
@@ -202,6 +208,9 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 // EraseKey implements keys.Eraser. Once no log needs a key, none ever will: a fork takes
 // its keys from a log that exists.
 func (k *Keys) EraseKey(ctx context.Context, id keys.ID) error {
+	if err := k.Meta.Writable(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, metadata.ProposeTimeout+storeTimeout)
 	defer cancel()
 	if err := k.Meta.Confirm(ctx); err != nil {

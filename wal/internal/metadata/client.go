@@ -31,6 +31,8 @@ type Client struct {
 	Logger *slog.Logger
 	// SoleProposer says that no other node changes the metadata while this one serves.
 	SoleProposer bool
+	// ReadOnly says that this node changes nothing, and has only the bucket to learn from.
+	ReadOnly bool
 
 	confirmed atomic.Pointer[time.Time] // when a successful ConfirmArrival began
 }

@@ -12,6 +12,22 @@ import (
 	"github.com/wpd-io/wpd/wal/api"
 )
 
+// Writable returns api.ErrReadOnly on a read-only instance. A call that works before it proposes begins with this.
+func (s *Client) Writable() error {
+	if s.ReadOnly {
+		return api.ErrReadOnly
+	}
+	return nil
+}
+
+// Propose is that of Source, after Writable.
+func (s *Client) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
+	if err := s.Writable(); err != nil {
+		return fsm.Result{}, err
+	}
+	return s.Source.Propose(ctx, c)
+}
+
 // ProposeAtLevel proposes a command that may need a higher feature level. This node may
 // not have applied an upgrade yet that another node has confirmed, so it catches up before
 // it refuses.
@@ -79,8 +95,8 @@ func Refusal(err error) error {
 	var level *fsm.LevelError
 	var quota *fsm.QuotaError
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, api.ErrReadOnly):
+		return err
 	case errors.As(err, &held):
 		return &api.HeldError{Log: held.Log, Hold: api.Hold(held.Hold)}
 	case errors.As(err, &level):

@@ -131,6 +131,9 @@ func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 	st.have = nil
 	if !st.r.Follow && st.next >= st.promised {
 		err := st.s.Load(ctx, st.l) // the log may have moved to another node
+		if err == nil && st.s.meta.ReadOnly {
+			err = st.s.fresh(ctx, st.l, st.s.lagMax(st.r.Level.MaxLag))
+		}
 		if err == nil {
 			err = st.s.AwaitOrphans(ctx, st.l)
 		}

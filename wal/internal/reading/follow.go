@@ -116,7 +116,11 @@ func (f *follow) run() {
 	if f.canHaveFeed() {
 		wg.Go(f.listen)
 	}
-	wg.Go(f.walkLoop)
+	if f.s.meta.ReadOnly {
+		wg.Go(f.pollLoop)
+	} else {
+		wg.Go(f.walkLoop)
+	}
 	tick := time.NewTicker(followIdle / 4)
 	defer tick.Stop()
 	for !f.s.drop(f) {

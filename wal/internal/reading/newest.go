@@ -30,7 +30,7 @@ func (s *Service) Newest(ctx context.Context, l *Log) error {
 
 // Linear returns a tail that the log had at some moment after the call, and that its writer cannot
 // contradict later. So if the writer may be running but does not answer, Linear waits until the writer's
-// chain is being sealed.
+// chain is being sealed. A read-only instance cannot ask, so its tail may be ahead of the writer's.
 func (s *Service) Linear(ctx context.Context, l *Log) (fragment.LSN, error) {
 	return s.newestWithRetry(ctx, l, true)
 }
@@ -73,6 +73,9 @@ func (s *Service) newestBy(ctx context.Context, l *Log, writer bool) (fragment.L
 // newestThere is newestBy for a log on a chain that this node does not write. If done is false, the state
 // has changed and the caller must try again.
 func (s *Service) newestThere(ctx context.Context, l *Log, st chains.Location, writer bool) (tail fragment.LSN, done bool, err error) {
+	if s.meta.ReadOnly {
+		return s.newestWithoutWriter(ctx, l, st)
+	}
 	silent := fmt.Errorf("log %q is on chain %d of node %s", l.name, uint64(st.Chain.Epoch), st.Chain.Node)
 	if s.chains.Elsewhere(st) != nil && s.cfg.Peers != nil {
 		began := time.Now()

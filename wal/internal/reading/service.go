@@ -9,7 +9,8 @@
 // durable there belongs to the chain, whether or not the writer is alive.
 //
 // A follower's view may be stale, and it reports by how much. A linearizable read asks
-// the writer, or the bucket once the writer can no longer write.
+// the writer, or the bucket once the writer can no longer write. A read-only instance has
+// only the bucket: see read_only.go.
 package reading
 
 import (

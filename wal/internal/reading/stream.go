@@ -93,7 +93,7 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 
 // startOf returns the LSN at which a read starts, and the tail that the read sees.
 func (s *Service) startOf(ctx context.Context, l *Log, r api.ReadRequest) (start, tail fragment.LSN, err error) {
-	if tail, _, err = s.Tail(ctx, l, r.Level); err == nil {
+	if tail, _, err = s.Tail(ctx, l, s.openingLevel(r)); err == nil {
 		start, err = s.Position(ctx, l, r, tail)
 	}
 	return start, tail, err
@@ -190,6 +190,7 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 			return 0, 0, err
 		}
 	default: // it may have moved to another node
+		most = s.lagMax(most)
 		if err := s.Load(ctx, l); err != nil {
 			return 0, 0, err
 		}

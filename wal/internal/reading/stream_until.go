@@ -20,7 +20,7 @@ func (st *stream) await(ctx context.Context, behind func(fragment.LSN) bool) err
 		return s.awaitWatchedTail(ctx, l, most, behind)
 	}
 	// Entries carry the wall clock, which may be set back while a timer runs.
-	for until := time.UnixMicro(int64(st.r.Until)); time.Now().Before(until); {
+	for until := s.endOfWaiting(st.r.Until); time.Now().Before(until); {
 		timed, cancel := context.WithDeadline(ctx, until)
 		err := s.awaitWatchedTail(timed, l, most, behind)
 		expired := timed.Err() != nil && ctx.Err() == nil

@@ -1,0 +1,217 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/gc/reserve"
+	"github.com/wpd-io/wpd/internal/gc/save"
+	"github.com/wpd-io/wpd/internal/retry"
+	"github.com/wpd-io/wpd/internal/telemetry/metricset"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+const (
+	// followStallMax is how long a read-only instance stays ready without a successful look at the metadata.
+	followStallMax = 10 * time.Second
+	// readOnlyCheckEvery is how often a read-only instance checks that its bucket is still there, and not recovered.
+	// It usually learns of a recovery sooner, from the fence in the metadata.
+	readOnlyCheckEvery = 30 * time.Second
+)
+
+func (c *Config) validateReadOnly() error {
+	x := &c.Cluster
+	inCluster := x.on() || x.GossipListen != "" || len(x.Join) > 0 || x.Expect != 0 || x.Bootstrap
+	switch {
+	case !c.ReadOnly:
+		return nil
+	case c.Stateless:
+		return errors.New("an instance is either the stateless node, which writes, or a read-only one: leave one of the two settings out")
+	case c.DataDir != "":
+		return errors.New("a read-only instance has no data directory, because it reads all state from the bucket: leave that setting out")
+	case c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1:
+		return errors.New("a read-only instance has no journals, because it takes no appends: leave the settings of journals out")
+	case inCluster:
+		return errors.New("a read-only instance cannot join or found a cluster, because it only follows a stateless node's bucket: leave out join, expect, bootstrap and the addresses of Raft and gossip")
+	case c.Kafka.on():
+		return errors.New("a read-only instance has no Kafka listener, because Kafka clients need a broker that leads partitions and coordinates groups: leave that listener out")
+	case c.AllowBench:
+		return errors.New("a read-only instance cannot measure its bucket, because that writes objects: leave out the setting that allows benches")
+	}
+	return nil
+}
+
+// writable returns api.ErrReadOnly on a read-only instance.
+func (n *Node) writable() error {
+	if n.cfg.ReadOnly {
+		return api.ErrReadOnly
+	}
+	return nil
+}
+
+// openReadOnlyLogs is openLogs for a read-only instance.
+func (n *Node) openReadOnlyLogs(ctx context.Context) error {
+	c := &n.cfg
+	store, closeStore, err := c.openStore(ctx)
+	if err != nil {
+		return err
+	}
+	n.closers = append(n.closers, func(context.Context) error { return closeStore() })
+	if err := refuseCopy(ctx, store); err != nil {
+		return err
+	}
+	n.store = c.guardStore(store)
+	n.reserve = &reserve.Store{} // it holds no space, and is never full
+	n.saver = &save.Saver{}      // it never runs, and has no error
+	logs := c.Log
+	finishKeys, err := n.openKeys(ctx)
+	if err != nil {
+		return err
+	}
+	if logs.DiskCache, err = n.openMemberAndDiskCache(ctx); err != nil {
+		return err
+	}
+	if n.keys, err = finishKeys(); err != nil {
+		return err
+	}
+	logs.ReadOnly = true
+	logs.Keys = n.keys
+	logs.Store = n.store
+	logs.Meta = n.member
+	logs.Logger = c.Logger
+	logs.Registerer = c.Registerer
+	logs.Identity = wal.Identity{Cluster: n.member.ClusterID(), Incarnation: n.member.Incarnation(), Node: n.member.Identity()}
+	if n.logs, err = wal.Open(ctx, logs); err != nil {
+		return err
+	}
+	n.closers = append(n.closers, n.logs.Close, func(ctx context.Context) error {
+		n.waitForJob(ctx)
+		return nil
+	})
+	n.wg.Go(n.endWithMetadata)
+	n.wg.Go(n.watchBucket)
+	return n.registerFollowMetrics()
+}
+
+// guardStore returns a view of a bucket that a read-only instance cannot change, whatever its credentials allow.
+func (c *Config) guardStore(b *blobstore.Bucket) *blobstore.Bucket {
+	if !c.ReadOnly {
+		return b
+	}
+	return b.Through(func(raw blobstore.Raw) blobstore.Raw { return unwritable{raw, c} })
+}
+
+type unwritable struct {
+	blobstore.Raw
+	cfg *Config
+}
+
+func (u unwritable) Create(_ context.Context, key string, _ [][]byte) error { return u.refuse(key) }
+func (u unwritable) Delete(_ context.Context, key string) error             { return u.refuse(key) }
+
+// refuse matches blobstore.ErrKey, because a bucket repeats a create after any other error.
+func (u unwritable) refuse(key string) error {
+	u.cfg.Logger.Error("a read-only instance has tried to change an object, which is a bug; nothing was changed", "key", key)
+	return errors.Join(api.ErrReadOnly, blobstore.ErrKey)
+}
+
+// endWithMetadata ends all calls once the metadata cannot be followed any more, because reads would lack newer entries.
+// The error matches ErrClosed, so that the node's own Readers do not retry.
+func (n *Node) endWithMetadata() {
+	select {
+	case <-n.member.Failed():
+	case <-n.draining.Done():
+		return
+	}
+	cause := n.member.Err()
+	if over, ok := errors.AsType[*cluster.OverError](cause); ok {
+		cause = recoveredError{over}
+	}
+	err := fmt.Errorf("%w: %w", api.ErrClosed, cause)
+	n.router.Refuse(err)
+	n.logs.Fail(err)
+}
+
+// recoveredError is a *cluster.OverError with the advice that fits a read-only instance.
+type recoveredError struct{ over *cluster.OverError }
+
+func (e recoveredError) Error() string {
+	return fmt.Sprintf("the bucket was recovered or converted (%s), so this read-only instance has ended: start it again once a stateless node runs there", e.over.Key)
+}
+
+func (e recoveredError) Unwrap() error { return e.over }
+
+// watchBucket reports the outcomes of the looks at the metadata to n.outages, and checks the bucket now and then.
+func (n *Node) watchBucket() {
+	checked := time.Now()
+	var checkErr error
+	for retry.Sleep(n.draining, time.Second) == nil && n.member.Err() == nil {
+		began := time.Now()
+		if checkErr != nil || time.Since(checked) >= readOnlyCheckEvery {
+			ctx, cancel := context.WithTimeout(n.draining, checkPatience)
+			checkErr = n.checkStore(ctx)
+			cancel()
+			checked = began
+		}
+		if err := n.followErr(); err != nil {
+			n.outages.Observe(n.member.Following().Looked, err, nil)
+		} else {
+			n.outages.Observe(began, checkErr, nil)
+		}
+	}
+}
+
+// followErr says why the metadata have not been read for long; nil if they have.
+func (n *Node) followErr() error {
+	p := n.member.Following()
+	age := time.Since(p.Looked)
+	switch {
+	case age <= followStallMax:
+		return nil
+	case p.Err != nil:
+		return fmt.Errorf("the metadata could not be read for %v: %w", age.Round(time.Second), p.Err)
+	}
+	return fmt.Errorf("the metadata could not be read for %v: the store has not answered", age.Round(time.Second))
+}
+
+// readyToRead is Ready for a read-only instance. It makes no request, so probes cost nothing.
+func (n *Node) readyToRead() error {
+	if err := n.logs.Ready(); err != nil {
+		return err
+	}
+	err := n.followErr()
+	if err == nil {
+		_, err = n.outages.Current(nil)
+	}
+	if err != nil {
+		return fmt.Errorf("bucket: %w: %v", api.ErrUnavailable, err)
+	}
+	return nil
+}
+
+// readOnlyStatus returns nil unless the instance is read-only.
+func (n *Node) readOnlyStatus() *adminv1.ReadOnly {
+	if !n.cfg.ReadOnly {
+		return nil
+	}
+	p := n.member.Following()
+	return &adminv1.ReadOnly{LookedMicros: p.Looked.UnixMicro(), ConfirmedMicros: p.Confirmed.UnixMicro()}
+}
+
+// readOnlyNode describes a read-only instance, which the metadata do not have.
+func (n *Node) readOnlyNode() *adminv1.Node {
+	return &adminv1.Node{NodeId: n.member.Name(), Identity: n.member.Identity(), Role: "read-only", Version: n.cfg.Version, Zone: n.cfg.Cluster.Zone}
+}
+
+func (n *Node) registerFollowMetrics() error {
+	var set metricset.Set
+	set.GaugeFunc("wpd_node_read_only_lag_seconds", "Time since a read-only instance began its last successful look at the metadata in the bucket. Normally below 2; other nodes lack it.",
+		func() float64 { return time.Since(n.member.Following().Looked).Seconds() })
+	return n.register(set.All...)
+}
