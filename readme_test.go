@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -57,7 +58,7 @@ import (
 	"github.com/wpd-io/wpd/testcluster"
 )
 
-`+strings.Join(append(goBlocks(t, "docs/go.md"), goBlocks(t, "docs/snapshots.md")...), "\n"))
+`+strings.Join(slices.Concat(goBlocks(t, "docs/go.md"), goBlocks(t, "docs/snapshots.md"), goBlocks(t, "docs/stateless.md")), "\n"))
 }
 
 // goBlocks returns the Go code blocks of a Markdown file.

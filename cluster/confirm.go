@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -76,6 +77,8 @@ func (m *Member) confirmHere(ctx context.Context) (term uint64, err error) {
 func (m *Member) confirm(ctx context.Context) (term uint64, err error) {
 	switch {
 	case m.owner != nil:
+		began := time.Now()
+		m.lastConfirm.Store(&began)
 		return m.boot.Number, m.failIfSuperseded(m.owner.Confirm(ctx))
 	case m.follower != nil:
 		return 0, ErrReadOnly

@@ -64,6 +64,8 @@ type Member struct {
 	prober       *prober                             // nil unless Config.Peers is a probe.Client
 	gossiped     func(identity string) (grpc string) // a member's gRPC address according to gossip; may be nil
 
+	lastConfirm atomic.Pointer[time.Time] // see LastConfirm
+
 	// barrierTerm is the last term in which this member committed a barrier as leader.
 	barrierTerm atomic.Uint64
 	committed   chan struct{} // wakes propagateCommits after this leader has committed a command

@@ -157,6 +157,14 @@ func (m *Member) failIfSuperseded(err error) error {
 	return m.Err()
 }
 
+// LastConfirm returns when a stateless member last began to look for a successor; zero if it has not. It is for package node.
+func LastConfirm(m *Member) time.Time {
+	if t := m.lastConfirm.Load(); t != nil {
+		return *t
+	}
+	return time.Time{}
+}
+
 // watchStopRequests lets a starting instance in while this one commits without a pause.
 func (m *Member) watchStopRequests() {
 	for {

@@ -47,6 +47,9 @@ func (n *Node) Reload() error {
 func (n *Node) openAuth() (err error) {
 	c := &n.cfg
 	config := auth.Config{RootTokenFile: c.Auth.RootTokenFile, AuditLog: c.Auth.AuditLog, Logger: c.Logger}
+	if c.Stateless {
+		config.ConfirmEvery = tokenCheckEvery
+	}
 	switch {
 	case c.TLS.transitional():
 		config.Mode = auth.Optional

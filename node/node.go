@@ -276,8 +276,8 @@ func (n *Node) Logs() *wal.Service { return n.logs }
 // all calls fail with that cause, reads too.
 func (n *Node) Failed() <-chan struct{} { return n.logs.Failed() }
 
-// Done is closed when the node has failed, or when Close is called. A stateless node fails within
-// about a second after a newer instance has started. All its calls then return ErrSuperseded, and
+// Done is closed when the node has failed, or when Close is called. A stateless node fails about
+// a second after a newer instance has started. All its calls then return ErrSuperseded, and
 // the program should close it and exit. Opening it again would take the bucket back.
 func (n *Node) Done() <-chan struct{} { return n.done }
 

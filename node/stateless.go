@@ -14,11 +14,14 @@ import (
 // ErrSuperseded means that a newer instance has taken over the bucket of a stateless node. See [Node.Done].
 var ErrSuperseded = cluster.ErrSuperseded
 
-// A stateless node looks for a successor with one read. An idle one pays about $1 a month for that.
-// One that writes looks more often, because its successor cannot seal a chain that keeps growing.
+// Each confirmation of a stateless node's metadata is a look for its successor, and costs one read.
 const (
-	successorCheckEvery     = time.Second
+	// successorCheckEvery costs an idle node about $1 a month.
+	successorCheckEvery = 1250 * time.Millisecond
+	// successorCheckEveryBusy is for a node that writes. Its successor cannot seal a chain that keeps growing.
 	successorCheckEveryBusy = 250 * time.Millisecond
+	// tokenCheckEvery is below successorCheckEvery, so that a node with tokens pays for only one of the two.
+	tokenCheckEvery = time.Second
 )
 
 func (c *Config) validateStateless() error {
@@ -54,15 +57,14 @@ func (n *Node) watchStateless() {
 // watchForSuccessor makes a stateless member fail when its log is fenced, by another instance or
 // by a recovery. It is that member's watchForRecovery. creates counts the node's fragments.
 func watchForSuccessor(ctx context.Context, m *cluster.Member, creates func() uint64, createFailure func() error, outages *outage.Tracker, logger *slog.Logger) {
-	checked := time.Now()
 	created := creates()
 	failing := false
 	for retry.Sleep(ctx, successorCheckEveryBusy) == nil && m.Err() == nil {
 		idle := creates() == created
-		if idle && time.Since(checked) < successorCheckEvery {
+		if idle && time.Since(cluster.LastConfirm(m)) < successorCheckEvery {
 			continue
 		}
-		checked = time.Now()
+		checked := time.Now()
 		created = creates()
 		bounded, cancel := context.WithTimeout(ctx, recoveryCheckTimeout)
 		err := m.Confirm(bounded)

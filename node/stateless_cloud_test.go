@@ -10,7 +10,9 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/internal/testlevel"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
 
@@ -32,11 +34,12 @@ func (b *statelessBucket) startAndAppend() (*instance, time.Duration) {
 
 func spread(times []time.Duration) string {
 	slices.Sort(times)
-	return fmt.Sprintf("median %v, longest of %d %v", times[len(times)/2].Round(time.Millisecond), len(times), times[len(times)-1].Round(time.Millisecond))
+	at := func(q float64) time.Duration { return times[int(q*float64(len(times)-1))].Round(time.Millisecond) }
+	return fmt.Sprintf("p50 %v, p90 %v, longest of %d %v", at(0.5), at(0.9), len(times), at(1))
 }
 
 func TestStatelessStartsOnCloud(t *testing.T) {
-	starts := testlevel.Pick(30, 1005)
+	starts := testlevel.Pick(25, 1005)
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
 		in := b.start()
@@ -58,69 +61,107 @@ func TestStatelessStartsOnCloud(t *testing.T) {
 }
 
 func TestStatelessTakeoversOnCloud(t *testing.T) {
-	rounds := testlevel.Pick(2, 21)
-	bubble.Test(t, func(t *testing.T) {
-		b := newStatelessBucket(t)
-		in := b.start()
-		var killed, busy, told []time.Duration
-		for range rounds {
-			in.putMany(t, 100)
-			w, err := in.put(t, "steady").Writer(t.Context())
+	var killed, busy, told []time.Duration
+	for round := range testlevel.Pick(1, 41) {
+		bubble.Test(t, func(t *testing.T) {
+			b := newStatelessBucket(t)
+			b.starts = 10 * uint64(round) // the seed of the store's latencies
+			old := b.start()
+			old.putMany(t, 100)
+			w, err := old.put(t, "steady").Writer(t.Context())
 			require.NoError(t, err)
 			hundredPerSecond(t, 5*time.Second, func(int) error {
 				_, err := w.Append(t.Context(), []byte("entry"))
 				return err
 			})
-			in.kill()
-			var took time.Duration
-			in, took = b.startAndAppend()
+			old.kill()
+			old, took := b.startAndAppend()
 			killed = append(killed, took)
-			log, err := in.Client().Log(t.Context(), "log-0")
-			require.NoError(t, err)
-			require.NoError(t, log.ReleaseExclusive(t.Context()))
 
-			old := in
 			wait := old.keepBusy(t)
-			time.Sleep(5 * time.Second)
-			in, took = b.startAndAppend()
+			time.Sleep(3 * time.Second)
+			in, took := b.startAndAppend()
 			busy = append(busy, took)
 			wait()
 			require.NoError(t, old.Close())
 
-			old = in
-			time.Sleep(time.Second)
+			time.Sleep(2*time.Second + time.Duration(round)*31*time.Millisecond) // at any phase of its checks
 			began := time.Now()
 			ended := make(chan time.Duration, 1)
 			go func() {
-				<-old.Done()
+				<-in.Done()
 				ended <- time.Since(began)
 			}()
-			in = b.start()
+			last := b.start()
 			told = append(told, <-ended)
-			require.NoError(t, old.Close())
-			log, err = in.Client().Log(t.Context(), "log-0")
+			require.ErrorIs(t, in.Err(), node.ErrSuperseded)
+			require.NoError(t, in.Close())
+			require.Equal(t, []string{"entry", "first", "first"}, last.get(t, "log-0"))
+			require.NoError(t, last.Close())
+		})
+	}
+	t.Logf("to the first append after a kill: %s", spread(killed))
+	t.Logf("against a busy instance: %s", spread(busy))
+	t.Logf("from Open until an idle instance is told: %s", spread(told))
+}
+
+// TestStatelessAppendsOnCloud checks that appends cost no write to the metadata, and logs how they compare with those
+// of a node with a data directory.
+func TestStatelessAppendsOnCloud(t *testing.T) {
+	lasts := testlevel.Pick(2*time.Second, 5*time.Minute)
+	bulk := testlevel.Pick(8, 1800)
+	measure := func(stateless bool) (latencies []time.Duration, bulkTime time.Duration) {
+		bubble.Test(t, func(t *testing.T) {
+			b := newStatelessBucket(t)
+			if !stateless {
+				b.config = node.Config{DataDir: t.TempDir(), NoSync: true}
+			}
+			in := b.start()
+			w, err := in.put(t, "a", "first").Writer(t.Context())
 			require.NoError(t, err)
-			require.NoError(t, log.ReleaseExclusive(t.Context()))
-		}
-		require.NoError(t, in.Close())
-		t.Logf("to the first append after a kill: %s", spread(killed))
-		t.Logf("against a busy instance: %s", spread(busy))
-		t.Logf("from Open until an idle instance is told: %s", spread(told))
-	})
+			records := len(b.mem.Keys(metalog.Prefix))
+			latencies = hundredPerSecond(t, lasts, func(int) error {
+				_, err := w.Append(t.Context(), make([]byte, 1024))
+				return err
+			})
+			if !testlevel.Full() { // a long run also cuts and collects
+				require.Len(t, b.mem.Keys(metalog.Prefix), records)
+			}
+			data := make([]byte, 512<<10)
+			began := time.Now()
+			for range bulk {
+				w.AppendAsync(t.Context(), wpd.Entry{Data: data})
+			}
+			require.NoError(t, w.Close())
+			bulkTime = time.Since(began)
+			require.NoError(t, in.Close())
+		})
+		return latencies, bulkTime
+	}
+	with, withTime := measure(false)
+	without, withoutTime := measure(true)
+	for _, q := range []float64{0.5, 0.99} {
+		at := int(q * float64(len(with)))
+		t.Logf("p%v: stateless %v, with a data directory %v, ratio %.2f", 100*q, without[at], with[at], without[at].Seconds()/with[at].Seconds())
+	}
+	t.Logf("throughput ratio %.2f", withTime.Seconds()/withoutTime.Seconds())
 }
 
 func TestStatelessIdleCost(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
+		b.secure()
 		in := b.start()
 		in.put(t, "a", "1")
-		time.Sleep(testlevel.Pick(2*time.Minute, 3*time.Hour)) // it collects, and later cuts and compacts
+		_, _, err := in.Client().CreateToken(t.Context(), "app", wpd.TokenConfig{Allow: []string{"read:*"}})
+		require.NoError(t, err)
+		time.Sleep(testlevel.Pick(22*time.Minute, 3*time.Hour)) // it cuts and collects, and later compacts
 		dollars := func() float64 {
 			writes := in.faults.Count(blobtest.Create) + in.faults.Count(blobtest.List)
 			return float64(writes)*0.005/1000 + float64(in.faults.Count(blobtest.Read))*0.0004/1000
 		}
 		before := dollars()
-		lasts := testlevel.Pick(10*time.Minute, 6*time.Hour)
+		lasts := testlevel.Pick(5*time.Minute, 3*time.Hour)
 		time.Sleep(lasts)
 		perMonth := (dollars() - before) * 30 * 24 / lasts.Hours()
 		t.Logf("$%.2f a month", perMonth)

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -27,6 +30,14 @@ type statelessBucket struct {
 
 func newStatelessBucket(t *testing.T) *statelessBucket {
 	return &statelessBucket{t: t, mem: blobtest.NewMem(), config: node.Config{Stateless: true}}
+}
+
+// secure makes the instances check tokens, and encrypt new logs.
+func (b *statelessBucket) secure() {
+	b.config.Auth.RootTokenFile = filepath.Join(b.t.TempDir(), "root")
+	require.NoError(b.t, os.WriteFile(b.config.Auth.RootTokenFile, []byte(strings.Repeat("r", 43)), 0o600))
+	keyStore := blobstore.New(blobtest.NewMem(), blobstore.Options{})
+	b.config.Encryption = node.EncryptionConfig{Store: keyStore, MasterKey: make([]byte, 32), NewLogs: true}
 }
 
 // instance is one start of a stateless node, with its own connection to the bucket.

@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -27,10 +28,18 @@ func TestStatelessSurvivesKill(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		b := newStatelessBucket(t)
+		b.secure()
 		old := b.start()
 		c := old.Client()
+		for _, name := range []string{"kept", "revoked"} {
+			_, _, err := c.CreateToken(ctx, name, wpd.TokenConfig{Allow: []string{"read:*"}})
+			require.NoError(t, err)
+		}
+		require.NoError(t, c.RevokeToken(ctx, "revoked"))
+		tokens, err := c.Tokens(ctx)
+		require.NoError(t, err)
 		orders := old.put(t, "orders", "a", "b", "c", "d")
-		_, err := c.Create(ctx, "empty", wpd.LogConfig{RetentionAge: time.Hour})
+		_, err = c.Create(ctx, "empty", wpd.LogConfig{RetentionAge: time.Hour})
 		require.NoError(t, err)
 		_, err = orders.Fork(ctx, "fork", wpd.ForkOptions{At: 3})
 		require.NoError(t, err)
@@ -50,6 +59,9 @@ func TestStatelessSurvivesKill(t *testing.T) {
 		in := b.start()
 		defer func() { require.NoError(t, in.Close()) }()
 		c = in.Client()
+		same, err := c.Tokens(ctx)
+		require.NoError(t, err)
+		require.Equal(t, tokens, same)
 		require.Equal(t, []string{"b", "c", "d"}, in.get(t, "orders"))
 		require.Equal(t, []string{"a", "b"}, in.get(t, "fork"))
 		empty, err := c.Log(ctx, "empty")
@@ -57,6 +69,7 @@ func TestStatelessSurvivesKill(t *testing.T) {
 		info, err := empty.Info(ctx)
 		require.NoError(t, err)
 		require.Equal(t, time.Hour, info.Config.RetentionAge)
+		require.NotEmpty(t, info.Keys)
 		_, err = c.Log(ctx, "deleted")
 		require.ErrorIs(t, err, wpd.ErrNotFound)
 		orders = in.put(t, "orders", "e")
@@ -314,6 +327,7 @@ func TestStatelessRefusals(t *testing.T) {
 	}
 	bubble.Test(t, func(t *testing.T) {
 		b := newStatelessBucket(t)
+		b.secure()
 		in := b.start()
 		_, err := in.Client().Create(t.Context(), "a", wpd.LogConfig{Durability: wpd.DurabilityJournal})
 		require.ErrorIs(t, err, wpd.ErrInvalid)
@@ -321,6 +335,10 @@ func TestStatelessRefusals(t *testing.T) {
 		require.ErrorContains(t, err, "stateless")
 
 		// A start that must fail does so before it ends the instance that works.
+		good := b.config
+		b.config.Encryption.MasterKey = bytes.Repeat([]byte{1}, 32)
+		require.True(t, errs.Has[*node.KeyError](b.open(b.connect())))
+		b.config = good
 		withDir := node.Config{Store: blobstore.New(b.mem, blobstore.Options{}), DataDir: t.TempDir(), NoSync: true}
 		_, err = node.Open(t.Context(), withDir)
 		mode, ok := errors.AsType[*cluster.ModeError](err)

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -46,6 +47,8 @@ type Config struct {
 	RootTokenFile string // empty: there is no root token
 	AuditLog      string // empty: there is none
 	Logger        *slog.Logger
+	// ConfirmEvery is the pause between two confirmations of the metadata, at most 2 s; 0: half a second.
+	ConfirmEvery time.Duration
 }
 
 // Metadata is the cluster's metadata as this node has it.
@@ -104,7 +107,7 @@ func New(c Config) (_ *Authorizer, err error) {
 	a.every(filesEvery, func() { _ = a.Reload() }) // it logs its errors
 	if c.Mode != Off {
 		a.every(sweepEvery, a.sweep)
-		a.every(confirmEvery, a.keepConfirmed)
+		a.every(cmp.Or(a.cfg.ConfirmEvery, confirmEvery), a.keepConfirmed)
 	}
 	return a, nil
 }

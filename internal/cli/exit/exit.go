@@ -235,7 +235,7 @@ func IsBrokenPipe(err error) bool {
 var headlines = map[int]string{
 	Unexpected: "failed", Usage: "wrong usage", NotFound: "not found", Conflict: "conflict",
 	Unavailable: "unavailable", Unknown: "outcome unknown", DataLoss: "data loss", Limit: "over a limit",
-	NotAllowed: "not allowed",
+	NotAllowed: "not allowed", Superseded: "superseded",
 }
 
 // headline says in a word or two what an error is.
