@@ -170,9 +170,6 @@ type Config struct {
 	// TracerProvider gets the OpenTelemetry spans of appends, also those of Client's Writers.
 	// nil: there are none. Its span processors must not block, so export through a batching one.
 	TracerProvider trace.TracerProvider
-
-	// probeStore has Store probed too, in tests that measure a start.
-	probeStore bool
 }
 
 // Setting is an effective setting, and where it came from: default, file,

@@ -42,8 +42,14 @@ func StoreRequests(n *Node) uint64 {
 // Router returns what the node's front ends call.
 func Router(n *Node) *router.Router { return n.router }
 
+const probedVersion = "probed"
+
 // ProbeStore has Config.Store probed, as any other bucket is.
-func ProbeStore(c *Config) { c.probeStore = true }
+func ProbeStore(c *Config) { c.Version = probedVersion }
+
+func init() {
+	needsProbe = func(c *Config) bool { return c.Store == nil || c.Version == probedVersion }
+}
 
 // KeysHeld returns how many keys of logs a node has in memory.
 func KeysHeld(n *Node) int {

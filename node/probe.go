@@ -28,6 +28,9 @@ type checkedBucket struct{ *blobstore.Bucket }
 
 func (b checkedBucket) Probe(ctx context.Context) error { return storecheck.Run(ctx, b.Bucket) }
 
+// needsProbe is a variable so that a test can measure a whole start on a Store.
+var needsProbe = func(c *Config) bool { return c.Store == nil }
+
 // startStoreCheck begins to find out whether a node may use a bucket. The function that it returns waits for the result.
 func (c *Config) startStoreCheck(ctx context.Context, b *blobstore.Bucket) func() error {
 	var err error
@@ -35,7 +38,7 @@ func (c *Config) startStoreCheck(ctx context.Context, b *blobstore.Bucket) func(
 	go func() {
 		defer close(ended)
 		err = refuseCopy(ctx, b)
-		if err == nil && (c.Store == nil || c.probeStore) {
+		if err == nil && needsProbe(c) {
 			err = c.probe(ctx, b)
 		}
 	}()
