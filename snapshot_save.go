@@ -14,7 +14,10 @@ import (
 
 const (
 	// snapshotInFlight is a little less than a Writer's default. The rest of a node's buffer is left to the log's own appends.
-	snapshotInFlight = 80 << 20
+	snapshotInFlight = 84 << 20
+	// snapshotChunkBytes makes the Writer send batches of three chunks, which fill 2 MiB. With smaller chunks it
+	// would send batches of 1 MiB, and its 64 batches in flight could not use snapshotInFlight.
+	snapshotChunkBytes = 680 << 10
 	// abortWait bounds the deletion of a snapshot that has failed. If it passes, the snapshot expires.
 	abortWait = 5 * time.Second
 )
@@ -141,12 +144,16 @@ func (s *snapshotSave) store(ctx context.Context, data io.Reader, codec Codec) e
 		w.cancel()    // after a failure, the chunks in flight do not matter
 		_ = w.Close() // the splitter has seen the outcome of each chunk
 	}()
-	splitter := chunks.NewSplitter(ctx, chunks.BytesDefault, func(chunk []byte) chunks.Pending {
+	splitter := chunks.NewSplitter(ctx, snapshotChunkBytes, func(chunk []byte) chunks.Pending {
 		return w.AppendAsync(ctx, Entry{Data: chunk})
 	})
 	_, readErr := splitter.ReadFrom(data)
-	if _, appendErr := splitter.Write(nil); readErr != nil && appendErr == nil {
+	appendErr := splitter.Cut() // it repeats an error of ReadFrom that is not the data's
+	if readErr != nil && appendErr == nil {
 		return fmt.Errorf("read its data: %w", readErr)
+	}
+	if appendErr == nil {
+		_ = w.Flush(ctx) // the last batch must not linger; Finish has the error
 	}
 	sum, err := splitter.Finish()
 	if err == nil && sum.Chunks == 0 {

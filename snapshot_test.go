@@ -16,7 +16,6 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
-	"github.com/wpd-io/wpd/internal/chunks"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster"
 	"github.com/wpd-io/wpd/testcluster/bubble"
@@ -131,17 +130,17 @@ func restored(t *testing.T, log *wpd.Log, opts ...wpd.ReadOption) string {
 	return r.state
 }
 
-// threeChunks is a state that does not compress.
-var threeChunks = func() []byte {
-	data := make([]byte, 2*chunks.BytesDefault+1)
+// twoChunks is a state that is a little larger than a chunk, and does not compress.
+var twoChunks = func() []byte {
+	data := make([]byte, 700<<10)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // it never fails
 	return data
 }()
 
-// midway is threeChunks, and runs f before the last byte.
+// midway is twoChunks, and runs f before the last byte.
 func midway(f func()) io.Reader {
-	last := len(threeChunks) - 1
-	return io.MultiReader(bytes.NewReader(threeChunks[:last]), pause(f), bytes.NewReader(threeChunks[last:]))
+	last := len(twoChunks) - 1
+	return io.MultiReader(bytes.NewReader(twoChunks[:last]), pause(f), bytes.NewReader(twoChunks[last:]))
 }
 
 type pause func()
@@ -231,7 +230,7 @@ func TestInterruptedSnapshotIsNeverSeen(t *testing.T) {
 		// To the node, a program that hangs looks like one that was killed.
 		err := save(d.ctx, midway(func() {
 			time.Sleep(59 * time.Minute)
-			require.Greater(t, d.liveBytes(), 2*chunks.BytesDefault)
+			require.Greater(t, d.liveBytes(), 600<<10)
 			time.Sleep(12 * time.Minute)
 			usage, err := d.client.Usage(d.ctx, "")
 			require.NoError(t, err)
@@ -309,7 +308,7 @@ func TestSnapshotKeepsALargeValueAcrossItsBoundary(t *testing.T) {
 				applied, err = d.primary.Append(d.ctx, []byte("c"))
 				require.NoError(t, err)
 			})
-			value := io.MultiReader(midway(func() {}), midway(func() {}), midway(func() {}), interleave, midway(func() {
+			value := io.MultiReader(midway(func() {}), midway(func() {}), interleave, midway(func() {
 				if !test.valueEndsFirst {
 					save()
 				}
@@ -442,14 +441,14 @@ func TestSnapshotsInACluster(t *testing.T) {
 		killed := c.Writer("db")
 		info, err := d.primary.SaveSnapshot(d.ctx, wpd.Through(2), midway(func() { c.Kill(killed) }), wpd.SnapshotOptions{Trim: true})
 		require.NoError(t, err)
-		require.EqualValues(t, len(threeChunks), info.Size)
+		require.EqualValues(t, len(twoChunks), info.Size)
 		c.Start(killed)
 		c.AwaitReady()
 		d.write("c")
 		mem := c.Store.(*blobtest.Mem)
 		for _, key := range mem.Keys("") {
 			object, _ := mem.Object(key)
-			require.False(t, bytes.Contains(object, threeChunks[:32]), "%s has the snapshot in plain text", key)
+			require.False(t, bytes.Contains(object, twoChunks[:32]), "%s has the snapshot in plain text", key)
 		}
 
 		fenced := d.primary
@@ -465,7 +464,7 @@ func TestSnapshotsInACluster(t *testing.T) {
 		for _, i := range c.All() {
 			fork, err := c.Dial("replica", i).Log(d.ctx, "fork")
 			require.NoError(t, err)
-			require.True(t, "["+string(threeChunks)+"]" == restored(t, fork), "node %d", i)
+			require.True(t, "["+string(twoChunks)+"]" == restored(t, fork), "node %d", i)
 		}
 	})
 }

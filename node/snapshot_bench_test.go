@@ -17,22 +17,25 @@ import (
 )
 
 // BenchmarkSnapshot compares saving and reading a snapshot with plain appends and a replay of as many bytes, on the S3 profile.
-// On fake time it shows what the store and wpd's limits allow. The memory is the peak of the live heap above that
-// of the idle node, so it includes the node's buffer and prefetch. The cache is small and the objects are files, so
-// that neither counts.
+// Fake time shows what the store and wpd's limits allow. Real time also gives the memory: the peak of the live heap above
+// that of the idle node. It includes the node's buffer and prefetch, and over gRPC both ends.
 func BenchmarkSnapshot(b *testing.B) {
 	for _, load := range []cloudLoad{
 		{name: "256MiB", entryBytes: 512 << 10, bytes: 256 << 20},
 		{name: "2GiB", entryBytes: 512 << 10, bytes: 2 << 30},
 	} {
-		b.Run(load.name+"/fake", func(b *testing.B) { load.compareSnapshot(b, func(run func(testing.TB)) { onFakeTime(b, run) }) })
-		b.Run(load.name+"/real", func(b *testing.B) { load.compareSnapshot(b, func(run func(testing.TB)) { run(b) }) })
+		b.Run(load.name+"/fake", func(b *testing.B) { load.compareSnapshot(b, true) })
+		b.Run(load.name+"/real", func(b *testing.B) { load.compareSnapshot(b, false) })
 		load.grpc = true
-		b.Run(load.name+"/grpc", func(b *testing.B) { load.compareSnapshot(b, func(run func(testing.TB)) { run(b) }) })
+		b.Run(load.name+"/grpc", func(b *testing.B) { load.compareSnapshot(b, false) })
 	}
 }
 
-func (l cloudLoad) compareSnapshot(b *testing.B, clock func(run func(testing.TB))) {
+func (l cloudLoad) compareSnapshot(b *testing.B, fakeTime bool) {
+	clock := func(run func(testing.TB)) { run(b) }
+	if fakeTime {
+		clock = func(run func(testing.TB)) { onFakeTime(b, run) }
+	}
 	type step struct {
 		name string
 		run  func(testing.TB, *wpd.Client) time.Duration
@@ -46,6 +49,7 @@ func (l cloudLoad) compareSnapshot(b *testing.B, clock func(run func(testing.TB)
 		seed++
 		for _, steps := range [][]*step{plain, snapshot} {
 			clock(func(tb testing.TB) {
+				// Files and a small cache keep the stored bytes off the heap.
 				files, err := filebucket.Open(tb.TempDir())
 				require.NoError(tb, err)
 				store := blobstore.New(storeprofile.New(files, storeprofile.S3(), seed), blobstore.Options{})
@@ -54,8 +58,10 @@ func (l cloudLoad) compareSnapshot(b *testing.B, clock func(run func(testing.TB)
 				config.Log.CacheBytes = 8 << 20
 				for _, s := range steps {
 					s.took += l.onNode(tb, config, func(tb testing.TB, client *wpd.Client) time.Duration {
-						added := watchLiveHeap()
-						defer func() { s.heap = max(s.heap, added()) }()
+						if !fakeTime {
+							added := watchLiveHeap()
+							defer func() { s.heap = max(s.heap, added()) }()
+						}
 						return s.run(tb, client)
 					})
 				}
@@ -65,25 +71,28 @@ func (l cloudLoad) compareSnapshot(b *testing.B, clock func(run func(testing.TB)
 	b.ReportMetric(0, "ns/op")
 	for _, s := range append(plain, snapshot...) {
 		b.ReportMetric(float64(seed)*float64(l.bytes)/1e6/s.took.Seconds(), s.name+"-MB/s")
-		b.ReportMetric(float64(s.heap)/(1<<20), s.name+"-MiB")
+		if !fakeTime {
+			b.ReportMetric(float64(s.heap)/(1<<20), s.name+"-MiB")
+		}
 	}
 }
 
-// watchLiveHeap samples what the garbage collector has found live. added ends that, and returns the peak's rise.
+// watchLiveHeap samples the live heap. It collects the garbage itself, because a background cycle counts as live
+// all that is allocated while it runs. added ends the sampling, and returns the peak's rise.
 func watchLiveHeap() (added func() uint64) {
 	live := func() uint64 {
+		runtime.GC()
 		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 		metrics.Read(sample)
 		return sample[0].Value.Uint64()
 	}
-	runtime.GC()
-	runtime.GC() // the second empties the pools
+	runtime.GC() // the next cycle empties the pools
 	before := live()
 	stop, peak := make(chan struct{}), make(chan uint64)
 	go func() {
 		for most := before; ; most = max(most, live()) {
 			select {
-			case <-time.After(10 * time.Millisecond):
+			case <-time.After(100 * time.Millisecond):
 			case <-stop:
 				peak <- most
 				return
