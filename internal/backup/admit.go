@@ -193,7 +193,8 @@ func (c *Config) checkNoClone(ctx context.Context, theirs, ours map[string]strin
 		if copied.Nonce != "" && same.Nonce != "" && copied.Nonce != same.Nonce {
 			return refuse("the target and the cluster's bucket differ in %s, so one belongs to a clone of the other's cluster"+elsewhere, key)
 		}
-		if was, is := copied.Process.Bucket, newest.Process.Bucket; was != "" && is != "" && !bucketurl.Same(was, is, true) {
+		hasDataDir := newest.Process.Dir != "" // any copy of a stateless node's bucket can be started
+		if was, is := copied.Process.Bucket, newest.Process.Bucket; was != "" && is != "" && !bucketurl.Same(was, is, hasDataDir) {
 			return refuse("the target is a backup of the cluster on %q, and this cluster runs on %q, so it may be a clone"+elsewhere, was, is)
 		}
 	}
@@ -202,7 +203,10 @@ func (c *Config) checkNoClone(ctx context.Context, theirs, ours map[string]strin
 
 type boot struct {
 	Nonce   string
-	Process struct{ Bucket string }
+	Process struct {
+		Bucket string
+		Dir    string `json:"data_dir"`
+	}
 }
 
 // readBoot returns zeros for a damaged object, which says nothing about whose it is.

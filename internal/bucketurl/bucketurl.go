@@ -20,7 +20,7 @@ func Dir(bucketURL string) string {
 }
 
 // Same reports whether a cluster still runs on the bucket that it had earlier. noRecovery says
-// that it has not been recovered in between.
+// that it has data directories, and has not been recovered in between.
 func Same(earlier, later string, noRecovery bool) bool {
 	theirs, errT := url.Parse(earlier)
 	mine, errM := url.Parse(later)

@@ -25,6 +25,9 @@ type Owner struct {
 	Adopted  bool      `json:"adopted,omitempty"` // an operator handed the store over
 	Created  time.Time `json:"created"`
 
+	// Stateless is not stored. It says that the cluster could have started on any copy of its bucket.
+	Stateless bool `json:"-"`
+
 	generation uint64
 }
 
@@ -62,7 +65,8 @@ func (o *Owner) uses(place objects) bool {
 
 // is reports whether me is the recorded cluster, and not a copy of it.
 func (o *Owner) is(me Owner) bool {
-	return o.Cluster == me.Cluster && o.Origin == me.Origin && bucketurl.Same(o.Bucket, me.Bucket, o.Incarnation == me.Incarnation)
+	sameDataDirs := o.Incarnation == me.Incarnation && !me.Stateless
+	return o.Cluster == me.Cluster && o.Origin == me.Origin && bucketurl.Same(o.Bucket, me.Bucket, sameDataDirs)
 }
 
 // Claim decides what a node's cluster may change in its key store. Safe for concurrent use.

@@ -55,6 +55,7 @@ func TestOnlyTheOwnerChangesAKeyStore(t *testing.T) {
 		"a backup under the same URL":  {Owner{Cluster: "c", Incarnation: 2, Origin: "r", Bucket: "s3://wal"}, false, "", ""},
 		"another tool's copy":          {Owner{Cluster: "c", Incarnation: 2, Bucket: "s3://wal?prefix=copy/"}, true, "", "create"},
 		"that copy on another server":  {Owner{Cluster: "c", Incarnation: 2, Bucket: "s3://wal?endpoint=http://b"}, true, "", "create"},
+		"a stateless node's restart":   {Owner{Cluster: "c", Incarnation: 1, Bucket: "s3://wal", Stateless: true}, true, "create erase", "create erase"},
 		"a new cluster":                {Owner{Cluster: "d", Incarnation: 1, Bucket: "s3://other"}, false, "", ""},
 	} {
 		for recordable, want := range map[bool]string{true: c.recorded, false: c.unrecorded} {
@@ -98,6 +99,10 @@ func TestOwnerOfADirectory(t *testing.T) {
 	require.NoError(t, os.Rename(filepath.Join(dir, "objects"), filepath.Join(dir, "moved")))
 	require.True(t, owner.is(at("moved", 1)))
 	require.False(t, owner.is(at("clone", 2)))
+	stateless := at("clone", 1)
+	stateless.Stateless = true
+	require.False(t, owner.is(stateless), "it starts on any copy, without a recovery")
+	require.False(t, original.is(Owner{Cluster: "c", Incarnation: 1, Bucket: "s3://wal?endpoint=http://b", Stateless: true}))
 }
 
 // TestADrillOnAKeyBackup: a drill erases nothing in the copy. If it adopts the copy, its erasures
