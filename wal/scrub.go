@@ -69,7 +69,7 @@ func newScrubber(s *Service) *scrub.Scrubber {
 	}
 	return scrub.New(scrub.Config{
 		Store: store, Meta: s.cfg.Meta, Logger: s.cfg.Logger,
-		Cluster: id.Cluster, Node: id.Node, Boot: id.Boot,
+		Cluster: id.Cluster, Node: id.Node, Boot: id.Boot, Stateless: s.cfg.Stateless,
 		BytesPerSec: s.cfg.ScrubBytesPerSec, Interval: s.cfg.ScrubInterval,
 		Chain: func(c *fsm.Chain) segment.Chain { return chainmeta.Chain(id.Cluster, c) },
 		Written: func(e fragment.Epoch) uint64 {

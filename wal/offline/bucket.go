@@ -34,6 +34,8 @@ type Bucket struct {
 	logs       []*Log   // by id
 	strays     []string // keys found on the way that are not wpd's
 
+	recordDamage error // why a stateless node cannot read its metadata
+
 	mu    sync.Mutex
 	newer *Bucket // the view that reads continue with after a collection; see reopen
 }

@@ -14,7 +14,9 @@ import (
 
 // Checkpoint says which checkpoint of the metadata a Bucket started from.
 type Checkpoint struct {
-	Key string // of its manifest; "" if the bucket has none that can be read
+	// Key is that of its manifest; "" if the bucket has none that can be read. It is "metadata/"
+	// if the records of a stateless node continue the checkpoint.
+	Key string
 	// Damage says why a newer checkpoint was not used; nil if there is no newer one.
 	Damage error
 }
@@ -26,7 +28,7 @@ func (b *Bucket) Checkpoint() Checkpoint { return b.checkpoint }
 // says which of them were garbage. It matches fragment.ErrCorrupt.
 var ErrNoCheckpoint = fmt.Errorf("%w: no checkpoint can be read, so collected objects cannot be distinguished from lost ones", fragment.ErrCorrupt)
 
-// loadMetadata sets b.meta from the newest readable checkpoint, or from Options.Metadata if
+// loadMetadata sets b.meta from the newest readable checkpoint and the records after it, or from Options.Metadata if
 // those are at least as new.
 func (b *Bucket) loadMetadata(ctx context.Context) error {
 	b.meta, b.checkpoint = metadata{}, Checkpoint{}
@@ -37,6 +39,9 @@ func (b *Bucket) loadMetadata(ctx context.Context) error {
 			// The staleness check must not wait for checkpoints that cannot be read.
 			b.meta.id, b.checkpoint.Damage, err = listed[len(listed)-1], err, nil
 		}
+	}
+	if err == nil {
+		err = b.loadRecords(ctx)
 	}
 	if err == nil && b.opts.Metadata != nil {
 		b.opts.Metadata(func(s *fsm.State) {

@@ -91,6 +91,7 @@ func (v *verifier) run(ctx context.Context) error {
 	if err := v.checkpoints(ctx); err != nil {
 		return err
 	}
+	v.records()
 	for _, l := range v.Bucket.logs {
 		v.logs[l.ID] = newLogCheck(l)
 		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
@@ -179,6 +180,7 @@ func (v *verifier) own(ctx context.Context) error {
 			switch {
 			case strings.HasPrefix(key, fragment.NodesPrefix()), strings.HasPrefix(key, fragment.IncarnationsPrefix()):
 				history = append(history, key)
+			case isOfStatelessNode(key):
 			case key != fragment.ClusterKey && key != keys.StoreObject && !strings.HasPrefix(key, keys.InUsePrefix) && !isPackOrCheckpoint(key):
 				v.foreign(key)
 			}

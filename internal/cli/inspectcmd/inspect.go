@@ -21,6 +21,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/segment"
 )
 
@@ -37,7 +38,7 @@ func NewCommand() *cobra.Command {
 		Use:   "inspect FILE | inspect --bucket URL KEY | inspect --addr HOST:PORT KEY",
 		Short: "Decode a stored object",
 		Long: `Decode an object from a file, a bucket or a server's bucket: a fragment, an opening,
-a seal, a gap, a pack, an index, cluster.json or a boot record. The output shows every
+a seal, a gap, a pack, an index, a metadata record, cluster.json or a boot record. The output shows every
 checksum and whether it matches. For the manifest or a part of a checkpoint, it shows the
 whole checkpoint. For a damaged object, the command reports the place and kind of damage,
 shows what it could decode, and exits with code 7. The entries of an encrypted log need
@@ -157,7 +158,9 @@ func (in *inspection) readFile(ctx context.Context, name string) error {
 	}
 	parts := strings.Split(filepath.ToSlash(abs), "/")
 	in.key = strings.Join(parts[max(0, len(parts)-2):], "/")
-	if _, ok := checkpoint.ParseKey(in.key); !ok {
+	_, isRecord := metalog.ParseKey(in.key)
+	_, isCheckpoint := checkpoint.ParseKey(in.key)
+	if !isRecord && !isCheckpoint && !metalog.IsStopKey(in.key) {
 		in.key = strings.Join(parts[max(0, len(parts)-3):], "/")
 	}
 	return in.readCheckpoint(ctx, wholeObjects(func(_ context.Context, key string) ([]byte, error) {
@@ -176,6 +179,7 @@ type inspection struct {
 	batches    []inspectedSlice
 	checkpoint *checkpoint.ID // that the object belongs to; nil if it is no part of one
 	metadata   *fsm.State     // of that checkpoint; nil if it is damaged
+	record     *recordJSON    // of a stateless node's metadata
 	err        error          // what is wrong; nil: it is whole
 
 	root   *indexstore.Root  // of an index that is stored in parts
@@ -200,6 +204,9 @@ func (in *inspection) isJSON() bool {
 func (in *inspection) decode(batches, entries bool) {
 	if in.checkpoint != nil && !strings.HasSuffix(in.key, in.checkpoint.Key()) {
 		return // a part has no structure of its own
+	}
+	if in.decodeStateless() {
+		return
 	}
 	if in.isJSON() || in.checkpoint != nil {
 		if err := json.Unmarshal(in.bytes, &in.own); err != nil {

@@ -26,6 +26,7 @@ type inspectionJSON struct {
 	Directory any            `json:"directory,omitempty"`
 	Batches   []batchJSON    `json:"batches,omitempty"`
 	Metadata  any            `json:"metadata,omitempty"` // of a checkpoint
+	Record    *recordJSON    `json:"record,omitempty"`
 	Root      []listedBlock  `json:"root,omitempty"`
 	Blocks    any            `json:"blocks,omitempty"` // of an index part
 }
@@ -77,6 +78,9 @@ func (in *inspection) json() inspectionJSON {
 	}
 	if in.metadata != nil {
 		j.Metadata = metadataJSON(in.metadata)
+	}
+	if in.record != nil {
+		j.Kind, j.Record = "metadata record", in.record
 	}
 	if in.x.Head != nil {
 		j.Kind, j.Head = in.x.Head.Kind.String(), plain(reflect.ValueOf(*in.x.Head))

@@ -78,6 +78,9 @@ func (p *inspectPrinter) print(in *inspection) {
 	if in.metadata != nil {
 		p.metadata(in.metadata)
 	}
+	if in.record != nil {
+		p.record(in.record)
+	}
 	if h := in.x.Head; h != nil {
 		p.head(h)
 	} else if f := in.x.Footer; f != nil {

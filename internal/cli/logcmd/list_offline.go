@@ -12,6 +12,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/lookup"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/wal/offline"
 )
 
@@ -35,7 +36,9 @@ type offlineLogJSON struct {
 func listLogsOffline(cmd *cobra.Command, bucket, prefix string) error {
 	return connect.WithOfflineBucket(cmd, bucket, output.NewProgress(cmd), func(_ context.Context, b *offline.Bucket) error {
 		asOf := "the bucket has no checkpoint: deleted logs may be listed, and logs without entries are not"
-		if key := b.Checkpoint().Key; key != "" {
+		if key := b.Checkpoint().Key; key == metalog.Prefix {
+			asOf = "as of the stateless node's last change"
+		} else if key != "" {
 			asOf = "as of " + key + ": later entries are included, later deletions, trims and settings may not be"
 		}
 		if _, err := fmt.Fprintln(cmd.ErrOrStderr(), asOf); err != nil {

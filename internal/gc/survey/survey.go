@@ -171,11 +171,12 @@ func (w *walker) flush(ctx context.Context) error {
 // measure sets the size of an object that would go, or finds that it stays.
 func (w *walker) measure(ctx context.Context, o *object) (err error) {
 	size, deletable := w.listed.of(o.Key)
-	if !deletable || w.mayBeGap(o, size) {
+	mayBeFence := o.Fate == repack.Fate(collect.OldRecord)
+	if !deletable || mayBeFence || w.mayBeGap(o, size) {
 		size, deletable, err = collect.Inspect(ctx, w.Store, w.State.Cluster().ID, o.Key)
 	}
 	if !deletable {
-		o.Fate = repack.Kept // a gap, or an object that is damaged, unreadable or gone
+		o.Fate = repack.Kept // a gap, a fence, or an object that is damaged, unreadable or gone
 	}
 	o.size = max(uint64(size), o.Live)
 	if id, ok := checkpoint.ParseKey(o.Key); ok && slices.Contains(w.renewed, id) {

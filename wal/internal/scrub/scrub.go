@@ -45,6 +45,8 @@ type Config struct {
 	Cluster fragment.ClusterID
 	Node    string // this node's identity
 	Boot    uint64 // this node's boot; it decides where a pass begins
+	// Stateless says that the bucket holds the node's metadata, which are then checked too.
+	Stateless bool
 
 	BytesPerSec int64         // the read rate; Run needs a positive one
 	Interval    time.Duration // from the start of one pass to the start of the next
@@ -93,6 +95,11 @@ func (x *Scrubber) pass(ctx context.Context) error {
 	x.progress.begin(objects)
 	if _, err := x.retryStep(ctx, "look for what is not ours", x.checkLayout); err != nil {
 		return err
+	}
+	if x.cfg.Stateless {
+		if _, err := x.retryStep(ctx, "read the metadata in the bucket", x.checkRecords); err != nil {
+			return err
+		}
 	}
 	for _, v := range turn {
 		for v.left() {

@@ -1,0 +1,25 @@
+package scrub
+
+import (
+	"context"
+
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/metalog"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// checkRecords reads what the next start of a stateless node would read. It is not paced, because
+// collection would overtake a slow replay.
+func (x *Scrubber) checkRecords(ctx context.Context) error {
+	_, err := metalog.Load(ctx, x.cfg.Store)
+	if !errs.Damaged(err) {
+		return err
+	}
+	p := offline.Problem{Kind: offline.KindCorrupt, Object: metalog.Prefix, Detail: err.Error()}
+	if damage := metalog.DamagedRecord(err); damage != nil {
+		p.Object, p.Detail = damage.Object, damage.Reason
+	}
+	p.Detail += "; the next start needs it, so run wpd gc run now, which writes a checkpoint in its place"
+	x.found(p)
+	return nil
+}
