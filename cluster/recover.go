@@ -8,19 +8,26 @@ import (
 	"io"
 	"io/fs"
 
-	"github.com/wpd-io/wpd/cluster/internal/raftlog"
+	"github.com/hashicorp/raft"
+
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/cursors/positions"
+	"github.com/wpd-io/wpd/internal/errs"
 )
 
 // RecoveryConfig says what a recovery starts from, and where it puts the result.
 type RecoveryConfig struct {
 	// Dir is the data directory of the new incarnation's first node. It is either new or
-	// belongs to a stopped node of the cluster. Required.
+	// belongs to a stopped node of the cluster. Required, unless Stateless is set.
 	Dir string
+	// Stateless puts the result into the bucket, for a stateless node. Dir is then only read.
+	Stateless bool
+	// Convert refuses metadata that may be incomplete, and takes none of the precautions for
+	// those: see ConversionError and ErrAlreadyConverted.
+	Convert bool
 	// Name is the node's name; see Config.Name.
 	Name string
 	// Bucket is the cluster's bucket. Required.
@@ -66,6 +73,12 @@ type Recovery struct {
 	local          *fsm.State    // from the data directory, or nil
 	localCommitted checkpoint.ID // the position of the data directory's Raft snapshot
 	suspect        []fragment.Epoch
+	was            self          // the data directory's identity, if it has one
+	servers        []raft.Server // of its last Raft configuration
+	cut            bool          // an earlier recovery in it was cut off
+
+	hasRecords bool  // a stateless node has run in the base's incarnation
+	damage     error // why the base may lack some of those records
 
 	index  uint64 // the last raft index in Dir
 	term   uint64 // the last raft term in Dir
@@ -98,6 +111,11 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 	if r.begun, err = highestIncarnation(ctx, c.Bucket, 0); err != nil {
 		return nil, err
 	}
+	if c.Convert {
+		if err := r.checkNotConverted(ctx); err != nil {
+			return nil, err
+		}
+	}
 	// Read the snapshot first, so that a damaged one leaves no new directory behind.
 	if c.Snapshot != nil {
 		if r.saved, err = fsm.RestorePacked(c.Snapshot); err != nil {
@@ -107,10 +125,7 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 			return nil, &SnapshotError{Cluster: id, Bucket: there, BucketURL: checked.BucketURL}
 		}
 	}
-	if r.dir, err = openDataDir(c.Dir); err != nil {
-		return nil, err
-	}
-	if r.stores, err = openStores(r.dir, false, raftlog.New(checked.Logger)); err != nil {
+	if err := r.openDir(checked); err != nil {
 		return nil, err
 	}
 	if c.wrap != nil {
@@ -119,7 +134,11 @@ func OpenRecovery(ctx context.Context, c RecoveryConfig) (_ *Recovery, err error
 	if err := raftstore.Guard(func() error { return r.load(there) }); err != nil {
 		return nil, err
 	}
-	return r, raftstore.Guard(func() error { return r.chooseBase(ctx) })
+	if err := raftstore.Guard(func() error { return r.chooseBase(ctx) }); err != nil {
+		return nil, err
+	}
+	r.keepName()
+	return r, r.checkConversion(ctx)
 }
 
 // load reads the data directory's metadata, and generates the node's new identity.
@@ -128,6 +147,8 @@ func (r *Recovery) load(there fragment.ClusterID) error {
 	if err != nil {
 		return err
 	}
+	r.was = was
+	r.cut = errs.Has[*RecoveryCutError](checkRecovered(r.stores.Stable, r.config.Dir))
 	fresh, err := r.stores.Empty()
 	if err != nil {
 		return err
@@ -163,7 +184,7 @@ func (r *Recovery) State() *fsm.State { return r.state }
 // a Raft log does not record how much of it was committed. The caller must read these chains
 // from the bucket, which decides.
 func (r *Recovery) Suspects() []fragment.Epoch {
-	if r.base == baseCheckpoint {
+	if r.base == baseCheckpoint || r.base == baseRecords {
 		return nil
 	}
 	return r.suspect
@@ -208,15 +229,15 @@ func (r *Recovery) Nodes() (all []*fsm.Node) {
 
 // Close unlocks the data directory.
 func (r *Recovery) Close() error {
-	var errs []error
+	var err error
 	if r.stores != nil {
-		errs = append(errs, r.stores.CloseClean())
+		err = r.stores.CloseClean()
 	}
 	if r.dir != nil {
-		errs = append(errs, r.dir.close())
+		err = errors.Join(err, r.dir.close())
 	}
 	r.stores, r.dir = nil, nil
-	return errors.Join(errs...)
+	return err
 }
 
 // SnapshotError means that a metadata snapshot and the bucket belong to different clusters.
@@ -241,7 +262,7 @@ type RecoveryCutError struct {
 
 func (e *RecoveryCutError) Error() string {
 	return fmt.Sprintf("data directory %s was to begin incarnation %d of its cluster's metadata, and that was cut off: "+
-		"run the same wpd cluster recover, or snapshot restore, again", e.Dir, e.Incarnation)
+		"run the same wpd cluster recover, convert or snapshot restore again", e.Dir, e.Incarnation)
 }
 
 // OverError means that the cluster's metadata was restored or recovered, and that this node

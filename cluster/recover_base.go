@@ -19,6 +19,7 @@ const (
 	baseSnapshot   = "snapshot"
 	baseDirectory  = "data directory"
 	baseCheckpoint = "checkpoint"
+	baseRecords    = "records"
 )
 
 // BaseError means that none of the available metadata fits the bucket, so a recovery would
@@ -27,9 +28,9 @@ type BaseError struct{ Reason string }
 
 func (e *BaseError) Error() string { return e.Reason }
 
-// chooseBase sets the metadata that the recovery starts from. They are never older than the
-// collection point, because older ones lead to deleted objects.
-func (r *Recovery) chooseBase(ctx context.Context) error {
+// chooseState sets the base to the newest stored state. That is never older than the
+// collection point, because an older one leads to deleted objects.
+func (r *Recovery) chooseState(ctx context.Context) error {
 	bucket := r.config.Bucket
 	// The collector writes its guard object after two checkpoints. Reading the guard first
 	// ensures that the listing below includes them.

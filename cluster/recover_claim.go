@@ -18,9 +18,12 @@ type incarnationObject struct {
 	Cluster     string `json:"cluster"`
 	Incarnation uint64 `json:"incarnation"`
 	Identity    string `json:"identity"` // the node that claimed the incarnation
-	Nonce       string `json:"nonce"`    // the nonce of that node's boot
 	// Stateless says that this incarnation keeps its metadata in the bucket.
 	Stateless bool `json:"stateless,omitempty"`
+	// Conversion says that the incarnation begins with the complete metadata of the one before.
+	Conversion bool `json:"conversion,omitempty"`
+	// Nonce is that of the node's boot. It must come last: see bootObject.
+	Nonce string `json:"nonce"`
 }
 
 // highestIncarnation returns the highest claimed incarnation greater than above, or 0.
@@ -76,12 +79,18 @@ func (m *Member) checkIncarnation(ctx context.Context) error {
 //
 // Begin then chooses State again. A collector lists the checkpoints and then looks for a later
 // incarnation. So it either stops, or deletes according to a checkpoint that Begin sees.
+// Last, it fences the records of a stateless node.
 func (r *Recovery) Begin(ctx context.Context, f Found) error {
 	c := Config{Dir: r.config.Dir, Bucket: r.config.Bucket}
-	r.target = r.goal(f)
-	mark := recoveryMark{Version: recordVersion, Incarnation: r.target}
-	if err := setJSON(r.stores.Stable, keyRecovery, mark); err != nil {
+	if err := r.checkNothingNewer(f); err != nil {
 		return err
+	}
+	r.target = r.goal(f)
+	if !r.config.Stateless {
+		mark := recoveryMark{Version: recordVersion, Incarnation: r.target}
+		if err := setJSON(r.stores.Stable, keyRecovery, mark); err != nil {
+			return err
+		}
 	}
 	if err := createBoot(ctx, c, r.me, r.boot); err != nil {
 		return err
@@ -89,6 +98,7 @@ func (r *Recovery) Begin(ctx context.Context, f Found) error {
 	key := fragment.IncarnationKey(r.target)
 	err := createJSON(ctx, c.Bucket, key, incarnationObject{
 		Version: recordVersion, Cluster: r.me.Cluster, Incarnation: r.target, Identity: r.me.Identity, Nonce: r.boot.Nonce,
+		Stateless: r.config.Stateless, Conversion: r.config.Convert,
 	})
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("another recovery of this cluster has begun at the same moment (%s): let it end, or run this one again: %w", key, err)
@@ -96,7 +106,15 @@ func (r *Recovery) Begin(ctx context.Context, f Found) error {
 	if err != nil {
 		return fmt.Errorf("create %s: %w", key, err)
 	}
-	return raftstore.Guard(func() error { return r.chooseBase(ctx) })
+	return raftstore.Guard(func() error {
+		if err := r.chooseBase(ctx); err != nil {
+			return err
+		}
+		if err := r.fenceRecords(ctx); err != nil {
+			return err
+		}
+		return r.checkConversion(ctx)
+	})
 }
 
 // highestBoots returns the highest boot number, at least 1, of every node that has written a

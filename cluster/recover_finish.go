@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/cluster/internal/raftstore"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/metalog"
 )
 
 type (
@@ -38,7 +39,7 @@ type (
 	//		Node        string `json:"node_id"`
 	//		Identity    string `json:"identity"` // of the only member
 	//		// Base says which metadata the recovery starts from: "checkpoint", "snapshot",
-	//		// "data directory" or "none". BaseReason says why.
+	//		// "data directory", "records" (of a stateless node) or "none". BaseReason says why.
 	//		Base       string `json:"base"`
 	//		BaseReason string `json:"base_reason"`
 	//		// RaftIndex is the base's applied index. BucketRaftIndex is the highest index that an
@@ -82,6 +83,10 @@ type (
 	//		TokensSuspended int `json:"tokens_suspended"`
 	//		// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.
 	//		Keys map[string][]string `json:"keys,omitempty"`
+	//		// MetadataDamage says why the base may lack the last records of a stateless node.
+	//		MetadataDamage string `json:"metadata_damage,omitempty"`
+	//		// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
+	//		JournalsDropped []string `json:"journals_dropped,omitempty"`
 	//	}
 	RecoveryReport = adopt.Report
 	// RecoveredLog is a log that a recovery found in the bucket.
@@ -167,7 +172,7 @@ func (r *Recovery) Preview(ctx context.Context, f Found) (*RecoveryReport, error
 }
 
 // Finish adds f to the metadata and writes the result to the data directory. From feature
-// level 2 on, it also writes a checkpoint. The caller must have looked for f, and sealed its
+// level 2 on, it also writes a checkpoint, which is all that a stateless node needs. The caller must have looked for f, and sealed its
 // chains, after Begin.
 func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error) {
 	if goal := r.goal(f); goal != r.target {
@@ -176,6 +181,12 @@ func (r *Recovery) Finish(ctx context.Context, f Found) (*RecoveryReport, error)
 	state, report, err := r.adopt(ctx, f, false)
 	if err != nil {
 		return nil, err
+	}
+	if r.config.Stateless {
+		if err := r.writeStateless(ctx, state); err != nil {
+			return nil, fmt.Errorf("recover: %w", err)
+		}
+		return report, nil
 	}
 	if state.Require(fsm.LevelCollection) == nil {
 		if _, err := checkpoint.Write(ctx, r.config.Bucket, state); err != nil {
@@ -193,10 +204,15 @@ func (r *Recovery) adopt(ctx context.Context, f Found, preview bool) (*fsm.State
 	if err != nil {
 		return nil, nil, err
 	}
+	level := r.level
+	if r.config.Stateless {
+		level = max(level, metalog.Level)
+	}
 	return adopt.Run(ctx, adopt.Input{
+		Damage: r.damage, Complete: r.config.Convert, Stateless: r.config.Stateless,
 		Bucket: r.config.Bucket, Cluster: r.me.cluster, Found: f,
 		Base: r.state, BaseName: r.base, BaseReason: r.why, Fresh: r.Fresh(),
-		Local: r.local, RaftIndex: r.index, Level: r.level, PauseRetention: r.config.PauseRetention,
+		Local: r.local, RaftIndex: r.index, Level: level, PauseRetention: r.config.PauseRetention,
 		Incarnation: r.goal(f), Boots: boots, Positions: r.config.Positions, Transactions: r.config.Transactions, Preview: preview,
 		Node: fsm.Node{Identity: r.me.Identity, Name: r.me.Name, Boot: r.boot.Number, Nonce: r.boot.nonce, Feature: fsm.FeatureLevel},
 	})

@@ -103,8 +103,13 @@ func (r *Recovery) Identities(ctx context.Context) ([]string, error) {
 // if p does not, or if the lock cannot be inspected.
 func (r *Recovery) holder(p process) (int, error) {
 	lock := filepath.Join(p.Dir, lockName)
-	if same, _ := sameFile(lock, r.dir.lock.Name()); p.Dir == "" || same {
+	if p.Dir == "" {
 		return 0, nil
+	}
+	if r.dir != nil {
+		if same, _ := sameFile(lock, r.dir.lock.Name()); same {
+			return 0, nil
+		}
 	}
 	f, err := os.Open(lock)
 	if err != nil {

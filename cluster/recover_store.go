@@ -51,8 +51,12 @@ func (r *Recovery) loadMetadata() error {
 	if err != nil {
 		return fmt.Errorf("read the last index: %w", err)
 	}
+	r.servers = meta.Configuration.Servers
 	term, err := r.replay(state, meta.Index+1, last)
 	if err != nil {
+		return err
+	}
+	if err := r.readServers(meta.Index+1, last); err != nil {
 		return err
 	}
 	r.index, r.term = max(meta.Index, last), max(meta.Term, term)
@@ -118,6 +122,21 @@ func (r *Recovery) replay(state *fsm.State, first, last uint64) (term uint64, er
 		}
 	}
 	return term, nil
+}
+
+// readServers sets r.servers from the last configuration among some entries, if there is one.
+func (r *Recovery) readServers(first, last uint64) error {
+	for i := last; i >= first; i-- {
+		var entry raft.Log
+		if err := r.stores.Logs.GetLog(i, &entry); err != nil {
+			return fmt.Errorf("read raft log entry %d: %w", i, err)
+		}
+		if entry.Type == raft.LogConfiguration {
+			r.servers = raft.DecodeConfiguration(entry.Data).Servers
+			break
+		}
+	}
+	return nil
 }
 
 // write makes the data directory that of a one-node Raft group with the given state. No node

@@ -260,7 +260,7 @@ func placeOf(rawURL string) string {
 // refuseCopy keeps a node off a backup. A data directory knows of later entries than a copy
 // holds, and the node would give their LSNs out again.
 func refuseCopy(ctx context.Context, b *blobstore.Bucket) error {
-	isCopy, err := backup.IsCopy(ctx, b)
+	isCopy, err := backup.NeedsRecovery(ctx, b)
 	if isCopy {
 		err = ErrBackupCopy
 	}

@@ -63,10 +63,12 @@ func (r *Recovery) findRunningOwners(ctx context.Context) error {
 }
 
 // findLockedJournals notes the journals that a process has locked, and reports whether any is new.
-func (r *Recovery) findLockedJournals() (found bool, _ error) {
-	own, err := os.Stat(filepath.Join(r.cfg.DataDir, lockName))
-	if err != nil {
-		return false, err
+func (r *Recovery) findLockedJournals() (found bool, err error) {
+	var own fs.FileInfo // a recovery to a stateless node may have no data directory
+	if r.cfg.DataDir != "" {
+		if own, err = os.Stat(filepath.Join(r.cfg.DataDir, lockName)); err != nil {
+			return false, err
+		}
 	}
 	for _, j := range r.journals {
 		dir, err := filepath.EvalSymlinks(j.dir)

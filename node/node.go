@@ -225,7 +225,9 @@ func (n *Node) openLogs(ctx context.Context) (err error) {
 		n.watchStateless()
 	} else {
 		n.wg.Go(func() { n.watch(n.draining) })
-		n.wg.Go(func() { watchForRecovery(n.draining, n.store.Background(), n.member, &n.outages, c.Logger) })
+		n.wg.Go(func() {
+			watchForRecovery(n.draining, n.store.Background(), n.member, recoveryCheckEvery, &n.outages, c.Logger)
+		})
 	}
 	n.closers = append(n.closers, n.withSaver(n.closeLogs))
 	n.wg.Go(n.sweepFirst)

@@ -33,8 +33,11 @@ type RecoverConfig struct {
 	// Bucket is the cluster's URL. Required.
 	Bucket string
 	// DataDir is that of the node which goes on: one of the cluster's, whose
-	// metadata are taken, or a new one. Required.
+	// metadata are taken, or a new one. Required, unless Stateless is set.
 	DataDir string
+	// Stateless makes the node which goes on a stateless one. DataDir is then optional, and
+	// only a source of metadata. The feature level rises to 6, and all logs get durability bucket.
+	Stateless bool
 	// Name is the node's; default that of the data directory, and "n1" for a
 	// new one.
 	Name string
@@ -97,7 +100,11 @@ type Recovery struct {
 // to go on with, for Look and Run. Close must follow. Errors: *AliveError; those
 // of package cluster on the data directory, the bucket and the snapshot;
 // *BucketError.
-func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error) {
+func OpenRecovery(ctx context.Context, c RecoverConfig) (*Recovery, error) {
+	return openRecovery(ctx, c, false)
+}
+
+func openRecovery(ctx context.Context, c RecoverConfig, convert bool) (_ *Recovery, err error) {
 	if c.Logger == nil {
 		c.Logger = noLogger
 	}
@@ -114,10 +121,13 @@ func OpenRecovery(ctx context.Context, c RecoverConfig) (_ *Recovery, err error)
 	if r.view, err = backup.Open(ctx, r.store); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)
 	}
+	if _, isCopy := r.view.(*backup.View); isCopy && convert { // its metadata may lack revocations and fencing
+		return nil, &BucketError{URL: r.store.URL(), Err: ErrBackupCopy}
+	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
 		Dir: c.DataDir, Name: c.Name, Bucket: r.view, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
 		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: coordinator.Stored,
-		PauseRetention: c.PauseRetention,
+		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert,
 	})
 	if err != nil {
 		return nil, err

@@ -44,6 +44,9 @@ type oldJournal struct {
 func (r *Recovery) openOldJournals() error {
 	r.journals = oldJournals{}
 	for i, dir := range append([]string{filepath.Join(r.cfg.DataDir, journal.DirName)}, r.cfg.JournalDirs...) {
+		if i == 0 && r.cfg.DataDir == "" {
+			continue
+		}
 		entries, err := os.ReadDir(dir)
 		if err != nil && (i > 0 || !errors.Is(err, fs.ErrNotExist)) {
 			return fmt.Errorf("read the journal directory: %w", err)

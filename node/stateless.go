@@ -48,6 +48,9 @@ func (n *Node) watchStateless() {
 	n.wg.Go(func() {
 		watchForSuccessor(ctx, n.member, n.logs.Creates, n.store.CreateFailure, &n.outages, n.cfg.Logger)
 	})
+	n.wg.Go(func() {
+		watchForRecovery(ctx, n.store.Background(), n.member, statelessRecoveryCheckEvery, &n.outages, n.cfg.Logger)
+	})
 	n.closers = append(n.closers, func(context.Context) error {
 		stop()
 		return nil
@@ -55,7 +58,7 @@ func (n *Node) watchStateless() {
 }
 
 // watchForSuccessor makes a stateless member fail when its log is fenced, by another instance or
-// by a recovery. It is that member's watchForRecovery. creates counts the node's fragments.
+// by a recovery. creates counts the node's fragments.
 func watchForSuccessor(ctx context.Context, m *cluster.Member, creates func() uint64, createFailure func() error, outages *outage.Tracker, logger *slog.Logger) {
 	created := creates()
 	failing := false

@@ -19,14 +19,17 @@ const (
 	// recoveryCheckEvery leaves 2 s for the requests, of the 5 s in which a superseded node stops.
 	recoveryCheckEvery   = 3 * time.Second
 	recoveryCheckTimeout = 10 * time.Second
+	// statelessRecoveryCheckEvery is long, because a recovery fences a stateless node. It cannot
+	// do so only if damage hides the end of the node's records.
+	statelessRecoveryCheckEvery = 30 * time.Second
 )
 
 // watchForRecovery makes the member fail when a recovery has claimed the next incarnation. Only
 // the bucket tells: the recovery may be unable to reach this node, or to overtake its writes with
 // a seal. It returns when the member has failed or ctx ends. Its reads are the only requests of
 // an idle node, so it reports their outcomes to outages.
-func watchForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.Member, outages *outage.Tracker, logger *slog.Logger) {
-	tick := time.NewTicker(recoveryCheckEvery)
+func watchForRecovery(ctx context.Context, store *blobstore.Bucket, m *cluster.Member, every time.Duration, outages *outage.Tracker, logger *slog.Logger) {
+	tick := time.NewTicker(every)
 	defer tick.Stop()
 	failing := false
 	for {

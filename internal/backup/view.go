@@ -24,6 +24,19 @@ func IsCopy(ctx context.Context, store segment.Store) (bool, error) {
 	return r.isCopy(), err
 }
 
+// NeedsRecovery is IsCopy, and also true until the recovery that took the copy over has claimed
+// its incarnation. A stateless node would otherwise continue the copy as if it were the original.
+func NeedsRecovery(ctx context.Context, store segment.Store) (bool, error) {
+	r, err := newestRecord(ctx, store)
+	if err != nil || r == nil || r.isCopy() {
+		return r.isCopy(), err
+	}
+	for _, err := range store.List(ctx, fragment.IncarnationsPrefix(), fragment.IncarnationKey(r.Incarnation)) {
+		return false, err
+	}
+	return true, nil
+}
+
 // Origin names the recovery that made a cluster's bucket out of a backup copy; "" if none did.
 func Origin(ctx context.Context, store segment.Store) (string, error) {
 	r, err := newestRecord(ctx, store)

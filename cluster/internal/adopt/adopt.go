@@ -57,6 +57,13 @@ type Input struct {
 	BaseName, BaseReason string
 	// Fresh says that no metadata survived, so Base holds only the cluster's id.
 	Fresh bool
+	// Damage says why Base may lack the last records of a stateless node; nil if it lacks none.
+	Damage error
+	// Complete says that Base has every committed command. The chains are then only sealed, as
+	// after a restart, and logs, writers and tokens stay as they are.
+	Complete bool
+	// Stateless says that the new node has no journals.
+	Stateless bool
 	// Local is the data directory's metadata, or nil. The epochs, log ids and attachments in
 	// it are not used again, even if it is not the base.
 	Local *fsm.State
@@ -105,18 +112,26 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 		opened: make(map[fragment.Epoch]fragment.Micros), report: newReport(in),
 	}
 	a.indexStays()
-	for _, step := range []func() error{
-		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics,
-		func() error { return a.snapshots(ctx) }, a.bases, a.pause, a.Check,
-		func() error { return a.losses(ctx) }, func() error { return a.setBack(ctx) },
-		func() error { return a.pauseRetention(ctx) },
-	} {
+	for _, step := range a.steps(ctx) {
 		if err := step(); err != nil {
 			return nil, nil, fmt.Errorf("recover: %w", err)
 		}
 	}
 	a.report.finish(a.State)
 	return a.State, a.report, nil
+}
+
+func (a *adoption) steps(ctx context.Context) []func() error {
+	losses := func() error { return a.losses(ctx) }
+	setBack := func() error { return a.setBack(ctx) }
+	if a.in.Complete {
+		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.Check, losses, setBack}
+	}
+	return []func() error{
+		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics,
+		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.pause, a.Check, losses, setBack,
+		func() error { return a.pauseRetention(ctx) },
+	}
 }
 
 // clone returns a deep, packed copy of a state.

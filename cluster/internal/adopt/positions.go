@@ -54,7 +54,8 @@ func (a *adoption) setBack(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if end == 0 || p.LSN <= end {
+		keptHold := p.Kind == kindHold && a.in.Complete
+		if end == 0 || p.LSN <= end || keptHold {
 			continue
 		}
 		if p.Kind == kindHold {

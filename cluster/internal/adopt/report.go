@@ -8,6 +8,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/gc/retention"
 )
 
 // Report is what a recovery found and did, or would do.
@@ -17,7 +18,7 @@ type Report struct {
 	Node        string `json:"node_id"`
 	Identity    string `json:"identity"` // of the only member
 	// Base says which metadata the recovery starts from: "checkpoint", "snapshot",
-	// "data directory" or "none". BaseReason says why.
+	// "data directory", "records" (of a stateless node) or "none". BaseReason says why.
 	Base       string `json:"base"`
 	BaseReason string `json:"base_reason"`
 	// RaftIndex is the base's applied index. BucketRaftIndex is the highest index that an
@@ -61,6 +62,10 @@ type Report struct {
 	TokensSuspended int `json:"tokens_suspended"`
 	// Keys has the ids of the keys that encrypted logs need, each with the names of those logs.
 	Keys map[string][]string `json:"keys,omitempty"`
+	// MetadataDamage says why the base may lack the last records of a stateless node.
+	MetadataDamage string `json:"metadata_damage,omitempty"`
+	// JournalsDropped names the logs and topics that get durability bucket, because the new node is stateless.
+	JournalsDropped []string `json:"journals_dropped,omitempty"`
 }
 
 // LostRange is the LSNs [From, To) of a log. To is 0 if the number of lost entries is unknown;
@@ -105,6 +110,9 @@ func newReport(in Input) *Report {
 		Logs: []RecoveredLog{}, Dropped: []DroppedLog{}, Removed: []string{}, Conflicts: []string{},
 		Base: in.BaseName, BaseReason: in.BaseReason, Lost: []LostRange{}, SetBack: []SetBack{},
 	}
+	if in.Damage != nil {
+		rep.MetadataDamage = in.Damage.Error()
+	}
 	if in.Fresh {
 		rep.RaftIndex = 0
 	}
@@ -144,6 +152,7 @@ func (r *Report) removed(identity string) { r.Removed = append(r.Removed, identi
 func (r *Report) finish(s *fsm.State) {
 	r.Chains = s.ChainCount()
 	r.Keys = s.KeyUsers()
+	r.RetentionPaused = retention.PausedLogs(s)
 	r.LogsTotal = s.LogCount()
 	for range s.Logs(fsm.BasePrefix) {
 		r.LogsTotal--

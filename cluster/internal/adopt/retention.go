@@ -8,7 +8,6 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/errs"
-	"github.com/wpd-io/wpd/internal/gc/retention"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -41,7 +40,6 @@ func (a *adoption) pauseRetention(ctx context.Context) error {
 			return err
 		}
 	}
-	a.report.RetentionPaused = retention.PausedLogs(a.State)
 	return nil
 }
 

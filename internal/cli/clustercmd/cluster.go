@@ -33,7 +33,7 @@ You can ask any node. It forwards requests that need the leader or another node.
 	}
 	cmd.AddCommand(newClusterStatusCommand(), newClusterNodesCommand(), newClusterMoveCommand(), newClusterDrainCommand(),
 		newClusterFillCommand(), newClusterRemoveCommand(), newClusterLeaderCommand(), newClusterUpgradeCommand(),
-		newClusterSnapshotCommand(), newClusterRecoverCommand(), newClusterAcceptLossCommand(), newClusterWaitCommand())
+		newClusterSnapshotCommand(), newClusterRecoverCommand(), newClusterConvertCommand(), newClusterAcceptLossCommand(), newClusterWaitCommand())
 	return cmd
 }
 

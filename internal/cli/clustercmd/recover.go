@@ -53,6 +53,10 @@ If journals are lost, the command lists the cursors and groups that may be ahead
 
 Cursors and holds that are beyond the end of their log are set back to it, and listed.
 
+With --stateless, the result goes into the bucket, and a stateless node starts on it.
+--data-dir is then optional, and only read. The feature level rises to 6, and logs with
+durability journal get durability bucket. The bucket of a stateless node can be recovered either way.
+
 It cannot recover facts that only the lost metadata held. Its report lists them under
 "it can't know". You can interrupt it at any point and run it again.`
 
@@ -66,7 +70,8 @@ data directory, the command rebuilds the metadata from the bucket alone.
 
 ` + recoverLong,
 		Example: `  wpd cluster recover --bucket s3://our-wal --data-dir /var/lib/wpd/node
-  wpd cluster recover --bucket file:///srv/wpd --data-dir /var/lib/wpd/new --node-id n1 --dry-run`,
+  wpd cluster recover --bucket file:///srv/wpd --data-dir /var/lib/wpd/new --node-id n1 --dry-run
+  wpd cluster recover --bucket s3://our-wal-backup --stateless`,
 		Args: cobra.NoArgs,
 	}
 	return recoverCommand(cmd)
@@ -94,6 +99,7 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 	f := cmd.Flags()
 	bucket := f.String("bucket", "", "URL of the cluster's bucket")
 	dir := f.String("data-dir", "", "data directory of the node that continues the cluster; created if missing")
+	stateless := f.Bool("stateless", false, "continue as a stateless node, which has no data directory")
 	name := f.String("node-id", "", "name of that node (default: the name in the data directory, or n1)")
 	dry := f.Bool("dry-run", false, "print the findings and the plan, then stop")
 	force := f.Bool("force", false, "go on although nodes of the cluster are running; they stop, and must rejoin as new nodes")
@@ -105,11 +111,11 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		switch {
 		case *bucket == "":
 			return exit.Usagef(cmd, "no bucket: --bucket URL of the cluster's bucket")
-		case *dir == "":
-			return exit.Usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one")
+		case *dir == "" && !*stateless:
+			return exit.Usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one; or --stateless")
 		}
 		return recoverCluster(cmd, node.RecoverConfig{
-			Bucket: *bucket, DataDir: *dir, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry,
+			Bucket: *bucket, DataDir: *dir, Stateless: *stateless, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry,
 			JournalDirs: *journals, AcceptJournalLoss: *acceptLoss, PauseRetention: *pauseRetention,
 		}, args, *dry)
 	}

@@ -23,13 +23,15 @@ type recoveryJSON struct {
 	*cluster.RecoveryReport
 	Done    bool   `json:"done"` // false: it is what would be done
 	DataDir string `json:"data_dir"`
+	// Stateless says that the node which goes on has no data directory.
+	Stateless bool `json:"stateless,omitempty"`
 	// Running are the nodes that a dry run found running.
 	Running []string `json:"nodes_running,omitempty"`
 }
 
 // tellRecovery prints what was found, and what was or would be done with it.
 func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig, done bool, running ...string) error {
-	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, running}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
+	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, c.Stateless, running}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
 }
 
 func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {
@@ -38,6 +40,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		"snapshot":       "saved",
 		"data directory": "of data directory " + c.DataDir,
 		"checkpoint":     "the bucket's checkpoint",
+		"records":        "the bucket's checkpoint and records",
 	}[r.Base]
 	behind := "the bucket shows nothing newer"
 	if r.BucketRaftIndex > r.RaftIndex {
@@ -61,6 +64,12 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	}
 	if err := printRecoveredLogs(w, ink, r); err != nil {
 		return err
+	}
+	if r.MetadataDamage != "" {
+		fmt.Fprintf(w, "%s%s; the records from there on are not used\n", ink.Red("damaged metadata: "), r.MetadataDamage)
+	}
+	for _, name := range r.JournalsDropped {
+		fmt.Fprintf(w, "durability of %s: bucket in place of journal, because a stateless node has no journals\n", name)
 	}
 	for _, l := range r.Dropped {
 		fmt.Fprintf(w, "not taken in: log %s (%d): %s\n", l.Name, l.ID, l.Reason)
@@ -202,10 +211,23 @@ func printExpired(w io.Writer, ink output.Ink, r *cluster.RecoveryReport) {
 	}
 }
 
-func sameFindings(a, b *cluster.RecoveryReport) bool { return reflect.DeepEqual(a, b) }
+func sameFindings(found, done *cluster.RecoveryReport) bool {
+	expected := *found
+	if found.Base == "records" && found.MetadataDamage == "" {
+		expected.RaftIndex++ // the recovery's fence
+	}
+	return reflect.DeepEqual(&expected, done)
+}
 
 // sayGoOn says what comes next.
 func sayGoOn(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig) error {
+	if c.Stateless {
+		_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in the bucket
+now: wpd serve --stateless --bucket %s
+then: wpd verify --bucket %[2]s
+`, r.Incarnation, c.Bucket)
+		return err
+	}
 	_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in %s
 now: start node %s on it, as before; then give every other node an empty data directory, and start it with --join: it becomes a new member
 then: wpd verify --bucket %s

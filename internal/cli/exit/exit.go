@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/internal/keys/keystore"
+	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/segment"
 	"github.com/wpd-io/wpd/wal/api"
@@ -112,6 +113,7 @@ var kinds = []kind{
 	{anyOf(node.ErrSuperseded), Superseded, "do not start this instance again while that one runs: it would take the bucket back"},
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
+	{isDamagedRecord, DataLoss, "put the object back from a copy; without one, wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains"},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
 	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
 	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
@@ -119,7 +121,7 @@ var kinds = []kind{
 	{errs.Has[*node.UnsafeBucketError], DataLoss, tryUnsafe},
 	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store; docs/stores.md says which are known"},
 	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
-	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR"},
+	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
 	{errs.Has[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/security.md says what they must contain"},
 	{anyOf(keys.ErrWrongMaster), Conflict, "give the master key that the key store was created with, or last rotated to"},
 	{anyOf(keystore.ErrOtherStore), Conflict, "give the cluster's key store; docs/encryption.md says what to do if it is lost"},
@@ -162,8 +164,8 @@ var kinds = []kind{
 	{isNewDataDir, Conflict, "the cluster's data directory; if all of them are lost: wpd cluster recover --bucket URL --data-dir DIR"},
 	{errs.Has[*cluster.OtherClusterError], Conflict, "use the data directory and the bucket that belong together"},
 	{errs.Has[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
-	{errs.Has[*cluster.RolledBackError], Conflict, "use the data directory that was used last"},
-	{errs.Has[*cluster.RecoveryCutError], Conflict, "run wpd cluster recover, or snapshot restore, again"},
+	{errs.Has[*cluster.RolledBackError], Conflict, "use the data directory that was used last; a stateless node has lost records, and needs wpd cluster recover --stateless"},
+	{errs.Has[*cluster.RecoveryCutError], Conflict, "run wpd cluster recover, convert or snapshot restore again"},
 	{errs.Has[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
 	{errs.Has[*cluster.NameError], Conflict, ""},
 	{errs.Has[*cluster.VersionError], Conflict, "use a newer wpd"},
@@ -179,6 +181,8 @@ var kinds = []kind{
 	{anyOf(fs.ErrPermission, syscall.EROFS), Unexpected, "check the owner and the mode of that file or directory, and that its disk is writable"},
 	{anyOf(blobstore.ErrUnavailable), Unavailable, "try again once the store answers"},
 }
+
+func isDamagedRecord(err error) bool { return metalog.DamagedRecord(err) != nil }
 
 // deniedByStore tells a cloud's refusal from a file system's.
 func deniedByStore(err error) bool {

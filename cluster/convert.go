@@ -1,0 +1,204 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/wpd-io/wpd/cluster/internal/adopt"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/checkpoint"
+	"github.com/wpd-io/wpd/internal/metalog"
+)
+
+// A conversion is a recovery from metadata that are known to be complete. This file has the checks
+// that establish that. They run when the recovery is opened, and again after its claim.
+
+// ErrAlreadyConverted means that the metadata are already where a conversion would put them. Nothing was changed.
+var ErrAlreadyConverted = errors.New("the deployment is already converted")
+
+// ConversionError refuses a conversion that could lose something.
+type ConversionError struct {
+	Reason string
+	Remedy string // what the operator can do
+}
+
+func (e *ConversionError) Error() string { return e.Reason + ": " + e.Remedy }
+
+// checkNotConverted finds most converted buckets before a data directory is locked or created.
+func (r *Recovery) checkNotConverted(ctx context.Context) error {
+	mode, err := readBucketMode(ctx, r.config.Bucket)
+	switch {
+	case err != nil || mode.stateless != r.config.Stateless:
+		return err
+	case mode.incarnation == 1:
+		return ErrAlreadyConverted
+	case mode.stateless:
+		all, err := checkpoint.List(ctx, r.config.Bucket)
+		if point, _ := checkpoint.Point(all); err == nil && point.Incarnation == mode.incarnation {
+			return ErrAlreadyConverted // see writeStateless
+		}
+		return err
+	}
+	boots, err := highestBoots(ctx, r.config.Bucket)
+	if err != nil {
+		return err
+	}
+	claim, err := r.claimOf(ctx, mode.incarnation)
+	if err == nil && claim.started(boots) {
+		return ErrAlreadyConverted
+	}
+	return err
+}
+
+// claimOf returns the object of an incarnation, which is zero if there is none. For the first
+// incarnation, it has only what cluster.json says.
+func (r *Recovery) claimOf(ctx context.Context, incarnation uint64) (claim incarnationObject, err error) {
+	if incarnation == 1 {
+		founded, err := readClusterObject(ctx, r.config.Bucket)
+		return incarnationObject{Stateless: founded.Stateless}, err
+	}
+	_, err = readJSON(ctx, r.config.Bucket, fragment.IncarnationKey(incarnation), &claim)
+	return claim, err
+}
+
+// started reports whether a node has started in an incarnation. Boot 1 is the recovery itself.
+func (o incarnationObject) started(boots map[string]uint64) bool { return boots[o.Identity] > 1 }
+
+// checkConversion refuses a conversion unless the base has all that was committed, and fits the target.
+func (r *Recovery) checkConversion(ctx context.Context) error {
+	if !r.config.Convert {
+		return nil
+	}
+	boots, err := highestBoots(ctx, r.config.Bucket)
+	if err != nil {
+		return err
+	}
+	incarnation := r.state.Cluster().Incarnation
+	for n := incarnation + 1; n <= r.begun; n++ {
+		claim, err := r.claimOf(ctx, n)
+		switch {
+		case err != nil:
+			return err
+		case claim.started(boots):
+			return r.incomplete("the metadata of incarnation %d are neither in the bucket nor in the data directory", n)
+		case !claim.Conversion:
+			return &ConversionError{Reason: fmt.Sprintf("the recovery that began incarnation %d was cut off", n), Remedy: "run it again first"}
+		}
+	}
+	claim, err := r.claimOf(ctx, incarnation)
+	resumes := r.cut && claim.Conversion && !claim.started(boots) // the base is the result of an earlier run
+	switch {
+	case err != nil:
+		return err
+	case claim.Stateless:
+		err = r.checkRecords(incarnation == 1 || claim.started(boots))
+	case resumes:
+	case r.cut && incarnation >= r.begun:
+		err = &ConversionError{Reason: "a recovery in data directory " + r.config.Dir + " was cut off", Remedy: "run it again first"}
+	case !r.config.Stateless && incarnation >= r.begun:
+		err = ErrAlreadyConverted
+	default:
+		err = r.checkSoleMember(boots)
+	}
+	if err != nil || !r.config.Stateless {
+		return err
+	}
+	return r.checkFitsStateless()
+}
+
+func (r *Recovery) incomplete(format string, args ...any) error {
+	command := "wpd cluster recover"
+	if r.config.Stateless {
+		command += " --stateless"
+	}
+	return &ConversionError{Reason: fmt.Sprintf(format, args...), Remedy: command + " goes on with the metadata that are left"}
+}
+
+func (r *Recovery) checkRecords(started bool) error {
+	switch {
+	case r.damage != nil:
+		return r.incomplete("the metadata in the bucket are damaged (%v)", r.damage)
+	case r.base == baseNone:
+		return &ConversionError{Reason: r.config.BucketURL + " has no metadata yet", Remedy: "start the stateless node first"}
+	case started && !r.hasRecords:
+		return r.incomplete("the records under %s are missing", metalog.Prefix)
+	}
+	return nil
+}
+
+// checkSoleMember makes sure that the base is the Raft log of the only member. No command was
+// then committed without it, and it would commit all of its log at its next start.
+func (r *Recovery) checkSoleMember(boots map[string]uint64) error {
+	if r.local == nil {
+		return &ConversionError{Reason: "the metadata are in a node's data directory", Remedy: "give that directory; if it is lost, use wpd cluster recover"}
+	}
+	var members []string
+	for n := range r.local.Nodes() {
+		if !n.Removed {
+			members = append(members, n.Name)
+		}
+	}
+	stored, err := loadBoot(r.stores.Stable, r.config.Dir)
+	switch {
+	case err != nil:
+		return err
+	case len(members) > 1 || len(r.servers) != 1 || string(r.servers[0].ID) != r.was.Identity:
+		return &ConversionError{
+			Reason: fmt.Sprintf("node %s is not the cluster's only member (%s), so its data directory may lack changes", r.was.Name, strings.Join(members, ", ")),
+			Remedy: "start the cluster, remove all nodes but one with wpd cluster remove, and convert that one; or use wpd cluster recover --stateless",
+		}
+	case r.base != baseDirectory || boots[r.was.Identity] > stored.Number:
+		return r.outdated()
+	}
+	return nil
+}
+
+func (r *Recovery) outdated() error {
+	return &ConversionError{Reason: "data directory " + r.config.Dir + " is older than the bucket shows", Remedy: "give the one that was used last; if it is lost, use wpd cluster recover"}
+}
+
+// checkNothingNewer refuses a conversion if the chains show commands that the base lacks.
+func (r *Recovery) checkNothingNewer(f Found) error {
+	if !r.config.Convert {
+		return nil
+	}
+	for _, c := range f.Chains {
+		laterCommand := c.Highest == r.state.Cluster().Incarnation && c.Applied > r.state.AppliedIndex()
+		switch {
+		case !laterCommand && c.Epoch <= r.state.HighestEpoch():
+		case r.base == baseDirectory:
+			return r.outdated()
+		default:
+			return r.incomplete("chain %d is newer than the metadata, so the node is running or its last records are lost", uint64(c.Epoch))
+		}
+	}
+	return nil
+}
+
+// namesShown bounds the logs that an error names.
+const namesShown = 10
+
+func (r *Recovery) checkFitsStateless() error {
+	if have := r.state.Cluster().Feature; have < metalog.Level {
+		return &fsm.LevelError{Need: metalog.Level, Have: have}
+	}
+	var names []string
+	for _, l := range adopt.JournalLogs(r.state) {
+		name, _ := fsm.SplitPartition(l.Name)
+		names = append(names, name)
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	listed := strings.Join(names[:min(len(names), namesShown)], ", ")
+	if more := len(names) - namesShown; more > 0 {
+		listed += fmt.Sprintf(" and %d more", more)
+	}
+	return &ConversionError{
+		Reason: "a stateless node has no journals, and these logs or topics have durability journal: " + listed,
+		Remedy: "start the node, and run wpd log set NAME --durability bucket, or wpd topic set, for each",
+	}
+}

@@ -1,0 +1,68 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// ErrAlreadyConverted means that the metadata are already where [Convert] would put them.
+var ErrAlreadyConverted = cluster.ErrAlreadyConverted
+
+// ConvertConfig says which deployment [Convert] converts, and to what.
+type ConvertConfig struct {
+	// Bucket is the deployment's URL. Required.
+	Bucket string
+	// Store is used in place of Bucket, for example from [blobstore.FromGoCloud]; the caller closes it.
+	Store *blobstore.Bucket
+	// DataDir is the data directory that the metadata come from, or go to. Required.
+	DataDir string
+	// Stateless moves the metadata from DataDir into the bucket. Otherwise they move from the
+	// bucket into DataDir, which is created if it is missing.
+	Stateless bool
+	// Name is the node's; default the name that it had.
+	Name string
+	// Alive tells whether a node of the cluster answers at a gRPC address. It may be called for
+	// several addresses at once. nil: only nodes that write or hold their data directory are found.
+	Alive func(ctx context.Context, cluster, addr string) bool
+	// Progress is called now and then. May be nil.
+	Progress func(offline.Progress)
+	Logger   *slog.Logger // nil: silent
+}
+
+// Convert turns a stopped stateless node into a node with a data directory, or the only node of
+// a stopped cluster into a stateless one. It begins a new incarnation, as a recovery does, so the old node
+// cannot start again. Unlike a recovery, it changes no log, token or writer. If it is
+// interrupted, no node starts until it has been called again.
+//
+// An idle stateless instance that Alive does not find is superseded, and loses nothing.
+// The report's Lost lists entries that the bucket lacked before the conversion.
+//
+// Errors: ErrAlreadyConverted; *AliveError; *cluster.ConversionError; *JournalLossError;
+// *fsm.LevelError; ErrBackupCopy; those of [OpenRecovery].
+func Convert(ctx context.Context, c ConvertConfig) (_ *cluster.RecoveryReport, err error) {
+	if c.DataDir == "" {
+		return nil, fmt.Errorf("%w: a conversion needs a data directory", api.ErrInvalid)
+	}
+	if c.Alive == nil {
+		c.Alive = func(context.Context, string, string) bool { return false }
+	}
+	r, err := openRecovery(ctx, RecoverConfig{
+		Bucket: c.Bucket, Store: c.Store, DataDir: c.DataDir, Stateless: c.Stateless, Name: c.Name,
+		Alive: c.Alive, AliveConcurrent: true, Progress: c.Progress, Logger: c.Logger,
+	}, true)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	if _, err := r.Look(ctx); err != nil {
+		return nil, err
+	}
+	return r.Run(ctx)
+}
