@@ -55,7 +55,8 @@ Cursors and holds that are beyond the end of their log are set back to it, and l
 
 With --stateless, the result goes into the bucket, and a stateless node starts on it.
 --data-dir is then optional, and only read. The feature level rises to 6, and logs with
-durability journal get durability bucket. The bucket of a stateless node can be recovered either way.
+durability journal get durability bucket. The bucket of a stateless node can be recovered
+with or without --stateless.
 
 It cannot recover facts that only the lost metadata held. Its report lists them under
 "it can't know". You can interrupt it at any point and run it again.`

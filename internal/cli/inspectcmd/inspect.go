@@ -38,9 +38,9 @@ func NewCommand() *cobra.Command {
 		Use:   "inspect FILE | inspect --bucket URL KEY | inspect --addr HOST:PORT KEY",
 		Short: "Decode a stored object",
 		Long: `Decode an object from a file, a bucket or a server's bucket: a fragment, an opening,
-a seal, a gap, a pack, an index, a metadata record, cluster.json or a boot record. The output shows every
-checksum and whether it matches. For the manifest or a part of a checkpoint, it shows the
-whole checkpoint. For a damaged object, the command reports the place and kind of damage,
+a seal, a gap, a pack, an index, a metadata record, cluster.json or a boot record. The output
+shows every checksum and whether it matches. For the manifest or a part of a checkpoint, it
+shows the whole checkpoint. For a damaged object, the command reports the place and kind of damage,
 shows what it could decode, and exits with code 7. The entries of an encrypted log need
 --key-store and a master key.`,
 		Example: `  wpd inspect --bucket file:///var/lib/wpd/objects chains/0000000000000001/0000000000000001
