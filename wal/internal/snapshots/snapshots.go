@@ -82,7 +82,9 @@ func (s Service) check(ctx context.Context, r api.SnapshotRequest) error {
 // checkData refuses a snapshot whose data log lacks chunks.
 func (s Service) checkData(ctx context.Context, r api.SnapshotRequest) error {
 	x := r.Snapshot
-	if x.Size < 0 || x.Chunks > uint64(x.Size) || x.Chunks == 0 && x.Size != 0 {
+	emptyChunks := x.Chunks > uint64(x.Size)
+	noChunks := x.Chunks == 0 && x.Size != 0
+	if x.Size < 0 || emptyChunks || noChunks {
 		return fmt.Errorf("%w: a snapshot of %d bytes cannot have %d chunks", api.ErrInvalid, x.Size, x.Chunks)
 	}
 	if err := s.Meta.Confirm(ctx); err != nil {
