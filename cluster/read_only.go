@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -32,7 +34,7 @@ func (m *Member) openReadOnly(ctx context.Context) error {
 		return err
 	}
 	if mode.cluster.IsZero() {
-		return m.errNoWriterYet(fragment.ClusterKey)
+		return errNoWriterYet(fragment.ClusterKey)
 	}
 	if !mode.stateless {
 		return &ModeError{BucketURL: m.config.BucketURL}
@@ -46,7 +48,7 @@ func (m *Member) openReadOnly(ctx context.Context) error {
 		return err
 	}
 	if metalog.NodeOf(state) == nil {
-		return m.errNoWriterYet(metalog.Prefix)
+		return errNoWriterYet(metalog.Prefix)
 	}
 	name := cmp.Or(m.config.Name, readOnlyName)
 	m.me = self{Name: name, Identity: newIdentity(name), Cluster: mode.cluster.String(), cluster: mode.cluster}
@@ -58,8 +60,8 @@ func (m *Member) openReadOnly(ctx context.Context) error {
 	return nil
 }
 
-func (m *Member) errNoWriterYet(key string) error {
-	return &BucketError{Key: key, Reason: "is not there, so a read-only instance has nothing to follow: check the URL, or start the stateless node first"}
+func errNoWriterYet(key string) error {
+	return fmt.Errorf("a read-only instance has nothing to follow: check the URL, or start the stateless node first: %s: %w", key, fs.ErrNotExist)
 }
 
 // Following says how current the metadata of a read-only member are. It is the zero value for any other.

@@ -43,6 +43,8 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 		lasts := testlevel.Pick(3*time.Second, time.Minute)
 		first, err := log.Tail(t.Context(), wpd.Linearizable())
 		require.NoError(t, err)
+		fragments := writer.Logs().Creates()
+		reads := reader.faults.Count(blobtest.Read)
 		acknowledged := make([]time.Time, lasts/(10*time.Millisecond))
 		hundredPerSecond(t, lasts, func(int) error {
 			lsn, err := w.Append(t.Context(), []byte("entry"))
@@ -55,7 +57,9 @@ func TestReadOnlyLagOnCloud(t *testing.T) {
 		for _, at := range acknowledged {
 			steady = append(steady, follower.next(t).at.Sub(at))
 		}
-		t.Logf("lag, 100 appends a second: %s", percentiles(steady))
+		perFragment := float64(reader.faults.Count(blobtest.Read)-reads) / float64(writer.Logs().Creates()-fragments)
+		t.Logf("lag, 100 appends a second: %s; %.1f reads for each fragment", percentiles(steady), perFragment)
+		require.Less(t, perFragment, 2.0, "a small fragment is read once")
 
 		calls := testlevel.Pick(20, 500)
 		lists := reader.faults.Count(blobtest.List)

@@ -22,6 +22,7 @@ import (
 	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
+	"github.com/wpd-io/wpd/wal"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -137,8 +138,11 @@ func TestReadOnlyAfterLongPause(t *testing.T) {
 }
 
 func TestReadOnlyReaderOutlastsCleaningAndCollection(t *testing.T) {
-	withReader(t, func(t *testing.T, _ *statelessBucket, writer, reader *instance) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx := t.Context()
+		b := newStatelessBucket(t)
+		writer := b.writer()
+		reader := b.reader(node.Config{Log: wal.Config{CacheBytes: -1}}) // so that it asks for collected fragments
 		log, err := writer.Client().Create(ctx, "table", wpd.LogConfig{Compaction: api.Compaction{Enabled: true, DirtyRatio: api.DirtyRatioMin}})
 		require.NoError(t, err)
 		w, err := log.Writer(ctx)
@@ -187,6 +191,10 @@ func TestReadOnlyFreshness(t *testing.T) {
 			require.Equal(t, want, dataOf(t, log, wpd.Earliest, wpd.Linearizable()))
 		}
 
+		hung := reader.faults.Add(blobtest.Fault{Kind: blobtest.List, Hang: true, Count: 1})
+		require.Equal(t, want, dataOf(t, log, wpd.Earliest, wpd.Linearizable()))
+		require.Equal(t, 1, hung.Hits())
+
 		last := put()
 		require.Equal(t, want, dataOf(t, log, wpd.Earliest, wpd.AtLeast(last)))
 		e, err := log.Get(ctx, put())
@@ -219,6 +227,38 @@ func TestReadOnlyFreshness(t *testing.T) {
 		w.AppendAsync(ctx, wpd.Entry{Data: []byte("slow")})
 		require.Equal(t, []string{"slow"}, dataOf(t, log, wpd.From(last+1), wpd.Follow(), wpd.Until(time.Now().Add(time.Second))))
 		require.NotZero(t, slow.Hits())
+	})
+}
+
+func TestReadOnlyOvertakesBusyMetadata(t *testing.T) {
+	withReader(t, func(t *testing.T, _ *statelessBucket, writer, reader *instance) {
+		// Fewer records than a checkpoint is written for, and then more.
+		for _, records := range []int{20, 2 * metalog.CheckpointEvery} {
+			resume := reader.pause()
+			var name string
+			for i := range records {
+				name = fmt.Sprint("log-", records, "-", i)
+				_, err := writer.Client().Create(t.Context(), name, wpd.LogConfig{})
+				require.NoError(t, err)
+			}
+			resume()
+			openLog(t, reader.Client(), name)
+		}
+	})
+}
+
+// A poll brings a small fragment whole, and readers get it from there only if it is intact.
+func TestReadOnlyRereadsDamagedPoll(t *testing.T) {
+	withReader(t, func(t *testing.T, _ *statelessBucket, writer, reader *instance) {
+		writer.put(t, "a", "1")
+		follower := followLog(t, reader.Client(), "a")
+		follower.expect(t, "1")
+		flipped := reader.faults.Add(blobtest.Fault{
+			Kind: blobtest.Read, Prefix: fragment.ChainsPrefix(), Flip: fragment.HeadLen + 20, Match: func(op blobtest.Op) bool { return op.Offset == 0 },
+		})
+		writer.put(t, "a", "2")
+		follower.expect(t, "2")
+		require.NotZero(t, flipped.Hits())
 	})
 }
 

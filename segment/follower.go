@@ -22,6 +22,8 @@ type FollowerOptions struct {
 
 	// Cache gets the slices that the feed carries, before Durable is called for them.
 	Cache *Cache
+	// CacheWalked also gives Cache the small fragments that walks read. It suits a Follower that never has a feed.
+	CacheWalked bool
 }
 
 // Follower tracks the durable part of an unsealed chain, on a node that does not write it. It learns from the Writer's

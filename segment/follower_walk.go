@@ -40,7 +40,7 @@ func (f *Follower) WalkChecked(ctx context.Context, store Store, fresh func(cont
 	for ahead := uint64(1); !f.Ended(); ahead = min(2*ahead, walkers) {
 		began, n := time.Now(), f.Durable()+1
 		links, err := each(ctx, numbers(n, n+ahead), func(ctx context.Context, n uint64) (link, error) {
-			l, err := readLink(ctx, store, f.chain, n)
+			l, err := f.readWalked(ctx, store, n)
 			if errors.Is(err, fs.ErrNotExist) {
 				return link{}, nil
 			}

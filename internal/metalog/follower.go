@@ -16,6 +16,9 @@ import (
 // them and reads them at the same time, so that it overtakes a busy owner.
 const readsInTurn = 4
 
+// listPatience is far above the time that a short listing takes.
+const listPatience = time.Second
+
 // errFarBehind means that the records which a follower needs are too many, or not all there.
 var errFarBehind = errors.New("a checkpoint is the shorter way")
 
@@ -166,8 +169,15 @@ func (f *Follower) apply(ctx context.Context, r *Record) error {
 	return nil
 }
 
+// checkFresh begins again if its listing is slow. The store hedges only reads, and every look waits for this one.
 func (f *Follower) checkFresh(ctx context.Context) error {
-	return checkpoint.CheckFresh(ctx, f.store, checkpoint.ID{Incarnation: f.next.Incarnation, Index: f.next.Index - 1})
+	applied := checkpoint.ID{Incarnation: f.next.Incarnation, Index: f.next.Index - 1}
+	first, cancel := context.WithTimeout(ctx, listPatience)
+	defer cancel()
+	if err := checkpoint.CheckFresh(first, f.store, applied); err == nil || first.Err() == nil {
+		return err
+	}
+	return checkpoint.CheckFresh(ctx, f.store, applied)
 }
 
 // reload replaces the metadata. Load has all that is committed, so they never go back.

@@ -77,7 +77,7 @@ func (s *Service) follow(c *fsm.Chain) (*follow, error) {
 			filled: make(chan struct{}), changed: make(chan struct{}), logs: make(map[fragment.LogID]*Log),
 		}
 		f.chain = segment.NewFollower(chainmeta.Chain(s.meta.Self.Cluster, c), chainmeta.Cuts(c.Cuts), segment.FollowerOptions{
-			Durable: f.durable, Reset: f.reset, Closed: f.closed, Txns: f.txns, Cache: s.cfg.Cache,
+			Durable: f.durable, Reset: f.reset, Closed: f.closed, Txns: f.txns, Cache: s.cfg.Cache, CacheWalked: s.meta.ReadOnly,
 		})
 		f.ctx, f.cancel = context.WithCancel(s.tasks.Context())
 		if !s.tasks.Go(f.run) {
