@@ -47,7 +47,7 @@ const (
 	// Stored long ago, the LSNs are forgotten; not stored again.
 	ErrorReason_ERROR_REASON_STORED ErrorReason = 9
 	// The call is malformed; or, with conflict, the log was closed; or, with what = "key", the node
-	// cannot get the key of an encrypted log.
+	// cannot get the key of an encrypted log; or, with what = "read-only", the instance is read-only.
 	ErrorReason_ERROR_REASON_INVALID ErrorReason = 10
 	// A newer writer or reader has taken over: what, have, want.
 	ErrorReason_ERROR_REASON_FENCED ErrorReason = 11
