@@ -149,7 +149,7 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		claim, err := finish(ctx, keyMetadata{n.member}.Used(), func() (me keystore.Owner, recordable bool) {
 			n.member.View(func(s *fsm.State) {
 				c := s.Cluster()
-				me = keystore.Owner{Cluster: c.ID.String(), Incarnation: c.Incarnation, Origin: origin, Bucket: n.store.URL(), Stateless: n.cfg.Stateless}
+				me = keystore.Owner{Cluster: c.ID.String(), Incarnation: c.Incarnation, Origin: origin, Bucket: n.store.URL(), Stateless: n.cfg.Stateless || n.cfg.ReadOnly}
 				recordable = c.Feature >= fsm.LevelKeyOwner
 			})
 			return me, recordable

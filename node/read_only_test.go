@@ -411,23 +411,37 @@ func TestReadOnlyEncryptedLog(t *testing.T) {
 
 func TestReadOnlyEndsWithRecovery(t *testing.T) {
 	withReader(t, func(t *testing.T, b *statelessBucket, writer, reader *instance) {
+		ctx := t.Context()
+		store := blobstore.New(b.mem, blobstore.Options{})
 		writer.put(t, "a", "1")
 		follower := followLog(t, reader.Client(), "a")
 		follower.expect(t, "1")
+		log := openLog(t, reader.Client(), "a")
 		require.NoError(t, writer.Close())
 
-		r, err := node.OpenRecovery(t.Context(), node.RecoverConfig{Store: blobstore.New(b.mem, blobstore.Options{}), DataDir: t.TempDir(), Force: true})
+		r, err := node.OpenRecovery(ctx, node.RecoverConfig{Store: store, Stateless: true, Force: true})
 		require.NoError(t, err)
-		_, err = r.Run(t.Context())
+		_, err = r.Run(ctx)
 		require.NoError(t, errors.Join(err, r.Close()))
-
+		_, err = log.Tail(ctx, wpd.Linearizable())
+		require.Error(t, err, "the next incarnation may have acknowledged entries")
 		require.ErrorContains(t, follower.next(t).err, "recovered or converted")
 		<-reader.Done()
 		require.True(t, errs.Has[*cluster.OverError](reader.Err()))
-		_, err = reader.Client().Log(t.Context(), "a")
+		_, err = reader.Client().Log(ctx, "a")
 		require.ErrorIs(t, err, wpd.ErrClosed)
-		require.Error(t, reader.Ready(t.Context()))
+		require.Error(t, reader.Ready(ctx))
 
+		writer = b.writer()
+		reader = b.reader(node.Config{})
+		writer.put(t, "a", "2")
+		require.Equal(t, []string{"1", "2"}, reader.get(t, "a"))
+		require.NoError(t, writer.Close())
+
+		_, err = node.Convert(ctx, node.ConvertConfig{Store: store, DataDir: t.TempDir()})
+		require.NoError(t, err)
+		<-reader.Done()
+		require.ErrorContains(t, reader.Err(), "recovered or converted")
 		_, err = b.openReader(node.Config{})
 		require.True(t, errs.Has[*cluster.ModeError](err), "it is a cluster's bucket now: %v", err)
 	})
