@@ -54,7 +54,17 @@ type SnapshotOptions struct {
 // the boundary); *StaleError (the log has a newer snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable;
 // an error of data or of ctx; the error that has ended the writer. A snapshot at the same boundary is replaced.
 func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
-	generation, err := w.exclusiveGeneration("SaveSnapshot")
+	return w.saveSnapshot(ctx, "SaveSnapshot", at, readFrom(data), o)
+}
+
+// WriteSnapshot is SaveSnapshot for a program that encodes its state to an io.Writer. It calls write at most once,
+// in the caller's goroutine, and fails if that does. The io.Writer buffers, and must not be used after write has returned.
+func (w *Writer) WriteSnapshot(ctx context.Context, at Boundary, write func(io.Writer) error, o SnapshotOptions) (SnapshotInfo, error) {
+	return w.saveSnapshot(ctx, "WriteSnapshot", at, writtenBy(write), o)
+}
+
+func (w *Writer) saveSnapshot(ctx context.Context, method string, at Boundary, data snapshotSource, o SnapshotOptions) (SnapshotInfo, error) {
+	generation, err := w.exclusiveGeneration(method)
 	if err != nil {
 		return SnapshotInfo{}, err
 	}
@@ -66,7 +76,27 @@ func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, 
 // It fences no writer, and no writer fences it. It reads the entries after the boundary, to find large values.
 func (l *Log) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
 	s := snapshotSave{log: l}
-	return s.save(ctx, at, data, o)
+	return s.save(ctx, at, readFrom(data), o)
+}
+
+// WriteSnapshot is Writer.WriteSnapshot for a program that is not the log's primary: see SaveSnapshot.
+func (l *Log) WriteSnapshot(ctx context.Context, at Boundary, write func(io.Writer) error, o SnapshotOptions) (SnapshotInfo, error) {
+	s := snapshotSave{log: l}
+	return s.save(ctx, at, writtenBy(write), o)
+}
+
+// snapshotSource passes all bytes of a snapshot to a splitter.
+type snapshotSource func(*chunks.Splitter) error
+
+func readFrom(data io.Reader) snapshotSource {
+	return func(s *chunks.Splitter) error {
+		_, err := s.ReadFrom(data)
+		return err
+	}
+}
+
+func writtenBy(write func(io.Writer) error) snapshotSource {
+	return func(s *chunks.Splitter) error { return write(struct{ io.Writer }{s}) } // hides the other methods
 }
 
 // snapshotSave is one call of SaveSnapshot.
@@ -77,7 +107,7 @@ type snapshotSave struct {
 	request api.SnapshotRequest
 }
 
-func (s *snapshotSave) save(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (_ SnapshotInfo, err error) {
+func (s *snapshotSave) save(ctx context.Context, at Boundary, data snapshotSource, o SnapshotOptions) (_ SnapshotInfo, err error) {
 	s.service, err = serviceAs[api.Snapshots](s.log.client)
 	switch {
 	case err != nil:
@@ -100,7 +130,7 @@ func (s *snapshotSave) save(ctx context.Context, at Boundary, data io.Reader, o 
 	return info, nil
 }
 
-func (s *snapshotSave) run(ctx context.Context, data io.Reader, codec Codec) (info SnapshotInfo, err error) {
+func (s *snapshotSave) run(ctx context.Context, data snapshotSource, codec Codec) (info SnapshotInfo, err error) {
 	s.request.Snapshot.ID, err = s.service.BeginSnapshot(ctx, s.request)
 	if err != nil {
 		return SnapshotInfo{}, err
@@ -116,7 +146,7 @@ func (s *snapshotSave) run(ctx context.Context, data io.Reader, codec Codec) (in
 
 // complete stores and commits a snapshot that was begun. A primary looks for large values across the
 // boundary first, while few entries follow that. Any other program looks last, to see all that it can.
-func (s *snapshotSave) complete(ctx context.Context, data io.Reader, codec Codec) (_ SnapshotInfo, err error) {
+func (s *snapshotSave) complete(ctx context.Context, data snapshotSource, codec Codec) (_ SnapshotInfo, err error) {
 	x := &s.request.Snapshot
 	if s.primary != nil {
 		if x.KeepFrom, err = s.primary.keepFrom(ctx, x.Next); err != nil {
@@ -135,7 +165,7 @@ func (s *snapshotSave) complete(ctx context.Context, data io.Reader, codec Codec
 }
 
 // store appends data to the data log, and completes the request with its length and checksum.
-func (s *snapshotSave) store(ctx context.Context, data io.Reader, codec Codec) error {
+func (s *snapshotSave) store(ctx context.Context, data snapshotSource, codec Codec) error {
 	w, err := s.log.dataLog(s.request.Snapshot.ID).Writer(ctx, InFlight(snapshotInFlight), Compress(codec), StopOnError())
 	if err != nil {
 		return s.explain(ctx, err)
@@ -147,8 +177,8 @@ func (s *snapshotSave) store(ctx context.Context, data io.Reader, codec Codec) e
 	splitter := chunks.NewSplitter(ctx, snapshotChunkBytes, func(chunk []byte) chunks.Pending {
 		return w.AppendAsync(ctx, Entry{Data: chunk})
 	})
-	_, readErr := splitter.ReadFrom(data)
-	appendErr := splitter.Cut() // it repeats an error of ReadFrom that is not the data's
+	readErr := data(splitter)
+	appendErr := splitter.Cut() // it repeats an error that is the splitter's, not the data's
 	if readErr != nil && appendErr == nil {
 		return fmt.Errorf("read its data: %w", readErr)
 	}
