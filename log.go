@@ -23,7 +23,8 @@ type Log struct {
 // Name is the log's name.
 func (l *Log) Name() string { return l.name }
 
-// ID is the log's id, which no other log will ever have.
+// ID is the log's id, which no other log of its cluster will ever have. To tell logs of different buckets
+// apart, see CheckOrigin.
 func (l *Log) ID() LogID { return l.id }
 
 // Info describes the log as it is now. The log's size comes from the object store. Errors:

@@ -39,6 +39,9 @@ func (s clientService) ClientLogger() *slog.Logger {
 	return slog.Default()
 }
 
+// Cluster gives Log.CheckOrigin the UUID that a dialled client gets from Hello.
+func (s clientService) Cluster() string { return s.n.member.ClusterID().String() }
+
 // collector implements api.Collector for a node.
 type collector struct {
 	n *Node

@@ -1,0 +1,84 @@
+package wpd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/readopts"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// ErrOtherLog means that a program's state was not built from the entries that this log has. See Log.CheckOrigin.
+var ErrOtherLog = errors.New("the state does not belong to this log")
+
+// CheckOrigin is for a program that keeps state on its own disk. It checks that the state was built from this
+// log's entries before next, so that the program can read on with From(next). Neither the name nor the ID
+// shows that: other buckets have the same ones, and a restored backup gives LSNs out again.
+//
+// Pass the origin that is stored with the state, and store the returned one before you apply further entries.
+// An origin is a short, opaque text. An empty state, whose next is 0 or 1, fits every log and needs none.
+//
+// Errors: ErrOtherLog (the state is from another bucket, a deleted log of the same name or a fork's source,
+// or has entries that a restore has lost); ErrDeleted; ErrUnavailable.
+func (l *Log) CheckOrigin(ctx context.Context, stored string, next LSN) (string, error) {
+	current, err := l.origin(ctx)
+	if err != nil {
+		return "", err
+	}
+	if next > 1 && stored != current.String() {
+		err = l.checkEarlierOrigin(ctx, stored, current, next)
+	}
+	if err != nil {
+		return "", fmt.Errorf("log %q: %w", l.name, err)
+	}
+	return current.String(), nil
+}
+
+// origin names a log in one incarnation of its cluster. Programs store its text, so originFormat cannot change.
+type origin struct {
+	cluster     string
+	log         LogID
+	incarnation uint64
+}
+
+const originFormat = "cluster %s log %d incarnation %d"
+
+func (o origin) String() string { return fmt.Sprintf(originFormat, o.cluster, o.log, o.incarnation) }
+
+// clusterService is a service that knows the UUID of its cluster.
+type clusterService interface{ Cluster() string }
+
+func (l *Log) origin(ctx context.Context) (origin, error) {
+	service, err := serviceAs[clusterService](l.client)
+	if err != nil {
+		return origin{}, err
+	}
+	o := origin{cluster: service.Cluster(), log: l.id}
+	r, err := l.Reader(ctx, Tail, readopts.WithIncarnation(&o.incarnation))
+	if err != nil {
+		return origin{}, err
+	}
+	o.incarnation = max(o.incarnation, 1) // a node of an early release does not tell, and 0 would check nothing
+	return o, r.Close()
+}
+
+// checkEarlierOrigin accepts an origin of this log from before a recovery that has kept the entries before next.
+func (l *Log) checkEarlierOrigin(ctx context.Context, text string, current origin, next LSN) error {
+	var stored origin
+	_, err := fmt.Sscanf(text, originFormat, &stored.cluster, &stored.log, &stored.incarnation)
+	if err != nil || stored.incarnation == 0 || stored.String() != text {
+		return fmt.Errorf("%w: its origin is %q; want a result of CheckOrigin", ErrOtherLog, text)
+	}
+	if stored.cluster != current.cluster || stored.log != current.log {
+		return fmt.Errorf("%w: it was built from log %d of cluster %s, and this is log %d of cluster %s",
+			ErrOtherLog, stored.log, stored.cluster, current.log, current.cluster)
+	}
+	_, err = l.awaitTail(ctx, api.Level{AtLeast: next - 1, Incarnation: stored.incarnation})
+	otherHistory := errors.Is(err, ErrInvalid) && !errors.Is(err, ErrKey) && !errors.Is(err, ErrArchived)
+	if otherHistory || errs.Has[*BeyondTailError](err) {
+		return fmt.Errorf("%w: %w", ErrOtherLog, err)
+	}
+	return err
+}
