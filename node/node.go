@@ -124,9 +124,13 @@ func Open(ctx context.Context, c Config) (_ *Node, err error) {
 	n.closing, n.giveUp = context.WithCancel(context.Background())
 	n.router = router.New(router.Config{Draining: n.draining, Closing: n.closing, LeaseTTL: c.Cluster.LeaseTTL, Zone: c.Cluster.Zone, Logger: c.Logger})
 	defer func() {
-		if err != nil {
-			err = fmt.Errorf("open node: %w", errors.Join(err, n.Close()))
+		if err == nil {
+			return
 		}
+		if n.member != nil && errors.Is(n.member.Err(), ErrSuperseded) && !errors.Is(err, ErrSuperseded) {
+			err = fmt.Errorf("%w: %w", ErrSuperseded, err) // after any other error, a supervisor would start it again
+		}
+		err = fmt.Errorf("open node: %w", errors.Join(err, n.Close()))
 	}()
 	if err := n.loadCredentials(); err != nil {
 		return nil, &CredentialsError{err}
@@ -291,8 +295,14 @@ func (n *Node) signalDone() {
 	close(n.done)
 }
 
-// Err says why Failed is closed. It is nil for a node that has not failed.
-func (n *Node) Err() error { return n.logs.Err() }
+// Err says why Failed is closed. It is nil for a node that has not failed. A call that is in flight when the
+// node is superseded may fail with ErrUnavailable or ErrUncertain alone. Err has the cause by the time it returns.
+func (n *Node) Err() error {
+	if err := superseded(n.member); err != nil {
+		return err
+	}
+	return n.logs.Err()
+}
 
 // Close drains the node: it takes no new work from its listeners, answers what
 // it took, flushes, seals its chain, saves the metadata in the bucket, and stops, within CloseTimeout. One of

@@ -31,6 +31,8 @@ func (s *Set) followLease(c *Chain) {
 			continue
 		case <-c.over:
 			return
+		case <-s.tasks.Context().Done(): // Open has failed after it began this chain
+			return
 		case <-tick.C:
 		}
 		if held {

@@ -1,0 +1,81 @@
+package node_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/node"
+	"github.com/wpd-io/wpd/testcluster/bubble"
+)
+
+// Each create of a start in turn is held up until a rival has started. The first instance must then either open, or
+// fail with ErrSuperseded, because a supervisor restarts it after any other error.
+func TestStatelessSupersededWhileOpening(t *testing.T) {
+	superseded := 0
+	for held, reached := int64(1), true; reached; held++ {
+		bubble.Test(t, func(t *testing.T) {
+			b := newStatelessBucket(t)
+			old := b.start()
+			old.put(t, "a", "1")
+			old.kill()
+
+			first := b.connect()
+			var creates atomic.Int64
+			waiting, released := make(chan struct{}), make(chan struct{})
+			first.faults.Hook(func(_ context.Context, op blobtest.Op) error {
+				if op.Kind == blobtest.Create && creates.Add(1) == held {
+					close(waiting)
+					<-released
+				}
+				return nil
+			})
+			opened := make(chan error, 1)
+			go func() { opened <- b.open(first) }()
+			select {
+			case <-waiting:
+				time.Sleep(time.Second) // the rest of the start gets as far as it can
+				defer b.start().kill()
+			case err := <-opened:
+				reached = false
+				opened <- err
+			}
+			close(released)
+
+			select {
+			case err := <-opened:
+				if err == nil {
+					_ = first.Close() // it may be superseded meanwhile
+					return
+				}
+				require.ErrorIs(t, err, node.ErrSuperseded, "create %d", held)
+				superseded++
+			case <-time.After(time.Minute):
+				t.Fatalf("Open hangs after create %d was held up", held)
+			}
+		})
+	}
+	require.Positive(t, superseded)
+}
+
+// The old instance learns of its successor through the call itself, whose error need not name it.
+func TestStatelessErrExplainsFailedCall(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		old := b.start()
+		log := old.put(t, "a", "1")
+		defer old.kill()
+		hidden := old.faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true})
+		defer b.start().kill()
+		require.NoError(t, old.Err())
+		hidden.Remove()
+		_, err := log.Writer(t.Context(), wpd.Exclusive())
+		require.Error(t, err)
+		require.ErrorIs(t, old.Err(), node.ErrSuperseded, "the call has failed with: %v", err)
+	})
+}
