@@ -6,6 +6,7 @@
 released=$(tail -n 1 internal/compat/testdata/commits.txt)
 staticcheck_version=v0.8.2
 errcheck_version=v1.30.0
+errcheck_exclude=$PWD/.ci/errcheck-exclude.txt
 protoc_gen_go_grpc_version=v1.6.2
 
 # With -trimpath, clones in different folders share Go's build cache. The tag adds the longer
@@ -50,6 +51,15 @@ tests() {
   return 1
 }
 
+# in_example COMMAND... runs a command in examples/pebblekv, which is a module of its own. In a workspace it shares
+# the main module's compiled and analyzed packages. As a dependency, -trimpath would give those other cache keys.
+in_example() (
+  export GOWORK=$scratch/go.work
+  [ -f "$GOWORK" ] || go work init "$PWD" "$PWD/examples/pebblekv"
+  cd examples/pebblekv
+  "$@"
+)
+
 check_source() {
   step gofmt
   local unformatted
@@ -60,11 +70,13 @@ check_source() {
   go mod tidy -diff
   go mod tidy -C .ci/apicheck -diff
   go mod tidy -C internal/cli/bench/peers -diff # it follows the main module's dependencies
+  go mod tidy -C examples/pebblekv -diff        # and so does this one
 
   step "go vet"
   go vet ./...
   go vet -C .ci/apicheck ./...
   go vet -C internal/cli/bench/peers ./...
+  in_example go vet .
   if grep -rn --include='*.go' 'synctest\.Test(' . | grep -v '^./testcluster/bubble/'; then
     echo "call bubble.Test instead of synctest.Test: package testcluster/bubble says why"
     exit 1
@@ -74,9 +86,11 @@ check_source() {
   tool "honnef.co/go/tools/cmd/staticcheck@$staticcheck_version"
   staticcheck -tags slow ./...
   (cd .ci/apicheck && staticcheck ./...)
+  in_example staticcheck -tags slow .
 
   step errcheck
   check_errors -tags slow ./...
+  in_example check_errors -tags slow .
 }
 
 # check_errors FLAG... PACKAGE... fails on an unchecked error. errcheck prints each line that has one, but
@@ -84,7 +98,7 @@ check_source() {
 check_errors() {
   tool "github.com/kisielk/errcheck@$errcheck_version"
   local status=0
-  errcheck -ignoregenerated -exclude .ci/errcheck-exclude.txt "$@" >"$scratch/errcheck" || status=$?
+  errcheck -ignoregenerated -exclude "$errcheck_exclude" "$@" >"$scratch/errcheck" || status=$?
   [ "$status" -le 1 ] || exit "$status" # 1 means that it has found some
   if grep -vE -e '//nolint:errcheck // .' -e '_test\.go:[0-9:]+\s+defer [[:alnum:].]+\.Close\(' "$scratch/errcheck"; then
     echo "check these errors, or say why they do not matter: see .ci/errcheck-exclude.txt"
