@@ -27,7 +27,8 @@ type Range struct{ From, To uint64 }
 // the other checkpoint or the other copy of an index makes up for it.
 //
 // If nodes run meanwhile, the caller must list checkpoints first, then indexes, then chains. It
-// must also make the staleness check afterwards, whatever the result.
+// must also make the staleness check afterwards, whatever the result. Read does not apply the records of
+// a stateless node, so it misses a deletion or a trim that no checkpoint has yet.
 func Read(keys []string, get func(key string) ([]byte, error)) ([]*Log, error) {
 	return ReadWithKeys(keys, get, nil)
 }
@@ -86,14 +87,16 @@ func (b *bucket) cluster() error {
 		return fmt.Errorf("read %s: %w", key, err)
 	}
 	var c struct {
-		Version int
-		Cluster string
+		Version   int
+		Cluster   string
+		Stateless bool
 	}
 	if err := json.Unmarshal(body, &c); err != nil {
 		return fmt.Errorf("%s: %w: %w", key, ErrDamaged, err)
 	}
 	id, err := hex.DecodeString(c.Cluster)
-	if err != nil || len(id) != len(b.id) || c.Version != 1 {
+	known := c.Version == 1 || c.Version == 2 && c.Stateless
+	if err != nil || len(id) != len(b.id) || !known {
 		return fmt.Errorf("%s: %w: cluster %q, version %d", key, ErrDamaged, c.Cluster, c.Version)
 	}
 	b.id = [16]byte(id)
