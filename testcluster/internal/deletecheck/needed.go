@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/indexstore"
+	"github.com/wpd-io/wpd/internal/metalog"
 )
 
 // object is what is about to be deleted.
@@ -23,6 +24,7 @@ type object struct {
 	// A slow sealer may put a false seal or gap where a fragment was collected.
 	permanent bool
 	slices    []fragment.Slice
+	record    checkpoint.ID // if it is a record of a stateless node's metadata; a true fence is permanent
 }
 
 func describe(key string, body []byte, deletedBefore bool) object {
@@ -45,9 +47,26 @@ func describe(key string, body []byte, deletedBefore bool) object {
 		o.epoch = e
 		o.job = id.Job
 		o.isPart = true
+	} else if id, ok := metalog.ParseKey(key); ok {
+		head, err := metalog.DecodeHead(key, body)
+		o.record = id
+		o.permanent = !deletedBefore && (err != nil || head.Fence)
 	}
 	return o
 }
+
+// needsRecord says why a record of the metadata is needed, if it is.
+func (s *Store) needsRecord(o object) string {
+	switch {
+	case o.permanent:
+		return "it is a fence"
+	case len(s.checkpoints) < 2 || o.record.Compare(s.checkpoints[0]) > 0:
+		return "one of the two newest checkpoints lacks it"
+	}
+	return ""
+}
+
+func (o object) isRecord() bool { return o.record != checkpoint.ID{} }
 
 // view is what one state of the metadata says about an object. It outlives the state's lock.
 type view struct {

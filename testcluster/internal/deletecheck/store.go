@@ -41,7 +41,7 @@ type Store struct {
 	checkpoints []checkpoint.ID // the two newest, or fewer
 	states      map[checkpoint.ID]*fsm.State
 	indexes     map[fsm.Ref]*index
-	deleted     map[string]bool // keys under chains/
+	deleted     map[string]bool // keys under chains/ and metadata/
 }
 
 // New wraps a store.
@@ -95,7 +95,7 @@ func (s *Store) check(ctx context.Context, key string) (why string, err error) {
 		return "", err
 	}
 	o := describe(key, body, s.deleted[key])
-	if o.inChain {
+	if o.inChain || o.isRecord() {
 		s.deleted[key] = true
 	}
 	// A listing for every delete would take quadratic time. An old listing is not enough to
@@ -144,6 +144,9 @@ func (s *Store) needs(ctx context.Context, o object) (why string, err error) {
 			return "it is not older than the two newest checkpoints", nil
 		}
 		return "", nil
+	}
+	if o.isRecord() {
+		return s.needsRecord(o), nil
 	}
 	if o.epoch == 0 {
 		return "objects of its kind are never deleted", nil
