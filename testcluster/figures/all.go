@@ -56,6 +56,13 @@ var (
 	QuietNoCheckpoint = Figure{Name: "quiet runs: recoveries before the first checkpoint", Min: 100, Test: quietRuns}
 	QuietIdleMoves    = Figure{Name: "quiet runs: moves without an append", Min: 600, Test: quietRuns}
 
+	StatelessSeeds            = Figure{Name: "stateless: seeds", Min: 90, Test: stateless}
+	StatelessSuperseded       = Figure{Name: "stateless: open instances that were superseded", Min: 900, Test: stateless}
+	StatelessSupersededStarts = Figure{Name: "stateless: instances superseded while they started", Min: 200, Test: stateless}
+	StatelessStrayFences      = Figure{Name: "stateless: fences in collected keys", Min: 30, Test: stateless}
+	StatelessFollowerReads    = Figure{Name: "stateless: linearizable reads at read-only instances", Min: 2000, Test: stateless}
+	StatelessRestores         = Figure{Name: "stateless: restores from a snapshot", Min: 2000, Test: stateless}
+
 	Histories = Figure{Name: "linearizability: histories", Min: 1000, Test: linear}
 	Illegal   = Figure{Name: "linearizability: illegal", Zero: true, Test: linear}
 	Undecided = Figure{Name: "linearizability: undecided", Zero: true, Test: linear}
@@ -96,6 +103,7 @@ var (
 const (
 	simulation = "./testcluster/sim TestSimulation"
 	quietRuns  = "./testcluster/sim TestQuietRuns"
+	stateless  = "./testcluster/sim TestStateless"
 	linear     = "./testcluster/linear TestHistories"
 	planted    = "./testcluster/linear TestPlanted"
 	crashes    = "./testcluster/crash TestCrashPoints"
@@ -112,6 +120,7 @@ func All() []Figure {
 		SimGenerations, SimCommits, SimStaleCommits, SimTxnCommitted, SimTxnAborted, SimTxnFenced, SimEncrypted, SimCleaned, SimReplays,
 		SimWithJournals, SimWithoutJournals, SimGivenUp, SimBackups,
 		QuietRecoveries, QuietFiveNodes, QuietOneJournal, QuietNoCheckpoint, QuietIdleMoves,
+		StatelessSeeds, StatelessSuperseded, StatelessSupersededStarts, StatelessStrayFences, StatelessFollowerReads, StatelessRestores,
 		Histories, Illegal, Undecided, LinearJournaled, LinearRecovered, Planted,
 		CrashPoints, Mutants, Accepted, Schedules,
 		Kills, Pauses, Outages, Deaths, Acked, ChaosJournaled, ChaosRecovered, ChaosKafka, ChaosKafkaRepeated, ChaosCommits,

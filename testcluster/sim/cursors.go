@@ -101,7 +101,7 @@ func (c *consumer) step(ctx context.Context, rnd *rand.Rand) error {
 // open opens a reader, sometimes at a node that may be cut off, and checks what it has fenced.
 func (c *consumer) open(ctx context.Context, rnd *rand.Rand) (err error) {
 	log := c.log
-	if up := c.w.keepers[rnd.IntN(len(c.w.keepers))].node.Node(); up != nil && rnd.IntN(2) == 0 {
+	if up := c.w.pickNode(rnd).Node(); up != nil && rnd.IntN(2) == 0 {
 		if log, err = up.Client().Log(ctx, consumed); err != nil {
 			return err
 		}

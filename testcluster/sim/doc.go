@@ -27,6 +27,10 @@
 // recovers each copy, with and without its journals; see package recoveries. A quiet run has no storms
 // and no load. It takes one step at a time, such as a move or a cycle, and makes its copies between steps.
 //
+// A stateless run has the instances of one stateless node in place of a cluster, on a cloud's store, with
+// the same clients and store faults. Its instances start while others are dead, paused, busy, closing or
+// starting: see stateless_takeovers.go. Each runs clients of its own, and read-only instances follow.
+//
 // The seed does not decide goroutine scheduling, retry jitter, or the ids of nodes and requests. A
 // seed that failed once may therefore pass the next time. The test reports how often it fails.
 package sim

@@ -28,6 +28,10 @@ func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 		Dial:  w.Net.Host(testcluster.ClientHost).Dial,
 		Pause: 12 * time.Second, Backoff: 2 * time.Second, Timeout: 24 * time.Second, Session: 40 * time.Second,
 	}
+	if w.stateless {
+		load.NoJournals = true
+		load.Backoff /= 4 // most of the brokers' addresses refuse
+	}
 	if w.seed/8%2 == 0 { // a group costs more than the other Kafka clients together
 		load.Members, load.Incremental = 2, w.seed%3 == 1 && !w.upgrades()
 	}
@@ -45,7 +49,7 @@ func (w *world) startKafka(ctx context.Context) *kafkaload.Running {
 }
 
 // upgrades reports whether the cluster starts at the feature level that stores Kafka records as entries.
-func (w *world) upgrades() bool { return w.seed%4 == 3 }
+func (w *world) upgrades() bool { return w.seed%4 == 3 && !w.stateless }
 
 // upgrade raises the feature level at a random time after the first Kafka records. The topic
 // then has both kinds of batch, and producers send batches again that the other kind has stored.
@@ -77,9 +81,10 @@ func (w *world) finishKafka(ctx context.Context, load *kafkaload.Running) {
 	} else if asSent, converted := counts[kafkaload.AsSent], counts[kafkaload.Converted]; (converted > 0) != w.upgrades() || asSent == 0 && !w.upgrades() {
 		w.Errorf("%d fetches began with a batch as it was sent, and %d with entries; the cluster was to be upgraded: %v", asSent, converted, w.upgrades())
 	}
-	for i := 0; i < len(w.keepers) && load.Transactions != nil && err == nil; i++ {
-		if err = load.AuditTransactions(ctx, w.keepers[i].node.Client()); err != nil {
-			w.Errorf("the transactions, through %s: %v", name(i), err)
+	nodes := w.running()
+	for i := 0; i < len(nodes) && load.Transactions != nil && err == nil; i++ {
+		if err = load.AuditTransactions(ctx, nodes[i].Client()); err != nil {
+			w.Errorf("the transactions, through %s: %v", nodes[i].Name, err)
 		}
 	}
 	for what, n := range counts {

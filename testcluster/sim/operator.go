@@ -54,7 +54,7 @@ func (w *world) moveIdleLogs(ctx context.Context, rnd *rand.Rand) {
 // onSomeNode tries an action on a random node, and reports whether it succeeded. Faults may
 // make it fail in many ways, but none of them destroys an object.
 func (w *world) onSomeNode(ctx context.Context, rnd *rand.Rand, what string, f func(context.Context, *node.Node) error) bool {
-	n := w.keepers[rnd.IntN(len(w.keepers))].node
+	n := w.pickNode(rnd)
 	up := n.Node()
 	if up == nil {
 		return false
@@ -75,7 +75,8 @@ func (w *world) onSomeNode(ctx context.Context, rnd *rand.Rand, what string, f f
 // collectAll runs a whole cycle after the faults have ended. It must succeed, and leave no more
 // fragments than the last cuts of the open chains hold.
 func (w *world) collectAll(ctx context.Context) {
-	up := w.keepers[0].node.Node()
+	nodes := w.running()
+	up := nodes[0].Node()
 	err := errors.Join(resume(ctx, up), wholeCycle(ctx, up))
 	// A node trusts its clock again only some seconds after a step has ended.
 	for err != nil && strings.Contains(err.Error(), "trims nothing by age") && retry.Sleep(ctx, time.Second) == nil {
@@ -98,7 +99,7 @@ func (w *world) collectAll(ctx context.Context) {
 			fragments = append(fragments, key)
 		}
 	}
-	chains := len(w.keepers)
+	chains := len(nodes)
 	nodestate.View(up, func(s *fsm.State) {
 		for c := range s.Unsealed() {
 			if c.Kind == fsm.KindJournal {

@@ -20,7 +20,7 @@ const (
 // so it also reaches nodes that are cut off and whose metadata are stale.
 func (w *world) catchUp(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, readerPause) {
-		n, name := w.keepers[rnd.IntN(len(w.keepers))].node, logs[rnd.IntN(len(logs))]
+		n, name := w.pickReader(rnd), logs[rnd.IntN(len(logs))]
 		up := n.Node()
 		if up == nil {
 			continue

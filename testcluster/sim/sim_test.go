@@ -82,7 +82,7 @@ func TestSimulation(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // little is alive, and much is made
 	all := sum{faults: make(map[string]int), vain: make(map[string]int), space: make(map[string]int)}
 	t.Run("seed", func(t *testing.T) {
-		for _, seed := range seeds() {
+		for _, seed := range seeds(200) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				r, err := simulate(t, seed, run)
@@ -154,7 +154,7 @@ func TestQuietRuns(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	all := sum{space: make(map[string]int)}
 	t.Run("seed", func(t *testing.T) {
-		for _, seed := range seeds() {
+		for _, seed := range seeds(200) {
 			t.Run(fmt.Sprint(seed), func(t *testing.T) {
 				t.Parallel()
 				r, err := simulate(t, seed, runQuiet)
@@ -173,8 +173,8 @@ func TestQuietRuns(t *testing.T) {
 	figures.Record(t, figures.QuietIdleMoves, all.space[idleMoves])
 }
 
-// seeds are those to run.
-func seeds() (all []uint64) {
+// seeds are those to run. A run for the record has so many fixed ones.
+func seeds(forTheRecord int) (all []uint64) {
 	if *seedFlag != 0 {
 		for i := range max(1, *seedsFlag) {
 			all = append(all, *seedFlag+uint64(i))
@@ -183,7 +183,7 @@ func seeds() (all []uint64) {
 	}
 	fixed := *seedsFlag
 	if fixed == 0 {
-		fixed = figures.Scale(testlevel.Pick(min(2, seedsFew), seedsFew), 200)
+		fixed = figures.Scale(testlevel.Pick(min(2, seedsFew), seedsFew), forTheRecord)
 	}
 	for i := range fixed {
 		all = append(all, uint64(i+1))

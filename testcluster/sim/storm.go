@@ -8,8 +8,9 @@ import (
 	"github.com/wpd-io/wpd/internal/retry"
 )
 
-// storm has everything go wrong, each at its time, and be over at its time.
-func (w *world) storm(events []event) {
+// storm has everything go wrong, each at its time, and be over at its time. The events
+// are those of so many storms.
+func (w *world) storm(events []event, storms int) {
 	type moment struct {
 		at time.Duration
 		do func()

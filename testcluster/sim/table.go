@@ -35,7 +35,7 @@ func newTable(w *world) *table {
 	t.Seed = w.seed
 	t.Quick = 55 * time.Second // two clocks can be two minutes apart
 	t.Config.Compaction = wpd.Compaction{Enabled: true, TombstoneAge: 3 * time.Minute, MaxLag: 30 * time.Second}
-	if w.seed/4%2 == 1 {
+	if w.seed/4%2 == 1 && !w.stateless {
 		t.Config.Durability = wpd.DurabilityJournal
 	}
 	return t
@@ -59,7 +59,7 @@ func (t *table) write(ctx context.Context, rnd *rand.Rand) {
 func (t *table) replay(ctx context.Context, rnd *rand.Rand) {
 	for sleepUpTo(ctx, rnd, 2*readerPause) {
 		client, through := t.client, "the network"
-		n := t.w.keepers[rnd.IntN(len(t.w.keepers))].node
+		n := t.w.pickReader(rnd)
 		if up := n.Node(); up != nil && rnd.IntN(4) > 0 {
 			client, through = up.Client(), n.Name
 		}
@@ -118,8 +118,9 @@ func (t *table) end(ctx context.Context) error {
 		err = log.Configure(ctx, func(c *wpd.LogConfig) { c.Compaction.Enabled = false })
 	}
 	removed := 0
-	for i := 0; i < len(t.w.keepers) && err == nil; i++ {
-		removed, err = t.Replay(ctx, t.w.keepers[i].node.Client(), true, 0)
+	nodes := t.w.Up()
+	for i := 0; i < len(nodes) && err == nil; i++ {
+		removed, err = t.Replay(ctx, t.w.Node(nodes[i]).Client(), true, 0)
 	}
 	t.w.did(tableReplays, t.Replays())
 	t.w.did(cleanedEntries, removed)

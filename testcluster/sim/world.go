@@ -74,6 +74,8 @@ type world struct {
 	start   time.Time
 	keepers []*keeper
 	result  *Result
+	// stateless says that the nodes are hosts on which the instances of one stateless node run.
+	stateless bool
 
 	caller    *caller
 	kafka     *kafkaload.Running
@@ -243,7 +245,7 @@ func (w *world) configure(_ int, c *node.Config) {
 }
 
 // rareCycles reports whether cuts pile up between cycles, so that writers merge them.
-func (w *world) rareCycles() bool { return w.seed/2%4 == 1 }
+func (w *world) rareCycles() bool { return w.seed/2%4 == 1 && !w.stateless }
 
 // count sums a counter over all lives of all nodes.
 func (w *world) count(name string) (n int) {
@@ -283,14 +285,19 @@ func (w *world) live(events []event) {
 		all.Go(func() { k.run(ctx) })
 	}
 	w.survivePartial(ctx, dice{rand.New(rand.NewPCG(w.seed, 1<<62)), len(w.keepers)})
-	w.storm(events)
+	w.storm(events, storms)
 	w.logf("all faults have ended")
 	w.recover(ctx)
 	cancel()
 	all.Wait()
+	w.finishClients()
+}
+
+// finishClients makes the clients' last checks, once all faults and the clients have ended.
+func (w *world) finishClients() {
 	w.finishKafka(w.Context(), w.kafka)
-	for _, k := range w.keepers {
-		if err := w.caller.judge(w.Context(), k.node); err != nil {
+	for _, n := range w.running() {
+		if err := w.caller.judge(w.Context(), n); err != nil {
 			w.Errorf("%v", err)
 		}
 	}
@@ -308,11 +315,37 @@ func (w *world) live(events []event) {
 	if err := w.table.end(last); err != nil {
 		w.Errorf("log %s: %v", w.table.Name, err)
 	}
-	if w.rareCycles() || w.seed%8 < 2 { // otherwise the audit meets the bucket as the faults have left it
+	if w.stateless || w.rareCycles() || w.seed%8 < 2 { // otherwise the audit meets the bucket as the faults have left it
 		w.collectAll(last)
 	}
 	w.countEncrypted(last)
 	w.forks.end(last)
+}
+
+// running returns the nodes that run and take writes.
+func (w *world) running() (all []*testcluster.Node) {
+	for _, k := range w.keepers {
+		if k.node.Node() != nil {
+			all = append(all, k.node)
+		}
+	}
+	return all
+}
+
+// pickNode draws a node that takes writes. It may be down.
+func (w *world) pickNode(rnd *rand.Rand) *testcluster.Node {
+	if up := w.running(); w.stateless && len(up) > 0 { // most hosts are idle
+		return oneOf(rnd, up...)
+	}
+	return oneOf(rnd, w.keepers...).node
+}
+
+// pickReader is pickNode, but may also draw a read-only instance.
+func (w *world) pickReader(rnd *rand.Rand) *testcluster.Node {
+	if up := w.Up(); w.stateless && len(up) > 0 {
+		return w.Node(oneOf(rnd, up...))
+	}
+	return w.pickNode(rnd)
 }
 
 // logs are those that clients write to. The load trims the last.
@@ -326,9 +359,6 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	}
 	if w.consumer, err = newConsumer(ctx, w); err != nil {
 		w.Fatalf("create log %s and its cursor: %v", consumed, err)
-	}
-	if w.relay, err = newRelay(ctx, w); err != nil {
-		w.Fatalf("create the relay's logs: %v", err)
 	}
 	for _, name := range logs {
 		if _, err := testcluster.OpenLog(ctx, w.Client(), name); err != nil {
@@ -350,14 +380,22 @@ func (w *world) clients(ctx context.Context, all *sync.WaitGroup) {
 	all.Go(func() { w.caller.run(ctx) })
 	w.forks = &forks{w: w, client: w.Dial("forker")}
 	w.table = newTable(w)
-	switcher := w.Dial("switcher") // before the first fault, which may stop all nodes
-	switching := func(ctx context.Context, rnd *rand.Rand) { w.switchDurability(ctx, switcher, rnd) }
-	for i, f := range []func(context.Context, *rand.Rand){
-		w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp, switching, w.forks.run, w.consumer.run, w.table.write, w.table.replay,
-		w.copier.copyAtRandom, w.copier.backUpAtRandom, w.moveIdleLogs,
-	} {
-		all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|uint64(2+i)))) })
+	start := func(stream uint64, clients ...func(context.Context, *rand.Rand)) {
+		for i, f := range clients {
+			all.Go(func() { f(ctx, rand.New(rand.NewPCG(w.seed, 1<<63|stream+uint64(i)))) })
+		}
 	}
+	start(2, w.retention.run, w.operate, w.operate, w.catchUp, w.catchUp)
+	start(8, w.forks.run, w.consumer.run, w.table.write, w.table.replay)
+	if w.stateless {
+		return // the other clients need journals or several nodes
+	}
+	if w.relay, err = newRelay(ctx, w); err != nil {
+		w.Fatalf("create the relay's logs: %v", err)
+	}
+	switcher := w.Dial("switcher") // before the first fault, which may stop all nodes
+	start(7, func(ctx context.Context, rnd *rand.Rand) { w.switchDurability(ctx, switcher, rnd) })
+	start(12, w.copier.copyAtRandom, w.copier.backUpAtRandom, w.moveIdleLogs)
 }
 
 // recover waits until all nodes run, and every log takes entries again.

@@ -58,6 +58,8 @@ type Load struct {
 	// Transactions, unless nil, adds a second topic. This client appends to it atomically, beside a
 	// transactional producer for each version of KIP-890.
 	Transactions *wpd.Client
+	// NoJournals keeps the topics' durability at bucket.
+	NoJournals bool
 	// Ledger returns the ledger of a partition's log.
 	Ledger func(log string) *testcluster.Ledger
 	// Failed is told of each broken promise at once.
@@ -184,7 +186,12 @@ func (r *Running) create(ctx context.Context, suffix string) error {
 	return err
 }
 
-func (c *client) durability() *string { return new([]string{"bucket", "journal"}[c.rnd.IntN(2)]) }
+func (c *client) durability() *string {
+	if c.NoJournals {
+		return new("bucket")
+	}
+	return new([]string{"bucket", "journal"}[c.rnd.IntN(2)])
+}
 
 func (c *client) switchDurability() error {
 	for c.sleep(c.producing, 20*c.Pause+10*c.Backoff) {
