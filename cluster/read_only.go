@@ -55,6 +55,10 @@ func (m *Member) openReadOnly(ctx context.Context) error {
 	m.boot = boot{}.next()
 	m.follower = metalog.NewFollower(m.config.Bucket, recordMachine{m}, state, loaded, m.CheckIncarnation)
 	recordMachine{m}.Replace(state)
+	// The metadata may end in the fence of a recovery that began after the mode was read.
+	if err := m.CheckIncarnation(ctx); err != nil {
+		return err
+	}
 	close(m.ready)
 	m.spawn(m.followRecords)
 	return nil

@@ -462,3 +462,18 @@ func TestReadOnlyRefusesToStart(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+func TestReadOnlyRefusesRecoveryThatBeginsDuringItsStart(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		require.NoError(t, b.writer().Close())
+		in := b.connect()
+		claim := in.faults.Add(blobtest.Fault{Kind: blobtest.List, Prefix: metalog.Prefix, Match: func(blobtest.Op) bool {
+			b.mem.Put(fragment.IncarnationKey(2), []byte(`{"version":1,"incarnation":2,"stateless":true}`))
+			return true
+		}})
+		_, err := node.Open(t.Context(), node.Config{Store: in.store, ReadOnly: true})
+		require.Positive(t, claim.Hits())
+		require.True(t, errs.Has[*cluster.OverError](err), "%v", err)
+	})
+}

@@ -95,7 +95,8 @@ func listEnd(ctx context.Context, store Store, c Chain, from uint64) (uint64, er
 		if _, n, err := fragment.ParseChainKey(key); err == nil && n >= from+c.Window {
 			sure = n - c.Window + 1
 		}
-		if listed++; listed == listedMax {
+		listed++
+		if listed == listedMax {
 			return gallop(ctx, store, c, sure)
 		}
 	}

@@ -102,7 +102,8 @@ func (f *Follower) catchUp(ctx context.Context, confirm bool) error {
 	if err == nil && confirm {
 		err = f.checkFresh(ctx)
 	}
-	if errors.Is(err, checkpoint.ErrStale) || errors.Is(err, errFarBehind) {
+	damaged := errors.Is(err, fragment.ErrCorrupt) // a newer checkpoint may make the record unnecessary
+	if damaged || errors.Is(err, checkpoint.ErrStale) || errors.Is(err, errFarBehind) {
 		return f.reload(ctx)
 	}
 	return err

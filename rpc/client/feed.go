@@ -182,7 +182,8 @@ func (f *feed) chunk(m *logv1.ReadChunk) (api.Chunk, error) {
 		return c, protocolErrorf("a chunk of %d bytes", size)
 	}
 	var b []byte
-	if size := int(m.GetBytes()); f.r.Memory.Frees() {
+	size := int(m.GetBytes())
+	if f.r.Memory.Frees() {
 		c.Buffer = readmem.NewBufferWith(size, uncleared.Bytes)
 		b = c.Buffer.Bytes()
 	} else {
