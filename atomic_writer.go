@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/fencing"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/txn"
@@ -201,24 +200,14 @@ func (a *writersAtomic) send(ctx context.Context) ([]api.Ack, error) {
 	}
 }
 
-// attempt sends the request once, unless a writer is fenced. The logs check only generations, which a successor can
-// get again after a restore. So the writers are checked first.
+// attempt sends the request once.
 func (a *writersAtomic) attempt(ctx context.Context) ([]api.Ack, error) {
-	failures, err := a.checkWriters(ctx, false)
-	if isTransient(err) {
-		return nil, fmt.Errorf("%w: check the writers of an atomic append: %v", ErrUnavailable, err)
-	}
-	for _, failure := range failures {
-		if errs.Has[*FencedError](failure) && !a.asksDespite(failure) {
-			return nil, failure
-		}
-	}
 	acks, err := a.service.AppendAtomic(ctx, a.request)
 	if txn.WriterFenced(err) {
 		// The error does not name its log, and several writers may be fenced.
 		ctx, cancel := context.WithTimeout(ctx, fenceCheckWait)
 		defer cancel()
-		_, _ = a.checkWriters(ctx, true) // without an answer, a fenced writer ends at its next append
+		a.endFencedWriters(ctx)
 	}
 	return acks, err
 }
@@ -231,11 +220,11 @@ func isTransient(err error) bool {
 // of an old generation anyway, and only the coordinator knows the LSNs of a repetition.
 func (a *writersAtomic) asksDespite(err error) bool { return a.mayRepeat && txn.WriterFenced(err) }
 
-// checkWriters ends the writers that are fenced.
-func (a *writersAtomic) checkWriters(ctx context.Context, confirm bool) (failures []error, _ error) {
+// endFencedWriters asks which writers are fenced. Without an answer, such a writer ends at its next append.
+func (a *writersAtomic) endFencedWriters(ctx context.Context) {
 	checker, err := serviceAs[fencing.Checker](a.client)
 	if err != nil {
-		return nil, err
+		return // the client is closed
 	}
 	writers := make([]*Writer, len(a.turns))
 	claims := make([]fencing.Claim, len(a.turns))
@@ -243,7 +232,7 @@ func (a *writersAtomic) checkWriters(ctx context.Context, confirm bool) (failure
 		writers[i] = t.writer
 		claims[i], _ = t.writer.claim() // without the producer, it still covers the log
 	}
-	return checkWriters(ctx, checker, writers, claims, confirm)
+	_, _ = checkWriters(ctx, checker, writers, claims, true) // it ends them
 }
 
 // copyEntries gives a request its own bytes, because the caller may reuse its entries while the append goes on.

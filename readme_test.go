@@ -18,7 +18,7 @@ import (
 // TestReadmeProgram compiles and runs README's program with an embedded node.
 func TestReadmeProgram(t *testing.T) {
 	program := readmeProgram(t, "node.Open(")
-	require.Equal(t, 2, strings.Count(program, "/var/lib/app"))
+	require.Equal(t, 1, strings.Count(program, "/var/lib/app"))
 	program = strings.ReplaceAll(program, "/var/lib/app", t.TempDir())
 	require.Equal(t, "1 order 1\n", runProgram(t, program, "github.com/wpd-io/wpd/node"))
 }

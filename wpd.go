@@ -21,7 +21,7 @@ type (
 	//
 	//	type LogID uint64
 	LogID = fragment.LogID
-	// Generation counts the exclusive writers of a log.
+	// Generation rises with each exclusive writer of a log.
 	//
 	// Its definition:
 	//

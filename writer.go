@@ -67,8 +67,7 @@ type Writer struct {
 	err      error         // why the writer takes no more appends
 	failure  error         // the first error of an asynchronous append, for the next Flush
 
-	conditionsErr error  // refuses appends with IfTail; only set together with failure
-	incarnation   uint64 // of the cluster, as of the first check for a fence; 0: unknown
+	conditionsErr error // refuses appends with IfTail; only set together with failure
 }
 
 func openWriter(ctx context.Context, l *Log, o writerOptions) (*Writer, error) {

@@ -1,7 +1,6 @@
 package wpd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,7 +111,7 @@ func checkWriters(ctx context.Context, checker fencing.Checker, writers []*Write
 	for i, w := range writers {
 		failure := err
 		if err == nil {
-			failure = cmp.Or(result.Errors[i], w.checkIncarnation(result.Incarnation))
+			failure = result.Errors[i]
 		}
 		if k := kindOf(failure); k == fatal || k == unknownProducer || errors.Is(failure, ErrClosed) {
 			w.endChecked(ctx, claims[i], failure, result.Incarnation)
@@ -120,18 +119,6 @@ func checkWriters(ctx context.Context, checker fencing.Checker, writers []*Write
 		failures = append(failures, failure)
 	}
 	return failures, err
-}
-
-// checkIncarnation fences an exclusive writer whose cluster was restored or recovered. Its generation does not
-// suffice: a backup from before the writer was opened lets a successor get the same one.
-func (w *Writer) checkIncarnation(present uint64) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.incarnation = cmp.Or(w.incarnation, w.pipeline.lastAck.Incarnation, present)
-	if !w.exclusive || present == 0 || present == w.incarnation {
-		return nil
-	}
-	return fmt.Errorf("the cluster was restored or recovered: %w", &FencedError{What: "incarnation", Have: w.incarnation, Want: present})
 }
 
 // endChecked ends the writer because a claim has failed for good. The batches in flight may have been stored before

@@ -22,7 +22,7 @@ type LogID uint64
 // 1; unique in a cluster, not only in a log.
 type Attachment uint64
 
-// Generation counts the exclusive writers of a log. 0 means that no exclusive
+// Generation rises with each exclusive writer of a log. 0 means that no exclusive
 // writer was ever opened.
 type Generation uint64
 

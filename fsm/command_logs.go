@@ -64,7 +64,15 @@ func NextGeneration(g fragment.Generation, term uint32) fragment.Generation {
 	return max(g+1, fragment.Generation(term)<<32)
 }
 
-// NewOpenExclusive starts the generation g, as NextGeneration gives it, for
+// SkipsGenerations reports whether a new generation may be any later one of NextGeneration's term. That is so
+// after a recovery, from feature level 6 on, because the lost metadata may have given the next ones out.
+func (s *State) SkipsGenerations() bool {
+	return s.cluster.Incarnation > 1 && s.cluster.Feature >= levelSkipGenerations
+}
+
+const levelSkipGenerations = 6
+
+// NewOpenExclusive starts the generation g, as NextGeneration or SkipsGenerations allows, for
 // the owner of the log, which is attached under a to an open chain. Not
 // repeatable: an owner that does not know the outcome looks at the log.
 func NewOpenExclusive(id fragment.LogID, a fragment.Attachment, g fragment.Generation) *fsmpb.Command {

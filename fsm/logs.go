@@ -104,6 +104,9 @@ func (s *State) openExclusive(c *fsmpb.OpenExclusive, released bool) (Result, er
 	}
 	next := *old
 	next.Generation = NextGeneration(old.Generation, c.GetTerm())
+	if g := fragment.Generation(c.GetGeneration()); s.SkipsGenerations() && g.Term() == next.Generation.Term() {
+		next.Generation = max(next.Generation, g)
+	}
 	switch g := c.GetGeneration(); {
 	case g == 0:
 		return Result{}, &InvalidError{Field: "generation", Reason: "is zero"}

@@ -8,7 +8,7 @@ import (
 	"github.com/wpd-io/wpd"
 )
 
-// The backup is from before the old writer was opened, so its successor gets the same generation.
+// The backup is from before the old writer was opened, so it does not know that generation.
 func TestAtomicAppendIsFencedByARestore(t *testing.T) {
 	inRestoring(t, func(r *restoring) {
 		ctx := r.Context()
@@ -33,7 +33,7 @@ func TestAtomicAppendIsFencedByARestore(t *testing.T) {
 		_, err = client.AppendAtomic(ctx, a)
 		var fenced *wpd.FencedError
 		require.ErrorAs(r, err, &fenced)
-		require.Equal(r, "incarnation", fenced.What)
+		require.Equal(r, "generation", fenced.What)
 		require.ErrorAs(r, old.Err(), &fenced)
 	})
 }

@@ -12,7 +12,7 @@ func TestIdleWriterLearnsOfARestore(t *testing.T) {
 	for name, c := range map[string]struct {
 		option wpd.WriterOption
 		known  bool // the backup has the writer's open
-		taken  bool // a successor gets the writer's generation
+		taken  bool // a successor opens the log
 	}{
 		"named":                    {option: wpd.ProducerID("p")},
 		"exclusive":                {option: wpd.Exclusive()},

@@ -56,6 +56,9 @@ func TestStatelessStartsOnCloud(t *testing.T) {
 		}
 		t.Logf("requests of start 10: %v; of start %d: %v", around(10), starts-5, around(starts-5))
 		require.LessOrEqual(t, around(starts-5)/around(10), 1.3)
+		began := time.Now()
+		require.Len(t, in.get(t, "log-0"), 1+starts)
+		t.Logf("replay of an entry from each start: %v", time.Since(began).Round(time.Millisecond))
 		require.NoError(t, in.Close())
 	})
 }

@@ -231,20 +231,21 @@ func TestStatelessClosesWhileSuperseded(t *testing.T) {
 		require.NoError(t, err)
 		isCheck := func(op blobtest.Op) bool { return op.Length == metalog.HeadLen }
 		blind := old.faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true, Match: isCheck})
+		require.NoError(t, blind.Wait(t.Context(), 1))
 		in := b.start()
 		require.NoError(t, old.Err())
 		pending := w.AppendAsync(t.Context(), wpd.Entry{Data: []byte("late")})
 		began := time.Now()
 		require.ErrorIs(t, old.Close(), wpd.ErrUncertain, "that of the append")
 		require.Less(t, time.Since(began), 4*time.Second, "it did not wait for its timeout")
-		require.Positive(t, blind.Hits())
 		_, err = pending.Wait(t.Context())
 		require.Error(t, err)
 		require.Equal(t, []string{"1"}, in.get(t, "a"))
 
 		// Without an append in flight, nothing has gone wrong.
 		old = in
-		old.faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true, Match: isCheck})
+		blind = old.faults.Add(blobtest.Fault{Kind: blobtest.Read, Hang: true, Match: isCheck})
+		require.NoError(t, blind.Wait(t.Context(), 1))
 		in = b.start()
 		require.NoError(t, old.Err())
 		require.NoError(t, old.Close())

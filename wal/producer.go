@@ -249,6 +249,23 @@ func (s *Service) recordTerm(ctx context.Context, l *log, term uint32) error {
 	return nil
 }
 
+// clockGenerationMax leaves a term room to count on from any time.
+const clockGenerationMax = 0xf000_0000
+
+// nextGeneration chooses the generation of a new exclusive writer. A restored backup does not know which ones were
+// given out after it, and their writers may still run. So after a recovery, the count within a term is at least the
+// Unix time in seconds. That is above all that counted from 1, and above those of an earlier restore.
+func (s *Service) nextGeneration(present fragment.Generation, term uint32) fragment.Generation {
+	next := fsm.NextGeneration(present, term)
+	skips := false
+	s.meta.View(func(m *fsm.State) { skips = m.SkipsGenerations() })
+	if !skips {
+		return next
+	}
+	count := min(max(time.Now().Unix(), 0), clockGenerationMax)
+	return max(next, fragment.Generation(next.Term())<<32|fragment.Generation(count))
+}
+
 // newGeneration commits the log's next generation. The caller holds the gate and has blocked appends.
 func (s *Service) newGeneration(l *log, what string, term uint32, release bool) (fragment.Generation, error) {
 	l.mu.Lock()
@@ -257,7 +274,7 @@ func (s *Service) newGeneration(l *log, what string, term uint32, release bool) 
 	if !release && term < present.Term() {
 		return 0, termError(term, present)
 	}
-	next := fsm.NextGeneration(present, term)
+	next := s.nextGeneration(present, term)
 	command := fsm.NewOpenExclusive(l.id, attachment, next)
 	if release {
 		if !exclusive {
