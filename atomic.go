@@ -43,6 +43,10 @@ type Part struct {
 // AppendAtomic appends to several logs in one transaction, and returns an Ack for each part. Readers get all
 // entries or none. Each log also uses one LSN for the transaction's marker.
 //
+// For a part with a Writer, the marker is at Ack.To, and is stored before the call succeeds and before the Writer's
+// next append. So that append gets the LSN Ack.To+1. This holds once the Writer's program has read the log to its
+// end with Linearizable, because the markers of a predecessor may come until then.
+//
 // The call goes on through the failure of a node, and stores nothing twice. After ErrUncertain the entries may
 // be stored: if there is an ID, repeat the call. After any other error, this call has committed nothing:
 // *TailError, *SequenceError (the ID is past Sequence, or has used it for other entries), *FencedError (a log

@@ -156,10 +156,27 @@ func (c *coordinator) runAppend(ctx context.Context, t *transaction, req atomicA
 		}
 	}
 	acks := t.row.acks
-	// The commit is durable, so the append succeeds even if this wait times out. But readers see the
+	// The commit is durable, so ordinary parts succeed even if this wait times out. But readers see the
 	// entries only once the markers are written, and the client may read next.
 	c.awaitDeliveryBriefly(ctx, t)
+	if err := t.checkWritersMarkers(req); err != nil {
+		return nil, err
+	}
 	return acks, nil
+}
+
+// checkWritersMarkers holds the answer back while the log of an exclusive writer may lack its marker. That writer
+// counts on the marker's LSN, and its next append would take it. The client repeats the request.
+func (t *transaction) checkWritersMarkers(req atomicAppend) error {
+	if t.delivery == nil {
+		return nil
+	}
+	for i, p := range req.Parts {
+		if p.Generation != 0 && slices.Contains(t.delivery.logs, p.Log) {
+			return fmt.Errorf("%w: log %s does not have the marker of the atomic append yet", api.ErrUncertain, req.logNames[i])
+		}
+	}
+	return nil
 }
 
 // checkAppend reports whether a request repeats the id's last committed one, or returns why it cannot be the next.
