@@ -82,18 +82,23 @@ func (l *Log) checkFilter(ctx context.Context, o readopts.Options) error {
 }
 
 func (r *Reader) nextMatch(ctx context.Context) (Entry, error) {
-	r.noteCaughtUp()
-	for len(r.filter.page.Matches) == 0 {
+	for {
+		if err := r.noteCaughtUp(ctx); err != nil {
+			return Entry{}, err
+		}
+		if len(r.filter.page.Matches) > 0 {
+			return r.takeMatch(), nil
+		}
 		if err := r.fetchPage(ctx); err != nil {
 			return Entry{}, err
 		}
-		r.noteCaughtUp()
 	}
-	return r.takeMatch(), nil
 }
 
 func (r *Reader) nextMatches(ctx context.Context) ([]Entry, error) {
-	r.noteCaughtUp()
+	if err := r.noteCaughtUp(ctx); err != nil {
+		return nil, err
+	}
 	if len(r.filter.page.Matches) == 0 {
 		if err := r.fetchPage(ctx); err != nil {
 			return nil, err

@@ -135,7 +135,8 @@ func AtLeast(lsn LSN) ReadOption { return func(o *readopts.Options) { o.Request.
 // Linearizable sees every entry that was acknowledged to any client before the call, and a later
 // linearizable call never sees less. The log's writer must confirm the tail. If it is unreachable
 // and not replaced within some seconds, the call fails with ErrUnavailable. Without Follow, a read
-// ends at the tail that the log had when the read began.
+// ends at the tail that the log had when the read began. If transactions were open then, it waits
+// for them, and its Position passes their markers, unless a later entry comes first.
 func Linearizable() ReadOption {
 	return func(o *readopts.Options) { o.Request.Level.Linearizable = true }
 }

@@ -120,11 +120,15 @@ func (r *Reader) Next(ctx context.Context) (Entry, error) {
 		return r.nextMatch(ctx)
 	}
 	for {
-		r.noteCaughtUp()
+		if err := r.noteCaughtUp(ctx); err != nil {
+			return Entry{}, err
+		}
 		if e, ok := r.entry(); ok {
 			return e, nil
 		}
-		r.noteCaughtUp() // entry may have passed LSNs without entries
+		if err := r.noteCaughtUp(ctx); err != nil { // entry may have passed LSNs without entries
+			return Entry{}, err
+		}
 		if err := r.advance(ctx); err != nil {
 			return Entry{}, err
 		}
@@ -218,8 +222,7 @@ func (r *Reader) advance(ctx context.Context) error {
 		return err
 	}
 	if !r.noLimit && r.left == 0 {
-		r.done = io.EOF
-		return r.done
+		return r.endWith(io.EOF)
 	}
 	switch {
 	case r.pos >= r.chunk.To && r.limitCountsChunks():

@@ -74,6 +74,5 @@ func (r *Reader) finish(ctx context.Context, atTransaction bool) error {
 			return err
 		}
 	}
-	r.done = r.warner.end(r.pos, atTransaction)
-	return r.done
+	return r.endWith(r.warner.end(r.pos, atTransaction))
 }

@@ -113,7 +113,7 @@ func (st *routedStream) open(ctx context.Context, tryBucket bool) error {
 			asksForMore := st.r.To == 0 || st.r.To > part.tail
 			// In a compacted log, a cleaning during the read may leave a key's only value beyond this tail.
 			if endsAtTail && asksForMore && !part.compacted {
-				st.r.To = part.tail // as at the writer
+				st.r.To = part.linearEnd(ctx, st.r) // as at the writer
 			}
 			return nil
 		}

@@ -33,7 +33,9 @@ type uploadedPart struct {
 	maxLag time.Duration
 	opened time.Time
 
-	compacted bool // by key
+	compacted bool         // by key
+	skips     bool         // the log may have transactions
+	end       fragment.LSN // of the part
 
 	// The writer's last answer.
 	tail  fragment.LSN
@@ -65,7 +67,7 @@ func (st *routedStream) openUploaded(ctx context.Context, addr string) (_ *uploa
 	if err != nil || r.Level.Uploaded || nothingUploaded {
 		return nil, true, nil // the writer serves the read, or says what is wrong with it
 	}
-	p := &uploadedPart{s: s, addr: addr, log: r.Log, maxLag: r.Level.MaxLag, opened: time.Now(), compacted: compacted}
+	p := &uploadedPart{s: s, addr: addr, log: r.Log, maxLag: r.Level.MaxLag, opened: time.Now(), compacted: compacted, skips: skips, end: end}
 	if done, err := p.ask(ctx, r.Level); !done || err != nil {
 		return nil, done, err
 	}
@@ -105,6 +107,22 @@ func (p *uploadedPart) ask(ctx context.Context, level api.Level) (done bool, err
 		return struct{}{}, err
 	})
 	return done, err
+}
+
+// linearEnd returns where a linearizable read without Follow ends. While a transaction is open, only the writer
+// can tell, because the read goes on over the marker. The request then keeps its own end.
+func (p *uploadedPart) linearEnd(ctx context.Context, r api.ReadRequest) fragment.LSN {
+	if !p.skips || r.Uncommitted || p.end >= p.tail {
+		return p.tail
+	}
+	stable, done, err := askWriter(ctx, p.s, p.addr, func(ctx context.Context, writer *client.Service) (fragment.LSN, error) {
+		return writer.Tail(ctx, p.log, api.Level{Linearizable: true, Stable: true})
+	})
+	asksForLess := r.To != 0 && r.To < stable
+	if !done || err != nil || stable < p.tail || asksForLess {
+		return r.To
+	}
+	return stable
 }
 
 // Next implements api.Stream.

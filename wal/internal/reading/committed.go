@@ -85,6 +85,10 @@ func (s *Service) stableTail(ctx context.Context, l *Log, level api.Level) (frag
 	if err != nil {
 		return 0, 0, err
 	}
+	if level.Linearizable && !level.Uploaded {
+		tail, state, err := s.linearWithTxns(ctx, l, tail)
+		return max(state.Stable(tail), min(tail, m.First)), age, err
+	}
 	if level.Uploaded { // the markers must be in the bucket too
 		l.mu.Lock()
 		tail = max(l.uploadedTxns.Stable(tail), min(tail, m.First))
@@ -129,7 +133,14 @@ func (s *Service) lastCommitted(ctx context.Context, l *Log, m *fsm.Log, r api.R
 // its level promises later entries.
 func (st *stream) awaitMarker(ctx context.Context, first fragment.LSN) error {
 	st.have = nil
-	if !st.r.Follow && st.next >= st.promised {
+	if st.next < st.promised {
+		return st.s.awaitPromised(ctx, st.l, first, st.r.Level.MaxLag)
+	}
+	if st.onlySkips() {
+		st.ended = true
+		return nil
+	}
+	if !st.r.Follow {
 		err := st.s.Load(ctx, st.l) // the log may have moved to another node
 		if err == nil && st.s.meta.ReadOnly {
 			err = st.s.fresh(ctx, st.l, st.s.lagMax(st.r.Level.MaxLag))

@@ -42,6 +42,9 @@ type stream struct {
 	scout     *stream        // see findMarker
 	lookahead *txn.Lookahead // what scout has seen
 
+	markersDue bool         // at r.To, the stream calls extendOverMarkers
+	skipsFrom  fragment.LSN // r.To before that; 0: not extended
+
 	decrypter fragment.Decrypter
 	lent      *readmem.Buffer // see takeBack
 
@@ -67,6 +70,9 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 	if err == nil {
 		err = unlessSparse(m, r, start)
 	}
+	if err == nil {
+		err = s.awaitEarlier(ctx, l, m, r, start, tail)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -76,6 +82,7 @@ func (s *Service) Read(ctx context.Context, l *Log, r api.ReadRequest, redirects
 		r.To = tail // this node may know entries that the writer has not acknowledged yet
 	}
 	st := &stream{s: s, l: l, r: r, next: start, left: r.Limit, redirects: redirects, askedTo: askedTo, promised: promised(r.Level, tail)}
+	st.markersDue = askedTo != 0 && !r.Uncommitted && l.hasLaterMarkers(tail)
 	if r.Limit == 0 {
 		st.left = 1<<64 - 1
 	}
@@ -115,6 +122,11 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 	st.takeBack()
 	st.ahead.pass(st.next) // a follower may wait for long, and must not hold the last slice
 	for {
+		if st.markersDue && st.next >= st.r.To {
+			if err := st.extendOverMarkers(ctx); err != nil {
+				return api.Chunk{}, err
+			}
+		}
 		if st.ended || st.left == 0 || st.r.To != 0 && st.next >= st.r.To {
 			return api.Chunk{OpenTransaction: st.held}, io.EOF
 		}
@@ -135,6 +147,7 @@ func (st *stream) Next(ctx context.Context) (api.Chunk, error) {
 // read returns the next chunk, or an empty one if the stream has just ended or has waited for a transaction.
 func (st *stream) read(ctx context.Context, m *fsm.Log) (api.Chunk, error) {
 	if m.Base.Holds(st.next) {
+		st.skipsFrom = 0 // after a cleaning, the reader needs the later entries: see fromBase
 		return st.fromBase(ctx, m)
 	}
 	st.leaveBase()
@@ -221,6 +234,9 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 	if st.r.To != 0 {
 		end = min(end, st.r.To)
 	}
+	if st.next < st.skipsFrom { // Plan has stepped back
+		end = min(end, st.skipsFrom)
+	}
 	unlimited := end
 	if st.left < uint64(end-st.next) {
 		end = st.next + fragment.LSN(st.left)
@@ -258,6 +274,10 @@ func (st *stream) from(ctx context.Context, m *fsm.Log, tail fragment.LSN, age t
 		if bytes == 0 {
 			if outcome, err = st.decide(ctx, b, m); err != nil || outcome == txn.Wait {
 				return api.Chunk{}, err
+			}
+			if st.onlySkips() && outcome != txn.Skip {
+				ended = true
+				break
 			}
 			if outcome == txn.Skip && st.r.Sparse {
 				end = min(unlimited, st.have.row.End())
