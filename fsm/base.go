@@ -54,7 +54,8 @@ func (s *State) BaseUser(id fragment.LogID) *Log {
 }
 
 // NewSetBase replaces the entries [b.From, b.To) of a log by a base, and deletes the log's other bases
-// that no fork uses. l is the log as the cleaner saw it. The proposer vouches that the entries and the
+// that no fork uses, and its snapshots from before a tombstone that the base lacks.
+// l is the log as the cleaner saw it. The proposer vouches that the entries and the
 // base are in the bucket. Result.Log is the log. Repeating it is no change. Refused with *StaleError if the log
 // was configured, cleaned, or trimmed to b.To since, *HeldError, *NotFoundError, *RangeError, *InvalidError.
 func NewSetBase(l *Log, b fragment.Base) *fsmpb.Command {
@@ -93,7 +94,7 @@ func (s *State) setBase(c *fsmpb.SetBase) (Result, error) {
 	}
 	next := old.trimmed(b.To)
 	next.Base = b.Trimmed(old.Start())
-	s.putLog(next)
+	s.putTrimmed(old, next)
 	s.dropBases(old)
 	return Result{Log: next}, nil
 }

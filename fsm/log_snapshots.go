@@ -95,6 +95,15 @@ func (l *Log) newestSnapshot() LogSnapshot {
 	return l.Snapshots[len(l.Snapshots)-1]
 }
 
+// lowestBoundary returns the lowest Next of a snapshot that a program can read on from. An earlier one
+// lacks entries that are trimmed, or may have keys whose tombstones cleaning has removed.
+func (l *Log) lowestBoundary() fragment.LSN {
+	if l.Base == nil {
+		return l.Start()
+	}
+	return max(l.Start(), l.Base.Dropped+1)
+}
+
 // snapshotsBetween returns the snapshots that need no entry before from, and include none from to on.
 func (l *Log) snapshotsBetween(from, to fragment.LSN) (some []LogSnapshot) {
 	for _, x := range l.Snapshots {
@@ -103,6 +112,16 @@ func (l *Log) snapshotsBetween(from, to fragment.LSN) (some []LogSnapshot) {
 		}
 	}
 	return some
+}
+
+// usableSnapshots returns the snapshots that a program can read on from.
+func (l *Log) usableSnapshots() (usable []LogSnapshot) {
+	for _, x := range l.Snapshots {
+		if l.Start() <= x.KeepFrom && l.lowestBoundary() <= x.Next {
+			usable = append(usable, x)
+		}
+	}
+	return usable
 }
 
 // NewBeginSnapshot creates the data log of a snapshot that includes the entries before next; Result.Log is
@@ -153,8 +172,8 @@ func (l *Log) checkNewSnapshot(g uint64, next fragment.LSN) error {
 		return &InvalidError{Field: "log", Reason: fmt.Sprintf("%q is internal, and has no snapshots", l.Name)}
 	case next < newest:
 		return &StaleError{What: "newest snapshot", Of: l.of(), Have: uint64(newest), Want: uint64(next)}
-	case next < l.Start() || next > l.endMax():
-		return &RangeError{What: "snapshot", Of: l.of(), Value: uint64(next), From: uint64(l.Start()), To: uint64(l.endMax()) + 1}
+	case next < l.lowestBoundary() || next > l.endMax():
+		return &RangeError{What: "snapshot", Of: l.of(), Value: uint64(next), From: uint64(l.lowestBoundary()), To: uint64(l.endMax()) + 1}
 	}
 	return nil
 }
@@ -251,9 +270,9 @@ func (l *Log) findSnapshot(data fragment.LogID) int {
 }
 
 // putTrimmed puts next, a changed copy of old, in its place. It takes from next the snapshots that
-// have no entries to read on from, and deletes the internal logs that no log needs any more.
+// a program cannot read on from, and deletes the internal logs that no log needs any more.
 func (s *State) putTrimmed(old, next *Log) *Log {
-	next.Snapshots = next.snapshotsBetween(next.Start(), lsnMax)
+	next.Snapshots = next.usableSnapshots()
 	s.putLog(next)
 	s.dropUnusedBase(old.Base.ID())
 	s.dropUnusedSnapshots(old)
