@@ -11,6 +11,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/chunks"
+	"github.com/wpd-io/wpd/internal/fencing"
 	"github.com/wpd-io/wpd/internal/largevalue"
 	"github.com/wpd-io/wpd/internal/retry"
 )
@@ -31,8 +32,8 @@ const ValueBytesMax int64 = largevalue.BytesMax
 // Errors: those of Append, with the same meaning, and those of r; *LimitError above ValueBytesMax,
 // at once if r is a file or has a method Len; *TrimmedError if the first chunk was trimmed during the
 // call; ErrInvalid if the headers have a key, or if a large value is for a compacted log, a partition
-// of a topic with several, or a log with a ContentType. The chunks of a failed call stay in the log
-// until they are trimmed. The end of ctx does not interrupt a call of r.Read.
+// of a topic with several, a log with a ContentType, or a node of an earlier release. The chunks of a
+// failed call stay in the log until they are trimmed. The end of ctx does not interrupt a call of r.Read.
 func (w *Writer) AppendValue(ctx context.Context, r io.Reader, headers []Header, opts ...AppendOption) (LSN, error) {
 	o := makeOptions(opts)
 	if err := w.checkValue(headers, o); err != nil {
@@ -135,11 +136,29 @@ func (w *Writer) admitLarge(ctx context.Context, headers []Header, o appendOptio
 	if limit := min(w.limits.EntryBytesMax, fragment.HeaderBytesMax); finalBytes > limit {
 		return LogInfo{}, &LimitError{What: "header bytes of a large value's final entry", Limit: uint64(limit), Value: uint64(finalBytes)}
 	}
+	if err := w.checkNodeKnowsValues(ctx); err != nil {
+		return LogInfo{}, err
+	}
 	info, err := w.infoForValue(ctx)
 	if err == nil && o.conditional && info.Tail > o.ifTail {
 		err = &TailError{Want: o.ifTail, Tail: info.Tail}
 	}
 	return info, err
+}
+
+// checkNodeKnowsValues refuses a node of an earlier release, whose filters and counts would take the chunks for
+// entries. The nodes that know large values are those that can check fences. The appends deal with any other failure.
+func (w *Writer) checkNodeKnowsValues(ctx context.Context) error {
+	checker, ok := w.client.service.(fencing.Checker)
+	if !ok || !w.client.dialled || w.nodeKnowsValues.Load() {
+		return nil
+	}
+	_, err := checker.CheckFences(ctx, nil, false)
+	if errors.Is(err, ErrInvalid) {
+		return fmt.Errorf("the value is larger than an entry, and the node is too old for large values: %w", err)
+	}
+	w.nodeKnowsValues.Store(err == nil)
+	return nil
 }
 
 // checkChunks checks that a final entry would make the stored chunks a readable value.

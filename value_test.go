@@ -125,7 +125,7 @@ func (l valueLog) seen(from wpd.Position, opts ...wpd.ReadOption) string {
 }
 
 func TestValueSizes(t *testing.T) {
-	inWorld(t, func(t *testing.T, w *world) {
+	test := func(t *testing.T, w *world) {
 		l := valueLog{Log: w.log, t: t}
 		require.NoError(t, l.Configure(t.Context(), func(c *wpd.LogConfig) { *c = smallEntries }))
 		l = l.withWriter(wpd.InFlight(1000))
@@ -135,6 +135,20 @@ func TestValueSizes(t *testing.T) {
 			require.Equal(t, lsns, lsn+1-tail, "%d bytes", size)
 			l.wantValue(lsn, randomBytes(size))
 		}
+	}
+	inWorldOf(t, "embedded", test)
+	inWorldOf(t, "remote with fences", test)
+}
+
+func TestOlderNodeGetsNoLargeValue(t *testing.T) {
+	inWorldOf(t, "remote", func(t *testing.T, w *world) {
+		writer := w.writer()
+		_, err := writer.AppendValue(t.Context(), bytes.NewReader(make([]byte, 2<<20)), nil)
+		require.ErrorIs(t, err, wpd.ErrInvalid)
+		require.ErrorContains(t, err, "too old for large values")
+		_, err = writer.AppendValue(t.Context(), strings.NewReader("small"), nil)
+		require.NoError(t, err)
+		w.wantContents("small")
 	})
 }
 

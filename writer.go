@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -56,6 +57,8 @@ type Writer struct {
 
 	values   valueSpans
 	openedAt LSN // the log's tail when the writer was opened
+
+	nodeKnowsValues atomic.Bool // see checkNodeKnowsValues
 
 	budget  byteBudget    // this writer's; the client has another for all writers
 	stopped chan struct{} // closed when err is set
