@@ -77,7 +77,7 @@ func (c *Client) Create(ctx context.Context, name string, config LogConfig) (*Lo
 	if err != nil {
 		return nil, err
 	}
-	return &Log{client: c, name: info.Name, id: info.ID}, nil
+	return newLog(c, info.Name, info.ID), nil
 }
 
 // Log returns the handle of a log. It is bound to the log, not to its name. The
@@ -90,7 +90,7 @@ func (c *Client) Log(ctx context.Context, name string) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Log{client: c, name: name, id: id}, nil
+	return newLog(c, name, id), nil
 }
 
 // Logs lists the logs whose names start with prefix, ordered by name. It ends after an error, such

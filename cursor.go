@@ -46,13 +46,17 @@ func SkipLost() ReadOption { return func(o *readopts.Options) { o.SkipLost = tru
 // CursorReader opens a reader where the cursor stands, and fences the cursor's earlier readers:
 // their commits fail from now on. A cursor that does not exist is created at start. Its name has
 // 1 to 128 characters of A-Z a-z 0-9 . _ -, and does not begin with a dot. Errors: those of Reader,
-// with a *TrimmedError if the log was trimmed past the cursor; *LimitError; *LevelError.
+// with a *TrimmedError if the log was trimmed past the cursor; *LimitError; *LevelError; ErrInvalid for Restore.
 func (l *Log) CursorReader(ctx context.Context, name string, start Position, opts ...ReadOption) (*CursorReader, error) {
 	cursors, at, err := l.cursorsAt(start)
 	if err != nil {
 		return nil, err
 	}
 	o := makeOptions(opts)
+	if o.Restore != nil { // a new cursor begins at the first LSN left, and so would pass for a state with all earlier entries
+		return nil, fmt.Errorf("%w: a CursorReader takes no Restore, because a cursor does not say which entries a state includes; "+
+			"store the position with the state, and pass it to Log.Reader", ErrInvalid)
+	}
 	if err := l.checkFilter(ctx, o); err != nil {
 		return nil, err
 	}

@@ -138,6 +138,7 @@ func (r *Reader) fetchPage(ctx context.Context) error {
 			return r.done
 		}
 		r.warner.notePassed(page.Next-r.pos, page.Counts.Scanned-r.filter.page.Counts.Scanned, page.Cleaned)
+		r.noteReached(page.Next)
 		r.filter.page = page
 		r.tail = page.Tail
 		r.age = page.Age

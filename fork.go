@@ -44,5 +44,5 @@ func (l *Log) Fork(ctx context.Context, name string, o ForkOptions) (*Log, error
 	if err != nil {
 		return nil, err
 	}
-	return &Log{client: l.client, name: info.Name, id: info.ID}, nil
+	return newLog(l.client, info.Name, info.ID), nil
 }

@@ -18,6 +18,7 @@ type Log struct {
 	name   string
 	id     LogID
 	warned warningTimes
+	reads  *logReads
 }
 
 // Name is the log's name.
@@ -166,6 +167,9 @@ func (l *Log) Reader(ctx context.Context, p Position, opts ...ReadOption) (*Read
 	}
 	r.warner = newWarner(l, p, o)
 	r.catchUp = catchUp
+	if p.from == api.FromLSN || r.restorer != nil { // the program has what came before
+		r.noteReached(r.pos)
+	}
 	if o.Incarnation != nil {
 		r.shareIncarnation(o.Incarnation)
 	}

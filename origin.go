@@ -76,9 +76,14 @@ func (l *Log) checkEarlierOrigin(ctx context.Context, text string, current origi
 			ErrOtherLog, stored.log, stored.cluster, current.log, current.cluster)
 	}
 	_, err = l.awaitTail(ctx, api.Level{AtLeast: next - 1, Incarnation: stored.incarnation})
-	otherHistory := errors.Is(err, ErrInvalid) && !errors.Is(err, ErrKey) && !errors.Is(err, ErrArchived)
-	if otherHistory || errs.Has[*BeyondTailError](err) {
+	if isOtherHistory(err) {
 		return fmt.Errorf("%w: %w", ErrOtherLog, err)
 	}
 	return err
+}
+
+// isOtherHistory reports whether the service has refused a position from an earlier incarnation.
+func isOtherHistory(err error) bool {
+	uncheckable := errors.Is(err, ErrInvalid) && !errors.Is(err, ErrKey) && !errors.Is(err, ErrArchived)
+	return uncheckable || errs.Has[*BeyondTailError](err)
 }

@@ -114,10 +114,16 @@ func openReader(ctx context.Context, l *Log, p Position, o readopts.Options) (*R
 // log was trimmed past the reader); *BeyondTailError (the cluster was restored from a copy that
 // ends before the reader's position); ErrLogClosed (with Follow: no entry will come); ErrDeleted;
 // *LargeValueError (see LargeValues); ErrClosed; ErrUnavailable and ctx.Err(), after which the call
-// may be repeated. With Strict, also *OpenTransactionError, *MissedDeletionsError and *ReplacedValuesError.
+// may be repeated. With Strict, also *OpenTransactionError. With Strict or Restore, also
+// *MissedDeletionsError and *ReplacedValuesError.
 func (r *Reader) Next(ctx context.Context) (Entry, error) {
 	if r.filter != nil {
 		return r.nextMatch(ctx)
+	}
+	if r.restorer != nil {
+		if err := r.fillGap(ctx); err != nil {
+			return Entry{}, err
+		}
 	}
 	for {
 		if err := r.noteCaughtUp(ctx); err != nil {
@@ -173,6 +179,10 @@ func (r *Reader) Close() error {
 	r.freeChunk()
 	r.done, r.end, r.chunk = ErrClosed, 0, api.Chunk{}
 	r.catchUp = catchUp{}
+	if x := r.restorer; x != nil {
+		x.log.reads.removeRestorer(x)
+		r.restorer = nil
+	}
 	if r.filter != nil {
 		r.filter.page.Matches = nil
 		return r.filter.stream.Close()
@@ -273,11 +283,18 @@ func (r *Reader) fetch(ctx context.Context) error {
 	c, err := whileOpen(ctx, r.client, r.stream.Next)
 	r.noteIncarnation()
 	switch {
+	case err == nil && r.restorer != nil && r.restorer.missesDeletions(r.pos, c.Cleaned):
+		c.Buffer.Free()
+		last := c.Cleaned.DroppedTombstone
+		return r.restore(ctx, stateGap{last: last, cause: &MissedDeletionsError{LSN: r.pos, Tombstone: last}})
 	case err == nil:
-		r.done = r.warner.checkDeletions(r.pos, c.Cleaned)
+		if r.restorer == nil {
+			r.done = r.warner.checkDeletions(r.pos, c.Cleaned)
+		}
 		if r.done != nil {
 			return r.done
 		}
+		r.noteReached(c.To)
 		r.warner.notePassed(c.To-c.From, c.Count(), c.Cleaned)
 		r.chunk = c
 		r.tail = c.Tail
@@ -288,7 +305,7 @@ func (r *Reader) fetch(ctx context.Context) error {
 	case errors.Is(err, io.EOF):
 		return r.finish(ctx, c.OpenTransaction)
 	case r.restorer != nil && errs.Has[*TrimmedError](err):
-		return r.restore(ctx, err)
+		return r.restore(ctx, stateGap{last: r.pos, cause: err})
 	case errs.Has[*DataLossError](err):
 		r.pos = max(r.pos, r.stream.Position())
 		r.noteLoss(err)

@@ -12,7 +12,7 @@ import (
 
 // ReplacedValuesError says that To or Until has ended a read inside the part of a log that compaction by
 // key has cleaned, before or during the read. The read lacks the keys that have a newer value after its
-// end. It is a warning, unless the read is Strict.
+// end. It is a warning, unless the read has Strict or Restore.
 type ReplacedValuesError struct {
 	LSN       LSN // where the read has ended
 	CleanedTo LSN // the end of the cleaned part

@@ -24,7 +24,7 @@ func (e *OpenTransactionError) Error() string {
 
 // MissedDeletionsError says that compaction by key has removed tombstones before a reader got to
 // them. A table that was built from the earlier entries may keep deleted keys, and must be built
-// anew from Earliest. It is a warning, unless the read is Strict.
+// anew from Earliest. It is a warning, unless the read has Strict or Restore.
 type MissedDeletionsError struct {
 	LSN       LSN // where the reader stood
 	Tombstone LSN // the last one that has expired
@@ -117,7 +117,8 @@ func (w *warner) end(at LSN, atTransaction bool) error {
 
 // warn passes a warning on, or returns it if the read is strict.
 func (w *warner) warn(kind warningKind, warning error) error {
-	if w.options.Strict {
+	wrongState := w.options.Restore != nil && kind == replacedValues
+	if w.options.Strict || wrongState {
 		return warning
 	}
 	if f := w.options.OnWarning; f != nil && *f != nil {

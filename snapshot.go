@@ -127,7 +127,7 @@ func (s *Snapshot) open() error {
 }
 
 // dataLog returns the handle of the internal log that holds the bytes of a snapshot.
-func (l *Log) dataLog(id LogID) *Log { return &Log{client: l.client, name: l.name, id: id} }
+func (l *Log) dataLog(id LogID) *Log { return newLog(l.client, l.name, id) }
 
 func (s *Snapshot) nextChunk() ([]byte, error) {
 	e, err := s.entries.Next(s.ctx)
@@ -159,6 +159,9 @@ func (s *Snapshot) explain(err error) error {
 	if errors.Is(err, ErrNotFound) || errs.Has[*BeyondTailError](err) { // a recovery has not found all of the data
 		return s.lost(errors.New(err.Error()))
 	}
+	if loss, ok := errors.AsType[*DataLossError](err); ok {
+		return s.damaged(loss)
+	}
 	return s.wrap(err)
 }
 
@@ -167,7 +170,7 @@ func (s *Snapshot) wrap(err error) error {
 }
 
 func (s *Snapshot) lost(cause error) error {
-	return s.wrap(&DataLossError{Log: s.info.ID, From: 1, To: LSN(s.info.Chunks) + 1, Err: cause})
+	return s.damaged(&DataLossError{Log: s.info.ID, From: 1, To: LSN(s.info.Chunks) + 1, Err: cause})
 }
 
 // Read implements io.Reader. Errors: io.EOF at the end; ErrSnapshotGone; *DataLossError, whose LSNs count the

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/wpd-io/wpd/internal/eof"
 	"github.com/wpd-io/wpd/internal/errs"
@@ -18,12 +19,15 @@ import (
 //
 //   - when it is opened at Earliest or From(1), if the log has a snapshot;
 //   - whenever the entries at its position are trimmed, for example because a replica has fallen behind;
+//   - whenever compaction by key has removed tombstones that the state needs;
+//   - in the call after Log.OpenValue has failed with a *TrimmedError, for an entry that the last call returned;
 //   - again, if a newer snapshot has replaced the one that load was reading.
 //
 // load runs inside Log.Reader, Next or NextBatch, whose ctx bounds it. If load fails, that call returns the error,
 // and the state is of no use until a later load has succeeded. If entries are trimmed and no snapshot includes
-// them, the error is a *TrimmedError, also at Earliest. With To, only snapshots up to that LSN count.
-// Other positions than Earliest and From are ErrInvalid, and so are Until, Limit and filters.
+// them, the error is a *TrimmedError, also at Earliest. For tombstones it is a *MissedDeletionsError, also without
+// Strict. A damaged snapshot is an error too. With To, only snapshots up to that LSN count.
+// Other positions than Earliest and From are ErrInvalid, and so are Until, Limit, filters and cursors.
 func Restore(load func(*Snapshot) error) ReadOption {
 	erased := func(s any) error { return load(s.(*Snapshot)) }
 	return func(o *readopts.Options) { o.Restore = &erased }
@@ -33,6 +37,21 @@ func Restore(load func(*Snapshot) error) ReadOption {
 type restorer struct {
 	log     *Log
 	options readopts.Options
+
+	loaded      bool               // the state is from a snapshot
+	incarnation uint64             // of the cluster that this snapshot was read from; 0: unknown
+	deletions   readopts.Deletions // matters until a snapshot is loaded
+	gap         stateGap           // no entry is returned until a snapshot has filled it
+
+	mu           sync.Mutex // any goroutine may open values
+	returnedFrom LSN        // where the reader's last call began
+	trimmedValue stateGap   // the first value from there on that the program could not read
+}
+
+// stateGap is an entry that the program's state needs, and that the log no longer has. The zero value is none.
+type stateGap struct {
+	last  LSN   // a snapshot must include this LSN
+	cause error // what the reader returns if none does
 }
 
 // openRestoring is openReader with the option Restore.
@@ -49,6 +68,8 @@ func openRestoring(ctx context.Context, l *Log, p Position, o readopts.Options) 
 		return nil, err
 	}
 	r.restorer = x
+	x.beginCall(r.pos)
+	l.reads.addRestorer(x)
 	return r, nil
 }
 
@@ -62,7 +83,9 @@ func (x *restorer) open(ctx context.Context, from LSN) (*Reader, error) {
 		from = cmp.Or(next, from)
 	}
 	for {
-		r, err := openReader(ctx, x.log, From(from), x.options)
+		o := x.options
+		o.Request.Level.Incarnation = x.incarnation // the cluster may have been restored during a long load
+		r, err := openReader(ctx, x.log, From(from), o)
 		if !errs.Has[*TrimmedError](err) {
 			return r, err
 		}
@@ -102,31 +125,96 @@ func (x *restorer) loadNewest(ctx context.Context, lowest LSN) (LSN, error) {
 		case err != nil:
 			return 0, eof.Hide(fmt.Errorf("load snapshot %d of log %q: %w", s.info.ID, x.log.name, err))
 		default:
+			x.loaded = true
+			x.incarnation = s.incarnation()
 			return s.info.Next, nil
 		}
 	}
 }
 
-// restore continues a reader whose position is trimmed after the newest snapshot. If that fails, the
-// reader stays as it is, so its next call finds the position trimmed again.
-func (r *Reader) restore(ctx context.Context, trimmed error) error {
-	_, err := whileOpen(ctx, r.client, func(ctx context.Context) (LSN, error) {
-		next, err := r.restorer.loadNewest(ctx, r.pos+1)
+// missesDeletions reports whether the state may keep deleted keys if the reader goes on from an LSN.
+func (x *restorer) missesDeletions(at LSN, part api.CleanedPart) bool {
+	if x.loaded { // unlike the cleaned part, a snapshot may have keys that were deleted later
+		return part.DroppedTombstone >= at
+	}
+	return x.deletions.Observe(at, part)
+}
+
+// noteTrimmedValue ignores the values of earlier calls, which a program may look up at any time.
+func (x *restorer) noteTrimmedValue(lsn LSN, cause *TrimmedError) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	first := x.trimmedValue.cause == nil || lsn < x.trimmedValue.last
+	if lsn >= x.returnedFrom && first {
+		x.trimmedValue = stateGap{last: lsn, cause: fmt.Errorf("the value at LSN %d: %w", lsn, cause)}
+	}
+}
+
+// beginCall notes that the reader returns entries from an LSN on. It returns the trimmed value of the call before.
+func (x *restorer) beginCall(from LSN) stateGap {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	value := x.trimmedValue
+	x.trimmedValue = stateGap{}
+	x.returnedFrom = from
+	return value
+}
+
+// fillGap begins each call of a reader with Restore. It loads a snapshot if the state is known to lack an entry.
+func (r *Reader) fillGap(ctx context.Context) error {
+	x := r.restorer
+	value := x.beginCall(r.pos)
+	switch {
+	case x.gap.cause != nil:
+		return r.restore(ctx, x.gap)
+	case value.cause != nil && value.last < r.pos:
+		return r.restore(ctx, value)
+	}
+	return nil
+}
+
+// restore continues the reader after the newest snapshot, which must fill a gap. If that fails, the
+// reader's next call tries again.
+func (r *Reader) restore(ctx context.Context, gap stateGap) error {
+	x := r.restorer
+	x.gap = gap
+	later, err := whileOpen(ctx, r.client, func(ctx context.Context) (*Reader, error) {
+		next, err := x.loadNewest(ctx, gap.last+1)
 		if next == 0 {
-			return 0, cmp.Or(err, trimmed)
+			return nil, cmp.Or(err, gap.cause)
 		}
-		later, err := r.restorer.open(ctx, next)
-		if err != nil {
-			return 0, err
-		}
-		old := r.stream
-		r.stream = later.stream
-		r.remote = later.remote
-		r.pos = later.pos
-		return r.pos, old.Close()
+		return x.open(ctx, next)
 	})
 	if errs.Has[*DataLossError](err) { // from Next, that type would say that the read goes on after the loss
-		return fmt.Errorf("%w, and the snapshot cannot be read: %v", trimmed, err)
+		return fmt.Errorf("%w, and the snapshot cannot be read: %v", gap.cause, err)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	x.gap = stateGap{}
+	x.beginCall(later.pos)
+	return r.continueAs(later)
+}
+
+// continueAs drops what the reader has fetched, and takes over the stream of a new reader.
+func (r *Reader) continueAs(later *Reader) error {
+	old := r.stream
+	r.freeChunk()
+	r.chunk = api.Chunk{}
+	r.end = 0
+	r.done = nil
+	r.warner.cleanedTo = 0
+	r.stream = later.stream
+	r.remote = later.remote
+	r.pos = later.pos
+	r.noteReached(r.pos)
+	return old.Close()
+}
+
+// incarnation returns that of the cluster from which the snapshot was read, or 0.
+func (s *Snapshot) incarnation() uint64 {
+	if s.entries == nil {
+		return 0
+	}
+	return s.entries.incarnation.Load()
 }

@@ -50,9 +50,10 @@ type SnapshotOptions struct {
 // The log keeps the large values after the boundary whole, even if their first chunks lie before it.
 //
 // After ErrUncertain, Log.Snapshots tells whether the snapshot is there. After any other error, no reader ever
-// sees it and nothing was trimmed: *FencedError; *BeyondTailError; *TrimmedError (the log lacks the entries after
-// the boundary); *StaleError (the log has a newer snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable;
-// an error of data or of ctx; the error that has ended the writer. A snapshot at the same boundary is replaced.
+// sees it and nothing was trimmed: *FencedError, which ends the writer; *BeyondTailError; *TrimmedError (entries
+// after the boundary are trimmed, or compaction by key has removed a tombstone there); *StaleError (the log has a newer
+// snapshot); *LevelError; *LimitError; ErrInvalid; ErrUnavailable; an error of data or of ctx; the error that has ended
+// the writer. A snapshot at the same boundary is replaced. The end of ctx does not interrupt a call of data.Read.
 func (w *Writer) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
 	return w.saveSnapshot(ctx, "SaveSnapshot", at, readFrom(data), o)
 }
@@ -69,11 +70,16 @@ func (w *Writer) saveSnapshot(ctx context.Context, method string, at Boundary, d
 		return SnapshotInfo{}, err
 	}
 	s := snapshotSave{log: w.handle, primary: w, request: api.SnapshotRequest{Generation: generation}}
-	return s.save(ctx, at, data, o)
+	info, err := s.save(ctx, at, data, o)
+	w.endIfFenced(ctx, err)
+	return info, err
 }
 
 // SaveSnapshot is Writer.SaveSnapshot for a program that is not the log's primary, such as a replica.
 // It fences no writer, and no writer fences it. It reads the entries after the boundary, to find large values.
+//
+// It fails with ErrOtherLog if a reader of this Log has got entries before the boundary that a restore of the
+// cluster has lost since. Get a new Log from Client.Log then, and build the state anew.
 func (l *Log) SaveSnapshot(ctx context.Context, at Boundary, data io.Reader, o SnapshotOptions) (SnapshotInfo, error) {
 	s := snapshotSave{log: l}
 	return s.save(ctx, at, readFrom(data), o)
@@ -124,6 +130,9 @@ func (s *snapshotSave) save(ctx context.Context, at Boundary, data snapshotSourc
 	s.request.Keep = uint32(o.Keep)
 	s.request.Trim = o.Trim
 	info, err := s.run(ctx, data, o.Codec)
+	if trimmed, ok := errors.AsType[*TrimmedError](err); ok && trimmed.LSN == at.next {
+		err = fmt.Errorf("a trim or compaction by key has removed entries after its boundary, so save a newer state: %w", err)
+	}
 	if err != nil {
 		return SnapshotInfo{}, fmt.Errorf("save a snapshot of log %q: %w", s.log.name, err)
 	}
@@ -149,9 +158,13 @@ func (s *snapshotSave) run(ctx context.Context, data snapshotSource, codec Codec
 func (s *snapshotSave) complete(ctx context.Context, data snapshotSource, codec Codec) (_ SnapshotInfo, err error) {
 	x := &s.request.Snapshot
 	if s.primary != nil {
-		if x.KeepFrom, err = s.primary.keepFrom(ctx, x.Next); err != nil {
-			return SnapshotInfo{}, err
-		}
+		x.KeepFrom, err = s.primary.keepFrom(ctx, x.Next)
+	} else {
+		// One check is enough: a later recovery that keeps the data log also keeps the entries before the boundary.
+		err = s.log.checkReadsKept(ctx, x.Next)
+	}
+	if err != nil {
+		return SnapshotInfo{}, err
 	}
 	if err := s.store(ctx, data, codec); err != nil {
 		return SnapshotInfo{}, err

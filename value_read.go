@@ -37,7 +37,16 @@ type ValueReader struct {
 //
 // Errors: *TrimmedError, also if only the beginning of a large value is trimmed; *BeyondTailError;
 // ErrNoEntry; *DataLossError; ErrInvalid (LSN 0); ErrUnavailable; ErrDeleted.
+//
+// If a reader of this Log with Restore has just returned the entry, the program can read on after a
+// *TrimmedError, also one of the ValueReader. The reader then loads a snapshot that includes the value.
 func (l *Log) OpenValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
+	v, err := l.openValue(ctx, lsn)
+	l.reads.noteValueError(lsn, err)
+	return v, err
+}
+
+func (l *Log) openValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 	o := readopts.Options{LargeValues: true}
 	e, err := l.getEntry(ctx, lsn, o)
 	if errs.Has[*OpenTransactionError](err) {
@@ -61,6 +70,7 @@ func (l *Log) OpenValue(ctx context.Context, lsn LSN) (*ValueReader, error) {
 	}
 	content := largevalue.NewReader(stored, func() (fragment.Entry, error) {
 		e, err := r.Next(ctx)
+		l.reads.noteValueError(lsn, err)
 		return fragment.Entry{Headers: e.Headers, Data: e.Data}, err
 	})
 	return &ValueReader{size: value.Bytes, headers: largevalue.OwnHeaders(e.Headers), content: content, chunks: r}, nil

@@ -5,13 +5,15 @@ import (
 	"fmt"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
 // Trim is Log.Trim for an exclusive writer: it trims only if the writer is not fenced. Once a successor's
 // Log.Writer has returned, no trim of this writer takes effect, however long it was delayed. It needs feature
-// level 6. Errors: *FencedError, *BeyondTailError, *HeldError, *LevelError, ErrInvalid (the writer is not
-// exclusive, or the node is of an earlier release), ErrUnavailable, ErrUncertain, and the error that has ended the writer.
+// level 6. Errors: *FencedError (it ends the writer), *BeyondTailError, *HeldError, *LevelError,
+// ErrInvalid (the writer is not exclusive, or the node is of an earlier release), ErrUnavailable, ErrUncertain,
+// and the error that has ended the writer.
 //
 // If the trim would cut through a large value of this writer, it ends before the first chunk of that value.
 func (w *Writer) Trim(ctx context.Context, before LSN) error {
@@ -19,7 +21,17 @@ func (w *Writer) Trim(ctx context.Context, before LSN) error {
 	if err != nil {
 		return err
 	}
-	return w.handle.trimFenced(ctx, generation, w.values.trimPoint(before))
+	err = w.handle.trimFenced(ctx, generation, w.values.trimPoint(before))
+	w.endIfFenced(ctx, err)
+	return err
+}
+
+// endIfFenced ends the writer after a trim or a snapshot was refused. It asks the service, because a
+// *FencedError may also come from the source of a snapshot's data, and concern another writer.
+func (w *Writer) endIfFenced(ctx context.Context, err error) {
+	if errs.Has[*FencedError](err) {
+		_ = w.Confirm(ctx) // the caller has the first error
+	}
 }
 
 func (l *Log) trimFenced(ctx context.Context, g fragment.Generation, before LSN) error {
