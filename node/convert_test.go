@@ -339,6 +339,7 @@ func TestConvertGrowsAndShrinks(t *testing.T) {
 		in.requireFilled(t, wpd.TokenActive)
 		entry := fmt.Sprint(len(entries))
 		entries = append(entries, entry)
+		require.NoError(t, w.Confirm(ctx))
 		put(t, w, entry)
 		require.Equal(t, entries, in.get(t, "steps"))
 		followed, err := follower.Next(ctx)
