@@ -140,9 +140,9 @@ func TestClusterObjectDamaged(t *testing.T) {
 		require.Equal(t, fragment.ClusterKey, e.Key)
 	}
 	b := newBucket()
-	b.put(fragment.ClusterKey, `{"version":2,"more":"than we know"}`)
+	b.put(fragment.ClusterKey, `{"version":3,"more":"than we know"}`)
 	e := refuse[*VersionError](t, Config{Dir: t.TempDir(), Bucket: b})
-	require.Equal(t, 2, e.Have)
+	require.Equal(t, 3, e.Have)
 }
 
 // Every request to the bucket fails in turn, before it took effect and after,
