@@ -48,7 +48,7 @@ func (m *Member) openStateless(ctx context.Context) error {
 	if err := m.checkRegistration(); err != nil {
 		return err
 	}
-	state, err := m.takeOver(ctx)
+	state, ends, err := m.takeOver(ctx)
 	if err != nil {
 		return err
 	}
@@ -64,11 +64,17 @@ func (m *Member) openStateless(ctx context.Context) error {
 	m.spawn(m.watchStopRequests)
 
 	// A recovery claims its incarnation and then fences the log. So either this check sees the
-	// claim, or the recovery's fence comes after this one.
+	// claim, or the recovery's fence comes after this one. Until then nothing may be acknowledged.
 	g, checking := errgroup.WithContext(ctx)
 	g.Go(func() error { return m.CheckIncarnation(checking) })
 	g.Go(func() error { return m.checkEpochs(checking) })
 	g.Go(func() error { return createBoot(checking, m.config, m.me, m.boot) })
+	for epoch, durable := range ends.durable { // that spares the sealer the search
+		g.Go(func() error {
+			_, err := m.Propose(checking, fsm.NewBeginSeal(epoch, durable, m.me.Identity))
+			return err
+		})
+	}
 	return g.Wait()
 }
 
@@ -85,8 +91,9 @@ func (m *Member) checkRegistration() error {
 }
 
 // takeOver puts this boot's fence into the log, and returns the metadata with it.
-func (m *Member) takeOver(ctx context.Context) (*fsm.State, error) {
+func (m *Member) takeOver(ctx context.Context) (*fsm.State, *chainEnds, error) {
 	bucket := m.config.Bucket
+	var ends *chainEnds
 	var mode bucketMode
 	var modeErr error
 	var reading sync.WaitGroup
@@ -103,16 +110,24 @@ func (m *Member) takeOver(ctx context.Context) (*fsm.State, error) {
 		case mode.admits(s, m.config.BucketURL) != nil: // the metadata may be newer than what was read beside them
 			mode, err = readBucketMode(ctx, bucket)
 		}
+		if err == nil {
+			err = mode.admits(s, m.config.BucketURL)
+		}
+		if err == nil && ends == nil {
+			ends, err = findChainEnds(ctx, bucket, s)
+		}
 		if err != nil {
 			return metalog.Claim{}, err
 		}
-		return m.claimAfter(s, mode.cluster), mode.admits(s, m.config.BucketURL)
+		claim := m.claimAfter(s, mode.cluster)
+		claim.Behind = ends.aheadOf(s)
+		return claim, nil
 	})
 	reading.Wait()
 	if err != nil && !mode.cluster.IsZero() && !mode.stateless { // that explains any trouble with its checkpoints
-		return nil, &ModeError{BucketURL: m.config.BucketURL}
+		return nil, nil, &ModeError{BucketURL: m.config.BucketURL}
 	}
-	return state, err
+	return state, ends, err
 }
 
 // claimAfter returns the commands that make this start the next boot of the node in s.

@@ -73,7 +73,8 @@ func TestStatelessTakeoversOnCloud(t *testing.T) {
 			old.putMany(t, 100)
 			w, err := old.put(t, "steady").Writer(t.Context())
 			require.NoError(t, err)
-			hundredPerSecond(t, 5*time.Second, func(int) error {
+			// A cut is made about every two minutes. The longer ago it was, the more there is to seal.
+			hundredPerSecond(t, time.Duration(1+3*round)*time.Second, func(int) error {
 				_, err := w.Append(t.Context(), []byte("entry"))
 				return err
 			})

@@ -302,17 +302,23 @@ func TestStatelessDamagedMetadata(t *testing.T) {
 		require.Equal(t, []string{"2"}, in.get(t, "b"), "the records continue the older checkpoint")
 		require.NoError(t, in.Close())
 
-		records := whole.Keys(metalog.Prefix)
-		key := records[len(records)-2]
-		for _, damage := range []func(){func() { b.mem.Lose(key) }, func() { b.mem.Put(key, []byte("damaged")) }} {
-			b.mem = whole.Clone()
-			damage()
+		refused := func(key string) {
 			before := b.mem.Keys("")
 			err := b.open(b.connect())
 			require.ErrorIs(t, err, fragment.ErrCorrupt)
 			require.ErrorContains(t, err, key)
-			require.Equal(t, before, b.mem.Keys(""))
+			require.Equal(t, before, b.mem.Keys(""), "the record can still be put back")
 		}
+		records := whole.Keys(metalog.Prefix)
+		last, earlier := records[len(records)-1], records[len(records)-2]
+		b.mem = whole.Clone()
+		b.mem.Put(earlier, []byte("damaged"))
+		refused(earlier)
+		b.mem.Lose(earlier)
+		refused(earlier)
+		b.mem = whole.Clone()
+		b.mem.Lose(last) // only the last fragment shows that it existed
+		refused(last)
 	})
 }
 

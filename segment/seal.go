@@ -30,8 +30,8 @@ type SealRequest struct {
 	Tail *Tail
 	// SplitIndex is what Options.SplitIndexes returns.
 	SplitIndex bool
-	// List has the sealer search for the end with a listing first. On a cloud's store that saves
-	// two rounds of reads. A directory must be read whole for it.
+	// List has the sealer search for the end with a listing first, which begins after Durable. On a
+	// cloud's store that saves two rounds of reads. A directory must be read whole for it.
 	List bool
 }
 
@@ -129,11 +129,11 @@ func (s *sealer) skipDurable(ctx context.Context) error {
 	if s.Tail != nil { // placeBeforeGap creates objects ahead of a hole, whatever the window
 		probed.Window = max(probed.Window, uint64(len(endAfterLoss))+1)
 	}
-	search := gallop
+	search, start := gallop, from
 	if s.List {
-		search = listEnd
+		search, start = listEnd, max(from, s.Durable+1)
 	}
-	sure, err := search(ctx, s.store, probed, from)
+	sure, err := search(ctx, s.store, probed, start)
 	if err != nil {
 		return err
 	}

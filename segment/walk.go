@@ -82,27 +82,6 @@ func gallop(ctx context.Context, store Store, c Chain, from uint64) (uint64, err
 	return known - c.Window + 1, nil
 }
 
-// listedMax is how many keys one request of a listing returns on most stores.
-const listedMax = 1000
-
-// listEnd is gallop with one listing, as far as that reaches.
-func listEnd(ctx context.Context, store Store, c Chain, from uint64) (uint64, error) {
-	sure, listed := from, 0
-	for key, err := range store.List(ctx, fragment.ChainPrefix(c.Epoch), fragment.ChainKey(c.Epoch, from-1)) {
-		if err != nil {
-			return 0, err
-		}
-		if _, n, err := fragment.ParseChainKey(key); err == nil && n >= from+c.Window {
-			sure = n - c.Window + 1
-		}
-		listed++
-		if listed == listedMax {
-			return gallop(ctx, store, c, sure)
-		}
-	}
-	return sure, nil
-}
-
 // readSure reads objects [from, to), which were certainly durable. It reads sums where it can, and otherwise every
 // object. sink gets the links that findings.add needs, in order. absent supplies the link for a missing object.
 func readSure(ctx context.Context, store Store, c Chain, from, to uint64, absent func(ctx context.Context, n uint64) (link, error), sink func(l link)) error {

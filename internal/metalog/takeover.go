@@ -19,6 +19,9 @@ type Claim struct {
 	// Commands has one command, except in the first record of a log. A run of stray fences then
 	// skips no key, so none can come to lie inside a record that is still needed.
 	Commands []*fsmpb.Command
+	// Behind says that the bucket shows the effect of a later command than the metadata have. The next
+	// record must then exist. A fence in its place would hide that it is lost.
+	Behind bool
 }
 
 // Fence ends the log's current owner, and returns the metadata up to and including the fence.
@@ -51,7 +54,17 @@ func (r *replay) fence(ctx context.Context, nonce fragment.Nonce, claim func(*fs
 		if err := r.readListed(ctx); err != nil {
 			return err
 		}
-		record, err := r.newFence(nonce, claim)
+		c, err := claim(r.state)
+		if err != nil {
+			return err
+		}
+		if c.Behind {
+			if err := r.readNext(ctx); err != nil {
+				return err
+			}
+			continue
+		}
+		record, err := r.newFence(nonce, c)
 		if err != nil {
 			return err
 		}
@@ -75,11 +88,7 @@ func (r *replay) fence(ctx context.Context, nonce fragment.Nonce, claim func(*fs
 	}
 }
 
-func (r *replay) newFence(nonce fragment.Nonce, claim func(*fsm.State) (Claim, error)) (*Record, error) {
-	c, err := claim(r.state)
-	if err != nil {
-		return nil, err
-	}
+func (r *replay) newFence(nonce fragment.Nonce, c Claim) (*Record, error) {
 	record := &Record{Head: Head{ID: after(r.state), Fence: true, Nonce: nonce, Cluster: c.Cluster}}
 	for _, command := range c.Commands {
 		b, err := fsm.Encode(command)

@@ -1,0 +1,81 @@
+package segment
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// listedMax is how many keys one request of a listing returns on most stores.
+const listedMax = 1000
+
+// End is how far a chain reached at some moment.
+type End struct {
+	// Durable is a number up to which all objects were durable.
+	Durable uint64
+	// Last is the head of the highest object; zero if there is none, or it is damaged or foreign.
+	Last fragment.Head
+}
+
+// FindEnd searches for the end of a chain after its cuts, and writes nothing.
+func FindEnd(ctx context.Context, store Store, c Chain, cuts []Cut) (End, error) {
+	c = c.valid()
+	from := cutsEnd(cuts)
+	last, err := lastObject(ctx, store, c, from)
+	if err != nil || last == 0 {
+		return End{}, err
+	}
+	head, _, err := readHead(ctx, store, fragment.ChainKey(c.Epoch, last))
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fragment.ErrCorrupt) { // the sealer judges that
+		return End{}, nil
+	}
+	if err != nil {
+		return End{}, err
+	}
+	if head.Cluster != c.Cluster || head.Epoch != c.Epoch || head.N != last {
+		return End{}, nil
+	}
+	return End{Durable: last - min(last, c.Window), Last: head}, nil
+}
+
+// listEnd is gallop with listings.
+func listEnd(ctx context.Context, store Store, c Chain, from uint64) (uint64, error) {
+	last, err := lastObject(ctx, store, c, from)
+	if err != nil || last < from+c.Window {
+		return from, err
+	}
+	return last - c.Window + 1, nil
+}
+
+// lastObject returns the number of the highest object from a number on; 0 if there is none. It lists
+// one page. If the chain is longer, it gallops to near the end and lists the rest.
+func lastObject(ctx context.Context, store Store, c Chain, from uint64) (uint64, error) {
+	last, listed, err := listPage(ctx, store, c, from)
+	if err != nil || listed < listedMax {
+		return last, err
+	}
+	near, err := gallop(ctx, store, c, max(last, from))
+	if err != nil {
+		return 0, err
+	}
+	later, _, err := listPage(ctx, store, c, near)
+	return max(last, later), err
+}
+
+func listPage(ctx context.Context, store Store, c Chain, from uint64) (last uint64, listed int, _ error) {
+	for key, err := range store.List(ctx, fragment.ChainPrefix(c.Epoch), fragment.ChainKey(c.Epoch, from-1)) {
+		if err != nil {
+			return 0, 0, err
+		}
+		if _, n, err := fragment.ParseChainKey(key); err == nil {
+			last = n
+		}
+		listed++
+		if listed == listedMax {
+			break
+		}
+	}
+	return last, listed, nil
+}
