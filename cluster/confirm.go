@@ -38,7 +38,7 @@ func confirmError(err error) error {
 // confirmOnce runs one round of Member.confirms.
 func (m *Member) confirmOnce(ctx context.Context) (index uint64, err error) {
 	if m.follower != nil {
-		return 0, m.follower.Confirm(ctx)
+		return 0, m.confirmFollower(ctx)
 	}
 	err = m.atLeader(ctx, func() error {
 		_, err := m.leaderChecks.do(ctx)

@@ -8,7 +8,10 @@ import (
 	"io/fs"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/metalog"
 	"github.com/wpd-io/wpd/internal/retry"
 )
@@ -86,13 +89,59 @@ type Following struct {
 	Err error
 }
 
+// errReplaced ends a read-only member whose bucket no longer has the history that it has followed.
+var errReplaced = errors.New("the content of the bucket was replaced, for example by an older copy, so this read-only instance may have shown entries that are gone: start it again")
+
+// confirmFollower brings a read-only member up to date, and makes it fail if the bucket was replaced.
+// The keys of records and fragments are then given out again, but those of boots tell.
+func (m *Member) confirmFollower(ctx context.Context) error {
+	var node fsm.Node
+	wrote := false
+	m.View(func(s *fsm.State) {
+		node = *metalog.NodeOf(s)
+		c, ok := s.Chain(s.HighestEpoch())
+		wrote = ok && c.Node == node.Identity && c.Boot == node.Boot
+	})
+	var own bootObject
+	var hasOwn, hasNext bool
+	g, reading := errgroup.WithContext(ctx)
+	g.Go(func() (err error) {
+		hasOwn, err = readJSON(reading, m.config.Bucket, fragment.BootKey(node.Identity, node.Boot), &own)
+		return err
+	})
+	g.Go(func() (err error) {
+		hasNext, err = readJSON(reading, m.config.Bucket, fragment.BootKey(node.Identity, node.Boot+1), new(bootObject))
+		return err
+	})
+	g.Go(func() error { return m.follower.Confirm(reading) })
+	err := g.Wait()
+	if err == nil && hasNext && m.followedBoot() == node.Boot { // its fence precedes that object, but may be newer than the look
+		err = m.follower.Confirm(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	lacksOwn := wrote && !hasOwn // a boot creates its object before its first chain
+	otherBoot := hasOwn && own.Nonce != node.Nonce.String()
+	missedFence := hasNext && m.followedBoot() == node.Boot
+	if lacksOwn || otherBoot || missedFence {
+		m.fail(errReplaced)
+	}
+	return m.Err()
+}
+
+func (m *Member) followedBoot() (boot uint64) {
+	m.View(func(s *fsm.State) { boot = metalog.NodeOf(s).Boot })
+	return boot
+}
+
 // followRecords keeps a read-only member's metadata current, until it closes or fails.
 func (m *Member) followRecords() {
 	failing := false
 	for retry.Sleep(m.life, pollEvery) == nil && m.Err() == nil {
 		look := m.follower.Poll
 		if time.Since(m.Following().Confirmed) >= confirmEvery {
-			look = m.follower.Confirm
+			look = m.confirmFollower
 		}
 		err := look(m.life)
 		if err != nil && !failing && m.usableNow() == nil {

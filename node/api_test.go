@@ -309,8 +309,8 @@ func TestErrors(t *testing.T) {
 			// LevelError needs released data: logcmd's TestRetentionNeedsUpgrade has it.
 			// The last two need a secured cluster: TestEveryRPC has them.
 			// ErrErased needs two clusters on one key store: TestNoAcknowledgementUnderAnErasedKey has it.
-			// TestArchivedObject has ErrArchived.
-			if !slices.Contains([]string{"ErrErased", "ErrArchived", "WrongClusterError", "BusyError", "LevelError", "ErrNotAllowed", "ErrUnauthenticated"}, name) {
+			// TestArchivedObject has ErrArchived, and TestReadOnlyRefusesWrites has ErrReadOnly.
+			if !slices.Contains([]string{"ErrErased", "ErrArchived", "ErrReadOnly", "WrongClusterError", "BusyError", "LevelError", "ErrNotAllowed", "ErrUnauthenticated"}, name) {
 				require.True(s, met[name], "%s was not met", name)
 			}
 		}

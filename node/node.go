@@ -298,8 +298,8 @@ func (n *Node) signalDone() {
 // Err says why Failed is closed. It is nil for a node that has not failed. A call that is in flight when the
 // node is superseded may fail with ErrUnavailable or ErrUncertain alone. Err has the cause by the time it returns.
 func (n *Node) Err() error {
-	if err := superseded(n.member); err != nil {
-		return err
+	if errors.Is(n.member.Err(), ErrSuperseded) {
+		return superseded(n.member)
 	}
 	return n.logs.Err()
 }

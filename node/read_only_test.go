@@ -477,3 +477,45 @@ func TestReadOnlyRefusesRecoveryThatBeginsDuringItsStart(t *testing.T) {
 		require.True(t, errs.Has[*cluster.OverError](err), "%v", err)
 	})
 }
+
+func TestReadOnlyEndsWhenItsBucketIsReplaced(t *testing.T) {
+	for _, copied := range []string{"never", "while stopped", "while running"} {
+		t.Run(copied, func(t *testing.T) {
+			withReader(t, func(t *testing.T, b *statelessBucket, writer, reader *instance) {
+				older := blobtest.NewMem()
+				writer.put(t, "a", "1")
+				require.NoError(t, writer.Close())
+				if copied == "while stopped" {
+					older = b.mem.Clone()
+				}
+				writer = b.writer()
+				if copied == "while running" {
+					older = b.mem.Clone()
+				}
+				writer.put(t, "a", "old")
+				for i := range 10 { // so that the next writer's records do not reach the reader's position
+					writer.put(t, fmt.Sprint(i))
+				}
+				require.Equal(t, []string{"1", "old"}, reader.get(t, "a"))
+				log := openLog(t, reader.Client(), "a")
+				writer.dead.Store(true)
+
+				resume := reader.pause()
+				for _, key := range b.mem.Keys("") {
+					b.mem.Lose(key)
+				}
+				for _, key := range older.Keys("") {
+					data, _ := older.Object(key)
+					b.mem.Put(key, data)
+				}
+				b.writer().put(t, "a", "new", "newer")
+				resume()
+				_, err := log.Tail(t.Context(), wpd.Linearizable())
+				require.Error(t, err)
+				<-reader.Done()
+				require.ErrorContains(t, reader.Err(), "was replaced")
+				writer.kill()
+			})
+		})
+	}
+}
