@@ -26,7 +26,8 @@ import (
 
 func (n *Node) newConsole() http.Handler {
 	return console.New(console.Config{
-		Node: consoleNode{n}, Logs: n.router, Auth: n.auth, UploadInterval: max(n.cfg.Log.UploadInterval, n.cfg.Log.FlushInterval), Logger: n.cfg.Logger,
+		Node: consoleNode{n}, Logs: n.router, Auth: n.auth, Incarnation: n.router.Incarnation,
+		UploadInterval: max(n.cfg.Log.UploadInterval, n.cfg.Log.FlushInterval), Logger: n.cfg.Logger,
 	})
 }
 

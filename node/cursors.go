@@ -16,15 +16,15 @@ import (
 // openCursors makes the services of cursors, consumer groups and transactions. Their rounds end as soon as the node begins to close.
 func (n *Node) openCursors() {
 	n.cursors = cursors.New(n.draining, cursors.Config{
-		Meta: n.member, Logs: n.router, AtWriter: n.router.CursorsAtWriter, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
+		Meta: n.member, History: n.router.History, Logs: n.router, AtWriter: n.router.CursorsAtWriter, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.groups = groups.New(n.draining, groups.Config{
-		Meta: n.member, Logs: n.router, Topics: n.router.Topics(), AtWriter: n.atCoordinator, Node: n.member.Name(),
+		Meta: n.member, History: n.router.History, Logs: n.router, Topics: n.router.Topics(), AtWriter: n.atCoordinator, Node: n.member.Name(),
 		Settings: n.cfg.Kafka.groupSettings(), Journal: n.cfg.Kafka.GroupJournal, HideNames: n.cfg.hidesLogNames(), ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.groups.SampleLag(n.router.WriterTail)
 	n.txns = coordinator.New(n.draining, coordinator.Config{
-		Meta: n.member, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
+		Meta: n.member, History: n.router.History, Changed: n.member.Changed, Router: n.router, Topics: n.router.Topics(), Groups: n.groups, Digest: n.router.Streams().Digest,
 		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/wal/api"
@@ -27,8 +28,9 @@ type Logs = logcall.Logs
 
 // Config is what a Service works with.
 type Config struct {
-	Meta Meta
-	Logs Logs
+	Meta    Meta
+	Logs    Logs
+	History func() positions.History // see shardlog.Config
 	// AtWriter calls f with the service of the node that writes a log, or with nil if that is this
 	// node. A repeatable f is called again after a take-over.
 	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, api.Cursors) error) error
@@ -48,7 +50,7 @@ type Service struct {
 func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return &Service{cfg: c, shards: shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, ReadOnly: c.ReadOnly, Logger: c.Logger,
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, NewTable: newTable, ReadOnly: c.ReadOnly, Logger: c.Logger,
 	})}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/topics"
@@ -26,9 +27,10 @@ const (
 // Config is what a Service works with.
 type Config struct {
 	Settings
-	Meta   shardlog.Meta
-	Logs   logcall.Logs
-	Topics topics.Service
+	Meta    shardlog.Meta
+	Logs    logcall.Logs
+	Topics  topics.Service
+	History func() positions.History // see shardlog.Config
 	// AtWriter calls f with the node that writes a log, or with nil if that is this node. A
 	// repeatable f is called again after a take-over.
 	AtWriter func(ctx context.Context, log fragment.LogID, repeatable bool, f func(context.Context, Remote) error) error
@@ -55,7 +57,7 @@ func New(ctx context.Context, c Config) *Service {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Service{cfg: c}
 	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Logs, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
+		Noun: noun, Meta: c.Meta, Logs: c.Logs, History: c.History, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
 	})
 	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
 		Numbering: shardlog.RandomTerms, NotCoordinator: errNotCoordinator, Watchers: c.Topics, New: s.newCoordinator,

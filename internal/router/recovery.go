@@ -10,12 +10,20 @@ import (
 )
 
 // Incarnation returns the id that positions.History gives the cluster's, or 0 before Start.
-// No node outlives its incarnation.
+// A conversion keeps it. No node outlives its incarnation.
 func (s *Router) Incarnation() uint64 {
 	if s.Local() == nil {
 		return 0
 	}
 	return s.incarnation
+}
+
+// History returns the cluster's incarnations, or nil before Start.
+func (s *Router) History() positions.History {
+	if s.Local() == nil {
+		return nil
+	}
+	return s.history
 }
 
 // checkPosition refuses a position that a client got in another incarnation, unless the log

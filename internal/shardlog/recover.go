@@ -22,7 +22,11 @@ func (sh *Shard[T]) setBack(ctx context.Context) (err error) {
 	}
 	if p.recovery == nil {
 		c := positions.Cluster{View: cfg.Meta.View, Confirm: sh.set.Confirm, Tail: cfg.Logs.Tail}
-		p.recovery, err = positions.Find(ctx, c, sh.Log, p.applied)
+		var history positions.History
+		if cfg.History != nil {
+			history = cfg.History()
+		}
+		p.recovery, err = positions.Find(ctx, c, history, sh.Log, p.applied)
 		if p.recovery == nil {
 			p.checked = err == nil
 			return err

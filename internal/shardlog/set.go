@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
@@ -41,6 +42,9 @@ type Config[T Table] struct {
 	Journal  bool // new shards get journal durability
 	ReadOnly bool // see Writable
 	Logger   *slog.Logger
+	// History tells conversions from recoveries. It is called only after Logs has answered.
+	// nil: each new incarnation is a recovery.
+	History func() positions.History
 }
 
 // Set is this node's copies of the shards of one kind. Safe for concurrent use.

@@ -60,7 +60,7 @@ type Input struct {
 	// Damage says why Base may lack the last records of a stateless node; nil if it lacks none.
 	Damage error
 	// Complete says that Base has every committed command. The chains are then only sealed, as
-	// after a restart, and logs, writers and tokens stay as they are.
+	// after a restart, and logs, writers, tokens, positions and transactions stay as they are.
 	Complete bool
 	// Stateless says that the new node has no journals.
 	Stateless bool
@@ -123,10 +123,10 @@ func Run(ctx context.Context, in Input) (*fsm.State, *Report, error) {
 
 func (a *adoption) steps(ctx context.Context) []func() error {
 	losses := func() error { return a.losses(ctx) }
-	setBack := func() error { return a.setBack(ctx) }
 	if a.in.Complete {
-		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.Check, losses, setBack}
+		return []func() error{a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.resumeTokens, a.Check, losses}
 	}
+	setBack := func() error { return a.setBack(ctx) }
 	return []func() error{
 		a.cuts, a.begin, a.removeUnknownNodes, a.chains, a.findSnapshotLogs, a.logs, a.topics,
 		func() error { return a.snapshots(ctx) }, a.bases, a.dropJournals, a.pause, a.Check, losses, setBack,

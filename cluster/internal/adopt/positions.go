@@ -54,8 +54,7 @@ func (a *adoption) setBack(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		keptHold := p.Kind == kindHold && a.in.Complete
-		if end == 0 || p.LSN <= end || keptHold {
+		if end == 0 || p.LSN <= end {
 			continue
 		}
 		if p.Kind == kindHold {

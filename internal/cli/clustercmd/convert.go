@@ -102,9 +102,6 @@ func convert(cmd *cobra.Command, c node.ConvertConfig, to string) error {
 }
 
 func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfig, url string) error {
-	for _, p := range r.SetBack {
-		fmt.Fprintf(w, "set back: %s %s of log %s, from LSN %d to %d, where the log ends\n", p.Kind, p.Name, p.Log, p.From, p.To)
-	}
 	fmt.Fprintf(w, "converted: node %s with %s goes on as incarnation %d\n", r.Node, output.Plural(r.LogsTotal, "log"), r.Incarnation)
 	if c.Stateless {
 		fmt.Fprintf(w, "now: wpd serve --stateless --bucket %q, with its other settings but without those of the data directory, journals and a cluster\n", url)
@@ -112,6 +109,10 @@ func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfi
 	} else {
 		fmt.Fprintf(w, "now: wpd serve --bucket %q --data-dir %q, with its other settings but without --stateless\n", url, c.DataDir)
 		fmt.Fprintln(w, "to grow: give it the addresses of a cluster, and start other nodes with empty data directories and --join")
+	}
+	fmt.Fprintln(w, "clients: they go on as after a restart; read-only instances end, and must be started again")
+	if len(r.Keys) > 0 {
+		fmt.Fprintln(w, "keys: if the node reaches the bucket under another endpoint or path than when it got its key store, run wpd key adopt")
 	}
 	_, err := fmt.Fprintln(w, "backups: give wpd backup a new, empty target; an earlier one stays usable, but is not continued")
 	return err

@@ -2,6 +2,7 @@ package positions
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -24,6 +25,9 @@ var ErrOtherCopy = fmt.Errorf("%w: the position belongs to another copy of the c
 //
 // Two restores of one backup have the same number, and give the same LSNs to different entries. So
 // an id also has a checksum of the object incarnations/<n>, which holds a nonce. The id of the first is 1.
+//
+// A conversion loses nothing, so its incarnation keeps the id of the one before. The id changes
+// only at a recovery, and clients cannot tell a conversion from a restart.
 type History []uint64
 
 // Objects is the cluster's bucket.
@@ -41,18 +45,39 @@ func ReadHistory(ctx context.Context, bucket Objects, incarnation uint64) (Histo
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("read %s: %w", key, err)
 		}
-		h = append(h, uint64(crc32.ChecksumIEEE(data))<<numberBits|n)
+		id := uint64(crc32.ChecksumIEEE(data))<<numberBits | n
+		if isConversion(data) {
+			id = h.Current()
+		}
+		h = append(h, id)
 	}
 	return h, nil
+}
+
+// isConversion reports whether the object incarnations/<n> is that of a conversion. A missing or
+// damaged one counts as a recovery's, which is the safe side.
+func isConversion(object []byte) bool {
+	var claim struct {
+		Conversion bool `json:"conversion"`
+	}
+	return json.Unmarshal(object, &claim) == nil && claim.Conversion
 }
 
 // Current returns the id of the newest incarnation.
 func (h History) Current() uint64 { return h[len(h)-1] }
 
-// Number returns the number of the incarnation with an id. Errors: ErrOtherCopy.
+// Number returns the number of the last incarnation with an id. Errors: ErrOtherCopy.
 func (h History) Number(id uint64) (uint64, error) {
 	if i := slices.Index(h, id); i >= 0 {
-		return uint64(i + 1), nil
+		return h.lastBeforeRecovery(uint64(i + 1)), nil
 	}
 	return 0, ErrOtherCopy
+}
+
+// lastBeforeRecovery returns the last incarnation that only conversions separate from incarnation n.
+func (h History) lastBeforeRecovery(n uint64) uint64 {
+	for n > 0 && n < uint64(len(h)) && h[n] == h[n-1] {
+		n++
+	}
+	return n
 }

@@ -72,13 +72,13 @@ type Cluster struct {
 // Recovery is the first recovery after some positions were stored. Not safe for concurrent use.
 type Recovery struct {
 	cluster Cluster
-	before  uint64                          // the incarnation that stored the positions
+	before  uint64                          // the incarnation that it ended
 	ends    map[fragment.LogID]fragment.LSN // so a caller that runs out of time still makes progress
 }
 
 // Find returns the first recovery after a durable entry of an internal log was appended, or nil
-// if there was none.
-func Find(ctx context.Context, c Cluster, log fragment.LogID, lsn fragment.LSN) (*Recovery, error) {
+// if there was none. It passes over the conversions in h.
+func Find(ctx context.Context, c Cluster, h History, log fragment.LogID, lsn fragment.LSN) (*Recovery, error) {
 	for confirmed := false; ; confirmed = true {
 		var wrote, now uint64
 		c.View(func(s *fsm.State) {
@@ -89,8 +89,10 @@ func Find(ctx context.Context, c Cluster, log fragment.LogID, lsn fragment.LSN) 
 				}
 			}
 		})
+		ended := h.lastBeforeRecovery(wrote)
+		neverRecovered := h.lastBeforeRecovery(1) == now
 		switch {
-		case now == 1 || wrote == now:
+		case neverRecovered || ended == now:
 			return nil, nil
 		case !confirmed: // this node may not know the entry's extent yet
 			if err := c.Confirm(ctx); err != nil {
@@ -99,7 +101,7 @@ func Find(ctx context.Context, c Cluster, log fragment.LogID, lsn fragment.LSN) 
 		case wrote == 0: // the entry is trimmed, so a newer one has replaced it
 			return nil, nil
 		default:
-			return After(c, wrote), nil
+			return After(c, ended), nil
 		}
 	}
 }

@@ -82,6 +82,8 @@ type Config struct {
 	Node Node
 	Logs browse.Logs
 	Auth *auth.Authorizer // nil: nothing is checked
+	// Incarnation returns an id that changes when the cluster is recovered: see positions.History.
+	Incarnation func() uint64
 	// UploadInterval is how long entries may wait for their upload by design.
 	UploadInterval time.Duration
 	Logger         *slog.Logger

@@ -59,8 +59,8 @@ func (r *recordReader) read(ctx context.Context, who caller, q recordsRequest) (
 		return page, err
 	}
 	var logs []fragment.LogID
+	page.Incarnation = r.Incarnation()
 	r.Node.View(func(s *fsm.State) {
-		page.Incarnation = s.Cluster().Incarnation
 		for _, l := range partitionsOf(s, q.Topic) {
 			logs = append(logs, l.ID)
 		}

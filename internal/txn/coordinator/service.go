@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/cursors/positions"
 	"github.com/wpd-io/wpd/internal/router/logcall"
 	"github.com/wpd-io/wpd/internal/shardlog"
 	"github.com/wpd-io/wpd/internal/topics"
@@ -42,6 +43,7 @@ type Config struct {
 	Router  Router
 	Topics  topics.Service
 	Groups  txn.Participants
+	History func() positions.History // see shardlog.Config
 	// Digest makes a digest of entries depend on the key of their log, if the log is encrypted.
 	// The digest is stored in a shard, which is not encrypted.
 	Digest func(ctx context.Context, log fragment.LogID, digest string) (string, error)
@@ -68,7 +70,7 @@ type Service struct {
 func New(ctx context.Context, c Config) *Service {
 	s := &Service{cfg: c, ended: newEnded(), checkpointing: semaphore.NewWeighted(1)}
 	s.shards = shardlog.New(ctx, shardlog.Config[*table]{
-		Noun: noun, Meta: c.Meta, Logs: c.Router, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
+		Noun: noun, Meta: c.Meta, Logs: c.Router, History: c.History, NewTable: newTable, Journal: c.Journal, ReadOnly: c.ReadOnly, Logger: c.Logger,
 	})
 	s.coordinators = shardlog.NewCoordinators(s.shards, shardlog.CoordinatorConfig[*table, *coordinator]{
 		Numbering:      shardlog.AttachmentTerms, // most joins are answered from memory
