@@ -20,9 +20,6 @@ const (
 	// interruptGrace is how long an interrupted append waits for the outcome
 	// of what is in flight: many times the slowest acknowledgement in use.
 	interruptGrace = 5 * time.Second
-	// stallNotice is after how long without an acknowledgement people are
-	// told.
-	stallNotice = 5 * time.Second
 )
 
 var (

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/internal/topics/topicio"
 )
 
@@ -51,7 +52,7 @@ func (a *topicAppending) searchKeys(ctx context.Context, c *chunk) error {
 		s.index = topicio.NewKeyIndex(a.topic, a.partitioner.Hash)
 		s.index.Patience = a.Patience
 	}
-	slow := time.AfterFunc(stallNotice, func() {
+	slow := time.AfterFunc(patience.NoticeAfter, func() {
 		a.warnOnce("the search for the keys to delete reads the whole topic, and waits for open transactions; --search-keys=false leaves it out")
 	})
 	defer slow.Stop()

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/internal/errs"
 )
 
@@ -33,10 +34,10 @@ func (a *appending) watch(over <-chan struct{}) {
 		case a.Patience > 0 && quiet > a.Patience:
 			a.stop(errStalled)
 			a.giveUp(errStalled)
-		case quiet > stallNotice && noticed != c.changed:
+		case quiet > patience.NoticeAfter && noticed != c.changed:
 			noticed = c.changed
 			say.Clear()
-			fmt.Fprintf(a.Streams.Err, "no acknowledgement for %s; trying on\n", output.Duration(stallNotice))
+			fmt.Fprintf(a.Streams.Err, "no acknowledgement for %s; trying on\n", output.Duration(patience.NoticeAfter))
 		}
 	}
 }

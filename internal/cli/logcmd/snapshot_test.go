@@ -3,6 +3,7 @@ package logcmd
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/frontend/jsonlines"
+	"github.com/wpd-io/wpd/internal/testlevel"
 )
 
 func TestLogSnapshot(t *testing.T) {
@@ -49,4 +51,20 @@ func TestLogSnapshot(t *testing.T) {
 	require.Equal(t, second, w.OK("log", "snapshot", "delete", "a", "--yes", "-o", "json"))
 	w.Fails(exit.NotFound, "log", "snapshot", "delete", "a", "99", "--yes")
 	require.Contains(t, w.Fails(exit.Usage, "log", "snapshot", "delete", "a", "2"), "cannot be restored")
+}
+
+func TestLogSnapshotSaveGivesUp(t *testing.T) {
+	testlevel.FullOnly(t, "waits for timeouts in real time")
+	t.Parallel()
+	d := clitest.NewDevServer(t)
+	d.OK("log", "create", "a")
+	p := d.World.Start("log", "snapshot", "save", "a", "--through", "0", "--patience", "6s")
+	p.Send(strings.Repeat("x", 3<<20)) // more than the pipes hold, so the save has begun
+	d.Kill()
+	p.Send("more")
+	require.NoError(t, p.In.Close())
+	code, _ := p.End()
+	require.Equal(t, exit.Unavailable, code, p.Said())
+	require.Contains(t, p.Said(), "no acknowledgement for 5")
+	require.Contains(t, p.Said(), "the snapshot is not saved")
 }

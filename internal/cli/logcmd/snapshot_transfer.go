@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
+	"github.com/wpd-io/wpd/internal/cli/patience"
 	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -26,6 +28,7 @@ type snapshotSaveFlags struct {
 	through  string
 	before   lsnFlag
 	compress string
+	patience time.Duration
 	options  wpd.SnapshotOptions
 }
 
@@ -41,6 +44,9 @@ The snapshot appears whole or not at all. Retention then keeps all entries after
 replaces other snapshots or trims the log, the command asks for confirmation. Without a
 terminal it then requires --yes. -o json prints the new snapshot.
 
+If the server goes away, the command waits up to --patience for it. After the input it
+reads the log's entries that follow the snapshot, and that must fit into --patience too.
+
 A pipe does not tell whether the program that fills it has failed. Save a file if that can happen.`,
 		Example: `  wpd log snapshot save orders state.tar --through 1200
   wpd log snapshot save orders state.tar --before 1201 --keep 2 --trim --yes`,
@@ -51,6 +57,7 @@ A pipe does not tell whether the program that fills it has failed. Save a file i
 	cmd.Flags().IntVar(&f.options.Keep, "keep", 1, fmt.Sprintf("how many snapshots the log keeps, with this one; at most %d", api.SnapshotsMax))
 	cmd.Flags().BoolVar(&f.options.Trim, "trim", false, "drop the entries that the oldest kept snapshot includes, as far as holds allow")
 	cmd.Flags().StringVar(&f.compress, "compress", "none", "compress the stored bytes: none, s2 or zstd")
+	cmd.Flags().DurationVar(&f.patience, "patience", patience.Default, "give up after this long without an acknowledgement (0: never)")
 	cmdline.AddYesFlag(cmd)
 	return cmd
 }
@@ -81,6 +88,10 @@ func (f *snapshotSaveFlags) save(ctx context.Context, cmd *cobra.Command, log *w
 	if err != nil {
 		return err
 	}
+	transfer, err := snapshotTransfer(cmd, f.patience)
+	if err != nil {
+		return err
+	}
 	in, err := openSnapshotInput(cmd)
 	if err != nil {
 		return err
@@ -89,11 +100,20 @@ func (f *snapshotSaveFlags) save(ctx context.Context, cmd *cobra.Command, log *w
 	if err := f.confirm(ctx, cmd, log, next); err != nil {
 		return err
 	}
-	x, err := log.SaveSnapshot(ctx, wpd.Before(next), in, f.options)
-	if errs.Has[*wpd.BeyondTailError](err) || errs.Has[*wpd.TrimmedError](err) || errs.Has[*wpd.StaleError](err) {
+	var x wpd.SnapshotInfo
+	_, gaveUp, err := transfer.Upload(ctx, in, func(ctx context.Context, in io.Reader) (err error) {
+		x, err = log.SaveSnapshot(ctx, wpd.Before(next), in, f.options)
+		return err
+	})
+	switch {
+	case gaveUp && errors.Is(err, wpd.ErrUncertain):
+		return fmt.Errorf("%w: %w", wpd.ErrUncertain, patience.ErrOver)
+	case gaveUp:
+		err = fmt.Errorf("the snapshot is not saved: %w: %w", wpd.ErrUnavailable, patience.ErrOver)
+		return exit.Advise(err, "run it again once the server answers; with a longer --patience if the link is slow, or many entries follow the snapshot")
+	case errs.Has[*wpd.BeyondTailError](err), errs.Has[*wpd.TrimmedError](err), errs.Has[*wpd.StaleError](err):
 		return exit.Advise(err, "wpd log show "+log.Name()+" shows its LSNs and its newest snapshot")
-	}
-	if err != nil {
+	case err != nil:
 		return err
 	}
 	said := "saved " + snapshotText(log, x)
@@ -133,6 +153,13 @@ func (f *snapshotSaveFlags) confirm(ctx context.Context, cmd *cobra.Command, log
 	return cmdline.Confirm(ctx, cmd, fmt.Sprintf("This %s of log %s, for ever", strings.Join(effects, " and "), log.Name()), "yes")
 }
 
+func snapshotTransfer(cmd *cobra.Command, limit time.Duration) (patience.Transfer, error) {
+	if limit < 0 {
+		return patience.Transfer{}, exit.Usagef(cmd, "--patience must not be negative")
+	}
+	return patience.Transfer{Limit: limit, Notices: cmd.ErrOrStderr(), Progress: output.NewProgress(cmd)}, nil
+}
+
 func openSnapshotInput(cmd *cobra.Command) (io.ReadCloser, error) {
 	if path := cmd.Flags().Arg(1); path != "" && path != "-" {
 		return os.Open(path)
@@ -153,6 +180,7 @@ the snapshot. The exit code is 4 if a newer snapshot replaces it meanwhile.`,
 		Example: `  wpd log snapshot get orders state.tar -o json | jq .next_lsn
   wpd log snapshot get orders | tar -x`,
 	}
+	limit := cmd.Flags().Duration("patience", patience.Default, "give up after this long without data (0: never)")
 	return snapshotCommand(cmd, 2, func(ctx context.Context, log *wpd.Log) error {
 		path := cmd.Flags().Arg(1)
 		toStdout := path == "" || path == "-"
@@ -162,28 +190,51 @@ the snapshot. The exit code is 4 if a newer snapshot replaces it meanwhile.`,
 		case toStdout && output.IsTerminal(cmd.OutOrStdout()):
 			return exit.Usagef(cmd, "stdout is a terminal; name a file, or use a pipe")
 		}
+		transfer, err := snapshotTransfer(cmd, *limit)
+		if err != nil {
+			return err
+		}
+		var x wpd.SnapshotInfo
+		get := func(out io.Writer) (err error) {
+			x, err = getSnapshot(ctx, log, transfer, out)
+			return err
+		}
+		if toStdout {
+			transfer.Progress = &output.Progress{} // the program that reads the pipe may print to the same terminal
+			err = get(cmd.OutOrStdout())
+		} else {
+			err = writeNewFile(path, get)
+		}
+		if err != nil {
+			return err
+		}
+		return tellSnapshot(cmd, x, fmt.Sprintf("wrote %s; read on with --from %d", snapshotText(log, x), x.Next))
+	})
+}
+
+// getSnapshot writes the log's newest snapshot to out.
+func getSnapshot(ctx context.Context, log *wpd.Log, transfer patience.Transfer, out io.Writer) (x wpd.SnapshotInfo, err error) {
+	gaveUp, err := transfer.Download(ctx, out, func(ctx context.Context, out io.Writer) error {
 		s, err := log.OpenSnapshot(ctx)
 		if err != nil {
 			return err
 		}
 		defer s.Close() //nolint:errcheck // it is only read
-		if toStdout {
-			_, err = s.WriteTo(cmd.OutOrStdout())
-		} else {
-			err = writeNewFile(path, s)
-		}
-		if errors.Is(err, wpd.ErrSnapshotGone) {
-			return exit.WithCode(exit.Conflict, exit.Advise(err, "run it again; a snapshot stays longer if its program keeps more than one"))
-		}
-		if err != nil {
-			return err
-		}
-		return tellSnapshot(cmd, s.Info(), fmt.Sprintf("wrote %s; read on with --from %d", snapshotText(log, s.Info()), s.Info().Next))
+		x = s.Info()
+		_, err = s.WriteTo(out)
+		return err
 	})
+	switch {
+	case gaveUp:
+		err = fmt.Errorf("the snapshot is incomplete: %w: %w", wpd.ErrUnavailable, patience.ErrOver)
+	case errors.Is(err, wpd.ErrSnapshotGone):
+		err = exit.WithCode(exit.Conflict, exit.Advise(err, "run it again; a snapshot stays longer if its program keeps more than one"))
+	}
+	return x, err
 }
 
-// writeNewFile creates a file that gets its name only once it has all of content.
-func writeNewFile(path string, content io.WriterTo) error {
+// writeNewFile creates a file that gets its name only once write has succeeded.
+func writeNewFile(path string, write func(io.Writer) error) error {
 	if _, err := os.Lstat(path); err == nil {
 		return exit.Advise(fmt.Errorf("%s: %w", path, fs.ErrExist), "remove the file, or name another")
 	}
@@ -191,7 +242,7 @@ func writeNewFile(path string, content io.WriterTo) error {
 	if err != nil {
 		return err
 	}
-	_, err = content.WriteTo(f)
+	err = write(f)
 	if err == nil {
 		err = f.Sync()
 	}
