@@ -104,10 +104,10 @@ func convert(cmd *cobra.Command, c node.ConvertConfig, to string) error {
 func printConversion(w io.Writer, r *cluster.RecoveryReport, c node.ConvertConfig, url string) error {
 	fmt.Fprintf(w, "converted: node %s with %s goes on as incarnation %d\n", r.Node, output.Plural(r.LogsTotal, "log"), r.Incarnation)
 	if c.Stateless {
-		fmt.Fprintf(w, "now: wpd serve --stateless --bucket %q, with its other settings but without those of the data directory, journals and a cluster\n", url)
-		fmt.Fprintf(w, "then: delete %s; no node starts on it again\n", c.DataDir)
+		fmt.Fprintf(w, "now: wpd serve --stateless --bucket %s\n  with its other settings, but without those of the data directory, journals and a cluster\n", output.ShellWords(url))
+		fmt.Fprintf(w, "then: delete %s; no node starts on it again\n", output.ShellWords(c.DataDir))
 	} else {
-		fmt.Fprintf(w, "now: wpd serve --bucket %q --data-dir %q, with its other settings but without --stateless\n", url, c.DataDir)
+		fmt.Fprintf(w, "now: wpd serve --bucket %s --data-dir %s\n  with its other settings, but without --stateless\n", output.ShellWords(url), output.ShellWords(c.DataDir))
 		fmt.Fprintln(w, "to grow: give it the addresses of a cluster, and start other nodes with empty data directories and --join")
 	}
 	fmt.Fprintln(w, "clients: they go on as after a restart; read-only instances end, and must be started again")

@@ -3,11 +3,14 @@ package clustercmd
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/internal/cli/clitest"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/node"
@@ -48,4 +51,20 @@ func TestConvertAndRepairCommands(t *testing.T) {
 	require.Contains(t, w.OK("cluster", "convert", "--to", "data-dir"), "a new, empty target")
 	w.RequireNumbers("a", 3)
 	bucketOnly.OK("verify")
+}
+
+func TestNextCommandsAreQuoted(t *testing.T) {
+	const url, dir = "s3://b?region=r&prefix=p/", "/var/$my data"
+	for _, stateless := range []bool{false, true} {
+		var recovered, converted strings.Builder
+		cmd := &cobra.Command{}
+		cmd.SetErr(&recovered)
+		require.NoError(t, sayGoOn(cmd, &cluster.RecoveryReport{}, node.RecoverConfig{Bucket: url, Stateless: stateless}))
+		require.NoError(t, printConversion(&converted, &cluster.RecoveryReport{}, node.ConvertConfig{DataDir: dir, Stateless: stateless}, url))
+		for _, said := range []string{recovered.String(), converted.String()} {
+			require.Contains(t, said, "--bucket '"+url+"'")
+			require.NotContains(t, said, "--bucket s3")
+		}
+		require.Contains(t, converted.String(), "'"+dir+"'")
+	}
 }

@@ -225,12 +225,12 @@ func sayGoOn(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig
 		_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in the bucket
 now: wpd serve --stateless --bucket %s
 then: wpd verify --bucket %[2]s
-`, r.Incarnation, c.Bucket)
+`, r.Incarnation, output.ShellWords(c.Bucket))
 		return err
 	}
 	_, err := fmt.Fprintf(cmd.ErrOrStderr(), `incarnation %d is ready in %s
 now: start node %s on it, as before; then give every other node an empty data directory, and start it with --join: it becomes a new member
 then: wpd verify --bucket %s
-`, r.Incarnation, c.DataDir, r.Node, c.Bucket)
+`, r.Incarnation, c.DataDir, r.Node, output.ShellWords(c.Bucket))
 	return err
 }
