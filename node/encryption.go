@@ -102,7 +102,8 @@ func (n *Node) openKeys(ctx context.Context) (finish func() (keys.Store, error),
 		return func() (keys.Store, error) {
 			store := cmp.Or(n.cfg.Log.Keys, keys.None) // tests may give one
 			if s := k.status(); s != nil {
-				n.cfg.Logger.Warn("this node has no key store, so it can neither write nor read the cluster's encrypted logs", "keys", s.GetUnavailable())
+				n.cfg.Logger.Warn("this node has no key store, so it can neither write nor read the cluster's encrypted logs; "+
+					"start it with --key-store and the master key", "keys", s.GetUnavailable())
 			}
 			return store, k.registerMetrics()
 		}, nil

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,8 @@ func (k *keyAdmin) status() *adminv1.Keys {
 	claim, locked := k.claim()
 	if locked != nil {
 		used := keyMetadata{k.node.member}.Used()
-		if k.cache == nil && (len(used) == 0 || k.node.cfg.Log.Keys != nil) {
+		given := cmp.Or(k.node.cfg.Log.Keys, keys.None) != keys.None // by a test
+		if k.cache == nil && (len(used) == 0 || given) {
 			return nil
 		}
 		return &adminv1.Keys{Locked: locked.Error(), Unavailable: uint64(len(used))}
