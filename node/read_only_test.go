@@ -282,7 +282,10 @@ func TestReadOnlyInOutage(t *testing.T) {
 		for _, level := range []api.Level{{}, {MaxLag: 10 * time.Second}, {Linearizable: true}} {
 			_, err := reader.Logs().Tail(ctx, log.ID(), level)
 			require.ErrorIs(t, err, wpd.ErrUnavailable, "%+v", level)
+			require.Equal(t, level.MaxLag > 0, errs.Has[*api.LagError](err), "%+v: %v", level, err)
 		}
+		_, err = log.Tail(ctx)
+		require.ErrorContains(t, err, "cannot read its bucket")
 		_, age, err := reader.Logs().TailAge(ctx, log.ID(), api.Level{MaxLag: time.Hour})
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, age, 15*time.Second)

@@ -29,7 +29,7 @@ func (s *Service) Tail(ctx context.Context, l *Log, level api.Level) (tail fragm
 		tail, err = s.Linear(ctx, l)
 	}
 	if err == nil {
-		err = s.fresh(ctx, l, s.lagMax(level.MaxLag))
+		err = s.freshTail(ctx, l, level.MaxLag)
 	}
 	if err != nil {
 		return 0, 0, err

@@ -20,7 +20,7 @@ func (s *Service) Describe(ctx context.Context, l *Log, infoOf func(*fsm.Log) ap
 	if err := s.Load(ctx, l); err != nil {
 		return api.LogInfo{}, err
 	}
-	if err := s.fresh(ctx, l, s.lagMax(0)); err != nil {
+	if err := s.freshTail(ctx, l, 0); err != nil {
 		return api.LogInfo{}, err
 	}
 	st, err := s.chains.Locate(l.id)

@@ -11,6 +11,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/chainmeta"
+	"github.com/wpd-io/wpd/internal/errs"
 	"github.com/wpd-io/wpd/internal/retry"
 	"github.com/wpd-io/wpd/internal/streams"
 	"github.com/wpd-io/wpd/wal/api"
@@ -138,6 +139,15 @@ func (s *Service) lagMax(asked time.Duration) time.Duration {
 		return asked
 	}
 	return cmp.Or(asked, plainLagMax)
+}
+
+// freshTail is fresh with lagMax. A caller that has asked for no MaxLag gets no *api.LagError.
+func (s *Service) freshTail(ctx context.Context, l *Log, asked time.Duration) error {
+	err := s.fresh(ctx, l, s.lagMax(asked))
+	if asked == 0 && errs.Has[*api.LagError](err) {
+		return fmt.Errorf("%w: this read-only instance cannot read its bucket, or not in time, so it cannot tell where the log ends; wpd status shows the bucket's state", api.ErrUnavailable)
+	}
+	return err
 }
 
 // openingLevel returns the level at which a read looks for its start. One from an LSN needs no current tail for that.

@@ -185,6 +185,7 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 	if tail, err = l.Tail(); err != nil {
 		return 0, 0, err
 	}
+	fresh := s.fresh
 	switch {
 	case s.tasks.Err() != nil:
 		return 0, 0, s.tasks.Err()
@@ -203,12 +204,12 @@ func (st *stream) tail(ctx context.Context) (tail fragment.LSN, age time.Duratio
 			return 0, 0, err
 		}
 	default: // it may have moved to another node
-		most = s.lagMax(most)
+		fresh = s.freshTail
 		if err := s.Load(ctx, l); err != nil {
 			return 0, 0, err
 		}
 	}
-	if err := s.fresh(ctx, l, most); err != nil {
+	if err := fresh(ctx, l, most); err != nil {
 		return 0, 0, err
 	}
 	age = s.age(l) // before the tail, which may only be newer
