@@ -70,7 +70,8 @@ func (h *requestHistory) warnOfCost(ctx context.Context, store *blobstore.Bucket
 	for pause := rateWindowMin; !assumed && retry.Sleep(ctx, pause) == nil; {
 		pause = rateWindowMin
 		r := h.rates(store)
-		if text := requestcost.Warning(prices.Requests(r.Create, r.Read, r.List, r.Delete)*price.HoursPerMonth, c.RequestBudget); text != "" {
+		dollars := prices.Requests(r.Create, r.Read, r.List, r.Delete) * price.HoursPerMonth
+		if text := requestcost.Warning(dollars, c.RequestBudget, requestcost.ModeOf(c.Stateless, c.ReadOnly)); text != "" {
 			c.Logger.Warn(text, "prices", prices.Source)
 			pause = costWarningEvery
 		}

@@ -20,7 +20,7 @@ type requestCost struct {
 }
 
 // costOf compares two looks at a node. It is nil if the node does not count its requests.
-func costOf(from, to *adminv1.Stats, p *price.List, budget int) *requestCost {
+func costOf(from, to *adminv1.Stats, p *price.List, budget int, mode requestcost.Mode) *requestCost {
 	a, b := from.GetRequests(), to.GetRequests()
 	if b == nil {
 		return nil
@@ -35,7 +35,7 @@ func costOf(from, to *adminv1.Stats, p *price.List, budget int) *requestCost {
 	c := &requestCost{Requests: r.Rounded(), Budget: budget}
 	if p != nil {
 		c.Prices, c.Dollars = p.Source, new(price.Round(r.DollarsPerMonth(p)))
-		c.Warning = requestcost.Warning(*c.Dollars, budget)
+		c.Warning = requestcost.Warning(*c.Dollars, budget, mode)
 	}
 	return c
 }

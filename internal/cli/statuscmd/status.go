@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
+	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 )
 
@@ -46,6 +47,7 @@ type nodeStatus struct {
 	UptimeS     float64         `json:"uptime_seconds"`
 	Bucket      string          `json:"bucket"`
 	DataDir     string          `json:"data_dir,omitempty"`
+	Stateless   bool            `json:"stateless,omitempty"`
 	Listeners   []listenerJSON  `json:"listeners"`
 	Boot        uint64          `json:"boot"`
 	Incarnation uint64          `json:"incarnation"`
@@ -146,7 +148,7 @@ func readStatus(ctx context.Context, a nodeAdmin, prices ...string) (*nodeStatus
 		return nil, err
 	}
 	n := statusOf(s, nodestats.Between(first, last))
-	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()))
+	n.Cost = costOf(first, last, p, int(s.GetRequestBudgetDollars()), requestcost.ModeOf(n.Stateless, n.ReadOnly != nil))
 	n.GC = readGCProblems(ctx, a, n.Node)
 	return n, nil
 }
@@ -160,7 +162,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub(), s.GetNowMicros()), Rates: r,
 		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
 		CutFailure: s.GetCutFailure(), CreateFailure: s.GetCreateFailure(), Outage: outageOf(s.GetOutage(), s.GetNowMicros()),
-		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()),
+		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s),
 	}
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
@@ -209,6 +211,8 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	if s.DataDir != "" {
 		line("data", "%s", s.DataDir)
+	} else if s.Stateless {
+		line("data", "none: the node is stateless, and keeps its metadata in the bucket")
 	}
 	chain := "none is open"
 	if s.Chain > 0 {

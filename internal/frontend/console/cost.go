@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 
+	"github.com/wpd-io/wpd/internal/telemetry/nodestats"
 	"github.com/wpd-io/wpd/internal/telemetry/price"
 	"github.com/wpd-io/wpd/internal/telemetry/requestcost"
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -38,7 +39,8 @@ func costOf(s Survey) (c requestCost, problems []problem) {
 		r := m.GC.Requests
 		c.PerHour += r.Create + r.Read + r.List + r.Delete
 		c.Dollars += c.perMonth(r)
-		if text := requestcost.Warning(c.perMonth(r), int(m.Status.GetRequestBudgetDollars())); text != "" && !c.Assumed && m.Err == nil {
+		mode := requestcost.ModeOf(nodestats.Stateless(m.Status), m.Status.GetReadOnly() != nil)
+		if text := requestcost.Warning(c.perMonth(r), int(m.Status.GetRequestBudgetDollars()), mode); text != "" && !c.Assumed && m.Err == nil {
 			name := m.Node.GetNodeId()
 			problems = append(problems, problem{Severity: warning, Node: name, Text: "Node " + name + "'s " + text + "."})
 		}

@@ -3,6 +3,7 @@ package nodestats
 
 import (
 	"math"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
@@ -87,4 +88,11 @@ func State(s *adminv1.GetStatusResponse) string {
 		return "read-only"
 	}
 	return "serving"
+}
+
+// Stateless says whether a node is the stateless one of its bucket. Besides such a node, only a
+// read-only instance and a node on mem:// have no data directory.
+func Stateless(s *adminv1.GetStatusResponse) bool {
+	lasting := s.GetBucket() != "" && !strings.HasPrefix(s.GetBucket(), "mem:")
+	return lasting && s.GetDataDir() == "" && s.GetReadOnly() == nil
 }

@@ -7,9 +7,16 @@ import (
 )
 
 func TestWarning(t *testing.T) {
-	require.Empty(t, Warning(100, 0))
-	require.Contains(t, Warning(993, 0), "$993 a month at this rate: set request_budget")
-	require.Empty(t, Warning(90, 10))
-	require.Empty(t, Warning(510, 500), "the operator has agreed to that")
-	require.Contains(t, Warning(300, 50), "although request_budget is 50")
+	require.Empty(t, Warning(100, 0, WithDataDir))
+	require.Contains(t, Warning(993, 0, WithDataDir), "$993 a month at this rate: set request_budget")
+	require.Empty(t, Warning(90, 10, WithDataDir))
+	require.Empty(t, Warning(510, 500, WithDataDir), "the operator has agreed to that")
+	require.Contains(t, Warning(300, 50, WithDataDir), "although request_budget is 50")
+	for _, budget := range []int{0, 50} {
+		require.Contains(t, Warning(300, budget, WithDataDir), "journal")
+		require.Contains(t, Warning(300, budget, Stateless), "request_budget")
+		require.NotContains(t, Warning(300, budget, Stateless), "journal")
+		require.Contains(t, Warning(300, budget, ReadOnly), "$300")
+		require.NotRegexp(t, "journal|request_budget", Warning(300, budget, ReadOnly))
+	}
 }
