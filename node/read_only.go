@@ -35,8 +35,8 @@ func (c *Config) validateReadOnly() error {
 		return errors.New("an instance is either the stateless node, which writes, or a read-only one: leave one of the two settings out")
 	case c.DataDir != "":
 		return errors.New("a read-only instance has no data directory, because it reads all state from the bucket: leave that setting out")
-	case c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1:
-		return errors.New("a read-only instance has no journals, because it takes no appends: leave the settings of journals out")
+	case c.asksForJournals():
+		return errors.New("a read-only instance has no journals, because it takes no appends: leave out journal_dir, journal_size, journal_copies and kafka_group_journal")
 	case inCluster:
 		return errors.New("a read-only instance cannot join or found a cluster, because it only follows a stateless node's bucket: leave out join, expect, bootstrap and the addresses of Raft and gossip")
 	case c.Kafka.on():

@@ -32,12 +32,17 @@ func (c *Config) validateStateless() error {
 		return nil
 	case c.DataDir != "":
 		return errors.New("a stateless node has no data directory, because its state is in the bucket: leave that setting out, or use wpd cluster convert to bring the state there")
-	case c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1:
-		return errors.New("a stateless node has no journals, because they need a disk that outlives the process: leave the settings of journals out")
+	case c.asksForJournals():
+		return errors.New("a stateless node has no journals, because they need a disk that outlives the process: leave out journal_dir, journal_size, journal_copies and kafka_group_journal")
 	case inCluster:
 		return errors.New("a stateless node cannot join or found a cluster, because Raft needs a data directory: leave out join, expect, bootstrap and the addresses of Raft and gossip, or use wpd cluster convert")
 	}
 	return nil
+}
+
+// asksForJournals ignores three copies, because wpd serve sets that by default.
+func (c *Config) asksForJournals() bool {
+	return c.JournalDir != "" || c.JournalBytes != 0 || c.JournalCopies == 1 || c.Kafka.GroupJournal
 }
 
 // watchStateless stops the node once it has a successor. That must last until its logs are closed,

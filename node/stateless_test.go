@@ -324,9 +324,10 @@ func TestStatelessDamagedMetadata(t *testing.T) {
 
 func TestStatelessRefusals(t *testing.T) {
 	for want, c := range map[string]node.Config{
-		"no data directory": {DataDir: t.TempDir()},
-		"no journals":       {JournalDir: t.TempDir()},
-		"cannot join":       {Cluster: node.Cluster{Join: []string{"127.0.0.1:1"}}},
+		"no data directory":   {DataDir: t.TempDir()},
+		"no journals":         {JournalDir: t.TempDir()},
+		"kafka_group_journal": {Kafka: node.KafkaConfig{GroupJournal: true}},
+		"cannot join":         {Cluster: node.Cluster{Join: []string{"127.0.0.1:1"}}},
 	} {
 		c.Bucket, c.Stateless = "mem://", true
 		_, err := node.Open(t.Context(), c)
