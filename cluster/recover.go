@@ -273,9 +273,14 @@ type OverError struct {
 	Mine, Incarnation uint64
 	Key               string // the object that claims the newer incarnation
 	By                string // identity of the node that began it, empty if not known
+
+	inBucket bool // the member is stateless or read-only
 }
 
 func (e *OverError) Error() string {
+	if e.inBucket {
+		return fmt.Sprintf("the bucket was recovered or converted, and goes on as incarnation %d (%s); this instance knows only incarnation %d", e.Incarnation, e.Key, e.Mine)
+	}
 	by := ""
 	if e.By != "" {
 		by = " by node " + e.By

@@ -49,7 +49,7 @@ func (m *Member) CheckIncarnation(ctx context.Context) error {
 	if err != nil || n == 0 {
 		return err
 	}
-	over := &OverError{Dir: m.config.Dir, Mine: mine, Incarnation: n, Key: fragment.IncarnationKey(n)}
+	over := &OverError{Dir: m.config.Dir, Mine: mine, Incarnation: n, Key: fragment.IncarnationKey(n), inBucket: m.config.inBucket()}
 	var there incarnationObject
 	if found, err := readJSON(ctx, m.config.Bucket, over.Key, &there); found && err == nil {
 		over.By = there.Identity // for the message only

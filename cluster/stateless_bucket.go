@@ -29,7 +29,8 @@ func (e *ModeError) Error() string {
 			"start this node as a stateless one, or stop that node and run wpd cluster convert", e.BucketURL)
 	}
 	return fmt.Sprintf("%s belongs to a node or cluster that keeps its metadata in data directories: "+
-		"a stateless or read-only instance can use it only after wpd cluster convert", e.BucketURL)
+		"a stateless or read-only instance can use it only after wpd cluster convert. "+
+		"If a conversion or recovery to a data directory was cut off, run it again first", e.BucketURL)
 }
 
 // bucketMode is what a bucket says of its newest incarnation.
@@ -78,7 +79,8 @@ func (b bucketMode) admits(s *fsm.State, bucketURL string) error {
 	have := s.Cluster()
 	switch {
 	case b.cluster.IsZero():
-		return &BucketError{Key: fragment.ClusterKey, Reason: "is not there: " + bucketURL + " holds no cluster"}
+		lost := &BucketError{Key: fragment.ClusterKey, Reason: fmt.Sprintf("is lost from %s, which has the metadata of cluster %s", bucketURL, have.ID)}
+		return fmt.Errorf("%w: %w", lost, fs.ErrNotExist)
 	case !b.stateless:
 		return &ModeError{BucketURL: bucketURL}
 	case !have.ID.IsZero() && have.ID != b.cluster:

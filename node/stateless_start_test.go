@@ -2,6 +2,9 @@ package node_test
 
 import (
 	"context"
+	"errors"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,6 +13,8 @@ import (
 
 	"github.com/wpd-io/wpd"
 	"github.com/wpd-io/wpd/blobstore/blobtest"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/testcluster/bubble"
 )
@@ -77,5 +82,50 @@ func TestStatelessErrExplainsFailedCall(t *testing.T) {
 		_, err := log.Writer(t.Context(), wpd.Exclusive())
 		require.Error(t, err)
 		require.ErrorIs(t, old.Err(), node.ErrSuperseded, "the call has failed with: %v", err)
+	})
+}
+
+// A replacement must be able to start without its keys, and must say that it has done so.
+func TestStatelessStartWithoutKeysWarns(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		keyStore := blobtest.NewFaults(blobtest.NewMem())
+		withKeys := keysIn(keyStore)
+		withKeys.NewLogs = true
+		b.config.Encryption = withKeys
+		first := b.start()
+		first.put(t, "secret", "1")
+		require.NoError(t, first.Close())
+
+		b.config.Log = b.config.Log.WithDefaults() // as wpd serve does
+		keyStore.Add(blobtest.Fault{Before: blobtest.ErrFault})
+		for want, settings := range map[string]node.EncryptionConfig{"this node has no key store": {}, "encrypted logs are locked": withKeys} {
+			var log strings.Builder
+			b.config.Encryption = settings
+			b.config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			in := b.start()
+			status, err := in.Status(t.Context())
+			require.NoError(t, errors.Join(err, in.Close()))
+			require.EqualValues(t, 1, status.GetKeys().GetUnavailable(), want)
+			require.Contains(t, log.String(), want)
+		}
+	})
+}
+
+func TestStatelessStartExplainsBucket(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		b := newStatelessBucket(t)
+		require.NoError(t, b.start().Close())
+		whole := b.mem
+
+		b.mem = whole.Clone()
+		b.mem.Lose(fragment.ClusterKey)
+		code, try := exit.Classify(b.open(b.connect()))
+		require.Equal(t, exit.DataLoss, code)
+		require.Contains(t, try, "back from a backup")
+
+		b.mem = whole.Clone()
+		b.mem.Put(fragment.IncarnationKey(2), []byte(`{"version":1,"incarnation":2,"conversion":true}`))
+		require.ErrorContains(t, b.open(b.connect()), "was cut off, run it again")
 	})
 }

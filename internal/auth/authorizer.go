@@ -95,12 +95,12 @@ type Authorizer struct {
 func New(c Config) (_ *Authorizer, err error) {
 	a := &Authorizer{cfg: c, started: time.Now(), watches: make(map[*Call]func(error))}
 	if err := a.loadRoots(); err != nil {
-		return nil, err
+		return nil, &RootTokenError{err}
 	}
 	a.rootsOnce = !certs.Rereadable(c.RootTokenFile)
 	if c.AuditLog != "" {
 		if a.audit, err = openAuditLog(c.AuditLog, c.Logger); err != nil {
-			return nil, err
+			return nil, &AuditLogError{err}
 		}
 	}
 	a.ctx, a.stop = context.WithCancel(context.Background())
@@ -111,6 +111,16 @@ func New(c Config) (_ *Authorizer, err error) {
 	}
 	return a, nil
 }
+
+// RootTokenError is the error of New for a root token file that cannot be used.
+type RootTokenError struct{ error }
+
+func (e *RootTokenError) Unwrap() error { return e.error }
+
+// AuditLogError is the error of New for an audit log that cannot be opened.
+type AuditLogError struct{ error }
+
+func (e *AuditLogError) Unwrap() error { return e.error }
 
 // Attach gives the authorizer the metadata, once the node has it.
 func (a *Authorizer) Attach(m Metadata) {

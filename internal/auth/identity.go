@@ -78,7 +78,8 @@ func (id *identity) end(why string) {
 type unconfirmedError struct{}
 
 func (unconfirmedError) Error() string {
-	return "unavailable: this node cannot reach the leader, so it cannot tell whether the token is valid; try another node, or the root token"
+	return "unavailable: this node cannot tell whether the token is valid, because it cannot confirm its metadata with the leader or, " +
+		"without a data directory, with the bucket; try again, at another node if there is one, or use the root token"
 }
 
 func (unconfirmedError) Unwrap() []error { return []error{api.ErrClosed, api.ErrUnavailable} }

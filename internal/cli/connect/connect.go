@@ -88,7 +88,8 @@ func TargetOf(cmd *cobra.Command) (Target, error) {
 	case t.Bucket != "" && f.Changed("context"):
 		return t, exit.Usagef(cmd, "--context and --bucket exclude each other: a server has its own bucket")
 	case t.Bucket != "" && t.dataDir == "" && !strings.HasPrefix(t.Bucket, "mem:"):
-		return t, exit.Usagef(cmd, "--bucket needs --data-dir: a node keeps its own state there")
+		return t, exit.Usagef(cmd, "--bucket needs --data-dir: a node keeps its own state there. A stateless node has none: "+
+			"give its --addr, or read its bucket through wpd serve --read-only")
 	}
 	if f.Changed("addr") && strings.Trim(strings.Join(addrs, ""), " ,") == "" {
 		return t, exit.Usagef(cmd, "--addr is empty; want HOST:PORT")

@@ -41,6 +41,7 @@ func TestTarget(t *testing.T) {
 	for want, args := range map[string][]string{
 		"--timeout is -1s":                {"--timeout", "-1s"},
 		"--data-dir needs --bucket":       {"--data-dir", "/n"},
+		"wpd serve --read-only":           {"--bucket", "file:///o"},
 		"--bucket needs --data-dir":       {"--bucket", "file:///o"},
 		"--addr and --bucket exclude":     {"--bucket", "mem://", "--addr", "a:1"},
 		"--addr is empty; want HOST:PORT": {"--addr", " , "},

@@ -17,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/errs"
@@ -114,6 +115,7 @@ var kinds = []kind{
 	{anyOf(wpd.ErrUncertain, cluster.ErrUncertain, blobstore.ErrUnknown), Unknown, tryUnknown},
 	{errs.Has[*wpd.DataLossError], DataLoss, "wpd verify says what is damaged; all around it can still be read"},
 	{isDamagedRecord, DataLoss, "put the object back from a copy; without one, wpd cluster recover --bucket URL --stateless goes on from the records before it and the chains"},
+	{isLostClusterObject, DataLoss, "put cluster.json back from a backup or an earlier version of the object; it never changes, so a copy of any age fits"},
 	{errs.Has[*fsm.CorruptError], DataLoss, "use another saved snapshot; without one, wpd cluster recover rebuilds the metadata from the bucket, in a new data directory"},
 	{errs.Has[*fragment.CorruptError], DataLoss, "wpd inspect shows what can be decoded; restore the object from a copy"},
 	{errs.Has[*segment.LostError], DataLoss, "wpd verify says what is damaged"},
@@ -122,6 +124,8 @@ var kinds = []kind{
 	{errs.Has[*blobstore.ProbeError], DataLoss, "use another store; docs/stores.md says which are known"},
 	{anyOf(wpd.ErrArchived, blobstore.ErrArchived), Unavailable, "restore the archived objects, and run it again; docs/operations/providers.md has the steps"},
 	{anyOf(node.ErrBackupCopy), Conflict, "wpd cluster recover --bucket URL --data-dir DIR, or with --stateless in place of --data-dir"},
+	{errs.Has[*auth.RootTokenError], Usage, "a --root-token-file with a long random token on each line; docs/tokens.md says how to make one"},
+	{errs.Has[*auth.AuditLogError], Usage, "an --audit-log file that this user may write, in a directory that exists"},
 	{errs.Has[*node.CredentialsError], Usage, "wpd cert node makes a certificate, wpd cert gossip a gossip key; docs/security.md says what they must contain"},
 	{anyOf(keys.ErrWrongMaster), Conflict, "give the master key that the key store was created with, or last rotated to"},
 	{anyOf(keystore.ErrOtherStore), Conflict, "give the cluster's key store; docs/encryption.md says what to do if it is lost"},
@@ -166,6 +170,7 @@ var kinds = []kind{
 	{errs.Has[*cluster.CopiedError], Conflict, "use the data directory that was used last"},
 	{errs.Has[*cluster.RolledBackError], Conflict, "use the data directory that was used last; a stateless node has lost records, and needs wpd cluster recover --stateless"},
 	{errs.Has[*cluster.RecoveryCutError], Conflict, "run wpd cluster recover, convert or snapshot restore again"},
+	{isOverWithoutDataDir, Conflict, "let the recovery or conversion end, or run it again if it was cut off; then start this instance again, unless the bucket now belongs to a node with a data directory"},
 	{errs.Has[*cluster.OverError], Conflict, "move the data directory away, and start the node again: it joins as a new one"},
 	{errs.Has[*cluster.NameError], Conflict, ""},
 	{errs.Has[*cluster.VersionError], Conflict, "use a newer wpd"},
@@ -183,6 +188,15 @@ var kinds = []kind{
 }
 
 func isDamagedRecord(err error) bool { return metalog.DamagedRecord(err) != nil }
+
+func isLostClusterObject(err error) bool {
+	return errs.Has[*cluster.BucketError](err) && errors.Is(err, fs.ErrNotExist)
+}
+
+func isOverWithoutDataDir(err error) bool {
+	e, ok := errors.AsType[*cluster.OverError](err)
+	return ok && e.Dir == ""
+}
 
 // deniedByStore tells a cloud's refusal from a file system's.
 func deniedByStore(err error) bool {

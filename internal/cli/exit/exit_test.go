@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/node"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -71,4 +73,23 @@ func TestDefaultAdviceDoesNotHideOtherAdvice(t *testing.T) {
 	require.Equal(t, "general", try)
 	_, try = Classify(AdviseByDefault(Advise(wpd.ErrUncertain, "specific"), "general"))
 	require.Equal(t, "specific", try)
+}
+
+func TestAdviceFitsTheCause(t *testing.T) {
+	open := func(c node.Config) error {
+		c.Bucket = "mem://"
+		_, err := node.Open(t.Context(), c)
+		return err
+	}
+	missing := filepath.Join(t.TempDir(), "no", "file")
+	for want, err := range map[string]error{
+		"--audit-log":               open(node.Config{Auth: node.AuthConfig{AuditLog: missing}}),
+		"--root-token-file":         open(node.Config{Auth: node.AuthConfig{RootTokenFile: missing}}),
+		"wpd cert node":             open(node.Config{TLS: node.TLSConfig{CertFile: missing, KeyFile: missing}}),
+		"move the data directory":   &cluster.OverError{Dir: "/data"},
+		"start this instance again": &cluster.OverError{},
+	} {
+		_, try := Classify(err)
+		require.Contains(t, try, want, "%v", err)
+	}
 }
