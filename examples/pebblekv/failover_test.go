@@ -215,7 +215,8 @@ func (d *deployment) pause() {
 
 // race starts two primaries at once against a busy one. Exactly one of the three must remain.
 func (d *deployment) race() {
-	old, loser, winner := d.primary, d.start(), d.start()
+	old := d.primary
+	loser, winner := d.start(), d.start()
 	loser.await("the exit of one of two", func() bool { return loser.hasExited() || winner.hasExited() })
 	if winner.hasExited() {
 		loser, winner = winner, loser
