@@ -2,6 +2,7 @@ package wpd_test
 
 import (
 	"testing"
+	"time"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +20,15 @@ func TestReaderCannotChangeStoredBytes(t *testing.T) {
 		c := kafkatest.Start(t, 3, func(*node.Config) {})
 		log, err := c.Client().Create(ctx, "t", wpd.LogConfig{Durability: wpd.DurabilityJournal})
 		require.NoError(t, err)
+		put(t, log)
+		for { // a writer that has not heard of its peers' leases yet falls back to the bucket
+			info, err := log.Info(ctx)
+			require.NoError(t, err)
+			if !info.Fallback {
+				break
+			}
+			time.Sleep(time.Second)
+		}
 		put(t, log, "a=1", "b=2")
 		_, err = c.Conn(c.Writer("t")).Produce("t", 0, recordtest.Encode(0, recordtest.Values("kafka")...))
 		require.NoError(t, err)
