@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -200,8 +201,9 @@ func TestStatelessFenceInCollectedKey(t *testing.T) {
 
 		late := b.connect()
 		var stray string
+		var first sync.Once // a create that hangs is sent again
 		paused := late.faults.Add(blobtest.Fault{Kind: blobtest.Create, Prefix: metalog.Prefix, Hang: true, Match: func(op blobtest.Op) bool {
-			stray = op.Key
+			first.Do(func() { stray = op.Key })
 			return true
 		}})
 		opened := make(chan error)
