@@ -2,8 +2,8 @@ package wpd_test
 
 import (
 	"testing"
-	"time"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
