@@ -103,6 +103,8 @@ var levels = map[protoreflect.FullName]uint64{
 	"wpd.fsm.v1.AdoptLog.snapshots":      LevelSnapshots,
 	"wpd.fsm.v1.Trim.generation":         LevelSnapshots,
 
+	"wpd.fsm.v1.Command.record_backup": LevelLastBackup,
+
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
 

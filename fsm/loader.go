@@ -108,6 +108,7 @@ func (l *loader) head(h *fsmpb.Head) error {
 	s.highestEpoch = fragment.Epoch(h.GetHighestEpoch())
 	s.highestLog = fragment.LogID(h.GetHighestLog())
 	s.highestAttachment = fragment.Attachment(h.GetHighestAttachment())
+	s.lastBackup = lastBackupOf(h.GetLastBackup())
 	c := h.GetCollection()
 	s.collection = Collection{
 		Paused: c.GetPaused(), Changed: c.GetChanged(), CutsRequested: c.GetCutsRequested(),

@@ -20,6 +20,7 @@ type State struct {
 	highestLog        fragment.LogID
 	highestAttachment fragment.Attachment
 	collection        Collection
+	lastBackup        LastBackup
 
 	nodes    tree[*Node]  // by identity
 	chains   tree[*Chain] // by epoch

@@ -35,7 +35,7 @@ func (n *Node) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 		Boot: n.member.Boot(), Incarnation: n.member.Incarnation(), RaftIndex: n.member.Applied(),
 		Draining: n.isDraining(), Stats: n.Stats(), History: n.requests.activity.Intervals(),
 		RequestBudgetDollars: uint32(n.cfg.RequestBudget), Keys: n.keyStore.status(), RetentionPausedLogs: n.retentionPaused(),
-		ReadOnly: n.readOnlyStatus(),
+		ReadOnly: n.readOnlyStatus(), LastBackup: n.lastBackup(),
 	}
 	if err := n.member.Space(); err != nil {
 		s.Refusal = err.Error()

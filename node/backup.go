@@ -205,7 +205,9 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 			return backup.Moment{LastFragments: saved.GetLastFragments(), Failure: saved.GetFailure(), Temporary: saved.GetTemporary()}, err
 		}
 	}
-	return backup.Run(ctx, run)
+	report, err := backup.Run(ctx, run)
+	recordGoodBackup(ctx, from, report, targetStore.URL(), c.Logger)
+	return report, err
 }
 
 // checkURLs refuses what the URLs alone show to be wrong. It comes before the buckets are

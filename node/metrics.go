@@ -42,6 +42,8 @@ func (n *Node) registerMetrics() error {
 	set.Flag("wpd_cluster_zone_majority", "1 while the nodes are in several zones, and one of them holds a majority of the voters. Its loss stops the cluster.", n.zonesAtRisk)
 	set.GaugeFunc("wpd_gc_retention_paused_logs", "Logs of the whole cluster whose retention a recovery has paused. They grow until wpd gc resume --retention.",
 		func() float64 { return float64(n.retentionPaused()) })
+	set.GaugeFunc("wpd_cluster_last_backup_timestamp_seconds", "The moment of the cluster's last backup without damage or missing entries, in seconds since 1970; 0: none is recorded. Subtract it from time() for the age.",
+		func() float64 { return float64(n.lastBackup().GetTimeMicros()) / 1e6 })
 	set.Flag("wpd_node_draining", "1 once the node is about to stop.", n.isDraining)
 	set.All = append(set.All, limits.OfMetadata(n.member.View)...)
 	return n.register(set.All...)

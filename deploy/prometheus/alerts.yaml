@@ -278,6 +278,15 @@ groups:
           summary: A recovery has paused retention in {{ $labels.job }}.
           runbook: docs/operations/monitor.md#wpdretentionpaused
 
+      # The metric is 0 in a cluster that was never backed up.
+      - alert: WpdBackupOld
+        expr: time() - (max by (job) (wpd_cluster_last_backup_timestamp_seconds) > 0) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last good backup of {{ $labels.job }} is over 26 hours old.
+          runbook: docs/operations/monitor.md#wpdbackupold
+
       - alert: WpdCleaningStuck
         expr: wpd_clean_overdue_seconds > 3600 unless on (job, instance) wpd_gc_paused == 1
         for: 5m

@@ -700,6 +700,28 @@ tests:
     alert_rule_test:
       - {alertname: WpdRetentionPaused, eval_time: 10m, exp_alerts: []}
 
+  - name: WpdBackupOld fires
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_last_backup_timestamp_seconds{job="wpd", instance="n1"}', values: '60x1600'}
+    alert_rule_test:
+      - {alertname: WpdBackupOld, eval_time: 25h, exp_alerts: []}
+      - alertname: WpdBackupOld
+        eval_time: 1570m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: wpd}
+            exp_annotations:
+              summary: The last good backup of wpd is over 26 hours old.
+              runbook: docs/operations/monitor.md#wpdbackupold
+  - name: WpdBackupOld ignores a node that lags, and a cluster without backups
+    interval: 1m
+    input_series:
+      - {series: 'wpd_cluster_last_backup_timestamp_seconds{job="wpd", instance="n1"}', values: '60x1600'}
+      - {series: 'wpd_cluster_last_backup_timestamp_seconds{job="wpd", instance="n2"}', values: '60x1440 86400x160'}
+      - {series: 'wpd_cluster_last_backup_timestamp_seconds{job="wpd-test", instance="n1"}', values: '0x1600'}
+    alert_rule_test:
+      - {alertname: WpdBackupOld, eval_time: 1570m, exp_alerts: []}
+
   - name: WpdCleaningStuck fires
     interval: 1m
     input_series:

@@ -80,6 +80,7 @@ type Command struct {
 	//	*Command_CommitSnapshot
 	//	*Command_AbortSnapshot
 	//	*Command_DeleteSnapshot
+	//	*Command_RecordBackup
 	Command       isCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -545,6 +546,15 @@ func (x *Command) GetDeleteSnapshot() *DeleteSnapshot {
 	return nil
 }
 
+func (x *Command) GetRecordBackup() *RecordBackup {
+	if x != nil {
+		if x, ok := x.Command.(*Command_RecordBackup); ok {
+			return x.RecordBackup
+		}
+	}
+	return nil
+}
+
 type isCommand_Command interface {
 	isCommand_Command()
 }
@@ -746,6 +756,11 @@ type Command_DeleteSnapshot struct {
 	DeleteSnapshot *DeleteSnapshot `protobuf:"bytes,143,opt,name=delete_snapshot,json=deleteSnapshot,proto3,oneof"` // only if it is committed
 }
 
+type Command_RecordBackup struct {
+	// Feature level 6: the last good backup.
+	RecordBackup *RecordBackup `protobuf:"bytes,170,opt,name=record_backup,json=recordBackup,proto3,oneof"`
+}
+
 func (*Command_InitCluster) isCommand_Command() {}
 
 func (*Command_RegisterBoot) isCommand_Command() {}
@@ -839,6 +854,8 @@ func (*Command_CommitSnapshot) isCommand_Command() {}
 func (*Command_AbortSnapshot) isCommand_Command() {}
 
 func (*Command_DeleteSnapshot) isCommand_Command() {}
+
+func (*Command_RecordBackup) isCommand_Command() {}
 
 // InitCluster names the cluster, once.
 type InitCluster struct {
@@ -4058,6 +4075,119 @@ func (x *CutsDone) GetRequest() uint64 {
 	return 0
 }
 
+// RecordBackup notes a backup that was committed without damage or missing entries.
+type RecordBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Backup        *LastBackup            `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
+	NowMicros     int64                  `protobuf:"varint,2,opt,name=now_micros,json=nowMicros,proto3" json:"now_micros,omitempty"` // the proposer's time
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecordBackup) Reset() {
+	*x = RecordBackup{}
+	mi := &file_fsm_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecordBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecordBackup) ProtoMessage() {}
+
+func (x *RecordBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecordBackup.ProtoReflect.Descriptor instead.
+func (*RecordBackup) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *RecordBackup) GetBackup() *LastBackup {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *RecordBackup) GetNowMicros() int64 {
+	if x != nil {
+		return x.NowMicros
+	}
+	return 0
+}
+
+type LastBackup struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TimeMicros    int64                  `protobuf:"varint,1,opt,name=time_micros,json=timeMicros,proto3" json:"time_micros,omitempty"`
+	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"` // URL without secrets
+	Incarnation   uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastBackup) Reset() {
+	*x = LastBackup{}
+	mi := &file_fsm_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastBackup) ProtoMessage() {}
+
+func (x *LastBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_fsm_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
+func (*LastBackup) Descriptor() ([]byte, []int) {
+	return file_fsm_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *LastBackup) GetTimeMicros() int64 {
+	if x != nil {
+		return x.TimeMicros
+	}
+	return 0
+}
+
+func (x *LastBackup) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *LastBackup) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // PauseCollection stops or resumes compaction and the deletion of objects.
 type PauseCollection struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4068,7 +4198,7 @@ type PauseCollection struct {
 
 func (x *PauseCollection) Reset() {
 	*x = PauseCollection{}
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4080,7 +4210,7 @@ func (x *PauseCollection) String() string {
 func (*PauseCollection) ProtoMessage() {}
 
 func (x *PauseCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[46]
+	mi := &file_fsm_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4093,7 +4223,7 @@ func (x *PauseCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseCollection.ProtoReflect.Descriptor instead.
 func (*PauseCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{46}
+	return file_fsm_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PauseCollection) GetPaused() bool {
@@ -4112,7 +4242,7 @@ type BeginCollection struct {
 
 func (x *BeginCollection) Reset() {
 	*x = BeginCollection{}
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4124,7 +4254,7 @@ func (x *BeginCollection) String() string {
 func (*BeginCollection) ProtoMessage() {}
 
 func (x *BeginCollection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[47]
+	mi := &file_fsm_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4137,7 +4267,7 @@ func (x *BeginCollection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCollection.ProtoReflect.Descriptor instead.
 func (*BeginCollection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{47}
+	return file_fsm_proto_rawDescGZIP(), []int{49}
 }
 
 // Collected records that all garbage of a checkpoint was deleted.
@@ -4153,7 +4283,7 @@ type Collected struct {
 
 func (x *Collected) Reset() {
 	*x = Collected{}
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4295,7 @@ func (x *Collected) String() string {
 func (*Collected) ProtoMessage() {}
 
 func (x *Collected) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[48]
+	mi := &file_fsm_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4308,7 @@ func (x *Collected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collected.ProtoReflect.Descriptor instead.
 func (*Collected) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{48}
+	return file_fsm_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Collected) GetPoint() uint64 {
@@ -4219,7 +4349,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4361,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[49]
+	mi := &file_fsm_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4374,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{49}
+	return file_fsm_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CreateToken) GetToken() *Token {
@@ -4264,7 +4394,7 @@ type RevokeToken struct {
 
 func (x *RevokeToken) Reset() {
 	*x = RevokeToken{}
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4276,7 +4406,7 @@ func (x *RevokeToken) String() string {
 func (*RevokeToken) ProtoMessage() {}
 
 func (x *RevokeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[50]
+	mi := &file_fsm_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4289,7 +4419,7 @@ func (x *RevokeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeToken.ProtoReflect.Descriptor instead.
 func (*RevokeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{50}
+	return file_fsm_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RevokeToken) GetName() string {
@@ -4309,7 +4439,7 @@ type ResumeToken struct {
 
 func (x *ResumeToken) Reset() {
 	*x = ResumeToken{}
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4321,7 +4451,7 @@ func (x *ResumeToken) String() string {
 func (*ResumeToken) ProtoMessage() {}
 
 func (x *ResumeToken) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[51]
+	mi := &file_fsm_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4334,7 +4464,7 @@ func (x *ResumeToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeToken.ProtoReflect.Descriptor instead.
 func (*ResumeToken) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{51}
+	return file_fsm_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ResumeToken) GetName() string {
@@ -4360,7 +4490,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4372,7 +4502,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[52]
+	mi := &file_fsm_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4385,7 +4515,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{52}
+	return file_fsm_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Token) GetName() string {
@@ -4473,7 +4603,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4485,7 +4615,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[53]
+	mi := &file_fsm_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4498,7 +4628,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{53}
+	return file_fsm_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Record) GetRecord() isRecord_Record {
@@ -4732,7 +4862,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4744,7 +4874,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[54]
+	mi := &file_fsm_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4757,7 +4887,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{54}
+	return file_fsm_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Run) GetItems() []byte {
@@ -4776,14 +4906,15 @@ type Head struct {
 	HighestEpoch      uint64                 `protobuf:"varint,5,opt,name=highest_epoch,json=highestEpoch,proto3" json:"highest_epoch,omitempty"`
 	HighestLog        uint64                 `protobuf:"varint,6,opt,name=highest_log,json=highestLog,proto3" json:"highest_log,omitempty"`
 	HighestAttachment uint64                 `protobuf:"varint,7,opt,name=highest_attachment,json=highestAttachment,proto3" json:"highest_attachment,omitempty"`
-	Collection        *Collection            `protobuf:"bytes,8,opt,name=collection,proto3" json:"collection,omitempty"` // absent while all of it is zero
+	Collection        *Collection            `protobuf:"bytes,8,opt,name=collection,proto3" json:"collection,omitempty"`                     // absent while all of it is zero
+	LastBackup        *LastBackup            `protobuf:"bytes,170,opt,name=last_backup,json=lastBackup,proto3" json:"last_backup,omitempty"` // feature level 6; absent if there was none
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Head) Reset() {
 	*x = Head{}
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4795,7 +4926,7 @@ func (x *Head) String() string {
 func (*Head) ProtoMessage() {}
 
 func (x *Head) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[55]
+	mi := &file_fsm_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4808,7 +4939,7 @@ func (x *Head) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Head.ProtoReflect.Descriptor instead.
 func (*Head) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{55}
+	return file_fsm_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Head) GetApplied() uint64 {
@@ -4867,6 +4998,13 @@ func (x *Head) GetCollection() *Collection {
 	return nil
 }
 
+func (x *Head) GetLastBackup() *LastBackup {
+	if x != nil {
+		return x.LastBackup
+	}
+	return nil
+}
+
 type Collection struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Paused        bool                   `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
@@ -4882,7 +5020,7 @@ type Collection struct {
 
 func (x *Collection) Reset() {
 	*x = Collection{}
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4894,7 +5032,7 @@ func (x *Collection) String() string {
 func (*Collection) ProtoMessage() {}
 
 func (x *Collection) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[56]
+	mi := &file_fsm_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4907,7 +5045,7 @@ func (x *Collection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Collection.ProtoReflect.Descriptor instead.
 func (*Collection) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{56}
+	return file_fsm_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Collection) GetPaused() bool {
@@ -4981,7 +5119,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4993,7 +5131,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[57]
+	mi := &file_fsm_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5006,7 +5144,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{57}
+	return file_fsm_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Node) GetIdentity() string {
@@ -5132,7 +5270,7 @@ type Chain struct {
 
 func (x *Chain) Reset() {
 	*x = Chain{}
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5144,7 +5282,7 @@ func (x *Chain) String() string {
 func (*Chain) ProtoMessage() {}
 
 func (x *Chain) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[58]
+	mi := &file_fsm_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5157,7 +5295,7 @@ func (x *Chain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chain.ProtoReflect.Descriptor instead.
 func (*Chain) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{58}
+	return file_fsm_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Chain) GetEpoch() uint64 {
@@ -5291,7 +5429,7 @@ type Compaction struct {
 
 func (x *Compaction) Reset() {
 	*x = Compaction{}
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5303,7 +5441,7 @@ func (x *Compaction) String() string {
 func (*Compaction) ProtoMessage() {}
 
 func (x *Compaction) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[59]
+	mi := &file_fsm_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5316,7 +5454,7 @@ func (x *Compaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compaction.ProtoReflect.Descriptor instead.
 func (*Compaction) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{59}
+	return file_fsm_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Compaction) GetVersion() uint64 {
@@ -5358,7 +5496,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5370,7 +5508,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[60]
+	mi := &file_fsm_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5383,7 +5521,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{60}
+	return file_fsm_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Cut) GetFrom() uint64 {
@@ -5429,7 +5567,7 @@ type Log struct {
 
 func (x *Log) Reset() {
 	*x = Log{}
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5441,7 +5579,7 @@ func (x *Log) String() string {
 func (*Log) ProtoMessage() {}
 
 func (x *Log) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[61]
+	mi := &file_fsm_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5454,7 +5592,7 @@ func (x *Log) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Log.ProtoReflect.Descriptor instead.
 func (*Log) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{61}
+	return file_fsm_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Log) GetId() uint64 {
@@ -5567,7 +5705,7 @@ type RecoveredEnd struct {
 
 func (x *RecoveredEnd) Reset() {
 	*x = RecoveredEnd{}
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5579,7 +5717,7 @@ func (x *RecoveredEnd) String() string {
 func (*RecoveredEnd) ProtoMessage() {}
 
 func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[62]
+	mi := &file_fsm_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5592,7 +5730,7 @@ func (x *RecoveredEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveredEnd.ProtoReflect.Descriptor instead.
 func (*RecoveredEnd) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{62}
+	return file_fsm_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *RecoveredEnd) GetFrom() uint64 {
@@ -5626,7 +5764,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5638,7 +5776,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[63]
+	mi := &file_fsm_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5651,7 +5789,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{63}
+	return file_fsm_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Fork) GetAt() uint64 {
@@ -5679,7 +5817,7 @@ type Ancestor struct {
 
 func (x *Ancestor) Reset() {
 	*x = Ancestor{}
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5691,7 +5829,7 @@ func (x *Ancestor) String() string {
 func (*Ancestor) ProtoMessage() {}
 
 func (x *Ancestor) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[64]
+	mi := &file_fsm_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5704,7 +5842,7 @@ func (x *Ancestor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ancestor.ProtoReflect.Descriptor instead.
 func (*Ancestor) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{64}
+	return file_fsm_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Ancestor) GetLog() uint64 {
@@ -5736,7 +5874,7 @@ type SharedExtent struct {
 
 func (x *SharedExtent) Reset() {
 	*x = SharedExtent{}
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5748,7 +5886,7 @@ func (x *SharedExtent) String() string {
 func (*SharedExtent) ProtoMessage() {}
 
 func (x *SharedExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[65]
+	mi := &file_fsm_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5761,7 +5899,7 @@ func (x *SharedExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedExtent.ProtoReflect.Descriptor instead.
 func (*SharedExtent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{65}
+	return file_fsm_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SharedExtent) GetLog() uint64 {
@@ -5816,7 +5954,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5828,7 +5966,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[66]
+	mi := &file_fsm_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5841,7 +5979,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{66}
+	return file_fsm_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Hold) GetName() string {
@@ -5871,7 +6009,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5883,7 +6021,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[67]
+	mi := &file_fsm_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5896,7 +6034,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{67}
+	return file_fsm_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Extent) GetEpoch() uint64 {
@@ -5944,7 +6082,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5956,7 +6094,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_fsm_proto_msgTypes[68]
+	mi := &file_fsm_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5969,7 +6107,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_fsm_proto_rawDescGZIP(), []int{68}
+	return file_fsm_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *End) GetRecords() uint64 {
@@ -5984,7 +6122,7 @@ var File_fsm_proto protoreflect.FileDescriptor
 const file_fsm_proto_rawDesc = "" +
 	"\n" +
 	"\tfsm.proto\x12\n" +
-	"wpd.fsm.v1\"\xa9\x16\n" +
+	"wpd.fsm.v1\"\xeb\x16\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.wpd.fsm.v1.InitClusterH\x00R\vinitCluster\x12?\n" +
 	"\rregister_boot\x18\x02 \x01(\v2\x18.wpd.fsm.v1.RegisterBootH\x00R\fregisterBoot\x129\n" +
@@ -6042,7 +6180,8 @@ const file_fsm_proto_rawDesc = "" +
 	"\x0ebegin_snapshot\x18\x8c\x01 \x01(\v2\x19.wpd.fsm.v1.BeginSnapshotH\x00R\rbeginSnapshot\x12F\n" +
 	"\x0fcommit_snapshot\x18\x8d\x01 \x01(\v2\x1a.wpd.fsm.v1.CommitSnapshotH\x00R\x0ecommitSnapshot\x12D\n" +
 	"\x0eabort_snapshot\x18\x8e\x01 \x01(\v2\x1a.wpd.fsm.v1.DeleteSnapshotH\x00R\rabortSnapshot\x12F\n" +
-	"\x0fdelete_snapshot\x18\x8f\x01 \x01(\v2\x1a.wpd.fsm.v1.DeleteSnapshotH\x00R\x0edeleteSnapshotB\t\n" +
+	"\x0fdelete_snapshot\x18\x8f\x01 \x01(\v2\x1a.wpd.fsm.v1.DeleteSnapshotH\x00R\x0edeleteSnapshot\x12@\n" +
+	"\rrecord_backup\x18\xaa\x01 \x01(\v2\x18.wpd.fsm.v1.RecordBackupH\x00R\frecordBackupB\t\n" +
 	"\acommand\"A\n" +
 	"\vInitCluster\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\fR\acluster\x12\x18\n" +
@@ -6319,7 +6458,17 @@ const file_fsm_proto_rawDesc = "" +
 	"\vRequestCuts\":\n" +
 	"\bCutsDone\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\arequest\x18\x02 \x01(\x04R\arequest\")\n" +
+	"\arequest\x18\x02 \x01(\x04R\arequest\"]\n" +
+	"\fRecordBackup\x12.\n" +
+	"\x06backup\x18\x01 \x01(\v2\x16.wpd.fsm.v1.LastBackupR\x06backup\x12\x1d\n" +
+	"\n" +
+	"now_micros\x18\x02 \x01(\x03R\tnowMicros\"g\n" +
+	"\n" +
+	"LastBackup\x12\x1f\n" +
+	"\vtime_micros\x18\x01 \x01(\x03R\n" +
+	"timeMicros\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\")\n" +
 	"\x0fPauseCollection\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x11\n" +
 	"\x0fBeginCollection\"r\n" +
@@ -6362,7 +6511,7 @@ const file_fsm_proto_rawDesc = "" +
 	"\flog_snapshot\x18\x8c\x01 \x01(\v2\x17.wpd.fsm.v1.LogSnapshotH\x00R\vlogSnapshotB\b\n" +
 	"\x06record\"\x1b\n" +
 	"\x03Run\x12\x14\n" +
-	"\x05items\x18\x01 \x01(\fR\x05items\"\xa3\x02\n" +
+	"\x05items\x18\x01 \x01(\fR\x05items\"\xdd\x02\n" +
 	"\x04Head\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\x04R\aapplied\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\fR\acluster\x12 \n" +
@@ -6374,7 +6523,9 @@ const file_fsm_proto_rawDesc = "" +
 	"\x12highest_attachment\x18\a \x01(\x04R\x11highestAttachment\x126\n" +
 	"\n" +
 	"collection\x18\b \x01(\v2\x16.wpd.fsm.v1.CollectionR\n" +
-	"collection\"\xcc\x01\n" +
+	"collection\x128\n" +
+	"\vlast_backup\x18\xaa\x01 \x01(\v2\x16.wpd.fsm.v1.LastBackupR\n" +
+	"lastBackup\"\xcc\x01\n" +
 	"\n" +
 	"Collection\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x18\n" +
@@ -6498,7 +6649,7 @@ func file_fsm_proto_rawDescGZIP() []byte {
 	return file_fsm_proto_rawDescData
 }
 
-var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 69)
+var file_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_fsm_proto_goTypes = []any{
 	(*Command)(nil),           // 0: wpd.fsm.v1.Command
 	(*InitCluster)(nil),       // 1: wpd.fsm.v1.InitCluster
@@ -6546,29 +6697,31 @@ var file_fsm_proto_goTypes = []any{
 	(*RetireChains)(nil),      // 43: wpd.fsm.v1.RetireChains
 	(*RequestCuts)(nil),       // 44: wpd.fsm.v1.RequestCuts
 	(*CutsDone)(nil),          // 45: wpd.fsm.v1.CutsDone
-	(*PauseCollection)(nil),   // 46: wpd.fsm.v1.PauseCollection
-	(*BeginCollection)(nil),   // 47: wpd.fsm.v1.BeginCollection
-	(*Collected)(nil),         // 48: wpd.fsm.v1.Collected
-	(*CreateToken)(nil),       // 49: wpd.fsm.v1.CreateToken
-	(*RevokeToken)(nil),       // 50: wpd.fsm.v1.RevokeToken
-	(*ResumeToken)(nil),       // 51: wpd.fsm.v1.ResumeToken
-	(*Token)(nil),             // 52: wpd.fsm.v1.Token
-	(*Record)(nil),            // 53: wpd.fsm.v1.Record
-	(*Run)(nil),               // 54: wpd.fsm.v1.Run
-	(*Head)(nil),              // 55: wpd.fsm.v1.Head
-	(*Collection)(nil),        // 56: wpd.fsm.v1.Collection
-	(*Node)(nil),              // 57: wpd.fsm.v1.Node
-	(*Chain)(nil),             // 58: wpd.fsm.v1.Chain
-	(*Compaction)(nil),        // 59: wpd.fsm.v1.Compaction
-	(*Cut)(nil),               // 60: wpd.fsm.v1.Cut
-	(*Log)(nil),               // 61: wpd.fsm.v1.Log
-	(*RecoveredEnd)(nil),      // 62: wpd.fsm.v1.RecoveredEnd
-	(*Fork)(nil),              // 63: wpd.fsm.v1.Fork
-	(*Ancestor)(nil),          // 64: wpd.fsm.v1.Ancestor
-	(*SharedExtent)(nil),      // 65: wpd.fsm.v1.SharedExtent
-	(*Hold)(nil),              // 66: wpd.fsm.v1.Hold
-	(*Extent)(nil),            // 67: wpd.fsm.v1.Extent
-	(*End)(nil),               // 68: wpd.fsm.v1.End
+	(*RecordBackup)(nil),      // 46: wpd.fsm.v1.RecordBackup
+	(*LastBackup)(nil),        // 47: wpd.fsm.v1.LastBackup
+	(*PauseCollection)(nil),   // 48: wpd.fsm.v1.PauseCollection
+	(*BeginCollection)(nil),   // 49: wpd.fsm.v1.BeginCollection
+	(*Collected)(nil),         // 50: wpd.fsm.v1.Collected
+	(*CreateToken)(nil),       // 51: wpd.fsm.v1.CreateToken
+	(*RevokeToken)(nil),       // 52: wpd.fsm.v1.RevokeToken
+	(*ResumeToken)(nil),       // 53: wpd.fsm.v1.ResumeToken
+	(*Token)(nil),             // 54: wpd.fsm.v1.Token
+	(*Record)(nil),            // 55: wpd.fsm.v1.Record
+	(*Run)(nil),               // 56: wpd.fsm.v1.Run
+	(*Head)(nil),              // 57: wpd.fsm.v1.Head
+	(*Collection)(nil),        // 58: wpd.fsm.v1.Collection
+	(*Node)(nil),              // 59: wpd.fsm.v1.Node
+	(*Chain)(nil),             // 60: wpd.fsm.v1.Chain
+	(*Compaction)(nil),        // 61: wpd.fsm.v1.Compaction
+	(*Cut)(nil),               // 62: wpd.fsm.v1.Cut
+	(*Log)(nil),               // 63: wpd.fsm.v1.Log
+	(*RecoveredEnd)(nil),      // 64: wpd.fsm.v1.RecoveredEnd
+	(*Fork)(nil),              // 65: wpd.fsm.v1.Fork
+	(*Ancestor)(nil),          // 66: wpd.fsm.v1.Ancestor
+	(*SharedExtent)(nil),      // 67: wpd.fsm.v1.SharedExtent
+	(*Hold)(nil),              // 68: wpd.fsm.v1.Hold
+	(*Extent)(nil),            // 69: wpd.fsm.v1.Extent
+	(*End)(nil),               // 70: wpd.fsm.v1.End
 }
 var file_fsm_proto_depIdxs = []int32{
 	1,  // 0: wpd.fsm.v1.Command.init_cluster:type_name -> wpd.fsm.v1.InitCluster
@@ -6599,13 +6752,13 @@ var file_fsm_proto_depIdxs = []int32{
 	43, // 25: wpd.fsm.v1.Command.retire_chains:type_name -> wpd.fsm.v1.RetireChains
 	44, // 26: wpd.fsm.v1.Command.request_cuts:type_name -> wpd.fsm.v1.RequestCuts
 	45, // 27: wpd.fsm.v1.Command.cuts_done:type_name -> wpd.fsm.v1.CutsDone
-	46, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
-	47, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
-	48, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
+	48, // 28: wpd.fsm.v1.Command.pause_collection:type_name -> wpd.fsm.v1.PauseCollection
+	49, // 29: wpd.fsm.v1.Command.begin_collection:type_name -> wpd.fsm.v1.BeginCollection
+	50, // 30: wpd.fsm.v1.Command.collected:type_name -> wpd.fsm.v1.Collected
 	6,  // 31: wpd.fsm.v1.Command.accept_journal_loss:type_name -> wpd.fsm.v1.AcceptJournalLoss
-	49, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
-	50, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
-	51, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
+	51, // 32: wpd.fsm.v1.Command.create_token:type_name -> wpd.fsm.v1.CreateToken
+	52, // 33: wpd.fsm.v1.Command.revoke_token:type_name -> wpd.fsm.v1.RevokeToken
+	53, // 34: wpd.fsm.v1.Command.resume_token:type_name -> wpd.fsm.v1.ResumeToken
 	30, // 35: wpd.fsm.v1.Command.release_exclusive:type_name -> wpd.fsm.v1.OpenExclusive
 	24, // 36: wpd.fsm.v1.Command.fork_log:type_name -> wpd.fsm.v1.ForkLog
 	23, // 37: wpd.fsm.v1.Command.create_topic:type_name -> wpd.fsm.v1.CreateLog
@@ -6618,60 +6771,63 @@ var file_fsm_proto_depIdxs = []int32{
 	18, // 44: wpd.fsm.v1.Command.commit_snapshot:type_name -> wpd.fsm.v1.CommitSnapshot
 	19, // 45: wpd.fsm.v1.Command.abort_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
 	19, // 46: wpd.fsm.v1.Command.delete_snapshot:type_name -> wpd.fsm.v1.DeleteSnapshot
-	11, // 47: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
-	11, // 48: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
-	11, // 49: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
-	20, // 50: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
-	13, // 51: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
-	14, // 52: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
-	16, // 53: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	12, // 54: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
-	12, // 55: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
-	23, // 56: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
-	23, // 57: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
-	24, // 58: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
-	12, // 59: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
-	60, // 60: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
-	12, // 61: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
-	67, // 62: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
-	63, // 63: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
-	64, // 64: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
-	65, // 65: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
-	14, // 66: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
-	16, // 67: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
-	67, // 68: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
-	39, // 69: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
-	40, // 70: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
-	11, // 71: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
-	52, // 72: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
-	55, // 73: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
-	57, // 74: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
-	58, // 75: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
-	60, // 76: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
-	61, // 77: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
-	67, // 78: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
-	68, // 79: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
-	66, // 80: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
-	52, // 81: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
-	64, // 82: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
-	65, // 83: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
-	54, // 84: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
-	54, // 85: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
-	16, // 86: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
-	56, // 87: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
-	11, // 88: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
-	59, // 89: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
-	40, // 90: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
-	11, // 91: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
-	12, // 92: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
-	63, // 93: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
-	14, // 94: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
-	62, // 95: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
-	96, // [96:96] is the sub-list for method output_type
-	96, // [96:96] is the sub-list for method input_type
-	96, // [96:96] is the sub-list for extension type_name
-	96, // [96:96] is the sub-list for extension extendee
-	0,  // [0:96] is the sub-list for field type_name
+	46, // 47: wpd.fsm.v1.Command.record_backup:type_name -> wpd.fsm.v1.RecordBackup
+	11, // 48: wpd.fsm.v1.AddCut.index:type_name -> wpd.fsm.v1.Ref
+	11, // 49: wpd.fsm.v1.MergeCuts.index:type_name -> wpd.fsm.v1.Ref
+	11, // 50: wpd.fsm.v1.Seal.index:type_name -> wpd.fsm.v1.Ref
+	20, // 51: wpd.fsm.v1.LogConfig.topic:type_name -> wpd.fsm.v1.Topic
+	13, // 52: wpd.fsm.v1.LogConfig.compaction:type_name -> wpd.fsm.v1.KeyCompaction
+	14, // 53: wpd.fsm.v1.SetBase.base:type_name -> wpd.fsm.v1.Base
+	16, // 54: wpd.fsm.v1.CommitSnapshot.snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	12, // 55: wpd.fsm.v1.ConfigureTopic.config:type_name -> wpd.fsm.v1.LogConfig
+	12, // 56: wpd.fsm.v1.CreateLog.config:type_name -> wpd.fsm.v1.LogConfig
+	23, // 57: wpd.fsm.v1.ForkLog.create:type_name -> wpd.fsm.v1.CreateLog
+	23, // 58: wpd.fsm.v1.ForkTopic.create:type_name -> wpd.fsm.v1.CreateLog
+	24, // 59: wpd.fsm.v1.ForkTopic.partitions:type_name -> wpd.fsm.v1.ForkLog
+	12, // 60: wpd.fsm.v1.ConfigureLog.config:type_name -> wpd.fsm.v1.LogConfig
+	62, // 61: wpd.fsm.v1.AdoptChain.cuts:type_name -> wpd.fsm.v1.Cut
+	12, // 62: wpd.fsm.v1.AdoptLog.config:type_name -> wpd.fsm.v1.LogConfig
+	69, // 63: wpd.fsm.v1.AdoptLog.extents:type_name -> wpd.fsm.v1.Extent
+	65, // 64: wpd.fsm.v1.AdoptLog.fork:type_name -> wpd.fsm.v1.Fork
+	66, // 65: wpd.fsm.v1.AdoptLog.ancestors:type_name -> wpd.fsm.v1.Ancestor
+	67, // 66: wpd.fsm.v1.AdoptLog.shared:type_name -> wpd.fsm.v1.SharedExtent
+	14, // 67: wpd.fsm.v1.AdoptLog.base:type_name -> wpd.fsm.v1.Base
+	16, // 68: wpd.fsm.v1.AdoptLog.snapshots:type_name -> wpd.fsm.v1.LogSnapshot
+	69, // 69: wpd.fsm.v1.AdoptExtents.extents:type_name -> wpd.fsm.v1.Extent
+	39, // 70: wpd.fsm.v1.Expire.logs:type_name -> wpd.fsm.v1.Expiry
+	40, // 71: wpd.fsm.v1.Compact.job:type_name -> wpd.fsm.v1.Job
+	11, // 72: wpd.fsm.v1.Compact.index:type_name -> wpd.fsm.v1.Ref
+	47, // 73: wpd.fsm.v1.RecordBackup.backup:type_name -> wpd.fsm.v1.LastBackup
+	54, // 74: wpd.fsm.v1.CreateToken.token:type_name -> wpd.fsm.v1.Token
+	57, // 75: wpd.fsm.v1.Record.head:type_name -> wpd.fsm.v1.Head
+	59, // 76: wpd.fsm.v1.Record.node:type_name -> wpd.fsm.v1.Node
+	60, // 77: wpd.fsm.v1.Record.chain:type_name -> wpd.fsm.v1.Chain
+	62, // 78: wpd.fsm.v1.Record.cut:type_name -> wpd.fsm.v1.Cut
+	63, // 79: wpd.fsm.v1.Record.log:type_name -> wpd.fsm.v1.Log
+	69, // 80: wpd.fsm.v1.Record.extent:type_name -> wpd.fsm.v1.Extent
+	70, // 81: wpd.fsm.v1.Record.end:type_name -> wpd.fsm.v1.End
+	68, // 82: wpd.fsm.v1.Record.hold:type_name -> wpd.fsm.v1.Hold
+	54, // 83: wpd.fsm.v1.Record.token:type_name -> wpd.fsm.v1.Token
+	66, // 84: wpd.fsm.v1.Record.ancestor:type_name -> wpd.fsm.v1.Ancestor
+	67, // 85: wpd.fsm.v1.Record.shared_extent:type_name -> wpd.fsm.v1.SharedExtent
+	56, // 86: wpd.fsm.v1.Record.extent_run:type_name -> wpd.fsm.v1.Run
+	56, // 87: wpd.fsm.v1.Record.cut_run:type_name -> wpd.fsm.v1.Run
+	16, // 88: wpd.fsm.v1.Record.log_snapshot:type_name -> wpd.fsm.v1.LogSnapshot
+	58, // 89: wpd.fsm.v1.Head.collection:type_name -> wpd.fsm.v1.Collection
+	47, // 90: wpd.fsm.v1.Head.last_backup:type_name -> wpd.fsm.v1.LastBackup
+	11, // 91: wpd.fsm.v1.Chain.seal_index:type_name -> wpd.fsm.v1.Ref
+	61, // 92: wpd.fsm.v1.Chain.compaction:type_name -> wpd.fsm.v1.Compaction
+	40, // 93: wpd.fsm.v1.Compaction.job:type_name -> wpd.fsm.v1.Job
+	11, // 94: wpd.fsm.v1.Cut.index:type_name -> wpd.fsm.v1.Ref
+	12, // 95: wpd.fsm.v1.Log.config:type_name -> wpd.fsm.v1.LogConfig
+	65, // 96: wpd.fsm.v1.Log.fork:type_name -> wpd.fsm.v1.Fork
+	14, // 97: wpd.fsm.v1.Log.base:type_name -> wpd.fsm.v1.Base
+	64, // 98: wpd.fsm.v1.Log.recovered_ends:type_name -> wpd.fsm.v1.RecoveredEnd
+	99, // [99:99] is the sub-list for method output_type
+	99, // [99:99] is the sub-list for method input_type
+	99, // [99:99] is the sub-list for extension type_name
+	99, // [99:99] is the sub-list for extension extendee
+	0,  // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_fsm_proto_init() }
@@ -6727,9 +6883,10 @@ func file_fsm_proto_init() {
 		(*Command_CommitSnapshot)(nil),
 		(*Command_AbortSnapshot)(nil),
 		(*Command_DeleteSnapshot)(nil),
+		(*Command_RecordBackup)(nil),
 	}
 	file_fsm_proto_msgTypes[24].OneofWrappers = []any{}
-	file_fsm_proto_msgTypes[53].OneofWrappers = []any{
+	file_fsm_proto_msgTypes[55].OneofWrappers = []any{
 		(*Record_Head)(nil),
 		(*Record_Node)(nil),
 		(*Record_Chain)(nil),
@@ -6751,7 +6908,7 @@ func file_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_fsm_proto_rawDesc), len(file_fsm_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   69,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -98,6 +98,8 @@ var rules = map[string]rule{
 	"wpd.admin.v1.ClusterService/SaveSnapshot":      onCluster(Admin),
 	"wpd.admin.v1.ClusterService/UpgradeCluster":    onCluster(Admin),
 
+	"wpd.admin.v1.BackupService/RecordBackup": onCluster(Admin),
+
 	"wpd.admin.v1.GCService/GetGCStatus": onCluster(Metrics),
 	"wpd.admin.v1.GCService/SetGCPaused": onCluster(Admin),
 	"wpd.admin.v1.GCService/RunGC":       onCluster(Admin),

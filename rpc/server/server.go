@@ -162,6 +162,9 @@ func New(c Config) (*Server, error) {
 		if c.Cluster != nil {
 			adminv1.RegisterClusterServiceServer(r, newClusterService(admin, c.Cluster))
 		}
+		if recorder, ok := c.Cluster.(backupRecorder); ok {
+			adminv1.RegisterBackupServiceServer(r, &backupService{recorder: recorder})
+		}
 		if c.Collector != nil {
 			adminv1.RegisterGCServiceServer(r, &gcService{admin: admin, gc: c.Collector})
 		}

@@ -58,6 +58,7 @@ type nodeStatus struct {
 	GC          *gcProblems     `json:"gc,omitempty"`
 	Journal     *journalStatus  `json:"journal,omitempty"`
 	Keys        *keysStatus     `json:"keys,omitempty"`
+	Backup      *backupStatus   `json:"last_backup,omitempty"`
 	LogsAhead   []logAheadJSON  `json:"logs_ahead,omitempty"`
 	Totals      statusTotals    `json:"since_start"`
 	Rates       nodestats.Rates `json:"now"`
@@ -101,7 +102,8 @@ a month at that rate, at list prices; wpd du has the whole cluster's, with stora
 The command also lists the objects that the node's scrub found damaged, missing or not
 written by wpd, each with the entries lost with it. It says why the node's last cycle
 of garbage collection or its last checkpoint failed, if one did, and why a cut keeps failing.
-During an outage of the bucket it gives the cause, and how long the outage has lasted.`,
+During an outage of the bucket it gives the cause, and how long the outage has lasted.
+From feature level 6 on, it gives the age of the cluster's last good backup.`,
 		Example: `  wpd status
   wpd status --addr 10.0.0.5:7070 -o json | jq .now`,
 		Args: cobra.NoArgs,
@@ -162,7 +164,7 @@ func statusOf(s *adminv1.GetStatusResponse, r nodestats.Rates) *nodeStatus {
 		RaftIndex: s.GetRaftIndex(), Chain: s.GetChainEpoch(), Logs: s.GetLogs(), Scrub: scrubOf(s.GetScrub(), s.GetNowMicros()), Rates: r,
 		Journal: journalOf(s.GetJournals()), Keys: keysOf(s.GetKeys()), RetentionPaused: s.GetRetentionPausedLogs(),
 		CutFailure: s.GetCutFailure(), CreateFailure: s.GetCreateFailure(), Outage: outageOf(s.GetOutage(), s.GetNowMicros()),
-		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s),
+		ReadOnly: readOnlyOf(s.GetReadOnly(), s.GetNowMicros()), Stateless: nodestats.Stateless(s), Backup: backupOf(s),
 	}
 	for _, l := range s.GetListeners() {
 		n.Listeners = append(n.Listeners, listenerJSON{l.GetName(), l.GetAddr()})
@@ -229,6 +231,9 @@ func (s *nodeStatus) print(w io.Writer, ink output.Ink) error {
 	line("logs", "%s", output.Count(s.Logs))
 	if s.RetentionPaused > 0 {
 		line("retention", "%s", ink.Red(notice.RetentionPausedText(s.RetentionPaused)))
+	}
+	if s.Backup != nil {
+		line("backup", "%s", s.Backup.text(ink))
 	}
 	for _, l := range s.GC.lines(ink) {
 		line("gc", "%s", l)

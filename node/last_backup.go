@@ -1,0 +1,76 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// recordBackupWait outlasts an election. The backup is committed by then, so it does not wait longer.
+const recordBackupWait = 10 * time.Second
+
+// backupRecorder is what a BackupSource needs besides, so that the cluster learns of its backups.
+type backupRecorder interface {
+	RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error
+}
+
+// recordGoodBackup tells the cluster of a run that was committed whole. r may be nil.
+func recordGoodBackup(ctx context.Context, from BackupSource, r *BackupReport, target string, logger *slog.Logger) {
+	recorder, ok := from.(backupRecorder)
+	good := r != nil && r.DamagedTotal == 0 && len(r.Incomplete) == 0
+	if !ok || !good {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, recordBackupWait)
+	defer cancel()
+	err := recorder.RecordBackup(ctx, &adminv1.RecordBackupRequest{
+		ClusterId: r.Cluster,
+		Backup:    &adminv1.LastBackup{TimeMicros: r.Began.UnixMicro(), Target: shownTarget(target), Incarnation: r.Incarnation},
+	})
+	if err != nil {
+		logger.Warn("the backup is committed, but the cluster could not record that, so its status and metrics do not show it", "err", err)
+	}
+}
+
+// shownTarget returns a URL without its secrets, cut to the length that the metadata take.
+func shownTarget(url string) string {
+	url = blobstore.Redact(url)
+	return strings.ToValidUTF8(url[:min(len(url), fsm.BackupTargetBytesMax)], "")
+}
+
+// RecordBackup is the call of that name of wpd.admin.v1.BackupService. It is for Backup.
+func (n *Node) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error {
+	if err := n.writable(); err != nil {
+		return err
+	}
+	if mine := n.member.ClusterID().String(); r.GetClusterId() != mine {
+		return fmt.Errorf("%w: the backup is of cluster %.64q, and this is cluster %s", api.ErrInvalid, r.GetClusterId(), mine)
+	}
+	b := r.GetBackup()
+	last := fsm.LastBackup{Time: fragment.Micros(b.GetTimeMicros()), Target: shownTarget(b.GetTarget()), Incarnation: b.GetIncarnation()}
+	_, err := n.member.Propose(ctx, fsm.NewRecordBackup(last, fragment.Micros(time.Now().UnixMicro())))
+	if errs.Has[*fsm.InvalidError](err) || errs.Has[*fsm.StaleError](err) {
+		return fmt.Errorf("%w: record the backup: %v", api.ErrInvalid, err)
+	}
+	return refusal("record the backup", err)
+}
+
+// lastBackup returns nil while the cluster's feature level is too low to record backups.
+func (n *Node) lastBackup() (last *adminv1.LastBackup) {
+	n.member.View(func(s *fsm.State) {
+		if s.Require(fsm.LevelLastBackup) == nil {
+			b := s.LastBackup()
+			last = &adminv1.LastBackup{TimeMicros: int64(b.Time), Target: b.Target, Incarnation: b.Incarnation}
+		}
+	})
+	return last
+}

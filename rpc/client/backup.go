@@ -1,0 +1,16 @@
+package client
+
+import (
+	"context"
+
+	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
+)
+
+func backupsOf(c *conn) adminv1.BackupServiceClient { return adminv1.NewBackupServiceClient(c) }
+
+// RecordBackup tells the cluster of a good backup. It is for node.Backup. Errors: *api.LevelError;
+// api.ErrInvalid, also from an older node.
+func (a *Admin) RecordBackup(ctx context.Context, r *adminv1.RecordBackupRequest) error {
+	_, err := ask(ctx, a.pool, idempotent, r, backupsOf, adminv1.BackupServiceClient.RecordBackup)
+	return err
+}
