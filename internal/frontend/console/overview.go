@@ -29,6 +29,7 @@ type overview struct {
 	History  []point      `json:"history"`
 	Cost     requestCost  `json:"cost"`
 	Logs     logCounts    `json:"logCounts"`
+	Backup   *lastBackup  `json:"lastBackup,omitempty"`
 }
 
 type nodeStatus struct {
@@ -142,6 +143,7 @@ func (m *monitor) record(s Survey, now time.Time, uploadInterval time.Duration) 
 	if len(o.Problems) > 0 {
 		o.Health = o.Problems[0].Severity
 	}
+	o.Backup = lastBackupOf(s.Members)
 	o.History = m.history.update(s.Members)
 	m.at, m.last, m.samples = now, o, samples
 }

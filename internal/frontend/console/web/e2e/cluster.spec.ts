@@ -32,6 +32,7 @@ test("the overview covers the whole cluster", async ({ ui, page, cluster }) => {
 
   await ui.button("Measure storage").click();
   await expect(ui.region("Monthly cost")).toContainText(/Total.*\$\d/);
+  await expect(ui.region("Backup")).toContainText("None is recorded");
   await ui.inspect("overview");
 });
 

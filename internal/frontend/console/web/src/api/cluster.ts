@@ -51,6 +51,14 @@ interface Priced {
   requestDollarsPerMonth: number;
 }
 
+export interface LastBackup {
+  /** 0: none is recorded. */
+  timeMicros: number;
+  ageMicros: number;
+  target: string;
+  beforeRecovery: boolean;
+}
+
 export interface Overview {
   cluster: {
     clusterId: string;
@@ -72,6 +80,8 @@ export interface Overview {
   /** A topic is listed once, but each of its partitions counts for its writer. */
   logCounts: { listed: number; byWriter: Record<string, number> };
   cost: Priced & { requestsPerHour: number };
+  /** Absent below feature level 6. */
+  lastBackup?: LastBackup;
 }
 
 export interface Usage extends Priced {

@@ -9,6 +9,7 @@ import { useQuery } from "../../hooks/use-query";
 import { compact, count, dollars, duration, plural, size } from "../../lib/format";
 import { sentence } from "../../lib/sentence";
 import { useCli } from "../../session";
+import { Backup } from "./backup";
 import { Cost } from "./cost";
 import { overviewLoader } from "./history";
 
@@ -62,6 +63,7 @@ export function OverviewPage() {
               ))}
             </div>
             <Nodes overview={overview} />
+            {overview.lastBackup && <Backup backup={overview.lastBackup} />}
             <Cost overview={overview} />
           </>
         )}
