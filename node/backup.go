@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/backup"
@@ -45,6 +46,16 @@ type (
 	//		Snapshots      uint64 `json:"snapshots"` // more than 1: collection overtook the backup
 	//		// Rechecked says that the run has looked at the whole copy, and not only at what changed since the last.
 	//		Rechecked bool `json:"rechecked"`
+	//
+	//		// Time selects this run of the copy. It is Began in whole milliseconds, or later if the run took another snapshot.
+	//		Time        time.Time `json:"time"`
+	//		KeepSeconds float64   `json:"keep_seconds"` // for how long the copy keeps a run; 0: it keeps only the newest
+	//		Runs        uint64    `json:"runs"`         // that the copy holds, with this one
+	//		ExpiredRuns uint64    `json:"expired_runs"` // that this run took out of the history
+	//		// HeldRuns are older than the period. They stay while runs find damage and, after a pause
+	//		// of the backups or a jump of the clock, up to HeldUntil.
+	//		HeldRuns  uint64    `json:"held_runs"`
+	//		HeldUntil time.Time `json:"held_until,omitzero"`
 	//
 	//		Damaged      []BackupDamage `json:"damaged"` // at most 1,000
 	//		DamagedTotal uint64         `json:"damaged_total"`
@@ -143,6 +154,13 @@ type BackupConfig struct {
 	// Recheck makes the run look for every object of the copy, and copy those again that are missing. Runs do that
 	// once a week anyway; the others look only at what has changed.
 	Recheck bool
+	// Keep makes the copy keep each run for so long, at least a second. It needs feature level 6. The copy remembers
+	// the period, and 0 leaves it as it is. A shorter one deletes the older runs, and so does [BackupKeepNone].
+	// Package wal/offline lists and opens the runs.
+	Keep time.Duration
+	// Approve is called before the run changes anything if Keep shortens or ends the copy's period. Its
+	// error ends the run. May be nil.
+	Approve func(BackupPlan) error
 	// Progress is called after every object, never from two goroutines. May be nil.
 	Progress func(BackupProgress)
 	Logger   *slog.Logger // nil: silent
@@ -196,6 +214,8 @@ func Backup(ctx context.Context, from BackupSource, c BackupConfig) (_ *BackupRe
 	}
 	defer func() { err = errors.Join(err, closeTarget()) }()
 	run := backup.Config{Snapshot: from.SaveSnapshot, Source: sourceStore, Target: checkedBucket{targetStore}, Progress: c.Progress, Logger: c.Logger, Recheck: c.Recheck}
+	run.Keep = c.Keep
+	run.Approve = c.Approve
 	if p, ok := from.(commitPauser); ok {
 		run.Pause = p.PauseCommits
 	}

@@ -106,6 +106,10 @@ func (c *Config) checkEmpty(ctx context.Context, mine string) error {
 	case there != "":
 		return refuse("the target is the bucket of another cluster, %.64s"+elsewhere, there)
 	}
+	return c.checkNoKeys(ctx)
+}
+
+func (c *Config) checkNoKeys(ctx context.Context) error {
 	for key, err := range c.Target.List(ctx, "", "") {
 		if err != nil {
 			return fmt.Errorf("list the target: %w", err)

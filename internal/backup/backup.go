@@ -16,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"slices"
 	"time"
@@ -69,7 +70,13 @@ type Config struct {
 	Logger   *slog.Logger
 	// Recheck opens all cuts and lists the whole target, even if that is not due.
 	Recheck bool
+	// Keep is for how long the copy keeps its runs from now on. 0 leaves the copy's rule as it is; see also KeepNone.
+	Keep time.Duration
+	// Approve is called before anything is changed if Keep shortens or ends the rule. Its error ends the run. May be nil.
+	Approve func(Plan) error
+	Now     func() time.Time // the clock for the times of runs; nil: time.Now
 
+	asOf     time.Time                // when the last snapshot was asked for; Report.Began for the first
 	previous *previous                // nil: the run rechecks
 	moment   Moment                   // of the last snapshot
 	reaches  map[fragment.Epoch]reach // of the unsealed chains of the last snapshot
@@ -81,7 +88,11 @@ type Config struct {
 // the report with a *DamageError; if entries may be only in journals, with an *IncompleteError.
 // A target that it refuses is unchanged, and the error is an api.ErrInvalid.
 func Run(ctx context.Context, c Config) (*Report, error) {
-	report := &Report{Began: time.Now().UTC()}
+	report := &Report{Began: c.now()}
+	c.asOf = report.Began
+	if err := c.checkKeep(); err != nil {
+		return nil, err
+	}
 	state, err := c.state(ctx)
 	if err != nil {
 		return nil, err
@@ -103,7 +114,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if c.previous, err = c.loadPrevious(ctx, last, copied); err != nil {
 		return nil, err
 	}
-	begun, err := last.append(ctx, c.Target, stateCopying, last.Backup)
+	begun, err := c.begin(ctx, last, state)
 	if err != nil {
 		return nil, err
 	}
@@ -161,6 +172,7 @@ func (c *Config) state(ctx context.Context) (*fsm.State, error) {
 		case attempts == UploadAttempts || time.Since(began) >= writersWait:
 			return s, nil
 		}
+		c.asOf = c.now()
 	}
 }
 
@@ -195,6 +207,7 @@ func (c *Config) snapshot(ctx context.Context) (*fsm.State, error) {
 		if !temporary || attempt == snapshotAttempts || retry.Sleep(ctx, backoff.Jittered(attempt)) != nil {
 			return nil, fmt.Errorf("take a snapshot of the metadata: %w", err)
 		}
+		c.asOf = c.now()
 	}
 }
 
@@ -243,6 +256,7 @@ func (c *Config) copy(ctx context.Context, state *fsm.State, begun *record, repo
 			return nil, fmt.Errorf("collection overtook the backup %d times; run it again after wpd gc pause: %w", snapshotsMax, err)
 		}
 		c.Logger.Info("collection overtook the backup, which goes on with newer metadata", "err", err)
+		c.asOf = c.now()
 		if state, err = c.state(ctx); err != nil {
 			return nil, err
 		}
@@ -267,24 +281,45 @@ func (p *pass) commit(ctx context.Context) error {
 	if _, err := checkpoint.Read(ctx, p.Target, id); err != nil {
 		return fmt.Errorf("read back from the target: %w", err)
 	}
-	p.committed, err = p.begun.append(ctx, p.Target, stateComplete, &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails})
+	run := &contents{Index: id.Index, HighestEpoch: uint64(p.state.HighestEpoch()), Tails: p.tails, Run: p.facts()}
+	if p.pruning, err = p.prune(ctx, p.begun, run.Run, p.damagedTotal > 0); err != nil {
+		return err
+	}
+	if p.pruning.keepsPrevious {
+		if err := p.begun.archive(ctx, p.Target); err != nil {
+			return err
+		}
+	}
+	p.committed, err = p.begun.append(ctx, p.Target, stateComplete, run, p.pruning.history)
 	return err
+}
+
+// collectionPoint returns the older of the oldest run's checkpoint and the copy's second-newest; false if there is none.
+func (p *pass) collectionPoint(ctx context.Context) (checkpoint.ID, bool, error) {
+	own := checkpoint.Of(p.state)
+	if oldest := p.pruning.oldest; p.pruning.keepsPrevious && oldest.index < own.Index {
+		return checkpoint.ID{Incarnation: own.Incarnation, Index: oldest.index}, true, nil
+	}
+	all, err := checkpoint.List(ctx, p.Target)
+	// A later run may have written checkpoints that it has not committed.
+	all = slices.DeleteFunc(all, func(id checkpoint.ID) bool { return id.Compare(own) > 0 })
+	id, hasPoint := checkpoint.Point(all)
+	return id, hasPoint, err
 }
 
 // sweep deletes from the copy what is dead at its own collection point, as a cluster would. It returns summary.Swept.
 func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
-	all, err := checkpoint.List(ctx, p.Target)
+	id, hasPoint, err := p.collectionPoint(ctx)
 	if err != nil {
 		return 0, err
 	}
-	// A later run may have written checkpoints that it has not committed.
-	all = slices.DeleteFunc(all, func(id checkpoint.ID) bool { return id.Compare(checkpoint.Of(p.state)) > 0 })
-	id, hasPoint := checkpoint.Point(all)
 	switch {
+	case hasPoint && p.pruning.keepsPrevious && p.previous != nil && p.previous.Swept == id.Index: // no run has expired
+		swept = id.Index
 	case hasPoint:
-		switch err := p.sweepAt(ctx, id, all); {
+		switch err := p.sweepAt(ctx, id); {
 		case errs.Damaged(err):
-			p.Logger.Warn("the next run deletes the copy's garbage, because the checkpoint before this backup cannot be read", "err", err)
+			p.Logger.Warn("a later run deletes the copy's garbage, because the checkpoint of an earlier backup cannot be read", "err", err)
 		case err != nil:
 			return 0, err
 		default:
@@ -294,6 +329,9 @@ func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
 		swept = p.state.AppliedIndex()
 	case p.previous != nil:
 		swept = p.previous.Swept
+	}
+	if err := p.deleteExpiredRuns(ctx); err != nil {
+		return 0, err
 	}
 	for key := range p.suspect {
 		if err := p.Target.Delete(ctx, damagedPrefix+key); err != nil {
@@ -305,7 +343,7 @@ func (p *pass) sweep(ctx context.Context) (swept uint64, err error) {
 
 // sweepAt deletes what is dead in one of the target's checkpoints. Unless the run rechecks, it looks only at
 // what has changed since the previous run's sweep.
-func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID, all []checkpoint.ID) error {
+func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID) error {
 	load := func(id checkpoint.ID) (*fsm.State, error) {
 		if p.previous != nil && checkpoint.Of(p.previous.state) == id {
 			return p.previous.state, nil
@@ -313,21 +351,38 @@ func (p *pass) sweepAt(ctx context.Context, id checkpoint.ID, all []checkpoint.I
 		return checkpoint.Read(ctx, p.Target, id)
 	}
 	var collector collect.Collector
-	if p.previous != nil {
-		if last := (checkpoint.ID{Incarnation: id.Incarnation, Index: p.previous.Swept}); slices.Contains(all, last) {
-			switch swept, err := load(last); {
-			case err == nil:
-				collector.Resume(swept)
-			case !errs.Damaged(err): // a damaged one is garbage anyway, and only makes the sweep list more
-				return err
-			}
+	if p.previous != nil && p.previous.Swept > 0 {
+		switch swept, err := load(checkpoint.ID{Incarnation: id.Incarnation, Index: p.previous.Swept}); {
+		case err == nil:
+			collector.Resume(swept)
+		case !errs.Damaged(err): // a damaged one is garbage anyway, and only makes the sweep list more
+			return err
 		}
 	}
 	point, err := load(id)
 	if err != nil {
 		return err
 	}
-	deleted, err := collector.SweepChanges(ctx, p.Target, point, func(context.Context) error { return nil })
+	deleted, err := collector.SweepChanges(ctx, upTo(p.Target, point), point, func(context.Context) error { return nil })
 	p.report.DeletedObjects, p.report.DeletedBytes = deleted.Objects, deleted.Bytes
 	return err
+}
+
+// upTo returns a target that lists nothing newer than a state. None of that is dead in the state, and in
+// a copy with a history it is the work of many runs.
+func upTo(target Target, s *fsm.State) collect.Store {
+	backup := &contents{Index: s.AppliedIndex(), HighestEpoch: uint64(s.HighestEpoch()), Tails: make(map[uint64]uint64)}
+	for c := range s.Unsealed() {
+		backup.Tails[uint64(c.Epoch)] = cutsEnd(c)
+	}
+	return olderObjects{target, &record{Incarnation: s.Cluster().Incarnation, State: stateComplete, Backup: backup}}
+}
+
+type olderObjects struct {
+	Target
+	record *record
+}
+
+func (o olderObjects) List(ctx context.Context, prefix, after string) iter.Seq2[string, error] {
+	return o.record.listCommitted(ctx, o.Target, prefix, after)
 }

@@ -35,6 +35,7 @@ type pass struct {
 	state     *fsm.State
 	begun     *record
 	committed *record // nil until commit
+	pruning   pruning // what the commit did to the history
 
 	workers *errgroup.Group
 	memory  *semaphore.Weighted

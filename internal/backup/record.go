@@ -23,7 +23,12 @@ const (
 	damagedPrefix = Prefix + "damaged/"
 )
 
-const recordVersion = 1
+// The versions of a record. A release that knows no history would delete the old runs, so a
+// record with one has a version that such a release refuses.
+const (
+	recordVersion        = 1
+	recordVersionHistory = 2
+)
 
 // The states of a copy.
 const (
@@ -39,7 +44,8 @@ type record struct {
 	Cluster     string    `json:"cluster"`
 	Incarnation uint64    `json:"incarnation"`
 	State       string    `json:"state"`
-	Backup      *contents `json:"backup,omitempty"` // nil: no run has committed yet
+	Backup      *contents `json:"backup,omitempty"`  // nil: no run has committed yet
+	History     *history  `json:"history,omitempty"` // nil: the copy keeps only Backup
 	// Nonce comes last, because a store tells its own object from another's by both ends.
 	Nonce string `json:"nonce"`
 
@@ -52,6 +58,7 @@ type contents struct {
 	HighestEpoch uint64 `json:"highest_epoch"`
 	// Tails has, for the epoch of each unsealed chain, the first object that does not belong.
 	Tails map[uint64]uint64 `json:"tails"`
+	Run   *runFacts         `json:"run,omitempty"` // nil if an earlier release made the backup
 }
 
 // sealed reports whether the backup holds a chain up to its seal.
@@ -96,17 +103,20 @@ func decodeRecord(key string, b []byte) (*record, error) {
 	switch {
 	case err != nil:
 		return nil, &fragment.CorruptError{Object: key, Reason: "it is not a backup record: " + err.Error()}
-	case r.Version > recordVersion:
-		return nil, fragment.At(&fragment.VersionError{What: "backup record", Have: uint64(r.Version), Know: recordVersion}, key, 0)
-	case r.Version != recordVersion || r.key() != key || r.State != stateCopying && r.State != stateComplete && r.State != stateRecovered:
+	case r.Version > recordVersionHistory:
+		return nil, fragment.At(&fragment.VersionError{What: "backup record", Have: uint64(r.Version), Know: recordVersionHistory}, key, 0)
+	case r.Version != r.History.recordVersion() || r.key() != key || r.State != stateCopying && r.State != stateComplete && r.State != stateRecovered:
 		return nil, &fragment.CorruptError{Object: key, Reason: fmt.Sprintf("it is not a backup record: version %d, state %.32q", r.Version, r.State)}
 	}
 	return r, nil
 }
 
 // append writes the record that follows r.
-func (r *record) append(ctx context.Context, store segment.Store, state string, backup *contents) (*record, error) {
-	next := &record{Version: recordVersion, Cluster: r.Cluster, Incarnation: r.Incarnation, State: state, Backup: backup, Nonce: rand.Text(), n: r.n + 1}
+func (r *record) append(ctx context.Context, store segment.Store, state string, backup *contents, h *history) (*record, error) {
+	next := &record{
+		Version: h.recordVersion(), Cluster: r.Cluster, Incarnation: r.Incarnation,
+		State: state, Backup: backup, History: h, Nonce: rand.Text(), n: r.n + 1,
+	}
 	b, err := json.Marshal(next)
 	if err == nil {
 		err = store.Create(ctx, next.key(), append(b, '\n'))

@@ -41,7 +41,7 @@ func TestGoldenRecord(t *testing.T) {
 
 	_, err = decodeRecord(key, golden[:len(golden)/2])
 	require.ErrorIs(t, err, fragment.ErrCorrupt)
-	_, err = decodeRecord(key, []byte(strings.Replace(string(golden), `"version":1`, `"version":2`, 1)))
+	_, err = decodeRecord(key, []byte(strings.Replace(string(golden), `"version":1`, `"version":3`, 1)))
 	var newer *fragment.VersionError
 	require.ErrorAs(t, err, &newer)
 }

@@ -44,6 +44,16 @@ type Report struct {
 	// Rechecked says that the run has looked at the whole copy, and not only at what changed since the last.
 	Rechecked bool `json:"rechecked"`
 
+	// Time selects this run of the copy. It is Began in whole milliseconds, or later if the run took another snapshot.
+	Time        time.Time `json:"time"`
+	KeepSeconds float64   `json:"keep_seconds"` // for how long the copy keeps a run; 0: it keeps only the newest
+	Runs        uint64    `json:"runs"`         // that the copy holds, with this one
+	ExpiredRuns uint64    `json:"expired_runs"` // that this run took out of the history
+	// HeldRuns are older than the period. They stay while runs find damage and, after a pause
+	// of the backups or a jump of the clock, up to HeldUntil.
+	HeldRuns  uint64    `json:"held_runs"`
+	HeldUntil time.Time `json:"held_until,omitzero"`
+
 	Damaged      []Damage `json:"damaged"` // at most 1,000
 	DamagedTotal uint64   `json:"damaged_total"`
 }
@@ -88,14 +98,18 @@ func (e *DamageError) Error() string {
 
 func (p *pass) fill(r *Report) {
 	r.Cluster, r.Incarnation, r.RaftIndex = p.state.Cluster().ID.String(), p.state.Cluster().Incarnation, p.state.AppliedIndex()
-	r.Logs = make([]Range, 0, p.state.LogCount())
-	for l := range p.state.Logs("") {
-		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
-			continue
-		}
-		x, _ := l.Last()
-		r.Logs = append(r.Logs, Range{Log: l.Name, First: l.Start(), End: max(l.OwnFirst(), x.First, x.End, p.ends[x.Attachment])})
+	r.Logs = p.ranges()
+	r.Time = p.committed.Backup.Run.Time
+	r.Runs = 1
+	if h := p.committed.History; h != nil {
+		r.KeepSeconds = h.keep().Seconds()
+		r.Runs = h.Runs
 	}
+	if p.begun.History != nil {
+		r.ExpiredRuns = p.pruning.Expired
+	}
+	r.HeldRuns = p.pruning.Held
+	r.HeldUntil = p.pruning.HeldUntil
 	r.Incomplete = p.incompleteLogs(p.state)
 	r.Rechecked = p.previous == nil
 	r.OneMoment = p.oneMoment()
@@ -103,4 +117,17 @@ func (p *pass) fill(r *Report) {
 	r.Keys = p.state.KeyUsers()
 	r.Damaged, r.DamagedTotal = append([]Damage{}, p.damaged...), p.damagedTotal
 	slices.SortFunc(r.Damaged, func(a, b Damage) int { return cmp.Compare(a.Object, b.Object) })
+}
+
+// ranges returns Report.Logs.
+func (p *pass) ranges() []Range {
+	all := make([]Range, 0, p.state.LogCount())
+	for l := range p.state.Logs("") {
+		if _, isData := fsm.SnapshotOwner(l.Name); isData || fsm.IsBase(l.Name) {
+			continue
+		}
+		x, _ := l.Last()
+		all = append(all, Range{Log: l.Name, First: l.Start(), End: max(l.OwnFirst(), x.First, x.End, p.ends[x.Attachment])})
+	}
+	return all
 }

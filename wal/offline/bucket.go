@@ -9,12 +9,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
-	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/keys"
 	"github.com/wpd-io/wpd/segment"
@@ -29,6 +29,7 @@ type Bucket struct {
 	opts       Options
 	noSpans    bool // only bases will be read, so a survey need not record other spans
 	checkpoint Checkpoint
+	run        *BackupRun // nil: the bucket is no backup copy
 	meta       metadata
 	chains     []*chain // by epoch
 	logs       []*Log   // by id
@@ -50,6 +51,9 @@ type Options struct {
 	// Keys are for the entries of encrypted logs. Without them Read fails at such entries, and Verify
 	// checks only their checksums. May be nil.
 	Keys keys.Store
+	// At chooses a run of a backup copy: the newest at or before that time. The zero time is the last run, and
+	// the only value that another bucket allows. A Finder ignores it.
+	At time.Time
 }
 
 // Progress is how far a walk over a bucket got.
@@ -69,9 +73,10 @@ const progressEvery = 64
 
 // Open finds the chains and logs in a bucket. It starts from the newest readable checkpoint, if there is one. It reads
 // the directory of every uncompacted fragment, but no entries. Damage is not an error here: it is reported by Read and
-// Verify. For a backup copy it shows the last committed backup. Errors: ErrNoCheckpoint; the store's.
+// Verify. For a backup copy it shows the run that Options.At chooses.
+// Errors: ErrNoCheckpoint; with Options.At also ErrNotBackup, ErrNoRun and ErrRunGone; the store's.
 func Open(ctx context.Context, store segment.Store, o Options) (*Bucket, error) {
-	store, err := backup.Open(ctx, store)
+	store, err := o.view(ctx, store)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}
@@ -99,6 +104,7 @@ func (b *Bucket) open(ctx context.Context) error {
 		if err := b.loadMetadata(ctx); err != nil {
 			return err
 		}
+		b.noteRun()
 		if err := b.surveyChains(ctx); err != nil {
 			return err
 		}

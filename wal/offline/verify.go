@@ -37,7 +37,7 @@ func Verify(ctx context.Context, store segment.Store, o VerifyOptions) (*Report,
 	if o.Keep <= 0 {
 		o.Keep = 1000
 	}
-	store, err := backup.Open(ctx, store)
+	store, err := o.view(ctx, store)
 	if err != nil {
 		return nil, fmt.Errorf("open bucket offline: %w", err)
 	}

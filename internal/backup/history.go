@@ -1,0 +1,300 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/wal/api"
+)
+
+// A copy with a history keeps every run from its oldest on. What is dead in one state of the metadata
+// is dead in every later one, so a sweep at the oldest run's checkpoint spares all that the others need.
+
+const (
+	// KeepNone is the Config.Keep that ends a history.
+	KeepNone time.Duration = -1
+	// KeepMin is the shortest period of a history.
+	KeepMin = time.Second
+	// levelHistory is the feature level from which copies can have a history.
+	levelHistory = 6
+	// pauseShare says from which part of the period on the time between two runs is a pause.
+	pauseShare = 10
+)
+
+// runsMax bounds the runs of a history. It is enough for one a minute over two months. Only tests change it.
+var runsMax uint64 = 100_000
+
+// history is what a record says of the runs that the copy keeps.
+type history struct {
+	KeepMillis int64  `json:"keep_ms"`
+	Oldest     uint64 `json:"oldest"` // the number of the oldest run that is kept
+	Runs       uint64 `json:"runs"`   // how many are kept, with the record's own
+	Hold       *hold  `json:"hold,omitempty"`
+}
+
+// hold stops the ageing of runs after a pause of the backups. A clock that is ahead looks like a pause.
+// Without a hold, one run after either could delete the whole history.
+type hold struct {
+	AsOf  time.Time `json:"as_of"` // of the last run before the pause; ages are counted up to here
+	Until time.Time `json:"until"`
+}
+
+// recordVersion returns the version of a record with the history. h may be nil, here and in the next two methods.
+func (h *history) recordVersion() int {
+	if h == nil {
+		return recordVersion
+	}
+	return recordVersionHistory
+}
+
+func (h *history) keep() time.Duration {
+	if h == nil {
+		return 0
+	}
+	return time.Duration(h.KeepMillis) * time.Millisecond
+}
+
+func (h *history) heldUntil() time.Time {
+	if h == nil || h.Hold == nil {
+		return time.Time{}
+	}
+	return h.Hold.Until
+}
+
+// Plan says what a run does to the history of its copy.
+type Plan struct {
+	KeptBefore time.Duration // the rule of the copy; 0: it keeps only the newest run
+	Keep       time.Duration // the rule after the run
+	Runs       uint64        // how many runs the copy holds before it
+	Expired    uint64        // how many of those it deletes
+	// Held is how many more are older than Keep. They stay until HeldUntil, because the backups have paused or
+	// the clock has jumped.
+	Held      uint64
+	HeldUntil time.Time
+}
+
+// pruning is a Plan, and the history that results.
+type pruning struct {
+	Plan
+	history       *history // nil: there is none
+	oldest        runKey   // that stays; zero if only the new run does
+	keepsPrevious bool
+}
+
+func (c *Config) now() time.Time {
+	if c.Now == nil {
+		return time.Now().UTC()
+	}
+	return c.Now().UTC()
+}
+
+// keepAfter returns the period of a history after the run; 0 if there is none then. h may be nil.
+func (c *Config) keepAfter(h *history) time.Duration {
+	return max(cmp.Or(c.Keep, h.keep()), 0).Truncate(time.Millisecond)
+}
+
+func (c *Config) checkKeep() error {
+	if c.Keep != 0 && c.Keep != KeepNone && c.Keep < KeepMin {
+		return refuse("the period for which runs are kept is %v; want at least %v", c.Keep, KeepMin)
+	}
+	return nil
+}
+
+// timeAfter returns the time of the run, which differs from that of the backup before it. previous may be nil.
+func (c *Config) timeAfter(previous *contents) time.Time {
+	t := c.asOf.Truncate(time.Millisecond)
+	if previous == nil || previous.Run == nil {
+		return t
+	}
+	if behind := previous.Run.Time.Sub(t); behind >= 0 && behind < time.Second {
+		return previous.Run.Time.Add(time.Millisecond)
+	}
+	return t
+}
+
+// lengthened returns last with the history that holds while the run copies. A new or longer rule counts from
+// the run's beginning, so an interruption does not lose it. A shorter one counts only from the commit.
+func (c *Config) lengthened(last *record) *record {
+	keep := c.keepAfter(last.History)
+	if keep <= last.History.keep() {
+		return last
+	}
+	r := *last
+	h := history{Oldest: last.n + 1}
+	switch {
+	case last.History != nil:
+		h = *last.History
+	case last.Backup != nil:
+		if last.Backup.Run == nil {
+			dated := *last.Backup
+			dated.Run = &runFacts{Number: last.n, Time: c.timeAfter(nil).Add(-time.Millisecond), Undated: true}
+			r.Backup = &dated
+		}
+		h = history{Oldest: r.Backup.Run.Number, Runs: 1}
+	}
+	h.KeepMillis = keep.Milliseconds()
+	r.History = &h
+	return &r
+}
+
+// plan returns what the run will do to the history if it finds no damage, or why it is refused.
+func (c *Config) plan(ctx context.Context, last *record) (Plan, error) {
+	r := c.lengthened(last)
+	p, err := c.prune(ctx, r, &runFacts{Number: last.n + 1, Time: c.timeAfter(r.Backup)}, false)
+	if err != nil {
+		return Plan{}, err
+	}
+	if p.history != nil && p.history.Runs > runsMax {
+		return Plan{}, refuse("the target keeps %d runs, and the limit is %d; keep them for a shorter period than %v, and back up less often", p.Runs, runsMax, p.Keep)
+	}
+	p.KeptBefore = last.History.keep()
+	return p.Plan, nil
+}
+
+// Preview returns what a run into c.Target would do to its history now. It changes nothing, and needs no cluster.
+func Preview(ctx context.Context, c Config) (Plan, error) {
+	if err := c.checkKeep(); err != nil {
+		return Plan{}, err
+	}
+	last, err := newestRecord(ctx, c.Target)
+	switch {
+	case err != nil:
+		return Plan{}, err
+	case last == nil:
+		last = &record{}
+		err = c.checkNoKeys(ctx)
+	case !last.isCopy():
+		err = ErrNotCopy
+	}
+	if err != nil {
+		return Plan{}, err
+	}
+	c.asOf = c.now()
+	return c.plan(ctx, last)
+}
+
+// begin admits the run to the history, and writes its first record.
+func (c *Config) begin(ctx context.Context, last *record, state *fsm.State) (*record, error) {
+	if c.Keep > 0 && state.Require(levelHistory) != nil {
+		return nil, fmt.Errorf("keep a history of runs: %w", &api.LevelError{Need: levelHistory, Have: state.Cluster().Feature})
+	}
+	shortens := c.keepAfter(last.History) < last.History.keep()
+	mayBeFull := last.History != nil && last.History.Runs >= runsMax
+	if shortens || mayBeFull {
+		plan, err := c.plan(ctx, last)
+		if err == nil && shortens && c.Approve != nil {
+			err = c.Approve(plan)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	r := c.lengthened(last)
+	return last.append(ctx, c.Target, stateCopying, r.Backup, r.History)
+}
+
+// prune decides which runs of r stay beside a new one. It lists little more than those that are too old.
+func (c *Config) prune(ctx context.Context, r *record, run *runFacts, damaged bool) (pruning, error) {
+	p := pruning{Plan: Plan{KeptBefore: r.History.keep(), Keep: c.keepAfter(r.History)}}
+	switch {
+	case r.History != nil:
+		p.Runs = r.History.Runs
+	case r.Backup != nil:
+		p.Runs = 1
+	}
+	if p.Keep == 0 {
+		p.Expired = p.Runs
+		return p, nil
+	}
+	p.history = &history{KeepMillis: p.Keep.Milliseconds(), Oldest: run.Number, Runs: 1}
+	if r.Backup == nil {
+		return p, nil
+	}
+	previous := r.Backup.key().time
+	p.history.Hold = nextHold(r.History.Hold, p.Keep, previous, run.Time)
+	asOf := run.Time
+	if h := p.history.Hold; h != nil {
+		asOf = h.AsOf
+	}
+	// An old run may hold the only intact copy of damaged entries.
+	sparesAll := damaged && p.Keep == p.KeptBefore && p.Runs < runsMax
+
+	var listed, tooOld uint64
+	for k, err := range r.keptRuns(ctx, c.Target) {
+		if err != nil {
+			return p, err
+		}
+		if !p.keepsPrevious {
+			p.oldest = k
+			p.keepsPrevious = true
+		}
+		listed++
+		if k.time.After(run.Time) && k.time.After(previous) {
+			continue // its clock was ahead, so it goes with the run after it
+		}
+		if run.Time.Sub(k.time) <= p.Keep {
+			break
+		}
+		tooOld = listed
+		if asOf.Sub(k.time) > p.Keep && !sparesAll {
+			p.Expired = listed
+			p.oldest = runKey{}
+			p.keepsPrevious = false
+		}
+	}
+	if p.Held = tooOld - p.Expired; p.Held > 0 {
+		p.HeldUntil = p.history.heldUntil()
+	}
+	if p.keepsPrevious {
+		p.history.Runs += p.Runs - min(p.Expired, p.Runs)
+		p.history.Oldest = p.oldest.number
+	}
+	return p, nil
+}
+
+// nextHold returns the hold after a run at now; nil if runs age as usual. A hold lasts as long as
+// its pause did, and at most for the period.
+func nextHold(h *hold, keep time.Duration, previous, now time.Time) *hold {
+	if h != nil {
+		// More than the period is left only if the clock went back, or the rule was shortened.
+		if left := h.Until.Sub(now); left > 0 && left <= keep {
+			return h
+		}
+	}
+	if gap := now.Sub(previous); gap > keep/pauseShare {
+		return &hold{AsOf: previous, Until: now.Add(min(gap, keep))}
+	}
+	return nil
+}
+
+// facts describes the run for its record.
+func (p *pass) facts() *runFacts {
+	return &runFacts{
+		Number: p.begun.n, Time: p.timeAfter(p.begun.Backup), Logs: uint64(len(p.ranges())), CopiedBytes: p.report.CopiedBytes,
+		OneMoment: p.oneMoment(), Damaged: p.damagedTotal, Incomplete: uint64(len(p.incompleteLogs(p.state))),
+	}
+}
+
+// deleteExpiredRuns deletes the objects below runsPrefix that the committed record does not keep.
+func (p *pass) deleteExpiredRuns(ctx context.Context) error {
+	noneExpired := p.begun.History == nil || p.pruning.Expired == 0
+	if noneExpired && p.previous != nil {
+		return nil
+	}
+	end := runsBefore(p.begun.n)
+	if h := p.committed.History; h != nil {
+		end = runsBefore(h.Oldest)
+	}
+	g, deleting := errgroup.WithContext(ctx)
+	g.SetLimit(requestsAtOnce)
+	err := eachKeyBetween(deleting, p.Target, runsPrefix, "", end, func(key string) {
+		g.Go(func() error { return p.Target.Delete(deleting, key) })
+	})
+	return errors.Join(g.Wait(), err)
+}

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net/url"
+	"os"
+	"path/filepath"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/backup"
+)
+
+// BackupKeepNone is the BackupConfig.Keep that ends the history of a copy, and deletes its old runs.
+const BackupKeepNone = backup.KeepNone
+
+// BackupPlan says what a run does to the history of its copy.
+//
+// Its definition:
+//
+//	type BackupPlan struct {
+//		KeptBefore time.Duration // the rule of the copy; 0: it keeps only the newest run
+//		Keep       time.Duration // the rule after the run
+//		Runs       uint64        // how many runs the copy holds before it
+//		Expired    uint64        // how many of those it deletes
+//		// Held is how many more are older than Keep. They stay until HeldUntil, because the backups have paused or
+//		// the clock has jumped.
+//		Held      uint64
+//		HeldUntil time.Time
+//	}
+type BackupPlan = backup.Plan
+
+// PreviewBackup returns what [Backup] would do now to the history of the copy. It reads only the copy, and changes nothing.
+// Errors: api.ErrInvalid for a target or a period that is refused; *BucketError.
+func PreviewBackup(ctx context.Context, c BackupConfig) (_ BackupPlan, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("preview the backup: %w", err)
+		}
+	}()
+	if err := c.checkURLs(Config{}); err != nil {
+		return BackupPlan{}, err
+	}
+	target := c.ToStore
+	if target == nil {
+		to := c.To
+		if isAbsentDirectory(to) { // a backup would make it
+			to = "mem://"
+		}
+		if c.Logger == nil {
+			c.Logger = slog.New(slog.DiscardHandler)
+		}
+		if target, err = blobstore.Open(ctx, to, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+			return BackupPlan{}, &BucketError{URL: blobstore.Redact(to), Err: err}
+		}
+		defer func() { err = errors.Join(err, target.Close()) }()
+	}
+	return backup.Preview(ctx, backup.Config{Target: checkedBucket{target}, Keep: c.Keep})
+}
+
+func isAbsentDirectory(rawURL string) bool {
+	u, err := url.Parse(rawURL)
+	if err != nil || u.Scheme != "file" {
+		return false
+	}
+	_, err = os.Stat(filepath.FromSlash(u.Path))
+	return errors.Is(err, fs.ErrNotExist)
+}

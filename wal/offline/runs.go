@@ -1,0 +1,62 @@
+package offline
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/segment"
+)
+
+type (
+	// BackupRun describes one run of a backup. Its Time is the Options.At that selects it.
+	BackupRun = backup.RunInfo
+	// BackupHistory has the Runs of a backup copy, oldest first, and in Keep for how long the copy keeps each.
+	BackupHistory = backup.History
+)
+
+var (
+	// ErrNotBackup means that a run was asked of a bucket that is no backup copy. It matches api.ErrInvalid.
+	ErrNotBackup = backup.ErrNotCopy
+	// ErrNoRun means that a backup has no run at or before Options.At. The error names the runs that it has.
+	ErrNoRun = backup.ErrNoRun
+	// ErrRunGone means that the run which Options.At chose has expired while it was read.
+	ErrRunGone = backup.ErrRunGone
+)
+
+// ReadBackupHistory lists the runs of a backup copy. It reads one small object for each. Errors: ErrNotBackup; the store's.
+func ReadBackupHistory(ctx context.Context, store segment.Store) (*BackupHistory, error) {
+	h, err := backup.ReadHistory(ctx, store)
+	if err != nil {
+		return nil, fmt.Errorf("list the runs of the backup: %w", err)
+	}
+	return h, nil
+}
+
+// BackupRun returns the run that b shows; false if the bucket is no backup copy.
+func (b *Bucket) BackupRun() (BackupRun, bool) {
+	if b.run == nil {
+		return BackupRun{}, false
+	}
+	return *b.run, true
+}
+
+// view returns the run of a backup copy that the options choose, and any other bucket as it is.
+func (o Options) view(ctx context.Context, store segment.Store) (segment.Store, error) {
+	if o.At.IsZero() {
+		return backup.Open(ctx, store)
+	}
+	v, err := backup.OpenAt(ctx, store, o.At)
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+// noteRun sets b.run to what the store shows now.
+func (b *Bucket) noteRun() {
+	if v, isCopy := b.store.(*backup.View); isCopy {
+		run := v.Run()
+		b.run = &run
+	}
+}
