@@ -14,6 +14,7 @@ import (
 	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/internal/trash"
 )
 
 // register records the cluster's id and this boot in the metadata. It then checks that the
@@ -135,7 +136,7 @@ func (m *Member) initCluster(ctx context.Context) error {
 		case !there.IsZero():
 			return &DataDirError{Dir: m.config.Dir, Reason: "is damaged", Err: &fsm.ClusterError{Have: there, Want: m.me.cluster}}
 		case m.leads():
-			if err := m.proposeUntilKnown(ctx, fsm.NewInitCluster(m.me.cluster, cmp.Or(m.config.FoundingLevel, fsm.FeatureLevel))); err != nil {
+			if err := m.proposeUntilKnown(ctx, m.config.initCluster(m.me.cluster)); err != nil {
 				return fmt.Errorf("name the cluster: %w", err)
 			}
 			continue
@@ -175,4 +176,14 @@ func (m *Member) checkEpochs(ctx context.Context) error {
 func (m *Member) highestEpoch() (e fragment.Epoch) {
 	m.View(func(s *fsm.State) { e = s.HighestEpoch() })
 	return e
+}
+
+// initCluster returns the command that founds a cluster.
+func (c *Config) initCluster(id fragment.ClusterID) *fsmpb.Command {
+	level := cmp.Or(c.FoundingLevel, fsm.FeatureLevel)
+	command := fsm.NewInitCluster(id, level)
+	if level >= fsm.LevelTrash {
+		command.GetInitCluster().TrashWindowMicros = trash.DefaultWindow.Microseconds()
+	}
+	return command
 }

@@ -134,7 +134,7 @@ func (m *Member) takeOver(ctx context.Context) (*fsm.State, *chainEnds, error) {
 func (m *Member) claimAfter(s *fsm.State, cluster fragment.ClusterID) metalog.Claim {
 	var commands []*fsmpb.Command
 	if s.Cluster().ID.IsZero() {
-		commands = append(commands, fsm.NewInitCluster(cluster, cmp.Or(m.config.FoundingLevel, fsm.FeatureLevel)))
+		commands = append(commands, m.config.initCluster(cluster))
 	}
 	last := metalog.NodeOf(s)
 	if last == nil {

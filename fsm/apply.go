@@ -17,7 +17,8 @@ type Result struct {
 	Attachment fragment.Attachment
 	Generation fragment.Generation
 	Job        fragment.Job
-	Deleted    *[]*Log // read-only; a pointer keeps Result comparable
+	Deleted    *[]*Log      // read-only; a pointer keeps Result comparable
+	Trash      *TrashChange // nil if the command has not changed the trash; read-only
 }
 
 // Apply runs the command of raft index on the state. A refused command leaves
@@ -88,7 +89,7 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 	case *fsmpb.Command_ForkTopic:
 		return s.putTopic(s.planTopicFork(k.ForkTopic))
 	case *fsmpb.Command_ConfigureTopic:
-		return s.putTopic(s.planTopicChange(k.ConfigureTopic))
+		return s.configureTopic(k.ConfigureTopic)
 	case *fsmpb.Command_DeleteTopic:
 		return s.deleteTopic(k.DeleteTopic)
 	case *fsmpb.Command_RegisterBroker:
@@ -121,6 +122,12 @@ func (s *State) dispatch(index uint64, c *fsmpb.Command) (Result, error) {
 		return s.abortSnapshot(k.AbortSnapshot)
 	case *fsmpb.Command_DeleteSnapshot:
 		return s.deleteSnapshot(k.DeleteSnapshot)
+	case *fsmpb.Command_SetTrashWindow:
+		return Result{}, s.setTrashWindow(k.SetTrashWindow)
+	case *fsmpb.Command_RestoreTrash:
+		return s.restoreTrash(k.RestoreTrash)
+	case *fsmpb.Command_PurgeTrash:
+		return s.purgeTrash(k.PurgeTrash), nil
 	case *fsmpb.Command_SetHold:
 		return s.setHold(k.SetHold)
 	case *fsmpb.Command_ReleaseHold:

@@ -36,22 +36,10 @@ func (l *Log) Start() fragment.LSN {
 }
 
 // BaseUsers yields the logs whose base has that id, the oldest first.
-func (s *State) BaseUsers(id fragment.LogID) iter.Seq[*Log] {
-	return func(yield func(*Log) bool) {
-		s.forks.AscendRange(forkLink{name: BasePrefix, log: id}, forkLink{name: BasePrefix, log: id + 1}, func(k forkLink) bool {
-			l, _ := s.Log(k.fork)
-			return yield(l)
-		})
-	}
-}
+func (s *State) BaseUsers(id fragment.LogID) iter.Seq[*Log] { return s.users(BasePrefix, id) }
 
 // BaseUser returns the first of BaseUsers; nil if there is none.
-func (s *State) BaseUser(id fragment.LogID) *Log {
-	for l := range s.BaseUsers(id) {
-		return l
-	}
-	return nil
-}
+func (s *State) BaseUser(id fragment.LogID) *Log { return firstLog(s.BaseUsers(id)) }
 
 // NewSetBase replaces the entries [b.From, b.To) of a log by a base, and deletes the log's other bases
 // that no fork uses, and its snapshots from before a tombstone that the base lacks.
@@ -109,7 +97,7 @@ func (s *State) dropBases(old *Log) {
 }
 
 func (s *State) dropUnusedBase(id fragment.LogID) {
-	if l, ok := s.Log(id); ok && IsBase(l.Name) && s.BaseUser(id) == nil {
+	if l, ok := s.Log(id); ok && IsBase(l.Name) && !s.InUse(id) {
 		s.dropLog(l)
 	}
 }
@@ -133,6 +121,9 @@ func (s *State) checkNewBase(name string) error {
 func (s *State) refuseUsedBase(l *Log) error {
 	if user := s.BaseUser(l.ID); user != nil {
 		return &InvalidError{Field: "log", Reason: fmt.Sprintf("%q holds the cleaned entries of log %d", l.Name, user.ID)}
+	}
+	if IsBase(l.Name) && s.InUse(l.ID) {
+		return &InvalidError{Field: "log", Reason: fmt.Sprintf("%q holds the cleaned entries of a log in the trash", l.Name)}
 	}
 	return nil
 }

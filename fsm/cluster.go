@@ -18,12 +18,15 @@ func (s *State) initCluster(c *fsmpb.InitCluster) (Result, error) {
 		return Result{}, &InvalidError{Field: "cluster", Reason: "is all zero"}
 	case c.GetFeature() == 0:
 		return Result{}, &InvalidError{Field: "feature", Reason: "is zero"}
+	case c.GetTrashWindowMicros() < 0, c.GetTrashWindowMicros() > 0 && c.GetFeature() < LevelTrash:
+		return Result{}, &InvalidError{Field: "trash window", Reason: "is negative, or the feature level has no trash"}
 	case s.cluster.ID == id:
 		return Result{}, nil
 	case !s.cluster.ID.IsZero():
 		return Result{}, &ClusterError{Have: s.cluster.ID, Want: id}
 	}
 	s.cluster = Cluster{ID: id, Incarnation: 1, Feature: c.GetFeature()}
+	s.trashWindow = fragment.Micros(c.GetTrashWindowMicros())
 	return Result{}, nil
 }
 

@@ -150,7 +150,7 @@ func (s *State) abandonJobs() {
 }
 
 // Retirable returns, in order, the sealed chains that are not retired and that no log has
-// an extent on. Unless there are none, it looks at every log.
+// an extent on, not even in the trash. Unless there are none, it looks at every log.
 func (s *State) Retirable() []fragment.Epoch {
 	unused := make(map[fragment.Epoch]bool)
 	for c := range s.Chains() {
@@ -159,7 +159,7 @@ func (s *State) Retirable() []fragment.Epoch {
 		}
 	}
 	var extents []Extent
-	for l := range ascend(s.logs) {
+	for l := range s.logsAndTrash() {
 		if len(unused) == 0 {
 			break
 		}

@@ -52,7 +52,25 @@ func (s *State) KeyUsers() (users map[string][]string) {
 			users[id.String()] = append(users[id.String()], l.Name)
 		}
 	}
+	for item := range s.Trash() {
+		for _, id := range item.Keys() {
+			if users == nil {
+				users = make(map[string][]string)
+			}
+			users[id.String()] = append(users[id.String()], item.Name()+" (in the trash)")
+		}
+	}
 	return users
+}
+
+// HasKey reports whether a key is the own key of a log that exists. It looks at every log.
+func (s *State) HasKey(id fragment.KeyID) bool {
+	for l := range ascend(s.logs) {
+		if l.Config.Key == id && !Internal(l.Name) {
+			return true
+		}
+	}
+	return false
 }
 
 // CheckCreation returns why Apply would refuse the new log of NewCreateLog, NewForkLog, NewForkTopic or

@@ -54,6 +54,15 @@ func (s *State) forkLog(c *fsmpb.ForkLog) (Result, error) {
 
 // planFork returns what a fork of l shares. key is that of the fork.
 func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID) (*fragment.Fork, error) {
+	f, err := l.share(c)
+	if err == nil && !l.Config.Key.IsZero() && (key.IsZero() || key == l.Config.Key) {
+		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %q is encrypted, so its fork needs a key of its own", l.Name)}
+	}
+	return f, err
+}
+
+// share is planFork without the check of the key.
+func (l *Log) share(c *fsmpb.ForkLog) (*fragment.Fork, error) {
 	at := fragment.LSN(c.GetAt())
 	if end := l.endMax(); at < l.First || at > end {
 		return nil, &RangeError{What: "fork point", Of: l.of(), Value: uint64(at), From: uint64(l.First), To: uint64(end) + 1}
@@ -84,9 +93,6 @@ func (l *Log) planFork(c *fsmpb.ForkLog, key fragment.KeyID) (*fragment.Fork, er
 		share(fragment.SharedExtent{Log: l.ID, Epoch: x.Epoch, Attachment: x.Attachment, First: x.First, End: cmp.Or(x.End, at), Key: l.Config.Key})
 	}
 	f.Shared = slices.Concat(shared) // without spare capacity
-	if !l.Config.Key.IsZero() && (key.IsZero() || key == l.Config.Key) {
-		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf("log %q is encrypted, so its fork needs a key of its own", l.Name)}
-	}
 	if len(f.Shared) > SharedExtentsMax {
 		return nil, &InvalidError{Field: "fork", Reason: fmt.Sprintf(
 			"log %q has %d extents before LSN %d, the limit is %d: trim it, or fork at a lower LSN", l.Name, len(f.Shared), at, SharedExtentsMax)}
@@ -150,24 +156,33 @@ func (s *State) DeletedSource(name string) (found bool) {
 type Use struct {
 	Log *Log
 	Range
+	Trash *TrashItem // that has Log, which is then a copy; nil for a log that exists
 }
 
 // Uses returns who needs what a log stored under an attachment: first the log itself, whose range
-// has no end, then its forks by id. The union of the ranges never grows.
+// has no end, then its forks by id, then the trash. The union of the ranges never grows.
 func (s *State) Uses(id fragment.LogID, a fragment.Attachment) (uses []Use) {
 	if l, ok := s.Log(id); ok && l.hasAttachment(a) {
-		uses = append(uses, Use{l, Range{l.First, NoEnd}})
+		uses = append(uses, Use{Log: l, Range: Range{l.First, NoEnd}})
 	}
 	s.forks.AscendRange(forkLink{log: id}, forkLink{log: id + 1}, func(k forkLink) bool {
 		l, _ := s.Log(k.fork)
-		shared := l.Shared()
-		i, ok := slices.BinarySearchFunc(shared, a, func(x fragment.SharedExtent, a fragment.Attachment) int { return cmp.Compare(x.Attachment, a) })
-		if ok && shared[i].Log == id {
-			uses = append(uses, Use{l, Range{max(shared[i].First, l.First), shared[i].End}})
+		if r, ok := l.sharedRange(id, a); ok {
+			uses = append(uses, Use{Log: l, Range: r})
 		}
 		return true
 	})
-	return uses
+	return s.appendTrashUses(uses, id, a)
+}
+
+// sharedRange returns what a fork needs of an attachment of another log.
+func (l *Log) sharedRange(id fragment.LogID, a fragment.Attachment) (Range, bool) {
+	shared := l.Shared()
+	i, ok := slices.BinarySearchFunc(shared, a, func(x fragment.SharedExtent, a fragment.Attachment) int { return cmp.Compare(x.Attachment, a) })
+	if !ok || shared[i].Log != id {
+		return Range{}, false
+	}
+	return Range{max(shared[i].First, l.First), shared[i].End}, true
 }
 
 // ForkSharing returns the oldest fork that needs any of a log's entries [from, to); nil if none does.

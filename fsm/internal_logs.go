@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"iter"
 	"strings"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -43,4 +44,29 @@ func checkNewName(c *fsmpb.CreateLog) error {
 		return CheckName(strings.TrimPrefix(c.GetName(), InternalPrefix))
 	}
 	return CheckName(c.GetName())
+}
+
+// InUse reports whether a log needs a base or the data log of a snapshot. Logs in the trash count.
+func (s *State) InUse(internal fragment.LogID) bool {
+	for range s.TrashSharing(internal) {
+		return true
+	}
+	return s.BaseUser(internal) != nil || s.SnapshotUser(internal) != nil
+}
+
+// users yields the logs that have a forkLink of that name from an internal log.
+func (s *State) users(name string, internal fragment.LogID) iter.Seq[*Log] {
+	return func(yield func(*Log) bool) {
+		s.forks.AscendRange(forkLink{name: name, log: internal}, forkLink{name: name, log: internal + 1}, func(k forkLink) bool {
+			l, _ := s.Log(k.fork)
+			return yield(l)
+		})
+	}
+}
+
+func firstLog(logs iter.Seq[*Log]) *Log {
+	for l := range logs {
+		return l
+	}
+	return nil
 }

@@ -47,7 +47,7 @@ func (s *State) Check() error {
 	if s.holders != nil && !maps.Equal(s.holders, seen) {
 		return errors.New("the attachments that are listed as in use are not those of the logs")
 	}
-	return s.checkTokens()
+	return cmp.Or(s.checkTrash(chainOf), s.checkTokens())
 }
 
 func (s *State) checkCluster() error {
@@ -196,7 +196,7 @@ func (s *State) checkFacts(l *Log, chainOf func(fragment.Epoch) *Chain) error {
 	}
 	last, ok := l.Last()
 	switch {
-	case !ok && (l.Attachment != 0 || l.First > l.Fork.Start() || l.Generation != 0):
+	case !ok && (l.Attachment != 0 || l.First > l.Fork.Start() || l.Generation != 0 && l.Fork == nil):
 		return fmt.Errorf("it has no extent, but attachment %d, trim point %d and generation %d", l.Attachment, l.First, l.Generation)
 	case ok && last.End == 0 && l.Attachment != last.Attachment:
 		return fmt.Errorf("its attachment is %d, that of its open extent %d", l.Attachment, last.Attachment)

@@ -105,6 +105,14 @@ var levels = map[protoreflect.FullName]uint64{
 
 	"wpd.fsm.v1.Command.record_backup": LevelLastBackup,
 
+	"wpd.fsm.v1.Command.set_trash_window": LevelTrash,
+	"wpd.fsm.v1.Command.restore_trash":    LevelTrash,
+	"wpd.fsm.v1.Command.purge_trash":      LevelTrash,
+	"wpd.fsm.v1.DeleteLog.keep":           LevelTrash,
+	"wpd.fsm.v1.ConfigureLog.keep":        LevelTrash,
+	"wpd.fsm.v1.ConfigureTopic.keep":      LevelTrash,
+	"wpd.fsm.v1.Trim.keep":                LevelTrash,
+
 	"wpd.fsm.v1.Command.fork_topic": LevelTopicForks,
 	"wpd.fsm.v1.ForkLog.base":       LevelCleaning,
 

@@ -14,10 +14,11 @@ import (
 type loader struct {
 	s       *State
 	records uint64
-	chain   *Chain   // takes the cuts that follow
-	log     *Log     // takes the extents that follow
-	extents []Extent // of log, so far
-	stage   int      // of the last record
+	chain   *Chain     // takes the cuts that follow
+	log     *Log       // takes the extents that follow
+	extents []Extent   // of log, so far
+	item    *TrashItem // takes the logs that follow
+	stage   int        // of the last record
 	ended   bool
 }
 
@@ -27,6 +28,7 @@ const (
 	stageNode
 	stageChain
 	stageLog
+	stageTrash
 	stageToken
 	stageEnd
 )
@@ -60,6 +62,8 @@ func (l *loader) load(rec *fsmpb.Record) error {
 		err = l.ancestor(k.Ancestor)
 	case *fsmpb.Record_SharedExtent:
 		err = l.sharedExtent(k.SharedExtent)
+	case *fsmpb.Record_TrashItem:
+		err = l.beginTrashItem(k.TrashItem)
 	case *fsmpb.Record_Token:
 		err = l.enter(stageToken)
 		l.s.tokens = append(l.s.tokens, tokenOf(k.Token))
@@ -80,7 +84,7 @@ func (l *loader) enter(stage int) error {
 	}
 	l.stage = stage
 	l.flush()
-	return nil
+	return l.flushTrashItem()
 }
 
 func (l *loader) flush() {
@@ -92,7 +96,9 @@ func (l *loader) flush() {
 	if l.log != nil {
 		l.log.Extents = slices.Concat(l.extents)
 		l.extents = l.extents[:0]
-		l.s.putLog(l.log)
+		if l.item == nil {
+			l.s.putLog(l.log)
+		}
 	}
 	l.chain, l.log = nil, nil
 }
@@ -109,6 +115,7 @@ func (l *loader) head(h *fsmpb.Head) error {
 	s.highestLog = fragment.LogID(h.GetHighestLog())
 	s.highestAttachment = fragment.Attachment(h.GetHighestAttachment())
 	s.lastBackup = lastBackupOf(h.GetLastBackup())
+	s.trashWindow = fragment.Micros(h.GetTrashWindowMicros())
 	c := h.GetCollection()
 	s.collection = Collection{
 		Paused: c.GetPaused(), Changed: c.GetChanged(), CutsRequested: c.GetCutsRequested(),
@@ -183,9 +190,6 @@ func (l *loader) cut(p *fsmpb.Cut) error {
 }
 
 func (l *loader) beginLog(p *fsmpb.Log) error {
-	if err := l.enter(stageLog); err != nil {
-		return err
-	}
 	g := &Log{
 		ID:            fragment.LogID(p.GetId()),
 		Name:          p.GetName(),
@@ -201,6 +205,13 @@ func (l *loader) beginLog(p *fsmpb.Log) error {
 		Fork:          forkOf(p.GetFork(), nil, nil),
 		Base:          baseOf(p.GetBase()),
 		recoveredEnds: recoveredEndsOf(p.GetRecoveredEnds()),
+	}
+	if l.item != nil {
+		l.beginTrashedLog(g, fragment.LSN(p.GetTrashTail()))
+		return nil
+	}
+	if err := l.enter(stageLog); err != nil {
+		return err
 	}
 	if last, ok := l.s.logs.Max(); ok && last.ID >= g.ID {
 		return errOrder

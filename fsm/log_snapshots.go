@@ -60,22 +60,11 @@ func SnapshotOwner(name string) (fragment.LogID, bool) {
 
 // SnapshotUsers yields the logs that have a committed snapshot with that data log, the oldest first.
 func (s *State) SnapshotUsers(data fragment.LogID) iter.Seq[*Log] {
-	return func(yield func(*Log) bool) {
-		from, to := forkLink{name: SnapshotPrefix, log: data}, forkLink{name: SnapshotPrefix, log: data + 1}
-		s.forks.AscendRange(from, to, func(k forkLink) bool {
-			l, _ := s.Log(k.fork)
-			return yield(l)
-		})
-	}
+	return s.users(SnapshotPrefix, data)
 }
 
 // SnapshotUser returns the first of SnapshotUsers; nil if there is none.
-func (s *State) SnapshotUser(data fragment.LogID) *Log {
-	for l := range s.SnapshotUsers(data) {
-		return l
-	}
-	return nil
-}
+func (s *State) SnapshotUser(data fragment.LogID) *Log { return firstLog(s.SnapshotUsers(data)) }
 
 // TrimLimit returns the hold that no trim and no cleaning may pass. The newest snapshot counts as
 // one, because a program needs all entries after it.
@@ -282,7 +271,7 @@ func (s *State) putTrimmed(old, next *Log) *Log {
 // dropUnusedSnapshots deletes the data logs that old had, and no log has now.
 func (s *State) dropUnusedSnapshots(old *Log) {
 	for _, x := range old.Snapshots {
-		if data, ok := s.Log(x.Data); ok && s.SnapshotUser(x.Data) == nil {
+		if data, ok := s.Log(x.Data); ok && !s.InUse(x.Data) {
 			s.dropLog(data)
 		}
 	}
@@ -310,7 +299,7 @@ func (s *State) dropUnfinishedSnapshots(prefix string) {
 // unfinishedSnapshots returns the data logs whose names have a prefix, and that are not committed.
 func (s *State) unfinishedSnapshots(prefix string) (all []*Log) {
 	for data := range s.Logs(prefix) {
-		if s.SnapshotUser(data.ID) == nil {
+		if !s.InUse(data.ID) {
 			all = append(all, data)
 		}
 	}
@@ -320,7 +309,7 @@ func (s *State) unfinishedSnapshots(prefix string) (all []*Log) {
 // unfinishedSnapshot returns a data log if it was created for that log, and is not committed.
 func (s *State) unfinishedSnapshot(log, id fragment.LogID) (*Log, bool) {
 	data, ok := s.Log(id)
-	if !ok || !strings.HasPrefix(data.Name, snapshotsOf(log)) || s.SnapshotUser(id) != nil {
+	if !ok || !strings.HasPrefix(data.Name, snapshotsOf(log)) || s.InUse(id) {
 		return nil, false
 	}
 	return data, true

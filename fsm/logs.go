@@ -60,12 +60,13 @@ func (s *State) deleteLog(c *fsmpb.DeleteLog) (Result, error) {
 	if h, held := l.LowestHold(); held {
 		return Result{}, &HeldError{Log: l.Name, Hold: h}
 	}
+	kept := s.keepInTrash(c.GetKeep(), TrashDeleted, l)
 	s.dropLog(l)
 	if !c.GetPartition() { // a recovery may put the log back
 		s.dropBases(l)
 		s.dropSnapshots(l)
 	}
-	return Result{Log: l}, nil
+	return Result{Log: l, Trash: kept}, nil
 }
 
 func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
@@ -94,7 +95,7 @@ func (s *State) configureLog(c *fsmpb.ConfigureLog) (Result, error) {
 	next.Config = config
 	next.ConfigVersion++
 	s.putLog(&next)
-	return Result{Log: &next}, nil
+	return Result{Log: &next, Trash: s.keepInTrash(c.GetKeep(), releaseReason(config, old), old)}, nil
 }
 
 func (s *State) openExclusive(c *fsmpb.OpenExclusive, released bool) (Result, error) {
@@ -141,7 +142,8 @@ func (s *State) trim(c *fsmpb.Trim) (Result, error) {
 	if h, held := old.TrimLimit(); held && before > h.From {
 		return Result{}, &HeldError{Log: old.Name, Hold: h}
 	}
-	return Result{Log: s.putTrimmed(old, old.trimmed(before))}, nil
+	kept := s.keepInTrash(c.GetKeep(), TrashTrimmed, old)
+	return Result{Log: s.putTrimmed(old, old.trimmed(before)), Trash: kept}, nil
 }
 
 // endMax returns the highest tail that the log can have by the metadata.

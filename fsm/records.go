@@ -15,6 +15,7 @@ func (s *State) headProto() *fsmpb.Head {
 		HighestEpoch:      uint64(s.highestEpoch),
 		HighestLog:        uint64(s.highestLog),
 		HighestAttachment: uint64(s.highestAttachment),
+		TrashWindowMicros: int64(s.trashWindow),
 		LastBackup:        s.lastBackup.proto(),
 	}
 	if id := s.cluster.ID; !id.IsZero() {

@@ -59,6 +59,8 @@ func (s *State) Freeze() *Frozen {
 	f.names = cloneTree(s.names)
 	f.forks = cloneTree(s.forks)
 	f.created = cloneTree(s.created)
+	f.trash = cloneTree(s.trash)
+	f.trashLinks = cloneTree(s.trashLinks)
 	return &Frozen{s: &f}
 }
 
@@ -100,32 +102,37 @@ func (f *Frozen) records(put func(*fsmpb.Record) bool) {
 	}
 	var extents []Extent
 	for l := range ascend(s.logs) {
-		if !put(&fsmpb.Record{Record: &fsmpb.Record_Log{Log: l.proto()}}) {
-			return
-		}
 		extents = l.appendExtents(extents[:0])
-		if !f.putExtents(extents, put) {
+		if !f.putLog(l, l.proto(), extents, put) {
 			return
 		}
-		for _, h := range l.Holds {
-			if !put(&fsmpb.Record{Record: &fsmpb.Record_Hold{Hold: &fsmpb.Hold{Name: h.Name, From: uint64(h.From)}}}) {
-				return
-			}
-		}
-		for _, x := range l.Snapshots {
-			if !put(&fsmpb.Record{Record: &fsmpb.Record_LogSnapshot{LogSnapshot: x.proto()}}) {
-				return
-			}
-		}
-		if !putForkLists(l.Fork, put) {
-			return
-		}
+	}
+	if !f.putTrash(put) {
+		return
 	}
 	for _, t := range s.tokens {
 		if !put(&fsmpb.Record{Record: &fsmpb.Record_Token{Token: t.proto()}}) {
 			return
 		}
 	}
+}
+
+// putLog is records for one log, given its own record and all its extents.
+func (f *Frozen) putLog(l *Log, record *fsmpb.Log, extents []Extent, put func(*fsmpb.Record) bool) bool {
+	if !put(&fsmpb.Record{Record: &fsmpb.Record_Log{Log: record}}) || !f.putExtents(extents, put) {
+		return false
+	}
+	for _, h := range l.Holds {
+		if !put(&fsmpb.Record{Record: &fsmpb.Record_Hold{Hold: &fsmpb.Hold{Name: h.Name, From: uint64(h.From)}}}) {
+			return false
+		}
+	}
+	for _, x := range l.Snapshots {
+		if !put(&fsmpb.Record{Record: &fsmpb.Record_LogSnapshot{LogSnapshot: x.proto()}}) {
+			return false
+		}
+	}
+	return putForkLists(l.Fork, put)
 }
 
 // snapshotWriter keeps the first error and writes nothing after it.

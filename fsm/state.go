@@ -32,6 +32,10 @@ type State struct {
 	created tree[createdLogs] // derived from logs, for the tokens' quotas
 	forks   tree[forkLink]    // derived from logs
 
+	trashWindow fragment.Micros
+	trash       tree[*TrashItem] // by id
+	trashLinks  tree[trashLink]  // derived from trash
+
 	packs bool // see NewPacked
 
 	// holders has the attachments under which a log has an extent, so that what
@@ -52,6 +56,9 @@ func New() *State {
 		forks:    newTree(forkLink.less),
 		created:  newTree(func(a, b createdLogs) bool { return a.creator < b.creator }),
 		names:    newTree(func(a, b *Log) bool { return a.Name < b.Name }),
+
+		trash:      newTree(func(a, b *TrashItem) bool { return a.ID < b.ID }),
+		trashLinks: newTree(trashLink.less),
 	}
 }
 
@@ -231,6 +238,7 @@ func (s *State) putLog(l *Log) {
 	if old, ok := s.logs.ReplaceOrInsert(l); ok {
 		s.release(old)
 		old.eachLink(s.forks.Delete)
+		s.endTrashedExtents(old, l)
 	} else {
 		s.countCreated(l.Creator, 1)
 	}

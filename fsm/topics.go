@@ -141,6 +141,30 @@ func (s *State) planNewTopic(c *fsmpb.CreateLog) ([]*Log, error) {
 	return s.planPartitions(c.GetName(), config, c.GetCreatedMicros(), c.GetCreator())
 }
 
+func (s *State) configureTopic(c *fsmpb.ConfigureTopic) (Result, error) {
+	before := s.partitionsOf(fragment.LogID(c.GetLog()))
+	r, err := s.putTopic(s.planTopicChange(c))
+	if err != nil {
+		return Result{}, err
+	}
+	r.Trash = s.keepInTrash(c.GetKeep(), releaseReason(r.Log.Config, before...), before...)
+	return r, nil
+}
+
+// partitionsOf returns the existing partitions of the topic whose partition 0 is first.
+func (s *State) partitionsOf(first fragment.LogID) (logs []*Log) {
+	l, topic, err := s.firstPartition(uint64(first))
+	if err != nil {
+		return nil
+	}
+	for p := range l.Partitions() {
+		if l, ok := s.Partition(topic, p); ok {
+			logs = append(logs, l)
+		}
+	}
+	return logs
+}
+
 func (s *State) planTopicChange(c *fsmpb.ConfigureTopic) ([]*Log, error) {
 	first, topic, err := s.firstPartition(c.GetLog())
 	if err != nil {
@@ -202,27 +226,23 @@ func (s *State) planPartitions(topic string, config LogConfig, created int64, cr
 }
 
 func (s *State) deleteTopic(c *fsmpb.DeleteLog) (Result, error) {
-	first, topic, err := s.firstPartition(c.GetLog())
+	first, _, err := s.firstPartition(c.GetLog())
 	if err != nil {
 		return Result{}, err
 	}
-	var logs []*Log
-	for p := range first.Partitions() {
-		l, ok := s.Partition(topic, p)
-		if !ok {
-			continue
-		}
+	logs := s.partitionsOf(first.ID)
+	for _, l := range logs {
 		if h, held := l.LowestHold(); held {
 			return Result{}, &HeldError{Log: l.Name, Hold: h}
 		}
-		logs = append(logs, l)
 	}
+	kept := s.keepInTrash(c.GetKeep(), TrashDeleted, logs...)
 	for _, l := range logs {
 		s.dropLog(l)
 		s.dropBases(l)
 		s.dropSnapshots(l)
 	}
-	return Result{Deleted: &logs}, nil
+	return Result{Deleted: &logs, Trash: kept}, nil
 }
 
 // refusePartition keeps a command for one log away from a topic with several. verb is what to run instead.

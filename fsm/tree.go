@@ -19,6 +19,7 @@ type tree[T any] interface {
 	Delete(item T) (T, bool)
 	Ascend(yield btree.ItemIteratorG[T])
 	AscendGreaterOrEqual(from T, yield btree.ItemIteratorG[T])
+	DescendLessOrEqual(from T, yield btree.ItemIteratorG[T])
 	AscendRange(from, to T, yield btree.ItemIteratorG[T])
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cursors"
 	"github.com/wpd-io/wpd/internal/groups"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/internal/txn/coordinator"
 	"github.com/wpd-io/wpd/rpc/client"
 	"github.com/wpd-io/wpd/wal/api"
@@ -28,6 +29,7 @@ func (n *Node) openCursors() {
 		Checkpoint: n.checkpoint, Journal: n.cfg.Kafka.GroupJournal, Retention: n.cfg.Kafka.TransactionRetention, ReadOnly: n.cfg.ReadOnly, Logger: n.cfg.Logger,
 	})
 	n.router.SetTransactions(n.txns.Settle)
+	n.router.SetTrash(trash.Node{Checkpoint: n.checkpoint}, n.txns.PauseCommits)
 	n.closers = append(n.closers, func(context.Context) error {
 		n.txns.Close()
 		n.cursors.Close()

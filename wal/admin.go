@@ -215,7 +215,7 @@ func (s *Service) Configure(ctx context.Context, id fragment.LogID, version uint
 	}
 	command := fsm.NewConfigureLog(id, version, config)
 	command.GetConfigureLog().ReplaceAttributes = retyped
-	if _, err := s.meta.ProposeAtLevel(ctx, command); err != nil {
+	if _, err := s.undo.Propose(ctx, command); err != nil {
 		return api.LogInfo{}, metadata.Refusal(err)
 	}
 	if m, err := s.meta.Log(id); err == nil {
@@ -272,7 +272,7 @@ func (s *Service) trim(ctx context.Context, id fragment.LogID, named fragment.LS
 	if err := s.reads.AwaitUploaded(ctx, l.read, before); err != nil {
 		return 0, err
 	}
-	r, err := s.meta.Propose(ctx, fsm.NewTrim(id, before, tail))
+	r, err := s.undo.Propose(ctx, fsm.NewTrim(id, before, tail))
 	if err != nil {
 		return 0, metadata.Refusal(err)
 	}

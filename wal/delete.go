@@ -50,7 +50,7 @@ func (s *Service) Delete(ctx context.Context, id fragment.LogID) error {
 
 // proposeDelete deletes a log, and returns its last metadata.
 func (s *Service) proposeDelete(ctx context.Context, st chains.Location) (*fsm.Log, error) {
-	r, err := s.meta.Propose(ctx, fsm.NewDeleteLog(st.Log.ID))
+	r, err := s.undo.Propose(ctx, fsm.NewDeleteLog(st.Log.ID))
 	if err = metadata.Refusal(err); err == nil || errors.Is(err, api.ErrNotFound) {
 		return r.Log, err
 	}
@@ -60,7 +60,7 @@ func (s *Service) proposeDelete(ctx context.Context, st chains.Location) (*fsm.L
 	// The outcome is unknown. Propose again to find out.
 	known, cancel := context.WithTimeout(context.WithoutCancel(ctx), metadata.ProposeTimeout)
 	defer cancel()
-	r, again := s.meta.Propose(known, fsm.NewDeleteLog(st.Log.ID))
+	r, again := s.undo.Propose(known, fsm.NewDeleteLog(st.Log.ID))
 	switch again = metadata.Refusal(again); {
 	case again == nil:
 		return r.Log, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/wpd-io/wpd/wal/internal/reading"
 	"github.com/wpd-io/wpd/wal/internal/scrub"
 	"github.com/wpd-io/wpd/wal/internal/tasks"
+	"github.com/wpd-io/wpd/wal/internal/undo"
 )
 
 // Meta is the replicated metadata as this package needs it. cluster.Member implements it.
@@ -44,6 +45,7 @@ type Service struct {
 	segments *segment.Metrics
 	metrics  *metrics
 	topics   *localTopics
+	undo     *undo.Service
 	draining atomic.Bool
 	reports  reports
 	fellBack chan struct{} // wakes watchFallback
@@ -82,6 +84,7 @@ func Open(ctx context.Context, cfg Config) (*Service, error) {
 		Keys: s.keys, Read: s.Read, ForgetDeleted: s.forgetDeleted,
 	})
 	s.scrub = newScrubber(s)
+	s.undo = newUndo(s)
 	s.topics = newLocalTopics(s)
 	err := s.metrics.register(cfg.Registerer, s)
 	if err == nil && !cfg.ReadOnly {

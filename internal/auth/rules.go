@@ -57,6 +57,13 @@ var rules = map[string]rule{
 	"wpd.log.v1.SnapshotService/DeleteSnapshot": onLog(Trim, "log_id"),
 	"wpd.log.v1.SnapshotService/ListSnapshots":  onLog(Any, "log_id"),
 
+	"wpd.log.v1.TrashService/GetTrashWindow": authenticated,
+	"wpd.log.v1.TrashService/SetTrashWindow": onCluster(Admin),
+	"wpd.log.v1.TrashService/ListTrash":      inHandler,
+	"wpd.log.v1.TrashService/RestoreTrash":   onLog(Create, "new_name", "name"), // the handler checks Read on the old name
+	"wpd.log.v1.TrashService/PurgeTrash":     onLog(Delete, "name"),
+	"wpd.log.v1.TrashService/EmptyTrash":     onCluster(Admin),
+
 	"wpd.log.v1.ForkService/ForkLog":        onLog(Create, "name"), // the handler checks Read on the source
 	"wpd.log.v1.TopicForkService/ForkTopic": onLog(Create, "name"), // likewise, and the groups
 

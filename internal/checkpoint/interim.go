@@ -73,8 +73,14 @@ func Urgent(s *fsm.State, c *fsmpb.Command) bool {
 	switch c := c.GetCommand().(type) {
 	case *fsmpb.Command_ConfigureLog, *fsmpb.Command_ConfigureTopic, *fsmpb.Command_ForkLog, *fsmpb.Command_ForkTopic:
 		return true
-	case *fsmpb.Command_CommitSnapshot:
+	case *fsmpb.Command_CommitSnapshot, *fsmpb.Command_SetTrashWindow, *fsmpb.Command_RestoreTrash:
 		return true
+	case *fsmpb.Command_Trim: // attach records tell of the trim, but not of the trash
+		return c.Trim.GetKeep() != nil
+	case *fsmpb.Command_DeleteLog: // a recovery drops the log if a newer one has its name
+		return c.DeleteLog.GetKeep() != nil
+	case *fsmpb.Command_DeleteTopic:
+		return c.DeleteTopic.GetKeep() != nil
 	case *fsmpb.Command_PauseCollection:
 		return c.PauseCollection.GetPaused()
 	case *fsmpb.Command_SetHold:

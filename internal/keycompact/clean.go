@@ -214,7 +214,7 @@ func (c *Cleaner) sweep(ctx context.Context, eager bool) (err error) {
 			if chain, written := m.Owner(l.ID); written {
 				ours = chain.Node == me
 			}
-			if !ours || m.BaseUser(l.ID) != nil {
+			if !ours || m.InUse(l.ID) {
 				continue
 			}
 			since := cmp.Or(c.unused[l.ID], time.Now())

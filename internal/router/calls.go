@@ -134,9 +134,8 @@ func (s *Router) Limits(log fragment.LogID) (fragment.Limits, error) {
 	return fragment.Limits{}, fmt.Errorf("%w: %s", api.ErrUnavailable, Starting)
 }
 
-// Delete implements api.Service. The writer does it, so that it acknowledges
-// nothing to a log that is gone.
-func (s *Router) Delete(ctx context.Context, log fragment.LogID) error {
+// deleteAtWriter has the writer delete a log, so that it acknowledges nothing to a log that is gone.
+func (s *Router) deleteAtWriter(ctx context.Context, log fragment.LogID) error {
 	var unknown error // of an earlier try, which may have deleted the log
 	err := s.atWriter(ctx, log, true, func(ctx context.Context, l writer) error {
 		err := l.Delete(ctx, log)

@@ -65,6 +65,7 @@ type Router struct {
 	routes  routes
 	queues  queues
 	txns    transacting
+	trash   trashing
 }
 
 // New returns the router of a single node. Its listeners need it before the node's other
@@ -98,6 +99,7 @@ func (s *Router) Start(logs *wal.Service, history positions.History) {
 	s.topics.own = topics.Extend(logs.Topics())
 	s.streams.digester = logs.Streams().(streams.Digester)
 	logs.SetSettle(s.txns.settle)
+	logs.SetTrashNode(s.trash.node)
 	s.topics.start(func() { close(s.started) })
 }
 

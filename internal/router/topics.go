@@ -155,6 +155,17 @@ func (t *Topics) NewFollower() topics.Follower { return t.own.NewFollower() }
 
 // Delete implements topics.Admin. Once it has returned nil, no node acknowledges a later append.
 func (t *Topics) Delete(ctx context.Context, name string) error {
+	log, err := topics.LogName(name)
+	if err != nil {
+		return err
+	}
+	if _, err := t.router.AwaitLocal(ctx); err != nil {
+		return err
+	}
+	return t.router.betweenCommits(ctx, log, func() error { return t.delete(ctx, name) })
+}
+
+func (t *Topics) delete(ctx context.Context, name string) error {
 	s := t.router
 	writers, err := locally(ctx, s, func(l *wal.Service) (map[fragment.LogID]*api.ElsewhereError, error) {
 		return l.Topics().Drop(ctx, name)

@@ -9,6 +9,7 @@ import (
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/internal/auth"
 	"github.com/wpd-io/wpd/internal/router/logcall"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/rpc"
 	logv1 "github.com/wpd-io/wpd/rpc/wpdpb/logv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -136,6 +137,7 @@ func (l *logService) ConfigureLog(ctx context.Context, r *logv1.ConfigureLogRequ
 
 func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (*logv1.DeleteLogResponse, error) {
 	id := fragment.LogID(r.GetLogId())
+	ctx = trash.WithOwner(ctx, r.GetTrashOwner()) // the caller's own token takes precedence
 	switch {
 	case !r.GetErase():
 		return &logv1.DeleteLogResponse{}, l.logs().Delete(ctx, id)
@@ -146,7 +148,7 @@ func (l *logService) DeleteLog(ctx context.Context, r *logv1.DeleteLogRequest) (
 }
 
 func (l *logService) TrimLog(ctx context.Context, r *logv1.TrimLogRequest) (*logv1.TrimLogResponse, error) {
-	return &logv1.TrimLogResponse{}, l.logs().Trim(ctx, fragment.LogID(r.GetLogId()), fragment.LSN(r.GetBeforeLsn()))
+	return &logv1.TrimLogResponse{}, l.logs().Trim(keepTrim(ctx, r.GetKeepInTrash()), fragment.LogID(r.GetLogId()), fragment.LSN(r.GetBeforeLsn()))
 }
 
 func (l *logService) GetTail(ctx context.Context, r *logv1.GetTailRequest) (*logv1.GetTailResponse, error) {

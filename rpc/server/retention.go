@@ -54,7 +54,7 @@ type retentionService struct {
 }
 
 func (s *retentionService) TrimLogByTime(ctx context.Context, r *logv1.TrimLogByTimeRequest) (*logv1.TrimLogByTimeResponse, error) {
-	first, err := s.logs.TrimBefore(ctx, fragment.LogID(r.GetLogId()), fragment.Micros(r.GetBeforeMicros()))
+	first, err := s.logs.TrimBefore(keepTrim(ctx, r.GetKeepInTrash()), fragment.LogID(r.GetLogId()), fragment.Micros(r.GetBeforeMicros()))
 	return &logv1.TrimLogByTimeResponse{FirstLsn: uint64(first)}, err
 }
 

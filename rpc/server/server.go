@@ -134,6 +134,9 @@ func New(c Config) (*Server, error) {
 	if checker, ok := c.Logs.(fencing.Checker); ok {
 		logv1.RegisterFenceServiceServer(r, &fenceService{s: s, checker: checker})
 	}
+	if t, ok := c.Logs.(api.Trash); ok {
+		logv1.RegisterTrashServiceServer(r, &trashService{trash: t})
+	}
 	appending := semaphore.NewWeighted(l.ReceiveBytes)
 	logv1.RegisterEntryServiceServer(r, &entryService{s: s, appending: appending})
 	if c.Records != nil {

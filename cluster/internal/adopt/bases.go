@@ -16,7 +16,7 @@ func (a *adoption) bases() error {
 		if _, there := a.Log(l.Base.ID()); l.Base != nil && !there {
 			a.report.lose(l, l.Start(), l.First)
 		}
-		if fsm.IsBase(l.Name) && a.BaseUser(l.ID) == nil {
+		if fsm.IsBase(l.Name) && !a.InUse(l.ID) {
 			if err := a.remove(l); err != nil {
 				return fmt.Errorf("delete the unused base %s: %w", l.Name, err)
 			}

@@ -88,7 +88,7 @@ func (a *adoption) snapshots(ctx context.Context) error {
 	a.report.Logs = slices.DeleteFunc(a.report.Logs, func(l RecoveredLog) bool { return isSnapshotData(l.Name) })
 	a.report.Dropped = slices.DeleteFunc(a.report.Dropped, func(l DroppedLog) bool { return isSnapshotData(l.Name) })
 	for _, data := range slices.Collect(a.Logs(fsm.SnapshotPrefix)) {
-		if a.SnapshotUser(data.ID) != nil {
+		if a.InUse(data.ID) {
 			continue
 		}
 		if err := a.remove(data); err != nil {

@@ -1672,7 +1672,9 @@ type DeleteLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	LogId uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
 	// Destroy the log's key too. Refused if it is not encrypted, or a fork needs the key.
-	Erase         bool `protobuf:"varint,100,opt,name=erase,proto3" json:"erase,omitempty"`
+	Erase bool `protobuf:"varint,100,opt,name=erase,proto3" json:"erase,omitempty"`
+	// For a node that forwards the call: the token whose share of the trash the log takes. A token cannot set it.
+	TrashOwner    string `protobuf:"bytes,150,opt,name=trash_owner,json=trashOwner,proto3" json:"trash_owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1721,6 +1723,13 @@ func (x *DeleteLogRequest) GetErase() bool {
 	return false
 }
 
+func (x *DeleteLogRequest) GetTrashOwner() string {
+	if x != nil {
+		return x.TrashOwner
+	}
+	return ""
+}
+
 type DeleteLogResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1758,9 +1767,11 @@ func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
 }
 
 type TrimLogRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
-	BeforeLsn     uint64                 `protobuf:"varint,2,opt,name=before_lsn,json=beforeLsn,proto3" json:"before_lsn,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	LogId     uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	BeforeLsn uint64                 `protobuf:"varint,2,opt,name=before_lsn,json=beforeLsn,proto3" json:"before_lsn,omitempty"`
+	// Keep the log in the trash as it is before the trim. It is for operators: routine trims would fill the trash.
+	KeepInTrash   bool `protobuf:"varint,150,opt,name=keep_in_trash,json=keepInTrash,proto3" json:"keep_in_trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1807,6 +1818,13 @@ func (x *TrimLogRequest) GetBeforeLsn() uint64 {
 		return x.BeforeLsn
 	}
 	return 0
+}
+
+func (x *TrimLogRequest) GetKeepInTrash() bool {
+	if x != nil {
+		return x.KeepInTrash
+	}
+	return false
 }
 
 type TrimLogResponse struct {
@@ -3912,15 +3930,18 @@ const file_wpd_log_v1_log_proto_rawDesc = "" +
 	"\x0econfig_version\x18\x02 \x01(\x04R\rconfigVersion\x12-\n" +
 	"\x06config\x18\x03 \x01(\v2\x15.wpd.log.v1.LogConfigR\x06config\"9\n" +
 	"\x14ConfigureLogResponse\x12!\n" +
-	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"?\n" +
+	"\x03log\x18\x01 \x01(\v2\x0f.wpd.log.v1.LogR\x03log\"a\n" +
 	"\x10DeleteLogRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x14\n" +
-	"\x05erase\x18d \x01(\bR\x05erase\"\x13\n" +
-	"\x11DeleteLogResponse\"F\n" +
+	"\x05erase\x18d \x01(\bR\x05erase\x12 \n" +
+	"\vtrash_owner\x18\x96\x01 \x01(\tR\n" +
+	"trashOwner\"\x13\n" +
+	"\x11DeleteLogResponse\"k\n" +
 	"\x0eTrimLogRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12\x1d\n" +
 	"\n" +
-	"before_lsn\x18\x02 \x01(\x04R\tbeforeLsn\"\x11\n" +
+	"before_lsn\x18\x02 \x01(\x04R\tbeforeLsn\x12#\n" +
+	"\rkeep_in_trash\x18\x96\x01 \x01(\bR\vkeepInTrash\"\x11\n" +
 	"\x0fTrimLogResponse\")\n" +
 	"\x10GetWriterRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\"'\n" +

@@ -22,9 +22,11 @@ const (
 )
 
 type TrimLogByTimeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	LogId         uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
-	BeforeMicros  int64                  `protobuf:"varint,2,opt,name=before_micros,json=beforeMicros,proto3" json:"before_micros,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	LogId        uint64                 `protobuf:"varint,1,opt,name=log_id,json=logId,proto3" json:"log_id,omitempty"`
+	BeforeMicros int64                  `protobuf:"varint,2,opt,name=before_micros,json=beforeMicros,proto3" json:"before_micros,omitempty"`
+	// Keep the log in the trash as it is before the trim. It is for operators: routine trims would fill the trash.
+	KeepInTrash   bool `protobuf:"varint,150,opt,name=keep_in_trash,json=keepInTrash,proto3" json:"keep_in_trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -71,6 +73,13 @@ func (x *TrimLogByTimeRequest) GetBeforeMicros() int64 {
 		return x.BeforeMicros
 	}
 	return 0
+}
+
+func (x *TrimLogByTimeRequest) GetKeepInTrash() bool {
+	if x != nil {
+		return x.KeepInTrash
+	}
+	return false
 }
 
 type TrimLogByTimeResponse struct {
@@ -405,10 +414,11 @@ var File_wpd_log_v1_retention_proto protoreflect.FileDescriptor
 const file_wpd_log_v1_retention_proto_rawDesc = "" +
 	"\n" +
 	"\x1awpd/log/v1/retention.proto\x12\n" +
-	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"R\n" +
+	"wpd.log.v1\x1a\x14wpd/log/v1/log.proto\"w\n" +
 	"\x14TrimLogByTimeRequest\x12\x15\n" +
 	"\x06log_id\x18\x01 \x01(\x04R\x05logId\x12#\n" +
-	"\rbefore_micros\x18\x02 \x01(\x03R\fbeforeMicros\"4\n" +
+	"\rbefore_micros\x18\x02 \x01(\x03R\fbeforeMicros\x12#\n" +
+	"\rkeep_in_trash\x18\x96\x01 \x01(\bR\vkeepInTrash\"4\n" +
 	"\x15TrimLogByTimeResponse\x12\x1b\n" +
 	"\tfirst_lsn\x18\x01 \x01(\x04R\bfirstLsn\"l\n" +
 	"\x14TrimLogFencedRequest\x12\x15\n" +

@@ -14,6 +14,7 @@ import (
 
 	"github.com/wpd-io/wpd/fragment"
 	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
 	"github.com/wpd-io/wpd/internal/topics"
 	"github.com/wpd-io/wpd/wal/api"
 	"github.com/wpd-io/wpd/wal/internal/encryption"
@@ -30,6 +31,8 @@ type Catalog struct {
 	// ConfigOf and InfoOf convert a log's configuration, as for any other log.
 	ConfigOf func(api.LogConfig) (fsm.LogConfig, error)
 	InfoOf   func(*fsm.Log) api.LogInfo
+	// Propose is Meta.ProposeAtLevel, but has the trash keep what a command releases.
+	Propose func(context.Context, *fsmpb.Command) (fsm.Result, error)
 
 	advertising atomic.Pointer[chan struct{}] // from Advertise until its success, which closes it
 

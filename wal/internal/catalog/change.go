@@ -149,7 +149,7 @@ func (c *Catalog) commit(ctx context.Context, command *fsmpb.Command, checkOnly 
 		c.Meta.View(func(s *fsm.State) { err = s.CheckTopicCommand(command) })
 		return nil, metadata.Refusal(err)
 	}
-	r, err := c.Meta.ProposeAtLevel(ctx, command)
+	r, err := c.Propose(ctx, command)
 	if err != nil {
 		return nil, metadata.Refusal(err)
 	}
@@ -170,7 +170,7 @@ func (c *Catalog) Drop(ctx context.Context, name string) ([]*fsm.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := c.Meta.ProposeAtLevel(ctx, fsm.NewDeleteTopic(first.ID))
+	r, err := c.Propose(ctx, fsm.NewDeleteTopic(first.ID))
 	if err != nil {
 		return nil, metadata.Refusal(err)
 	}

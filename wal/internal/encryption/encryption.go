@@ -205,8 +205,8 @@ func (k *Keys) Erase(ctx context.Context, log fragment.LogID, remove func() erro
 	return err
 }
 
-// EraseKey implements keys.Eraser. Once no log needs a key, none ever will: a fork takes
-// its keys from a log that exists.
+// EraseKey implements keys.Eraser. Once no log and no item of the trash needs a key, none ever will: a fork
+// takes its keys from one of those.
 func (k *Keys) EraseKey(ctx context.Context, id keys.ID) error {
 	if err := k.Meta.Writable(); err != nil {
 		return err
@@ -214,6 +214,9 @@ func (k *Keys) EraseKey(ctx context.Context, id keys.ID) error {
 	ctx, cancel := context.WithTimeout(ctx, metadata.ProposeTimeout+storeTimeout)
 	defer cancel()
 	if err := k.Meta.Confirm(ctx); err != nil {
+		return err
+	}
+	if err := k.purgeTrash(ctx, fragment.KeyID(id)); err != nil {
 		return err
 	}
 	if l := k.user(fragment.KeyID(id), func(*fsm.Log) bool { return true }); l != nil {

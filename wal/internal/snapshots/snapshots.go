@@ -150,7 +150,7 @@ func (s Service) Expire(ctx context.Context) error {
 	var old []*fsm.Log
 	s.Meta.View(func(st *fsm.State) {
 		for data := range st.Logs(fsm.SnapshotPrefix) {
-			if int64(data.Created) < cutoff.UnixMicro() && st.SnapshotUser(data.ID) == nil {
+			if int64(data.Created) < cutoff.UnixMicro() && !st.InUse(data.ID) {
 				old = append(old, data)
 			}
 		}

@@ -1,0 +1,40 @@
+// Package trash is what the parts of a node share about the trash: who owns an item, which trims and deletions
+// it keeps, and what the trash needs from the rest of the node. Package fsm keeps the items, and
+// wal/internal/undo fills and empties the trash.
+package trash
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+)
+
+// DefaultWindow is how long the trash of a new cluster keeps an item.
+const DefaultWindow = 24 * time.Hour
+
+// Node is what the trash needs from the rest of a node.
+type Node struct {
+	// Tails returns a tail of each log that includes all acknowledged entries. No transaction has its
+	// commit markers on both sides of them.
+	Tails func(context.Context, []*fsm.Log) ([]fragment.LSN, error)
+	// Checkpoint writes the metadata to the bucket.
+	Checkpoint func(context.Context) error
+	Positions  Positions // nil: the node has no groups and cursors
+}
+
+// Positions carries the offsets of groups and the positions of cursors through the trash.
+type Positions interface {
+	// Keep is called after a command has added an item.
+	Keep(ctx context.Context, item *fsm.TrashItem) error
+	// Restore gives the positions to the logs that item.Restored names, whose tails are given. It can be repeated.
+	// The item is removed after it has succeeded.
+	Restore(ctx context.Context, item *fsm.TrashItem, tails []fragment.LSN) (RestoredPositions, error)
+}
+
+// RestoredPositions is the outcome of Positions.Restore.
+type RestoredPositions struct {
+	Groups, Cursors int
+	Warnings        []string
+}

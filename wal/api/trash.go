@@ -1,0 +1,69 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+)
+
+// TrashReason says which change a TrashItem was kept from.
+type TrashReason string
+
+// The reasons for an item.
+const (
+	TrashDeleted    TrashReason = "deleted"
+	TrashTrimmed    TrashReason = "trimmed"
+	TrashRetention  TrashReason = "retention"  // a limit was set or lowered
+	TrashCompaction TrashReason = "compaction" // compaction by key was turned on
+)
+
+// TrashItem is a log or topic as it was before a change.
+type TrashItem struct {
+	ID         uint64 // a later item has a higher one
+	Name       string // of the log or topic; after the trim of a partition, of that partition
+	Partitions int
+	Reason     TrashReason
+	By         string    // the token that made the change; empty for the root token, and without tokens
+	Time       time.Time // of the change
+	Expires    time.Time // by the present window; the next cycle of collection after it removes the item
+	Config     LogConfig // before the change
+	// RestoredAs is set if a restore has created its logs, but has not finished. The same restore finishes it.
+	RestoredAs string
+}
+
+// TrashRestore says which item to restore.
+type TrashRestore struct {
+	Name string
+	ID   uint64 // which item of that name; 0: the newest
+	As   string // the new name; empty: Name
+}
+
+// TrashRestored is the outcome of a restore.
+type TrashRestored struct {
+	Item     TrashItem
+	Name     string
+	Tails    []fragment.LSN // by partition: the LSN of the next entry
+	Groups   int            // that have their offsets back
+	Cursors  int            // likewise
+	Warnings []string       // what is not as it was
+}
+
+// Trash is the calls for the trash. They need feature level 6, except TrashWindow and ListTrash.
+type Trash interface {
+	// TrashWindow returns how long the trash keeps an item. 0 means that it is off.
+	TrashWindow(ctx context.Context) (time.Duration, error)
+	// SetTrashWindow also applies to the items that the trash has. Errors: ErrInvalid, *LevelError.
+	SetTrashWindow(ctx context.Context, window time.Duration) error
+	// ListTrash returns a page of the items whose names have a prefix and whose ids are above after, the oldest
+	// first. An empty page is the last.
+	ListTrash(ctx context.Context, prefix string, after uint64) ([]TrashItem, error)
+	// RestoreTrash makes a log or topic of an item, and removes the item. It copies no entry. After ErrUncertain,
+	// the same call finishes it. Errors: ErrNotFound, ErrExists, ErrInvalid, *LimitError.
+	RestoreTrash(ctx context.Context, r TrashRestore) (TrashRestored, error)
+	// PurgeTrash removes the item with that name and id, or all of that name for id 0, and returns their number.
+	// Errors: ErrNotFound.
+	PurgeTrash(ctx context.Context, name string, id uint64) (int, error)
+	// EmptyTrash removes all items, and returns their number.
+	EmptyTrash(ctx context.Context) (int, error)
+}

@@ -1,0 +1,90 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/trash"
+)
+
+// keepTimeout bounds each step with which the trash delays a change. The change must not fail for the trash's sake.
+const keepTimeout = 5 * time.Second
+
+// Propose proposes a command. If that deletes a log or topic, or releases entries by a new configuration or
+// an operator's trim, the trash keeps the logs as they were.
+func (s *Service) Propose(ctx context.Context, c *fsmpb.Command) (fsm.Result, error) {
+	if keep := s.keep(ctx, c); keep != nil {
+		fsm.KeepInTrash(c, keep)
+	}
+	r, err := s.Meta.ProposeAtLevel(ctx, c)
+	if err == nil && r.Trash != nil {
+		s.kept(ctx, r.Trash)
+	}
+	return r, err
+}
+
+// keep returns nil unless the command is to keep its logs.
+func (s *Service) keep(ctx context.Context, c *fsmpb.Command) *fsmpb.KeepInTrash {
+	routineTrim := c.GetTrim() != nil && !trash.KeepsTrim(ctx)
+	if routineTrim || trash.IsRoutine(ctx) {
+		return nil
+	}
+	var atLevel bool
+	var staying []*fsm.Log // a deleted log needs no tail, since it grows no more
+	s.Meta.View(func(m *fsm.State) {
+		atLevel = m.Require(fsm.LevelTrash) == nil
+		if m.TrashWindow() != 0 {
+			staying = m.Releases(c)
+		}
+	})
+	if !atLevel {
+		return nil
+	}
+	// The state machine decides whether the trash is on, because another node may just have turned it on.
+	tails := s.tails(ctx, staying)
+	return &fsmpb.KeepInTrash{TimeMicros: int64(now()), Owner: cmp.Or(auth.From(ctx).Creator(), trash.Owner(ctx)), Tails: tails}
+}
+
+// tails returns nil if it cannot find them in time. The item then also keeps some entries from after the change.
+func (s *Service) tails(ctx context.Context, logs []*fsm.Log) (tails []uint64) {
+	if len(logs) == 0 || s.Node.Tails == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, keepTimeout)
+	defer cancel()
+	found, err := s.Node.Tails(ctx, logs)
+	if err != nil {
+		s.Meta.Logger.Warn("find where a log ends before a change; its item in the trash may have later entries too", "log", logs[0].Name, "err", err)
+		return nil
+	}
+	for _, tail := range found {
+		tails = append(tails, uint64(tail))
+	}
+	return tails
+}
+
+// kept logs what a command did to the trash, and keeps the positions in the new item.
+func (s *Service) kept(ctx context.Context, change *fsm.TrashChange) {
+	logger := s.Meta.Logger
+	for _, item := range change.Removed {
+		logger.Warn("removed an item from the trash", "name", item.Name(), "item", item.ID, "why", "its owner's share of the trash is full", "token", item.Owner)
+	}
+	if change.Full {
+		logger.Warn("a change cannot be undone: the trash is full of other tokens' items", "token", auth.From(ctx).Creator())
+		return
+	}
+	item := change.Kept
+	logger.Info("kept in the trash", "name", item.Name(), "item", item.ID, "reason", reasons[item.Reason])
+	if s.Node.Positions == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keepTimeout)
+	defer cancel()
+	if err := s.Node.Positions.Keep(ctx, item); err != nil {
+		logger.Warn("keep the positions of groups and cursors in the trash", "name", item.Name(), "item", item.ID, "err", err)
+	}
+}

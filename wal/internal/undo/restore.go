@@ -1,0 +1,266 @@
+package undo
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/fsm/fsmpb"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/topics"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+const (
+	// endsAtOnce is how many partitions' ends are looked up at a time. Those of one chain share their requests.
+	endsAtOnce = 256
+	// uploadTimeout outlasts a takeover.
+	uploadTimeout = 30 * time.Second
+	// finishTimeout bounds the steps that follow the creation of the logs. They go on if the caller leaves.
+	finishTimeout = time.Minute
+)
+
+// restore is one call of RestoreTrash.
+type restore struct {
+	*Service
+	item   *fsm.TrashItem
+	answer api.TrashRestored
+}
+
+// RestoreTrash implements api.Trash. The caller must have checked the permissions.
+func (s *Service) RestoreTrash(ctx context.Context, q api.TrashRestore) (api.TrashRestored, error) {
+	items, err := s.named(ctx, q.Name, q.ID)
+	if err != nil {
+		return api.TrashRestored{}, err
+	}
+	r := &restore{Service: s, item: items[len(items)-1], answer: api.TrashRestored{Name: cmp.Or(q.As, q.Name)}}
+	s.Meta.View(func(m *fsm.State) { r.answer.Item = s.describe(m, r.item) })
+	if len(items) > 1 {
+		r.warn("This is the newest of %d states of %q in the trash. wpd trash list shows the others.", len(items), q.Name)
+	}
+	if r.answer.Item.RestoredAs != r.answer.Name {
+		if err := r.create(ctx); err != nil {
+			return api.TrashRestored{}, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
+	defer cancel()
+	if err := r.finish(ctx); err != nil { // not wrapped: a client would take most errors for "nothing was done"
+		return api.TrashRestored{}, fmt.Errorf("%w: %q is restored, but a later step failed; repeat the restore to finish it: %v", api.ErrUncertain, r.answer.Name, err)
+	}
+	s.Meta.Logger.Info("restored an item of the trash", "name", q.Name, "item", r.item.ID, "as", r.answer.Name, "token", auth.From(ctx).Creator())
+	return r.answer, nil
+}
+
+func (r *restore) warn(format string, args ...any) {
+	r.answer.Warnings = append(r.answer.Warnings, fmt.Sprintf(format, args...))
+}
+
+// create makes the logs.
+func (r *restore) create(ctx context.Context) error {
+	creator := auth.From(ctx).Creator()
+	if err := r.checkName(creator); err != nil {
+		return err
+	}
+	if err := r.awaitUploaded(ctx); err != nil {
+		return err
+	}
+	points, err := r.forkPoints(ctx)
+	if err != nil {
+		return err
+	}
+	command := fsm.NewRestoreTrash(r.item.ID, r.answer.Name, now(), creator, points)
+	if command.GetRestoreTrash().KeyId, err = r.Keys.ForRestore(ctx, r.item.Logs[0].Config.Key, r.answer.Name); err != nil {
+		return err
+	}
+	if age := r.item.Logs[0].Config.RetentionAge; age != 0 && now()-r.item.Time > age {
+		command.GetRestoreTrash().Hold = api.RecoveryHold
+		r.warn("All entries are older than the retention age of %v, so retention is paused for %q. Raise that limit to keep them, and then run: wpd gc resume --retention",
+			duration(age), r.answer.Name)
+	}
+	done, err := r.Meta.ProposeAtLevel(ctx, command)
+	if err != nil {
+		return r.refusal(err)
+	}
+	restored := *r.item
+	restored.Restored = done.Log.ID
+	r.item = &restored
+	return nil
+}
+
+func (r *restore) checkName(creator string) (err error) {
+	name := r.answer.Name
+	if !r.item.Whole() && name == r.item.Name() {
+		return fmt.Errorf("%w: %q is one partition of a topic, and can come back only as a log of its own: give it a new name with --as", api.ErrInvalid, name)
+	}
+	if kafkaName, ok := topics.NameOf(name); ok && len(r.item.Logs) > 1 {
+		if err := topics.CheckUnreserved(kafkaName); err != nil {
+			return err
+		}
+	}
+	r.Meta.View(func(m *fsm.State) { err = m.CheckRestore(r.item, name, creator) })
+	return r.refusal(err)
+}
+
+// nameTaken is api.ErrExists with advice.
+type nameTaken string
+
+func (e nameTaken) Error() string {
+	return fmt.Sprintf("%q exists, and a restore never overwrites: restore under another name with --as, or delete it first", string(e))
+}
+
+func (nameTaken) Unwrap() error { return api.ErrExists }
+
+func (r *restore) refusal(err error) error {
+	switch {
+	case errors.Is(err, fsm.ErrExists):
+		return nameTaken(r.answer.Name)
+	case errors.Is(err, fsm.ErrNotFound):
+		return notInTrash(fmt.Sprintf("item %d of %q has just left the trash", r.item.ID, r.item.Name()))
+	}
+	return metadata.Refusal(err)
+}
+
+// awaitUploaded waits until the bucket has the item's entries that were acknowledged from journals. A fork
+// may share no others.
+func (r *restore) awaitUploaded(ctx context.Context) error {
+	request := uint64(math.MaxUint64) // which no chain has served
+	if r.lateChain(request) == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
+	defer cancel()
+	if _, err := r.Meta.Propose(ctx, fsm.NewRequestCuts()); err != nil {
+		return metadata.Harmless(metadata.Refusal(err))
+	}
+	r.Meta.View(func(m *fsm.State) { request = m.Collection().CutsRequested })
+	for {
+		changed := r.Meta.Changed()
+		late := r.lateChain(request)
+		if late == nil {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fmt.Errorf("%w: node %s has not uploaded the newest entries of %q: %w", api.ErrUnavailable, late.Node, r.item.Name(), ctx.Err())
+		}
+	}
+}
+
+// lateChain returns a journal chain with an open extent of the item that has not served a request for cuts, or nil.
+func (r *restore) lateChain(request uint64) (late *fsm.Chain) {
+	r.Meta.View(func(m *fsm.State) {
+		for _, l := range r.item.Logs {
+			if _, c, ok := m.Attached(l.Log); ok && c.Kind == fsm.KindJournal && c.CutsDone < request {
+				late = c
+				return
+			}
+		}
+	})
+	return late
+}
+
+// forkPoints finds where each log of the item ends.
+func (r *restore) forkPoints(ctx context.Context) ([]*fsmpb.ForkLog, error) {
+	states := make([]fragment.LogState, len(r.item.Logs))
+	g, each := errgroup.WithContext(ctx)
+	g.SetLimit(endsAtOnce)
+	for p, l := range r.item.Logs {
+		g.Go(func() (err error) {
+			states[p], err = r.StateOf(each, l.Log)
+			return err
+		})
+	}
+	if err := r.reload(ctx, g.Wait()); err != nil {
+		return nil, err
+	}
+	points := make([]*fsmpb.ForkLog, len(states))
+	for p, l := range r.item.Logs {
+		last := max(states[p].Time, r.item.Time)
+		if l.Fork != nil {
+			last = max(last, l.Fork.Time)
+		}
+		points[p] = &fsmpb.ForkLog{At: uint64(endOf(l, states[p])), TimeMicros: int64(last)}
+	}
+	if r.item.Reason == fsm.TrashDeleted {
+		r.warnOfLostState(states)
+	}
+	return points, nil
+}
+
+// reload gets the item again after the states were read, and returns their error unless the item is gone. If a log
+// has moved on meanwhile, its state may be that of a later extent. The item then has the end of its own.
+func (r *restore) reload(ctx context.Context, failed error) error {
+	if err := r.Meta.Confirm(ctx); err != nil {
+		return err
+	}
+	var item *fsm.TrashItem
+	r.Meta.View(func(m *fsm.State) { item, _ = m.TrashItem(r.item.ID) })
+	if item == nil {
+		return r.refusal(fsm.ErrNotFound)
+	}
+	r.item = item
+	return failed
+}
+
+func endOf(l fsm.TrashedLog, state fragment.LogState) fragment.LSN {
+	last, _ := l.Last()
+	end := cmp.Or(last.End, state.End)
+	return min(end, cmp.Or(l.Tail, end))
+}
+
+// warnOfLostState names what a fork does not take from the last states of deleted logs.
+func (r *restore) warnOfLostState(states []fragment.LogState) {
+	closed := func(s fragment.LogState) bool { return s.Stream != nil && s.Stream.Closed != 0 }
+	if slices.ContainsFunc(states, closed) {
+		r.warn("%q was closed, and is open again.", r.answer.Name)
+	}
+	inTransaction := func(s fragment.LogState) bool { return len(s.Txns.AllOpen()) > 0 }
+	if slices.ContainsFunc(states, inTransaction) {
+		r.warn("Transactions that were open at the deletion count as aborted in %q.", r.answer.Name)
+	}
+	hasNamed := func(s fragment.LogState) bool {
+		return slices.ContainsFunc(s.Producers, func(p fragment.ProducerState) bool { return p.Name != "" })
+	}
+	if slices.ContainsFunc(states, hasNamed) {
+		r.warn("Named producers start anew in %q, so it does not recognize a batch that they send again.", r.answer.Name)
+	}
+}
+
+// finish writes a checkpoint, restores the positions and removes the item. It can be repeated.
+func (r *restore) finish(ctx context.Context) error {
+	for p := range r.item.Logs {
+		l, err := r.Meta.Log(r.item.Restored + fragment.LogID(p))
+		if err != nil {
+			return err
+		}
+		r.answer.Tails = append(r.answer.Tails, l.Fork.Start())
+	}
+	// Chains record only the partitions that are written to. A recovery from the bucket would find the others empty.
+	if r.Node.Checkpoint != nil {
+		if err := r.Node.Checkpoint(ctx); err != nil {
+			return err
+		}
+	}
+	if r.Node.Positions != nil {
+		positions, err := r.Node.Positions.Restore(ctx, r.item, r.answer.Tails)
+		if err != nil {
+			return err
+		}
+		r.answer.Groups = positions.Groups
+		r.answer.Cursors = positions.Cursors
+		r.answer.Warnings = append(r.answer.Warnings, positions.Warnings...)
+	}
+	_, err := r.Meta.Propose(ctx, fsm.NewPurgeTrash([]fragment.LogID{r.item.ID}))
+	return err
+}

@@ -1,0 +1,171 @@
+// Package undo fills the trash as logs are deleted, trimmed and configured, and lists, restores and purges its items.
+// Package fsm has the items and their limits.
+package undo
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/trash"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/internal/encryption"
+	"github.com/wpd-io/wpd/wal/internal/metadata"
+)
+
+const (
+	// pageMax keeps a page of items within one message.
+	pageMax = 500
+	// The limits of the window. An item is kept at least until the next cycle of collection anyway.
+	windowMin = time.Second
+	windowMax = 365 * 24 * time.Hour
+)
+
+// Service implements api.Trash. Safe for concurrent use.
+type Service struct {
+	Meta *metadata.Client
+	Keys *encryption.Keys
+	Node trash.Node // may be zero; set before the first call
+	// StateOf returns the state of a log at the end of what the bucket has of its extents.
+	StateOf func(context.Context, *fsm.Log) (fragment.LogState, error)
+	InfoOf  func(*fsm.Log) api.LogInfo
+}
+
+var _ api.Trash = (*Service)(nil)
+
+func now() fragment.Micros { return fragment.Micros(time.Now().UnixMicro()) }
+
+func duration(m fragment.Micros) time.Duration { return time.Duration(m) * time.Microsecond }
+
+// TrashWindow implements api.Trash.
+func (s *Service) TrashWindow(ctx context.Context) (window time.Duration, _ error) {
+	s.Meta.CatchUp(ctx)
+	s.Meta.View(func(m *fsm.State) { window = duration(m.TrashWindow()) })
+	return window, nil
+}
+
+// SetTrashWindow implements api.Trash.
+func (s *Service) SetTrashWindow(ctx context.Context, window time.Duration) error {
+	if window != 0 && (window < windowMin || window > windowMax) {
+		return fmt.Errorf("%w: the window of the trash is %v; want a second to 365 days, or 0 to turn the trash off", api.ErrInvalid, window)
+	}
+	old, err := s.TrashWindow(ctx)
+	if err != nil {
+		return err
+	}
+	if _, err := s.Meta.ProposeAtLevel(ctx, fsm.NewSetTrashWindow(fragment.Micros(window.Microseconds()))); err != nil {
+		return metadata.Refusal(err)
+	}
+	s.Meta.Logger.Info("set the window of the trash", "old", old, "new", window, "token", auth.From(ctx).Creator())
+	return nil
+}
+
+// ListTrash implements api.Trash. It leaves out the items that the caller may not see.
+func (s *Service) ListTrash(ctx context.Context, prefix string, after uint64) (page []api.TrashItem, _ error) {
+	caller := auth.From(ctx)
+	s.Meta.CatchUp(ctx)
+	s.Meta.View(func(m *fsm.State) {
+		for item := range m.Trash() {
+			if len(page) == pageMax {
+				return
+			}
+			if uint64(item.ID) > after && strings.HasPrefix(item.Name(), prefix) && caller.Sees(item.Name()) {
+				page = append(page, s.describe(m, item))
+			}
+		}
+	})
+	return page, nil
+}
+
+var reasons = map[fsm.TrashReason]api.TrashReason{
+	fsm.TrashDeleted: api.TrashDeleted, fsm.TrashTrimmed: api.TrashTrimmed,
+	fsm.TrashRetention: api.TrashRetention, fsm.TrashCompaction: api.TrashCompaction,
+}
+
+func (s *Service) describe(m *fsm.State, item *fsm.TrashItem) api.TrashItem {
+	at := time.UnixMicro(int64(item.Time))
+	return api.TrashItem{
+		ID: uint64(item.ID), Name: item.Name(), Partitions: len(item.Logs), Reason: reasons[item.Reason], By: item.Owner,
+		Time: at, Expires: at.Add(duration(m.TrashWindow())), Config: s.InfoOf(item.Logs[0].Log).Config, RestoredAs: restoredAs(m, item),
+	}
+}
+
+// restoredAs returns the name of the log or topic that an unfinished restore has made of an item, if that still exists.
+func restoredAs(m *fsm.State, item *fsm.TrashItem) string {
+	l, ok := m.Log(item.Restored)
+	if !ok {
+		return ""
+	}
+	topic, _ := fsm.SplitPartition(l.Name)
+	return topic
+}
+
+// named returns the items of a name, the oldest first. Unless id is 0, it returns only that one. Errors: api.ErrNotFound.
+func (s *Service) named(ctx context.Context, name string, id uint64) (items []*fsm.TrashItem, err error) {
+	if err := s.Meta.Writable(); err != nil {
+		return nil, err
+	}
+	if err := s.Meta.Confirm(ctx); err != nil {
+		return nil, err
+	}
+	s.Meta.View(func(m *fsm.State) {
+		for item := range m.Trash() {
+			if item.Name() == name && (id == 0 || id == uint64(item.ID)) {
+				items = append(items, item)
+			}
+		}
+		if len(items) == 0 {
+			err = missing(m, name, id)
+		}
+	})
+	return items, err
+}
+
+// notInTrash is api.ErrNotFound without its text, which speaks of a log.
+type notInTrash string
+
+func (e notInTrash) Error() string { return string(e) }
+func (notInTrash) Unwrap() error   { return api.ErrNotFound }
+
+func missing(m *fsm.State, name string, id uint64) error {
+	switch {
+	case m.TrashWindow() == 0:
+		return notInTrash(fmt.Sprintf("the trash has no %.300q, and is off: wpd trash window 24h turns it on for later changes", name))
+	case id != 0:
+		return notInTrash(fmt.Sprintf("the trash has no item %d of %.300q: wpd trash list shows what it has", id, name))
+	}
+	return notInTrash(fmt.Sprintf("the trash has no %.300q: it keeps an item for %v, unless that is purged; wpd trash list shows what it has",
+		name, duration(m.TrashWindow())))
+}
+
+// PurgeTrash implements api.Trash.
+func (s *Service) PurgeTrash(ctx context.Context, name string, id uint64) (int, error) {
+	items, err := s.named(ctx, name, id)
+	if err != nil {
+		return 0, err
+	}
+	return s.purge(ctx, items, "it was purged")
+}
+
+// EmptyTrash implements api.Trash.
+func (s *Service) EmptyTrash(ctx context.Context) (int, error) {
+	if err := s.Meta.Writable(); err != nil {
+		return 0, err
+	}
+	if err := s.Meta.Confirm(ctx); err != nil {
+		return 0, err
+	}
+	var items []*fsm.TrashItem
+	s.Meta.View(func(m *fsm.State) { items = slices.Collect(m.Trash()) })
+	return s.purge(ctx, items, "the trash was emptied")
+}
+
+func (s *Service) purge(ctx context.Context, items []*fsm.TrashItem, why string) (int, error) {
+	n, err := trash.Purge(ctx, s.Meta, s.Meta.Logger.With("token", auth.From(ctx).Creator()), items, why)
+	return n, metadata.Refusal(err)
+}
