@@ -53,7 +53,7 @@ func TestUndoOutlastsCollectionAndRecovery(t *testing.T) {
 		api.TrashDeleted:    func(l *keyedLog) error { return l.node.Client().Delete(l.Context(), l.name) },
 		api.TrashTrimmed:    func(l *keyedLog) error { return l.log().Trim(trash.KeepTrim(l.Context()), 9) },
 		api.TrashRetention:  configure(func(c *api.LogConfig) { c.RetentionAge = time.Second }),
-		api.TrashCompaction: configure(func(c *api.LogConfig) { c.Compaction = alwaysDue }),
+		api.TrashCompaction: configure(func(c *api.LogConfig) { c.Compaction = api.Compaction{Enabled: true, MaxLag: trashCycle} }),
 	} {
 		t.Run(string(reason), func(t *testing.T) {
 			inCleaning(t, trashCycle, func(c *cleaning) {
@@ -86,7 +86,7 @@ func TestUndoOutlastsCollectionAndRecovery(t *testing.T) {
 				restored.put("k", "next")
 				require.EqualValues(t, 11, restored.all[len(want)].LSN)
 				c.gc()
-				restored.stores(restored.all)
+				restored.has(restored.all)
 			})
 		})
 	}

@@ -1,6 +1,7 @@
 package deletecheck
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -73,7 +74,7 @@ type view struct {
 	name  string
 	id    checkpoint.ID
 	chain *fsm.Chain // nil: unknown
-	live  []span     // the object's entries that their log, or a fork of it, has neither trimmed nor deleted
+	live  []span     // the object's entries that their log, a fork of it or the trash still needs
 }
 
 // span is the entries [from, to) of a log.
@@ -93,18 +94,40 @@ func viewOf(m *fsm.State, name string, o object) view {
 	}
 	// Not by State.Uses, which is what the compactor relies on.
 	for l := range m.Logs("") {
-		if l.Fork == nil {
-			continue
-		}
-		for _, shared := range l.Fork.Shared {
-			for _, x := range o.slices {
-				if from, to := max(x.First, l.First), min(x.End(), shared.End); x.Attachment == shared.Attachment && from < to {
-					v.live = append(v.live, span{x.Log, from, to})
-				}
-			}
+		v.addShared(l, o)
+	}
+	for item := range m.Trash() {
+		for _, l := range item.Logs {
+			v.addShared(l.Log, o)
+			v.addTrashed(l, o)
 		}
 	}
 	return v
+}
+
+// addShared adds the entries of an object that a fork shares.
+func (v *view) addShared(l *fsm.Log, o object) {
+	if l.Fork == nil {
+		return
+	}
+	for _, shared := range l.Fork.Shared {
+		for _, x := range o.slices {
+			if from, to := max(x.First, l.First), min(x.End(), shared.End); x.Attachment == shared.Attachment && from < to {
+				v.live = append(v.live, span{x.Log, from, to})
+			}
+		}
+	}
+}
+
+// addTrashed adds the entries of an object that a log had when the trash took it.
+func (v *view) addTrashed(l fsm.TrashedLog, o object) {
+	last, _ := l.Last()
+	for _, x := range o.slices {
+		from, to := max(x.First, l.First), min(x.End(), cmp.Or(l.Tail, fsm.NoEnd))
+		if x.Log == l.ID && x.Attachment <= last.Attachment && from < to {
+			v.live = append(v.live, span{x.Log, from, to})
+		}
+	}
 }
 
 // neededIn returns why a view needs an object, or "".
