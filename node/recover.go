@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -32,6 +33,16 @@ import (
 type RecoverConfig struct {
 	// Bucket is the cluster's URL. Required.
 	Bucket string
+	// From is the URL of a backup, which is only read. Run copies one of its runs into Bucket, and recovers the
+	// cluster there. Bucket must then be empty, or hold what an interrupted recovery from that backup has left.
+	// DataDir must be new, and Snapshot and JournalDirs empty. See [Recovery.Backup].
+	From string
+	// FromStore is used in place of From; the caller closes it.
+	FromStore *blobstore.Bucket
+	// At chooses the newest run of From at or before this time. Zero: the last run.
+	At time.Time
+	// CopyProgress is called after every object that is copied from the backup, never from two goroutines. May be nil.
+	CopyProgress func(BackupProgress)
 	// DataDir is that of the node which goes on: one of the cluster's, whose
 	// metadata are taken, or a new one. Required, unless Stateless is set.
 	DataDir string
@@ -86,7 +97,8 @@ type Recovery struct {
 	cfg      RecoverConfig
 	store    *blobstore.Bucket
 	view     segment.Store // store or, if that is a backup copy, its last committed backup
-	close    func() error
+	bucket   movingView    // view, for the embedded Recovery
+	closers  []func() error
 	finder   *offline.Finder
 	found    cluster.Found // by Look
 	journals oldJournals
@@ -94,12 +106,15 @@ type Recovery struct {
 	ends     chainEnds           // as Look left them
 
 	identities []string // see cluster.Recovery.Identities
+
+	transfer *backup.Transfer // nil unless the recovery is from a backup into another bucket
+	copied   BackupReport     // by transfer
 }
 
 // OpenRecovery takes a data directory, and reads the metadata that a cluster is
 // to go on with, for Look and Run. Close must follow. Errors: *AliveError; those
 // of package cluster on the data directory, the bucket and the snapshot;
-// *BucketError.
+// *BucketError; api.ErrInvalid for a refused bucket, such as a backup that keeps a history.
 func OpenRecovery(ctx context.Context, c RecoverConfig) (*Recovery, error) {
 	return openRecovery(ctx, c, false)
 }
@@ -114,22 +129,22 @@ func openRecovery(ctx context.Context, c RecoverConfig, convert bool) (_ *Recove
 			err = errors.Join(err, r.Close())
 		}
 	}()
-	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger}
-	if r.store, r.close, err = conf.openStore(ctx); err != nil {
+	if err := r.openView(ctx); err != nil {
 		return nil, err
 	}
-	if r.view, err = backup.Open(ctx, r.store); err != nil {
-		return nil, fmt.Errorf("recover: %w", err)
-	}
+	r.bucket.Store = r.view
 	if _, isCopy := r.view.(*backup.View); isCopy && convert { // its metadata may lack revocations and fencing
 		return nil, &BucketError{URL: r.store.URL(), Err: ErrBackupCopy}
 	}
 	r.Recovery, err = cluster.OpenRecovery(ctx, cluster.RecoveryConfig{
-		Dir: c.DataDir, Name: c.Name, Bucket: r.view, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
+		Dir: c.DataDir, Name: c.Name, Bucket: &r.bucket, BucketURL: r.store.URL(), Snapshot: c.Snapshot,
 		Positions: []positions.Lister{cursors.Stored, groups.Stored}, Transactions: coordinator.Stored,
 		PauseRetention: c.PauseRetention, Stateless: c.Stateless, Convert: convert,
 	})
 	if err != nil {
+		return nil, err
+	}
+	if err := r.checkNewDir(); err != nil {
 		return nil, err
 	}
 	if err := r.alone(ctx); err != nil {
@@ -148,10 +163,10 @@ func (r *Recovery) Close() error {
 	if r.Recovery != nil {
 		errs = append(errs, r.Recovery.Close())
 	}
-	if r.close != nil {
-		errs = append(errs, r.close())
+	for _, closeBucket := range r.closers {
+		errs = append(errs, closeBucket())
 	}
-	r.Recovery, r.close, r.journals = nil, nil, nil
+	r.Recovery, r.closers, r.journals = nil, nil, nil
 	return errors.Join(errs...)
 }
 
@@ -192,10 +207,8 @@ func (r *Recovery) Run(ctx context.Context) (*cluster.RecoveryReport, error) {
 	if err := r.checkJournals(ctx); err != nil {
 		return nil, err
 	}
-	if v, isCopy := r.view.(*backup.View); isCopy {
-		if err := v.TakeOver(ctx, r.store); err != nil {
-			return nil, fmt.Errorf("recover: %w", err)
-		}
+	if err := r.takeBucket(ctx); err != nil {
+		return nil, fmt.Errorf("recover: %w", err)
 	}
 	if err := r.Begin(ctx, r.found); err != nil {
 		return nil, fmt.Errorf("recover: %w", err)

@@ -52,6 +52,8 @@ func (c *Config) admit(ctx context.Context, state *fsm.State) (*record, error) {
 		err = c.checkEmpty(ctx, mine)
 	case !last.isCopy():
 		err = refuse("the target was a backup, but a cluster was recovered from it and uses it as its bucket" + elsewhere)
+	case last.From != nil:
+		err = refuse("the target is the new bucket of a recovery that has not ended" + elsewhere)
 	default:
 		if err = last.fits(state); err == nil {
 			err = c.checkHistory(ctx)

@@ -91,7 +91,7 @@ func committedRecord(ctx context.Context, store segment.Store) (*record, error) 
 	case !r.isCopy():
 		return nil, ErrNotCopy
 	case r.Backup == nil:
-		return nil, ErrUnfinished
+		return nil, r.unfinished()
 	}
 	return r, nil
 }

@@ -46,6 +46,8 @@ type record struct {
 	State       string    `json:"state"`
 	Backup      *contents `json:"backup,omitempty"`  // nil: no run has committed yet
 	History     *history  `json:"history,omitempty"` // nil: the copy keeps only Backup
+	// From is set if the bucket is the target of a Transfer.
+	From *transferSource `json:"from,omitempty"`
 	// Nonce comes last, because a store tells its own object from another's by both ends.
 	Nonce string `json:"nonce"`
 
@@ -115,7 +117,7 @@ func decodeRecord(key string, b []byte) (*record, error) {
 func (r *record) append(ctx context.Context, store segment.Store, state string, backup *contents, h *history) (*record, error) {
 	next := &record{
 		Version: h.recordVersion(), Cluster: r.Cluster, Incarnation: r.Incarnation,
-		State: state, Backup: backup, History: h, Nonce: rand.Text(), n: r.n + 1,
+		State: state, Backup: backup, History: h, From: r.From, Nonce: rand.Text(), n: r.n + 1,
 	}
 	b, err := json.Marshal(next)
 	if err == nil {

@@ -60,7 +60,7 @@ func Open(ctx context.Context, store segment.Store) (segment.Store, error) {
 	case !r.isCopy():
 		return store, nil
 	case r.Backup == nil:
-		return nil, ErrUnfinished
+		return nil, r.unfinished()
 	}
 	v := &View{Store: store}
 	v.record.Store(r)

@@ -13,7 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/internal/backup"
 	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/connect"
 	"github.com/wpd-io/wpd/internal/cli/daemon"
@@ -69,12 +71,20 @@ func newClusterRecoverCommand() *cobra.Command {
 directory of a surviving node, preferably the one with the newest metadata. With a new
 data directory, the command rebuilds the metadata from the bucket alone.
 
+With --from, the command copies one run of a backup into --bucket, and recovers the cluster
+there. It only reads the backup. The bucket must be empty, and the data directory new. --at
+chooses the run. If the command is interrupted, it goes on with what it has copied.
+Without --from, a backup given as --bucket becomes the cluster's bucket, and is no backup
+any more. That is refused if it keeps a history.
+
 ` + recoverLong,
 		Example: `  wpd cluster recover --bucket s3://our-wal --data-dir /var/lib/wpd/node
   wpd cluster recover --bucket file:///srv/wpd --data-dir /var/lib/wpd/new --node-id n1 --dry-run
-  wpd cluster recover --bucket s3://our-wal-backup --stateless`,
+  wpd cluster recover --from s3://our-wal-backup --at -2h --bucket s3://our-wal-2 --stateless`,
 		Args: cobra.NoArgs,
 	}
+	cmd.Flags().String("from", "", "directory or URL of a backup, which is copied into --bucket and only read")
+	connect.AddAtFlag(cmd)
 	return recoverCommand(cmd)
 }
 
@@ -115,10 +125,14 @@ func recoverCommand(cmd *cobra.Command) *cobra.Command {
 		case *dir == "" && !*stateless:
 			return exit.Usagef(cmd, "no data directory: --data-dir DIR of the node that goes on, or of a new one; or --stateless")
 		}
-		return recoverCluster(cmd, node.RecoverConfig{
+		c := node.RecoverConfig{
 			Bucket: *bucket, DataDir: *dir, Stateless: *stateless, Name: *name, Alive: answers, AliveConcurrent: true, Force: *force || *dry,
 			JournalDirs: *journals, AcceptJournalLoss: *acceptLoss, PauseRetention: *pauseRetention,
-		}, args, *dry)
+		}
+		if err := chooseBackup(cmd, &c); err != nil {
+			return err
+		}
+		return recoverCluster(cmd, c, args, *dry)
 	}
 	return cmd
 }
@@ -133,28 +147,32 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 		defer f.Close() //nolint:errcheck // it was only read
 		c.Snapshot = f
 	}
-	// A directory that is not there is no bucket to be made.
-	probe, err := connect.OpenExistingBucket(ctx, c.Bucket)
+	// A directory that is not there is no bucket to be made, unless a backup fills it.
+	probe, err := connect.OpenExistingBucket(ctx, cmp.Or(c.From, c.Bucket))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, probe.Close()) }()
-	if dry { // the bucket may be write-protected
+	if dry && c.From == "" { // the bucket may be write-protected
 		c.Store = probe
 	}
 	say := output.NewProgress(cmd)
 	c.Progress = func(p offline.Progress) {
 		say.Say("looking: %s of %s objects", output.Count(p.Objects), output.Count(p.Of))
 	}
+	c.CopyProgress = copyProgress(say)
 	r, err := node.OpenRecovery(ctx, c)
 	if err != nil {
 		return recoverAdvice(err)
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
+	if b := r.Backup(); b != nil {
+		connect.SayRun(cmd, b.Run)
+	}
 	found, err := r.Look(ctx)
 	say.Clear()
 	if err != nil {
-		return err
+		return connect.RunError(err)
 	}
 	var running []node.RunningNode
 	if c.Force { // otherwise they make the recovery refuse
@@ -170,14 +188,17 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: nodes of the cluster are running: %s. A recovery stops them for good, and needs --force while they run\n", strings.Join(names, ", "))
 	}
 	if dry {
-		return cmp.Or(tellRecovery(cmd, found, c, false, names...), lossError(found, "nothing was changed; if this bucket is a copy, complete it first"))
+		return cmp.Or(tellRecovery(cmd, found, r.Backup(), c, false, names...), lossError(found, "nothing was changed; if this bucket is a copy, complete it first"))
 	}
 	if !output.WantsObjects(cmd) {
-		if err := tellRecovery(cmd, found, c, false); err != nil {
+		if err := tellRecovery(cmd, found, r.Backup(), c, false); err != nil {
 			return err
 		}
 	}
 	what := fmt.Sprintf("This begins incarnation %d of the cluster, with node %s alone; no node of an earlier one starts again", found.Incarnation, found.Node)
+	if b := r.Backup(); b != nil {
+		what = fmt.Sprintf("This copies %s into %s, and makes it the bucket of a cluster with node %s alone", b.Run, blobstore.Redact(c.Bucket), found.Node)
+	}
 	if len(found.Lost) > 0 {
 		what += ". It gives up the entries that the bucket lacks"
 	}
@@ -189,15 +210,17 @@ func recoverCluster(cmd *cobra.Command, c node.RecoverConfig, file []string, dry
 	if err != nil {
 		return runAdvice(err)
 	}
-	lost := lossError(done, "the recovery is complete, so do not run it again; start the node, and wpd verify names the missing objects")
+	const complete = "the recovery is complete, so do not run it again; start the node, and wpd verify names the missing objects"
+	lost := cmp.Or(lossError(done, complete), damageError(r.Backup(), complete))
 	if output.WantsObjects(cmd) {
-		return cmp.Or(tellRecovery(cmd, done, c, true), lost)
+		return cmp.Or(tellRecovery(cmd, done, r.Backup(), c, true), lost)
 	}
 	if !sameFindings(found, done) { // a node has written meanwhile
-		if err := tellRecovery(cmd, done, c, true); err != nil {
+		if err := tellRecovery(cmd, done, r.Backup(), c, true); err != nil {
 			return err
 		}
 	}
+	printCopied(cmd.OutOrStdout(), r.Backup())
 	return cmp.Or(sayGoOn(cmd, done, c), lost)
 }
 
@@ -288,6 +311,12 @@ func runAdvice(err error) error {
 	if errs.Has[*node.JournalLossError](err) {
 		return exit.Advise(exit.WithCode(exit.Conflict, err), "stop the nodes whose journals are in use, add --journal-dir with the journal directory of another node, or give those entries up with --accept-journal-loss")
 	}
+	if errors.Is(err, backup.ErrRunGone) {
+		return exit.Advise(exit.WithCode(exit.NotFound, err), "run it again for a run that wpd backup list shows: it keeps what the two share. Pause wpd backup meanwhile, or raise its --keep")
+	}
+	if errs.Has[*node.BucketError](err) || errors.Is(err, wpd.ErrInvalid) { // it has not begun
+		return err
+	}
 	return exit.Advise(recoverAdvice(err), "run the same command again; if it had begun, no node of the cluster starts until it has succeeded")
 }
 
@@ -303,5 +332,5 @@ func recoverAdvice(err error) error {
 	case errs.Has[*cluster.DataDirError](err):
 		return exit.Advise(err, "use a new --data-dir, with a saved snapshot if there is one")
 	}
-	return daemon.OpenAdvice(err)
+	return daemon.OpenAdvice(connect.RunError(err))
 }

@@ -27,11 +27,13 @@ type recoveryJSON struct {
 	Stateless bool `json:"stateless,omitempty"`
 	// Running are the nodes that a dry run found running.
 	Running []string `json:"nodes_running,omitempty"`
+	// Backup is the run that was taken from --from.
+	Backup *node.RecoveredBackup `json:"backup,omitempty"`
 }
 
 // tellRecovery prints what was found, and what was or would be done with it.
-func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, c node.RecoverConfig, done bool, running ...string) error {
-	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, c.Stateless, running}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
+func tellRecovery(cmd *cobra.Command, r *cluster.RecoveryReport, from *node.RecoveredBackup, c node.RecoverConfig, done bool, running ...string) error {
+	return output.Result(cmd, recoveryJSON{r, done, c.DataDir, c.Stateless, running, from}, func(w io.Writer, ink output.Ink) error { return printRecovery(w, ink, r, c) })
 }
 
 func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c node.RecoverConfig) error {

@@ -1,0 +1,177 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/wpd-io/wpd/blobstore"
+	"github.com/wpd-io/wpd/internal/backup"
+	"github.com/wpd-io/wpd/internal/errs"
+	"github.com/wpd-io/wpd/segment"
+	"github.com/wpd-io/wpd/wal/api"
+	"github.com/wpd-io/wpd/wal/offline"
+)
+
+// recoverElsewhere ends the refusals of a recovery on a backup's own bucket.
+const recoverElsewhere = "wpd cluster recover --from COPY --bucket NEW only reads the backup"
+
+// RecoveredBackup says which run a recovery takes from [RecoverConfig.From], and what [Recovery.Run] has copied.
+type RecoveredBackup struct {
+	Run           offline.BackupRun `json:"run"`
+	CopiedObjects uint64            `json:"copied_objects"` // without those of earlier attempts
+	CopiedBytes   uint64            `json:"copied_bytes"`
+	// Damaged are the objects of the run that are damaged or missing in the backup; at most 1,000. A recovery succeeds
+	// in spite of them.
+	Damaged      []BackupDamage `json:"damaged,omitempty"`
+	DamagedTotal uint64         `json:"damaged_total"`
+}
+
+// Backup returns nil unless the recovery is from a backup into another bucket.
+func (r *Recovery) Backup() *RecoveredBackup {
+	if r.transfer == nil {
+		return nil
+	}
+	c := &r.copied
+	return &RecoveredBackup{
+		Run: r.transfer.View().Run(), CopiedObjects: c.CopiedObjects, CopiedBytes: c.CopiedBytes, Damaged: c.Damaged, DamagedTotal: c.DamagedTotal,
+	}
+}
+
+// movingView lets a recovery look at a run in the backup, and then go on with it in the new bucket.
+type movingView struct{ segment.Store }
+
+func (c *RecoverConfig) fromBackup() bool { return c.From != "" || c.FromStore != nil }
+
+// checkFrom refuses what the configuration alone shows to be wrong. It comes before the buckets are
+// opened, because opening a file:// bucket makes its directory.
+func (c *RecoverConfig) checkFrom() error {
+	from, to := placeOf(c.From), placeOf(c.Bucket)
+	byURLs := c.FromStore == nil && c.Store == nil && from != "" && to != ""
+	switch {
+	case !c.fromBackup() && !c.At.IsZero():
+		return fmt.Errorf("%w: a recovery of a chosen run on the backup's own bucket would destroy the other runs; %s", api.ErrInvalid, recoverElsewhere)
+	case !c.fromBackup():
+		return nil
+	case c.Snapshot != nil || len(c.JournalDirs) > 0:
+		return fmt.Errorf("%w: a recovery from a backup takes nothing but the backup, so it uses no saved metadata and no journals", api.ErrInvalid)
+	case c.Store == nil && strings.HasPrefix(to, "mem:"):
+		return fmt.Errorf("%w: a recovery into mem:// would be gone at once; want file:///path, s3://, gs:// or azblob://", api.ErrInvalid)
+	case byURLs && (strings.HasPrefix(from, to) || strings.HasPrefix(to, from)):
+		return backup.ErrTransferOverlap
+	}
+	return nil
+}
+
+// openView opens the buckets, and sets r.view to what the recovery starts from.
+func (r *Recovery) openView(ctx context.Context) error {
+	c := &r.cfg
+	if err := c.checkFrom(); err != nil {
+		return err
+	}
+	from := c.FromStore
+	if from == nil && c.From != "" {
+		var err error
+		if from, err = blobstore.Open(ctx, c.From, blobstore.Options{ReadOnly: true, Logger: c.Logger}); err != nil {
+			return err
+		}
+		r.closers = append(r.closers, from.Close)
+	}
+	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger}
+	store, closeStore, err := conf.openStore(ctx)
+	if err != nil {
+		return err
+	}
+	r.store = store
+	r.closers = append(r.closers, closeStore)
+	if from == nil {
+		return r.openInPlace(ctx)
+	}
+	r.transfer, err = backup.OpenTransfer(ctx, backup.TransferConfig{
+		Copy: from, CopyURL: from.URL(), At: c.At, Target: checkedBucket{store}, Progress: c.CopyProgress, Logger: c.Logger,
+	})
+	if err != nil {
+		return fmt.Errorf("recover: %w", err)
+	}
+	r.view = r.transfer.View()
+	return nil
+}
+
+func (r *Recovery) openInPlace(ctx context.Context) (err error) {
+	if r.view, err = backup.Open(ctx, r.store); err != nil {
+		return fmt.Errorf("recover: %w", err)
+	}
+	if _, isCopy := r.view.(*backup.View); !isCopy {
+		return nil
+	}
+	hasHistory, err := backup.KeepsHistory(ctx, r.store)
+	if hasHistory {
+		return fmt.Errorf("recover: %w: %s", backup.ErrKeepsHistory, recoverElsewhere)
+	}
+	return err
+}
+
+// checkNewDir keeps a recovery from a backup off the data directory of another node. Its metadata
+// would replace those of the chosen run, and a drill would end the original's node.
+func (r *Recovery) checkNewDir() error {
+	if r.transfer == nil {
+		return nil
+	}
+	for _, n := range r.Nodes() {
+		if !r.transfer.Owns(n.Identity) {
+			return fmt.Errorf("%w: data directory %s has the metadata of another bucket; a recovery from a backup needs a new one", api.ErrInvalid, r.cfg.DataDir)
+		}
+	}
+	return nil
+}
+
+// takeBucket makes the bucket one that the recovery can begin on.
+func (r *Recovery) takeBucket(ctx context.Context) error {
+	if r.transfer != nil {
+		return r.copyRun(ctx)
+	}
+	v, isCopy := r.view.(*backup.View)
+	if isCopy || r.cfg.Store == nil {
+		if err := r.checkWritable(ctx, isCopy); err != nil {
+			return err
+		}
+	}
+	if isCopy {
+		return v.TakeOver(ctx, r.store)
+	}
+	return nil
+}
+
+// checkWritable fails for a bucket that refuses writes, because the recovery's creates are retried for ever.
+func (r *Recovery) checkWritable(ctx context.Context, isCopy bool) error {
+	err := r.store.Probe(ctx)
+	// The node refuses an unsafe store, unless its operator accepts that.
+	if err == nil || errs.Has[*blobstore.ProbeError](err) {
+		return nil
+	}
+	if ctx.Err() != nil {
+		return err
+	}
+	why := "a recovery must write to it"
+	if isCopy {
+		why = "a recovery on it must write to it; " + recoverElsewhere
+	}
+	first, _, _ := strings.Cut(err.Error(), "\n") // each request of a probe fails in the same way
+	return &BucketError{URL: r.store.URL(), Err: errors.New(first + ". Nothing was changed: " + why)}
+}
+
+func (r *Recovery) copyRun(ctx context.Context) error {
+	copied, err := r.transfer.Run(ctx)
+	if err != nil {
+		return err
+	}
+	r.copied = *copied
+	if copied.DamagedTotal > 0 {
+		r.cfg.Logger.Warn("objects are damaged or missing in the backup", "objects", copied.DamagedTotal, "first", copied.Damaged[0].String())
+	}
+	r.view = r.transfer.View()
+	r.bucket.Store = r.view
+	r.finder, err = offline.NewFinder(ctx, r.view, offline.Options{Progress: r.cfg.Progress})
+	return err
+}
