@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"strings"
+	"syscall"
 
 	"github.com/wpd-io/wpd/blobstore"
 	"github.com/wpd-io/wpd/internal/backup"
@@ -80,6 +82,10 @@ func (r *Recovery) openView(ctx context.Context) error {
 	}
 	conf := Config{Bucket: c.Bucket, Store: c.Store, Logger: c.Logger}
 	store, closeStore, err := conf.openStore(ctx)
+	writeProtected := errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)
+	if writeProtected && from == nil {
+		return fmt.Errorf("%w. If it is a backup: %s", err, recoverElsewhere)
+	}
 	if err != nil {
 		return err
 	}

@@ -125,12 +125,12 @@ func TestRecoveryOfEachRunIntoAnotherBucket(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.append("a", 10)
-		w.append("deleted", 3)
+		w.append("trimmed", 3)
 		w.appendTail("a", 2)
 		runs := []*backup.Report{w.keepRun()}
 		w.append("a", 10)
 		require.NoError(t, w.log("a").Trim(t.Context(), 20))
-		require.NoError(t, w.proc.Client().Delete(t.Context(), "deleted"))
+		require.NoError(t, w.log("trimmed").Trim(t.Context(), 4))
 		w.restart()
 		w.collect()
 		runs = append(runs, w.keepRun())
@@ -149,7 +149,7 @@ func TestRecoveryOfEachRunIntoAnotherBucket(t *testing.T) {
 				for _, content := range objects(d.mem) {
 					all.WriteString(content)
 				}
-				require.Equal(t, i == 0, strings.Contains(all.String(), entry("deleted", 1)), "only the first run needs it")
+				require.Equal(t, i == 0, strings.Contains(all.String(), entry("trimmed", 1)), "only the first run needs it")
 				require.Equal(t, i == 2, strings.Contains(all.String(), entry("later", 1)), "only the last run needs it")
 
 				// The key store tells a cluster from its copies by this.
@@ -169,6 +169,10 @@ func TestRecoveryOfEachRunIntoAnotherBucket(t *testing.T) {
 func TestRecoveryIntoAnotherBucketKilledAtEveryWrite(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := newWorld(t)
+		// No attempt may ask for the original's journals.
+		_, err := w.proc.Client().Create(t.Context(), "journaled", wpd.LogConfig{Durability: wpd.DurabilityJournal})
+		require.NoError(t, err)
+		w.append("journaled", 1)
 		w.append("a", 2)
 		w.appendTail("a", 1)
 		run := w.keepRun()

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd/cluster"
+	"github.com/wpd-io/wpd/fsm"
 	"github.com/wpd-io/wpd/internal/cli/notice"
 	"github.com/wpd-io/wpd/internal/cli/output"
 	"github.com/wpd-io/wpd/node"
@@ -55,7 +56,7 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 		{"cluster", r.Cluster},
 		{"metadata", from},
 		{"because", r.BaseReason},
-		{"feature level", output.Count(r.FeatureLevel)},
+		{"feature level", levelText(r)},
 		{"incarnation", fmt.Sprintf("%d is begun by node %s", r.Incarnation, r.Node)},
 		{"chains", fmt.Sprintf("%s; %s not in the metadata, %s to seal", output.Count(r.Chains), output.Count(r.ChainsAdopted), output.Count(r.ChainsSealed))},
 		{"logs", fmt.Sprintf("%s; %s", output.Count(r.LogsTotal), logsText(r))},
@@ -111,6 +112,15 @@ func printRecovery(w io.Writer, ink output.Ink, r *cluster.RecoveryReport, c nod
 	}
 	_, err = fmt.Fprint(w, cantKnow(r))
 	return err
+}
+
+// levelText says so if the cluster may have had a higher feature level, which only its metadata knew.
+func levelText(r *cluster.RecoveryReport) string {
+	text := output.Count(r.FeatureLevel)
+	if r.Base == "none" && r.FeatureLevel < fsm.FeatureLevel {
+		text += ", the lowest that the bucket's contents need; wpd cluster upgrade raises it again"
+	}
+	return text
 }
 
 // printAhead names each consumer that may be ahead of its results once, however many logs it reads.

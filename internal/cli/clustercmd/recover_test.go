@@ -146,6 +146,7 @@ func TestRestoreErrors(t *testing.T) {
 	code, stdout, stderr := clitest.Run("cluster", "recover", "--bucket", w.Bucket, "--data-dir", fresh, "--yes")
 	require.Zero(t, code, stderr)
 	require.Contains(t, stdout, "no snapshot; rebuilt from the bucket")
+	require.Contains(t, stdout, "wpd cluster upgrade raises it again")
 	require.Contains(t, stdout, "it can't know")
 	require.Contains(t, stderr, "start node n1 on it")
 	require.Contains(t, w.Fails(exit.Conflict, "log", "list"), "goes on as incarnation 2")
