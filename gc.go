@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/wal/api"
 )
 
@@ -32,6 +33,9 @@ type (
 	//		// Checkpoints are the keys of the metadata checkpoints in the bucket, the oldest first.
 	//		Checkpoints []string
 	//		Nodes       []GCNode // by name
+	//		// TrashItems counts the items of the trash. TrashWindow is how long it keeps one; 0: it is off.
+	//		TrashItems  uint64
+	//		TrashWindow time.Duration
 	//	}
 	GCStatus = api.GCStatus
 	// GCNode is one node's part of a GCStatus.
@@ -65,6 +69,8 @@ type (
 	//		DeletedObjects, DeletedBytes uint64
 	//		// CleanedLogs and RemovedEntries count the work of compaction by key. ReadBytes and WrittenBytes include it.
 	//		CleanedLogs, RemovedEntries uint64
+	//		// PurgedItems counts the items that were removed from the trash.
+	//		PurgedItems uint64
 	//	}
 	GCReport = api.GCReport
 	// GCPlan sums up what a cycle would delete. The bucket would shrink by about Bytes - CopiedBytes.
@@ -77,6 +83,8 @@ type (
 	//		// Skipped says which parts of the bucket could not be judged, because they are damaged.
 	//		// It has the first hundred.
 	//		Skipped []string
+	//		// PurgedItems counts the items that would be removed from the trash first.
+	//		PurgedItems uint64
 	//	}
 	GCPlan = api.GCPlan
 	// Garbage is an object that a cycle would delete.
@@ -98,7 +106,7 @@ type (
 	//
 	//	type Usage struct {
 	//		Bucket string // its URL, without secrets
-	//		// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs and
+	//		// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs, the trash and
 	//		// objects that wait to be deleted.
 	//		Space
 	//		// ReclaimableObjects is how many objects a whole cycle would delete, apart from the two
@@ -108,6 +116,9 @@ type (
 	//		Logs               []LogUsage   // by name
 	//		// Skipped says what the figures leave out: damaged parts of the bucket, and nodes that did not answer.
 	//		Skipped []string
+	//		// TrashBytes is the part of Bytes that only the trash keeps. It counts for no log and is not live.
+	//		TrashBytes uint64
+	//		Trash      []TrashUsage // the items whose names have the prefix, the oldest first
 	//	}
 	Usage = api.Usage
 	// LogUsage is one log's part of a Usage.
@@ -126,6 +137,16 @@ type (
 	//		UncleanedBytes uint64
 	//	}
 	LogUsage = api.LogUsage
+	// TrashUsage is the space that one item of the trash keeps.
+	//
+	// Its definition:
+	//
+	//	type TrashUsage struct {
+	//		ID    uint64
+	//		Name  string
+	//		Bytes uint64
+	//	}
+	TrashUsage = api.TrashUsage
 	// Space is the storage that a log, or the whole cluster, uses in the bucket.
 	//
 	// Its definition:
@@ -174,6 +195,8 @@ func (c *Client) SetGCPaused(ctx context.Context, paused bool) error {
 // cluster, and returns when the space is free. Nodes do the same in the background, so few
 // programs need it. The cycle stops when ctx ends or the node closes. What it did stays done,
 // and is in the report if it failed. Errors: ErrGCPaused, *LevelError.
+//
+// Unlike the background cycles, it first empties the trash. [KeepTrash] prevents that.
 func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 	s, err := c.collector()
 	if err != nil {
@@ -181,6 +204,10 @@ func (c *Client) RunGC(ctx context.Context) (GCReport, error) {
 	}
 	return s.RunGC(ctx)
 }
+
+// KeepTrash returns a context with which RunGC, StartGC and PlanGC leave the items of the trash that are
+// within its window.
+func KeepTrash(ctx context.Context) context.Context { return trash.Spare(ctx) }
 
 // StartGC begins the cycle of RunGC, and does not wait for it. GCStatus tells when it has
 // ended and whether it failed. Errors: ErrGCPaused, *LevelError.

@@ -15,6 +15,7 @@ import (
 	"github.com/wpd-io/wpd/internal/checkpoint"
 	"github.com/wpd-io/wpd/internal/gc/survey"
 	"github.com/wpd-io/wpd/internal/router"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/rpc"
 	"github.com/wpd-io/wpd/wal/api"
 )
@@ -128,11 +129,15 @@ func (c *collector) RunGC(ctx context.Context) (report api.GCReport, err error) 
 		return api.GCReport{}, err
 	}
 	err = c.do(ctx, func(ctx context.Context) error {
+		purged, err := c.n.gc.EmptyTrash(ctx)
+		if err != nil {
+			return err
+		}
 		r, err := c.n.gc.Collect(ctx)
 		report = api.GCReport{
 			TrimmedLogs: r.Trimmed, Compactions: r.Compaction.Jobs, CleanedLogs: r.Cleaning.Logs, RemovedEntries: r.Cleaning.Removed,
 			ReadBytes: r.Compaction.ReadBytes + r.Cleaning.ReadBytes, WrittenBytes: r.Compaction.WrittenBytes + r.Cleaning.WrittenBytes,
-			RetiredChains: r.Retired, DeletedObjects: r.Deleted.Objects, DeletedBytes: r.Deleted.Bytes,
+			RetiredChains: r.Retired, DeletedObjects: r.Deleted.Objects, DeletedBytes: r.Deleted.Bytes, PurgedItems: purged + r.PurgedItems,
 		}
 		return err
 	})
@@ -145,9 +150,11 @@ func (c *collector) StartGC(ctx context.Context) error {
 		return err
 	}
 	return c.do(ctx, func(ctx context.Context) error {
-		if err := c.n.gc.CanCollect(ctx); err != nil {
+		// Now, and not when the cycle gets its turn: what is deleted after this call must stay in the trash.
+		if _, err := c.n.gc.EmptyTrash(ctx); err != nil {
 			return err
 		}
+		cycle := trash.SpareIf(c.n.draining, trash.Spared(ctx))
 		select {
 		case c.started <- struct{}{}:
 		default:
@@ -155,7 +162,7 @@ func (c *collector) StartGC(ctx context.Context) error {
 		}
 		c.calls.Go(func() {
 			defer func() { <-c.started }()
-			if _, err := c.n.gc.Collect(c.n.draining); err != nil && !c.n.isDraining() {
+			if _, err := c.n.gc.Collect(cycle); err != nil && !c.n.isDraining() {
 				c.n.cfg.Logger.Warn("garbage collection", "err", err)
 			}
 		})
@@ -183,6 +190,7 @@ func (c *collector) GCStatus(ctx context.Context) (s api.GCStatus, err error) {
 		c.n.member.View(func(m *fsm.State) { x = m.Collection() })
 		s.Paused, s.Pending, s.DeletedObjects, s.DeletedBytes = x.Paused, x.Pending(), x.Objects, x.Bytes
 		s.RetentionPaused = c.n.retentionPaused()
+		s.TrashItems, s.TrashWindow = c.n.gc.Trash()
 		if x.Time != 0 {
 			s.Collected = time.UnixMicro(int64(x.Time)).UTC()
 		}
@@ -249,8 +257,8 @@ func (c *collector) askNode(ctx context.Context, x *fsm.Node) (api.GCNode, error
 	return s.Nodes[0], nil
 }
 
-// survey runs f on a forecast of the metadata.
-func (c *collector) survey(ctx context.Context, f func(context.Context, survey.Source) error) error {
+// survey runs f on a forecast of the metadata. For purge, see gc.Service.Forecast.
+func (c *collector) survey(ctx context.Context, purge bool, f func(context.Context, survey.Source) error) error {
 	return c.do(ctx, func(ctx context.Context) error {
 		select {
 		case c.surveys <- struct{}{}:
@@ -258,7 +266,7 @@ func (c *collector) survey(ctx context.Context, f func(context.Context, survey.S
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		src, err := c.n.gc.Forecast(ctx, c.n.retention.Plan)
+		src, err := c.n.gc.Forecast(ctx, c.n.retention.Plan, purge)
 		if err != nil {
 			return err
 		}
@@ -269,7 +277,7 @@ func (c *collector) survey(ctx context.Context, f func(context.Context, survey.S
 // PlanGC implements api.Collector.
 func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (p api.GCPlan, err error) {
 	var stopped error // the caller's own, which it gets back unchanged
-	err = c.survey(ctx, func(ctx context.Context, src survey.Source) (err error) {
+	err = c.survey(ctx, true, func(ctx context.Context, src survey.Source) (err error) {
 		p, err = survey.Plan(ctx, src, func(o api.Garbage) error {
 			if each != nil {
 				stopped = each(o)
@@ -286,7 +294,7 @@ func (c *collector) PlanGC(ctx context.Context, each func(api.Garbage) error) (p
 
 // Usage implements api.Collector.
 func (c *collector) Usage(ctx context.Context, prefix string) (u api.Usage, err error) {
-	err = c.survey(ctx, func(ctx context.Context, src survey.Source) (err error) {
+	err = c.survey(ctx, false, func(ctx context.Context, src survey.Source) (err error) {
 		var sum api.RequestRates
 		var missing []string
 		for _, x := range c.nodes(ctx) {

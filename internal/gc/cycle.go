@@ -29,7 +29,7 @@ func (s *Service) background(ctx context.Context, r *Report) error {
 	s.cfg.Meta.View(s.uncut.Prune)
 	errs := []error{s.expire(ctx, r, false)}
 	if leads {
-		errs = append(errs, s.retire(ctx, r))
+		errs = append(errs, s.expireTrash(ctx, r), s.retire(ctx, r))
 	}
 	s.compactor.Allow(s.headroom() / 2) // its copies must not stop appends
 	errs = append(errs, s.compact(ctx, r, s.purgeDue(), func(c *fsm.Chain) bool {
@@ -53,7 +53,7 @@ func (s *Service) cleanAndFree(ctx context.Context, r *Report) error {
 	if s.isFull() {
 		noRoom = s.inTurn(ctx, r, s.makeRoom)
 	}
-	errs := []error{s.inTurn(ctx, r, func(ctx context.Context, r *Report) error { return s.expire(ctx, r, true) })}
+	errs := []error{s.inTurn(ctx, r, s.expireAll)}
 	if noRoom == nil && s.cleanerStaysBusy(ctx) { // what can be freed now does not wait for it
 		errs = append(errs, s.inTurn(ctx, r, s.withRoom(s.whole)))
 	}
@@ -92,6 +92,11 @@ func (s *Service) whole(ctx context.Context, r *Report) error {
 			return errors.Join(append(errs, compacted, errShort)...)
 		}
 	}
+}
+
+// expireAll applies retention to all logs, and the window to the trash.
+func (s *Service) expireAll(ctx context.Context, r *Report) error {
+	return errors.Join(s.expire(ctx, r, true), s.expireTrash(ctx, r))
 }
 
 // expire applies retention. It goes on while collection is paused.

@@ -15,8 +15,9 @@ import (
 
 // Forecast returns what a survey needs: a private copy of the metadata, after the steps of a
 // whole cycle that change only them. plan returns the trims of retention; they count even if it
-// fails for some logs. Forecast proposes nothing. Errors: *fsm.LevelError.
-func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error)) (survey.Source, error) {
+// fails for some logs. With purge, the copy loses the items of the trash that EmptyTrash and the cycle
+// would remove. Forecast proposes nothing. Errors: *fsm.LevelError.
+func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fsm.Expiry, error), purge bool) (survey.Source, error) {
 	if err := s.Confirm(ctx); err != nil {
 		return survey.Source{}, err
 	}
@@ -29,6 +30,11 @@ func (s *Service) Forecast(ctx context.Context, plan func(context.Context) ([]fs
 	src := survey.Source{Store: s.cfg.Store, Uncut: &s.uncut, State: state, Copied: checkpoint.Of(state)}
 	if unplanned != nil {
 		src.Skipped = []string{unplanned.Error()}
+	}
+	if purge {
+		if src.PurgedItems, err = forecastPurge(ctx, state); err != nil {
+			return survey.Source{}, err
+		}
 	}
 	for some := range slices.Chunk(trims, fsm.ExpiriesMax) {
 		if err := apply(state, fsm.NewExpire(fragment.Micros(time.Now().UnixMicro()), some)); err != nil {

@@ -113,10 +113,15 @@ func (s *Service) withRoom(steps func(context.Context, *Report) error) func(cont
 // makeRoom frees space for the whole cluster. The fragments that have waited may fill the disk again, and
 // may be dead too, so it goes on as long as it deletes fragments. It fails only if the disk stays full: the
 // cycle that follows meets and reports other problems.
+//
+// When nothing else is left to delete, it purges the trash from its oldest item on. It takes twice as many
+// items each time, so that it loses few more than it must, and needs few rounds.
 func (s *Service) makeRoom(ctx context.Context, r *Report) error {
-	expired := s.expire(ctx, r, true)
+	expired := s.expireAll(ctx, r)
+	atOnce := 1
 	for {
 		deleted := s.store.deletedFragments.Load()
+		recorded := s.recorded
 		changed, err := s.freeSparingly(ctx, r)
 		full := s.awaitRoom(ctx)
 		switch {
@@ -125,10 +130,19 @@ func (s *Service) makeRoom(ctx context.Context, r *Report) error {
 		case full == nil:
 			s.stayedFull.Store(0)
 			return nil
-		case s.store.deletedFragments.Load() == deleted:
-			s.stayedFull.Store(changed)
-			return errors.Join(fmt.Errorf("%w; delete or trim logs, or free space on the disk", full), err, expired)
+		case s.store.deletedFragments.Load() != deleted:
+			continue
 		}
+		if s.recorded != recorded { // without a new checkpoint, a purge would free nothing
+			purged, failed := s.purgeForRoom(ctx, r, atOnce)
+			if purged > 0 {
+				atOnce = 2 * purged
+				continue
+			}
+			err = errors.Join(err, failed)
+		}
+		s.stayedFull.Store(changed)
+		return errors.Join(fmt.Errorf("%w; delete or trim logs, or free space on the disk", full), err, expired)
 	}
 }
 

@@ -2,6 +2,7 @@
 // operator asks:
 //
 //   - Retention trims logs to their limits: package gc/retention.
+//   - The trash loses the items that have outlived its window.
 //   - Cleaning compacts logs by key: package internal/keycompact.
 //   - Compaction copies a chain's live batches into packs: package gc/repack.
 //   - Collection deletes the objects that are dead: package gc/collect.
@@ -10,9 +11,9 @@
 // a cycle, and gc/save writes checkpoints between cycles.
 //
 // In the background each node trims the logs and compacts the chains that it writes. The
-// leader also trims the logs that have no writer, compacts and retires sealed chains, writes
-// checkpoints and deletes garbage. That division only avoids double work: every step is
-// safe on any node, beside any other.
+// leader also trims the logs that have no writer, purges the trash, compacts and retires sealed
+// chains, writes checkpoints and deletes garbage. That division only avoids double work: every
+// step is safe on any node, beside any other.
 package gc
 
 import (
@@ -81,6 +82,8 @@ type Report struct {
 	Compaction repack.Stats
 	Retired    uint64 // chains
 	Deleted    collect.Result
+
+	PurgedItems uint64 // of the trash
 }
 
 // firstCycle is the longest wait for the first cycle, so that a process that is restarted
@@ -133,6 +136,14 @@ func (s *Service) Collectors() []prometheus.Collector {
 	set := metricset.Set{All: slices.Clip(s.metrics.All)}
 	set.Flag("wpd_gc_paused", "1 while compaction and deletion are paused. No space is freed until wpd gc resume.", func() bool { return s.collection().Paused })
 	set.Flag("wpd_gc_checkpoint_failing", "1 while this node leads and cannot write the latest holds, forks and settings to the bucket. wpd status says why.", func() bool { return s.unsaved() != nil })
+	set.GaugeFunc("wpd_trash_items", "Items in the trash. wpd du says how much space they keep.", func() float64 {
+		items, _ := s.Trash()
+		return float64(items)
+	})
+	set.GaugeFunc("wpd_trash_window_seconds", "How long the trash keeps an item. 0 means that it is off.", func() float64 {
+		_, window := s.Trash()
+		return window.Seconds()
+	})
 	return set.All
 }
 
@@ -157,7 +168,8 @@ func (s *Service) Run(ctx context.Context) {
 	}
 }
 
-// Collect does a whole cycle for the whole cluster now, and returns when the space is free.
+// Collect does a whole cycle for the whole cluster now, and returns when the space is free. Unless the
+// disk is full, it leaves the items of the trash that are within the window; see EmptyTrash.
 // Errors: *fsm.LevelError, ErrPaused, and what went wrong on the way; the report is valid then too.
 func (s *Service) Collect(ctx context.Context) (Report, error) {
 	if err := s.CanCollect(ctx); err != nil {

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -21,7 +22,7 @@ func (s *Service) GCStatus(ctx context.Context) (api.GCStatus, error) {
 	m, err := ask(ctx, s.pool, idempotent, &adminv1.GetGCStatusRequest{}, gcOf, adminv1.GCServiceClient.GetGCStatus)
 	status := api.GCStatus{
 		Paused: m.GetPaused(), Pending: m.GetPending(), DeletedObjects: m.GetDeletedObjects(), DeletedBytes: m.GetDeletedBytes(), Checkpoints: m.GetCheckpoints(),
-		RetentionPaused: m.GetRetentionPausedLogs(),
+		RetentionPaused: m.GetRetentionPausedLogs(), TrashItems: m.GetTrashItems(), TrashWindow: time.Duration(m.GetTrashWindowMicros()) * time.Microsecond,
 	}
 	if us := m.GetCollectedMicros(); us != 0 {
 		status.Collected = time.UnixMicro(us).UTC()
@@ -44,20 +45,20 @@ func (s *Service) SetGCPaused(ctx context.Context, paused bool) error {
 // RunGC implements api.Collector. It is not repeated once it was sent: a cycle may take
 // hours, and the caller would not learn what the first one did.
 func (s *Service) RunGC(ctx context.Context) (api.GCReport, error) {
-	m, err := ask(ctx, s.pool, nonIdempotent, &adminv1.RunGCRequest{}, gcOf, adminv1.GCServiceClient.RunGC)
+	m, err := ask(ctx, s.pool, nonIdempotent, &adminv1.RunGCRequest{KeepTrash: trash.Spared(ctx)}, gcOf, adminv1.GCServiceClient.RunGC)
 	if err != nil {
 		return api.GCReport{}, err
 	}
 	return api.GCReport{
 		TrimmedLogs: m.GetTrimmedLogs(), Compactions: m.GetCompactions(), ReadBytes: m.GetReadBytes(), WrittenBytes: m.GetWrittenBytes(),
 		RetiredChains: m.GetRetiredChains(), DeletedObjects: m.GetDeletedObjects(), DeletedBytes: m.GetDeletedBytes(),
-		CleanedLogs: m.GetCleanedLogs(), RemovedEntries: m.GetRemovedEntries(),
+		CleanedLogs: m.GetCleanedLogs(), RemovedEntries: m.GetRemovedEntries(), PurgedItems: m.GetPurgedItems(),
 	}, rpc.FromError(m.GetError())
 }
 
 // StartGC implements api.Collector.
 func (s *Service) StartGC(ctx context.Context) error {
-	_, err := ask(ctx, s.pool, idempotent, &adminv1.StartGCRequest{}, gcOf, adminv1.GCServiceClient.StartGC)
+	_, err := ask(ctx, s.pool, idempotent, &adminv1.StartGCRequest{KeepTrash: trash.Spared(ctx)}, gcOf, adminv1.GCServiceClient.StartGC)
 	return err
 }
 
@@ -65,7 +66,7 @@ func (s *Service) StartGC(ctx context.Context) error {
 func (s *Service) PlanGC(ctx context.Context, each func(api.Garbage) error) (api.GCPlan, error) {
 	var p *adminv1.GCPlan
 	var stopped error
-	err := receiveFrom(ctx, s.pool, &adminv1.PlanGCRequest{TotalsOnly: each == nil}, gcOf, adminv1.GCServiceClient.PlanGC, func(m *adminv1.PlanGCResponse) error {
+	err := receiveFrom(ctx, s.pool, &adminv1.PlanGCRequest{TotalsOnly: each == nil, KeepTrash: trash.Spared(ctx)}, gcOf, adminv1.GCServiceClient.PlanGC, func(m *adminv1.PlanGCResponse) error {
 		if p = m.GetPlan(); each == nil {
 			return nil
 		}
@@ -84,7 +85,7 @@ func (s *Service) PlanGC(ctx context.Context, each func(api.Garbage) error) (api
 	case p == nil:
 		return api.GCPlan{}, protocolErrorf("a plan without totals")
 	}
-	return api.GCPlan{Objects: p.GetObjects(), Bytes: p.GetBytes(), CopiedBytes: p.GetCopiedBytes(), Skipped: p.GetSkipped()}, nil
+	return api.GCPlan{Objects: p.GetObjects(), Bytes: p.GetBytes(), CopiedBytes: p.GetCopiedBytes(), Skipped: p.GetSkipped(), PurgedItems: p.GetPurgedItems()}, nil
 }
 
 // Usage implements api.Collector.
@@ -93,6 +94,7 @@ func (s *Service) Usage(ctx context.Context, prefix string) (api.Usage, error) {
 		prefix = "\uFFFD" // protobuf cannot carry it, and no name starts with either
 	}
 	var logs []api.LogUsage
+	var items []api.TrashUsage
 	var t *adminv1.Usage
 	err := receiveFrom(ctx, s.pool, &adminv1.GetUsageRequest{Prefix: prefix}, gcOf, adminv1.GCServiceClient.GetUsage, func(m *adminv1.GetUsageResponse) error {
 		for _, l := range m.GetLogs() {
@@ -100,6 +102,9 @@ func (s *Service) Usage(ctx context.Context, prefix string) (api.Usage, error) {
 				Name: l.GetName(), ID: fragment.LogID(l.GetLogId()), Space: spaceFrom(l.GetSpace()), CreatesPerHour: l.GetCreatesPerHour(),
 				Compacted: l.GetCompacted(), UncleanedBytes: l.GetUncleanedBytes(),
 			})
+		}
+		for _, item := range m.GetTrash() {
+			items = append(items, api.TrashUsage{ID: item.GetId(), Name: item.GetName(), Bytes: item.GetBytes()})
 		}
 		t = m.GetTotal()
 		return nil
@@ -112,7 +117,7 @@ func (s *Service) Usage(ctx context.Context, prefix string) (api.Usage, error) {
 	}
 	return api.Usage{
 		Bucket: t.GetBucket(), Space: spaceFrom(t.GetSpace()), ReclaimableObjects: t.GetReclaimableObjects(),
-		Requests: ratesFrom(t.GetRequests()), Logs: logs, Skipped: t.GetSkipped(),
+		Requests: ratesFrom(t.GetRequests()), Logs: logs, Skipped: t.GetSkipped(), TrashBytes: t.GetTrashBytes(), Trash: items,
 	}, nil
 }
 

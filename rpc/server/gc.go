@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/wpd-io/wpd/internal/auth"
+	"github.com/wpd-io/wpd/internal/trash"
 	"github.com/wpd-io/wpd/rpc"
 	adminv1 "github.com/wpd-io/wpd/rpc/wpdpb/adminv1"
 	"github.com/wpd-io/wpd/wal/api"
@@ -30,7 +31,7 @@ func (g *gcService) GetGCStatus(ctx context.Context, _ *adminv1.GetGCStatusReque
 	}
 	m := &adminv1.GetGCStatusResponse{
 		Paused: s.Paused, Pending: s.Pending, DeletedObjects: s.DeletedObjects, DeletedBytes: s.DeletedBytes, Checkpoints: s.Checkpoints,
-		RetentionPausedLogs: s.RetentionPaused,
+		RetentionPausedLogs: s.RetentionPaused, TrashItems: s.TrashItems, TrashWindowMicros: s.TrashWindow.Microseconds(),
 	}
 	if !s.Collected.IsZero() {
 		m.CollectedMicros = s.Collected.UnixMicro()
@@ -51,21 +52,22 @@ func (g *gcService) SetGCPaused(ctx context.Context, r *adminv1.SetGCPausedReque
 	return &adminv1.SetGCPausedResponse{}, g.gc.SetGCPaused(ctx, r.GetPaused())
 }
 
-func (g *gcService) RunGC(ctx context.Context, _ *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
+func (g *gcService) RunGC(ctx context.Context, q *adminv1.RunGCRequest) (*adminv1.RunGCResponse, error) {
 	ctx, cancel := g.admin.untilDrain(ctx)
 	defer cancel()
-	r, err := g.gc.RunGC(ctx)
+	r, err := g.gc.RunGC(trash.SpareIf(ctx, q.GetKeepTrash()))
 	if err = endOf(ctx, err); err != nil && r == (api.GCReport{}) {
 		return nil, err
 	}
 	return &adminv1.RunGCResponse{
 		TrimmedLogs: r.TrimmedLogs, Compactions: r.Compactions, ReadBytes: r.ReadBytes, WrittenBytes: r.WrittenBytes, RetiredChains: r.RetiredChains,
 		DeletedObjects: r.DeletedObjects, DeletedBytes: r.DeletedBytes, CleanedLogs: r.CleanedLogs, RemovedEntries: r.RemovedEntries, Error: rpc.ToError(err),
+		PurgedItems: r.PurgedItems,
 	}, nil
 }
 
-func (g *gcService) StartGC(ctx context.Context, _ *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
-	return &adminv1.StartGCResponse{}, g.gc.StartGC(ctx)
+func (g *gcService) StartGC(ctx context.Context, r *adminv1.StartGCRequest) (*adminv1.StartGCResponse, error) {
+	return &adminv1.StartGCResponse{}, g.gc.StartGC(trash.SpareIf(ctx, r.GetKeepTrash()))
 }
 
 func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreamingServer[adminv1.PlanGCResponse]) error {
@@ -84,11 +86,11 @@ func (g *gcService) PlanGC(r *adminv1.PlanGCRequest, stream grpc.ServerStreaming
 	if r.GetTotalsOnly() {
 		each = nil
 	}
-	p, err := g.gc.PlanGC(ctx, each)
+	p, err := g.gc.PlanGC(trash.SpareIf(ctx, r.GetKeepTrash()), each)
 	if err != nil {
 		return endOf(ctx, err)
 	}
-	m.Plan = &adminv1.GCPlan{Objects: p.Objects, Bytes: p.Bytes, CopiedBytes: p.CopiedBytes, Skipped: validTexts(p.Skipped)}
+	m.Plan = &adminv1.GCPlan{Objects: p.Objects, Bytes: p.Bytes, CopiedBytes: p.CopiedBytes, Skipped: validTexts(p.Skipped), PurgedItems: p.PurgedItems}
 	return endOf(ctx, g.admin.sendSoon(ctx, stream, m))
 }
 
@@ -110,8 +112,18 @@ func (g *gcService) GetUsage(r *adminv1.GetUsageRequest, stream grpc.ServerStrea
 			return endOf(ctx, err)
 		}
 	}
+	for items := range slices.Chunk(u.Trash, listedMax) {
+		m := &adminv1.GetUsageResponse{}
+		for _, item := range items {
+			m.Trash = append(m.Trash, &adminv1.TrashUsage{Id: item.ID, Name: item.Name, Bytes: item.Bytes})
+		}
+		if err := g.admin.sendSoon(ctx, stream, m); err != nil {
+			return endOf(ctx, err)
+		}
+	}
 	return endOf(ctx, g.admin.sendSoon(ctx, stream, &adminv1.GetUsageResponse{Total: &adminv1.Usage{
 		Bucket: validText(u.Bucket), Space: spaceTo(u.Space), ReclaimableObjects: u.ReclaimableObjects, Requests: ratesTo(u.Requests), Skipped: validTexts(u.Skipped),
+		TrashBytes: u.TrashBytes,
 	}}))
 }
 

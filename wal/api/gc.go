@@ -14,9 +14,9 @@ type Collector interface {
 	GCStatus(ctx context.Context) (GCStatus, error)
 	// SetGCPaused pauses or resumes compaction and deletion on all nodes.
 	SetGCPaused(ctx context.Context, paused bool) error
-	// RunGC does a whole cycle of retention, compaction and collection, and returns when the
-	// space is free. The cycle stops when ctx ends or the node closes. What it did stays
-	// done, and is in the report if it failed. Errors: ErrGCPaused.
+	// RunGC empties the trash, does a whole cycle of retention, compaction and collection, and
+	// returns when the space is free. The cycle stops when ctx ends or the node closes. What it
+	// did stays done, and is in the report if it failed. Errors: ErrGCPaused.
 	RunGC(ctx context.Context) (GCReport, error)
 	// StartGC begins the same cycle, and does not wait for it. Errors: ErrGCPaused.
 	StartGC(ctx context.Context) error
@@ -44,6 +44,9 @@ type GCStatus struct {
 	// Checkpoints are the keys of the metadata checkpoints in the bucket, the oldest first.
 	Checkpoints []string
 	Nodes       []GCNode // by name
+	// TrashItems counts the items of the trash. TrashWindow is how long it keeps one; 0: it is off.
+	TrashItems  uint64
+	TrashWindow time.Duration
 }
 
 // GCNode is one node's part of a GCStatus.
@@ -75,6 +78,8 @@ type GCReport struct {
 	DeletedObjects, DeletedBytes uint64
 	// CleanedLogs and RemovedEntries count the work of compaction by key. ReadBytes and WrittenBytes include it.
 	CleanedLogs, RemovedEntries uint64
+	// PurgedItems counts the items that were removed from the trash.
+	PurgedItems uint64
 }
 
 // Garbage is an object that a cycle would delete.
@@ -94,6 +99,8 @@ type GCPlan struct {
 	// Skipped says which parts of the bucket could not be judged, because they are damaged.
 	// It has the first hundred.
 	Skipped []string
+	// PurgedItems counts the items that would be removed from the trash first.
+	PurgedItems uint64
 }
 
 // Space is what a log, or the whole cluster, takes in the bucket.
@@ -112,7 +119,7 @@ type Space struct {
 // Usage is a cluster's use of its bucket.
 type Usage struct {
 	Bucket string // its URL, without secrets
-	// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs and
+	// Space is the total. Beyond the logs, it has indexes, checkpoints, deleted logs, the trash and
 	// objects that wait to be deleted.
 	Space
 	// ReclaimableObjects is how many objects a whole cycle would delete, apart from the two
@@ -122,6 +129,16 @@ type Usage struct {
 	Logs               []LogUsage   // by name
 	// Skipped says what the figures leave out: damaged parts of the bucket, and nodes that did not answer.
 	Skipped []string
+	// TrashBytes is the part of Bytes that only the trash keeps. It counts for no log and is not live.
+	TrashBytes uint64
+	Trash      []TrashUsage // the items whose names have the prefix, the oldest first
+}
+
+// TrashUsage is one item's part of Usage.TrashBytes. Entries that several items keep count for the newest.
+type TrashUsage struct {
+	ID    uint64
+	Name  string
+	Bytes uint64
 }
 
 // LogUsage is one log's part of a Usage.

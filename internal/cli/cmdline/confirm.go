@@ -19,6 +19,12 @@ func AddYesFlag(cmd *cobra.Command) {
 	cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 }
 
+// Asks reports whether Confirm would put a question.
+func Asks(cmd *cobra.Command) bool {
+	yes, _ := cmd.Flags().GetBool("yes")
+	return !yes && output.IsTerminalInput(cmd.InOrStdin()) && output.IsTerminal(cmd.ErrOrStderr())
+}
+
 // Confirm asks before something is destroyed, and wants word typed. --yes skips
 // the question, and is required without a terminal. A nil error means to go ahead.
 func Confirm(ctx context.Context, cmd *cobra.Command, what, word string) error {
@@ -26,7 +32,7 @@ func Confirm(ctx context.Context, cmd *cobra.Command, what, word string) error {
 		return nil
 	}
 	in, w := cmd.InOrStdin(), cmd.ErrOrStderr()
-	if !output.IsTerminalInput(in) || !output.IsTerminal(w) {
+	if !Asks(cmd) {
 		return exit.Usagef(cmd, "%s, and there is no terminal to ask at; add --yes if that is meant", what)
 	}
 	ink := output.InkFor(cmd, w)

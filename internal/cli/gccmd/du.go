@@ -41,6 +41,17 @@ type duResult struct {
 	ReclaimableObjects uint64            `json:"reclaimable_objects"`
 	Requests           cost.RequestRates `json:"requests_per_hour"`
 	Skipped            []string          `json:"skipped,omitempty"`
+	TrashBytes         uint64            `json:"trash_bytes"`
+	Trash              []duItem          `json:"trash"`
+
+	trashDollars float64
+}
+
+// duItem is an item of the trash.
+type duItem struct {
+	ID    uint64 `json:"id"`
+	Name  string `json:"name"`
+	Bytes uint64 `json:"bytes"`
 }
 
 // NewDuCommand returns wpd du.
@@ -60,6 +71,9 @@ that are listed; the total always covers everything.
                of the creates. Reads, listings and deletes count only in the total.
   $/MONTH      storage and requests at list prices, without traffic
   UNCLEANED    the share of LIVE that waits for cleaning, if a log is compacted by key
+
+The row (trash) has what only the trash keeps, which counts for no log. A second table
+divides it among the items. Entries that several items keep count for the newest.
 
 The total also has indexes, checkpoints, deleted logs and objects that wait for deletion.
 The figures of a log are estimates; docs/retention.md says how they are made.
@@ -107,6 +121,12 @@ func duOf(u wpd.Usage, p *price.List) *duResult {
 	r := &duResult{Bucket: u.Bucket, Logs: []duRow{}, Total: row("", u.Space, all), ReclaimableObjects: u.ReclaimableObjects, Requests: all.Rounded(), Skipped: u.Skipped}
 	if p != nil {
 		r.Prices = p.Source
+		r.trashDollars = p.StoragePerMonth(u.TrashBytes)
+	}
+	r.TrashBytes = u.TrashBytes
+	r.Trash = []duItem{}
+	for _, item := range u.Trash {
+		r.Trash = append(r.Trash, duItem(item))
 	}
 	for _, l := range u.Logs {
 		x := row(l.Name, l.Space, cost.RequestRates{Create: l.CreatesPerHour})
@@ -140,6 +160,9 @@ func (r *duResult) print(w io.Writer, ink output.Ink) error {
 	for _, l := range r.Logs {
 		add(l.Name, l)
 	}
+	if r.TrashBytes > 0 {
+		rows = append(rows, r.trashRow(compacted))
+	}
 	add("(total)", r.Total) // no log can have that name
 	columns := []output.Column{{Title: "LOG", Left: true}, {Title: "STORED"}, {Title: "LIVE"}, {Title: "RECLAIMABLE"}, {Title: "OBJECTS"}, {Title: "REQUESTS/H"}, {Title: "$/MONTH"}}
 	if compacted {
@@ -148,10 +171,38 @@ func (r *duResult) print(w io.Writer, ink output.Ink) error {
 	if err := output.Table(w, ink, columns, rows); err != nil {
 		return err
 	}
+	if err := r.printTrash(w, ink); err != nil {
+		return err
+	}
 	note := cost.NoPrices
 	if r.Prices != "" {
 		note = fmt.Sprintf("per month: %s for storage, %s for requests (list prices without traffic: %s)", price.Text(r.Total.storage), price.Text(r.Total.requests), r.Prices)
 	}
 	_, err := fmt.Fprintf(w, "\n%s\n", ink.Dim(note))
 	return err
+}
+
+func (r *duResult) trashRow(compacted bool) []string {
+	row := []string{"(trash)", output.Size(int64(r.TrashBytes)), "-", "-", "-", "-", "-"}
+	if r.Prices != "" {
+		row[len(row)-1] = price.Text(r.trashDollars)
+	}
+	if compacted {
+		row = append(row, "-")
+	}
+	return row
+}
+
+func (r *duResult) printTrash(w io.Writer, ink output.Ink) error {
+	if len(r.Trash) == 0 {
+		return nil
+	}
+	var rows [][]string
+	for _, item := range r.Trash {
+		rows = append(rows, []string{item.Name, fmt.Sprint(item.ID), output.Size(int64(item.Bytes))})
+	}
+	if _, err := fmt.Fprintln(w); err != nil {
+		return err
+	}
+	return output.Table(w, ink, []output.Column{{Title: "IN THE TRASH", Left: true}, {Title: "ID"}, {Title: "STORED"}}, rows)
 }

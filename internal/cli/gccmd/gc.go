@@ -61,7 +61,7 @@ func newGCPauseCommand() *cobra.Command {
 outlasts restarts. Requests to the bucket that are under way still complete: wait until
 wpd gc status shows no running cycle before you copy the bucket.
 
-Retention goes on trimming logs, but their space is not freed.`,
+Retention goes on trimming logs, but their space is not freed. No item of the trash expires.`,
 		Example: "  wpd gc pause",
 	}
 	return onCluster(cmd, new(false), func(ctx context.Context, c *wpd.Client, _ []string) error {
@@ -97,6 +97,9 @@ type gcStatus struct {
 	Nodes          []gcNode   `json:"nodes"`
 
 	RetentionPaused uint64 `json:"retention_paused_logs,omitempty"`
+
+	TrashItems         uint64  `json:"trash_items"`
+	TrashWindowSeconds float64 `json:"trash_window_seconds"`
 }
 
 type gcNode struct {
@@ -127,6 +130,7 @@ For each node, the command shows whether a cycle runs there, and why its last on
 		v := &gcStatus{
 			Paused: s.Paused, Pending: s.Pending, DeletedObjects: s.DeletedObjects, DeletedBytes: s.DeletedBytes,
 			Checkpoints: append([]string{}, s.Checkpoints...), RetentionPaused: s.RetentionPaused,
+			TrashItems: s.TrashItems, TrashWindowSeconds: s.TrashWindow.Seconds(),
 		}
 		if !s.Collected.IsZero() {
 			v.Collected = &s.Collected
@@ -152,7 +156,7 @@ func (s *gcStatus) print(w io.Writer, ink output.Ink) error {
 	}
 	fields := [][2]string{
 		{"state", pausedText(s.Paused)}, {"last collection", last}, {"deleted in all", objectsText(s.DeletedObjects, s.DeletedBytes)},
-		{"pending", pending}, {"checkpoints", checkpoints},
+		{"pending", pending}, {"checkpoints", checkpoints}, {"trash", s.trashText()},
 	}
 	if s.RetentionPaused > 0 {
 		fields = append(fields, [2]string{"retention", ink.Red(notice.RetentionPausedText(s.RetentionPaused))})
@@ -174,6 +178,20 @@ func (s *gcStatus) print(w io.Writer, ink output.Ink) error {
 		fields = append(fields, [2]string{"node " + n.Node, state})
 	}
 	return output.Fields(w, ink, fields)
+}
+
+func (s *gcStatus) trashText() string {
+	text := itemsText(s.TrashItems) + ", kept for " + output.Duration(output.Seconds(s.TrashWindowSeconds))
+	switch {
+	case s.TrashWindowSeconds == 0 && s.TrashItems == 0:
+		return "off"
+	case s.TrashWindowSeconds == 0:
+		text = "off, with " + itemsText(s.TrashItems) + " left"
+	}
+	if s.TrashItems > 0 && (s.Paused || s.RetentionPaused > 0) {
+		text += "; none expires during the pause"
+	}
+	return text
 }
 
 func objectsText(objects, bytes uint64) string {

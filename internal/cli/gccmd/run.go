@@ -10,18 +10,22 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wpd-io/wpd"
+	"github.com/wpd-io/wpd/internal/cli/cmdline"
 	"github.com/wpd-io/wpd/internal/cli/exit"
 	"github.com/wpd-io/wpd/internal/cli/output"
 )
 
 func newGCRunCommand() *cobra.Command {
-	var wait, dryRun bool
+	var wait, dryRun, keepTrash bool
 	cmd := &cobra.Command{
-		Use:   "run [--wait | --dry-run]",
+		Use:   "run [--wait | --dry-run] [--keep-trash]",
 		Short: "Do a whole cycle now",
 		Long: `Do a whole cycle for the whole cluster now: apply retention, clean the logs with
 --compact that are due, compact all that is durable, and delete what is dead. The node
 that answers does the work.
+
+The cycle first empties the trash, so deletions and trims can no longer be undone. A
+terminal asks before that. --keep-trash leaves the items that are within the window.
 
 Without flags, the command starts the cycle and returns; wpd gc status shows how it ends.
 With --wait, it returns when the space is free, and says what was freed. There is no time
@@ -32,20 +36,32 @@ cycle, and what it did stays done. With --bucket, the command always waits.
 nothing, with --bucket neither in the bucket nor in the data directory. It also works
 during a pause. It does not foresee what cleaning frees.`,
 		Example: `  wpd gc run --wait
+  wpd gc run --wait --keep-trash
   wpd gc run --dry-run -o json | jq -r '.key // empty'
   wpd gc run --bucket file:///var/lib/wpd/objects --data-dir /var/lib/wpd/node`,
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "return when the space is free")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "list what would be deleted, and change nothing")
-	return onCluster(cmd, &dryRun, func(ctx context.Context, c *wpd.Client, _ []string) error {
-		run := startGC
+	cmd.Flags().BoolVar(&keepTrash, "keep-trash", false, "do not empty the trash")
+	cmdline.AddYesFlag(cmd)
+	return onCluster(cmd, &dryRun, func(ctx context.Context, c *wpd.Client, _ []string) (err error) {
+		var items uint64
+		if keepTrash {
+			ctx = wpd.KeepTrash(ctx)
+		} else if !dryRun {
+			if items, err = confirmPurge(ctx, cmd, c); err != nil {
+				return err
+			}
+		}
 		switch bucket, _ := cmd.Flags().GetString("bucket"); {
 		case dryRun:
-			run = planGC
+			err = planGC(ctx, cmd, c)
 		case wait || bucket != "": // an embedded node ends with the command
-			run = runGC
+			err = runGC(ctx, cmd, c)
+		default:
+			err = startGC(ctx, cmd, c, items)
 		}
-		if err := run(ctx, cmd, c); err != nil {
+		if err != nil {
 			return err
 		}
 		warnOfPausedRetention(ctx, cmd, c)
@@ -53,12 +69,37 @@ during a pause. It does not foresee what cleaning frees.`,
 	})
 }
 
-func startGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
+// confirmPurge returns the number of items in the trash. If there are any, it asks at a terminal.
+func confirmPurge(ctx context.Context, cmd *cobra.Command, c *wpd.Client) (items uint64, _ error) {
+	s, err := c.GCStatus(ctx)
+	switch {
+	case err != nil:
+		return 0, err
+	case s.TrashItems == 0, s.Paused, !cmdline.Asks(cmd): // during a pause, the cycle is refused
+		return s.TrashItems, nil
+	}
+	what := fmt.Sprintf("This removes %s from the trash for good; --keep-trash would not", itemsText(s.TrashItems))
+	return s.TrashItems, cmdline.Confirm(ctx, cmd, what, "purge")
+}
+
+func itemsText(items uint64) string { return output.Plural(int(items), "item") }
+
+type gcStarted struct {
+	Started     bool   `json:"started"`
+	PurgedItems uint64 `json:"purged_items,omitempty"`
+}
+
+// startGC is given the number of items that the cycle removes from the trash.
+func startGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client, items uint64) error {
 	if err := c.StartGC(ctx); err != nil {
 		return err
 	}
-	return output.Result(cmd, map[string]bool{"started": true}, func(w io.Writer, _ output.Ink) error {
-		_, err := fmt.Fprintln(w, "started a cycle; wpd gc status shows how it ends")
+	return output.Result(cmd, gcStarted{true, items}, func(w io.Writer, _ output.Ink) error {
+		text := "started a cycle; wpd gc status shows how it ends\n"
+		if items > 0 {
+			text += "purged " + itemsText(items) + " of the trash\n"
+		}
+		_, err := io.WriteString(w, text)
 		return err
 	})
 }
@@ -75,6 +116,7 @@ type gcReport struct {
 	DeletedBytes   uint64  `json:"deleted_bytes"`
 	FreedBytes     uint64  `json:"freed_bytes"`
 	Seconds        float64 `json:"seconds"`
+	PurgedItems    uint64  `json:"purged_items"`
 }
 
 func runGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
@@ -94,10 +136,11 @@ func runGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
 	}
 	v := gcReport{
 		r.TrimmedLogs, r.CleanedLogs, r.RemovedEntries, r.Compactions, r.ReadBytes, r.WrittenBytes, r.RetiredChains, r.DeletedObjects, r.DeletedBytes,
-		r.DeletedBytes - min(r.WrittenBytes, r.DeletedBytes), output.Round(time.Since(start).Seconds()),
+		r.DeletedBytes - min(r.WrittenBytes, r.DeletedBytes), output.Round(time.Since(start).Seconds()), r.PurgedItems,
 	}
 	return errors.Join(err, output.Result(cmd, v, func(w io.Writer, ink output.Ink) error {
 		return output.Fields(w, ink, [][2]string{
+			{"purged", itemsText(v.PurgedItems) + " of the trash"},
 			{"trimmed", output.Plural(int(v.TrimmedLogs), "log") + " by retention"},
 			{"cleaned", output.Plural(int(v.CleanedLogs), "log") + " by key: removed " + output.Entries(v.RemovedEntries)},
 			{"compacted", fmt.Sprintf("%s: read %s, wrote %s", output.Plural(int(v.Compactions), "job"), output.Size(int64(v.ReadBytes)), output.Size(int64(v.WrittenBytes)))},
@@ -124,6 +167,7 @@ type gcPlan struct {
 	CopiedBytes uint64   `json:"copied_bytes"`
 	FreedBytes  uint64   `json:"freed_bytes"`
 	Skipped     []string `json:"skipped,omitempty"`
+	PurgedItems uint64   `json:"purged_items"`
 }
 
 // planGC prints each object as it comes, so that a list of any length takes no memory.
@@ -138,8 +182,13 @@ func planGC(ctx context.Context, cmd *cobra.Command, c *wpd.Client) error {
 		return err
 	}
 	warnSkipped(cmd, p.Skipped)
-	v := gcPlan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped}
+	v := gcPlan{true, p.Objects, p.Bytes, p.CopiedBytes, p.Bytes - p.CopiedBytes, p.Skipped, p.PurgedItems}
 	return output.Result(cmd, v, func(w io.Writer, _ output.Ink) error {
+		if v.PurgedItems > 0 {
+			if _, err := fmt.Fprintf(w, "a cycle would purge %s of the trash\n", itemsText(v.PurgedItems)); err != nil {
+				return err
+			}
+		}
 		_, err := fmt.Fprintf(w, "a cycle would delete %s, copy about %s of that first, and free about %s\n",
 			objectsText(v.Objects, v.Bytes), output.Size(int64(v.CopiedBytes)), output.Size(int64(v.FreedBytes)))
 		return err

@@ -42,6 +42,8 @@ type Slice struct {
 	Log  fragment.LogID
 	Row  fragment.Row
 	Live uint64 // estimated bytes
+	// Trashed is set with Survey.TrashApart. Live does not include it.
+	Trashed []Trashed
 }
 
 // Survey forecasts an eager compaction, and changes nothing. It reads indexes, and the
@@ -55,6 +57,8 @@ type Survey struct {
 	Applied uint64
 	// Uncut has the directories that earlier surveys have read; it may be nil.
 	Uncut *Uncut
+	// TrashApart forecasts as if the trash were empty, and says in each Slice what the trash keeps of it.
+	TrashApart bool
 	// Visit gets every object once. Its error ends the survey.
 	Visit func(Forecast) error
 	// Damaged is told of each index or fragment that cannot be read. The survey goes on.
@@ -235,7 +239,7 @@ func overlap(ranges []segment.Run, from, to uint64) (n uint64) {
 // add takes a cut into the run, or begins a new run with it. A job holds no dead rows, but a
 // survey does, so they count towards the size of a run here.
 func (c *chainSurvey) add(cut segment.Cut, x cutIndex) error {
-	needs := needsOf(func(f func(*fsm.State)) { f(c.State) }, x.Index)
+	needs, ofTrash := c.needs(x.Index)
 	if c.run == nil || c.run.to != cut.From || c.rows > 2*runRowsMax || !c.run.add(cut, x, needs) {
 		if err := c.flush(); err != nil {
 			return err
@@ -254,7 +258,7 @@ func (c *chainSurvey) add(cut segment.Cut, x cutIndex) error {
 			if row.Lost {
 				continue
 			}
-			s := Slice{Log: needs[i].owner(row, l.Log), Row: row, Live: needs[i].liveBytes(row)}
+			s := Slice{Log: needs[i].owner(row, l.Log), Row: row, Live: needs[i].liveBytes(row), Trashed: trashedOf(ofTrash[i], row)}
 			c.slices[row.Object()] = append(c.slices[row.Object()], s)
 			c.rows++
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"hash/maphash"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/wpd-io/wpd/fragment"
@@ -25,10 +26,12 @@ type account struct {
 
 // Usage accounts for the bucket: in total, and for the logs whose names start with prefix.
 // requests is what the nodes have counted. Its creates are attributed to logs by their appends
-// within the window that ends now.
+// within the window that ends now. What only the trash keeps counts for its items, and is reclaimable.
 func Usage(ctx context.Context, src Source, prefix string, requests api.RequestRates, window time.Duration) (u api.Usage, err error) {
 	since := fragment.Micros(time.Now().Add(-window).UnixMicro())
 	accounts := make(map[fragment.LogID]*account)
+	trashed := make(map[fragment.LogID]uint64) // bytes by item
+	src.trashApart = true
 	var visited uint64
 	listed := make(sizes)
 	for _, err := range src.Store.List(listsize.With(ctx, listed.add), "", "") {
@@ -45,6 +48,16 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 			u.ReclaimableObjects++
 		}
 		for _, s := range o.Slices {
+			// The header and the directory are shared out in proportion to the slices.
+			share := o.size * uint64(s.Row.Length) / max(o.Bytes, 1)
+			own := s.Row.Count
+			for _, t := range s.Trashed {
+				trashed[t.Item] += share * t.Entries / s.Row.Count
+				own -= t.Entries
+			}
+			if own == 0 {
+				continue
+			}
 			var cleaned uint64
 			if user := src.State.BaseUser(s.Log); user != nil {
 				s.Log, cleaned = user.ID, s.Live
@@ -57,8 +70,7 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 				a = &account{}
 				accounts[s.Log] = a
 			}
-			// The header and the directory are shared out in proportion to the slices.
-			add(&a.Space, max(o.size*uint64(s.Row.Length)/max(o.Bytes, 1), s.Live), s.Live, goes)
+			add(&a.Space, max(share*own/s.Row.Count, s.Live), s.Live, goes)
 			a.cleaned += cleaned
 			if a.last != visited {
 				a.last, a.Objects = visited, a.Objects+1
@@ -94,6 +106,12 @@ func Usage(ctx context.Context, src Source, prefix string, requests api.RequestR
 			}
 		}
 		u.Logs = append(u.Logs, x)
+	}
+	for item := range src.State.Trash() {
+		u.TrashBytes += trashed[item.ID]
+		if strings.HasPrefix(item.Name(), prefix) {
+			u.Trash = append(u.Trash, api.TrashUsage{ID: uint64(item.ID), Name: item.Name(), Bytes: trashed[item.ID]})
+		}
 	}
 	return u, nil
 }

@@ -78,8 +78,11 @@ type GetGCStatusResponse struct {
 	Nodes []*GCNode `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// Logs that have the hold "wpd.recovery", with which a recovery pauses retention.
 	RetentionPausedLogs uint64 `protobuf:"varint,8,opt,name=retention_paused_logs,json=retentionPausedLogs,proto3" json:"retention_paused_logs,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	TrashItems          uint64 `protobuf:"varint,190,opt,name=trash_items,json=trashItems,proto3" json:"trash_items,omitempty"`
+	// How long the trash keeps an item; 0: it is off.
+	TrashWindowMicros int64 `protobuf:"varint,191,opt,name=trash_window_micros,json=trashWindowMicros,proto3" json:"trash_window_micros,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GetGCStatusResponse) Reset() {
@@ -164,6 +167,20 @@ func (x *GetGCStatusResponse) GetNodes() []*GCNode {
 func (x *GetGCStatusResponse) GetRetentionPausedLogs() uint64 {
 	if x != nil {
 		return x.RetentionPausedLogs
+	}
+	return 0
+}
+
+func (x *GetGCStatusResponse) GetTrashItems() uint64 {
+	if x != nil {
+		return x.TrashItems
+	}
+	return 0
+}
+
+func (x *GetGCStatusResponse) GetTrashWindowMicros() int64 {
+	if x != nil {
+		return x.TrashWindowMicros
 	}
 	return 0
 }
@@ -408,7 +425,9 @@ func (*SetGCPausedResponse) Descriptor() ([]byte, []int) {
 }
 
 type RunGCRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Leave the items of the trash that are within its window.
+	KeepTrash     bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -443,6 +462,13 @@ func (*RunGCRequest) Descriptor() ([]byte, []int) {
 	return file_wpd_admin_v1_gc_proto_rawDescGZIP(), []int{6}
 }
 
+func (x *RunGCRequest) GetKeepTrash() bool {
+	if x != nil {
+		return x.KeepTrash
+	}
+	return false
+}
+
 // RunGCResponse says what a cycle did. The bucket shrank by about
 // deleted_bytes - written_bytes.
 type RunGCResponse struct {
@@ -461,8 +487,10 @@ type RunGCResponse struct {
 	// Compaction by key. read_bytes and written_bytes include its work.
 	CleanedLogs    uint64 `protobuf:"varint,9,opt,name=cleaned_logs,json=cleanedLogs,proto3" json:"cleaned_logs,omitempty"`
 	RemovedEntries uint64 `protobuf:"varint,10,opt,name=removed_entries,json=removedEntries,proto3" json:"removed_entries,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Items that were removed from the trash.
+	PurgedItems   uint64 `protobuf:"varint,190,opt,name=purged_items,json=purgedItems,proto3" json:"purged_items,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RunGCResponse) Reset() {
@@ -565,8 +593,17 @@ func (x *RunGCResponse) GetRemovedEntries() uint64 {
 	return 0
 }
 
+func (x *RunGCResponse) GetPurgedItems() uint64 {
+	if x != nil {
+		return x.PurgedItems
+	}
+	return 0
+}
+
 type StartGCRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Leave the items of the trash that are within its window.
+	KeepTrash     bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -599,6 +636,13 @@ func (x *StartGCRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use StartGCRequest.ProtoReflect.Descriptor instead.
 func (*StartGCRequest) Descriptor() ([]byte, []int) {
 	return file_wpd_admin_v1_gc_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *StartGCRequest) GetKeepTrash() bool {
+	if x != nil {
+		return x.KeepTrash
+	}
+	return false
 }
 
 type StartGCResponse struct {
@@ -640,7 +684,9 @@ func (*StartGCResponse) Descriptor() ([]byte, []int) {
 type PlanGCRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Send only the totals.
-	TotalsOnly    bool `protobuf:"varint,1,opt,name=totals_only,json=totalsOnly,proto3" json:"totals_only,omitempty"`
+	TotalsOnly bool `protobuf:"varint,1,opt,name=totals_only,json=totalsOnly,proto3" json:"totals_only,omitempty"`
+	// Leave the items of the trash that are within its window.
+	KeepTrash     bool `protobuf:"varint,190,opt,name=keep_trash,json=keepTrash,proto3" json:"keep_trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -678,6 +724,13 @@ func (*PlanGCRequest) Descriptor() ([]byte, []int) {
 func (x *PlanGCRequest) GetTotalsOnly() bool {
 	if x != nil {
 		return x.TotalsOnly
+	}
+	return false
+}
+
+func (x *PlanGCRequest) GetKeepTrash() bool {
+	if x != nil {
+		return x.KeepTrash
 	}
 	return false
 }
@@ -814,7 +867,9 @@ type GCPlan struct {
 	Bytes       uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	CopiedBytes uint64                 `protobuf:"varint,3,opt,name=copied_bytes,json=copiedBytes,proto3" json:"copied_bytes,omitempty"`
 	// Damaged parts of the bucket that could not be judged; the first hundred.
-	Skipped       []string `protobuf:"bytes,4,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped []string `protobuf:"bytes,4,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	// Items that would be removed from the trash first.
+	PurgedItems   uint64 `protobuf:"varint,190,opt,name=purged_items,json=purgedItems,proto3" json:"purged_items,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -877,6 +932,13 @@ func (x *GCPlan) GetSkipped() []string {
 	return nil
 }
 
+func (x *GCPlan) GetPurgedItems() uint64 {
+	if x != nil {
+		return x.PurgedItems
+	}
+	return 0
+}
+
 type GetUsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only logs whose names start with it are listed. The total covers all.
@@ -927,7 +989,9 @@ type GetUsageResponse struct {
 	// The next logs by name, at most 1,000.
 	Logs []*LogUsage `protobuf:"bytes,1,rep,name=logs,proto3" json:"logs,omitempty"`
 	// In the last message.
-	Total         *Usage `protobuf:"bytes,2,opt,name=total,proto3" json:"total,omitempty"`
+	Total *Usage `protobuf:"bytes,2,opt,name=total,proto3" json:"total,omitempty"`
+	// The next items of the trash whose names have the prefix, the oldest first; at most 1,000.
+	Trash         []*TrashUsage `protobuf:"bytes,190,rep,name=trash,proto3" json:"trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -972,6 +1036,13 @@ func (x *GetUsageResponse) GetLogs() []*LogUsage {
 func (x *GetUsageResponse) GetTotal() *Usage {
 	if x != nil {
 		return x.Total
+	}
+	return nil
+}
+
+func (x *GetUsageResponse) GetTrash() []*TrashUsage {
+	if x != nil {
+		return x.Trash
 	}
 	return nil
 }
@@ -1147,7 +1218,9 @@ type Usage struct {
 	// Of all nodes that answered.
 	Requests *RequestRates `protobuf:"bytes,4,opt,name=requests,proto3" json:"requests,omitempty"`
 	// What the figures leave out: damage, and nodes that did not answer.
-	Skipped       []string `protobuf:"bytes,5,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped []string `protobuf:"bytes,5,rep,name=skipped,proto3" json:"skipped,omitempty"`
+	// The part of the bytes that only the trash keeps. It counts for no log and is not live.
+	TrashBytes    uint64 `protobuf:"varint,190,opt,name=trash_bytes,json=trashBytes,proto3" json:"trash_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1217,12 +1290,81 @@ func (x *Usage) GetSkipped() []string {
 	return nil
 }
 
+func (x *Usage) GetTrashBytes() uint64 {
+	if x != nil {
+		return x.TrashBytes
+	}
+	return 0
+}
+
+// TrashUsage is one item's part of Usage.trash_bytes. Entries that several items
+// keep count for the newest.
+type TrashUsage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrashUsage) Reset() {
+	*x = TrashUsage{}
+	mi := &file_wpd_admin_v1_gc_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrashUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrashUsage) ProtoMessage() {}
+
+func (x *TrashUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_wpd_admin_v1_gc_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrashUsage.ProtoReflect.Descriptor instead.
+func (*TrashUsage) Descriptor() ([]byte, []int) {
+	return file_wpd_admin_v1_gc_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *TrashUsage) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *TrashUsage) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TrashUsage) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 var File_wpd_admin_v1_gc_proto protoreflect.FileDescriptor
 
 const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\n" +
 	"\x15wpd/admin/v1/gc.proto\x12\fwpd.admin.v1\x1a\x16wpd/log/v1/error.proto\"\x14\n" +
-	"\x12GetGCStatusRequest\"\xc2\x02\n" +
+	"\x12GetGCStatusRequest\"\x95\x03\n" +
 	"\x13GetGCStatusResponse\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12\x18\n" +
 	"\apending\x18\x02 \x01(\bR\apending\x12)\n" +
@@ -1231,7 +1373,10 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\rdeleted_bytes\x18\x05 \x01(\x04R\fdeletedBytes\x12 \n" +
 	"\vcheckpoints\x18\x06 \x03(\tR\vcheckpoints\x12*\n" +
 	"\x05nodes\x18\a \x03(\v2\x14.wpd.admin.v1.GCNodeR\x05nodes\x122\n" +
-	"\x15retention_paused_logs\x18\b \x01(\x04R\x13retentionPausedLogs\"\xd5\x01\n" +
+	"\x15retention_paused_logs\x18\b \x01(\x04R\x13retentionPausedLogs\x12 \n" +
+	"\vtrash_items\x18\xbe\x01 \x01(\x04R\n" +
+	"trashItems\x12/\n" +
+	"\x13trash_window_micros\x18\xbf\x01 \x01(\x03R\x11trashWindowMicros\"\xd5\x01\n" +
 	"\x06GCNode\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
 	"\vunreachable\x18\x02 \x01(\tR\vunreachable\x12\x18\n" +
@@ -1248,8 +1393,10 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\x01R\x06delete\",\n" +
 	"\x12SetGCPausedRequest\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\"\x15\n" +
-	"\x13SetGCPausedResponse\"\x0e\n" +
-	"\fRunGCRequest\"\x82\x03\n" +
+	"\x13SetGCPausedResponse\".\n" +
+	"\fRunGCRequest\x12\x1e\n" +
+	"\n" +
+	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\"\xa6\x03\n" +
 	"\rRunGCResponse\x12 \n" +
 	"\vcompactions\x18\x01 \x01(\x04R\vcompactions\x12\x1d\n" +
 	"\n" +
@@ -1262,12 +1409,17 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\ftrimmed_logs\x18\b \x01(\x04R\vtrimmedLogs\x12!\n" +
 	"\fcleaned_logs\x18\t \x01(\x04R\vcleanedLogs\x12'\n" +
 	"\x0fremoved_entries\x18\n" +
-	" \x01(\x04R\x0eremovedEntries\"\x10\n" +
-	"\x0eStartGCRequest\"\x11\n" +
-	"\x0fStartGCResponse\"0\n" +
+	" \x01(\x04R\x0eremovedEntries\x12\"\n" +
+	"\fpurged_items\x18\xbe\x01 \x01(\x04R\vpurgedItems\"0\n" +
+	"\x0eStartGCRequest\x12\x1e\n" +
+	"\n" +
+	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\"\x11\n" +
+	"\x0fStartGCResponse\"P\n" +
 	"\rPlanGCRequest\x12\x1f\n" +
 	"\vtotals_only\x18\x01 \x01(\bR\n" +
-	"totalsOnly\"k\n" +
+	"totalsOnly\x12\x1e\n" +
+	"\n" +
+	"keep_trash\x18\xbe\x01 \x01(\bR\tkeepTrash\"k\n" +
 	"\x0ePlanGCResponse\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.wpd.admin.v1.GarbageR\aobjects\x12(\n" +
 	"\x04plan\x18\x02 \x01(\v2\x14.wpd.admin.v1.GCPlanR\x04plan\"l\n" +
@@ -1275,17 +1427,19 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12!\n" +
-	"\fcopied_bytes\x18\x04 \x01(\x04R\vcopiedBytes\"u\n" +
+	"\fcopied_bytes\x18\x04 \x01(\x04R\vcopiedBytes\"\x99\x01\n" +
 	"\x06GCPlan\x12\x18\n" +
 	"\aobjects\x18\x01 \x01(\x04R\aobjects\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12!\n" +
 	"\fcopied_bytes\x18\x03 \x01(\x04R\vcopiedBytes\x12\x18\n" +
-	"\askipped\x18\x04 \x03(\tR\askipped\")\n" +
+	"\askipped\x18\x04 \x03(\tR\askipped\x12\"\n" +
+	"\fpurged_items\x18\xbe\x01 \x01(\x04R\vpurgedItems\")\n" +
 	"\x0fGetUsageRequest\x12\x16\n" +
-	"\x06prefix\x18\x01 \x01(\tR\x06prefix\"i\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\"\x9a\x01\n" +
 	"\x10GetUsageResponse\x12*\n" +
 	"\x04logs\x18\x01 \x03(\v2\x16.wpd.admin.v1.LogUsageR\x04logs\x12)\n" +
-	"\x05total\x18\x02 \x01(\v2\x13.wpd.admin.v1.UsageR\x05total\"\x83\x01\n" +
+	"\x05total\x18\x02 \x01(\v2\x13.wpd.admin.v1.UsageR\x05total\x12/\n" +
+	"\x05trash\x18\xbe\x01 \x03(\v2\x18.wpd.admin.v1.TrashUsageR\x05trash\"\x83\x01\n" +
 	"\x05Space\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x1d\n" +
 	"\n" +
@@ -1298,13 +1452,20 @@ const file_wpd_admin_v1_gc_proto_rawDesc = "" +
 	"\x05space\x18\x03 \x01(\v2\x13.wpd.admin.v1.SpaceR\x05space\x12(\n" +
 	"\x10creates_per_hour\x18\x04 \x01(\x01R\x0ecreatesPerHour\x12\x1c\n" +
 	"\tcompacted\x18\x05 \x01(\bR\tcompacted\x12'\n" +
-	"\x0funcleaned_bytes\x18\x06 \x01(\x04R\x0euncleanedBytes\"\xcd\x01\n" +
+	"\x0funcleaned_bytes\x18\x06 \x01(\x04R\x0euncleanedBytes\"\xef\x01\n" +
 	"\x05Usage\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12)\n" +
 	"\x05space\x18\x02 \x01(\v2\x13.wpd.admin.v1.SpaceR\x05space\x12/\n" +
 	"\x13reclaimable_objects\x18\x03 \x01(\x04R\x12reclaimableObjects\x126\n" +
 	"\brequests\x18\x04 \x01(\v2\x1a.wpd.admin.v1.RequestRatesR\brequests\x12\x18\n" +
-	"\askipped\x18\x05 \x03(\tR\askipped2\xd1\x03\n" +
+	"\askipped\x18\x05 \x03(\tR\askipped\x12 \n" +
+	"\vtrash_bytes\x18\xbe\x01 \x01(\x04R\n" +
+	"trashBytes\"F\n" +
+	"\n" +
+	"TrashUsage\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes2\xd1\x03\n" +
 	"\tGCService\x12R\n" +
 	"\vGetGCStatus\x12 .wpd.admin.v1.GetGCStatusRequest\x1a!.wpd.admin.v1.GetGCStatusResponse\x12R\n" +
 	"\vSetGCPaused\x12 .wpd.admin.v1.SetGCPausedRequest\x1a!.wpd.admin.v1.SetGCPausedResponse\x12@\n" +
@@ -1325,7 +1486,7 @@ func file_wpd_admin_v1_gc_proto_rawDescGZIP() []byte {
 	return file_wpd_admin_v1_gc_proto_rawDescData
 }
 
-var file_wpd_admin_v1_gc_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_wpd_admin_v1_gc_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_wpd_admin_v1_gc_proto_goTypes = []any{
 	(*GetGCStatusRequest)(nil),  // 0: wpd.admin.v1.GetGCStatusRequest
 	(*GetGCStatusResponse)(nil), // 1: wpd.admin.v1.GetGCStatusResponse
@@ -1346,36 +1507,38 @@ var file_wpd_admin_v1_gc_proto_goTypes = []any{
 	(*Space)(nil),               // 16: wpd.admin.v1.Space
 	(*LogUsage)(nil),            // 17: wpd.admin.v1.LogUsage
 	(*Usage)(nil),               // 18: wpd.admin.v1.Usage
-	(*logv1.Error)(nil),         // 19: wpd.log.v1.Error
+	(*TrashUsage)(nil),          // 19: wpd.admin.v1.TrashUsage
+	(*logv1.Error)(nil),         // 20: wpd.log.v1.Error
 }
 var file_wpd_admin_v1_gc_proto_depIdxs = []int32{
 	2,  // 0: wpd.admin.v1.GetGCStatusResponse.nodes:type_name -> wpd.admin.v1.GCNode
 	3,  // 1: wpd.admin.v1.GCNode.requests:type_name -> wpd.admin.v1.RequestRates
-	19, // 2: wpd.admin.v1.RunGCResponse.error:type_name -> wpd.log.v1.Error
+	20, // 2: wpd.admin.v1.RunGCResponse.error:type_name -> wpd.log.v1.Error
 	12, // 3: wpd.admin.v1.PlanGCResponse.objects:type_name -> wpd.admin.v1.Garbage
 	13, // 4: wpd.admin.v1.PlanGCResponse.plan:type_name -> wpd.admin.v1.GCPlan
 	17, // 5: wpd.admin.v1.GetUsageResponse.logs:type_name -> wpd.admin.v1.LogUsage
 	18, // 6: wpd.admin.v1.GetUsageResponse.total:type_name -> wpd.admin.v1.Usage
-	16, // 7: wpd.admin.v1.LogUsage.space:type_name -> wpd.admin.v1.Space
-	16, // 8: wpd.admin.v1.Usage.space:type_name -> wpd.admin.v1.Space
-	3,  // 9: wpd.admin.v1.Usage.requests:type_name -> wpd.admin.v1.RequestRates
-	0,  // 10: wpd.admin.v1.GCService.GetGCStatus:input_type -> wpd.admin.v1.GetGCStatusRequest
-	4,  // 11: wpd.admin.v1.GCService.SetGCPaused:input_type -> wpd.admin.v1.SetGCPausedRequest
-	6,  // 12: wpd.admin.v1.GCService.RunGC:input_type -> wpd.admin.v1.RunGCRequest
-	8,  // 13: wpd.admin.v1.GCService.StartGC:input_type -> wpd.admin.v1.StartGCRequest
-	10, // 14: wpd.admin.v1.GCService.PlanGC:input_type -> wpd.admin.v1.PlanGCRequest
-	14, // 15: wpd.admin.v1.GCService.GetUsage:input_type -> wpd.admin.v1.GetUsageRequest
-	1,  // 16: wpd.admin.v1.GCService.GetGCStatus:output_type -> wpd.admin.v1.GetGCStatusResponse
-	5,  // 17: wpd.admin.v1.GCService.SetGCPaused:output_type -> wpd.admin.v1.SetGCPausedResponse
-	7,  // 18: wpd.admin.v1.GCService.RunGC:output_type -> wpd.admin.v1.RunGCResponse
-	9,  // 19: wpd.admin.v1.GCService.StartGC:output_type -> wpd.admin.v1.StartGCResponse
-	11, // 20: wpd.admin.v1.GCService.PlanGC:output_type -> wpd.admin.v1.PlanGCResponse
-	15, // 21: wpd.admin.v1.GCService.GetUsage:output_type -> wpd.admin.v1.GetUsageResponse
-	16, // [16:22] is the sub-list for method output_type
-	10, // [10:16] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	19, // 7: wpd.admin.v1.GetUsageResponse.trash:type_name -> wpd.admin.v1.TrashUsage
+	16, // 8: wpd.admin.v1.LogUsage.space:type_name -> wpd.admin.v1.Space
+	16, // 9: wpd.admin.v1.Usage.space:type_name -> wpd.admin.v1.Space
+	3,  // 10: wpd.admin.v1.Usage.requests:type_name -> wpd.admin.v1.RequestRates
+	0,  // 11: wpd.admin.v1.GCService.GetGCStatus:input_type -> wpd.admin.v1.GetGCStatusRequest
+	4,  // 12: wpd.admin.v1.GCService.SetGCPaused:input_type -> wpd.admin.v1.SetGCPausedRequest
+	6,  // 13: wpd.admin.v1.GCService.RunGC:input_type -> wpd.admin.v1.RunGCRequest
+	8,  // 14: wpd.admin.v1.GCService.StartGC:input_type -> wpd.admin.v1.StartGCRequest
+	10, // 15: wpd.admin.v1.GCService.PlanGC:input_type -> wpd.admin.v1.PlanGCRequest
+	14, // 16: wpd.admin.v1.GCService.GetUsage:input_type -> wpd.admin.v1.GetUsageRequest
+	1,  // 17: wpd.admin.v1.GCService.GetGCStatus:output_type -> wpd.admin.v1.GetGCStatusResponse
+	5,  // 18: wpd.admin.v1.GCService.SetGCPaused:output_type -> wpd.admin.v1.SetGCPausedResponse
+	7,  // 19: wpd.admin.v1.GCService.RunGC:output_type -> wpd.admin.v1.RunGCResponse
+	9,  // 20: wpd.admin.v1.GCService.StartGC:output_type -> wpd.admin.v1.StartGCResponse
+	11, // 21: wpd.admin.v1.GCService.PlanGC:output_type -> wpd.admin.v1.PlanGCResponse
+	15, // 22: wpd.admin.v1.GCService.GetUsage:output_type -> wpd.admin.v1.GetUsageResponse
+	17, // [17:23] is the sub-list for method output_type
+	11, // [11:17] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_wpd_admin_v1_gc_proto_init() }
@@ -1389,7 +1552,7 @@ func file_wpd_admin_v1_gc_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_wpd_admin_v1_gc_proto_rawDesc), len(file_wpd_admin_v1_gc_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,103 @@
+package gc
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wpd-io/wpd/fragment"
+	"github.com/wpd-io/wpd/fsm"
+	"github.com/wpd-io/wpd/internal/gc/retention"
+	"github.com/wpd-io/wpd/internal/trash"
+)
+
+// EmptyTrash removes all items of the trash before a cycle that an operator asks for, and returns their number.
+// It removes none if Collect would refuse to begin, or if ctx is from trash.Spare.
+func (s *Service) EmptyTrash(ctx context.Context) (uint64, error) {
+	if err := s.CanCollect(ctx); err != nil || trash.Spared(ctx) {
+		return 0, err
+	}
+	return s.purgeTrash(ctx, s.trashItems(), "a cycle was asked for")
+}
+
+// expireTrash removes the items that have outlived the window.
+func (s *Service) expireTrash(ctx context.Context, r *Report) error {
+	var expired []*fsm.TrashItem
+	s.cfg.Meta.View(func(m *fsm.State) { expired = expiredTrash(m) })
+	n, err := s.purgeTrash(ctx, expired, "its window has passed")
+	r.PurgedItems += n
+	return err
+}
+
+// expiredTrash returns the items that a cycle removes by their age. While collection is paused, that would
+// free nothing. While a recovery has paused retention, the operator has yet to decide what may go.
+func expiredTrash(m *fsm.State) (expired []*fsm.TrashItem) {
+	now := fragment.Micros(time.Now().UnixMicro())
+	window := m.TrashWindow()
+	for item := range m.Trash() {
+		if window == 0 || now-item.Time >= window {
+			expired = append(expired, item)
+		}
+	}
+	if len(expired) == 0 || m.Collection().Paused || retention.PausedLogs(m) > 0 {
+		return nil
+	}
+	return expired
+}
+
+// purgeForRoom removes the oldest items because the disk is full, at most so many. It returns their number.
+func (s *Service) purgeForRoom(ctx context.Context, r *Report, most int) (int, error) {
+	items := s.trashItems()
+	if len(items) == 0 || trash.Spared(ctx) || s.unlessPaused() != nil {
+		return 0, nil
+	}
+	oldest := items[:min(most, len(items))]
+	s.cfg.Logger.Warn("the bucket's disk is full, so the trash loses its oldest items early", "items", len(oldest), "left", len(items)-len(oldest))
+	n, err := s.purgeTrash(ctx, oldest, "the bucket's disk is full")
+	r.PurgedItems += n
+	if err != nil {
+		return 0, err
+	}
+	return len(oldest), nil
+}
+
+func (s *Service) trashItems() (items []*fsm.TrashItem) {
+	s.cfg.Meta.View(func(m *fsm.State) { items = slices.Collect(m.Trash()) })
+	return items
+}
+
+func (s *Service) purgeTrash(ctx context.Context, items []*fsm.TrashItem, why string) (uint64, error) {
+	n, err := trash.Purge(ctx, s.cfg.Meta, s.cfg.Logger, items, why)
+	if err != nil {
+		return 0, fmt.Errorf("remove items from the trash: %w", err)
+	}
+	return uint64(n), nil
+}
+
+// Trash returns the number of items in the trash, and its window.
+func (s *Service) Trash() (items uint64, window time.Duration) {
+	s.cfg.Meta.View(func(m *fsm.State) {
+		window = time.Duration(m.TrashWindow()) * time.Microsecond
+		for range m.Trash() {
+			items++
+		}
+	})
+	return items, window
+}
+
+// forecastPurge removes the items from a private copy of the metadata that an operator's cycle would remove.
+func forecastPurge(ctx context.Context, private *fsm.State) (uint64, error) {
+	items := slices.Collect(private.Trash())
+	if trash.Spared(ctx) {
+		items = expiredTrash(private)
+	}
+	if len(items) == 0 {
+		return 0, nil
+	}
+	var ids []fragment.LogID
+	for _, item := range items {
+		ids = append(ids, item.ID)
+	}
+	return uint64(len(ids)), apply(private, fsm.NewPurgeTrash(ids))
+}
